@@ -12,7 +12,7 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 
 import kelpie
-from kelpie._attempt import Outcome, run, without_hold
+from kelpie._attempt import Outcome, run
 from kelpie._ending import stop
 from kelpie.testing import Recorder
 
@@ -253,7 +253,6 @@ def test_a_hold_goes_with_any_outcome(
         job.hold_group(hold)
     settlement = attempt(value, job).settlement or b""
     assert json.loads(settlement).get("hold_group") == sent
-    assert without_hold(settlement) == attempt(value).settlement
 
 
 def test_the_recorder_has_group_order_and_hold() -> None:

@@ -152,16 +152,6 @@ def test_a_later_page_that_fails_snoozes_the_job(app: kelpie.App) -> None:
     assert json.loads(settlement or "") == {"outcome": "snoozed", "after": "2000ms"}
 
 
-def test_a_result_is_sent_if_an_older_node_names_no_flow(app: kelpie.App) -> None:
-    @app.task
-    def one() -> int:
-        return 1
-
-    for id, sent in (f"flow:{1:024x}:2:0", True), ("flow:mine", False):
-        job = kelpie.Job({"id": id}, lambda *_: None, lambda _: {})
-        assert (b"result" in (run(app._hooks, app._handlers["one"], job).settlement or b"")) == sent
-
-
 def test_a_node_warns_of_a_step_that_is_always_skipped(node: str) -> None:
     app = kelpie.App(node)
     steps = [

@@ -303,7 +303,7 @@ def test_a_missing_or_old_server_is_named(tmp_path: Path, monkeypatch: pytest.Mo
         server.Server()
     old.write_text("#!/bin/sh\necho 'unknown flag: --json' >&2; exit 2\n")
     old.chmod(0o755)
-    with pytest.raises(kelpie.KelpieError, match=r"release 1\.5 or later: unknown flag: --json"):
+    with pytest.raises(kelpie.KelpieError, match="did not start: unknown flag: --json"):
         server.Server()
     monkeypatch.delenv("KELPIE_BINARY")
     monkeypatch.setenv("PATH", os.devnull)

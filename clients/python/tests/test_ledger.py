@@ -236,17 +236,6 @@ def test_a_crash_counts_only_for_the_jobs_that_were_running() -> None:
     assert Child(ledger).messages == ["run ChildProcessError"]
 
 
-def test_at_an_old_node_the_leases_of_a_crashed_child_expire() -> None:
-    ledger = Ledger(2, 1)
-    child = Child(ledger)
-    ledger.add(jobs("a", options=None), 0)
-    child.mark(a=1)
-    ledger.remove_child(child, crash="signal 9")
-    ledger.add(jobs("b"), 0)  # the answer of a poll that was open
-    assert (outcomes(ledger), [lease.name for lease in ledger.alive()]) == ({}, ["b"])
-    assert Child(ledger).messages == ["run b"]
-
-
 def test_a_drain_releases_all_but_a_started_job_that_may_run_only_once() -> None:
     ledger = Ledger(2, 1)
     child = Child(ledger)

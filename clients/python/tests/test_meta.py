@@ -1,7 +1,6 @@
-"""Metadata and the enqueue hook. The conformance suite has the nodes of release 1.4."""
+"""Metadata and the enqueue hook."""
 
 import asyncio
-import json
 import threading
 import uuid
 from collections.abc import Iterator
@@ -12,7 +11,7 @@ from programs import PATIENCE
 
 import kelpie
 from kelpie import Step
-from kelpie._batches import bodies_of, parts_of
+from kelpie._batches import body_of, parts_of
 from kelpie.testing import Recorder
 
 
@@ -136,7 +135,7 @@ def test_a_repeat_with_other_metadata_stores_nothing(online: kelpie.App) -> None
     def jobs(tag: str | None) -> list[kelpie.Request[Any]]:
         return [online.job_request("a", "x" * 950, queue=queue, meta={"tag": tag})] * 1100
 
-    sizes = [len(bodies_of([*[None] * skip, *part])[0]) for part, skip in parts_of(jobs("y" * 256))]
+    sizes = [len(body_of([*[None] * skip, *part])) for part, skip in parts_of(jobs("y" * 256))]
     assert len(sizes) == 3
     assert max(sizes) < 1 << 20
     first, second = (online.enqueue_many(jobs(t), idempotency_key="k") for t in ("y" * 256, None))
@@ -154,9 +153,3 @@ def test_a_part_of_a_batch_keeps_the_errors_of_its_jobs(online: kelpie.App) -> N
         online.enqueue_many([job] * 900)
     kinds = [type(outcome) for outcome in raised.value.outcomes]
     assert kinds == [kelpie.JobHandle] * room + [kelpie.QueueFull] * (900 - room)
-
-
-def test_each_line_of_a_batch_has_the_field_or_none(app: kelpie.App) -> None:
-    full, plain = bodies_of([app.job_request("a"), None, app.job_request("a", meta={"b": "c"})])
-    assert [json.loads(line)["meta"] for line in full.splitlines()] == [{}, {}, {"b": "c"}]
-    assert b"meta" not in plain

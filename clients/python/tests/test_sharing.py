@@ -19,7 +19,7 @@ from programs import PATIENCE, python
 
 import kelpie
 
-OLD_NODE = {"detail": 'no job was stored; line 1: unknown field "idempotency_key"'}
+REFUSAL = {"detail": "this route is closed"}
 
 
 class Gateway:
@@ -31,7 +31,7 @@ class Gateway:
         self.gates = {"alone": threading.Event(), "shared": threading.Event()}
         self.lost_answers = 0
         self.throttled = 0
-        self.is_old = False
+        self.refuses_many = False
 
     def enqueue(self, n: int, **options: Any) -> "asyncio.Task[kelpie.JobHandle[Any]]":
         return asyncio.ensure_future(self.app.aenqueue("a", n, queue=self.queue, **options))
@@ -86,11 +86,11 @@ def started_gateway(node: str) -> Iterator[Gateway]:
                 gate.wait()
             elif body:
                 gateway.requests.append((self.path.split("/")[2], len(body.splitlines())))
-            status, media, text = 422, "application/problem+json", json.dumps(OLD_NODE).encode()
+            status, media, text = 422, "application/problem+json", json.dumps(REFUSAL).encode()
             if body and not gate and gateway.throttled:
                 gateway.throttled -= 1
                 status, text = 429, b'{"detail":"too many requests"}'
-            elif not (gateway.is_old and self.path == "/v1/jobs"):
+            elif not (gateway.refuses_many and self.path == "/v1/jobs"):
                 with contextlib.closing(http.client.HTTPConnection(node[7:])) as upstream:
                     headers = {k: v for k, v in self.headers.items() if k != "Host"}
                     upstream.request(self.command, self.path, body, headers)
@@ -220,10 +220,10 @@ def test_other_queues_traces_and_replicas_do_not_wait(gateway: Gateway, node: st
     assert (job["id"], job["traceparent"][:35]) == (traced.id, trace[:35])
 
 
-def test_an_old_node_gets_single_calls(gateway: Gateway) -> None:
-    gateway.is_old = True
+def test_after_a_refusal_each_job_goes_alone(gateway: Gateway) -> None:
+    gateway.refuses_many = True
     handles = gateway.together({}, {}, {})
-    assert gateway.requests == [("queues", 1)] * 3
+    assert gateway.requests[-3:] == [("queues", 1)] * 3
     assert gateway.stored() == {handle.id: n for n, handle in enumerate(handles)}
 
 

@@ -154,15 +154,6 @@ def test_an_interrupted_poll_still_reads_its_jobs() -> None:
         assert LeaseAPI(Transport(app._settings), 10).poll({}, 120, interrupt).jobs == [{"id": "1"}]
 
 
-def test_an_old_node_gets_polls_without_the_fields_that_it_refuses(server: Server) -> None:
-    app = server.app(problem(422, "bad-input", errors=[{"location": "body.durable"}]))
-    server.replies += [(200, "application/json", [])] * 2
-    api = LeaseAPI(Transport(app._settings), 10)
-    for _ in range(2):
-        api.poll({"max": 1, "durable": True}, 0, Interrupt())
-    assert [b"durable" in call["body"] for call in server.calls] == [True, False, False]
-
-
 def test_a_poll_after_a_failed_one_does_not_wait(server: Server) -> None:
     app = server.app(problem(503, "unavailable"))
     server.replies += [(200, "application/json", [])] * 2
@@ -179,7 +170,9 @@ def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:
     api, ledger = LeaseAPI(Transport(server.app(refused)._settings), 3600), Ledger(1, 1)
     server.replies += [refused, accepted, accepted]
     ledger.drain()
-    ledger.add([{"lease": n, "id": n, "queue": "q", "max_attempts": 3} for n in "ab"], 0)
+    ledger.add(
+        [{"lease": n, "id": n, "queue": "q", "max_attempts": 3, "options": {}} for n in "ab"], 0
+    )
     loops = Loops(api, ledger, {}, lease=10, heartbeat=1, burst=False, on_done=print)
     loops._settle_queue(ledger.take_ended())
     sent = [(e["lease"], e["outcome"]) for c in server.calls[2:] for e in json.loads(c["body"])]

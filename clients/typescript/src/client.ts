@@ -7,8 +7,8 @@ import { ApiError } from "./errors.js";
 import { FlowHandle, type FlowInfo, type FlowOptions, type FlowState, listFlows, startFlow } from "./flow.js";
 import { type Api, JobHandle, segment } from "./handle.js";
 import { parseJson, toJson } from "./json.js";
-import { type EnqueueHook, Hooks, sendJobs } from "./meta.js";
-import { type Connection, Nodes, Tries } from "./nodes.js";
+import { type EnqueueHook, Hooks } from "./meta.js";
+import { type Connection, Nodes } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { QueueHandle } from "./queue.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
@@ -161,7 +161,7 @@ export class Kelpie {
     const body = await encodeSchedule(cron, job, options);
     const path = `/v1/schedules/${segment("name", name)}`;
     const call = { method: "PUT", path, body, headers: this.#trace(), read: readAny };
-    return sendJobs(this.#api.nodes, call, this.#api.retryFor, new Tries()) as Promise<Schedule>;
+    return this.#api.nodes.repeat(call, this.#api.retryFor) as Promise<Schedule>;
   }
 
   /** Removes a schedule if it exists. Its jobs stay. */

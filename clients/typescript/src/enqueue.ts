@@ -15,7 +15,7 @@ import {
 } from "./errors.js";
 import { type Api, JobHandle, segment } from "./handle.js";
 import { byteLength, takeBatch } from "./json.js";
-import { allOrNoMeta, type Hooks, refusesMeta, sendJobs, withoutMeta } from "./meta.js";
+import { type Hooks, withoutMeta } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { keepsResult, queueOf } from "./options.js";
 import { batchJobs, jsonLines, readLines, type Sharing, type Stored } from "./sharing.js";
@@ -55,7 +55,7 @@ export async function enqueueOne<Result>(
     read: (text: string): Stored => JSON.parse(text),
   };
   const first = sharing && !options.waitReplicas ? () => sharing.round(call, tries) : undefined;
-  const stored = await sendJobs(api.nodes, call, api.retryFor, tries, { first }).catch((error: unknown): Stored => {
+  const stored = await api.nodes.repeat(call, api.retryFor, tries, first).catch((error: unknown): Stored => {
     if (error instanceof JobExists && tries.uncertain && options.id) return { id: options.id };
     throw error;
   });
@@ -116,13 +116,12 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
   const call = {
     method: "POST",
     path: "/v1/jobs",
-    body: `${allOrNoMeta(texts).join("\n")}\n`,
+    body: `${texts.join("\n")}\n`,
     headers: { ...envelope.headers, ...jsonLines, "idempotency-key": envelope.key },
     signal: envelope.signal,
     read: (text: string) => readLines(text, batch.length),
   };
-  const isRefusal = (lines: Stored[]): boolean => lines.some(({ error }) => refusesMeta(error)); // after chunked encoding
-  const lines = await sendJobs(api.nodes, call, api.retryFor, tries, { isRefusal }).catch((error: unknown) => {
+  const lines = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown) => {
     // If each job has failed, the answer is one problem that names the first 20.
     if (!(error instanceof ApiError) || error.errors.length === 0) throw error;
     const faults = new Map(error.errors.map(({ location, message }) => [location, message]));

@@ -2,7 +2,7 @@ import { type Duration, durationText } from "./duration.js";
 import { ApiError, FlowExists, OutcomeUnknown } from "./errors.js";
 import { type Api, resultOf, segment, type WaitOptions, waitForEnd } from "./handle.js";
 import { parseJson } from "./json.js";
-import { type Hooks, sendJobs } from "./meta.js";
+import type { Hooks } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { flowFile, type Step } from "./step.js";
 
@@ -43,7 +43,7 @@ export interface StepInfo {
   skipped?: number;
   /** It has started after a failure that a retry has taken back. */
   outdated?: boolean;
-  /** Names the older nodes that hold the step up. */
+  /** Always undefined. */
   waitsFor: string | undefined;
   startedAt?: Date;
   finishedAt?: Date;
@@ -202,7 +202,7 @@ export async function startFlow(
   const headers = { ...trace, "content-type": "application/jsonl" };
   const call = { method: "POST", path: `/v1/flows?${query}`, body, headers, wait, signal, read: parseJson };
   const tries = new Tries();
-  const started = await sendJobs(api.nodes, call, api.retryFor + wait, tries).catch((error: unknown) => {
+  const started = await api.nodes.repeat(call, api.retryFor + wait, tries).catch((error: unknown) => {
     if (error instanceof FlowExists && tries.uncertain) return;
     throw error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, id) : error;
   });

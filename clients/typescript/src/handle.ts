@@ -11,7 +11,7 @@ import {
   Unavailable,
 } from "./errors.js";
 import { parseJson, toJson } from "./json.js";
-import { lacksRoute, type Nodes, Tries } from "./nodes.js";
+import { type Nodes, Tries } from "./nodes.js";
 import { checkNames, jobFields, warnOfNames } from "./options.js";
 import { checkData, warnOnce } from "./values.js";
 
@@ -136,8 +136,7 @@ export class JobHandle<Result = unknown> {
     if (Object.keys(fields).length !== 1) throw new TypeError("delay and at: give one of them");
     const read = (text: string): { due_at: string; warning?: string } => JSON.parse(text);
     const path = `${this.#path()}/reschedule`;
-    // A node of release 1.5 demands the role operate, so its refusal is not the last word.
-    const call = { method: "POST", path, body: JSON.stringify(fields), signal, askAll: true, read };
+    const call = { method: "POST", path, body: JSON.stringify(fields), signal, read };
     const tries = new Tries();
     try {
       const { due_at, warning } = await this.#api.nodes.repeat(call, this.#api.retryFor, tries);
@@ -180,7 +179,7 @@ export class JobHandle<Result = unknown> {
     const body = toJson(value, { bigint: true });
     checkData(`with the signal ${name}`, value, "value")();
     const path = `${this.#path()}/signals/${segment("name", name)}`;
-    const call = { method: "POST", path, body, signal, isOld: lacksRoute, read: parseJson };
+    const call = { method: "POST", path, body, signal, read: parseJson };
     const tries = new Tries();
     try {
       await this.#api.nodes.repeat(call, this.#api.retryFor, tries);

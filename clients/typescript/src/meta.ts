@@ -1,9 +1,7 @@
-// The metadata of a job: its limits, the hooks that set it, and how it gets past a node of release 1.4.
+// The metadata of a job: its limits, and the hooks that set it.
 
 import type { JobRequest } from "./definition.js";
-import { BadInput } from "./errors.js";
 import { byteLength } from "./json.js";
-import type { Call, failed, Nodes, Tries } from "./nodes.js";
 import { warnOnce } from "./values.js";
 
 /** A few short pairs of text, such as a request id or a tenant. */
@@ -127,41 +125,4 @@ export function metaFirst(fields: Record<string, unknown>): string {
 /** @internal Takes the JSON of jobs, one on each line. */
 export function withoutMeta(lines: string): string {
   return lines.replace(metaField, "{");
-}
-
-/** @internal Gives all lines the field if one has it. Otherwise an old node would store the jobs out of order. */
-export function allOrNoMeta(lines: string[]): string[] {
-  const has = (line: string): boolean => line.startsWith('{"meta":');
-  return lines.some(has) ? lines.map((line) => (has(line) ? line : `{"meta":{},${line.slice(1)}`)) : lines;
-}
-
-/** @internal Recognises the error of a node that does not know the field. */
-export function refusesMeta(message = ""): boolean {
-  return /(^|; )unknown field "meta"|^meta: unknown field/.test(message);
-}
-
-/**
- * @internal Like Nodes.repeat, for a body of jobs. A node that does not know metadata gets them again without it.
- * @param isRefusal recognises such a refusal in an answer
- */
-export async function sendJobs<T>(
-  nodes: Nodes,
-  call: Call<T> & { body: string },
-  patience: number,
-  tries: Tries,
-  { first, isRefusal }: { first?: (() => Promise<T | typeof failed>) | undefined; isRefusal?(answer: T): boolean } = {},
-): Promise<T> {
-  const old: string[] = [];
-  const body = (node: string): string => (old.includes(node) ? withoutMeta(call.body) : call.body);
-  for (;;) {
-    try {
-      const answer = await nodes.repeat({ ...call, body }, patience, tries, old.length === 0 ? first : undefined);
-      if (!isRefusal?.(answer) || old.includes(tries.node)) return answer;
-    } catch (error) {
-      const isOld = error instanceof BadInput && error.errors.some(({ message }) => refusesMeta(message));
-      if (!isOld || old.includes(tries.node)) throw error;
-    }
-    old.push(tries.node);
-    warnOnce("old node", `${tries.node} is of a release before 1.5: it gets jobs without their metadata`);
-  }
 }

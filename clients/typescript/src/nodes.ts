@@ -29,8 +29,6 @@ export interface Call<T> {
   unsafe?: boolean;
   /** Ask the other nodes before a refusal of the token counts: they may have a newer token file. */
   askAll?: boolean;
-  /** Recognises the refusal of a node that is too old for the call. The next node is asked then. */
-  isOld?: ((refusal: ApiError) => boolean) | undefined;
 }
 
 /** What has happened to a call so far. */
@@ -46,8 +44,6 @@ export class Tries {
   retryAfter = 0;
   /** How many nodes have answered the last round with a redirect. */
   redirects = 0;
-  /** A node was too old for the call. */
-  metOld = false;
   /** No request begins after this time of performance.now(). */
   deadline = Number.POSITIVE_INFINITY;
 
@@ -137,14 +133,9 @@ export class Nodes {
         if (answer !== failed) return answer;
       } catch (error) {
         const refusal = error as ApiError;
-        if (call.isOld?.(refusal)) {
-          tries.metOld = true;
-          tries.failures[tries.node] = "this needs a node of release 1.5 or later";
-        } else {
-          if (!call.askAll || (refusal.status !== 401 && refusal.status !== 403)) throw refusal;
-          tries.failures[tries.node] = refusal.detail;
-          if (refusals.push(refusal) === urls.length) throw refusal;
-        }
+        if (!call.askAll || (refusal.status !== 401 && refusal.status !== 403)) throw refusal;
+        tries.failures[tries.node] = refusal.detail;
+        if (refusals.push(refusal) === urls.length) throw refusal;
       }
       if (!call.signal?.aborted) this.leave(tries.node);
       if ((call.unsafe && tries.uncertain) || performance.now() >= tries.deadline) break;
@@ -203,11 +194,6 @@ export class Nodes {
     tries.failures[node] = problem.detail;
     return failed;
   }
-}
-
-/** Only its text tells an unknown route from an unknown job. */
-export function lacksRoute({ status, detail }: ApiError): boolean {
-  return status === 404 && detail.startsWith("there is no route");
 }
 
 /** The calls for leases answer 409 with their usual body. Nodes never answer with HTML or plain text. */

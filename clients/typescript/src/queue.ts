@@ -1,5 +1,5 @@
 import { type Duration, durationText } from "./duration.js";
-import { ApiError, BadInput, OutcomeUnknown, Unavailable } from "./errors.js";
+import { OutcomeUnknown, Unavailable } from "./errors.js";
 import { type Api, segment } from "./handle.js";
 import { parseJson } from "./json.js";
 import { failed, Tries } from "./nodes.js";
@@ -69,7 +69,7 @@ export class QueueHandle {
   /** Sets how many jobs may be active at a time, over all workers. 0 removes the limit. It creates the queue. */
   async limit(active: number, options: Abortable = {}): Promise<void> {
     if (!Number.isInteger(active) || active < 0) throw new TypeError(`limit ${active}: must be a whole number from 0`);
-    await this.#change({ limit: active }, options);
+    await this.#send("PATCH", { limit: active, create: true }, options);
   }
 
   /**
@@ -94,18 +94,6 @@ export class QueueHandle {
     }
     if (!answer.complete) throw new OutcomeUnknown(`the retry has stopped after ${answer.done} jobs: ${answer.error}`);
     return answer.done;
-  }
-
-  /** A node of release 1.4 cannot create a queue, and refuses the field. */
-  async #change(fields: object, options: Abortable): Promise<void> {
-    try {
-      await this.#send("PATCH", fields, options);
-    } catch (missing) {
-      if (!(missing instanceof ApiError && missing.status === 404)) throw missing;
-      await this.#send("PATCH", { ...fields, create: true }, options).catch((error: unknown) => {
-        throw error instanceof BadInput && error.detail.includes("create") ? missing : error;
-      });
-    }
   }
 
   #send<T>(method: string, fields: object | undefined, options: Abortable): Promise<T> {

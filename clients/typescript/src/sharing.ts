@@ -3,7 +3,6 @@
 // A job that it has not stored goes on alone, so retries and errors are those of a single call.
 // Only after the 429 of a token's limit do the jobs wait together, because single calls would use it up.
 
-import { ApiError } from "./errors.js";
 import { takeBatch } from "./json.js";
 import { type Call, failed, type Nodes, Tries } from "./nodes.js";
 
@@ -50,7 +49,6 @@ export const jsonLines = { "content-type": "application/jsonl", accept: "applica
 const mostRequests = 2;
 const longestShared = 64 << 10; // a larger job would only delay the others
 const longestHold = 1000; // a node asks for 1 s
-const oldFor = 60_000; // the node may have been upgraded by then
 
 /** The fake timers of an application's tests must not stop its enqueues. Only Node shares requests. */
 const { setImmediate: soon, setTimeout: later } = globalThis.process?.getBuiltinModule?.("node:timers") ?? {};
@@ -59,8 +57,6 @@ export class Sharing {
   readonly #nodes: Nodes;
   readonly #isOn: () => boolean;
   readonly #lanes = new Map<string, Lane>();
-  /** Nodes that refuse a line with a key, and until when they get single calls. */
-  readonly #oldUntil = new Map<string, number>();
 
   constructor(nodes: Nodes, isOn: () => boolean) {
     this.#nodes = nodes;
@@ -69,7 +65,7 @@ export class Sharing {
 
   /** Like Nodes.round. */
   async round(call: Single, tries: Tries): Promise<Outcome> {
-    if (call.body.length > longestShared || call.signal?.aborted || !this.#isOn() || this.#nodeIsOld()) {
+    if (call.body.length > longestShared || call.signal?.aborted || !this.#isOn()) {
       return this.#nodes.round(call, tries);
     }
     const { traceparent } = call.headers;
@@ -105,10 +101,6 @@ export class Sharing {
     }
   }
 
-  #nodeIsOld(): boolean {
-    return this.#oldUntil.size > 0 && performance.now() < (this.#oldUntil.get(this.#nodes.current) ?? 0);
-  }
-
   #ended(lane: Lane, jobs: number, failure: Tries | undefined): void {
     lane.requests--;
     if (failure && isOverLimit(failure) && jobs + lane.waiting.length > 1) this.#hold(lane, failure);
@@ -138,7 +130,7 @@ export class Sharing {
   #flush(lane: Lane, requests = mostRequests): void {
     if (lane.heldUntil) return;
     lane.flushIsDue = false;
-    if (this.#nodeIsOld() || !this.#isOn()) release(lane);
+    if (!this.#isOn()) release(lane);
     while (lane.waiting.length > 0 && lane.requests < requests) {
       // With two halves, the node works on one while this process works on the other.
       const share = Math.ceil(lane.waiting.length / (requests - lane.requests));
@@ -160,11 +152,7 @@ export class Sharing {
     };
     const shared = new Tries();
     shared.deadline = Math.min(...batch.map(({ tries }) => tries.deadline));
-    const lines = await this.#nodes.round(call, shared).catch((error: unknown): Stored[] => {
-      const isOld = error instanceof ApiError && error.detail.includes("idempotency_key");
-      if (isOld) this.#oldUntil.set(shared.node, performance.now() + oldFor);
-      return []; // each caller gets its own refusal
-    });
+    const lines = await this.#nodes.round(call, shared).catch((): Stored[] => []); // each caller gets its own refusal
     // A gateway may refuse only this route, so a failure without Retry-After costs no pause.
     const mustPause = lines === failed && (shared.retryAfter > 0 || performance.now() >= shared.deadline);
     for (const [i, { tries, done }] of batch.entries()) {

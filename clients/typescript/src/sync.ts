@@ -4,7 +4,6 @@ import { brand } from "./brand.js";
 import type { JobDefinition, JobRequest, Overrides } from "./definition.js";
 import { type Duration, millis } from "./duration.js";
 import { type Api, segment } from "./handle.js";
-import { lacksRoute } from "./nodes.js";
 import { checkNames, fields, jobFields } from "./options.js";
 import { encodeSchedule, type ScheduleOptions } from "./schedule.js";
 import { warnOnce } from "./values.js";
@@ -149,7 +148,7 @@ export async function syncSchedules(
   const body = `${head.slice(0, -1)},"schedules":[${await Promise.all(Array.from(schedules, encode))}]}`;
   const path = `/v1/apps/${segment("app", app)}/schedules`;
   const read = (text: string): ScheduleSync => JSON.parse(text);
-  const done = await api.nodes.repeat({ method: "PUT", path, body, isOld: lacksRoute, read }, api.retryFor);
+  const done = await api.nodes.repeat({ method: "PUT", path, body, read }, api.retryFor);
   for (const warning of done.warnings) warnOnce(warning);
   return done;
 }

@@ -58,8 +58,6 @@ test("a reschedule goes on to the next node, but a retry with a lost answer does
 
   answers.push(lose, accept);
   assert.deepEqual(await job.reschedule({ at }), at);
-  answers.push((call) => call.refuse(403, "forbidden"), accept);
-  assert.deepEqual(await job.reschedule({ at }), at);
   answers.push(lose, (call) => call.refuse(409, "wrong-state"));
   await assert.rejects(job.reschedule({ delay: 0 }), OutcomeUnknown);
   answers.push(lose, accept);

@@ -131,27 +131,6 @@ test("an outbox and a TestKelpie check the limits", async () => {
   }
 });
 
-test("an old node gets a batch again as a whole and without metadata, also after an answer with lines", async (t) => {
-  const calls: Exchange[] = [];
-  const url = await serve(t, 1, (call) => {
-    calls.push(call);
-    const lines = linesOf(call).map(({ meta }) => (meta ? { error: 'unknown field "meta": must be' } : { id: "a" }));
-    call.reply(200, [...lines, { stored: 0 }].map((line) => JSON.stringify(line)).join("\n"), "application/jsonl");
-  });
-  const warned = t.mock.method(process, "emitWarning", () => {});
-  const data = { meta: { text: '\u2028{"meta":{},' } };
-  const jobs = [{ kind: "a", data, options: { meta: { a: '"},\\\n\u2028' } } }, { kind: "b" }];
-  const kelpie = new Kelpie({ url, requestTimeout: "1m" });
-  for (let i = 0; i < 2; i++) await kelpie.enqueueMany(jobs, { idempotencyKey: "k" });
-  assert.deepEqual(
-    calls.map((call) => linesOf(call)[1].meta),
-    [{}, undefined, {}, undefined],
-  );
-  assert.deepEqual(linesOf(calls[1] as Exchange), [{ kind: "a", payload: data }, { kind: "b" }]);
-  assert.ok(calls.every(({ request }) => request.headers["idempotency-key"] === "k:0"));
-  assert.equal(warned.mock.callCount(), 1);
-});
-
 test("a repeat with other metadata splits its jobs at the same places", async (t) => {
   const sizes: number[] = [];
   const url = await serve(t, 1, (call) => {

@@ -79,14 +79,6 @@ test("an answer that hides the progress, or a retry that stops, is an error", as
   );
 });
 
-test("a node that cannot create a queue says that it is missing", async () => {
-  const old = answering(
-    [404, { type: "/problems/not-found", detail: "no such queue" }],
-    [422, { type: "/problems/bad-input", detail: 'unknown field "create"' }],
-  );
-  await assert.rejects(old.queue("mail").limit(1), /no such queue/);
-});
-
 test("wrong arguments reach no node", async () => {
   const queue = answering().queue("mail");
   for (const limit of [-1, 1.5, Number.NaN, undefined])

@@ -3,11 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { BadInput, defineJob, JobGone, type JobOptions, Kelpie, TooLarge } from "@kelpiehq/client";
+import { BadInput, defineJob, JobGone, type JobOptions, TooLarge } from "@kelpiehq/client";
 import { type DrainOptions, type RecordedJob, TestKelpie } from "@kelpiehq/client/testing";
 import { JobStopped, JobSuspended, type ResumableJob, Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
-import { serve } from "./fake-node.js";
 import { leased, Site, type Started } from "./site.js";
 
 type Handler = (job: ResumableJob) => unknown;
@@ -247,15 +246,4 @@ test("a stop ends the repeats of a save after one more try", async (t) => {
   await closed;
   assert.deepEqual(site.saves.items, []);
   assert.deepEqual(await site.settled.take(), { lease: "a", outcome: "released", interrupted: true });
-});
-
-test("a signal passes over a node that has no such route", async (t) => {
-  let taken = 0;
-  const detail = "there is no route /v1/queues/q/jobs/a/signals/b";
-  const [old] = await serve(t, 1, (call) => call.refuse(404, "not-found", { detail }));
-  const [current] = await serve(t, 1, (call) => call.reply(200, { taken: ++taken }));
-  for (let i = 0; i < 8; i++) await new Kelpie({ url: `${old},${current}` }).job("q", "a").signal("b");
-  assert.equal(taken, 8);
-  const onlyOld = new Kelpie({ url: old, retryFor: 0 }).job("q", "a").signal("b");
-  await assert.rejects(onlyOld, { name: "Unavailable", message: /release 1\.5/ });
 });

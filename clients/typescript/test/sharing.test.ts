@@ -117,19 +117,6 @@ test("jobs over the limit of the token fail after retryFor", async (t) => {
   await Promise.all(Array.from({ length: 50 }, fails));
 });
 
-test("a node that refuses the key of a line gets single calls", async (t) => {
-  const { enqueue, next, singles, finish } = await busy(t);
-  const jobs = [enqueue("a"), enqueue("b")];
-  (await next()).refuse(422, "bad-input", { detail: 'no job was stored; line 1: unknown field "idempotency_key"' });
-  await singles(2);
-  jobs.push(...["c", "d", "e"].map((data) => enqueue(data)));
-  const open: Exchange[] = [];
-  await singles(3, (call) => void open.push(call));
-  for (const call of open) call.reply(201, { id: call.json().payload });
-  assert.equal((await Promise.all(jobs)).join(""), "abcde");
-  await finish();
-});
-
 test("another queue or trace, a large job and a wait for replicas do not wait", async (t) => {
   const { enqueue, singles, finish } = await busy(t);
   const jobs = [{ queue: "other" }, { traceparent: "00-ab-cd-01" }, { waitReplicas: 1 }].map((more) =>

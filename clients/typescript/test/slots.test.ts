@@ -136,35 +136,12 @@ test("jobs that it has taken ahead go back, newest first, if they do not start",
   assert.equal(poll.json<Poll>().ahead, undefined);
 });
 
-test("it does not ask ahead if that is off, or at a node that refuses it", async (t) => {
-  const off = await Site.start(t, { concurrency: 1, ahead: false }, handleQuick);
-  const old = await Site.start(t, { concurrency: 1 }, handleQuick);
-  (await pollAhead(old)).refuse(422, "bad-input", { errors: [{ location: "body.ahead" }] });
-  for (const site of [off, old]) {
-    for (let i = 0; i < 20; i++) {
-      const { max, ahead } = await site.lease(...quickJobs(1));
-      assert.deepEqual([max, ahead], [1, undefined]);
-    }
-  }
-});
-
-test("it does not ask ahead after jobs from a node before release 1.5", async (t) => {
-  const site = await Site.start(t, { concurrency: 1 }, handleQuick);
-  for (let i = 0; i < 30; i++) {
-    const { max, ahead } = await site.lease(leased(`old${i}`, { kind: "quick" }));
+test("it does not ask ahead if that is off", async (t) => {
+  const site = await Site.start(t, { concurrency: 1, ahead: false }, handleQuick);
+  for (let i = 0; i < 20; i++) {
+    const { max, ahead } = await site.lease(...quickJobs(1));
     assert.deepEqual([max, ahead], [1, undefined]);
   }
-});
-
-test("without kinds at an old node it snoozes the jobs of other kinds", async (t) => {
-  const site = await Site.start(t, {}, (worker) => {
-    for (let i = 0; i < 100; i++) worker.handle(defineJob(`kind${i}`, { queue: "q" }), () => {});
-  });
-  const poll = await site.polls.take();
-  assert.equal(poll.json<{ kinds: string[] }>().kinds.length, 101);
-  poll.refuse(422, "bad-input", { errors: [{ location: "body.kinds" }] });
-  assert.equal((await site.deliver(leased("a", { kind: "foreign", max_attempts: 1 }))).kinds, undefined);
-  assert.equal((await site.settled.take()).outcome, "snoozed");
 });
 
 test("onError hears once of a time-out, with the place where the handler waits", async (t) => {
@@ -198,7 +175,7 @@ test("onError and the log hear of a job that a shutdown leaves dead, and of no o
   assert.deepEqual(site.logged.items, ["job a (work) is dead: it has one attempt, and the worker was shut down"]);
 });
 
-test("onError also hears of a time-out that an old node has noticed", async (t) => {
+test("onError also hears of a time-out that the node has noticed first", async (t) => {
   const errors = new Inbox<unknown>();
   const site = await Site.start(t, { onError: errors.put });
   await site.deliver(leased("a", { deadline: new Date(0) }));

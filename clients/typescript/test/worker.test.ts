@@ -173,12 +173,9 @@ test("it asks for no second suspect", async (t) => {
   assert.equal((await site.lease()).suspects, undefined);
 });
 
-test("it omits a field that an old node refuses, and ends for another refusal", async (t) => {
+test("it ends if the node refuses its poll", async (t) => {
   const site = await Site.start(t);
-  (await site.polls.take()).refuse(422, "bad-input", { errors: [{ location: "body.durable" }] });
-  const poll = await site.polls.take();
-  assert.equal(poll.json().durable, undefined);
-  poll.refuse(401, "unauthorized");
+  (await site.polls.take()).refuse(401, "unauthorized");
   await assert.rejects(site.running, { name: "Unauthorized" });
 });
 

@@ -19,7 +19,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
 from ._check import log_change
-from ._client import Backend, Client, FlowFile, segment
+from ._client import Backend, Client, segment
 from ._errors import BatchError, KelpieError, NotFound
 from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
 from ._handle import JobHandle, handle_of
@@ -300,7 +300,7 @@ class App:
         return self._start_flow(file, id, retention, traceparent or current_traceparent())
 
     def _start_flow(
-        self, file: FlowFile, id: str | None, retention: Duration | None, traceparent: str | None
+        self, file: bytes, id: str | None, retention: Duration | None, traceparent: str | None
     ) -> FlowHandle:
         flow = self.flow(str(uuid.uuid4()) if id is None else id)
         query = {"id": flow.id}
@@ -367,9 +367,9 @@ class App:
         given = {"cron": cron_text(cron), "zone": zone, "missed": missed, "overlap": overlap}
         timing = self._schedules.with_zone({k: v for k, v in given.items() if v is not None})
         body = json.loads(request.body) | timing
-        put = functools.partial(self.request, "PUT", f"/v1/schedules/{segment(name)}")
-        meta = tagged(request, ()).meta
-        self._client.fallback.call(put, body | {"meta": meta} if meta else body, body)
+        if meta := tagged(request, ()).meta:
+            body["meta"] = meta
+        self.request("PUT", f"/v1/schedules/{segment(name)}", body)
 
     def remove_schedule(self, name: str) -> None:
         """Remove a schedule, if it exists. Its jobs stay."""

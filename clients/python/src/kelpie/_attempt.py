@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import inspect
 import logging
-import re
 import threading
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
@@ -27,8 +26,6 @@ from ._trace import is_traced, parent_span
 log = logging.getLogger("kelpie")
 
 MAX_RESULT = 64 << 10
-OLD_NODE_PAUSE = 2  # seconds until a job runs again that needs a newer node
-_FLOW_JOB_ID = re.compile(r"flow:[0-9a-f]{24}:\d+:")  # a node of 1.3 names no flow in a lease
 
 
 class Outcome(NamedTuple):
@@ -126,11 +123,6 @@ def _with_hold(job: Job, outcome: Outcome) -> Outcome:
         return outcome
     hold = b',"hold_group":"%b"}' % delay_text(job._hold).encode()
     return Outcome(outcome.settlement[:-1] + hold, outcome.error)
-
-
-def without_hold(settlement: bytes) -> bytes:
-    """Return the settlement for a node of release 1.3, which refuses a hold."""
-    return re.sub(rb',"hold_group":"\d+ms"}$', b"}", settlement)
 
 
 def snoozed(delay: Duration, **more: str) -> bytes:
@@ -232,7 +224,7 @@ def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
     if inspect.iscoroutine(result):
         result.close()
         raise Discard("the handler returned a coroutine: it and its decorators must be async def")
-    if not handler.keeps_result and not job.flow and not _FLOW_JOB_ID.match(job.id):
+    if not handler.keeps_result and not job.flow:
         return COMPLETED
     text = encode_result(result)
     handler.check_result(result)

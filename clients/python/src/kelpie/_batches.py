@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from ._meta import with_meta
-from ._request import Request
+from ._request import Request, text_of
 from ._transport import BATCH_BYTES, BATCH_JOBS
 
 # A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
@@ -45,13 +45,6 @@ def parts_of(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]],
         yield batch[first:], first
 
 
-def bodies_of(jobs: list[Request[Any] | None]) -> tuple[bytes, bytes]:
-    """Return a request with metadata and without. None stands for a placeholder.
-
-    All lines get the field. Otherwise an older node would store some jobs before earlier ones.
-    """
-    plain = b"".join((job.body if job else _PLACEHOLDER) + b"\n" for job in jobs)
-    if not any(job and job.meta for job in jobs):
-        return plain, plain
-    pairs = ((job.body, job.meta) if job else (_PLACEHOLDER, {}) for job in jobs)
-    return b"".join(with_meta(*pair) + b"\n" for pair in pairs), plain
+def body_of(jobs: list[Request[Any] | None]) -> bytes:
+    """Return the lines of a request. None stands for a placeholder."""
+    return b"".join((text_of(job) if job else _PLACEHOLDER) + b"\n" for job in jobs)

@@ -10,10 +10,10 @@ import os
 import time
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
 
-from ._batches import bodies_of, parts_of
+from ._batches import body_of, parts_of
 from ._codec import encode
 from ._errors import (
     APIError,
@@ -29,7 +29,6 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
-from ._meta import Fallback, refuses_meta
 from ._request import Request, duration_text, text_of
 from ._sharing import Sharing
 from ._stops import Stops
@@ -57,12 +56,6 @@ _LAST_TRY = 1.0  # seconds for a save of a handler that must end
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
 
 
-class FlowFile(NamedTuple):
-    text: bytes
-    without_meta: bytes
-    """The same object, if no step has metadata."""
-
-
 class Backend(Protocol):
     """Where the calls of an App go: to the nodes, or to the test helper."""
 
@@ -88,9 +81,7 @@ class Backend(Protocol):
 
     def request(self, method: str, path: str, body: Any) -> Any: ...
 
-    def start_flow(
-        self, file: FlowFile, query: dict[str, str], traceparent: str | None
-    ) -> None: ...
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None: ...
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
 
@@ -109,7 +100,6 @@ def flow_path(id: str) -> str:
 class Client:
     def __init__(self, settings: Settings) -> None:
         self.transport = Transport(settings)
-        self.fallback = Fallback()
         self._timeout = settings.request_timeout
         self._sharing = Sharing(self.transport)
         self._silence = (-math.inf, "")  # when a call last gave up without an answer, and why
@@ -186,11 +176,7 @@ class Client:
         path, headers = f"/v1/queues/{job.queue}/jobs", _headers(key, job)
 
         def send(node: Node) -> Record:
-            return self.fallback.call(
-                lambda body: node.send("POST", path, body, self._timeout, headers=headers),
-                text_of(job),
-                job.body,
-            ).json(dict)
+            return node.send("POST", path, text_of(job), self._timeout, headers=headers).json(dict)
 
         try:
             return self._call(send, failures, key, deadline=deadline)
@@ -222,23 +208,18 @@ class Client:
         if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
             stops.fail(jobs[0], _too_large(jobs[0]))
             return [_too_large(jobs[0])]
-        bodies = bodies_of([*[None] * skip, *(None if stops.check(job) else job for job in jobs)])
+        body = body_of([*[None] * skip, *(None if stops.check(job) else job for job in jobs)])
         headers = _headers(f"{key}/{offset}" if offset else key, jobs[0])
         headers["Accept"] = headers["Content-Type"] = "application/jsonl"
         failures: list[NodeFailure] = []
 
-        def post(node: Node, body: bytes) -> list[Record]:
+        def send(node: Node) -> list[Record]:
             lines = node.send("POST", "/v1/jobs", body, self._timeout, headers=headers).lines()
             totals = lines.pop() if lines and isinstance(lines[-1], dict) else {}
             if "stored" not in totals or "error" in totals or len(lines) != skip + len(jobs):
                 cause = totals.get("error", "the answer was cut")
                 raise NodeFailure(f"{node.address}: {cause}", applied=True)
-            if not totals["stored"] and refuses_meta(error := lines[0].get("error", "")):
-                raise BadInput(error, 422)  # the node had begun its answer
             return lines[skip:]
-
-        def send(node: Node) -> list[Record]:
-            return self.fallback.call(lambda body: post(node, body), *bodies)
 
         try:
             lines = self._call(send, failures, key)
@@ -365,13 +346,7 @@ class Client:
         failures: list[NodeFailure] = []
 
         def send(node: Node) -> None:
-            try:
-                node.send("POST", path, value, self._timeout).json(dict)
-            except NotFound as error:
-                if "there is no route" not in error.detail:
-                    raise
-                cause = f"{node.address}: a node before release 1.5 takes no signals"
-                raise NodeFailure(cause, applied=False, status=404) from None
+            node.send("POST", path, value, self._timeout).json(dict)
 
         try:
             with _gone_if_not_found():
@@ -383,19 +358,16 @@ class Client:
                 ) from None
             raise
 
-    def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
         """The query has an id, so a repeat starts no second flow."""
-        path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file.text) / _FLOW_RATE
+        path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file) / _FLOW_RATE
         headers = {"Content-Type": "application/jsonl"}
         if traceparent:
             headers["traceparent"] = traceparent
         failures: list[NodeFailure] = []
 
         def send(node: Node) -> None:
-            flow = self.fallback.call(
-                lambda body: node.send("POST", path, body, timeout, headers=headers).json(dict),
-                *file,
-            )
+            flow = node.send("POST", path, file, timeout, headers=headers).json(dict)
             for text in flow.get("warnings", []):
                 warnings.warn(f"kelpie: {text}", RuntimeWarning, stacklevel=1)
 
@@ -438,7 +410,7 @@ class Client:
                 return record
             except (BadInput, TooLarge):
                 raise
-            except APIError as error:  # a node before release 1.5, or one that lacks the token
+            except APIError as error:  # another node may know the token
                 refusal = error
             except NodeFailure as failure:
                 failures.append(failure)
@@ -455,13 +427,7 @@ class Client:
         wait = 60 if "wait=" in path else 0
 
         def send(node: Node) -> Any:
-            try:
-                answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
-            except NotFound as error:
-                if not path.startswith("/v1/apps/") or "there is no route" not in error.detail:
-                    raise
-                cause = f"{node.address}: a node before release 1.5 syncs no schedules"
-                raise NodeFailure(cause, applied=False, status=404) from None
+            answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
             if answer.status == 204:
                 return None
             if answer.media == "application/json":

@@ -45,7 +45,7 @@ class StepInfo:
     completed: int
     failed: int
     waits_for: str
-    """Names the older nodes that hold the step up."""
+    """Always empty."""
     held: int = 0
     """Those of the failed jobs that wait behind a dead strict job of this flow."""
     skipped: int = 0

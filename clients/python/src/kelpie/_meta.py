@@ -1,23 +1,16 @@
-"""The metadata of a job: its limits, its place in a request, and nodes that refuse it."""
+"""The metadata of a job: its limits, and its place in a request."""
 
 from __future__ import annotations
 
-import logging
 import re
-from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from collections.abc import Mapping
+from typing import Any
 
 from ._codec import encode
-from ._errors import BadInput
-
-T = TypeVar("T")
-
-log = logging.getLogger("kelpie")
 
 _MAX_PAIRS, _MAX_VALUE, _MAX_BYTES = 16, 256, 512
 _KEY = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _FORBIDDEN = re.compile("[\0\ud800-\udfff]")
-_REFUSAL = re.compile(r'unknown field "meta"|^meta: unknown field')
 
 
 def check_meta(meta: Mapping[str, Any]) -> None:
@@ -43,30 +36,3 @@ def check_meta(meta: Mapping[str, Any]) -> None:
 def with_meta(text: bytes, meta: Mapping[str, Any]) -> bytes:
     """Add the field to a JSON object that has other fields."""
     return b'%b,"meta":%b}' % (text[:-1], encode(meta))
-
-
-def refuses_meta(message: str) -> bool:
-    """Whether an error is that of a node before release 1.5."""
-    return bool(_REFUSAL.search(message))
-
-
-class Fallback:
-    """Sends a call again without metadata if a node does not know it, and warns once.
-
-    It remembers no node, so the first call after an upgrade has metadata.
-    """
-
-    def __init__(self) -> None:
-        self._has_warned = False
-
-    def call(self, send: Callable[[Any], T], body: object, without_meta: object) -> T:
-        try:
-            return send(body)
-        except BadInput as error:
-            if body is without_meta or not refuses_meta(error.detail):
-                raise
-        answer = send(without_meta)
-        if not self._has_warned:
-            self._has_warned = True
-            log.warning("a node before release 1.5 refuses metadata: it stores jobs without it")
-        return answer

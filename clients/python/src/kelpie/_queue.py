@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._client import Backend, Record
-from ._errors import Conflict, NotFound, OutcomeUnknown
+from ._errors import Conflict, OutcomeUnknown
 from ._request import check_name
 from ._threads import in_thread
 
@@ -72,10 +72,7 @@ class QueueHandle:
 
     def limit(self, active: int) -> None:
         """Let so many jobs run at a time, over all workers. 0 is no limit. It creates the queue."""
-        try:
-            self._change(limit=active)
-        except NotFound:  # a node of release 1.4 refuses the field, also if the queue exists
-            self._change(limit=active, create=True)
+        self._change(limit=active, create=True)
 
     async def alimit(self, active: int) -> None:
         """Like `limit`, for asyncio."""

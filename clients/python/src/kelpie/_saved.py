@@ -12,11 +12,11 @@ import threading
 from collections.abc import Callable
 from typing import Any, NoReturn, TypeAlias
 
-from ._attempt import OLD_NODE_PAUSE, RELEASED, snoozed
+from ._attempt import RELEASED, snoozed
 from ._check import warn, warning_of
 from ._codec import decoder, encode
 from ._ending import leave
-from ._errors import APIError, BadInput, DecodeError, NotFound, TooLarge, Unavailable
+from ._errors import APIError, BadInput, DecodeError, TooLarge, Unavailable
 from ._job import Discard, Job, Stopped, await_stop
 from ._request import check_name
 from ._transport import pause_after
@@ -35,6 +35,7 @@ MAX_NAMES = 200
 MISSING: Any = object()
 _NULL = b"null"
 _UNSTORED = "kelpie.unstored"  # lists each `once` that has stored null in place of its result
+_REFUSED_PAUSE = 2  # seconds until a job runs again whose values no node serves
 
 
 class Saved:
@@ -243,9 +244,10 @@ class Saved:
     def _snooze(self, error: APIError) -> NoReturn:
         self._job.check()
         if take_turn("no values"):
-            why = "this needs a node of release 1.5" if isinstance(error, NotFound) else error
-            log.warning("job %s is snoozed, since no node serves its values: %s", self._job.id, why)
-        leave(self._job, snoozed(OLD_NODE_PAUSE), "no node serves the values of the job")
+            log.warning(
+                "job %s is snoozed, since no node serves its values: %s", self._job.id, error
+            )
+        leave(self._job, snoozed(_REFUSED_PAUSE), "no node serves the values of the job")
 
 
 def _check_name(name: str) -> None:

@@ -8,7 +8,6 @@ Only after a 429 do the jobs stay together, since more requests would make that 
 
 from __future__ import annotations
 
-import math
 import os
 import threading
 import time
@@ -28,7 +27,6 @@ _Line: TypeAlias = tuple[str, str | None]  # a queue, and the traceparent of the
 
 _ALONE = 2
 _MAX_SHARED = 64 << 10  # bytes of a job; a larger one would only delay the others
-_OLD_FOR = 60  # seconds; the node may have been upgraded by then
 
 
 class _Call(NamedTuple):
@@ -47,7 +45,6 @@ class Sharing:
         self._joining: set[int] = set()  # threads that may hold the lock
         self._lock = threading.Lock()
         self._lines: dict[_Line, deque[_Call]] = {}  # each has a sender
-        self._old_until: dict[Node, float] = {}
 
     def enter(
         self, caller: object, job: Request[Any], key: str, deadline: float
@@ -56,7 +53,7 @@ class Sharing:
         self._callers.add(caller)
         if len(self._callers) <= _ALONE or len(job.body) > _MAX_SHARED:
             return None
-        if b'"wait_replicas":' in job.body or self._is_old(self._transport.current()):
+        if b'"wait_replicas":' in job.body:
             return None
         if (thread := threading.get_ident()) in self._joining:  # a signal handler enqueues
             return None
@@ -81,9 +78,6 @@ class Sharing:
                 self._lines[line] = waiting
             waiting.append(call)
         return True
-
-    def _is_old(self, node: Node) -> bool:
-        return time.monotonic() < self._old_until.get(node, -math.inf)
 
     def _send_next(self, line: _Line, waiting: deque[_Call]) -> None:
         with self._lock:
@@ -134,10 +128,8 @@ class Sharing:
         except NodeFailure as failure:
             self._transport.leave(node)
             return [[failure] for _ in calls], False
-        except APIError as error:  # no job was stored
-            if "idempotency_key" in error.detail:  # a node before release 1.5
-                self._old_until[node] = time.monotonic() + _OLD_FOR
-            return [[] for _ in calls], not self._is_old(node)
+        except APIError:  # no job was stored
+            return [[] for _ in calls], True
         tries = [_try_of(node, line) for line in lines[: len(calls)]]
         return tries + [[] for _ in calls[len(lines) :]], True  # the node has not read the rest
 

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from ._check import log_change
-from ._client import FlowFile
 from ._codec import encode
 from ._meta import with_meta
 from ._request import (
@@ -119,7 +118,7 @@ def step_names(names: Names) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
-def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> FlowFile:
+def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> bytes:
     parts: dict[str, Step] = {}
     for step in steps:
         if not isinstance(step, Step):
@@ -129,10 +128,7 @@ def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> FlowFile:
         parts[step.name] = step
     if not parts:
         raise ValueError("a flow needs a step")
-    plain = [step.lines for step in parts.values()]
-    full = [_with_meta(step, hooks) for step in parts.values()]
-    text = b"\n".join([*plain, b""])
-    return FlowFile(text if full == plain else b"\n".join([*full, b""]), text)
+    return b"".join(_with_meta(step, hooks) + b"\n" for step in parts.values())
 
 
 def _with_meta(step: Step, hooks: Sequence[EnqueueHook]) -> bytes:

@@ -53,6 +53,7 @@ interface Settlement {
 
 const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|signals\/[^/]+))?)?$/;
 const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
+const defaultAttempts = 3;
 const usualTimeout = 30 * 60_000;
 
 /** Only the options of drain move a job, and they do so after a save or once. */
@@ -231,7 +232,7 @@ export class Memory {
       queue: job.queue,
       kind: job.kind,
       attempt: job.errors.length + 1,
-      max_attempts: maxAttemptsOf(job),
+      max_attempts: maxAttemptsOf(job, handlers),
       due_at: new Date().toISOString(),
       deadline: new Date(Date.now() + usualTimeout).toISOString(),
       lease: inFlow?.leased.lease ?? "",
@@ -245,7 +246,8 @@ export class Memory {
       ...(step && { flow: "test", step: step.name, inputs: Boolean(step.inputs), adds_to: [step.addsTo ?? []].flat() }),
     } as LeasedJob;
     const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
-    return new Attempt(handlers.definitions.apply(leased), { ...io, readInputs, timing, warn });
+    handlers.definitions.check(leased);
+    return new Attempt(leased, { ...io, readInputs, timing, warn });
   }
 
   /** Returns the attempts that start together. Only the last one counts. */
@@ -279,12 +281,14 @@ export class Memory {
     if (outcome === "completed") Object.assign(job, { state: "completed", result });
     else if (signal) openWait(entry, signal);
     else if (outcome === "snoozed") job.state = "delayed";
-    else job.state = outcome === "dead" || job.errors.length >= maxAttemptsOf(job) ? "dead" : "waiting";
+    else job.state = outcome === "dead" || job.errors.length >= attempt.maxAttempts ? "dead" : "waiting";
   }
 }
 
-function maxAttemptsOf(job: RecordedJob): number {
-  return Number(job.fields.max_attempts ?? 3);
+/** As at a node, a definition with one attempt replaces the default attempts. */
+function maxAttemptsOf(job: RecordedJob, { definitions }: Handlers): number {
+  const attempts = Number(job.fields.max_attempts ?? defaultAttempts);
+  return attempts === defaultAttempts && definitions.once.includes(job.kind) ? 1 : attempts;
 }
 
 /** A stale attempt has read its values before it lost the job. It learns of the loss at its first save. */

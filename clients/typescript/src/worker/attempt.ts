@@ -104,10 +104,6 @@ export class Attempt implements ResumableJob {
     return this.#leased.lease;
   }
 
-  get isLimited(): boolean {
-    return this.#leased.limited === true;
-  }
-
   /** Of its group, in whole milliseconds. */
   get hold(): number {
     return this.#hold;
@@ -118,9 +114,9 @@ export class Attempt implements ResumableJob {
     return this.#added?.entries;
   }
 
-  /** A flow keeps each result. A lease from a node of release 1.3 names no flow, but has the id. */
+  /** A flow keeps each result. */
   get isInFlow(): boolean {
-    return this.flow !== undefined || (this.id.startsWith("flow:") && /^flow:[0-9a-f]{24}:\d+:/.test(this.id));
+    return this.flow !== undefined;
   }
 
   get hasBinaryPayload(): boolean {
@@ -132,8 +128,7 @@ export class Attempt implements ResumableJob {
   }
 
   get deadline(): Date {
-    const timeout = timeoutOf(this.#leased);
-    return new Date(timeout === undefined ? this.#leased.deadline : this.#startedAt + timeout);
+    return new Date(this.#startedAt + timeoutOf(this.#leased));
   }
 
   get times(): Pick<Timing, "age" | "timeout"> {

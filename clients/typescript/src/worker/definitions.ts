@@ -2,17 +2,9 @@ import { type JobOptions, jobFields } from "../options.js";
 import type { LeasedJob } from "./protocol.js";
 import type { Logger } from "./settings.js";
 
-const defaultAttempts = 3;
 const defaults = { timeout: "1800000ms", backoff: "quadratic", backoff_base: "1000ms", backoff_max: "86400000ms" };
 
-/** Gives a job with the default attempts only one, if its kind is among these. */
-export function limitAttempts(job: LeasedJob, once: string[]): void {
-  if (job.max_attempts !== defaultAttempts || !once.includes(job.kind)) return;
-  job.max_attempts = 1;
-  job.limited = true;
-}
-
-/** Holds jobs against the options of their definitions. A job keeps its own: only one attempt replaces the default. */
+/** Holds jobs against the options of their definitions. A job keeps its own. */
 export class Definitions {
   /** The kinds with one attempt. */
   readonly once: string[] = [];
@@ -29,11 +21,10 @@ export class Definitions {
     if (defined.length > 0) this.#unwarned.set(kind, defined);
   }
 
-  /** Limits the attempts if the node has not, as before release 1.5. It warns once for each kind. */
-  apply(job: LeasedJob): LeasedJob {
-    limitAttempts(job, this.once);
+  /** Warns once for each kind whose jobs have other options. The jobs of a TestKelpie have only their attempts. */
+  check(job: LeasedJob): void {
     const defined = this.#unwarned.get(job.kind);
-    if (!defined) return job;
+    if (!defined) return;
     const { kind, id, max_attempts, options } = job;
     const actual: Record<string, unknown> = { max_attempts, ...(options && defaults), ...options };
     const differences = defined
@@ -46,6 +37,5 @@ export class Definitions {
         `the definition of kind ${kind} differs from job ${id}, which keeps its options: ${differences}`,
       );
     }
-    return job;
   }
 }

@@ -8,7 +8,7 @@ import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads, isCrash } from "./handler-threads.js";
 import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
-import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
+import { completed, headline, interrupted, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
 import { JobSuspended } from "./saved.js";
@@ -127,7 +127,7 @@ export class Handlers {
     if (job.attempt >= job.maxAttempts) this.#logger.error(`job ${job.id} (${job.kind}) is dead: ${error.stack}`);
     if (job.attempt < job.maxAttempts || this.#onError) void this.report(error, job);
     else this.#track(error, job);
-    return thrown(job, error);
+    return thrown(error);
   }
 
   /** Tells the log and the hook that a stop has cost a job its only attempt. */
@@ -140,8 +140,7 @@ export class Handlers {
   /** programs.ts looks for this name in stacks. A minifier would change one that begins with #. */
   private async runKelpieHandler(job: Attempt): Promise<Outcome> {
     const route = this.#routes.get(job.kind);
-    if (!route) return thrown(job, new Snooze(unknownKindPause));
-    if (job.isLimited && job.attempt > 1) return repeated;
+    if (!route) return thrown(new Snooze(unknownKindPause));
     try {
       const { definition, handler } = route;
       if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
@@ -158,7 +157,7 @@ export class Handlers {
       }
       const isFinal = this.#isFinal(route, error, job);
       if (!(error instanceof Snooze)) void this.report(error, job, isFinal);
-      return thrown(job, error, isFinal);
+      return thrown(error, isFinal);
     }
   }
 
@@ -208,7 +207,7 @@ export class Handlers {
     this.#track(error, job);
     if (!this.#onError) {
       const why = error instanceof BadPayload ? "its payload does not fit" : headline(error);
-      const end = isFinal || job.isLimited || job.attempt >= job.maxAttempts ? ", and is dead" : "";
+      const end = isFinal || job.attempt >= job.maxAttempts ? ", and is dead" : "";
       const attempt = `attempt ${job.attempt} of ${job.maxAttempts}${end}`;
       this.#logger.warn(`job ${job.id} (${job.kind}) failed in ${attempt}: ${why}`);
       return;

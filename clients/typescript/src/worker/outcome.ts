@@ -20,9 +20,8 @@ export const done: Outcome = '"outcome":"completed"';
 export const released: Outcome = '"outcome":"released"';
 /** The handler had started, and its worker stops. */
 export const releasedAtStop: Outcome = `${released},"interrupted":true`;
-/** No node can give the job its saved values, or open its wait. */
+/** The nodes refuse to give the job its saved values. */
 export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
-export const repeated: Outcome = '"outcome":"dead","error":"may run only once, and a worker had it before"';
 
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
 export function resultText(result: unknown): string | undefined {
@@ -44,22 +43,18 @@ export function completed(result: unknown): Outcome {
 }
 
 /** What an outcome needs to know of its job. Both threads make outcomes. */
-export type Terms = Pick<Attempt, "isLimited" | "maxAttempts">;
+export type Terms = Pick<Attempt, "maxAttempts">;
 
-export function thrown(job: Terms, error: unknown, isFinal = error instanceof Discard): Outcome {
+export function thrown(error: unknown, isFinal = error instanceof Discard): Outcome {
   if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
   const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
-  return outcome({ outcome: isFinal ? "dead" : failed(job), error: describe(error), after });
+  return outcome({ outcome: isFinal ? "dead" : "failed", error: describe(error), after });
 }
 
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */
 export function interrupted(job: Terms, { reason, message }: Pick<JobStopped, "reason" | "message">): Outcome {
-  if (job.maxAttempts === 1) return outcome({ outcome: failed(job), error: message });
+  if (job.maxAttempts === 1) return outcome({ outcome: "failed", error: message });
   return reason === "shutdown" ? releasedAtStop : released;
-}
-
-function failed({ isLimited }: Terms): string {
-  return isLimited ? "dead" : "failed";
 }
 
 export function withAdded({ added }: Attempt, fields: Outcome): Outcome {

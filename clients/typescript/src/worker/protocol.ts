@@ -58,8 +58,6 @@ export interface LeasedJob {
   kind: string;
   attempt: number;
   max_attempts: number;
-  /** The worker has set `max_attempts` to 1, and the node does not know. */
-  limited?: boolean;
   options?: Record<string, string>;
   due_at: string;
   deadline: string;
@@ -139,7 +137,7 @@ export const stopGrace = 1000;
 
 const defaultTimeout = 1_800_000;
 
-/** In milliseconds. Nodes before release 1.5 do not tell it. */
-export function timeoutOf({ options }: LeasedJob): number | undefined {
-  return options && (options.timeout ? Number.parseInt(options.timeout, 10) : defaultTimeout);
+/** In milliseconds. */
+export function timeoutOf({ options }: LeasedJob): number {
+  return options?.timeout ? Number.parseInt(options.timeout, 10) : defaultTimeout;
 }

@@ -2,7 +2,7 @@
 
 import { BadInput, TooLarge } from "../errors.js";
 import { parseJson } from "../json.js";
-import { failed, lacksRoute, type Nodes, Tries } from "../nodes.js";
+import { failed, type Nodes, Tries } from "../nodes.js";
 import type { Attempt, JobIo } from "./attempt.js";
 import type { StopReason } from "./job.js";
 import { postponed } from "./outcome.js";
@@ -37,14 +37,13 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
   };
 
   async function ask(job: Attempt, body: string): Promise<Reply | typeof failed> {
-    const call = { method: "POST", path: "/v1/lease/saved", body, askAll: true, isOld: lacksRoute, read };
+    const call = { method: "POST", path: "/v1/lease/saved", body, askAll: true, read };
     for (const tries = new Tries(); ; await tries.pause(job.signal).catch(() => {})) {
       const isLast = job.stopped !== undefined;
       if (isLast) tries.deadline = performance.now() + lastTry;
       const reply = await nodes.round(call, tries);
       if (reply !== failed || isLast) return reply;
       warn(job, tries.describe());
-      if (tries.metOld) return failed;
     }
   }
 

@@ -54,7 +54,10 @@ export class Session {
     this.#lanes = lanes;
     this.#requestTimeout = connection.requestTimeout;
     this.#slots = new Slots(handlers, settings, {
-      attempt: (job) => new Attempt(handlers.definitions.apply(job), io),
+      attempt: (job) => {
+        handlers.definitions.check(job);
+        return new Attempt(job, io);
+      },
       settle: (lease, outcome) => this.#link.send({ type: "settle", lease, outcome }),
       changed: (lane) => this.#changed(lane),
     });

@@ -90,7 +90,7 @@ export class Slots {
     const began = performance.now();
     noteStart();
     void this.#handlers.run(job).then((outcome) => {
-      if (leased.options) lane.ahead.ran(performance.now() - began); // a node before release 1.5 gives nothing ahead
+      lane.ahead.ran(performance.now() - began);
       if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
       noteReturn(job);
       this.#free(slot, outcome);
@@ -198,7 +198,7 @@ function isDeadByStop(job: Attempt, outcome: Outcome | undefined): boolean {
   return outcome === interrupted(job, job.stopped);
 }
 
-/** A node before release 1.5 keeps the time itself, and only says that the lease is lost. */
+/** The node keeps the time too, and then only says that the lease is lost. */
 function isOver(job: Attempt): boolean {
   return Date.parse(job.leased.deadline) <= Date.now();
 }

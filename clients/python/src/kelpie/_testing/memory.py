@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from .._client import ENDED, FlowFile, Record
+from .._client import ENDED, Record
 from .._codec import parse_time
 from .._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError
 from .._request import Request
@@ -129,10 +129,10 @@ class Memory:
         else:
             raise KelpieError(f"{method} {path} needs a node: test it with kelpie.testing.Jobs")
 
-    def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
         if query["id"] in self._recorder.flows:
             raise FlowExists(f"flow {query['id']} exists", 409)
-        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.text.splitlines()]
+        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.splitlines()]
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
         raise KelpieError(f"flow {id} runs only on a node: test it with kelpie.testing.Jobs")

@@ -69,7 +69,7 @@ class Server:
                 self.stop()
                 log.seek(0)
                 cause = log.read()[-2000:].decode(errors="replace").strip()
-                message = f"{binary} dev did not start; it must be release 1.5 or later: {cause}"
+                message = f"{binary} dev did not start: {cause}"
                 raise KelpieError(message) from None
         atexit.register(self.stop)
 

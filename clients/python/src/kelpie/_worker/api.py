@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from .._codec import encode
 from .._digits import parse_records
-from .._errors import APIError, BadInput, DecodeError
+from .._errors import APIError, DecodeError
 from .._transport import (
     MAX_BODY,
     REDIS_AWAY,
@@ -30,13 +30,6 @@ T = TypeVar("T")
 
 log = logging.getLogger("kelpie")
 
-_NEWER_FIELDS = ("durable", "suspects", "once", "ahead")  # release 1.4 knows the first two
-_OLD_MAX_KINDS = 100  # before release 1.5
-_OMIT_FOR = 60  # seconds; the node may have been upgraded by then
-_WITHOUT_ONCE = (
-    "%s is of an earlier release: after a crash it repeats jobs with the default attempts,"
-    " also if their task has one attempt"
-)
 _WARN_EVERY = 10
 _STUCK_AFTER = 60  # seconds beyond the time-outs of a call
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
@@ -45,10 +38,9 @@ _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 class NoNode(Exception):
     """No node has accepted the call, but a repeat after `pause` can succeed."""
 
-    def __init__(self, pause: float, is_refused: bool = False) -> None:
+    def __init__(self, pause: float) -> None:
         super().__init__(pause)
         self.pause = pause
-        self.is_refused = is_refused  # by some nodes as bad input, and the others are away
 
 
 class Polled(NamedTuple):
@@ -66,8 +58,7 @@ class LeaseAPI:
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False
-        self._omitted: dict[Node, tuple[list[str], float]] = {}  # only polls use it
-        self._may_wait_at: list[Node] | None = None  # the same; None before the first poll
+        self._may_wait_at: list[Node] | None = None  # None before the first poll
         self._warned_at = -math.inf
         self._calls: dict[int, float] = {}  # when each thread began its call to a node
         self.trouble = "no node has answered yet"
@@ -84,31 +75,15 @@ class LeaseAPI:
         """
 
         def send(node: Node) -> Polled:
-            omitted, until = self._omitted.get(node, ([], 0))
-            omitted = omitted if time.monotonic() < until else []
-            body = {name: value for name, value in request.items() if name not in omitted}
-            if "ahead" in omitted:
-                body["max"] -= request.get("ahead", 0)
-            if interrupt.event.is_set() or body.get("max") == 0:
+            if interrupt.event.is_set():
                 return Polled([])
-            hold = wait
+            hold, body = wait, dict(request)
             if self._may_wait_at is not None and node not in self._may_wait_at:
                 hold, body["wait"] = 0, "0s"
             try:
                 answer = node.send(
                     "POST", "/v1/lease", encode(body), self._timeout, wait=hold, interrupt=interrupt
                 )
-            except BadInput as error:
-                wrong = {fault.get("location") for fault in error.problem.get("errors", ())}
-                refused = [f for f in _NEWER_FIELDS if f in body and f"body.{f}" in wrong]
-                if "body.kinds" in wrong and len(body.get("kinds", ())) > _OLD_MAX_KINDS:
-                    refused.append("kinds")
-                if not refused:
-                    raise
-                if "once" in refused and node not in self._omitted:
-                    log.warning(_WITHOUT_ONCE, node.address)
-                self._omitted[node] = omitted + refused, time.monotonic() + _OMIT_FOR
-                return send(node)
             except NodeFailure:
                 if interrupt.event.is_set():
                     return Polled([])
@@ -178,7 +153,7 @@ class LeaseAPI:
             self._warned_at = time.monotonic()
             log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))
         pause = max(began + pause_after(failures) - time.monotonic(), 0)
-        raise NoNode(pause, any(isinstance(f, BadInput) for f in failures))
+        raise NoNode(pause)
 
 
 def _statuses(node: Node, path: str, entries: list[bytes], timeout: float) -> list[str]:

@@ -20,31 +20,25 @@ _COMPARED = ("max_attempts", *_DEFAULTS)
 
 
 class Definitions:
-    """A job keeps its options. Only one attempt replaces the default attempts."""
+    """Warns once for each kind whose jobs have other options than its task."""
 
     def __init__(self, handlers: Mapping[str, Handler]) -> None:
-        self._handlers = handlers
         self._unwarned = {
             kind: defined
             for kind, handler in handlers.items()
             if (defined := {k: v for k, v in handler.fields.items() if k in _COMPARED})
         }
 
-    def apply(self, job: dict[str, Any]) -> None:
-        handler = self._handlers.get(job["kind"])
-        if handler and handler.attempts_of(job["max_attempts"]) != job["max_attempts"]:
-            job["max_attempts"], job["limited"] = 1, True  # a node before release 1.5 has not
+    def check(self, job: dict[str, Any]) -> None:
         if defined := self._unwarned.get(job["kind"]):
             self._compare(job, defined)
 
     def _compare(self, job: dict[str, Any], defined: dict[str, Any]) -> None:
-        actual = {"max_attempts": job["max_attempts"]}
-        if "options" in job:  # since release 1.5
-            actual |= _DEFAULTS | job["options"]
+        actual = {"max_attempts": job["max_attempts"], **_DEFAULTS, **job["options"]}
         differences = [
             f"{name} {actual[name]}, defined as {value}"
             for name, value in defined.items()
-            if actual.get(name, value) != value
+            if actual[name] != value
         ]
         if differences:
             del self._unwarned[job["kind"]]

@@ -13,7 +13,6 @@ from .protocol import Failure
 log = logging.getLogger("kelpie")
 
 CRASHED = b'{"outcome":"crashed"'
-REPEAT = b'{"outcome":"dead","error":"may run only once, and a worker had it before"}'
 BEHIND_OLDER = b'{"outcome":"snoozed","after":"1000ms"}'  # a release would come back at once
 TIME_IS_OVER = "the time for this attempt is over"
 WORKER_STOPS = "the worker stops"

@@ -58,13 +58,10 @@ class Lease:
         # Two jobs with the same key must not run side by side.
         self.key = (self.queue, "", job["group"]) if "order" in job else (self.queue, self.id, "")
         self.once: bool = job["max_attempts"] == 1
-        self.is_limited: bool = "limited" in job  # to one attempt, and its node does not know
         self.is_ahead = is_ahead
         self.start_by = now + (_START_AHEAD_WITHIN if is_ahead else START_WITHIN)
         self.renewed_at = now
-        options = job.get("options")
-        self.has_old_node = options is None  # before release 1.5; only the node knows the timeout
-        self.timeout = math.inf if options is None else timeout_of(options)
+        self.timeout = timeout_of(job["options"])
         try:
             self.job = marshal.dumps(job)
         except ValueError:  # the payload is nested too deeply

@@ -19,7 +19,6 @@ log = logging.getLogger("kelpie")
 
 MAX_BATCH = 100  # jobs of a poll, and entries of a heartbeat or a settlement
 _MAX_UNSETTLED = 3 * MAX_BATCH  # with so many outcomes that no node has accepted, polls pause
-_FAILED = b'{"outcome":"failed"'
 _MARK_DELAY = 0.01  # far more than a write to shared memory needs to reach another core
 _OUTCOME_DELAY = 0.1  # an outcome that takes longer is held up by another handler
 _CLEAN_UP = 0.25  # how long the report of a time-out waits for the handler to end
@@ -110,9 +109,7 @@ class Ledger:
                 for older in waiting.get(lease.key), self._running.get(lease.key):
                     if older and older.id == lease.id:
                         self._lose(older, now)
-                if lease.is_limited and job["attempt"] > 1:
-                    self._settle(lease, endings.REPEAT)
-                elif self._draining:
+                if self._draining:
                     self._settle(lease, RELEASED)
                 else:
                     self._waiting.append(lease)
@@ -366,7 +363,6 @@ class Ledger:
             settlement, failure = endings.timed_out(lease)
         elif crash:
             settlement, failure = endings.crashed(lease, crash)
-            lease.lost |= lease.has_old_node  # which sees the crash when the lease ends
         elif not settlement:
             settlement, failure = endings.interrupted(lease)
         self._settle(lease, settlement)
@@ -374,8 +370,6 @@ class Ledger:
             self._hook_calls.append(lease.for_hooks(failure))
 
     def _settle(self, lease: Lease, settlement: bytes) -> None:
-        if lease.is_limited and settlement.startswith(_FAILED):
-            settlement = b'{"outcome":"dead"' + settlement.removeprefix(_FAILED)
         lease.settlement = settlement
         if lease.lost:
             self._forget(lease)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import threading
 import time
@@ -10,7 +9,7 @@ from collections.abc import Callable
 from json.encoder import encode_basestring_ascii
 from typing import Any
 
-from .._attempt import OLD_NODE_PAUSE, RELEASED, STOPPED, without_hold
+from .._attempt import RELEASED, STOPPED
 from .._codec import encode
 from .._errors import APIError, BadInput, TooLarge
 from .._request import duration_text
@@ -18,7 +17,6 @@ from .._transport import Interrupt
 from .api import LeaseAPI, NoNode, Polled, batches
 from .burst import Burst
 from .definitions import Definitions
-from .endings import CRASHED
 from .lease import Lease
 from .ledger import Ledger, Room
 from .threads import guarded_thread
@@ -111,10 +109,10 @@ class Loops:
             jobs, now = polled.jobs, time.monotonic()
             self._has_backlog = len(jobs) >= max(room.free, 1)
             for job in jobs:
-                self._definitions.apply(job)
+                self._definitions.check(job)
             if jobs:
                 self._ledger.add(jobs, now, room.free)
-                ahead = self._ahead and "options" in jobs[0]  # since release 1.5
+                ahead = self._ahead
             # A poll without a free slot pays off only while the nodes give jobs ahead. Some queues
             # never do, so they need a free slot now and then.
             asked_free_at = now if room.free else asked_free_at
@@ -196,26 +194,14 @@ class Loops:
     def _settle(self, batch: list[tuple[Lease, bytes]], *, is_last_try: bool = False) -> None:
         try:
             statuses = self._api.settle([text for _, text in batch])
-        except NoNode as failure:
-            if not failure.is_refused or not self._settle_before_saving(batch):
-                raise
-            return
         except (BadInput, TooLarge) as error:  # one entry spoils a call, or a proxy has a limit
-            if isinstance(error, BadInput) and self._settle_before_saving(batch):
-                return
             if len(batch) > 1:
                 self._settle(batch[: len(batch) // 2])
                 self._settle(batch[len(batch) // 2 :])
                 return
-            lease, text = batch[0]
-            if (plain := without_hold(text)) != text:
-                self._settle([(lease, plain)])
-                return
-            # A node before release 1.5 refuses a crash. It sees one when the lease ends.
-            is_crash = bool(lease.settlement and lease.settlement.startswith(CRASHED))
-            if not is_crash:
-                log.error("the nodes refuse the outcome of job %s: %s", lease.id, error)
-            if not is_crash and not is_last_try:
+            lease = batch[0][0]
+            log.error("the nodes refuse the outcome of job %s: %s", lease.id, error)
+            if not is_last_try:
                 lease.settlement = encode({"outcome": "dead", "error": f"refused: {error}"})
                 self._settle([(lease, _entry(lease))], is_last_try=True)
                 return
@@ -227,29 +213,7 @@ class Loops:
                     log.info("job %s was settled before, or its lease is lost", lease.id)
         self._ledger.forget(lease for lease, _ in batch)
 
-    def _settle_before_saving(self, batch: list[tuple[Lease, bytes]]) -> bool:
-        """Send a batch as a node of release 1.4 takes it. Return False if that changes nothing."""
-        older = [(lease, _before_saving(text)) for lease, text in batch]
-        if older == batch:
-            return False
-        self._settle(older)
-        return True
-
-
-def _before_saving(text: bytes) -> bytes:
-    if b'"signal":' not in text and b'"interrupted":' not in text:
-        return text
-    entry = json.loads(text)
-    if entry.pop("signal", None):
-        entry["after"] = duration_text(OLD_NODE_PAUSE)
-    elif not entry.pop("interrupted", None):  # the word is in its result
-        return text
-    return encode(entry)
-
 
 def _entry(lease: Lease) -> bytes:
     assert lease.settlement
-    text = lease.settlement
-    if lease.has_old_node and text.startswith(STOPPED[:-1]):  # which would refuse it
-        text = _before_saving(text)
-    return b'{"lease":%b,%b' % (encode_basestring_ascii(lease.name).encode(), text[1:])
+    return b'{"lease":%b,%b' % (encode_basestring_ascii(lease.name).encode(), lease.settlement[1:])

@@ -96,10 +96,7 @@ class RunningJob(Job):
     def _timing(self) -> Timing:
         host, now = self.host, time.monotonic()
         age = now - self.started_at
-        if "options" in self._fields:
-            timeout = timeout_of(self._fields["options"])
-        else:  # before release 1.5 only the clock of the node tells
-            timeout = age + self.deadline.timestamp() - time.time()
+        timeout = timeout_of(self._fields["options"])
         if host.stopped_at is None:
             return Timing(age, timeout, host.grace)
         return Timing(age, timeout, host.stopped_at + host.grace - now, is_leaving=True)

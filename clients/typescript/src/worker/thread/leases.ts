@@ -10,8 +10,7 @@ export interface Lease extends Terms {
   readonly id: string;
   readonly kind: string;
   readonly cell: Cell;
-  /** Unknown with a node before release 1.5. */
-  readonly timeout: number | undefined;
+  readonly timeout: number;
   /** Until when it may wait for its start. */
   readonly startBy: number;
   /** When the thread first saw it running. */
@@ -61,7 +60,7 @@ export class Leases {
       this.hasAnswer = true;
       this.outage = undefined;
     }
-    if (answer !== failed || call.signal?.aborted || tries.metOld) return answer;
+    if (answer !== failed || call.signal?.aborted) return answer;
     this.outage = `no node is available: ${tries.describe()}`;
     const now = performance.now();
     if (now - this.#warnedAt > warnEvery) {

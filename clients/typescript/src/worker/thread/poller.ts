@@ -9,10 +9,7 @@ import type { Watch } from "./watch.js";
 
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
 const overdue = 1000; // after its wait no node holds a poll any more
-const newFields = ["durable", "suspects", "once", "ahead"]; // release 1.3 refuses all, and 1.4 the last two
 const mostKinds = 1000;
-const mostKindsOfOldNodes = 100;
-const askAgainAfter = 60_000; // the node may have been upgraded
 const mostUnsettled = 4 * maxLeases;
 
 /** Asks for jobs. */
@@ -23,7 +20,6 @@ export class Poller {
   readonly #closed = new AbortController();
   readonly #hangUp = new AbortController();
   readonly #open = new Set<Tries>();
-  readonly #refused = new Map<string, { fields: string[]; until: number }>(); // by node
   #answeredBy: string | undefined; // the node of the last poll; "" if that failed
 
   constructor(leases: Leases, settler: Settler, watch: Watch) {
@@ -42,11 +38,7 @@ export class Poller {
     const longest = poll.max === 0 || isAwaited ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
     // The machine of another node may be dead, and a poll without a wait notices that sooner.
     const wait = (node: string): number => (node === (this.#answeredBy ?? node) ? longest : 0);
-    let omitted: string[] = [];
-    const body = (node: string): string => {
-      omitted = this.#omitted(node);
-      return this.#body(omitted, poll, wait(node));
-    };
+    const body = (node: string): string => this.#body(poll, wait(node));
     const read = (text: string) => ({ text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) });
     let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
     this.#open.add(tries);
@@ -60,8 +52,7 @@ export class Poller {
       if (answer === failed) await tries.pause(closed, performance.now() - began);
       else jobs = answer;
     } catch (error) {
-      const refusal = error as ApiError;
-      if (!closed.aborted && !this.#omitRefused(tries.node, omitted, refusal)) this.#leases.refuse(refusal);
+      if (!closed.aborted) this.#leases.refuse(error as ApiError);
     }
     this.#open.delete(tries);
     this.#leases.send({ type: "jobs", lane, ...jobs });
@@ -80,43 +71,19 @@ export class Poller {
     else setTimeout(() => this.#hangUp.abort(), longestPoll + overdue);
   }
 
-  #body(omitted: string[], { queues, max, ahead, suspects }: Poll, wait: number): string {
+  #body({ queues, max, ahead, suspects }: Poll, wait: number): string {
     const { kinds, once, name, lease, durable } = this.#leases.data;
-    const body: Record<string, unknown> = {
+    return JSON.stringify({
       queues,
       kinds: kinds.length > mostKinds ? undefined : kinds,
       once: once.length > 0 ? once : undefined,
-      max: Math.max(omitted.includes("ahead") ? max : max + ahead, 1),
+      max: Math.max(max + ahead, 1),
       ahead: ahead || undefined,
       wait: `${wait}ms`,
       lease: durationText("lease", lease),
       worker: name,
       durable: durable || undefined,
       suspects: suspects && undefined,
-    };
-    for (const field of omitted) body[field] = undefined;
-    return JSON.stringify(body);
-  }
-
-  #omitted(node: string): string[] {
-    const refused = this.#refused.get(node);
-    return refused && performance.now() < refused.until ? refused.fields : [];
-  }
-
-  /** Reports whether the node has refused a new field. Its next polls go without that field. */
-  #omitRefused(node: string, known: string[], { errors = [] }: ApiError): boolean {
-    const optional = this.#leases.data.kinds.length > mostKindsOfOldNodes ? [...newFields, "kinds"] : newFields;
-    const fields = optional.filter((f) => !known.includes(f) && errors.some((e) => e.location === `body.${f}`));
-    if (fields.length === 0) return false;
-    if (!this.#refused.has(node) && fields.includes("durable")) {
-      this.#leases.send({ type: "warning", text: `${node} is of an earlier release: its leases end when it stops` });
-    }
-    if (!this.#refused.has(node) && fields.includes("once")) {
-      const risk = "after a crash it repeats jobs with the default attempts, also if their definition has one attempt";
-      this.#leases.send({ type: "warning", text: `${node} is of an earlier release: ${risk}` });
-    }
-    const all = [...new Set([...this.#omitted(node), ...fields])];
-    this.#refused.set(node, { fields: all, until: performance.now() + askAgainAfter });
-    return true;
+    });
   }
 }

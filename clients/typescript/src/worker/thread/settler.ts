@@ -2,7 +2,6 @@ import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";
 import { failed, Tries } from "../../nodes.js";
 import { State } from "../cell.js";
-import { postponed, released, releasedAtStop } from "../outcome.js";
 import { maxLeases, type Outcome } from "../protocol.js";
 import type { Heartbeats } from "./heartbeats.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
@@ -10,13 +9,9 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 /** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
 const spacing = 10;
 const mostCalls = 2;
-const hold = /,"hold_group":"\d+ms"$/; // release 1.3 refuses it
-const wait = /^"outcome":"snoozed","after":"\d+ms","signal":"[^"]+"/; // release 1.4 refuses it
-const atStop = new RegExp(`^${releasedAtStop}`); // and this too
 
 interface Entry {
   lease: Lease;
-  outcome: Outcome;
   text: string;
   /** It stands for an outcome that a node has refused. */
   substitute?: boolean;
@@ -48,8 +43,7 @@ export class Settler {
     if (lease.ended || !this.#leases.held.has(lease.text)) return;
     lease.ended = true;
     this.#unsettled++;
-    const hasOldNode = lease.timeout === undefined;
-    this.#queue.push(entry(lease, hasOldNode ? outcome.replace(atStop, released) : outcome));
+    this.#queue.push(entry(lease, outcome));
   }
 
   /** Drops the outcomes that no node has taken. */
@@ -92,32 +86,26 @@ export class Settler {
     if (batch.some(({ lease }) => lease.log)) await this.#heartbeats.flushLogs(batch.map(({ lease }) => lease));
     const tries = new Tries();
     const body = `[${batch.map(({ text }) => text).join(",")}]`;
-    const isOld = batch.some(({ outcome }) => wait.test(outcome)) ? lacksWaits : undefined;
-    const call = { path: "/v1/lease/settle", body, isOld, read: statuses(batch.length) };
+    const call = { path: "/v1/lease/settle", body, read: statuses(batch.length) };
     try {
       const answer = await this.#leases.post(call, tries);
       if (answer !== failed) return this.#forget(batch);
     } catch (refusal) {
       return this.#refused(batch, refusal as ApiError);
     }
-    if (tries.metOld) return this.#settle(replaced(batch, wait, postponed));
     await tries.pause();
     this.#queue.push(...batch); // behind the others: on a Redis Cluster only some queues may be away
   }
 
   /** A node or a proxy refuses a whole call for one entry, or for its size. Smaller calls find the cause. */
   async #refused(batch: Entry[], refusal: ApiError): Promise<void> {
-    const [{ lease, outcome, substitute }] = batch as [Entry];
+    const [{ lease, substitute }] = batch as [Entry];
     if (refusal.status !== 413 && refusal.status !== 422) {
       this.#leases.refuse(refusal);
       this.#forget(batch);
-    } else if (refusal.status === 422 && batch.some(({ outcome }) => atStop.test(outcome))) {
-      await this.#settle(replaced(batch, atStop, released));
     } else if (batch.length > 1) {
       await this.#settle(batch.slice(0, batch.length >> 1));
       await this.#settle(batch.slice(batch.length >> 1));
-    } else if (hold.test(outcome)) {
-      await this.#settle(replaced(batch, hold, ""));
     } else if (substitute) {
       this.#leases.send({ type: "warning", text: `a result was refused; its job will run again: ${refusal.detail}` });
       this.#forget(batch);
@@ -135,13 +123,5 @@ export class Settler {
 }
 
 function entry(lease: Lease, outcome: Outcome): Entry {
-  return { lease, outcome, text: `{"lease":${JSON.stringify(lease.text)},${outcome}}` };
-}
-
-function replaced(batch: Entry[], fields: RegExp, others: string): Entry[] {
-  return batch.map(({ lease, outcome }) => entry(lease, outcome.replace(fields, others)));
-}
-
-function lacksWaits({ status, detail }: ApiError): boolean {
-  return status === 422 && /\bsignal\b/.test(detail);
+  return { lease, text: `{"lease":${JSON.stringify(lease.text)},${outcome}}` };
 }

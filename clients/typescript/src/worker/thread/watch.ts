@@ -1,5 +1,4 @@
 import { Cell, type Cells, newCells, State } from "../cell.js";
-import { limitAttempts } from "../definitions.js";
 import { type StopReason, TimedOut } from "../job.js";
 import { done, released, thrown } from "../outcome.js";
 import { type LeasedJob, timeoutOf, waitForStart } from "../protocol.js";
@@ -33,7 +32,6 @@ export class Watch {
     const cells = newCells(jobs.length);
     const now = performance.now();
     for (const [i, job] of jobs.entries()) {
-      limitAttempts(job, this.#leases.data.once);
       const lease = leaseOf(job, new Cell(cells, i), now, i < slots ? waitForStart : waitAhead);
       this.#leases.held.set(lease.text, lease);
       this.open.push(lease);
@@ -93,12 +91,12 @@ export class Watch {
 
   #time(lease: Lease, now: number): true {
     lease.startedAt ??= now;
-    const over = now - lease.startedAt - (lease.timeout ?? Number.POSITIVE_INFINITY);
+    const over = now - lease.startedAt - lease.timeout;
     if (over >= 0 && !lease.stopped && lease.cell.move(State.running, State.timedOut)) {
       lease.stopped = true;
       this.#leases.send({ type: "stop", lease: lease.text, reason: "timeout" });
     } else if (over >= waitForMain && !lease.ended && lease.cell.state === State.timedOut) {
-      this.#settler.add(lease, thrown(lease, new TimedOut(lease.place)));
+      this.#settler.add(lease, thrown(new TimedOut(lease.place)));
     }
     return true;
   }
@@ -111,7 +109,6 @@ function leaseOf(job: LeasedJob, cell: Cell, now: number, patience: number): Lea
     kind: job.kind,
     cell,
     maxAttempts: job.max_attempts,
-    isLimited: job.limited === true,
     timeout: timeoutOf(job),
     startBy: now + patience,
     startedAt: undefined,
