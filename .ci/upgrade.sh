@@ -6,17 +6,16 @@
 # refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Then
 # a chaos run tests unique jobs, schedules and groups beside nodes of that release.
 #
-#   .ci/upgrade.sh COMMIT         starts from an earlier release
 #   .ci/upgrade.sh --sentinels    Redis has two replicas and three Sentinels; without the chaos run
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 sentinels=
-if [ "${1:-}" = --sentinels ]; then
-	sentinels=yes
-	shift
-fi
-release=${1:-$(cat .ci/release)} # the commit that users run
+case $* in
+--sentinels) sentinels=yes ;;
+?*) echo "upgrade: the only argument is --sentinels" >&2 && exit 2 ;;
+esac
+release=$(cat .ci/release) # the commit that users run
 redis=$(KELPIE_TEST_BACKEND=process KELPIE_TEST_FOR="make test-upgrade" sh chaos/redistest/find.sh)
 redis=${redis#process }
 
@@ -32,16 +31,8 @@ end() {
 servers=()
 trap end EXIT
 
-# at_least VERSION reports whether the old release is that one or a later one.
-at_least() {
-	local commit
-	commit=$(sed -n "s/^| $1 | .\([0-9a-f]\{7\}\). |.*/\1/p" docs/upgrading.md)
-	[ -n "$commit" ] || fail "docs/upgrading.md has no commit for release $1"
-	git merge-base --is-ancestor "$commit" "$release"
-}
-
 export CGO_ENABLED=0
-old=$(sh .ci/released.sh binary "$release")
+old=$(sh .ci/released.sh binary)
 ln -s "$old" "$dir/old"
 go build -o "$dir/new" ./cmd/kelpie
 say "built $release and this tree"
@@ -172,24 +163,23 @@ completed() {
 
 has_group_keys() { [ "$(group_keys)" -gt 0 ]; }
 
-# load enqueues jobs until the file "stop" is there, by the commands of both versions. If a
-# version knows groups, its jobs have one, and some an order. Those of this tree have metadata.
+# load enqueues jobs until the file "stop" is there, by the commands of both versions. Each job
+# has a group, and some have an order. Those of this tree have metadata.
 load() {
-	local n=0 with=old group grouping=new
-	if at_least 1.4; then grouping="old new"; fi
+	local n=0 with=old group
 	while [ ! -e "$dir/stop" ]; do
 		for queue in mail web mail; do
 			for _ in $(seq 10); do
-				n=$((n + 1)) group=
-				if [[ $grouping == *$with* ]] && [ $((n % 10)) -eq 0 ]; then
+				n=$((n + 1))
+				if [ $((n % 10)) -eq 0 ]; then
 					group='"group":"account:'$((n % 7))'","order":"strict",'
-				elif [[ $grouping == *$with* ]]; then
+				else
 					group='"group":"tenant:'$((n % 7))'",'
 				fi
 				if [ "$with" = new ]; then group+='"meta":{"n":"'$n' c r1 gx"},'; fi
 				printf '{"kind":"work","queue":"%s",%s"payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$group" "$n" $((n % 3 * 400))
 			done
-		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log" # it warns of nodes without groups
+		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log"
 		[ "$with" = old ] && with=new || with=old
 		sleep 0.2
 	done
@@ -211,7 +201,7 @@ roll_back_a_flow() {
 	jobs_wait images 20 || fail "step resize did not wait for the rollback"
 	"$dir/old" queues resume images >/dev/null
 	await "step resize on old nodes" steps_ran 21
-	if at_least 1.4; then await "the start of step publish by an old sweeper" jobs_wait web 1; fi
+	await "the start of step publish by an old sweeper" jobs_wait web 1
 	for name in a b c; do replace "$name" new; done
 	"$dir/new" queues resume web >/dev/null
 	"$dir/new" flows wait album --timeout 60s >/dev/null || fail "the flow does not complete: $("$dir/new" flows show album)"
@@ -229,6 +219,8 @@ loading=$!
 say "three nodes of $release take jobs"
 
 replace a new
+"$dir/new" top --json >"$dir/top"
+if grep '"old:' "$dir/top"; then fail "nodes of $release count as too old"; fi
 strike a
 strike b
 replace b new
@@ -262,8 +254,7 @@ done
 [ "$left" -eq 0 ] || fail "$left keys of groups are left"
 [ "$(completed)" -eq "$(wc -l <"$dir/want")" ] || fail "the queues count $(completed) completions"
 say "each job completed once, and no key of groups is left"
-if at_least 1.4 && grep "older release" "$dir/enqueue.log"; then fail "nodes of $release count as too old for groups"; fi
-if at_least 1.3; then roll_back_a_flow; fi # flows promise nothing with earlier nodes
+roll_back_a_flow
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
 
 # The chaos run starts its own nodes and its own Redis.

@@ -102,16 +102,8 @@
                 var: drained.stderr_lines
               when: drained.rc | default(0) == 1
 
-            # A kelpie before 1.5 does not know auto. There the limit is the sum of the different
-            # timeouts of the jobs and 2m: durations add up when they are joined.
             - name: Wait for them
-              ansible.builtin.shell: |
-                limit={{ kelpie_timeout | quote }}
-                if [ "$limit" = auto ] && ! kelpie nodes drain --timeout auto --help >/dev/null 2>&1; then
-                  limit=$(kelpie jobs list --state active --json | grep -F "\"node\":\"{{ kelpie_node }}\"" |
-                    grep -o '"timeout":"[^"]*"' | cut -c 12- | sort -u | tr -d '"[:space:]')2m
-                fi
-                kelpie nodes drain {{ kelpie_node }} --wait --timeout "$limit"
+              ansible.builtin.shell: kelpie nodes drain {{ kelpie_node }} --wait --timeout {{ kelpie_timeout | quote }}
               when: drained.rc | default(0) == 1
 
             - name: Install the package
