@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -20,10 +19,10 @@ import (
 
 var bookmarkSeeds = stdflag.Int("bookmarks.seeds", 0, "runs of the model of bookmarks; default 40, and 4 with -short")
 
-// oldSessionsRun15 gives the sessions whose name begins with "old" the exchange script of release 1.5.
-func oldSessionsRun15(t testing.TB) scriptEdit {
+// oldSessionsRun16 gives the sessions whose name begins with "old" the exchange script of release 1.6.
+func oldSessionsRun16(t testing.TB) scriptEdit {
 	const clock = "local now = call('TIME')\n"
-	file := testkit.Must(os.Open("testdata/exchange-1.5.lua.gz"))
+	file := testkit.Must(os.Open("testdata/exchange-1.6.lua.gz"))
 	defer file.Close()
 	_, old, found := strings.Cut(string(testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(file))))), clock)
 	if !found {
@@ -61,7 +60,6 @@ func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
 		"a bookmark moves over unread jobs":     {"if score >= from then score", "if true then score"},
 		"a lane's front is not cut back":        {"if edge and is_front then", "if false then"},
 		"a lane's back is not cut back":         {"if edge and not is_front then", "if false then"},
-		"release 1.5 sorts unnoticed":           {" or sorted ~= jobs_sorted()", ""},
 		"a job at risk hides its kind":          {"then return label, kind end", "then return kind, kind end"},
 		"many released jobs stop the walk":      {"#range.found > 0 and has_read_much", "false"},
 		"the reply does not ask for more calls": {"got.more or queue.standby", "queue.standby"},
@@ -98,7 +96,7 @@ type bookmarkModel struct {
 func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string) {
 	rdb := sharedRedis(t)
 	defer rdb.Close()
-	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRun15(t)})))
+	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRun16(t)})))
 	m := &bookmarkModel{space: s, random: rand.New(rand.NewPCG(uint64(seed), 0)), old: s.session("old"), current: s.session("new")}
 	defer func() {
 		r := recover()
@@ -114,7 +112,7 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 	}
 	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {
-		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.5 works too
+		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.6 works too
 			m.claimSome()
 			m.enqueue()
 			m.fetch(m.old, m.random.IntN(3), m.limits(false))
@@ -189,7 +187,6 @@ func (m *bookmarkModel) claimSome() {
 		return
 	}
 	want -= len(m.fetch(m.current, want, limits).Claims)
-	m.pass(3 * time.Second) // that call may have noticed the node of 1.5
 	for calls := 0; want > 0; calls++ {
 		reply := m.fetch(m.current, want, limits)
 		obey(calls <= len(m.line)+20, "there is always more to read")

@@ -211,10 +211,10 @@ func TestOperatorsReachJobsThatAClaimPassesOverMeanwhile(t *testing.T) {
 	})
 }
 
-// Release 1.5 gives a new job the score of one that has left the end of the lane.
-func TestTheBookmarksOfLanesEndWhenAnOldNodeHasSortedAJob(t *testing.T) {
+// A node of 1.6 starts its walk anew if it does not trust the bookmarks.
+func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRun15(t)}))
+	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRun16(t)}))
 	n := s.session("new")
 	s.addEach(1200, ofKind("other"))
 	s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100_000}))
@@ -222,12 +222,8 @@ func TestTheBookmarksOfLanesEndWhenAnOldNodeHasSortedAJob(t *testing.T) {
 		t.Fatal("the first jobs are hidden")
 	}
 	want := s.addEach(1, ofKind("good"))
-	s.exchange(s.session("old"), store.Fetch{})
-	if x := s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood}); !store.OutOfSight(x) {
-		t.Error("beside an old node the reply does not say that jobs are out of sight")
-	}
-	s.pass(3 * time.Second)
-	if !slices.Equal(s.claimAll(n, onlyGood), want) {
-		t.Error("the job that the old node has sorted is hidden")
+	s.exchange(n, store.Fetch{})
+	if x := s.exchange(s.session("old"), store.Fetch{Want: 1, Kinds: onlyGood}); len(x.Claims) != 1 || x.Claims[0].ID != want[0] {
+		t.Errorf("the old node has got %d jobs with its first call, want the one behind the backlog", len(x.Claims))
 	}
 }

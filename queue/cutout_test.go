@@ -119,7 +119,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 		"no lane for jobs without a group in the inbox": {{x, "none_free and name == '-'", "false"}},
 		"first job without a lane stops the inbox":      {{x, "elseif stuck and not searching then", "elseif false then"}},
 		"used rate lost to free a lane for the inbox":   {{x, "if g.lane then give_up_lane(g) end", "if g.lane then return end"}},
-		"left jobs overtaken beside an old node":        {{x, "if member == 1 then", "if false then"}},
+		"left jobs overtaken beside another sorter":     {{x, "if member == 1 then", "if false then"}},
 		"throttled jobs count as oldest":                {{"oldest", ">= lanes_start", "< 0"}},
 		"purge skips lanes":                             {{"remove", "from ~= '' and not", "from ~= '' and place == waiting and score >= 10 * 2^49 or from ~= '' and not"}},
 		"a stale result holds":                          {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},
@@ -129,7 +129,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 			mode := modeExact
 			if strings.HasSuffix(name, "inbox") {
 				mode = modeTight
-			} else if strings.HasSuffix(name, "old node") {
+			} else if strings.HasSuffix(name, "another sorter") {
 				mode = modeBeside
 			}
 			for seed := range 100 {

@@ -33,7 +33,7 @@ type groupMode string
 const (
 	modeExact  groupMode = "exact"  // all rules hold
 	modeTight  groupMode = "tight"  // with three lanes jobs wait in the inbox, so only limits and order hold
-	modeBeside groupMode = "beside" // the same beside a node that sorts as release 1.4 does: up to the first job without a lane
+	modeBeside groupMode = "beside" // the same, and one node sorts only up to the first job without a lane
 	modeMixed  groupMode = "mixed"  // a node ignores groups and keys get lost: each job still runs once
 )
 

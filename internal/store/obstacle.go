@@ -31,8 +31,6 @@ func (o Obstacle) String() string {
 	switch o.cause {
 	case "order":
 		return fmt.Sprintf("a job of kind %s in the ordered group %s", o.Kind, o.Group)
-	case "old":
-		return fmt.Sprintf("jobs of kind %s, which a worker can pass over only once no node of release 1.5 serves the queue", o.Kind)
 	case "groups":
 		return fmt.Sprintf("jobs of other kinds, such as %s, in more groups than a worker can look through", o.Kind)
 	}

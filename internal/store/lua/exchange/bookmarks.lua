@@ -6,7 +6,7 @@
 --   <low> <high> <label>=<score> ...
 --
 -- Each job from low to just before high has one of these labels, and is not before the score of that
--- label. Removing a job keeps this true, so other scripts and older releases need not know of it.
+-- label. Removing a job keeps this true, so other scripts need not know of it.
 --
 -- A label is a kind. With '!' it means only its jobs at risk, and with '!<taker>' only those of them that
 -- have mostly missed there. Once a range has MAX_BOOKMARKS, further labels count as '*', which no claim can jump over.

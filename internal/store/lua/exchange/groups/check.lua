@@ -1,5 +1,5 @@
 
--- The check finds what other scripts and older releases have changed. Once a second it looks at
+-- The check finds what other scripts have changed. Once a second it looks at
 -- the next slots, groups and lanes. meta keeps its cursors, and the throttled jobs that it has
 -- counted in this pass through the groups and in the last one.
 local check = {}
@@ -11,7 +11,7 @@ check.due = math.abs(ms - check.at) >= 1000
 local LANE_COUNT = 196608
 
 -- sample_lanes looks at 512 lanes that are spread over all, from an offset on. It returns about how
--- many lanes are in use, and a free one. A counter would go wrong beside release 1.4.
+-- many lanes are in use, and a free one.
 local function sample_lanes(offset)
   local fields, used, free = {}, 0, nil
   for i = 1, math.min(512, LANE_COUNT - 1) do fields[i] = 'lane ' .. int((offset + 383 * i) % (LANE_COUNT - 1) + 1) end
@@ -25,7 +25,7 @@ end
 local function are_lanes_scarce() return (check.lanes or tonumber(match(stored.lanes or '0', '^%d+'))) >= LANE_COUNT / 2 end
 
 -- needs_spare_lane says whether the jobs without a group must keep another lane in place of lane 0.
--- Release 1.4 gives that one to any group.
+-- In data of release 1.4, any group can have that one.
 local function needs_spare_lane() return are_lanes_scarce() and (call('HGET', groups, 'lane 0') or '-') ~= '-' end
 
 -- take_lane gives a group a free lane, and a turn behind all others.
@@ -59,7 +59,7 @@ local function check_all()
     local page, names = call('HSCAN', groups, check.group_cursor, 'COUNT', '200'), {}
     for i = 1, #page[2], 2 do
       if not string.find(page[2][i], ' ', 1, true) then names[#names + 1] = page[2][i] end
-      local lane = match(page[2][i], '^passed (%d+)') -- release 1.5 frees a lane without its bookmarks
+      local lane = match(page[2][i], '^passed (%d+)') -- bookmarks of an earlier generation can outlast their lane
       if lane and call('HEXISTS', groups, 'lane ' .. lane) == 0 then call('HDEL', groups, page[2][i]) end
     end
     touch_all(names)

@@ -3,10 +3,9 @@
 -- 'passed <lane> <part>' of groups is '<generation> <bookmarks>'.
 --
 -- A lane reuses the scores of jobs that have left its ends, so sorting first cuts the bookmarks back.
--- Release 1.5 does not. So the field passed of meta is '<generation> <jobs sorted> <calm until ms>'. If
--- anybody else has taken a job out of the inbox, the count differs, and a new generation begins. Beside
--- such a node a walk may never end, so for a while no reply asks for a quick next call.
-local CALM_MS = 2000
+--
+-- The field passed of meta is '<generation> <jobs sorted> 0'. A queue that starts to use bookmarks again begins
+-- a new generation. Only release 1.6 reads the rest: it drops the bookmarks if the count is wrong.
 
 -- open_lane_marks returns the functions for these bookmarks. Call it before the inbox is sorted, or,
 -- if the queue has no bookmarks yet, after that.
@@ -17,12 +16,8 @@ local function open_lane_marks()
     return int((fields[1] or 0) + (fields[2] or 0) + (fields[3] or 0) - in_inbox)
   end
 
-  local generation, sorted, calm_until = match(stored.passed or '', '^(%d+) (%S+) (%d+)$')
-  if not generation or sorted ~= jobs_sorted() then
-    calm_until = generation and int(ms + CALM_MS) or '0'
-    generation = int(math.max(us, (generation or 0) + 1))
-  end
-  local marks = {is_calm = tonumber(calm_until) > ms}
+  local generation = match(stored.passed or '', '^%d+') or int(us)
+  local marks = {}
 
   -- marks.read returns the bookmarks of the part that has a score, or false; and their field.
   function marks.read(score)
@@ -50,7 +45,7 @@ local function open_lane_marks()
   -- marks.store ends the call. Once no job waits, the queue stops paying for bookmarks.
   function marks.store()
     if check.due and call('EXISTS', waiting) == 0 then return call('HDEL', meta, 'passed') end
-    local text = generation .. ' ' .. jobs_sorted() .. ' ' .. calm_until
+    local text = generation .. ' ' .. jobs_sorted() .. ' 0'
     if text ~= stored.passed then call('HSET', meta, 'passed', text) end
   end
   return marks
@@ -126,9 +121,9 @@ local function new_lane_walker(left, passed)
   -- is so. has_left_groups says that it has given up before the last group.
   function walker.explain(has_left_groups)
     local is_spent = walker.is_spent()
-    if is_spent and walker.has_advanced and not lane_marks.is_calm then return MORE_TO_READ end
+    if is_spent and walker.has_advanced then return MORE_TO_READ end
     if is_spent or has_left_groups then
-      walker.note_obstacle(has_left_groups and 'groups' or walker.has_advanced and 'old' or 'kinds', passed[1])
+      walker.note_obstacle(has_left_groups and 'groups' or 'kinds', passed[1])
       return OUT_OF_SIGHT
     end
     if in_order then walker.note_obstacle('order', in_order.passed, in_order.name) end

@@ -24,8 +24,7 @@ local function store_groups()
   end
 
   -- give_up_lane frees the lane of a group that has only a used rate or a hold, if half of all lanes
-  -- are in use. Before that it keeps it, so that release 1.4 can sort its jobs. If lanes get scarce,
-  -- the check goes on at once, and finds more such groups.
+  -- are in use. If lanes get scarce, the check goes on at once, and finds more such groups.
   local function give_up_lane(g)
     if not are_lanes_scarce() then return end
     free_lane(g)
