@@ -18,7 +18,6 @@ type BreakerInfo struct {
 	CompletedElsewhere bool `json:"completed_elsewhere"`
 
 	// FailedAt is the time of the last failure, by Redis's clock, and Crashed says that it was a crash.
-	// Older releases do not report them.
 	FailedAt time.Time `json:"failed_at,omitzero"`
 	Crashed  bool      `json:"crashed,omitempty"`
 }

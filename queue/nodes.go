@@ -29,18 +29,17 @@ type NodeInfo struct {
 	More     int            `json:"more"`    // members that are not named
 
 	// Unserved lists, by queue, up to 20 kinds that the node received in the last minutes and has
-	// no handler for. Nodes of the first release do not report it.
+	// no handler for.
 	Unserved map[string][]string `json:"unserved,omitempty"`
 
 	// Pulled lists, by queue, the kinds that pull workers asked this node for in the last minutes.
 	// "*" stands for all kinds.
 	Pulled map[string][]string `json:"pulled,omitempty"`
 
-	// Leased is the part of Active that pull workers run. Older releases do not report it.
+	// Leased is the part of Active that pull workers run.
 	Leased int `json:"leased,omitempty"`
 
-	// MinorFormat is the newest minor version of the data that the node knows. With 0 it fires no
-	// schedules and ignores JobOptions.Expires.
+	// MinorFormat is the newest minor version of the data that the node knows. It is 0 in release 1.0.
 	MinorFormat int `json:"minor_format,omitempty"`
 
 	// App and Revision are those of a node that declares schedules or limits. Nodes of an app with
@@ -52,32 +51,32 @@ type NodeInfo struct {
 	// Limits are those that it declares, by queue and setting. Values are as users write them.
 	Limits map[string]map[string]string `json:"limits,omitempty"`
 
-	// SchedulesSince is when a reload last changed ScheduleSet or Limits. Older releases do not report it.
+	// SchedulesSince is when a reload last changed ScheduleSet or Limits.
 	SchedulesSince time.Time `json:"schedules_since,omitzero"`
 
-	// HeartbeatMS is the interval between its heartbeats. Older releases do not report it.
+	// HeartbeatMS is the interval between its heartbeats.
 	HeartbeatMS int64 `json:"heartbeat_ms,omitempty"`
 
 	// QueueMax and KindMax are its limits of active jobs, by queue and by kind. They list only
-	// limits below Workers. Older releases do not report them.
+	// limits below Workers.
 	QueueMax map[string]int `json:"queue_max,omitempty"`
 	KindMax  map[string]int `json:"kind_max,omitempty"`
 
 	// Breakers lists up to 20 kinds of which the node, or one of its pull workers, has failed many jobs in a row.
-	// BreakerModes is its setting breaker. Older releases do not report them.
+	// BreakerModes is its setting breaker.
 	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
 
 	// LongJobs lists up to 20 kinds whose jobs seem to hang on the node, or on one of its pull
-	// workers. Older releases do not report it.
+	// workers.
 	LongJobs []LongJobsInfo `json:"long_jobs,omitempty"`
 
 	// NeverCompleted lists up to 20 kinds that the node, or one of its pull workers, has only failed so far.
-	// It leaves out those that fail everywhere. Older releases do not report it.
+	// It leaves out those that fail everywhere.
 	NeverCompleted []NeverCompletedInfo `json:"never_completed,omitempty"`
 
 	// Passing identifies the requests that the node repeats to find jobs behind kinds that it may not
-	// take. Nodes with the same value take turns. Older releases do not report it.
+	// take. Nodes with the same value take turns.
 	Passing []string `json:"passing,omitempty"`
 
 	// Outboxes are those that the node relays.
@@ -213,8 +212,7 @@ type LostNode struct {
 
 // LostNodes returns the nodes that were declared dead within the last day, by name. It
 // leaves out nodes that run again under the same name, and those that have stopped
-// properly since. Nodes that were declared dead by a node of the first release are
-// missing.
+// properly since.
 func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	pipe := c.store.Redis.Pipeline()
 	lost := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("lost"), 0, -1)

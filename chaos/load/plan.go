@@ -273,7 +273,7 @@ func (p *planner) drawCall(d *draft) {
 	case d.Due > 0:
 		p.join(d, "together", func() int { return togetherGroup })
 	case is(p.w.CLI):
-		d.By, d.Backoff = ByCLI, queue.Backoff{} // the command line of earlier releases cannot set it
+		d.By, d.Backoff = ByCLI, queue.Backoff{}
 		p.join(d, ByCLI, func() int { return max(1, p.rand.IntN(2*largestGroup)-largestGroup) })
 	case is(p.w.Batched):
 		p.join(d, ByLibrary, func() int { return 2 + p.rand.IntN(largestGroup-1) })

@@ -30,13 +30,6 @@ func (r *Row) Standing(now Millis) Standing {
 // endless is longer than any row.
 const endless = math.MaxInt32 / 4
 
-// OldRow stands for a taker of release 1.5 that reports a circuit breaker. The length of its row is not known.
-func OldRow(now Millis, isOpen bool) Row {
-	r := Row{Points: endless, MissedAt: now}
-	r.SetBehind(now, isOpen, 0)
-	return r
-}
-
 // Verdict sums up the other takers of a kind in one queue.
 type Verdict struct {
 	Threshold int // the points from which a taker is behind them

@@ -151,14 +151,3 @@ func TestExpressionsOfOtherSchedulersGetAWarning(t *testing.T) {
 		}
 	}
 }
-
-func TestExtendedExpressionsAreRecognized(t *testing.T) {
-	for text, want := range map[string]bool{
-		"0 0 L * *": true, "0 0 1W * *": true, "0 0 * * 1#1": true, "0 0 * * 1L": true, "@every 1d": true,
-		"0 0 * JUL WED": false, "@every 24h": false, "@weekly": false, "L": false,
-	} {
-		if IsExtended(text) != want {
-			t.Errorf("%q: want %v", text, want)
-		}
-	}
-}

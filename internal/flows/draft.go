@@ -247,7 +247,7 @@ func (d *Draft) Start(ctx context.Context) (*Flow, error) {
 	if err := d.Commit(ctx); err != nil {
 		return nil, err
 	}
-	f := newFlow(ctx, d.client, &d.flow)
+	f := &Flow{Info: d.flow.info(), client: d.client, record: &d.flow}
 	f.Warnings = d.Warnings()
 	return f, nil
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/flows/rules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -365,19 +363,6 @@ func TestAPassingJobThatDiesHoldsItsStep(t *testing.T) {
 	r.sweep()
 	r.runs("other", nil)
 	r.isFree()
-}
-
-func TestNoJobPassesWhileAnOlderNodeLives(t *testing.T) {
-	r := newGroupRig(t, part{name: "a", jobs: 1, options: inGroup}, part{"undo", 1, inGroup, Failed, []string{"a"}})
-	r.store.Redis.ZAdd(r.Context(), r.store.Keys.Shared("sessions"), redis.Z{Score: float64(time.Now().Add(time.Hour).UnixMilli()), Member: "old"})
-	r.store.Redis.HSet(r.Context(), r.store.Keys.Shared("nodes"), "old", `{"workers":1,"minor_format":4}`)
-	r.sweep()
-	r.runs("a0", errDead)
-	r.sweep()
-	r.nothingRuns()
-	r.store.Redis.ZRem(r.Context(), r.store.Keys.Shared("sessions"), "old")
-	r.pass(true)
-	r.runs("undo0", nil)
 }
 
 func TestAJobThatExpiresWhileThrottledFailsItsFlow(t *testing.T) {

@@ -28,7 +28,7 @@ type history struct {
 	turns       map[string]bool // of enqueues, with their senders
 	excused     map[string]bool // ids that may run twice: an operator has removed the job, or an older node has run it
 
-	lostWrites, retried, revived, failures, oldNode bool
+	lostWrites, retried, revived, failures bool
 
 	held     map[string]bool // ids that are saved as held, and that nobody has freed
 	wasHead  map[string]bool // ids of strict jobs that have started
@@ -130,9 +130,6 @@ func (w *world) checkEnqueue(items []any, outcomes string) {
 		if id == "" {
 			current = strings.Contains(text, round)
 			continue
-		}
-		if s := w.step(stepOf(text)); w.oldNode && len(s.Inputs)+len(s.AddsTo) > 0 {
-			w.fail("%s is enqueued while an older node lives", id)
 		}
 		if outcomes[0] == 'O' && current {
 			if w.stored[id+round]++; w.stored[id+round] > 1 && !w.lostWrites && !w.excused[id] {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -142,15 +140,4 @@ func (w *world) operate() {
 			w.store.ResumeFlows(background, []string{id})
 		}
 	}
-}
-
-// setOldNode lets a node of an older release join or leave.
-func (w *world) setOldNode(lives bool) {
-	sessions := w.store.Keys.Shared("sessions")
-	if w.oldNode = lives; !lives {
-		w.redis.Del(background, sessions)
-		return
-	}
-	w.redis.ZAdd(background, sessions, redis.Z{Score: float64(w.now), Member: "old"})
-	w.redis.HSet(background, w.store.Keys.Shared("nodes"), "old", `{"workers":1,"minor_format":3}`)
 }

@@ -96,7 +96,7 @@ type world struct {
 	later    []func() // late calls and frozen sweepers
 	attempts []*store.Claim
 	replicas [][]any
-	rollback bool // older nodes run some jobs
+	rollback bool // some jobs are stored as a node without flows has completed them
 
 	history
 	met   map[string]int
@@ -262,10 +262,7 @@ func (w *world) storm() {
 		add(10, w.replicate)
 		add(oneOf(w, 2, 4), w.failOver)
 	}
-	if w.rollback = w.chance(20); w.rollback {
-		w.setOldNode(true)
-		add(4, func() { w.setOldNode(false) })
-	}
+	w.rollback = w.chance(20)
 	starter := w.spawn("start", w.start)
 	if w.tasks = append(w.tasks, starter); w.chance(85) {
 		w.calm = true
@@ -285,7 +282,6 @@ func (w *world) storm() {
 func (w *world) settleDown() {
 	w.meet("calm", "")
 	w.calm, w.rollback = true, false
-	w.setOldNode(false)
 	w.freeze()
 	for round := 0; w.wrong == ""; round++ {
 		if round == 400 && !w.rerunning || round == 1200 { // reruns repeat much of the work

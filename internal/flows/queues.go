@@ -26,7 +26,7 @@ const maxError = 1 << 10
 // look returns what a queue says of the first of some jobs, and notes the time of that queue.
 func (p *pass) look(ctx context.Context, queue string, jobs []rules.Job) (found []rules.Found, err error) {
 	args := append(make([]any, 0, 2+2*len(jobs)), p.Round, store.Flag(p.Cancelling))
-	for i, flags := range p.flagsOf(ctx, jobs) {
+	for i, flags := range p.flagsOf(jobs) {
 		args = append(args, p.jobID(&jobs[i]), flags)
 	}
 	reply, err := p.store.Run(ctx, store.FlowLookScript, queue, args...)

@@ -116,7 +116,7 @@ func (k *Keeper) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait 
 	k.warned = warning != ""
 	var merged Set
 	p.all, merged = deciders(p.nodes)
-	if merged != nil && scheduler.IsUnnamed(self.App) {
+	if scheduler.IsUnnamed(self.App) {
 		if err := p.merge(ctx, k.Client.Store(), merged); err != nil {
 			return p, afterError, err
 		}

@@ -176,15 +176,6 @@ func TestANodeWritesOnlyLimitsThatOtherNodesSee(t *testing.T) {
 	s.want("mail", "20 [{limit shop 20 20}]")
 }
 
-func TestANodeOfAnOlderReleaseHasNoSay(t *testing.T) {
-	s := newSpace(t)
-	old := s.join("a", "shop", "9", nil)
-	old.info.MinorFormat = format - 1
-	old.beat(false)
-	s.start("b", "shop", "1", mail("10"))
-	s.want("mail", "10 [{limit shop 10 10}]")
-}
-
 func TestTheFirstAppKeepsASettingWhileItLives(t *testing.T) {
 	s := newSpace(t)
 	shop := s.start("a", "shop", "1", mail("10"))
@@ -244,7 +235,7 @@ func TestLimitsWorkOnAFullRedis(t *testing.T) {
 func TestProblems(t *testing.T) {
 	now := time.Now()
 	node := func(name, app, revision string, age time.Duration, set Set) queue.NodeInfo {
-		return queue.NodeInfo{Name: name, App: app, Revision: revision, Since: now.Add(-age), Limits: set, MinorFormat: format}
+		return queue.NodeInfo{Name: name, App: app, Revision: revision, Since: now.Add(-age), Limits: set}
 	}
 	for name, tt := range map[string]struct {
 		other queue.NodeInfo

@@ -18,12 +18,9 @@ type Problem struct{ Queue, Title, Detail, Advice string }
 // Problems returns at most one problem for each queue, sorted by name. nodes are the live ones.
 func Problems(nodes []queue.NodeInfo, now time.Time) []Problem {
 	all, merged := deciders(nodes)
-	found := map[string]Problem{}
-	if merged != nil {
-		found = conflicts(unnamedNodes(nodes), merged, now)
-	}
+	found := conflicts(unnamedNodes(nodes), merged, now)
 	for _, n := range nodes {
-		if merged != nil && scheduler.IsUnnamed(n.App) {
+		if scheduler.IsUnnamed(n.App) {
 			continue
 		}
 		if newest := all[n.App]; len(n.Limits) > 0 && !scheduler.MayBeRollout(n, newest, now) {

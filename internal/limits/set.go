@@ -35,9 +35,6 @@ import (
 // MaxQueues is how many queues a node can declare. Its heartbeats carry their limits.
 const MaxQueues = 1000
 
-// format is the minor version of the data that added declared limits.
-const format = 5
-
 // Set is the limits of one version of an app, as in NodeInfo.Limits.
 type Set = map[string]map[string]string
 
@@ -76,16 +73,10 @@ func Stamp(set Set) string {
 // apps has the deciding node of each app, by its stored name.
 type apps = map[string]queue.NodeInfo
 
-// deciders returns the newest node of each app. If the files without an app are merged, merged has
-// their limits, and each value is also in the Limits of the stored name that its file has.
-//
-// They are not merged while a node of release 1.5 decides, because it would undo that for ever.
+// deciders returns the newest node of each app. merged has the limits of the files without an app,
+// and each value is also in the Limits of the stored name that its file has.
 func deciders(nodes []queue.NodeInfo) (all apps, merged Set) {
 	all = newestNodes(nodes)
-	unnamed := unnamedNodes(nodes)
-	if slices.ContainsFunc(unnamed, func(n queue.NodeInfo) bool { return n.MinorFormat < scheduler.MergeFormat && sameLimits(n, all[n.App]) }) {
-		return all, nil
-	}
 	for app, n := range all {
 		if scheduler.IsUnnamed(app) {
 			n.Limits = Set{}
@@ -93,7 +84,7 @@ func deciders(nodes []queue.NodeInfo) (all apps, merged Set) {
 		}
 	}
 	merged = Set{}
-	for _, n := range unnamed {
+	for _, n := range unnamedNodes(nodes) {
 		for q, values := range n.Limits {
 			for setting, value := range values {
 				if merged[q][setting] == "" {
@@ -113,9 +104,9 @@ func put(set Set, q, setting, value string) {
 	set[q][setting] = value
 }
 
-// unnamedNodes returns the nodes that know limits and have no named app, the newest first.
+// unnamedNodes returns the nodes that have no named app, the newest first.
 func unnamedNodes(nodes []queue.NodeInfo) []queue.NodeInfo {
-	own := slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return !scheduler.IsUnnamed(n.App) || n.MinorFormat < format })
+	own := slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return !scheduler.IsUnnamed(n.App) })
 	slices.SortStableFunc(own, newestFirst)
 	return own
 }
@@ -137,11 +128,11 @@ func newestFirst(a, b queue.NodeInfo) int {
 	return cmp.Compare(Stamp(b.Limits), Stamp(a.Limits))
 }
 
-// newestNodes returns the newest node of each stored name. Releases without limits have no say.
+// newestNodes returns the newest node of each stored name.
 func newestNodes(nodes []queue.NodeInfo) apps {
 	newest := apps{}
 	for _, n := range nodes {
-		if n.App == "" || n.MinorFormat < format {
+		if n.App == "" {
 			continue
 		}
 		if first, found := newest[n.App]; !found || newestFirst(n, first) < 0 {

@@ -74,19 +74,6 @@ func TestTheOnlyFileWithoutSchedulesKeepsItsLimitsWhileItsNodeIsAway(t *testing.
 	s.want("mail", "0 []")
 }
 
-func TestNothingIsWrittenThatAnOlderReleaseWouldUndo(t *testing.T) {
-	s := newSpace(t)
-	old := s.join("old", unnamed, "2", Set{"sms": {"limit": "1"}})
-	old.info.MinorFormat = format
-	old.beat(false)
-	check(t, s.CreateQueue(s.ctx, "mail"))
-	s.start("a", unnamed, "1", mail("10"))
-	s.want("mail", "0 []")
-	s.start("b", unnamed, "3", nil) // now the old node writes nothing
-	s.want("mail", "10 [{limit kelpie 10 10}]")
-	s.want("sms", "1 [{limit kelpie 1 1}]")
-}
-
 func TestNodesWithEqualFilesStopListingTheNodes(t *testing.T) {
 	s := newSpace(t)
 	nodes := []*node{s.start("a", unnamed, "1", mail("10")), s.start("b", unnamed, "2", mail("10"))}
@@ -102,7 +89,7 @@ func TestNodesWithEqualFilesStopListingTheNodes(t *testing.T) {
 func TestAFleetWithDifferentFilesListsItsNodesAboutOnceASecond(t *testing.T) {
 	nodes := make([]queue.NodeInfo, 100)
 	for i := range nodes {
-		nodes[i] = queue.NodeInfo{App: unnamed, MinorFormat: format}
+		nodes[i] = queue.NodeInfo{App: unnamed}
 	}
 	var sum time.Duration
 	for range 1000 {

@@ -97,7 +97,7 @@ func (f Flows) problems() (all []Problem) {
 	if f.lag >= flowLagAfter {
 		all = append(all, Problem{
 			Rule: RuleFlowLag, Title: "Flows do not advance.", Detail: "The sweeper's work on a flow is overdue by " + span(f.lag) + ".",
-			Advice: `"kelpie doctor" finds the usual causes, such as a key of the wrong type, a master that is away or a sweeper of an earlier release`,
+			Advice: `"kelpie doctor" finds the usual causes, such as a key of the wrong type or a master that is away`,
 		})
 	}
 	all = append(all, f.outdatedProblems()...)

@@ -116,17 +116,9 @@ func TestADeploymentDoesNotDelayOtherSchedules(t *testing.T) {
 
 func TestTheLogWarnsOfExpressions(t *testing.T) {
 	w := newWorld(t)
-	for name, minor := range map[string]int{"old": 3, "new": store.MinorFormat} {
-		_, err := w.store.Heartbeat(t.Context(), store.Heartbeat{Session: name + "-1", Info: fmt.Appendf(nil, `{"name":%q,"minor_format":%d}`, name, minor)})
-		w.must(err)
-	}
 	w.set(queue.Schedule{Name: "aws", Cron: "0 2 * * ? *", Job: queue.Request{Kind: "k"}})
 	w.at(0)
-	w.want("warnings of nodes", strings.Count(w.lines.String(), "older release"), 0)
-	w.set(queue.Schedule{Name: "last", Cron: "0 0 L * *", Job: queue.Request{Kind: "k"}})
 	w.at(2)
 	w.want("the schedule keeps its meaning", w.waiting(), []int{2})
-	for _, text := range []string{"schedule aws: cron", "node old has an older release", "older release"} {
-		w.want(text, strings.Count(w.lines.String(), text), 1)
-	}
+	w.want("warnings", strings.Count(w.lines.String(), "schedule aws: cron"), 1)
 }

@@ -209,7 +209,6 @@ func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
 
 // notInForce finds the schedules that a live node declares in vain.
 func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) map[string]Problem {
-	oldSweeper := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Sweeper && n.MinorFormat < MergeFormat })
 	newestWith := map[string]queue.NodeInfo{} // by schedule, of the nodes without a named app
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return n.App == "" })
 	slices.SortStableFunc(nodes, func(a, b queue.NodeInfo) int {
@@ -226,7 +225,7 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 		done[n.ScheduleSet] = true
 		for _, d := range c.sets[n.ScheduleSet] {
 			s, winner := stored[d.Name], newest[n.App]
-			if IsUnnamed(n.App) && !oldSweeper {
+			if IsUnnamed(n.App) {
 				if _, known := newestWith[d.Name]; !known {
 					newestWith[d.Name] = n
 				}
@@ -241,7 +240,7 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 			switch {
 			case s != nil && s.App != n.App:
 				p.Detail, p.Advice = "Another app or a client has set a schedule of that name.", "rename one of them, or: kelpie schedules remove "+d.Name
-			case winner.ScheduleSet != n.ScheduleSet && IsUnnamed(n.App) && !oldSweeper:
+			case winner.ScheduleSet != n.ScheduleSet && IsUnnamed(n.App):
 				p.Detail = fmt.Sprintf("The newer file of node %s has another schedule of that name.", winner.Name)
 				p.Advice = "rename one of them, or finish the rollout"
 			case winner.ScheduleSet != n.ScheduleSet:
@@ -263,7 +262,7 @@ func MayBeRollout(a, b queue.NodeInfo, now time.Time) bool {
 	return min(now.Sub(declaredAt(a)), now.Sub(declaredAt(b))) < rolloutTime
 }
 
-// declaredAt returns since when a node has its schedules. Older releases report only their start.
+// declaredAt returns since when a node has its schedules. Without a reload that is its start.
 func declaredAt(n queue.NodeInfo) time.Time { return cmp.Or(n.SchedulesSince, n.Since) }
 
 // InForce reports whether s starts the jobs that an app declares with d, and at the same times.

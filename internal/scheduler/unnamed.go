@@ -15,16 +15,12 @@ import (
 // their live nodes declare is in force, and the newest file wins a conflict. Judge decides on
 // the rest. This holds for schedules and for limits.
 //
-// These files are one app with two stored names. If a file with only limits had the name
-// DefaultApp, a sweeper of release 1.5 would remove the schedules of older files.
+// These files are one app with two stored names. So Judge can tell whether a file with schedules,
+// or one with only limits, still has a live node.
 const (
 	DefaultApp    = "kelpie"
 	LimitsOnlyApp = "kelpie-limits"
 )
-
-// MergeFormat is the minor version of the data from which nodes follow this rule. Older ones treat
-// the two names as named apps.
-const MergeFormat = 6
 
 // AdviceApps says what to do about nodes of one app whose files differ.
 const AdviceApps = `give each file its own app (the setting "app"), or finish the rollout`

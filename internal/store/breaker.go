@@ -9,20 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	// placeKept is how long the place of an open circuit breaker lasts unless its holder asks again.
-	placeKept = 10 * time.Second
-	// workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
-	// workers of open polls and leases every 10 s.
-	workerKept = 20 * time.Second
-)
-
-// TakePlace takes or extends one of the places of those that pause a kind. If others have all
-// places, the holder loses its own. Only nodes of release 1.5 obey the answer.
-func (c *Store) TakePlace(ctx context.Context, kind, holder string, places int) (bool, error) {
-	r, err := BreakerScript.Run(ctx, c.Redis, []string{c.Keys.Shared("open:" + kind)}, []any{holder, places, Millis(placeKept)})
-	return err == nil && r.Status() == "OK", Wrap("open breaker", "", "", err)
-}
+// workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
+// workers of open polls and leases every 10 s.
+const workerKept = 20 * time.Second
 
 // WorkerKind says that a pull worker takes a kind, or AnyKind.
 type WorkerKind struct{ Worker, Kind string }

@@ -9,8 +9,7 @@ import (
 )
 
 // A synced schedule belongs to an app that has no nodes. Its record has no App, and its Revision
-// is "<app> <revision>". So release 1.4 takes it for a schedule of a client: it misses no node of
-// the app, and keeps the owner when it pauses the schedule. It would drop a new field.
+// is "<app> <revision>".
 
 // SyncedBy returns the app that has synced the schedule, and its revision. Both are "" for other
 // schedules.

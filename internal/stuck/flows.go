@@ -1,7 +1,6 @@
 package stuck
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -34,7 +33,7 @@ func Steps(ctx context.Context, st *store.Store, served Served, all []*flows.Flo
 		for i, w := range waits {
 			f, step := jobs[i].Flow, jobs[i].Flow.Steps[jobs[i].Step]
 			if w.Cause == "" {
-				w = forSweeper(w, f, step)
+				w = forSweeper(w, f)
 			}
 			if old, ok := steps[f][step.Name]; !ok || w.Stuck && !old.Stuck || w.Stuck == old.Stuck && w.Since.Before(old.Since) {
 				steps[f][step.Name] = w
@@ -49,12 +48,12 @@ func isUnreadable(st *store.Store, err error) bool {
 }
 
 // forSweeper completes the wait of a job that its queue does not have as open.
-func forSweeper(w Wait, f *flows.Flow, step flows.StepInfo) Wait {
+func forSweeper(w Wait, f *flows.Flow) Wait {
 	now := w.Since.Add(w.Age)
-	w.Cause, w.For = Sweeper, cmp.Or(step.WaitsFor, "the sweeper, which has to enqueue it or to record its end")
+	w.Cause, w.For = Sweeper, "the sweeper, which has to enqueue it or to record its end"
 	w.Since = latest(w.Since, f.AdvancedAt())
 	if w.Age = max(now.Sub(w.Since), 0); w.Age >= After {
-		w.Stuck, w.Advice = true, `"kelpie doctor" finds the usual causes, such as a full Redis or nodes of an earlier release`
+		w.Stuck, w.Advice = true, `"kelpie doctor" finds the usual causes, such as a full Redis`
 	}
 	return w
 }

@@ -35,7 +35,7 @@ type FlowStep struct {
 	Held      int         `json:"held,omitempty" doc:"Those of the failed jobs that wait behind a dead strict job of this flow."`
 	Skipped   int         `json:"skipped,omitempty" doc:"Jobs that were skipped. They count neither as completed nor as failed."`
 	Outdated  bool        `json:"outdated,omitempty" doc:"It has started after a failure that a retry has taken back. It runs again only with ?outdated=true."`
-	WaitsFor  string      `json:"waits_for" doc:"Names the nodes of an older release that keep it from running. Otherwise empty."`
+	WaitsFor  string      `json:"waits_for" doc:"Always empty."`
 
 	StartedAt  Time  `json:"started_at,omitzero"`
 	FinishedAt Time  `json:"finished_at,omitzero"`

@@ -7,14 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Breaker is the JSON of a circuit breaker. The script rolling-restart of release 1.5 needs
-// completed_elsewhere as the last field of a node's own breaker.
+// Breaker is the JSON of a circuit breaker.
 type Breaker struct {
 	Kind               string `json:"kind"`
 	Queue              string `json:"queue"`
 	Error              string `json:"error"`
 	Since              Time   `json:"since"`
-	FailedAt           Time   `json:"failed_at,omitzero" doc:"The last failure. Nodes of release 1.5 do not report it."`
+	FailedAt           Time   `json:"failed_at,omitzero" doc:"The last failure."`
 	Open               bool   `json:"open" doc:"The kind pauses."`
 	CompletedElsewhere bool   `json:"completed_elsewhere" doc:"Other nodes or workers complete this kind."`
 	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, or HOST:* for those that keep restarting on a host. Without it the handler of the node fails."`

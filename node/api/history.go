@@ -28,7 +28,7 @@ func historyRoutes() []route {
 		params: span, roles: read, answers: answers{200: view.History{}}, serve: getHistory,
 	}, {
 		pattern: "GET /v1/audit", id: "getAudit", summary: "Read the audit log",
-		doc: "A token for some queues sees only their entries. Actions of Go programs and of older releases are missing.",
+		doc: "A token for some queues sees only their entries. Actions of Go programs are missing.",
 		params: []param{
 			{in: "query", name: "queue", doc: "Only the entries of this queue.", check: named("queue")},
 			{in: "query", name: "limit", doc: "1 to 1000 entries. Default 100.", check: checkAuditLimit},

@@ -100,7 +100,7 @@ func (o *outcome) compare(first store.Header) {
 		o.refuse(wrongState.errorf("the job is not stored: the job under its Idempotency-Key was removed; send it with a new key"))
 	case first.Kind != o.kind:
 		o.refuse(usedKey("a job of another kind"))
-	default: // a node of release 1.3 stores no digest
+	default: // a job that release 1.3 has stored has no digest
 		o.differs = first.Digest != "" && first.Digest != o.keyed.Digest
 	}
 }

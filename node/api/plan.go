@@ -49,7 +49,7 @@ func (c *call) countOrApply(plan admin.Plan, in selection, count jobCount) error
 }
 
 // countedText returns jobCount.Counted: the set of jobs, if they are few. For unfinished jobs a dot
-// and the time of the count follow. Nodes of 1.5 serve the other states, and could not read that.
+// and the time of the count follow.
 func (c *call) countedText(plan admin.Plan, s queue.State) (string, error) {
 	if plan.Counted == nil || plan.Total() == 0 {
 		return "", nil

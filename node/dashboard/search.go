@@ -17,7 +17,7 @@ func (r *request) search() admin.Selection {
 }
 
 // selectsAll reports whether an action is for all jobs that match. The list of a search names this
-// field found. A node of 1.4 ignores the search, and with the field all it would change every job.
+// field found. It counts only with the search, so that a request without that changes no job.
 func (r *request) selectsAll() bool {
 	return r.value("all") != "" || r.value("found") != "" && r.search().Searches()
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
 )
@@ -292,24 +291,6 @@ func TestResultNeedsOneCompletedJobOfAnInput(t *testing.T) {
 		flow.Job("reader", work, 0).Inputs("one", "two", "bad").After("before").When(flow.Ended))
 	s.node()
 	s.reaches(id, "reader completed")
-}
-
-func TestAStepWithInputsWaitsUntilOlderNodesHaveLeft(t *testing.T) {
-	s := newSpace(t)
-	old := store.Heartbeat{Session: "old-1", Info: []byte(`{"name":"old","workers":1,"minor_format":3}`)}
-	_, err := s.c.Store().Heartbeat(s.ctx, old)
-	s.ok(err)
-	id := s.start(flow.Job("plain", work, 3), flow.Job("reader", work, 0).Inputs("plain"))
-	s.node()
-	s.reaches(id, "reader running")
-	if f, err := flow.Get(s.ctx, s.c, id); err != nil || !strings.HasSuffix(f.Steps[1].WaitsFor, "older release: old") {
-		t.Errorf("the step waits for %q, %v", f.Steps[1].WaitsFor, err)
-	}
-	s.wantRuns(map[string]int{"plain": 1})
-	old.Bye = true
-	_, err = s.c.Store().Heartbeat(s.ctx, old)
-	s.ok(err)
-	s.ends(id, "completed, plain completed 1+0/1, reader completed 1+0/1")
 }
 
 func TestABrokenQueueOrFlowDelaysOnlyItself(t *testing.T) {

@@ -41,7 +41,7 @@ type (
 	//	Held                    int       // those of Failed that wait behind a dead strict job of this flow
 	//	Skipped                 int       // jobs that a user has given up
 	//	Outdated                bool      // a step before it has run again since its start
-	//	WaitsFor                string    // names the nodes of an older release that keep it from running; else ""
+	//	WaitsFor                string    // always ""
 	//	StartedAt, FinishedAt   time.Time // zero until then
 	StepInfo = flows.StepInfo
 

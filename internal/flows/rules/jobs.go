@@ -109,7 +109,7 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 		step.Failed--
 	}
 	if held {
-		step.Held = max(step.Held-1, 0) // an older sweeper drops this count
+		step.Held = max(step.Held-1, 0) // a record of release 1.4 lacks this count
 	}
 	switch {
 	case skips:

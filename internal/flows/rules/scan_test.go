@@ -6,8 +6,6 @@ import (
 	"testing"
 )
 
-func holdsB(s *Step) bool { return s.Name == "b" }
-
 func sent(sent, jobs int) step { return first(Progress{StartedAt: 1, Jobs: jobs, Sent: sent}) }
 
 func TestUnsent(t *testing.T) {
@@ -16,13 +14,13 @@ func TestUnsent(t *testing.T) {
 		size        int
 		first, last Number
 	}{
-		"it begins behind the sent jobs":   {[]step{sent(2, 5)}, 3, 2, 4},
-		"it ends after a page":             {[]step{sent(0, 2000)}, PageJobs, 0, PageJobs - 1},
-		"small steps come first":           {[]step{sent(0, 2000), sent(1, 1), sent(0, 1)}, PageJobs, NumberOf(2, 0), PageJobs - 2},
-		"held and blocked steps have none": {[]step{sent(0, 1), sent(0, 1), first(unstarted)}, 1, 0, 0},
+		"it begins behind the sent jobs": {[]step{sent(2, 5)}, 3, 2, 4},
+		"it ends after a page":           {[]step{sent(0, 2000)}, PageJobs, 0, PageJobs - 1},
+		"small steps come first":         {[]step{sent(0, 2000), sent(1, 1), sent(0, 1)}, PageJobs, NumberOf(2, 0), PageJobs - 2},
+		"a blocked step has none":        {[]step{sent(0, 1), first(unstarted)}, 1, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			page := flowOf(tt.steps...).Unsent(holdsB)
+			page := flowOf(tt.steps...).Unsent()
 			if len(page) != tt.size || page[0] != tt.first || page[len(page)-1] != tt.last {
 				t.Errorf("got %v, want %d jobs from %d to %d", page, tt.size, tt.first, tt.last)
 			}
@@ -91,8 +89,16 @@ func TestARequiredScanMustReachAllQueues(t *testing.T) {
 func TestAFailedFlowThatRunsAgainIsScannedSoon(t *testing.T) {
 	f := flowOf(first(running))
 	f.State, f.FinishedAt, f.Scan = Failed, 1, Scan{At: maxPauseIfEnded, Pause: maxPauseIfEnded}
-	if f.Advance(5); f.State != Running || f.FinishedAt != 0 || f.NextPass(5, holdsB) != 1005 {
-		t.Errorf("the flow is %s, has finished at %d, and gets a pass at %d", f.State, f.FinishedAt, f.NextPass(5, holdsB))
+	if f.Advance(5); f.State != Running || f.FinishedAt != 0 || f.NextPass(5, false) != 1005 {
+		t.Errorf("the flow is %s, has finished at %d, and gets a pass at %d", f.State, f.FinishedAt, f.NextPass(5, false))
+	}
+}
+
+func TestUnsentJobsWithoutRoomGetAPassEachSecond(t *testing.T) {
+	f := flowOf(sent(0, 1))
+	f.State, f.Scan.At = Running, 5000
+	if got := f.NextPass(100, true); got != 1100 {
+		t.Errorf("got %d, want 1100", got)
 	}
 }
 
@@ -103,18 +109,17 @@ func TestNextPass(t *testing.T) {
 		steps      []step
 		scan, want int64
 	}{
-		"at the next scan":                {Running, []step{sent(1, 1), first(unstarted)}, 5000, 5000},
-		"at once for unsent jobs":         {Running, []step{sent(0, 1)}, 5000, now},
-		"each second while they are held": {Running, []step{sent(1, 1), sent(0, 1)}, 5000, now + 1000},
-		"a failed flow is scanned":        {Failed, []step{first(failed)}, 500_000, 500_000},
-		"until it expires":                {Failed, []step{first(failed)}, 2 * week, 50 + week},
-		"a completed flow only expires":   {Completed, []step{first(completed)}, 200, 50 + 9000},
-		"so does a cancelled flow":        {Cancelled, []step{first(failed)}, 200, 50 + 9000},
+		"at the next scan":              {Running, []step{sent(1, 1), first(unstarted)}, 5000, 5000},
+		"at once for unsent jobs":       {Running, []step{sent(0, 1)}, 5000, now},
+		"a failed flow is scanned":      {Failed, []step{first(failed)}, 500_000, 500_000},
+		"until it expires":              {Failed, []step{first(failed)}, 2 * week, 50 + week},
+		"a completed flow only expires": {Completed, []step{first(completed)}, 200, 50 + 9000},
+		"so does a cancelled flow":      {Cancelled, []step{first(failed)}, 200, 50 + 9000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := flowOf(tt.steps...)
 			f.State, f.Scan.At, f.FinishedAt, f.Retention = tt.state, tt.scan, 50, 9000
-			if got := f.NextPass(now, holdsB); got != tt.want {
+			if got := f.NextPass(now, false); got != tt.want {
 				t.Errorf("got %d, want %d", got, tt.want)
 			}
 		})

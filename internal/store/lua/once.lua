@@ -3,8 +3,8 @@
 -- ARGV  then 2 per job: id, token
 -- REPLY OK ms verdicts: O stored, S stale
 -- AGAIN the same
--- WHY   Whoever recovers or settles a job reads its attempts in the header, also a node of an earlier release. So the header
---       changes before the handler starts. The body does not grow, and this works on a full Redis.
+-- WHY   Whoever recovers or settles a job reads its attempts in the header. So the header changes before the handler starts.
+--       The body does not grow, and this works on a full Redis.
 check_keys('HLEN', jobs, active)
 local verdicts, bodies = {}, {}
 for i = 1, #ARGV, 2 do

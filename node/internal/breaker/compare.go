@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	rowsSince = 6 // the minor format from which nodes have rows
-
 	// A comparison reads the rows of all takers, so a large cluster compares less often.
 	comparePerNode = 40 * time.Millisecond
 
@@ -24,7 +22,6 @@ const (
 type field struct {
 	rows        store.Rows // of each of them
 	newestStart blame.Millis
-	hasOldNode  bool
 }
 
 // compare renews the verdicts of a kind that are due.
@@ -47,13 +44,7 @@ func (s *Set) compare(ctx context.Context, kind string) error {
 			return err
 		}
 	}
-	judged, places := s.judgeAll(kind, rows, fields)
-	for holder, count := range places {
-		if _, err := s.env.Store.TakePlace(ctx, kind, holder, count); err != nil {
-			return err
-		}
-	}
-	return s.write(ctx, kind, judged, rows)
+	return s.write(ctx, kind, s.judgeAll(kind, rows, fields), rows)
 }
 
 // dueQueues returns the queues that need a comparison. The value says that a taker waits to be overtaken there.
@@ -78,19 +69,17 @@ func (b *breaker) needsRuns() bool {
 
 func (s *Set) readField(ctx context.Context, name, kind string, nodes []queue.NodeInfo, rows store.Rows, needsRuns bool) (field, error) {
 	workers, err := s.env.Store.WorkersOfKind(ctx, name, kind)
-	f := newField(s.now(), name, kind, nodes, workers, rows)
+	f := newField(name, kind, nodes, workers, rows)
 	if err != nil || !needsRuns {
 		return f, err
 	}
 	runs, _, err := s.env.Store.Runs(ctx, name, kind)
-	if f.newestStart = runs.NewestStart; f.hasOldNode { // it reports only the end
-		f.newestStart = runs.LastEnd
-	}
+	f.newestStart = runs.NewestStart
 	return f, err
 }
 
 // newField leaves out the nodes that drain, or do not serve the queue or the kind.
-func newField(now blame.Millis, name, kind string, nodes []queue.NodeInfo, workers []string, rows store.Rows) field {
+func newField(name, kind string, nodes []queue.NodeInfo, workers []string, rows store.Rows) field {
 	f := field{rows: store.Rows{}}
 	for _, worker := range workers {
 		id := blame.Worker(worker)
@@ -104,43 +93,24 @@ func newField(now blame.Millis, name, kind string, nodes []queue.NodeInfo, worke
 		if serves && !n.Draining {
 			f.rows[blame.Taker(n.Name)] = rows[blame.Taker(n.Name)]
 		}
-		if n.MinorFormat >= rowsSince || !serves && len(n.Pulled[name]) == 0 {
-			continue
-		}
-		f.hasOldNode = true
-		for _, old := range n.Breakers {
-			id := takerID(n.Name, old.Worker)
-			if _, takes := f.rows[id]; takes && old.Kind == kind {
-				f.rows[id] = blame.OldRow(now, old.Open)
-			}
-		}
 	}
 	return f
 }
 
-// judgeAll applies new fields to the breakers of a kind. It also returns the places to take, by holder.
-// Nodes of release 1.5 pause only with such a place. A doubtful taker takes one too, so that they work on.
-func (s *Set) judgeAll(kind string, rows store.Rows, fields map[string]field) (judged []*breaker, places map[string]int) {
+// judgeAll applies new fields to the breakers of a kind.
+func (s *Set) judgeAll(kind string, rows store.Rows, fields map[string]field) (judged []*breaker) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.modeOf(kind) == Off {
-		return nil, nil
+		return nil
 	}
 	s.watchHosts(kind, rows)
-	places = map[string]int{}
 	for b := range s.watched[kind] {
 		s.merge(b, rows)
 		s.judge(b, fields)
 		judged = append(judged, b)
-		if f := fields[b.row.Queue]; f.hasOldNode && b.row.IsDoubtful() && b.row.HasMissedLately(s.now()) {
-			holder := "worker " + b.worker
-			if b.worker == "" {
-				holder = "node " + s.env.Node
-			}
-			places[holder] = len(f.rows) / 2
-		}
 	}
-	return judged, places
+	return judged
 }
 
 // watchHosts picks up the crashes that other nodes have counted for the hosts of this node's workers.

@@ -30,7 +30,7 @@ func TestTurnsAreSpreadEvenly(t *testing.T) {
 
 func describe(n int) (nodes []queue.NodeInfo) {
 	for i := range n {
-		nodes = append(nodes, queue.NodeInfo{Session: fmt.Sprint(i), Queues: map[string]int{"q": 1}, Kinds: []string{"k"}, Workers: 1, MinorFormat: sharesSince})
+		nodes = append(nodes, queue.NodeInfo{Session: fmt.Sprint(i), Queues: map[string]int{"q": 1}, Kinds: []string{"k"}, Workers: 1})
 	}
 	return nodes
 }
@@ -38,12 +38,12 @@ func describe(n int) (nodes []queue.NodeInfo) {
 func TestOnlyNodesThatDoTheSameCount(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*queue.NodeInfo){
-		"it drains":            func(n *queue.NodeInfo) { n.Draining = true },
-		"it has other kinds":   func(n *queue.NodeInfo) { n.Kinds = []string{"other"} },
-		"it has other queues":  func(n *queue.NodeInfo) { n.Queues = nil },
-		"it has no workers":    func(n *queue.NodeInfo) { n.Workers = 0 },
-		"it has pull workers":  func(n *queue.NodeInfo) { n.Pulled = map[string][]string{"q": {"k"}} },
-		"it is of release 1.5": func(n *queue.NodeInfo) { n.MinorFormat = 5 },
+		"it drains":                   func(n *queue.NodeInfo) { n.Draining = true },
+		"it has other kinds":          func(n *queue.NodeInfo) { n.Kinds = []string{"other"} },
+		"it has other queues":         func(n *queue.NodeInfo) { n.Queues = nil },
+		"it has no workers":           func(n *queue.NodeInfo) { n.Workers = 0 },
+		"it has pull workers":         func(n *queue.NodeInfo) { n.Pulled = map[string][]string{"q": {"k"}} },
+		"it has not described itself": func(n *queue.NodeInfo) { *n = queue.NodeInfo{Session: n.Session} },
 	} {
 		nodes := describe(10)
 		change(&nodes[0])

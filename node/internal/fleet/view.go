@@ -15,9 +15,8 @@ import (
 )
 
 const (
-	sharesSince = 6           // the minor format from which nodes take turns
-	passingFor  = time.Second // a request counts as repeated so long after it was due again
-	maxPassing  = 200         // requests that a node announces
+	passingFor = time.Second // a request counts as repeated so long after it was due again
+	maxPassing = 200         // requests that a node announces
 )
 
 // View says with which nodes a session takes turns. It is safe for concurrent use, but only one
@@ -133,7 +132,7 @@ func count(from *snapshot, session string, live int) *counts {
 			if i == at {
 				s.rank = s.Nodes
 			}
-			if i == at || !n.Draining && n.MinorFormat >= sharesSince && isPartner(n) {
+			if i == at || !n.Draining && isPartner(n) {
 				s.Nodes++
 			}
 		}

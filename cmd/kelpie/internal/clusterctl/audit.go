@@ -26,8 +26,7 @@ func NewAudit() *cobra.Command {
 		Use:   "audit",
 		Short: "Show who changed jobs, queues, groups, flows, nodes and schedules",
 		Long: `Show the audit log, the newest entry first. It has the last 1000 actions of the command
-line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of Go programs
-and of older releases.
+line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of Go programs.
 
 WHO is the name of a token, cli:USER@HOST, or http-open for a caller without a token.
 It is node:NAME for a change of the schedules or limits that a node declares.

@@ -230,8 +230,7 @@ func (w *drainWait) missing(infos []queue.NodeInfo) (string, error) {
 		case ack.count(n) < ackTimeoutBeats:
 			busy = append(busy, n.Name+" has not acknowledged the drain request")
 		default:
-			return "", cli.Errorf(cli.ExitFailed, "a node of an earlier release drains when it is stopped, for its drain timeout",
-				"node %s (%s) does not drain: its release cannot do it, or somebody has resumed the node", n.Name, n.Version)
+			return "", cli.Errorf(cli.ExitFailed, "drain it once more", "node %s does not drain: somebody may have resumed it", n.Name)
 		}
 		left += int64(n.Active)
 	}

@@ -52,14 +52,11 @@ var untagged = regexp.MustCompile(`^(v[\d.]+)-.*\d{14}-([0-9a-f]{12})`)
 
 // shortVersion is the number and the commit of such a build, and any other version as it is.
 func shortVersion(v string) string {
-	switch m := untagged.FindStringSubmatch(v); {
-	case m == nil:
+	m := untagged.FindStringSubmatch(v)
+	if m == nil {
 		return v
-	case m[1] == "v0.0.0": // releases before 1.5 do not know their number
-		return m[2]
-	default:
-		return m[1] + "-" + m[2][:7]
 	}
+	return m[1] + "-" + m[2][:7]
 }
 
 // NewNodes returns "kelpie nodes".

@@ -88,7 +88,7 @@ func TestADrainEndsWithTheLastJob(t *testing.T) {
 	}
 	for beat := range 2 * ackTimeoutBeats {
 		if _, err := e.missing([]queue.NodeInfo{at(beat, silent)}); err != nil {
-			if beat != ackTimeoutBeats || !strings.Contains(err.Error(), "a (v0) does not drain") || !errors.Is(e.stopped(t.Context(), nil, err), err) {
+			if beat != ackTimeoutBeats || !strings.Contains(err.Error(), "a does not drain") || !errors.Is(e.stopped(t.Context(), nil, err), err) {
 				t.Errorf("after %d heartbeats: %v", beat, err)
 			}
 			return
@@ -101,7 +101,6 @@ func TestABuildBetweenReleasesIsNamedByItsCommit(t *testing.T) {
 	t.Parallel()
 	for version, want := range map[string]string{
 		"v1.2.3": "v1.2.3", "v1.2.3-rc.1": "v1.2.3-rc.1", "": "",
-		"v0.0.0-20261221063357-d97411db1333":         "d97411db1333",
 		"v1.2.4-0.20261221063357-d97411db1333":       "v1.2.4-d97411d",
 		"v1.2.4-0.20261221063357-d97411db1333+dirty": "v1.2.4-d97411d",
 	} {

@@ -120,7 +120,6 @@ func (d *doctor) checks() []doctorCheck {
 		{"redis host", d.needsInfo(d.checkRedisHost)},
 		{"nodes", d.checkNodes},
 		{"queues", d.checkQueues},
-		{"breakers", d.checkBreakers},
 		{"schedules", d.checkSchedules},
 		{"needs you", d.checkProblems},
 		{"notifications", d.checkNotify},

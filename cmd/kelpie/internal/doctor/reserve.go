@@ -5,15 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
 )
-
-// confirmsSince is the first minor format whose nodes confirm replies.
-const confirmsSince = 6
 
 // checkReserve asks all Sentinels, and logs in to each server. It needs no master.
 func (d *doctor) checkReserve(ctx context.Context) []finding {
@@ -21,7 +15,7 @@ func (d *doctor) checkReserve(ctx context.Context) []finding {
 	if r == nil {
 		return nil
 	}
-	return append(judgeReserve(r), of("confirmation", judgeConfirmation(r.Confirmed, d.nodes))...)
+	return append(judgeReserve(r), of("confirmation", judgeConfirmation(r.Confirmed))...)
 }
 
 func judgeReserve(r *sentinel.Reserve) []finding {
@@ -44,18 +38,9 @@ func judgeReserve(r *sentinel.Reserve) []finding {
 	return all
 }
 
-func judgeConfirmation(confirmed bool, nodes []queue.NodeInfo) finding {
+func judgeConfirmation(confirmed bool) finding {
 	if !confirmed {
 		return fine("off, since the name of the master does not end in -confirmed: a failover may undo the last writes")
-	}
-	var old []string
-	for _, n := range nodes {
-		if store.IsOlderNode(n.MinorFormat, n.Workers, confirmsSince) {
-			old = append(old, n.Name)
-		}
-	}
-	if old != nil {
-		return warn("upgrade them, and all Go programs that enqueue", "nodes before 1.6 do not wait for replicas, so a failover may undo their work: %s", cli.FirstOf(old))
 	}
 	return fine("each reply waits until a failover cannot undo it")
 }

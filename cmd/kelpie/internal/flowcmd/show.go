@@ -140,7 +140,7 @@ A running step says since when it runs, what its oldest job waits for, and what 
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
 jobs, completed, failed, waits_for}]}, and cancelling, warnings, outdated, inputs, adds_to, batch, held and skipped where they apply.
-waits_for names the nodes of an older release that hold a step back. A step also has started_at and
+waits_for is always empty. A step also has started_at and
 finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
@@ -161,12 +161,6 @@ func show(c call) error {
 	line("state", stateText(f))
 	line("started at", cli.JSONTime(f.StartedAt).String())
 	line("finished at", cli.JSONTime(f.FinishedAt).String())
-	for _, s := range f.Steps {
-		if s.WaitsFor != "" {
-			line("waits for", s.WaitsFor)
-			break // the other steps wait for the same
-		}
-	}
 	showHeldAndSkipped(f, line)
 	for _, s := range f.Steps {
 		if w, ok := waits[s.Name]; ok {
