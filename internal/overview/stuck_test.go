@@ -77,7 +77,7 @@ func (w *world) noteLongWait() {
 
 // problems are those of a first look, without those of the missing sweeper and of miniredis.
 func (w *world) problems() []Problem {
-	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"heartbeat_ms":1000,"minor_format":5` + w.node + `}`
+	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"heartbeat_ms":1000,"minor_format":` + fmt.Sprint(store.MinorFormat) + w.node + `}`
 	must(w.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
 	return filter(must(Read(w.ctx, w.Client, patience)).Problems, func(p Problem) bool { return p.Queue != "" || p.Rule == RuleFlowLag })
 }

@@ -89,7 +89,6 @@ type capacity struct {
 	nodes, workers, busy int64
 	allowed              int64            // workers that the queue may use
 	kinds                map[string]int64 // workers that each limited kind may use
-	old                  bool             // a node does not report its limits
 }
 
 func (s *Snapshot) capacityOf(queue string) capacity {
@@ -100,7 +99,7 @@ func (s *Snapshot) capacityOf(queue string) capacity {
 	})
 	for _, n := range nodes {
 		c.nodes, c.workers, c.busy = c.nodes+1, c.workers+int64(n.Workers), c.busy+int64(n.Busy())
-		c.allowed, c.old = c.allowed+int64(cmp.Or(n.QueueMax[queue], n.Workers)), c.old || n.HeartbeatMS == 0
+		c.allowed += int64(cmp.Or(n.QueueMax[queue], n.Workers))
 		for kind := range n.KindMax {
 			c.kinds[kind] = 0
 		}
@@ -188,8 +187,6 @@ func (c capacity) explain(active int64) (why, advice string) {
 			limits = append(limits, kind+" to "+count(c.kinds[kind], "worker"))
 		}
 		why, advice = why+" They limit the kind "+strings.Join(limits, ", ")+" (--kind-max).", "raise --kind-max on its nodes"
-	case c.old:
-		why += " Nodes of an older release do not report their --queue-max and --kind-max."
 	}
 	return strings.TrimSpace(why + " " + limit), advice
 }

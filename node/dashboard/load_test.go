@@ -129,7 +129,7 @@ func (l *load) fill() {
 func (l *load) beat(sessions int) {
 	all := func() {
 		for i := range sessions {
-			info := fmt.Appendf(nil, `{"queues":{"q%d":1},"kinds":["send"],"workers":20}`, i)
+			info := fmt.Appendf(nil, `{"queues":{"q%d":1},"kinds":["send"],"workers":20,"minor_format":%d}`, i, store.MinorFormat)
 			_, _ = l.jobs.Store().Heartbeat(l.t.Context(), store.Heartbeat{Session: fmt.Sprintf("idle%d-a", i), Info: info}) // the next one follows
 		}
 	}

@@ -243,3 +243,23 @@ func TestVersionsOfApplicationsAreNotCompared(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAMixOfTwoSuccessiveReleasesIsHarmless(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		behind [2]int
+		want   string
+	}{
+		"one node is one release behind":  {[2]int{1, 0}, "it does no harm"},
+		"one node is two releases behind": {[2]int{2, 0}, "upgrade or stop n1"},
+		"both are two releases behind":    {[2]int{2, 2}, "upgrade or stop n1, n2"},
+		"one is behind, and one is ahead": {[2]int{1, -1}, "upgrade or stop n1"},
+	} {
+		found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+			n[0].MinorFormat, n[1].MinorFormat = release.Minor-tt.behind[0], release.Minor-tt.behind[1]
+		}), "v"+release.Number())
+		if len(found) != 1 || found[0].Status != statusWarning || !strings.Contains(fmt.Sprint(found[0]), tt.want) {
+			t.Errorf("%s: found %+v, want %q", name, found, tt.want)
+		}
+	}
+}
