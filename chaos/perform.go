@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/overview"
 )
 
 // startTimeout is how long the nodes may take to see each other.
@@ -92,6 +93,9 @@ func (r *run) startNodes(ctx context.Context) error {
 		}
 	}
 	nodes, err := r.space.Nodes(ctx)
+	if old := overview.TooOld(nodes); len(old) > 0 {
+		return fmt.Errorf("node %s is more than one release behind: only two successive releases can work together", old[0])
+	}
 	for _, n := range nodes {
 		if slices.Contains(r.plan.OldNodes, n.Name) {
 			r.plan.OldFormat = n.MinorFormat
@@ -185,7 +189,7 @@ func (r *run) waitForEnd(ctx context.Context) error {
 	begun := history.Now()
 	limit, cancel := context.WithTimeout(ctx, r.plan.Settings.Settle)
 	defer cancel()
-	for _, n := range r.cluster.Nodes()[:r.OldNodes] { // an old sweeper may fire no ticks and delete no keys
+	for _, n := range r.cluster.Nodes()[:r.OldNodes] { // as at the end of an upgrade
 		n.Term()
 	}
 	if err := r.stopSchedules(ctx, limit); err != nil {

@@ -16,8 +16,7 @@ import (
 func scheduleName(i int) string { return fmt.Sprintf("schedule-%d", i+1) }
 
 // setSchedules sets the schedules of the run and records each as a call. It waits for their
-// first tick, unless the sweeper is an old node: the time that a sweeper needs to find a new
-// schedule is no lateness.
+// first tick: the time that a sweeper needs to find a new schedule is no lateness.
 func (r *run) setSchedules(ctx context.Context) error {
 	s := r.plan.Settings
 	if s.Work.Schedules == 0 {
@@ -43,11 +42,9 @@ func (r *run) setSchedules(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.OldNodes == 0 {
-		limit, cancel := context.WithTimeout(ctx, startTimeout)
-		defer cancel()
-		r.waitForTick(limit, 0)
-	}
+	limit, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	r.waitForTick(limit, 0)
 	r.plan.FirstTick, err = r.nextTick(ctx)
 	return err
 }

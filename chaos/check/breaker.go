@@ -26,7 +26,7 @@ const (
 // steady supply of jobs.
 func (j *judge) checkBreakers() {
 	faults := slices.DeleteFunc(slices.Clone(j.faults.all), func(f *fault) bool { return !f.is("fail-handlers", "crash-loop") || f.heal == never })
-	if len(faults) == 0 || len(j.nodesBefore(5)) > 0 {
+	if len(faults) == 0 {
 		return
 	}
 	sick := map[string]*fault{}
@@ -54,9 +54,6 @@ func (j *judge) checkBreakers() {
 // checkLeaving checks that the only sick node starts no job at risk that has mostly missed there, and
 // none at all once it is doubtful.
 func (j *judge) checkLeaving(node string, from, to int64) {
-	if slices.Contains(j.nodesBefore(6), node) {
-		return
-	}
 	for _, r := range j.runs.all {
 		if r.Node != node || r.T < from || r.T > to || r.claim == nil {
 			continue
@@ -94,7 +91,7 @@ func (j *judge) checkNames(sick map[string]*fault) {
 	for _, s := range j.h.Samples {
 		for _, node := range s.Blamed {
 			isSick := sick[node] != nil && sick[node].begin <= s.T
-			if !isSick && !named[node] && !slices.Contains(j.nodesBefore(6), node) {
+			if !isSick && !named[node] {
 				j.violated(Breaker, "%s was named as the cause of failures, but was no worse than the other nodes", node)
 			}
 			named[node] = true
@@ -137,10 +134,6 @@ func (j *judge) checkPausing(node string, from, to int64) {
 // pause. That pause is at most a second longer than all before it.
 func (j *judge) checkHealed(node string, from, healed int64) {
 	by := healed + min(healed-from+second, longestPause) + recoversWithin
-	handedBack := func(a *attempt) bool { return a.end != nil && a.end.verb == "L" }
-	if slices.Contains(j.nodesBefore(6), node) && slices.ContainsFunc(j.claimsOf(node, healed, by), handedBack) {
-		return // a node of release 1.5 pauses again when it gets a last attempt
-	}
 	j.checked(Breaker, 1)
 	runs := slices.DeleteFunc(slices.Clone(j.runs.all), func(r *run) bool { return r.Node != node || r.T < healed || r.T > by })
 	if slices.ContainsFunc(j.h.Samples, func(s history.Sample) bool {

@@ -89,7 +89,7 @@ func (j *judge) checkGroups() {
 			}
 		}
 	}
-	if j.h.Run.Settings.Work.Grouped == 0 || len(j.nodesBefore(4)) > 0 || len(j.log.backs) > 0 {
+	if j.h.Run.Settings.Work.Grouped == 0 || len(j.log.backs) > 0 {
 		return
 	}
 	ran, killed := map[*attempt]*run{}, map[string]int64{}

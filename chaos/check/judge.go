@@ -37,7 +37,7 @@
 //
 // No fault of a node or a worker explains a second start of a job with one attempt.
 // That is right only if its handler snoozed, its pull worker released it, an operator
-// retried it, Redis lost writes, or a node of an earlier release handed it back.
+// retried it, or Redis lost writes.
 //
 // A flow that ran while Redis lost writes may run a job twice, and lose its start, a retry or a
 // cancel. Its steps must still start in order, and count each job once.

@@ -435,19 +435,3 @@ func TestAHistoryThatBreaksARuleFailsByThatRule(t *testing.T) {
 		})
 	}
 }
-
-func TestOnlyAnOldSweeperMaySpendAnAttemptOnAFirstStall(t *testing.T) {
-	t.Parallel()
-	for old, want := range map[string]string{"n1": Pass, "n2": Fail} { // n1 is the sweeper
-		w := newWorld()
-		w.h.Run.OldNodes = []string{old}
-		w.enqueue("x", 0)
-		w.claim("x", "n2-b")
-		w.die("n2-b")
-		w.last().Moves[1].Spent, w.jobs["x"].Spent = 1, 1
-		w.complete("x")
-		if v := Judge(w.history()); v.Verdict != want {
-			t.Errorf("%s is old: the verdict is %s, want %s: %q", old, v.Verdict, want, v.Why)
-		}
-	}
-}

@@ -79,7 +79,7 @@ func (j *judge) pointsOf(node string, us int64) (points int) {
 // enough, because the log does not say for which of them a node has asked.
 func (j *judge) mayLeave(s history.Step, id string) bool {
 	node, missed, settings := nodeOf(s.Who), j.missesOf(key{s.Queue, id}, s.US), j.h.Run.Settings
-	if !missed.isAtRisk() || slices.Contains(j.nodesBefore(6), node) {
+	if !missed.isAtRisk() {
 		return false
 	}
 	isPulled := settings.PullWorkers > 0 && cmp.Or(settings.PullQueue, s.Queue) == s.Queue

@@ -41,7 +41,7 @@ func (j *judge) mayStartAgain(first, next *run) bool {
 	case end.to != life.Waiting && end.to != life.Delayed:
 		return true // it had ended: rule final checks that a retry or a new enqueue came first
 	case end.verb == "L":
-		return end.pulled || first.outcome == "snooze" || slices.Contains(j.nodesBefore(4), first.Node)
+		return end.pulled || first.outcome == "snooze"
 	default:
 		return end.verb == "S"
 	}

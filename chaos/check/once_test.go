@@ -52,14 +52,6 @@ func TestAJobWithOneAttemptStartsOnce(t *testing.T) {
 			w.strike("rollback", "", "", time.Second)
 			w.settle("x", "L")
 		}, Pass},
-		"an old node hands it back": {func(w *world) {
-			w.h.Run.OldNodes = []string{"n2"}
-			w.handBack()
-		}, Pass},
-		"a node of release 1.4 hands it back": {func(w *world) {
-			w.h.Run.OldNodes, w.h.Run.OldFormat = []string{"n2"}, 4
-			w.handBack()
-		}, Fail},
 		"it snoozes": {func(w *world) {
 			w.finish("x", "S")
 			w.pass(time.Second)

@@ -83,7 +83,7 @@ func (j *judge) checkSilentWorkers() {
 
 // checkDurable checks that the end of a node took no durable lease from a worker.
 func (j *judge) checkDurable() {
-	if !j.h.Run.Settings.PullDurable || len(j.nodesBefore(4)) > 0 {
+	if !j.h.Run.Settings.PullDurable {
 		return
 	}
 	for _, r := range j.runs.all {

@@ -143,7 +143,7 @@ func (j *judge) replay() *replay {
 	for _, what := range changing {
 		r.changes[what], r.when[what] = map[key]int{}, map[key][]int64{}
 	}
-	j.log, r.space.OldEpochs = r, j.oldEpochs()
+	j.log = r
 	if len(j.h.Steps) == 0 && len(j.h.Ops) > 0 {
 		r.holes = append(r.holes, "there is none at all")
 	}

@@ -79,9 +79,7 @@ func (j *judge) startsWithin(h history.FaultEvent, to int64) bool {
 	return false
 }
 
-// isAlone reports that nothing but the full Redis can have hindered the restarted nodes. Nodes of
-// releases before 1.5 do not start then.
+// isAlone reports that nothing but the full Redis can have hindered the restarted nodes.
 func (j *judge) isAlone(restart *fault, to int64) bool {
-	return len(j.nodesBefore(5)) == 0 &&
-		j.faults.during(restart.begin, to, func(b *fault) bool { return b != restart && !b.is("redis-full") }) == nil
+	return j.faults.during(restart.begin, to, func(b *fault) bool { return b != restart && !b.is("redis-full") }) == nil
 }

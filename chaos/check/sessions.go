@@ -163,27 +163,6 @@ func (j *judge) sweeps(s history.Step, t int64) {
 	}
 }
 
-// nodesBefore returns the nodes of a release before 1.minor.
-func (j *judge) nodesBefore(minor int) []string {
-	if j.h.Run.OldFormat >= minor {
-		return nil
-	}
-	return j.h.Run.OldNodes
-}
-
-// oldEpochs returns the epochs in which a node of release 1.0 was the sweeper.
-func (j *judge) oldEpochs() map[int64]bool {
-	old := map[int64]bool{}
-	for _, s := range j.h.Steps {
-		for _, m := range s.Moves {
-			if m.What == history.Raise && slices.Contains(j.nodesBefore(3), nodeOf(m.ID)) {
-				old[s.Epoch] = true
-			}
-		}
-	}
-	return old
-}
-
 // checkEpochs checks that every epoch that a queue accepted had been issued to a holder
 // of the lock.
 func (j *judge) checkEpochs() {

@@ -143,9 +143,7 @@ const freeStalls = 5
 // the first two deaths, later a delay.
 func (q *Queue) stalled(m history.Move, j Job) {
 	last := j.Max == 1 || j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls // it may not run again
-	oldRule := q.oldSweeper && m.Spent == j.Spent+1                   // it also delays a job at its second stall
 	switch costs := m.Spent - j.Spent; {
-	case oldRule:
 	case costs == 0 && last:
 		q.violated(Attempts, m.ID, "stall %d cost nothing, with %d attempts allowed", j.Stalls+1, j.Max)
 	case costs == 0:
@@ -162,9 +160,9 @@ func (q *Queue) stalled(m history.Move, j Job) {
 
 	want := Delayed
 	switch {
-	case j.Max > 0 && (j.Spent >= j.Max || !oldRule && j.Stalls >= j.Max+freeStalls):
+	case j.Max > 0 && (j.Spent >= j.Max || j.Stalls >= j.Max+freeStalls):
 		want = Dead
-	case j.Stalls == 1, j.Stalls == 2 && !(oldRule && m.To == Delayed):
+	case j.Stalls == 1, j.Stalls == 2:
 		want = Waiting
 	}
 	if m.To != want && j.Max > 0 {

@@ -83,8 +83,7 @@ func (v Violation) String() string {
 
 // Space models all queues and sessions of a namespace. It is not safe for concurrent use.
 type Space struct {
-	// OldEpochs are the epochs of sweepers of an earlier release, for which each stall may cost
-	// an attempt. Set it before the first step.
+	// OldEpochs has no effect: the same rules hold for all sweepers.
 	OldEpochs map[int64]bool
 
 	workers int
@@ -106,7 +105,7 @@ func (s *Space) Apply(step history.Step) []Violation {
 		q = &Queue{name: step.Queue, jobs: map[string]Job{}, senders: map[string]sender{}, keys: map[string]owner{}, ticks: map[string]int64{}}
 		s.queues[step.Queue] = q
 	}
-	q.step, q.violations, q.oldSweeper = step, nil, s.OldEpochs[step.Epoch]
+	q.step, q.violations = step, nil
 	switch {
 	case step.Back && step.Index > q.next:
 		q.violated(Hole, "", "Redis lost the log from entry %d on, but only %d were read", step.Index, q.next)
@@ -181,7 +180,6 @@ type Queue struct {
 
 	step       history.Step // the current one
 	violations []Violation  // of it
-	oldSweeper bool         // made it
 }
 
 // sender is the state of a session or client in one queue.

@@ -129,7 +129,7 @@ func (p *puller) poll(ctx context.Context, queues []string, free, ahead int) (jo
 		"queues": queues, "kinds": []string{Kind.Name()}, "max": free + ahead, "wait": "2s",
 		"lease": p.settings.PullLease.String(), "worker": p.worker.node,
 	}
-	if p.settings.PullDurable { // older nodes refuse these fields
+	if p.settings.PullDurable {
 		request["durable"] = true
 	}
 	if ahead > 0 {

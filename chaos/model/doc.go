@@ -7,7 +7,7 @@
 //	calls.pml   the clients' side: senders and turns, kept outcomes, ages, chosen
 //	            ids, unique keys, cancel, revive, purge, promotion
 //	leases.pml  durable leases of pull workers. Their node ends, and each sweeper takes
-//	            them over. Redis may be away, and older nodes may run
+//	            them over. Redis may be away
 //	failover.pml  when a reply is confirmed, while Sentinels may promote either replica
 //	boot.pml    which of three machines may become the master after a power cut
 //

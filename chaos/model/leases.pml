@@ -51,9 +51,6 @@
 #ifndef OUTAGE
 #define OUTAGE 1   /* of Redis, each longer than the lease */
 #endif
-#ifndef OLD
-#define OLD 0      /* 1: a sweeper may ignore the terms, and a heartbeat may erase them. The worker may then lose its job */
-#endif
 #define S 3        /* all but one may end */
 #define NONE 255
 
@@ -92,7 +89,7 @@ inline deactivate() { holder = NONE; terms = 0; overdue = 0; grace = 0 }
 
 inline takeback(f) {
   if
-  :: ACTIVE(f) -> assert(OLD || lease != f || excused); deactivate(); waiting = 1
+  :: ACTIVE(f) -> assert(lease != f || excused); deactivate(); waiting = 1
   :: else
   fi
 }
@@ -147,11 +144,10 @@ active proctype kelpie() {
   :: d_step { target != NONE && !listed && holder != target -> target = NONE }
   :: d_step { target != NONE && !listed && holder == target && terms && SPARE -> printf("* the sweeper takes the lease over\n");
        if :: WATCH -> watched[sweeper] = fence :: else fi; target = NONE }
-  :: d_step { target != NONE && !listed && holder == target && (!terms || !SPARE || OLD) -> printf("* the sweeper lists the job\n"); listed = fence }
+  :: d_step { target != NONE && !listed && holder == target && (!terms || !SPARE) -> printf("* the sweeper lists the job\n"); listed = fence }
   :: d_step { listed -> printf("* the sweeper reclaims\n"); takeback(listed); listed = 0; target = NONE }
   /* the worker, through any node */
   :: d_step { BEATING && overdue -> printf("* heartbeat\n"); overdue = 0; grace = 0 }
-  :: d_step { OLD && BEATING && terms -> printf("* an old node erases the terms\n"); terms = 0 }
   :: d_step { lease && !silent -> printf("* result\n"); settle(lease); excused = 0 }
   :: d_step { replaced && !silent -> printf("* result of a replaced lease\n"); settle(replaced) }
   :: d_step { nsilent && lease && !silent -> printf("* the worker is silent\n"); nsilent--; silent = 1; excused = 1 }
