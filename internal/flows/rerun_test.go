@@ -188,6 +188,19 @@ func TestARerunIsRefusedIfItCannotBeDoneRight(t *testing.T) {
 	q.wantRun(nil, "s1.0 s1.1", "")
 }
 
+func TestAFlowThatAnOlderProgramHasRemovedLeavesTheOutdatedOnes(t *testing.T) {
+	q := newRerun(t, stepAfter("s0", 1, Completed), stepAfter("s1", 1, Ended, "s0"))
+	q.run(failing("s0.0"))
+	must(0, q.flow.Retry(background))
+	q.run(nil)
+	for _, want := range []int64{1, 0} {
+		if must(0, q.runner.tidyOutdated(background)); must(Survey(background, q.store)).Outdated != want {
+			t.Errorf("want %d outdated flows", want)
+		}
+		q.redis.HSet(background, q.store.Keys.Flow(q.uid, "record"), "state", "removed")
+	}
+}
+
 func TestARetriedJobPassesTheDeadJobThatHadPassedIt(t *testing.T) {
 	strict := func(s modelStep) modelStep {
 		s.Request.Group, s.Request.Order = "g", queue.OrderStrict
