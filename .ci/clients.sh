@@ -317,7 +317,7 @@ step_old_nodes() {
 	export KELPIE_TEST_BINARY
 	install python typescript server
 	enter_release
-	go_test -C "$release" -skip 'BehindAProxy|OldNode|Row18|Row34|Row36|Row38' ./clients/conformance
+	go_test -C "$release" -skip 'BehindAProxy|OldNode|Row18AWorkerWithManyKinds|Row34|Row36|Row38' ./clients/conformance
 }
 
 function_of() { echo "step_$1" | tr - _; }
