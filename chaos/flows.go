@@ -21,6 +21,7 @@ const flowCallTimeout = 15 * time.Second
 
 // flowOperator starts, retries and cancels the flows of a run. It repeats no call.
 type flowOperator struct {
+	name  string // of the client in the history
 	space *queue.Client
 	calls *history.Writer
 	n     atomic.Int64 // of the last call in the history
@@ -38,7 +39,7 @@ func (r *run) operateFlows(ctx context.Context) error {
 		return err
 	}
 	defer rdb.Close()
-	o := &flowOperator{}
+	o := &flowOperator{name: "flows"}
 	if o.space, err = queue.New(rdb, queue.Options{Prefix: r.prefix}); err != nil {
 		return err
 	}
@@ -82,14 +83,20 @@ func (o *flowOperator) operate(ctx, planned context.Context, f load.Flow) error 
 
 // call runs do between the two lines of a call. An error means that they could not be written.
 func (o *flowOperator) call(ctx context.Context, op history.Op, do func(ctx context.Context, name string) error) error {
-	op.T, op.Phase, op.Client, op.N, op.By = history.Now(), history.Invoke, "flows", int(o.n.Add(1)), load.ByLibrary
-	if err := o.calls.Write(op); err != nil {
+	op, err := o.invoke(op)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, flowCallTimeout)
 	defer cancel()
 	op.Graph = nil
 	return o.calls.Write(load.Ended(op, op.ID, do(ctx, fmt.Sprintf("%s/%d", op.Client, op.N))))
+}
+
+// invoke numbers a call, and writes its first line.
+func (o *flowOperator) invoke(op history.Op) (history.Op, error) {
+	op.T, op.Phase, op.Client, op.N, op.By = history.Now(), history.Invoke, o.name, int(o.n.Add(1)), load.ByLibrary
+	return op, o.calls.Write(op)
 }
 
 // start starts a flow. Its payloads name the call.
@@ -128,9 +135,13 @@ func (r *run) waitForFlows(ctx context.Context) {
 
 // readFlows reads the flows of the run that exist, with all their jobs.
 func (r *run) readFlows(ctx context.Context) (map[string]history.FlowFinal, error) {
-	all := map[string]history.FlowFinal{}
+	ids := slices.Clone(r.provokedFlows)
 	for _, planned := range load.PlanFlows(r.plan.Seed, r.plan.Settings) {
-		f, err := flows.Get(ctx, r.space, planned.ID)
+		ids = append(ids, planned.ID)
+	}
+	all := map[string]history.FlowFinal{}
+	for _, id := range ids {
+		f, err := flows.Get(ctx, r.space, id)
 		if errors.Is(err, queue.ErrNoJob) {
 			continue
 		} else if err != nil {

@@ -18,6 +18,7 @@
 //     transitions before anything can change.
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
 //  5. Set the schedules. Start pull workers, producers, operator, flows and faults, each at its time.
+//     Provoke the situations that the scenario needs.
 //  6. Repair everything, and stop old nodes and schedules. Wait until all jobs have ended
 //     and the keys of unique jobs and groups are gone, at most Settings.Settle each.
 //     Write final.json.
@@ -170,7 +171,7 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 	if err := askVersion(ctx, &plan); err != nil {
 		return nil, err
 	}
-	r := &run{Options: o, plan: plan}
+	r := &run{Options: o, plan: plan, kills: make(chan history.FaultEvent, len(plan.Plan))}
 	if err := r.planOldNodes(ctx); err != nil {
 		return nil, err
 	}

@@ -54,6 +54,9 @@ type run struct {
 	closers []func() error          // run in reverse order, after all processes have ended
 
 	problems func() []string // see watchProblems
+
+	kills         chan history.FaultEvent // for provoke; it has room for each planned fault
+	provokedFlows []string                // ids; set when provoke returns
 }
 
 // open sets up everything. Nodes and producers do not run yet.
@@ -120,6 +123,7 @@ func (r *run) record(e history.FaultEvent) {
 	if err := r.faults.Write(e); err != nil {
 		r.fail(err)
 	}
+	r.noteKill(e)
 	r.countFault(e)
 }
 

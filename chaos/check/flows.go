@@ -100,6 +100,7 @@ func (f *flow) checkEnd() {
 	for _, s := range f.start.Graph.Steps {
 		f.checkCounts(s, jobs[s.Name])
 		f.checkInputs(s)
+		f.countChances(s)
 		if f.final.Steps[s.Name].Failed > 0 {
 			want = failed
 		}

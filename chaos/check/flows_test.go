@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
 // playFlow makes the history of a flow with the steps a and b, of one job each. b waits for a with
@@ -34,6 +35,14 @@ func (w *world) playFlow(when, events string) {
 		case "D":
 			w.finish(id, verb)
 			state, step = failed, history.StepFinal{State: failed, Jobs: 1, Failed: 1, List: []history.JobFinal{{ID: id, State: failed}}}
+		case "removed":
+			w.mark(id, "end", "fail")
+			w.step("q", "remove", "c", history.Move{What: history.Remove, ID: id, From: life.Active})
+			state, step = failed, history.StepFinal{State: failed, Jobs: 1, Failed: 1, List: []history.JobFinal{{ID: id, State: failed}}}
+		case "reserved":
+			w.step("q", "flowlook", "", history.Move{What: history.Reserve, ID: id, To: life.Cancelled, Until: w.ms() + memory.Milliseconds()})
+		case "missing":
+			state, step = life.Cancelled, history.StepFinal{State: failed, Jobs: 1, Failed: 1, List: []history.JobFinal{{ID: id, State: failed}}}
 		case "twice":
 			step.Completed++
 		case "adds":
@@ -46,8 +55,8 @@ func (w *world) playFlow(when, events string) {
 		case "hangs":
 			state = running
 		}
-		if last := &w.h.Marks[len(w.h.Marks)-1]; last.ID == id && last.Flow == nil {
-			last.Flow = &history.FlowRun{FlowJob: job}
+		if last := len(w.h.Marks) - 1; last >= 0 && w.h.Marks[last].ID == id && w.h.Marks[last].Flow == nil {
+			w.h.Marks[last].Flow = &history.FlowRun{FlowJob: job}
 		}
 		steps[name] = step
 	}

@@ -24,6 +24,7 @@ type attempt struct {
 	due     int64   // ms, if it was promoted before this claim
 	ready   int64   // US since which the job was due or waiting; 0: unknown
 	lost    bool    // Redis lost the claim
+	marked  bool    // its job was cancelled meanwhile
 	end     *ending // if Redis kept it
 	undone  *ending // an end that Redis lost
 }
@@ -162,6 +163,7 @@ func (j *judge) replay() *replay {
 			r.whole[s.Queue] = s.T
 		}
 		for _, m := range s.Moves {
+			j.countChance(key{s.Queue, m.ID}, m)
 			r.apply(s, m, t)
 		}
 		j.sweeps(s, t)
@@ -209,8 +211,9 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.change(s, m.What, k, t)
 	case history.ToCancel:
 		r.change(s, history.Cancel, k, t)
+		r.mark(k)
 	case history.Stale:
-		r.stale(m, k)
+		r.n[r.whyStale(m, k)]++
 	case history.Remove:
 		r.change(s, m.What, k, t)
 		r.remove(s, m, k)
@@ -238,17 +241,23 @@ func (r *replay) change(s history.Step, what string, k key, t int64) {
 	r.note(s, record{key: k, verb: what})
 }
 
-// stale counts a refused result by its reason.
-func (r *replay) stale(m history.Move, k key) {
+// mark records the cancel of an active job.
+func (r *replay) mark(k key) {
+	if list := r.byJob[k]; len(list) > 0 {
+		list[len(list)-1].marked = true
+	}
+}
+
+// whyStale returns the reason for which a result was refused.
+func (r *replay) whyStale(m history.Move, k key) string {
 	a := r.byToken[token{k, m.Fence, m.Session}]
 	switch {
 	case a != nil && a.end != nil && a.end.verb == removal:
-		r.n[orphaned]++
+		return orphaned
 	case m.Again && a != nil && a.end != nil && a.end.verb != "":
-		r.n[repeated]++
-	default:
-		r.n[refused]++
+		return repeated
 	}
+	return refused
 }
 
 func (r *replay) of(k key) *stored {

@@ -1,5 +1,7 @@
 package check
 
+import "github.com/kelpiehq/kelpie/chaos/internal/chance"
+
 // Verdicts of the run and of each invariant. Unknown means that the history does not
 // show it: too little happened, or the set-up was broken.
 const (
@@ -280,6 +282,7 @@ var Coverages = []string{
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
+	chance.CancelOfMissingJob, chance.RemovalBeforeStep, chance.EndDuringLostLooks, chance.CancelOnDeadNode, chance.LateResult,
 }
 
 // Names of the measures.

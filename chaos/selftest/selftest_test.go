@@ -13,8 +13,8 @@
 // Lua share one build, which reads the changed scripts from its folder.
 //
 // Each trial runs once. The plans create the moment for which a protection exists
-// (scenario, judged.go), so nothing depends on luck. A trial with a wrong outcome keeps
-// its folder.
+// (scenario, judged.go). If random work meets that moment only a few times, the run provokes
+// it (package chance). A trial with a wrong outcome keeps its folder.
 package selftest
 
 import (

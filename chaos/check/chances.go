@@ -1,0 +1,62 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+)
+
+// countChance counts a move that meets an attempt in a situation of package chance. It is called
+// before the move is applied.
+func (j *judge) countChance(k key, m history.Move) {
+	attempts := j.log.byJob[k]
+	if len(attempts) == 0 || attempts[len(attempts)-1].end != nil {
+		return
+	}
+	refusedLate := m.What == history.Stale && j.log.whyStale(m, k) == refused
+	acceptedLate := m.What == history.Settle && m.Shown != 0
+	switch {
+	case refusedLate, acceptedLate:
+		j.events[chance.LateResult]++
+	case m.What == history.Reclaim && attempts[len(attempts)-1].marked:
+		j.events[chance.CancelOnDeadNode]++
+	}
+}
+
+// countChances counts the situations of package chance in a step of an ended flow.
+func (f *flow) countChances(s history.FlowStep) {
+	for _, job := range f.final.Steps[s.Name].List {
+		k := key{s.Queue, job.ID}
+		enqueued := f.log.stored[k] != nil
+		if len(f.cancel) > 0 && job.State == failed && !enqueued {
+			f.events[chance.CancelOfMissingJob]++
+		}
+		if slices.ContainsFunc(f.log.byJob[k], f.completedDuringLostLooks) {
+			f.events[chance.EndDuringLostLooks]++
+		}
+	}
+	undisturbed := len(f.cancel)+len(f.retries) == 0
+	if undisturbed && s.When == completed && s.Jobs > 0 && slices.ContainsFunc(s.After, f.hasRemovedJob) {
+		f.events[chance.RemovalBeforeStep]++
+	}
+}
+
+// completedDuringLostLooks reports whether an attempt completed while a fault dropped the replies
+// of flowlook.lua.
+func (j *judge) completedDuringLostLooks(a *attempt) bool {
+	if a.end == nil || a.end.verb != "C" {
+		return false
+	}
+	t := j.at(history.Step{US: a.end.us})
+	return slices.ContainsFunc(j.faults.all, func(b *fault) bool {
+		return b.is("drop-reply") && b.plan.Script == "flowlook" && b.hits[0].T <= t && t <= b.heal
+	})
+}
+
+// hasRemovedJob reports whether a job of a step was removed while it ran.
+func (f *flow) hasRemovedJob(step string) bool {
+	return slices.ContainsFunc(f.runsOf(f.steps[step]), func(r *run) bool {
+		return r.claim != nil && r.claim.end != nil && r.claim.end.verb == removal
+	})
+}
