@@ -7,13 +7,14 @@
 //
 // # Loops
 //
-// Session.run starts these loops:
+// A session runs these loops:
 //
 //	fetcher.go      one for each queue: sends results and claims jobs, in one request
-//	workers.go      one for each running handler
+//	workers.go      start on demand, and run one handler after another
 //	puller.go       one for each queue that pull workers ask for
+//	durable.go      watches the durable leases that this node has taken over
 //	watcher.go      waits for wake tokens and looks for backlogs, where no long poll does
-//	heartbeat.go    sends heartbeats; another keeps the markers of package dataloss on a Redis Cluster
+//	heartbeat.go    sends heartbeats. On a Redis Cluster, markMasters keeps the markers of package dataloss
 //	monitor.go      checks the lease, timeouts, and handlers that ignore their context
 //	reconcile.go    compares the claims in Redis with the jobs that run
 //	precautions.go  counts the nodes with which this one takes turns
@@ -28,9 +29,9 @@
 // # How a job runs
 //
 //  1. fetcher.run waits until its pacing.Schedule says that a request is due.
-//  2. fetcher.buildRequest takes the results of finished jobs, and reserves free slots.
+//  2. fetcher.buildRequest (request.go) takes the results of finished jobs, and reserves free slots.
 //  3. One round trip to Redis reports those results and claims new jobs.
-//  4. fetcher.applyReply hands each claimed job to executor.start, which gives it to a worker.
+//  4. fetcher.applyReply (replies.go) hands each claimed job to executor.start, which gives it to a worker.
 //  5. executor.finish frees the slot and queues the result for the next request (step 2).
 //  6. fetcher.recordResults counts and logs whether Redis accepted the result.
 //
