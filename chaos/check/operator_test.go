@@ -93,6 +93,19 @@ func TestWhatAnOperatorEndedOrTookAwayIsNotLost(t *testing.T) {
 			w.step("q", "exchange", "n1-a", history.Move{What: history.Stale, ID: "x", Fence: fence, Session: "n1-a", Verb: "C"})
 			w.totals["stale"]++
 		},
+		"a running job is removed, and runs anew before its handler ends": func(w *world) {
+			first := w.enqueue("x", 0)
+			w.claim("x", "n1-a")
+			fence := w.fence
+			w.remove("x")
+			w.enqueue("x", 0)
+			w.claim("x", "n2-b")
+			late := w.late("x", "n1-a", fence, 1)
+			late.Op, late.Sum = first.op, first.sum
+			w.step("q", "exchange", "n1-a", history.Move{What: history.Stale, ID: "x", Fence: fence, Session: "n1-a", Verb: "C"})
+			w.totals["stale"]++
+			w.finish("x", "C")
+		},
 		"a job with a chosen id is removed, and its id is refused for a while": func(w *world) {
 			w.chosen("x")
 			w.remove("x")

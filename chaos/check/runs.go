@@ -338,6 +338,8 @@ func (j *judge) cause(a, b *run) (string, *fault) {
 		return j.causeOfReclaim(c, lost)
 	case a.cause == "timeout" && (c.end.verb == "R" || c.end.verb == "D"):
 		return "the handler kept running after its timeout", nil
+	case c.end.verb == removal && j.log.stored[c.key].us > c.end.us:
+		return "an operator removed the job while its handler ran, and it was enqueued again", nil
 	case a.Worker != "" && !c.end.pulled:
 		if text, culprit := j.causeOfSilence(c, a.Worker); culprit != nil || c.end.verb != "L" {
 			return text, culprit
