@@ -244,6 +244,16 @@ func TestVersionsOfApplicationsAreNotCompared(t *testing.T) {
 	}
 }
 
+func TestASilentNodeIsNotCalledTooOld(t *testing.T) {
+	t.Parallel()
+	found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+		n[0].MinorFormat, n[0].HeartbeatAge, n[1].MinorFormat = release.Minor-2, time.Minute, release.Minor
+	}), "v"+release.Number())
+	if strings.Contains(fmt.Sprint(found), "successive releases") {
+		t.Errorf("found %+v", found)
+	}
+}
+
 func TestOnlyAMixOfTwoSuccessiveReleasesIsHarmless(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -251,9 +261,9 @@ func TestOnlyAMixOfTwoSuccessiveReleasesIsHarmless(t *testing.T) {
 		want   string
 	}{
 		"one node is one release behind":  {[2]int{1, 0}, "it does no harm"},
-		"one node is two releases behind": {[2]int{2, 0}, "upgrade or stop n1"},
-		"both are two releases behind":    {[2]int{2, 2}, "upgrade or stop n1, n2"},
-		"one is behind, and one is ahead": {[2]int{1, -1}, "upgrade or stop n1"},
+		"one node is two releases behind": {[2]int{2, 0}, "n1: upgrade one release at a time"},
+		"both are two releases behind":    {[2]int{2, 2}, "n1, n2: upgrade one release at a time"},
+		"one is behind, and one is ahead": {[2]int{1, -1}, "n1: upgrade one release at a time"},
 	} {
 		found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
 			n[0].MinorFormat, n[1].MinorFormat = release.Minor-tt.behind[0], release.Minor-tt.behind[1]
