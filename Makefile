@@ -98,7 +98,7 @@ chaos-short: need-go ## faults of all kinds, two minutes (ARGS="--seed 7 --repor
 	@sh .ci/chaos.sh mixed $(ARGS)
 
 test-cluster: need-go ## the tests of queue, node and sweeper on a Redis Cluster (ARGS="-short")
-	@KELPIE_TEST_CLUSTER=1 sh .ci/test.sh $(ARGS) ./queue ./node ./sweeper
+	@KELPIE_TEST_CLUSTER=1 sh .ci/test.sh $(ARGS) ./queue ./node ./node/internal/session ./sweeper
 
 soak: need-go ## all features for an hour; fails if Redis or a node keeps growing (ARGS="--duration 8h")
 	@sh .ci/chaos.sh soak $(ARGS)

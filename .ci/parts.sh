@@ -62,8 +62,8 @@ part_lint() { make lint; }
 part_test() { need_promtool; make test; }
 # the short tests of the commands that make test leaves out
 part_commands() { go_test -short -p 2 ./cmd/kelpie/internal/{doctor,labs,nodecmd,otlp,store}; }
-# the short tests of node, sweeper and lock with the race detector
-part_race-short() { RACE=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./sweeper ./lock; }
+# the short tests of node, its parts, sweeper and lock with the race detector
+part_race-short() { RACE=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./node/internal/... ./sweeper ./lock; }
 # the clients' unit tests, the types of the manual's samples, and the quick conformance rules
 part_clients-quick() {
 	local code=0
@@ -160,7 +160,7 @@ part_browser() { need chromium:chromium; need_packages fonts-liberation; sh .ci/
 part_masters() {
 	need_packages libfaketime
 	go_test ./internal/rediscluster
-	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/api ./node/dashboard ./internal/overview ./cmd/kelpie
+	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/internal/session ./node/api ./node/dashboard ./internal/overview ./cmd/kelpie
 }
 # the tests of queue, node and sweeper on a Redis Cluster
 part_on-cluster() { make test-cluster ARGS="-p 2 -skip '$searches|Simulat'"; }
