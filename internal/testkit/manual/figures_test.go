@@ -31,7 +31,7 @@ func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 		fmt.Sprintf("run again | within %g s", math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64)))),
 		fmt.Sprintf("| %s times as fast as asynq with 10 workers, and %s times with 100", asynq("drain-json-10"), asynq("drain-json")),
 		fmt.Sprintf("| %s times as fast as asynq with 50 callers, and %s times with one", asynq("enqueue"), asynq("enqueue-single")),
-		fmt.Sprintf("| %s times Celery and %s times BullMQ", figure(`concurrency 10 \|[^|]*\| # `), lastCell("concurrency 10")),
+		fmt.Sprintf("| %s times as fast as Celery, and %s times as fast as BullMQ", figure(`concurrency 10 \|[^|]*\| # `), lastCell("concurrency 10")),
 		fmt.Sprintf("from Node.js | %s times as fast", lastCell("enqueue, one caller")),
 		fmt.Sprintf("arrives alone | %s times as much", figure(" # times as much CPU")),
 	} {
