@@ -152,7 +152,7 @@ func (w *world) apply(q string, m store.LogMove) {
 		w.dropped[q] = true
 	case m.To == queue.Dead:
 		j.died = true
-	case m.What == "expire":
+	case m.What == "expire", m.What == "settle" && m.Verb == "E": // no action has made this gap
 		w.obey(j.Expires > 0, "drop: %v expires", j)
 		j.over = true
 	case m.To == queue.Completed:
