@@ -28,8 +28,9 @@ type Saved = store.Saved
 // from the handler, as with Save.
 //
 // If time is short, Once returns ErrMove and does not call f. It first waits for the calls in other
-// goroutines. A Once inside of f always runs: give it the context of f. If the result is too large
-// or not JSON, Once returns it with a warning in the job's log, and later attempts get the zero value.
+// goroutines. A Once inside of f always runs: give it the context of f, or it may wait for half of the
+// timeout first. If the result is too large or not JSON, Once returns it with a warning in the job's
+// log. A later attempt is then dead at this Once, so return nothing or a key.
 //
 // If the node dies between f and the save, f runs again. So f must be idempotent all the same.
 func Once[T any](ctx context.Context, job store.Attempt, name string, f func(context.Context) (T, error)) (T, error) {

@@ -62,6 +62,8 @@ type Service interface {
 	Inputs(ctx context.Context, l Lease, step, cursor string) (page []flows.Job, next string, err error)
 	LoadSaved(context.Context, Lease) (store.Saved, store.Ack, error)
 	Save(ctx context.Context, l Lease, number int64, name string, value []byte) (isNew bool, _ store.Ack, _ error)
+	// Deadline follows the save of a new value. It is zero unless that has started the timeout again.
+	Deadline(context.Context, Lease) (time.Time, error)
 	// Drains reports whether the node that holds a lease is known to drain or stop.
 	Drains(Lease) bool
 }

@@ -37,6 +37,14 @@ const (
 	MaxSaved = 64 << 10 // bytes of all values; the signals may have as many
 )
 
+// Kelpie saves these values itself. They do not count against the limits.
+const (
+	unstoredName = "kelpie.unstored" // lists the calls of Once whose results could not be stored. Their values are null
+	waitedName   = "kelpie.waited"   // a pull worker changes it to get extra time: see Claim.beginWait
+)
+
+func isKelpiesName(name string) bool { return name == unstoredName || name == waitedName }
+
 // Saved has the values, signals and open waits of a job, by name. Each map may be nil.
 type Saved struct {
 	Values  map[string]json.RawMessage
@@ -54,6 +62,17 @@ func (s Saved) All() map[string]json.RawMessage {
 	maps.Copy(all, s.Values)
 	maps.Copy(all, s.Signals)
 	return all
+}
+
+// countNames returns the names that count against MaxNames.
+func (s Saved) countNames() int {
+	n := len(s.Signals) + len(s.Waits)
+	for name := range s.Values {
+		if !isKelpiesName(name) {
+			n++
+		}
+	}
+	return n
 }
 
 // ResumedAt returns when a job that does not run has last moved, or began or ended a wait. That is

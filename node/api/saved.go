@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -26,6 +27,8 @@ type savedAnswer struct {
 	Waits   []string                   `json:"waits,omitzero" doc:"After a read: the names of the open waits."`
 	New     *bool                      `json:"new,omitempty" doc:"After a save: the value differs from the one before it."`
 	Move    bool                       `json:"move,omitempty" doc:"After a save: the node of the lease drains or stops. Release the job as interrupted, unless it has one attempt."`
+
+	Deadline time.Time `json:"deadline,omitzero" doc:"After a save: the new deadline. A new value after half of the timeout starts the timeout again."`
 }
 
 type sentSignal struct {
@@ -63,7 +66,12 @@ func leaseSaved(c *call) error {
 		return badField("body", "a save needs number, name and value, and a read none of them")
 	}
 	isNew, ack, err := c.source.Workers.Save(c.ctx, l, in.Number, *in.Name, in.Value)
-	return c.replySaved(savedAnswer{New: &isNew, Move: ack == store.AckSettled && c.source.Workers.Drains(l)}, ack, err)
+	out := savedAnswer{New: &isNew, Move: ack == store.AckSettled && c.source.Workers.Drains(l)}
+	if isNew && err == nil {
+		out.Deadline, err = c.source.Workers.Deadline(c.ctx, l)
+		out.Deadline = out.Deadline.UTC().Truncate(time.Millisecond)
+	}
+	return c.replySaved(out, ack, err)
 }
 
 // sortedKeys never returns nil.

@@ -18,7 +18,7 @@ type attempt struct {
 	context.Context // of the handler
 	space           *Space
 	claim           *queue.Claim
-	deadline        time.Time // by the Space's clock
+	began, deadline time.Time // by the Space's clock
 	cancel          context.CancelCauseFunc
 	stop            context.CancelFunc // of the timeout
 	wake            chan struct{}      // signals that a client ran a command, which may have cancelled the job
@@ -26,7 +26,7 @@ type attempt struct {
 }
 
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
-	a := &attempt{space: s, claim: c, deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
+	a := &attempt{space: s, claim: c, began: s.Now(), deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
 	store.SetRunner(c, a)
 	ctx, a.cancel = context.WithCancelCause(ctx)
 	a.Context, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
@@ -37,7 +37,10 @@ func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
 }
 
 // Timing implements store.Runner, by the Space's clock.
-func (a *attempt) Timing() store.Timing { return store.Timing{Left: a.deadline.Sub(a.space.Now())} }
+func (a *attempt) Timing() store.Timing {
+	now := a.space.Now()
+	return store.Timing{Age: now.Sub(a.began), Left: a.deadline.Sub(now)}
+}
 
 // Renew implements store.Runner.
 func (a *attempt) Renew() { a.deadline = a.space.Now().Add(a.claim.Timeout) }

@@ -49,7 +49,8 @@ if name then
   local writer, last, was_new = match(state or '=0.0', '^=(%d+)%.(%d+)(%+?)$')
   if not writer then return {'OK', int(ms), 'W'} end
   if writer == fence and tonumber(last) >= tonumber(number) then return {'OK', int(ms), 'O', #was_new} end
-  local refusal, is_new = no_room(others, '=', value, not state), old ~= value
+  local refusal = not is_kelpies_name(name) and no_room(others, '=', value, not state)
+  local is_new = old ~= value
   if refusal then return {'OK', int(ms), refusal} end
   new_text = fence .. ' ' .. int(ms) .. ' ' .. (is_new and '+' or advanced) .. (match(others, '\n.*') or '')
     .. '\n' .. name .. ' =' .. fence .. '.' .. number .. (is_new and '+ ' or ' ') .. value

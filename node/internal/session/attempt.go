@@ -177,7 +177,8 @@ func (r *attempts) cancelJob(id string, cause error) (running bool) {
 
 // Timing implements store.Runner.
 func (a *attempt) Timing() store.Timing {
-	return store.Timing{Age: time.Since(a.began), Left: time.Until(a.deadline()), IsLeaving: a.session.Draining(), GraceLeft: a.session.graceLeft()}
+	grace, left := a.session.grace()
+	return store.Timing{Age: time.Since(a.began), Left: time.Until(a.deadline()), IsLeaving: a.session.Draining(), Grace: grace, GraceLeft: left}
 }
 
 // Renew implements store.Runner.

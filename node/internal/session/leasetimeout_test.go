@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -74,4 +75,52 @@ func TestATimeoutIgnoresAnOutageBeforeItsLease(t *testing.T) {
 			t.Errorf("the job is %s", r.State)
 		}
 	})
+}
+
+func TestANewValueAfterHalfTimeStartsTheTimeoutOfALeaseAgain(t *testing.T) {
+	t.Parallel()
+	const timeout = 20 * time.Second
+	for _, holder := range []string{"a", "b", "gone-1"} {
+		t.Run(holder, func(t *testing.T) {
+			t.Parallel()
+			virtual.Only(t, func(t *testing.T) {
+				h := newSpace(t)
+				nodes, o := map[string]*started{"a": h.gateway("a")}, queue.JobOptions{Timeout: timeout, Backoff: queue.Backoff{Base: time.Hour}}
+				var c *queue.Claim
+				if holder == "gone-1" {
+					h.enqueue("thumb", "1", o)
+					c = h.Orphan(holder, queue.DefaultQueue, time.Hour)
+					h.EndSession(holder)
+				} else {
+					nodes["b"] = h.gateway("b")
+					c = h.LeaseDurable(nodes[holder].Gateway, time.Hour, o)
+				}
+				service, number := nodes["a"].Leases(), int64(0)
+				save := func(after time.Duration, value string) (deadline time.Time) {
+					pass(after)
+					number++
+					isNew, ack, err := service.Save(t.Context(), pull.LeaseOf(c), number, "page", []byte(value))
+					if err != nil || ack != store.AckSettled {
+						t.Fatalf("save %d: %c, %v", number, ack, err)
+					}
+					if isNew {
+						deadline = testkit.Must(service.Deadline(t.Context(), pull.LeaseOf(c)))
+					}
+					return deadline
+				}
+				if deadline := save(9*time.Second, "1"); !deadline.IsZero() {
+					t.Errorf("an early save has the deadline %v", deadline)
+				}
+				if left := time.Until(save(6*time.Second, "2")); left.Round(time.Second) != timeout {
+					t.Errorf("a late save leaves %v", left)
+				}
+				save(time.Second, "2")
+				save(18*time.Second, "2") // an old value gives no more time
+				pass(4*time.Second + 500*time.Millisecond)
+				if r := h.job(c.ID); r.State != queue.Delayed || r.Errors[0].Reason != queue.ReasonTimeout {
+					t.Errorf("after the extra time the job is %s: %+v", r.State, r.Errors)
+				}
+			})
+		})
+	}
 }
