@@ -28,6 +28,7 @@ type queueState struct {
 	dead         deadIndex
 	groupsFor    groupVersion // at the last read of its groups
 	groupsAt     time.Time
+	leftAt       time.Time
 	search       stuck.Search
 	searchedAt   time.Time // by Redis's clock
 	searchedFor  string    // its version then

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -32,7 +33,9 @@ func (s *Snapshot) findSymptoms(silences map[string]store.Silence) {
 	s.symptoms = nil
 	add := func(y symptom, rule Rule, worker string) {
 		own := string(rule) + ":" + y.node
-		if worker != "" {
+		if worker == string(blame.Newcomers) {
+			own = string(rule) + ":new-workers"
+		} else if worker != "" {
 			own = string(rule) + ":" + keyPart(strings.Replace(worker, ":*", "-workers", 1))
 		}
 		y.key = cmp.Or(y.key, own)
@@ -184,5 +187,5 @@ func (s *Snapshot) obstruction(q *Queue) (why, advice string) {
 	if kind := s.pausedKind(q); kind != "" {
 		return "The kind " + kind + " pauses, because its jobs fail everywhere.", advicePausedKind(kind)
 	}
-	return "", ""
+	return s.whyLeft(q)
 }

@@ -73,7 +73,7 @@ var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
 	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
 	(*reader).readStuckFlows, (*reader).readServer, (*reader).readSizes,
-	(*reader).readOutboxes,
+	(*reader).readOutboxes, (*reader).readLeft,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.

@@ -59,6 +59,7 @@ type Queue struct {
 	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
 
 	oldestKind string // of the oldest waiting job
+	left       leftJobs
 
 	Master string        // its address, on a Redis Cluster
 	Away   bool          // the master does not serve it now

@@ -63,6 +63,15 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 	return o
 }
 
+// Workers yields the worker of each poll that has a free slot.
+func (o *Offer) Workers(yield func(string) bool) {
+	for _, p := range o.polls {
+		if p.slots() > 0 && !yield(p.Worker) {
+			return
+		}
+	}
+}
+
 // needsSlot reports that jobs of the queue wait for a free slot. Its workers then get no jobs ahead
 // from other queues, or they would never have one. The caller holds mu.
 func (q *Queue) needsSlot() bool { return q.needSlot }

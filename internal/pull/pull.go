@@ -95,6 +95,8 @@ type Heartbeat struct {
 	Lease
 	Progress *store.Progress
 	Log      []string
+
+	IsLeaving bool // the worker stops or pauses, so no job is left to it
 }
 
 // Settlement ends an attempt.

@@ -68,7 +68,6 @@ type AttemptHistory struct {
 	span                             string // traceparent of the current attempt
 	start                            int64  // ms, of the current attempt
 	worker                           string // that runs the current attempt
-	hasVanished                      bool   // that worker has gone silent
 }
 
 // ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
@@ -143,7 +142,7 @@ func (t AttemptHistory) Starts() map[int64]time.Time {
 type notes struct {
 	node, span     string
 	start          int64
-	worker, blamed blame.Taker
+	worker, blamed blame.Taker // blamed is the worker, the node, or the host of a silent worker as release 1.6 wrote it
 }
 
 // withNotes returns that field for the current attempt.
@@ -154,9 +153,6 @@ func (t AttemptHistory) withNotes(node string) string {
 	}
 	if t.worker != "" {
 		parts = append(parts, string(blame.Worker(t.worker)))
-	}
-	if host := blame.HostOf(t.worker); t.hasVanished && host != t.worker {
-		parts = append(parts, string(blame.Worker(host)))
 	}
 	return strings.TrimRight(strings.Join(parts, spanMark), spanMark)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
 )
 
 // workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
@@ -38,6 +40,20 @@ func (c *Store) UnmarkWorkerKinds(ctx context.Context, queue string, left []Work
 	return Wrap("note workers", queue, "", PipelineError(pipe.Exec(ctx)))
 }
 
+// leavingKey is the sorted set of the workers that have said that they take no more jobs, and when.
+const leavingKey = "leaving"
+
+// MarkLeaving notes that the worker of a lease stops or pauses. It counts for no kind of the queue
+// until it polls again.
+func (c *Store) MarkLeaving(ctx context.Context, lease HeldJob) error {
+	reports, _, err := c.LastReports(ctx, lease.Queue, []string{lease.ID})
+	r := reports[lease.ID]
+	if err != nil || r.Token != lease.Token || r.Worker == "" {
+		return err
+	}
+	return c.markWorkers(ctx, lease.Queue, map[string]map[string]time.Time{c.Keys.Of(lease.Queue, leavingKey): {r.Worker: time.Now()}})
+}
+
 // WorkersOfKind returns the names of the pull workers that take a kind from a queue, sorted.
 func (c *Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string, error) {
 	now, err := c.NowOf(ctx, queue)
@@ -47,8 +63,51 @@ func (c *Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string
 	pipe, recent := c.Redis.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
 	named := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+kind), recent)
 	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+AnyKind), recent)
-	err = PipelineError(pipe.Exec(ctx))
+	leaving := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, leavingKey), 0, -1)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, Wrap("list workers", queue, "", err)
+	}
 	names := slices.Concat(named.Val(), unnamed.Val())
 	slices.Sort(names)
-	return slices.Compact(names), Wrap("list workers", queue, "", err)
+	return c.withoutLeaving(ctx, queue, slices.Compact(names), leaving.Val())
+}
+
+// withoutLeaving drops the workers that have not polled since they said that they leave.
+func (c *Store) withoutLeaving(ctx context.Context, queue string, names []string, leaving []redis.Z) ([]string, error) {
+	pipe, leftAt, polledAt := c.Redis.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}
+	for _, z := range leaving {
+		name := z.Member.(string)
+		if _, isListed := slices.BinarySearch(names, name); isListed {
+			leftAt[name], polledAt[name] = z.Score, pipe.ZScore(ctx, c.Keys.Of(queue, "workers"), name)
+		}
+	}
+	err := PipelineError(pipe.Exec(ctx))
+	names = slices.DeleteFunc(names, func(name string) bool { return polledAt[name] != nil && polledAt[name].Val() <= leftAt[name] })
+	return names, Wrap("list workers", queue, "", err)
+}
+
+// runnersSample is about how many active jobs Runners reads.
+const runnersSample = 200
+
+// Runners returns the takers that run jobs of a queue. Among many jobs it may miss some. A job that
+// was leased a moment ago may count for its node.
+func (c *Store) Runners(ctx context.Context, queue string) (map[blame.Taker]bool, error) {
+	pairs, _, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runnersSample).Result()
+	if err != nil {
+		return nil, Wrap("list active jobs", queue, "", err)
+	}
+	var ids []string
+	for pair := range slices.Chunk(pairs, 2) {
+		ids = append(ids, pair[0])
+	}
+	reports, _, err := c.LastReports(ctx, queue, ids)
+	runners := map[blame.Taker]bool{}
+	for _, r := range reports {
+		if _, session := SplitToken(r.Token); r.Worker == "" {
+			runners[blame.Taker(NodeName(session))] = true
+		} else {
+			runners[blame.Worker(r.Worker)] = true
+		}
+	}
+	return runners, err
 }

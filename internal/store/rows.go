@@ -107,7 +107,7 @@ func (c *Store) WriteRows(ctx context.Context, all map[string]Rows) error {
 // crashSample is how many jobs of a queue show which kinds a dead node has run.
 const crashSample = 32
 
-// CountCrash adds a crash to a node's row of each kind that it has run. held lists the jobs of its
+// CountCrash adds a crash to a node's row of each kind that it has run, and to that of the newcomers. held lists the jobs of its
 // dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
 func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
 	misses := map[string]blame.Miss{}
@@ -137,14 +137,19 @@ func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]s
 		return nil
 	}
 	taker := blame.Taker(node)
-	all, err := c.RowsOf(ctx, slices.Collect(maps.Keys(misses)), taker)
+	all, err := c.RowsOf(ctx, slices.Collect(maps.Keys(misses)), taker, blame.Newcomers)
 	if err != nil {
 		return err
 	}
 	for kind, rows := range all {
 		row := rows[taker]
 		row.Miss(c.RowClock(), misses[kind])
-		rows[taker] = row
+		all[kind] = Rows{taker: row}
+		if shared := rows[blame.Newcomers]; shared.Counts(taker) {
+			shared.Miss(c.RowClock(), misses[kind])
+			shared.Remove(taker)
+			all[kind][blame.Newcomers] = shared
+		}
 	}
 	return c.WriteRows(ctx, all)
 }

@@ -239,7 +239,7 @@ func (s *scene) ready(j *job, since time.Time) finding {
 		return f
 	}
 	if takers := s.leftBy[j.id]; takers != nil && !atLimit {
-		return finding{Breaker, leftToOthers(j, takers), "it starts when another node or worker of its kind is free", since, s.unless(s.Active > 0 || !idle)}
+		return finding{Breaker, leftToOthers(j, takers), "it starts when another node or worker of its kind is free, or has ended its jobs of this queue", since, s.unless(s.Active > 0 || !idle)}
 	}
 	if setting != "" {
 		f.what, f.advice = "the limit "+setting+" of its nodes, which is reached", "raise "+setting+" on its nodes"

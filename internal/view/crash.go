@@ -43,7 +43,7 @@ func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
 func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
 	for _, n := range live {
 		for _, b := range n.Breakers {
-			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker)
+			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker) || b.Worker == string(blame.Newcomers) && f.Worker != ""
 			if b.CompletedElsewhere && isSame && (f.Worker != "" || n.Name == f.Node) {
 				return true
 			}

@@ -135,7 +135,7 @@ func leaseRoutes() []route {
 		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
 	}, {
 		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
-		doc:   "The status is 409 if all leases are lost.",
+		doc:   "The status is 409 if all leases are lost. While the worker stops or pauses, send the header Kelpie-Leaving: true, so that no job waits for it.",
 		roles: needs(access.Work), body: []leaseHeartbeat{}, example: `[{"lease":"` + example + `","progress":{"percent":40}}]`, answers: statuses, serve: heartbeat,
 	}, {
 		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
@@ -299,9 +299,9 @@ func heartbeat(c *call) error {
 	if err != nil {
 		return err
 	}
-	beats := make([]pull.Heartbeat, len(in))
+	beats, isLeaving := make([]pull.Heartbeat, len(in)), c.r.Header.Get("Kelpie-Leaving") == "true"
 	for i, h := range in {
-		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*store.Progress)(h.Progress), Log: h.Log}
+		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*store.Progress)(h.Progress), Log: h.Log, IsLeaving: isLeaving}
 	}
 	acks, err := c.source.Workers.Heartbeat(c.ctx, beats)
 	return c.replyStatuses(leases, acks, err)

@@ -37,31 +37,46 @@ func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do
 	}
 }
 
-// Load reads the rows that crashes of this node have left for the kinds of its handlers.
+// reloadAfter is when a node reads its rows once more. The sweeper may have yet to count the crash
+// of its predecessor, and only a row that the node knows can end with its next completion.
+const reloadAfter = 30 * time.Second
+
+// Load reads the rows that crashes of this node or of others have left for the kinds of its handlers.
+// Call it before Run.
 func (s *Set) Load(ctx context.Context, kinds []string) {
+	s.load(ctx, kinds, true)
+	s.reloadKinds, s.reloadAt = kinds, time.Now().Add(reloadAfter)
+}
+
+func (s *Set) load(ctx context.Context, kinds []string, isStart bool) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	own := blame.Taker(s.env.Node)
-	all, err := s.env.Store.RowsOf(ctx, kinds, own)
+	all, err := s.env.Store.RowsOf(ctx, kinds, blame.Taker(s.env.Node), blame.Newcomers)
 	s.warn(ctx, err)
 	for kind, rows := range all {
-		if row := rows[own]; row.Points > 0 {
-			s.restore(kind, row)
+		if s.restore(kind, rows, isStart) {
 			s.exchange(ctx, kind)
 		}
 	}
 }
 
-// restore takes over a row of the last process. The sweeper may have yet to count its crash, so the
-// row is read again for a while, and a probe counts as still running.
-func (s *Set) restore(kind string, row blame.Row) {
+// restore takes over the rows of earlier processes, and reports whether there are any. The last crash
+// may not be counted yet, so they are read again for a while, and a probe counts as still running.
+func (s *Set) restore(kind string, rows store.Rows, isStart bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b := s.breaker("", kind); b != nil {
-		b.row, b.stored = row, row
-		b.probes.Start(s.now(), &row)
-		s.need(b, row.Queue)
+	b := s.breaker(s.taker(""), kind)
+	if b == nil || rows[b.id].Points+rows[blame.Newcomers].Points == 0 {
+		return false
 	}
+	s.watch(b)
+	s.merge(b, rows)
+	s.watchNewcomers(kind, rows)
+	if b = s.acting(b); isStart && b.row.Points > 0 {
+		b.probes.Start(s.now(), &b.row)
+		s.need(b, b.row.Queue)
+	}
+	return true
 }
 
 // Close deletes the rows of the node's handlers, so that a planned restart begins anew.
@@ -87,6 +102,10 @@ func (s *Set) warn(ctx context.Context, err error) {
 
 // round shares the rows that have changed, and renews the comparisons that are due.
 func (s *Set) round(ctx context.Context) {
+	if s.reloadKinds != nil && time.Now().After(s.reloadAt) {
+		s.load(ctx, s.reloadKinds, false)
+		s.reloadKinds = nil
+	}
 	for _, kind := range s.tidy() {
 		s.exchange(ctx, kind)
 	}
@@ -110,6 +129,12 @@ func (s *Set) tidy() []string {
 		maps.DeleteFunc(some, func(b *breaker, _ bool) bool { return !s.expire(b) })
 		return len(some) == 0
 	})
+	for kind, b := range s.newcomers.breakers {
+		if !s.watched[kind][b] {
+			delete(s.newcomers.breakers, kind)
+			s.count--
+		}
+	}
 	s.inUse.Store(len(s.watched)+len(s.probes) > 0)
 	return slices.Collect(maps.Keys(s.watched))
 }
@@ -130,7 +155,7 @@ func (s *Set) expire(b *breaker) bool {
 }
 
 func (b *breaker) mustShare() bool {
-	return (b.row.IsWorthSharing() || b.stored.IsWorthSharing()) && !b.row.Equal(b.stored)
+	return b.crash != nil || (b.row.IsWorthSharing() || b.stored.IsWorthSharing()) && !b.row.Equal(b.stored)
 }
 
 // exchange does the calls that are due for a kind. It shares the own rows before it reads the others.
@@ -209,6 +234,7 @@ func (s *Set) merge(b *breaker, found store.Rows) {
 	if b.row.PausedAt != pausedAt {
 		s.noteChange(b)
 	}
+	s.addCrash(b)
 }
 
 // write stores the rows of breakers that have just been merged with found.
@@ -216,7 +242,7 @@ func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found s
 	rows := maps.Clone(found)
 	maps.DeleteFunc(rows, func(_ blame.Taker, r blame.Row) bool { return !r.Equal(blame.Row{}) })
 	s.mu.Lock()
-	merged = slices.DeleteFunc(merged, func(b *breaker) bool { return !b.mustShare() })
+	merged = slices.DeleteFunc(merged, func(b *breaker) bool { return b.row.Equal(b.stored) || !b.mustShare() })
 	for _, b := range merged {
 		rows[b.id] = b.row
 	}

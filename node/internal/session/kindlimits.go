@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -74,6 +75,14 @@ func (r *request) waitingKinds(got []string) []string {
 		}
 	}
 	return kinds
+}
+
+// takers returns the pull workers for whose free slots a request asks, or "" for the node itself.
+func (r *request) takers() iter.Seq[string] {
+	if r.offer == nil {
+		return slices.Values([]string{""})
+	}
+	return r.offer.Workers
 }
 
 // leavesJobs reports that a request may have left jobs at risk to others. Such a node is not stalled.

@@ -69,7 +69,9 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
-	f.breakers.Passed(f.queue, r.reply.Passed)
+	if r.exchange.Want > 0 && f.breakers.InUse() {
+		f.breakers.Asked(f.queue, r.takers(), r.exchange.Kinds, r.reply)
+	}
 	if r.offer != nil {
 		r.offer.Rest = func(alone time.Duration) time.Duration { return f.passingPause(r, alone) }
 		f.puller.Load().deliver(r.offer, r.reply)

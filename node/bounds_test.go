@@ -1,0 +1,158 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// These tests apply the bounds of package blame on real nodes. Each sick case has a healthy twin.
+
+func TestBlameACrashLoopWithNewNamesMakesNoJobDead(t *testing.T) {
+	inEachTeam(t, func(t *testing.T, m *team) {
+		m.renames.Store(true)
+		m.setFault("a", "crashes")
+		m.enqueueRaw(64, "20s", queue.JobOptions{})
+		m.awaitEnd(0)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if len(m.named) != 1 || m.named["a"].IsZero() && m.named["*"].IsZero() {
+			t.Errorf("%v were named", m.named)
+		}
+	})
+}
+
+func TestBlameTheLossOfAllTakersMakesNoNewcomerDoubtful(t *testing.T) {
+	inEachTeam(t, func(t *testing.T, m *team) {
+		m.renames.Store(true)
+		for _, name := range []string{"a", "b", "c"} {
+			m.setFault(name, "crashes")
+		}
+		m.enqueueRaw(3*teamSlots, "2m", queue.JobOptions{})
+		pass(500 * time.Millisecond)
+		for _, name := range []string{"a", "b", "c"} {
+			m.setFault(name, "")
+		}
+		pass(40 * time.Second)
+		if q, row := m.queue("default"), m.rowOf("*"); q.Active != 3*teamSlots || row.Points == 0 || row.IsDoubtful() {
+			t.Errorf("%d jobs run, and the newcomers have %d points", q.Active, row.Points)
+		}
+		m.awaitEnd(0)
+	})
+}
+
+func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {
+	inEachTeam(t, func(t *testing.T, m *team) {
+		m.setFault("a", "discards")
+		m.enqueueRaw(400, "1s", queue.JobOptions{})
+		pass(time.Minute)
+		if q := m.queue("default"); q.Dead > 30 || q.Dead+q.Totals.Completed != 400 {
+			t.Errorf("%d jobs are dead, and %d have completed", q.Dead, q.Totals.Completed)
+		}
+		m.wantNamed("a")
+	})
+}
+
+func TestBlameRightDiscardsPauseNobodyBesideIdleTakers(t *testing.T) {
+	for _, mode := range []BreakerMode{BreakerHalf, BreakerAll} {
+		t.Run(string(mode), func(t *testing.T) {
+			inFleet(t, 1, func(t *testing.T, f *testFleet) {
+				f.absentNode("other")
+				m := &team{testFleet: f, mode: mode}
+				m.addNode("free")
+				f.enqueueRaw(200, "discarded", queue.JobOptions{})
+				pass(4 * time.Second)
+				if q := f.queue("default"); q.Dead != 200 {
+					t.Errorf("%d jobs have ended", q.Dead)
+				}
+			})
+		})
+	}
+}
+
+// leaseAfter returns how long w1 waits for a job.
+func leaseAfter(t *testing.T, n *started) time.Duration {
+	began := time.Now()
+	n.Lease(t, func(r *pull.Request) { r.Wait = time.Minute })
+	return time.Since(began).Round(time.Second)
+}
+
+func TestBlameHowLongAWorkerLeavesALastAttempt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		failed   int  // jobs
+		peerSays bool // that it leaves
+		peerEnds time.Duration
+		want     time.Duration
+	}{
+		"a second opinion":                {failed: 1, want: 5 * time.Second},
+		"the peer says that it leaves":    {failed: 3, peerSays: true},
+		"several failures":                {failed: 3, peerEnds: 12 * time.Second, want: 17 * time.Second},
+		"a doubtful worker":               {failed: failuresToOpen, peerEnds: time.Second, want: 31 * time.Second},
+		"a doubtful one, the peer leaves": {failed: failuresToOpen, peerSays: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, 1, func(t *testing.T, f *testFleet) {
+				n, second := f.gateway("a"), f.gateway("b")
+				f.enqueue("other", "")
+				long := n.Lease(t, func(r *pull.Request) { r.Worker, r.Durable = "peer", true })[0]
+				f.announce(n, "peer", "raw")
+				id := f.enqueue("raw", "", queue.JobOptions{MaxAttempts: 2, Backoff: retryNever.Backoff})
+				f.enqueueRaw(tt.failed-1, "", retryNever)
+				for _, c := range n.Lease(t, func(r *pull.Request) { r.Max = tt.failed }) {
+					n.Settle(t, c, errDiskFull)
+				}
+				pass(time.Second)
+				beat := []pull.Heartbeat{{Lease: pull.LeaseOf(long), IsLeaving: tt.peerSays}}
+				testkit.Must(second.sessions.Leases().Heartbeat(t.Context(), beat))
+				pass(2 * time.Second)
+				if tt.peerEnds > 0 {
+					time.AfterFunc(tt.peerEnds, func() { n.Settle(t, long, nil) })
+				}
+				f.runNow(id)
+				if got := leaseAfter(t, n); got < tt.want || got > tt.want+time.Second {
+					t.Errorf("it gets the job after %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+func TestBlameAWorkerCountsAgainAfterItsPause(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.enqueue("raw", "")
+		c := n.Lease(t, func(r *pull.Request) { r.Durable = true })[0]
+		wantCount := func(want int) {
+			t.Helper()
+			pass(12 * time.Second)
+			if got := testkit.Must(f.client.Store().WorkersOfKind(t.Context(), "default", "raw")); len(got) != want {
+				t.Errorf("the workers are %v, want %d", got, want)
+			}
+		}
+		wantCount(1)
+		testkit.Must(n.sessions.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(c), IsLeaving: true}}))
+		wantCount(0)
+		n.Lease(t, func(r *pull.Request) { r.Wait = 0 })
+		wantCount(1)
+	})
+}
+
+func TestBlameAWorkerThatSeldomPollsGetsALastAttempt(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.announce(n, "peer", "raw")
+		id := f.enqueue("raw", "", queue.JobOptions{MaxAttempts: 2, Backoff: retryNever.Backoff})
+		n.Settle(t, n.Lease(t, nil)[0], errDiskFull)
+		f.runNow(id)
+		for range 4 {
+			if len(n.Lease(t, func(r *pull.Request) { r.Wait = 0 })) > 0 {
+				return
+			}
+			pass(10 * time.Second)
+		}
+		t.Error("it never gets the job")
+	})
+}
