@@ -52,7 +52,7 @@ func (j *judge) checkBreakers() {
 }
 
 // checkLeaving checks that the only sick node starts no job at risk that has mostly missed there, and
-// none at all once it is doubtful.
+// none at all once it is doubtful. Its patience does not end, since the others keep completing jobs.
 func (j *judge) checkLeaving(node string, from, to int64) {
 	for _, r := range j.runs.all {
 		if r.Node != node || r.T < from || r.T > to || r.claim == nil {
@@ -61,7 +61,7 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 		j.checked(Breaker, 1)
 		switch missed := j.missesOf(r.key(), r.claim.us); {
 		case !missed.isAtRisk():
-		case missed.areMostlyOn(node):
+		case missed.areMostlyOn(node) && !missed.endWithFirstCrash():
 			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
 		case j.pointsOf(node, r.claim.us-opensWithin) >= doubtfulFrom:
 			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())

@@ -11,7 +11,7 @@ import (
 // blame, so that a mistake there is not repeated here.
 
 const (
-	crashPoints  = 4  // also of a timeout; an error has 1
+	crashPoints  = 5  // also of a timeout; an error has 1
 	doubtfulFrom = 10 // points since the last completion
 	keptMisses   = 10 // in the record of a job
 )
@@ -38,6 +38,11 @@ func (m misses) isAtRisk() bool {
 		return true
 	}
 	return len(m) > 0 && m[len(m)-1].spent+2 == m[len(m)-1].max
+}
+
+// endWithFirstCrash reports that the last miss is the job's only crash. That needs no second opinion.
+func (m misses) endWithFirstCrash() bool {
+	return len(m) > 0 && slices.IndexFunc(m, func(a *attempt) bool { return a.end.isCrash() }) == len(m)-1
 }
 
 func (m misses) areMostlyOn(node string) bool {
@@ -74,6 +79,22 @@ func (j *judge) pointsOf(node string, us int64) (points int) {
 	return points
 }
 
+// mayShareARow reports that a session has completed nothing, after at least two others have died.
+// It may then be judged by their crashes.
+func (j *judge) mayShareARow(session string, us int64) bool {
+	died := map[string]bool{}
+	for _, a := range j.log.attempts {
+		switch {
+		case a.end == nil || a.end.us > us:
+		case a.end.verb == "C" && a.session == session && a.end.us < us-clockSlop:
+			return false
+		case a.end.isCrash():
+			died[a.session] = true
+		}
+	}
+	return len(died)*crashPoints >= doubtfulFrom
+}
+
 // mayLeave reports whether the claims of a step may pass over a job. The job must be at risk. It
 // must have mostly missed on that node, or the node must be doubtful. For pull workers the risk is
 // enough, because the log does not say for which of them a node has asked.
@@ -83,5 +104,8 @@ func (j *judge) mayLeave(s history.Step, id string) bool {
 		return false
 	}
 	isPulled := settings.PullWorkers > 0 && cmp.Or(settings.PullQueue, s.Queue) == s.Queue
-	return isPulled || missed.areMostlyOn(node) || max(j.pointsOf(node, s.US), j.pointsOf(node, s.US-clockSlop)) >= doubtfulFrom
+	if isPulled || missed.areMostlyOn(node) || j.mayShareARow(s.Who, s.US) {
+		return true
+	}
+	return max(j.pointsOf(node, s.US), j.pointsOf(node, s.US-clockSlop)) >= doubtfulFrom
 }
