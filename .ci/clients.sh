@@ -312,12 +312,13 @@ step_old_clients() {
 }
 
 # The packages of this tree with nodes of that release, without its rules about earlier nodes.
+# One of its tests returns a result of once that was not stored, and wants null. Now that job is dead.
 step_old_nodes() {
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
 	export KELPIE_TEST_BINARY
 	install python typescript server
 	enter_release
-	go_test -C "$release" -skip 'BehindAProxy|OldNode|Row18AWorkerWithManyKinds|Row34|Row36|Row38' ./clients/conformance
+	go_test -C "$release" -skip 'BehindAProxy|OldNode|Row18AWorkerWithManyKinds|Row32AResultOfOnceThatDoesNotFit|Row34|Row36|Row38' ./clients/conformance
 }
 
 function_of() { echo "step_$1" | tr - _; }

@@ -1,5 +1,5 @@
 // Drives @kelpiehq/client for the conformance suite. README.md has the protocol.
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync, writeSync } from "node:fs";
@@ -196,15 +196,28 @@ async function sleepUntil({ ms = 0, until }, job) {
   while (until && !existsSync(until)) await job.sleep(20);
 }
 
+const uses = { length: (result) => result.length, ignore: () => null };
+const handlerContexts = new WeakMap();
+
 const calls = {
   save: ({ name, value = null, size, nan }, job) => job.save(name, nan ? Number.NaN : size ? "x".repeat(size) : value),
   load: ({ name }, job) => job.load(name),
-  once: ({ name, size, calls: inner = [] }, job) =>
-    job.once(name, async () => {
+  async once({ name, size, use, calls: inner = [] }, job) {
+    const result = await job.once(name, async () => {
       emit("once", job);
-      for (const call of inner) await calls[call.op](call, job);
+      await calls.each({ calls: inner }, job);
       return size ? "x".repeat(size) : job.fence;
-    }),
+    });
+    return use ? uses[use](result) : result;
+  },
+  async each({ calls: inner }, job) {
+    const values = [];
+    for (const call of inner) values.push((await calls[call.op](call, job)) ?? null);
+    return values;
+  },
+  elsewhere: ({ call }, job) => handlerContexts.get(job).runInAsyncScope(() => calls[call.op](call, job)),
+  mark: (_, job) => emit("mark", job, { left_ms: job.deadline - Date.now() }),
+  hang: () => new Promise(() => {}),
   all: ({ calls: inner }, job) => Promise.all(inner.map((call) => calls[call.op](call, job))),
   wait_for: ({ name, ms }, job) => job.waitFor(name, ms),
   sleep: sleepUntil,
@@ -272,6 +285,7 @@ const handlers = {
   spawn: async () => (await kelpie.enqueue("echo", undefined, { queue, keepResult: true })).id,
   crash: () => process.kill(process.pid, "SIGKILL"),
   async script(data, job) {
+    handlerContexts.set(job, new AsyncResource("handler"));
     const values = [];
     try {
       for (const call of data.calls) {

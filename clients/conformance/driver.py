@@ -284,8 +284,22 @@ def value_of(call: dict[str, Any]) -> Any:
     return math.nan if call.get("nan") else call.get("value")
 
 
+def used(result: Any, call: dict[str, Any]) -> Any:
+    if call.get("use") == "length":
+        return len(result)
+    return None if call.get("use") == "ignore" else result
+
+
+def mark(job: kelpie.Job) -> None:
+    emit("mark", job, left_ms=int((job.deadline.timestamp() - time.time()) * 1000))
+
+
+shared_pool = ThreadPoolExecutor(16)
+handler_context: ContextVar[contextvars.Context] = ContextVar("handler_context")
+
+
 def run_step(job: kelpie.Job, call: dict[str, Any]) -> Any:
-    emit("once")
+    emit("once", job)
     for inner in call.get("calls", ()):
         run_call(job, inner)
     return value_of(call) or job.fence
@@ -311,7 +325,15 @@ def run_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
         case "load":
             return job.load(call["name"])
         case "once":
-            return job.once(call["name"], lambda: run_step(job, call))
+            return used(job.once(call["name"], lambda: run_step(job, call)), call)
+        case "each":
+            return [run_call(job, one) for one in call["calls"]]
+        case "elsewhere":
+            return shared_pool.submit(run_call, job, call["call"]).result()
+        case "mark":
+            mark(job)
+        case "hang":
+            time.sleep(600)
         case "all":
             return run_in_threads(job, call["calls"])
         case "wait_for":
@@ -332,7 +354,17 @@ async def arun_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
         case "load":
             return await job.aload(call["name"])
         case "once":
-            return await job.aonce(call["name"], lambda: arun_step(job, call))
+            return used(await job.aonce(call["name"], lambda: arun_step(job, call)), call)
+        case "each":
+            return [await arun_call(job, one) for one in call["calls"]]
+        case "elsewhere":
+            return await handler_context.get().run(
+                asyncio.create_task, arun_call(job, call["call"])
+            )
+        case "mark":
+            mark(job)
+        case "hang":
+            await asyncio.sleep(600)
         case "all":
             return await asyncio.gather(*[arun_call(job, one) for one in call["calls"]])
         case "wait_for":
@@ -358,6 +390,9 @@ def script(calls: list[dict[str, Any]], catch: bool = False) -> Any:
 
 async def ascript(calls: list[dict[str, Any]], catch: bool = False) -> Any:
     with events(reports_stop=False) as job, contextlib.suppress(*[BaseException] * catch):
+        context = copy_context()
+        context.run(handler_context.set, context)
+        handler_context.set(context)
         values = []
         for call in calls:
             values.append(await arun_call(job, call))

@@ -30,6 +30,7 @@ type line struct {
 	Event, ID, Traceparent string
 	Fence                  int64
 	Attempt, PID, Program  int
+	LeftMs                 int `json:"left_ms"`
 
 	IDs                         []string
 	Result                      json.RawMessage

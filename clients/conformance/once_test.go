@@ -1,8 +1,6 @@
 package conformance
 
 import (
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -46,18 +44,5 @@ func TestRow30ATimeoutAfterALateOnceIsAMove(t *testing.T) {
 		s.open(g)
 		s.wantResult(id, []any{w.await("once", id).Fence, nil})
 		s.wantNoAttemptSpent(id, w)
-	})
-}
-
-func TestRow32AResultOfOnceThatDoesNotFitIsStoredAsNull(t *testing.T) {
-	each(t, func(s *site) {
-		s.proxy.handle(func(x *exchange) { x.spoiled = x.route == routeSaved; x.pass() })
-		w, id := s.worker(nil), s.enqueue("script", script(object{"op": "once", "name": "charge", "size": 65 << 10}, object{"op": "fail"}))
-		s.wantResult(id, []any{nil, nil})
-		w.wantEvents(id, "start once call end start call call end")
-		log := s.job(id).Log
-		if len(log) != 2 || slices.ContainsFunc(log, func(line string) bool { return !strings.Contains(line, "charge") }) {
-			s.Errorf("the log is %q, want a warning of each attempt", log)
-		}
 	})
 }

@@ -295,7 +295,7 @@ func TestRow31ASignalComesEarlyOrNever(t *testing.T) {
 func TestRow32ABadValueOrNameMakesTheJobDead(t *testing.T) {
 	testkit.Slow(t)
 	each(t, func(s *site) {
-		s.proxy.handle(func(x *exchange) { x.spoiled = x.route == routeSaved; x.pass() })
+		s.allowRefusedSaves()
 		large := func(name string, size int) object { return object{"op": "save", "name": name, "size": size} }
 		s.worker(nil)
 		for _, tt := range []struct {

@@ -31,23 +31,43 @@ class Attempt(kelpie.Job):
         super().__init__(fields, lambda _, __, line: self.lines.append(str(line)), dict)
         self.lines: list[str] = []
         self.now, self.stops_at, self.drains_at = 0.0, math.inf, math.inf
+        self.renewed_at, self.has_old_node = 0.0, False
+        self.skips_waits = False  # then the clock runs quickly while a call waits for others
         self.before_save: Callable[[str], object] = lambda name: None
         self.has_decided = threading.Event()
         self._call = call
 
     def _new_resume(self) -> Resume:
-        return Resume(self, self._send)
+        resume = Resume(self, self._send)
+        ends_for_once, notify_in = resume._patience.ends_for_once, resume.monitor.notify_in
+
+        def wait_a_second(timing: Timing, since: float) -> bool:
+            is_over = ends_for_once(timing, since)
+            if self.skips_waits and not is_over and not resume._patience.is_asking:
+                self.now += 1
+            return is_over
+
+        vars(resume._patience)["ends_for_once"] = wait_a_second
+        vars(resume.monitor)["notify_in"] = lambda delay: notify_in(min(delay, 0.002))
+        return resume
 
     def _send(self, request: dict[str, Any], is_last: bool) -> dict[str, Any]:
         if "name" in request:
             self.before_save(request["name"])
-        return self._call(request, is_last) | {"move": self.now >= self.drains_at}
+        answer = self._call(request, is_last) | {"move": self.now >= self.drains_at}
+        if answer.get("new") and self.now >= TIMEOUT / 2 and not self.has_old_node:
+            answer["deadline"] = self._fields["deadline"]  # the node has another clock
+        return answer
+
+    def _renew(self, sent_at: float, deadline: str) -> None:
+        self.renewed_at = self.now
 
     def _timing(self) -> Timing:
         now = self.now
         decided_at.set(now)
         self.has_decided.set()
-        return Timing(now, TIMEOUT, min(GRACE, self.stops_at + GRACE - now), now >= self.stops_at)
+        grace_left = min(GRACE, self.stops_at + GRACE - now)
+        return Timing(now, TIMEOUT, grace_left, now >= self.stops_at, GRACE, self.renewed_at)
 
 
 class Attempts:

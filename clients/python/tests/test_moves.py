@@ -1,6 +1,7 @@
 """When a job moves: the shared cases, and random handlers."""
 
 import asyncio
+import contextvars
 import itertools
 import json
 import math
@@ -28,7 +29,7 @@ SPEED = 5000  # functions also take a little real time, so that they overlap
 def test_the_shared_cases(case: dict[str, Any]) -> None:
     facts = TABLE["defaults"] | case
     del facts["name"], facts["want"]
-    timing = Timing(*map(facts.pop, Timing._fields))
+    timing = Timing(**{name: facts.pop(name) for name in Timing._fields if name in facts})
     assert move_of(timing=timing, **facts) == case["want"]
 
 
@@ -39,9 +40,15 @@ class Step(NamedTuple):
 
 
 class RandomHandler:
-    def __init__(self, seed: int) -> None:
+    """A careless one loses the context of nested calls, and ends with a plain step.
+
+    It meets no stop, since that gives no extra time.
+    """
+
+    def __init__(self, seed: int, is_careless: bool = False) -> None:
         self.random = random.Random(seed)
-        self.event = self.random.choice(["stop", "drain", "none"])
+        self.is_careless = is_careless
+        self.event = self.random.choice(["stop", "drain", "none"][is_careless:])
         self.calls: Counter[str] = Counter()
         self.durations: dict[str, float] = {}  # of each once
         self.ends: dict[str, float] = {}
@@ -62,9 +69,13 @@ class RandomHandler:
 
     def _begin(self, job: Attempt) -> None:
         def pass_time(name: str) -> None:
-            job.now = max(job.now, self.ends.get(name, 0))
+            # No function lasts longer than its duration, also if its thread is slow.
+            started = job._values()._started.copy().items()
+            ends = [call.started_at + self.durations[n] for n, call in started if self.durations[n]]
+            job.now = max(job.now, min([self.ends.get(name, 0), *ends]))
 
         job.before_save = pass_time
+        job.skips_waits = self.is_careless
         at = self.random.choice([math.inf, self.random.uniform(0, TIMEOUT / 2)])
         job.stops_at = at if self.event == "stop" else math.inf
         job.drains_at = at if self.event == "drain" else math.inf
@@ -75,13 +86,28 @@ class RandomHandler:
 
     def in_threads(self, job: Attempt) -> None:
         self._begin(job)
-        self._run(job, self.root, "pool")
+        if not self.is_careless:
+            self._run(job, self.root, "pool")
+            return
+        self._run_elsewhere(job, self.root, "pool")
+        self._last_step(job)
+
+    def _last_step(self, job: Attempt) -> None:
+        job.now += TIMEOUT * 0.49
+
+    def _run_elsewhere(self, job: Attempt, step: Step, pool: str) -> None:
+        with ThreadPoolExecutor(1, pool) as thread:
+            thread.submit(self._run, job, step, pool).result()
 
     def _run(self, job: Attempt, step: Step, pool: str) -> None:
         def function() -> None:
             self._note_call(step.name)
             for part in step.parts:
-                self._run(job, part, f"inner-{pool}")
+                if self.is_careless:
+                    job.now = max(job.now, self.ends[step.name])
+                    self._run_elsewhere(job, part, pool)
+                else:
+                    self._run(job, part, f"inner-{pool}")
             job.sleep(self.durations[step.name] / SPEED)
 
         if step.kind == "once":
@@ -99,13 +125,20 @@ class RandomHandler:
 
     async def on_loop(self, job: Attempt) -> None:
         self._begin(job)
+        self._context = contextvars.copy_context()
         await self._arun(job, self.root)
+        if self.is_careless:
+            self._last_step(job)
 
     async def _arun(self, job: Attempt, step: Step) -> None:
         async def function() -> None:
             self._note_call(step.name)
             for part in step.parts:
-                await self._arun(job, part)
+                if self.is_careless:
+                    job.now = max(job.now, self.ends[step.name])
+                    await self._context.run(asyncio.create_task, self._arun(job, part))
+                else:
+                    await self._arun(job, part)
             await asyncio.sleep(self.durations[step.name] / SPEED)
 
         if step.kind == "once":
@@ -129,21 +162,25 @@ class RandomHandler:
 def run_to_the_end(attempts: Attempts, handler: RandomHandler, way: str) -> None:
     for _ in range(200):
         settlement, job = attempts.run(getattr(handler, way)), attempts.last
-        assert job.now <= min(TIMEOUT, job.stops_at + GRACE)
+        assert job.now <= min(job.renewed_at + TIMEOUT, job.stops_at + GRACE)
         if settlement["outcome"] == "snoozed":
             attempts.handle.signal(settlement["signal"])
         elif settlement["outcome"] != "released":
             break
     assert settlement == {"outcome": "completed"}
     assert handler.calls == dict.fromkeys(handler.durations, 1)
-    assert [line for line in attempts.lines if "one name at a time" not in line] == []
+    lines = [line for line in attempts.lines if "one name at a time" not in line]
+    assert [line for line in lines if not (handler.is_careless and "in vain" in line)] == []
 
 
 @pytest.mark.parametrize("way", ["in_threads", "on_loop"])
 @pytest.mark.parametrize("seed", range(SEED, SEED + 15))
-def test_a_random_handler_calls_each_function_once(node: str, seed: int, way: str) -> None:
+@pytest.mark.parametrize("is_careless", [False, True])
+def test_a_random_handler_calls_each_function_once(
+    node: str, seed: int, way: str, is_careless: bool
+) -> None:
     attempts = Attempts(kelpie.App(node, token=""), uuid.uuid4().hex)
-    run_to_the_end(attempts, RandomHandler(seed), way)
+    run_to_the_end(attempts, RandomHandler(seed, is_careless), way)
 
 
 def test_a_random_handler_that_has_moved_does_not_expire(node: str) -> None:

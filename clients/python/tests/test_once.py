@@ -106,6 +106,7 @@ def test_a_stop_ends_the_waits_for_a_function_that_hangs(attempts: Attempts) -> 
             await job.aonce("next", one)
 
         is_late = asyncio.Event()
+        job.now = 1  # so the function is not overdue at half time
         await asyncio.gather(job.aonce("hang", hang), move())
 
     attempts.run(handler)
@@ -139,33 +140,6 @@ def test_without_room_no_function_is_called(attempts: Attempts, size: int, calls
     settlement = attempts.run(handler)
     assert "keep a cursor with save" in settlement["error"]
     assert (settlement["outcome"], len(sent), len(attempts.saved())) == ("dead", calls, calls + 1)
-
-
-@pytest.mark.parametrize(
-    "result", [object(), "x" * 70000, "x" * 40000], ids=["type", "size", "room"]
-)
-def test_null_replaces_a_result_that_cannot_be_stored(attempts: Attempts, result: Any) -> None:
-    got = []
-
-    def handler(job: kelpie.Job) -> None:
-        job.save("text", "x" * 40000)
-        job.once("nothing", lambda: None)
-        got.append(job.once("pay", lambda: result, as_type=str))
-        raise kelpie.Snooze(0)
-
-    attempts.run(handler)
-    attempts.run(handler)
-    assert (got, attempts.saved()["kelpie.unstored"]) == ([result, None], ["pay"])
-    first, later = attempts.lines
-    assert "once pay: later attempts get None" in first
-    assert "once pay returns None" in later
-
-    app = kelpie.App()
-    task = app.task("pay")(lambda: handler(kelpie.current_job()))
-    with Recorder(app) as recorder:
-        task.enqueue()
-        with pytest.raises(kelpie.Discard):
-            recorder.drain()
 
 
 def swallow(job: Attempt, saves: int = 1) -> None:
@@ -268,7 +242,7 @@ def test_the_worker_logs_each_unstored_name(
 ) -> None:
     names = [uuid.uuid4().hex for _ in range(2)]
     attempts.run(lambda job: [job.once(name, object) for name in names])
-    assert re.findall(r"once (\w+): later attempts get None", caplog.text) == names
+    assert re.findall(r"once (\w+): its result is not stored", caplog.text) == names
 
 
 @pytest.mark.parametrize("is_async", [False, True])

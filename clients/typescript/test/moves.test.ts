@@ -1,6 +1,7 @@
 // When a job moves, and that no move repeats the function of a once.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -26,6 +27,8 @@ class RandomHandler {
   readonly calls = new Map<string, number>();
   /** Each once that has thrown although its function was called. */
   readonly torn: string[] = [];
+  /** If it is set, nested calls run in this context, and not in that of their parent. */
+  context: AsyncResource | undefined;
   #state: number;
   #names = 0;
 
@@ -71,7 +74,7 @@ class RandomHandler {
           isCalled = true;
           this.calls.set(name, Number(this.calls.get(name)) + 1);
           await this.sleep(own);
-          await inner?.(job);
+          if (inner) await (this.context ? this.context.runInAsyncScope(inner, null, job) : inner(job));
         });
       } catch (error) {
         if (isCalled) this.torn.push(name);
@@ -104,6 +107,30 @@ test("random handlers call each function once through stops, drains and half tim
     );
   }
   assert.ok(moves > 100, `only ${moves} moves`);
+});
+
+// A stop gives no extra time, so it can still cut these handlers.
+test("random handlers with lost contexts and a plain last step repeat nothing", async () => {
+  let waitsInVain = 0;
+  for (let seed = firstSeed; seed < firstSeed + 500; seed++) {
+    const job = new SimulatedJob();
+    const random = new RandomHandler(seed, job.sleep);
+    const steps = random.group(3, timeout / 2);
+    const handler: Part = async (attempt) => {
+      random.context = new AsyncResource("handler");
+      await steps(attempt);
+      await job.sleep(timeout / 2 - 1);
+    };
+    let end = "";
+    for (let run = 0; end !== "completed"; run++) {
+      end = await job.attempt(handler, random.below(2) ? { drainAt: random.below(60) } : {});
+      assert.ok(run < 500 && /^(completed|released|waits)/.test(end), `seed ${seed}, run ${run}: ${end}`);
+      if (end.startsWith("waits")) job.saved.signal(end.split(" ").at(-1), "true");
+    }
+    random.check(seed);
+    waitsInVain += job.warnings.filter((text) => text.includes("in vain")).length;
+  }
+  assert.ok(waitsInVain > 50, `only ${waitsInVain} waits in vain`);
 });
 
 test("random handlers complete on a node, although they move after their expiry", { skip }, async (t) => {

@@ -87,20 +87,6 @@ test("a once without room makes its job dead before the call", async () => {
   assert.match(await new SimulatedJob().attempt(fill), /^Discard: .*64 KiB.*cursor with save/);
 });
 
-test("a result that cannot be stored is returned, and later attempts get null", async () => {
-  for (const result of [new Map(), "x".repeat(64 << 10)]) {
-    const sim = new SimulatedJob();
-    const got: unknown[] = [];
-    const handler: Handler = async (job) =>
-      got.push(await job.once<unknown>("pay", () => result, z.string()), await job.once("nothing", ignore));
-    await sim.attempt(handler);
-    await sim.attempt(handler);
-    assert.deepEqual(got, [result, null, null, null]);
-    assert.equal(sim.saved.values.get("kelpie.unstored"), '["pay"]');
-    assert.match(sim.warnings.join("\n"), /^the result of once pay cannot be stored.*\nonce pay returns null.*$/);
-  }
-});
-
 const warningCases: [name: string, warning: RegExp, handler: Handler][] = [
   [
     "waits in a loop",

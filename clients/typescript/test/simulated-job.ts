@@ -17,23 +17,46 @@ export interface Events {
   stopAt?: number;
   drainAt?: number;
   grace?: number;
+  /** The node gives no extra time. */
+  isOldNode?: boolean;
+}
+
+interface Timer {
+  at: number;
+  fire(): void;
 }
 
 export class SimulatedJob {
   readonly saved = new SavedMemory();
   readonly warnings: string[] = [];
+  /** The name and time of each save. */
+  readonly saves: string[] = [];
   #now = 0;
-  #timers: { at: number; fire(): void }[] = [];
+  #renewedAt = 0;
+  #deadline: Timer = { at: 0, fire() {} };
+  #timers: Timer[] = [];
 
   readonly sleep = (time: number): Promise<void> =>
     new Promise((fire) => this.#timers.push({ at: this.#now + time, fire }));
 
   /** Returns "completed", "released", "waits for NAME", "stopped", or the error. */
   async attempt(handler: (job: ResumableJob) => unknown, events: Events = {}): Promise<string> {
-    const { stopAt = Infinity, drainAt = Infinity, grace = 25 } = events;
-    const job = new Attempt({ id: "a", kind: "simulated", max_attempts: 3 }, this.#io({ stopAt, drainAt, grace }));
+    const { stopAt = Infinity, drainAt = Infinity, grace = 25, isOldNode = false } = events;
+    const leased = { id: "a", kind: "simulated", attempt: 1, max_attempts: 3 };
+    const job = new Attempt(leased, this.#io({ stopAt, drainAt, grace, isOldNode }));
+    job.after = (time: number, fire: () => void) => {
+      const untilStop = stopAt > this.#now ? stopAt + 1 - this.#now : Infinity;
+      const timer = { at: this.#now + Math.min(time, untilStop), fire };
+      this.#timers.push(timer);
+      return () => {
+        this.#timers = this.#timers.filter((other) => other !== timer);
+      };
+    };
     this.#now = 0;
-    this.#timers = [{ at: Math.min(timeout, stopAt + grace), fire: () => job.stop("shutdown") }];
+    this.#renewedAt = 0;
+    this.#deadline = { at: timeout, fire: () => job.stop("lost") };
+    this.#timers = [this.#deadline];
+    if (stopAt < Infinity) this.#timers.push({ at: stopAt + grace, fire: () => job.stop("shutdown") });
     let end: string | undefined;
     runAs(job, () => job.call(() => handler(job)))
       .then(() => "completed", endOf)
@@ -50,17 +73,23 @@ export class SimulatedJob {
     }
   }
 
-  #io({ stopAt, drainAt, grace }: Required<Events>): object {
+  #io({ stopAt, drainAt, grace, isOldNode }: Required<Events>): object {
     return {
       warn: (_: unknown, { text }: { text: string }) => this.warnings.push(text),
       timing: async () => {
         const age = this.#now;
-        return { age, timeout, isLeaving: age >= stopAt, graceLeft: grace - Math.max(age - stopAt, 0) };
+        const graceLeft = grace - Math.max(age - stopAt, 0);
+        return { age, timeout, renewedAt: this.#renewedAt, isLeaving: age >= stopAt, grace, graceLeft };
       },
       callSaved: async (_: unknown, write?: { name: string; text: string }) => {
         if (!write) return { stored: this.saved.read() };
         const isNew = this.saved.values.get(write.name) !== write.text;
-        return { refusal: this.saved.save(write), isNew, isNodeLeaving: this.#now >= drainAt };
+        const answer = { refusal: this.saved.save(write), isNew, isNodeLeaving: this.#now >= drainAt };
+        if (!answer.refusal) this.saves.push(`${write.name} ${this.#now}`);
+        if (answer.refusal || !isNew || isOldNode || this.#now < timeout / 2) return answer;
+        this.#renewedAt = this.#now;
+        this.#deadline.at = this.#now + timeout;
+        return { ...answer, renewedAt: Date.now() };
       },
     };
   }

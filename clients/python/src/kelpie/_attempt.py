@@ -51,14 +51,11 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     """Run a plain handler in this thread. The hooks must not need a loop."""
     token = running.set(job)
     try:
-        outcome = _call(hooks, handler, job)
-        return _with_hold(
-            job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
-        )
+        return _after_return(job, _call(hooks, handler, job))
     except BaseException as error:
         outcome = _judge(handler, job, error)
         if outcome.error:
-            call_error_hooks(hooks, job, error)
+            call_error_hooks(hooks, job, outcome.error)
         return _with_hold(job, outcome)
     finally:
         running.reset(token)
@@ -76,13 +73,11 @@ async def arun(
             outcome = await _acall(hooks, handler, job, in_thread)
         finally:
             job._thread = None
-        return _with_hold(
-            job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
-        )
+        return _after_return(job, outcome)
     except BaseException as error:
         outcome = _judge(handler, job, error)
         if outcome.error:
-            await acall_error_hooks(hooks, job, error)
+            await acall_error_hooks(hooks, job, outcome.error)
         return _with_hold(job, outcome)
     finally:
         running.reset(token)
@@ -110,6 +105,12 @@ def _around_hook(job: Job) -> Iterator[None]:
         log.exception("on_error has failed for job %s", job.id)
     finally:
         running.reset(token)
+
+
+def _after_return(job: Job, outcome: Outcome) -> Outcome:
+    if job._resume:
+        job._resume.saved.check_use()  # a middleware may have caught it
+    return _with_hold(job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome))
 
 
 def _with_added(job: Job, outcome: Outcome) -> Outcome:
@@ -219,6 +220,8 @@ def _arguments(handler: Handler, job: Job) -> Any:
 
 
 def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
+    if job._resume:
+        job._resume.saved.check_use()
     if result is None:
         return COMPLETED
     if inspect.iscoroutine(result):
@@ -242,6 +245,8 @@ def encode_result(result: Any) -> bytes:
 
 
 def _judge(handler: Handler, job: Job, error: BaseException) -> Outcome:
+    if job._resume:
+        error = job._resume.saved.misuse or error
     if isinstance(error, Snooze):
         return Outcome(job._ending or snoozed(error.delay))
     is_final = isinstance(error, Discard | _BadPayload)

@@ -20,6 +20,7 @@ from typing import Any, Literal, TypeAlias, Union, get_args, get_origin
 from uuid import UUID
 
 from ._errors import DecodeError
+from ._unstored import Unstored
 
 Decoder: TypeAlias = Callable[[Any], Any]
 
@@ -51,6 +52,8 @@ def _plain(value: Any) -> Any:
         return {f.name: getattr(value, f.name) for f in dataclasses.fields(value) if f.init}
     if is_text(value):
         return str(value)
+    if isinstance(value, Unstored):
+        Unstored.use(value)
     raise TypeError(f"a value of the type {type(value).__name__} is not JSON")
 
 

@@ -10,6 +10,8 @@ from ._job import Job, Stopped, _stops
 def stop(job: Job, reason: str) -> None:
     """End the attempt from outside. It no longer waits for the function of a `once`."""
     job._is_halted = True
+    if job._resume:
+        job._resume.note_halt()
     _set_stop(job, reason)
 
 

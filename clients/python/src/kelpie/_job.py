@@ -175,7 +175,7 @@ class Job:
 
     @property
     def deadline(self) -> datetime:
-        """When this attempt times out."""
+        """When this attempt times out. A new value after half of the timeout puts it off."""
         return parse_time(self._fields["deadline"])
 
     @property
@@ -252,7 +252,8 @@ class Job:
         """Return the saved result of `fn`, or call it and save its result. Not for `async def`.
 
         A crash before the save repeats `fn`. The result is plain JSON, unless `as_type` is given.
-        If it cannot be stored, this call returns it with a warning, and later attempts get None.
+        If it cannot be stored, this call returns it with a warning. Later attempts and `load` get
+        a placeholder, and any use of that makes the job dead.
 
         The job may move before `fn`, but never after it. It first lets the other calls finish.
         After a move or a wait has ended the attempt, this raises Stopped and does not call `fn`.
@@ -320,13 +321,17 @@ class Job:
             self._resume = self._resume or self._new_resume()
             return self._resume
 
-    # The worker and the Recorder override the next five methods.
+    # The worker and the Recorder override the next six methods.
 
     def _new_resume(self) -> Resume:
         raise LookupError("only a worker or a Recorder keeps values")
 
     def _advance(self) -> None:
         """Take note that the job has saved a new value."""
+
+    def _renew(self, sent_at: float, deadline: str) -> None:
+        """Start the timeout again at a save, which was sent at this time.monotonic()."""
+        self._fields["deadline"] = deadline
 
     def _timing(self) -> Timing:
         return Timing()

@@ -18,12 +18,22 @@ class Monitor:
         self._give_up = give_up
         self.lock = threading.RLock()
         self._change: Future[None] | None = None
+        self._has_timer = False
 
     def notify(self) -> None:
         with self.lock:
             change, self._change = self._change, None
             if change:
                 change.set_result(None)
+
+    def notify_in(self, delay: float) -> None:
+        """Notify after so many seconds, unless an earlier call is still to do so."""
+        with self.lock:
+            if not self._has_timer:
+                timer = threading.Timer(delay, self._end_timer)
+                timer.daemon = True
+                timer.start()
+                self._has_timer = True
 
     def wait(self, is_ready: Callable[[], bool]) -> None:
         """Call `is_ready` with the lock, now and after each `notify`, until it returns True."""
@@ -39,6 +49,11 @@ class Monitor:
                 await asyncio.wait_for(asyncio.wrap_future(change), self._patience)
             except asyncio.TimeoutError:
                 self._give_up()
+
+    def _end_timer(self) -> None:
+        with self.lock:
+            self._has_timer = False
+            self.notify()
 
     def _next_change(self, is_ready: Callable[[], bool]) -> Future[None] | None:
         with self.lock:

@@ -2,7 +2,7 @@
 
 A context variable tells, but most threads start without the context. There a call counts as
 nested while a `once` runs in the job's context or in another pool. The threads of one pool count
-as siblings.
+as siblings. If that guess is wrong, _patience.py ends the wait.
 """
 
 from __future__ import annotations
@@ -23,6 +23,8 @@ class Caller:
     """Where a `once` or a wait is called. `others` are the calls of `once` that may be above it."""
 
     def __init__(self, job: Job, others: Collection[Caller], *, blocks: bool) -> None:
+        self.started_at = 0.0  # the age of the attempt at the call of its function
+        self.is_left_behind = False  # the handler had ended before the call
         self._thread = threading.current_thread()
         self._pool = _THREAD_NUMBER.sub("", self._thread.name)
         self._has_context = running.get() is job

@@ -1,3 +1,4 @@
+import timers from "node:timers";
 import type { StandardSchema } from "../definition.js";
 import { type Duration, millis, sleep } from "../duration.js";
 import { type FlowJob, flowJobOf } from "../flow.js";
@@ -25,6 +26,7 @@ export interface Warning {
   text: string;
 }
 
+const { setTimeout, clearTimeout } = timers; // before a user's test installs fake timers
 const longestText = 1024; // that a node keeps
 const longestHold = 86_400_000;
 
@@ -57,6 +59,7 @@ export class Attempt implements ResumableJob {
   readonly #startedAt = Date.now();
   readonly #leased: LeasedJob;
   readonly #io: JobIo;
+  #renewedAt: number | undefined;
   #saved: Saved | undefined;
   #ending: Error | undefined;
   #added: Added | undefined;
@@ -128,11 +131,17 @@ export class Attempt implements ResumableJob {
   }
 
   get deadline(): Date {
-    return new Date(this.#startedAt + timeoutOf(this.#leased));
+    return new Date((this.#renewedAt ?? this.#startedAt) + timeoutOf(this.#leased));
   }
 
-  get times(): Pick<Timing, "age" | "timeout"> {
-    return { age: Date.now() - this.#startedAt, timeout: this.deadline.getTime() - this.#startedAt };
+  /** The node keeps the time too, and then only says that the lease is lost. */
+  get isOver(): boolean {
+    return (this.#renewedAt ? this.deadline.getTime() : Date.parse(this.#leased.deadline)) <= Date.now();
+  }
+
+  get times(): Pick<Timing, "age" | "timeout" | "renewedAt"> {
+    const renewedAt = (this.#renewedAt ?? this.#startedAt) - this.#startedAt;
+    return { age: Date.now() - this.#startedAt, timeout: timeoutOf(this.#leased), renewedAt };
   }
 
   get ending(): Error | undefined {
@@ -174,8 +183,16 @@ export class Attempt implements ResumableJob {
     return this.#io.readInputs(request);
   }
 
-  callSaved(write: Write | undefined): Promise<SavedAnswer> {
-    return this.#io.callSaved(this, write);
+  async callSaved(write: Write | undefined): Promise<SavedAnswer> {
+    const answer = await this.#io.callSaved(this, write);
+    this.#renewedAt = answer.renewedAt ?? this.#renewedAt;
+    return answer;
+  }
+
+  /** Sets a timer on the clock of `timing`, and returns the function that clears it. */
+  after(ms: number, f: () => void): () => void {
+    const timer = setTimeout(f, ms);
+    return () => clearTimeout(timer);
   }
 
   timing(): Promise<Timing> {

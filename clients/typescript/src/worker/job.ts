@@ -61,7 +61,7 @@ export interface Job<Data = unknown> {
   readonly fence: number;
   /** When the job was first due, such as the tick of its schedule. */
   readonly dueAt: Date;
-  /** When this attempt times out. */
+  /** When this attempt times out. A new saved value after half of the timeout puts it off. */
   readonly deadline: Date;
   /** The job has seen two crashes of workers. */
   readonly suspect: boolean;
@@ -116,10 +116,12 @@ export interface ResumableJob<Data = unknown> extends Job<Data> {
    * If time is short, the job moves before the function, as soon as the running ones have saved. It never moves
    * after the function. After a move or wait no function is called, so put an undo inside a `once`.
    *
-   * A result that cannot be stored is returned with a warning, and later attempts get null.
+   * A result that cannot be stored is returned with a warning. Later attempts and `load` get a placeholder, and
+   * any use of that makes the job dead.
    *
    * A `once` inside the function of another never moves the job. If it is in the callback of an emitter or pool
-   * that the handler has started outside that function, wrap the callback in `AsyncResource.bind`.
+   * that the handler has started outside that function, wrap the callback in `AsyncResource.bind`. Otherwise it
+   * may wait for half of the timeout.
    */
   once<Value>(name: string, f: () => Value | Promise<Value>, schema?: StandardSchema<unknown, Value>): Promise<Value>;
   /**

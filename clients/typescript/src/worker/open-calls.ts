@@ -10,8 +10,8 @@ const insideOnce = new AsyncLocalStorage<Attempt>();
 export class OpenCalls {
   /** The name of each once, from its call until it returns. */
   readonly onces = new Set<string>();
-  /** The name of each once, from the start of its function until its result is saved. */
-  readonly running = new Set<string>();
+  /** Each once from the start of its function until its result is saved, with the attempt's age at that start. */
+  readonly running = new Map<string, number>();
   /** One entry for each wait that is about to end the attempt. */
   readonly waits = new Set<{ name: string }>();
   readonly #job: Attempt;
@@ -45,20 +45,36 @@ export class OpenCalls {
     }
   }
 
+  /** Counts a once as running during some work. */
+  async run<T>(name: string, age: number, work: () => Promise<T>): Promise<T> {
+    this.running.set(name, age);
+    try {
+      return await work();
+    } finally {
+      this.running.delete(name);
+      this.wake();
+    }
+  }
+
   wake(): void {
     for (const waiter of this.#waiters.splice(0)) waiter();
   }
 
-  noneRunning(): Promise<void> {
-    return this.#until(() => this.running.size === 0);
+  /** Waits until a call ends or the job is stopped, at most for so many milliseconds. */
+  nextChange(limit: number | undefined): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = limit === undefined ? undefined : this.#job.after(limit, () => this.wake());
+      this.#waiters.push(() => {
+        cancel?.();
+        resolve();
+      });
+    });
   }
 
   /** A chain gets one turn of the event loop to call its next once. */
-  async noOnceOpen(): Promise<void> {
-    do {
-      await this.#until(() => this.onces.size === 0);
-      await nextTurn();
-    } while (this.onces.size > 0 && !this.#job.stopped);
+  async staysIdle(): Promise<boolean> {
+    await nextTurn();
+    return this.onces.size === 0;
   }
 
   /** The limit is in milliseconds. */
@@ -71,6 +87,6 @@ export class OpenCalls {
   }
 
   async #until(isDone: () => boolean): Promise<void> {
-    while (!isDone() && !this.#job.stopped) await new Promise<void>((wake) => this.#waiters.push(wake));
+    while (!isDone() && !this.#job.stopped) await this.nextChange(undefined);
   }
 }

@@ -100,6 +100,8 @@ export type ToThread =
   | { type: "collect" }
   | { type: "settle"; lease: string; outcome: Outcome }
   | { type: "report"; lease: string; report: Report }
+  /** A save has started the timeout again, so many milliseconds ago. */
+  | { type: "renew"; lease: string; ago: number }
   /** While it is paused, the thread gives back all jobs that have not started. */
   | { type: "pause"; paused: boolean }
   /** A pause for good. With force the open polls are given up. */

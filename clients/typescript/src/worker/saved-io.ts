@@ -5,6 +5,7 @@ import { parseJson } from "../json.js";
 import { failed, type Nodes, Tries } from "../nodes.js";
 import type { Attempt, JobIo } from "./attempt.js";
 import type { StopReason } from "./job.js";
+import { isHalfOver } from "./move.js";
 import { postponed } from "./outcome.js";
 import type { CallSaved, Stored, Write } from "./saved.js";
 import type { Logger } from "./settings.js";
@@ -15,6 +16,8 @@ export interface SavedEvents {
   stop(lease: string, reason: StopReason): void;
   /** The job has saved a new value. */
   advance(lease: string): void;
+  /** Its timeout has started again so many milliseconds ago. */
+  renew(lease: string, ago: number): void;
 }
 
 interface Reply extends Stored {
@@ -22,6 +25,10 @@ interface Reply extends Stored {
   new?: boolean;
   /** The node of the lease drains or stops. */
   move?: boolean;
+  /** The save has started the timeout again. */
+  deadline?: string;
+  /** By Date.now(). It is not from the node. */
+  sentAt: number;
 }
 
 const lastTry = 500; // for a stopped handler; the request may take as long again
@@ -41,8 +48,10 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     for (const tries = new Tries(); ; await tries.pause(job.signal).catch(() => {})) {
       const isLast = job.stopped !== undefined;
       if (isLast) tries.deadline = performance.now() + lastTry;
+      const sentAt = Date.now();
       const reply = await nodes.round(call, tries);
-      if (reply !== failed || isLast) return reply;
+      if (reply !== failed) return { ...reply, sentAt };
+      if (isLast) return failed;
       warn(job, tries.describe());
     }
   }
@@ -66,7 +75,11 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     if (job.stopped) return { stop: job.stopped.reason };
     if (reply === failed) return { suspend: postponed };
     if (reply.new) events.advance(job.lease);
-    return write ? { isNew: reply.new, isNodeLeaving: reply.move } : { stored: reply };
+    if (!write) return { stored: reply };
+    const answer = { isNew: reply.new, isNodeLeaving: reply.move };
+    if (!reply.deadline || !isHalfOver(job.times)) return answer;
+    events.renew(job.lease, Date.now() - reply.sentAt);
+    return { ...answer, renewedAt: reply.sentAt };
   };
 }
 

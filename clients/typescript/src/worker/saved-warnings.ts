@@ -14,12 +14,27 @@ export class SavedWarnings {
   }
 
   notStored(name: string, why: string): void {
-    const text = `the result of once ${name} cannot be stored, so later attempts get null: ${why}`;
+    const text = `the result of once ${name} cannot be stored, so a later attempt that uses it is dead: ${why}`;
     this.#give(`notStored ${name}`, text);
   }
 
-  gotNull(name: string): void {
-    this.#give("gotNull", `once ${name} returns null, because an earlier attempt could not store its result`);
+  gotPlaceholder(name: string): void {
+    const text = `once ${name} returns a placeholder, because an earlier attempt could not store its result`;
+    this.#give("gotPlaceholder", `${text}; any use of it makes the job dead`);
+  }
+
+  /** It is given once for each function that was waited for. */
+  onceInVain(name: string, other: string): void {
+    const inside = "if it is inside of that one, wrap its callback in AsyncResource.bind";
+    const beside = "if not, keep each step below half of the timeout and of shutdownTimeout";
+    const text = `once ${name} has waited in vain for once ${other}, and goes on; ${inside}; ${beside}`;
+    this.#give("onceInVain", text, `onceInVain ${other}`);
+  }
+
+  waitInVain(name: string, other: string): void {
+    const result = "and ends the attempt, so that function may run again";
+    const advice = "wait outside of once, and keep each step below half of the timeout";
+    this.#give("waitInVain", `the wait for ${name} has waited in vain for once ${other}, ${result}; ${advice}`);
   }
 
   waitedTwice(name: string): void {
@@ -47,9 +62,9 @@ export class SavedWarnings {
     this.#give("wentOn", "the handler went on after a move or wait, so that work may run twice; let JobSuspended pass");
   }
 
-  #give(topic: string, text: string): void {
-    if (this.#given.has(text)) return;
-    this.#given.add(text);
+  #give(topic: string, text: string, key = text): void {
+    if (this.#given.has(key)) return;
+    this.#given.add(key);
     this.#job.warn({ topic, text });
   }
 }

@@ -3,17 +3,18 @@
 import { brand } from "../brand.js";
 import { type Duration, durationText } from "../duration.js";
 import { KelpieError } from "../errors.js";
-import { toJson } from "../json.js";
 import { Discard } from "../outcomes.js";
 import type { Attempt } from "./attempt.js";
 import type { StopReason } from "./job.js";
-import { moveOf, type Situation, type Timing } from "./move.js";
+import { isHalfLeft, moveOf, type Situation, type Timing } from "./move.js";
 import { OpenCalls } from "./open-calls.js";
 import { released, releasedAtStop } from "./outcome.js";
+import { Patience } from "./patience.js";
 import type { Outcome } from "./protocol.js";
-import { roomFault } from "./room.js";
 import { decode, type Encoded, encode, type Schema } from "./saved-json.js";
+import { SavedValues } from "./saved-values.js";
 import { SavedWarnings } from "./saved-warnings.js";
+import { placeholder, probing } from "./unstored.js";
 
 /** The attempt ends because its job moves or waits. That is no failure. Let it pass through your handler. */
 export class JobSuspended extends KelpieError {
@@ -51,6 +52,8 @@ export interface SavedAnswer {
   isTest?: boolean;
   /** The save has changed the value. */
   isNew?: boolean;
+  /** The save has started the timeout again at this Date.now(). */
+  renewedAt?: number;
   /** The node of the lease drains or stops. */
   isNodeLeaving?: boolean;
   stop?: StopReason;
@@ -64,8 +67,6 @@ export interface SavedAnswer {
 export type CallSaved = (job: Attempt, write: Write | undefined) => Promise<SavedAnswer>;
 
 const outcomes = { stay: undefined, move: released, leave: releasedAtStop };
-/** The saved list of each once that has stored null in place of its result. */
-const unstoredList = "kelpie.unstored";
 /** A TestKelpie has no timeouts. It waits so long for a function that its handler has left behind. */
 const testPatience = 1000;
 const validName = /^(?!(\.|\.\.|cluster)$)[\w.-]{1,100}$/;
@@ -75,24 +76,21 @@ export class Saved {
   /** The move or wait that has let the open calls end first. */
   delayedEnding: JobSuspended | undefined;
   readonly #job: Attempt;
-  readonly #values = new Map<string, string>(); // as JSON, so that each load gets its own copy
-  readonly #signals = new Map<string, string | undefined>(); // an open wait has no JSON
   readonly #onceNames = new Set<string>();
   readonly #answeredWaits = new Set<string>();
   readonly #schemas = new Map<string, Schema>(); // of each load
   readonly #open: OpenCalls;
+  readonly #values: SavedValues;
+  readonly #patience: Patience;
   readonly #warnings: SavedWarnings;
-  #hasRead = false;
-  #isTest = false;
-  #hasAdvanced = false;
-  #isNodeLeaving = false;
   #dueMove: Outcome | undefined; // it waits for the running functions
   #hasFailedMeanwhile = false; // a function threw while a move or wait was due
-  #lastCall: Promise<unknown> = Promise.resolve();
 
   constructor(job: Attempt) {
     this.#job = job;
     this.#open = new OpenCalls(job);
+    this.#values = new SavedValues(job, this.#open, (write) => this.#ask(write));
+    this.#patience = new Patience(this.#open, this.#values);
     this.#warnings = new SavedWarnings(job);
   }
 
@@ -100,6 +98,7 @@ export class Saved {
     return this.#run(name, async () => {
       if (schema) this.#schemas.set(name, schema);
       const text = await this.#valueOf(name);
+      if (this.#values.isUnstored(name)) return this.#placeholder(name);
       return text === undefined ? fallback : decode(`the saved value ${name}`, text, schema);
     });
   }
@@ -112,10 +111,12 @@ export class Saved {
       const encoded = encode(job.kind, name, value);
       if ("fault" in encoded) this.#discard(`cannot save ${name}: ${encoded.fault}`);
       await this.#inTurn(async () => {
-        const { refusal, isNew } = await this.#write(name, encoded.text);
+        // A save just before half time gets no extra time, and must not cost an unstored result.
+        const isEarly = this.#values.unstored.size > 0 && isHalfLeft(await job.timing());
+        const { refusal, isNew } = await this.#values.write(name, encoded.text);
         if (refusal) this.#discard(refusal);
         await encoded.warnOfChanges(this.#schemas.get(name));
-        const move = this.#moveOf(await job.timing(), { at: "save", isNew });
+        const move = this.#moveOf(await job.timing(), { at: "save", isNew: isNew && !isEarly });
         if (move && !job.stopped) job.end(new JobSuspended(move));
       });
     });
@@ -123,16 +124,17 @@ export class Saved {
 
   once(name: string, f: () => unknown, schema: Schema): Promise<unknown> {
     return this.#run(name, async () => {
-      if (this.#job.isFinishing && !this.#open.isNested) throw new JobSuspended(released);
+      const isLeftBehind = this.#job.isFinishing && !this.#open.isNested;
+      if (isLeftBehind && this.#open.running.size === 0) throw new JobSuspended(released);
       this.#checkMaySave(name);
       if (this.#onceNames.has(name)) this.#discard(`the name ${name} is used in two calls of once`);
       this.#onceNames.add(name);
       return this.#open.during(this.#open.onces, name, async () => {
         const text = await this.#valueOf(name);
-        if (text === undefined) return this.#moveOrCall(name, f, schema);
-        if (text !== "null" || !this.#unstored().includes(name)) return decode(`the saved value ${name}`, text, schema);
-        this.#warnings.gotNull(name);
-        return null;
+        if (text === undefined) return this.#moveOrCall(name, isLeftBehind, () => this.#callAndSave(name, f, schema));
+        if (!this.#values.isUnstored(name)) return decode(`the saved value ${name}`, text, schema);
+        this.#warnings.gotPlaceholder(name);
+        return this.#placeholder(name);
       });
     });
   }
@@ -142,10 +144,10 @@ export class Saved {
       const after = durationText("timeout", timeout);
       if (this.#answeredWaits.has(name)) this.#warnings.waitedTwice(name);
       await this.#read();
-      if (this.#values.has(name)) this.#discardClash(name);
+      if (this.#values.texts.has(name)) this.#discardClash(name);
       const [first] = this.#open.waits;
       if (first && first.name !== name) this.#warnings.secondWait(name, first.name);
-      const text = this.#signals.get(name);
+      const text = this.#values.signals.get(name);
       if (text !== undefined) {
         this.#answeredWaits.add(name);
         return text === "null" ? null : decode(`the signal ${name}`, text, schema);
@@ -155,15 +157,15 @@ export class Saved {
         this.#warnings.waitInOnce(name);
         throw this.#job.end(new JobSuspended(outcome));
       }
-      return this.#open.during(this.#open.waits, { name }, () => this.#endAfter(this.#open.noOnceOpen(), outcome));
+      return this.#open.during(this.#open.waits, { name }, () => this.#endAfterOnces(name, outcome));
     });
   }
 
   /** Waits for each open once, and for the saves that are on their way. */
   async finish(): Promise<void> {
-    await this.#lastCall;
-    await this.#open.allEnded(this.#isTest && !this.#job.ending ? testPatience : undefined);
-    await this.#lastCall;
+    await this.#values.lastCall;
+    await this.#open.allEnded(this.#values.isTest && !this.#job.ending ? testPatience : undefined);
+    await this.#values.lastCall;
   }
 
   noteReturn(): void {
@@ -182,15 +184,37 @@ export class Saved {
     return !this.#job.ending || (this.#hasFailedMeanwhile && error !== this.#job.ending);
   }
 
-  async #moveOrCall(name: string, f: () => unknown, schema: Schema): Promise<unknown> {
-    const timing = await this.#job.timing();
-    this.#checkGoesOn();
-    const { isNested } = this.#open;
-    this.#dueMove ??= this.#moveOf(timing, { at: "once", isNested });
-    if (this.#dueMove && !isNested) return this.#endAfter(this.#open.noneRunning(), this.#dueMove);
-    const fault = this.#roomFault(name, "null");
+  /** A once that must not start lets the running functions end first, but they may be waiting for it. */
+  async #moveOrCall(name: string, isLeftBehind: boolean, call: () => Promise<unknown>): Promise<unknown> {
+    const { running } = this.#open;
+    for (let isOverdue = false; ; ) {
+      const timing = await this.#job.timing();
+      this.#checkGoesOn();
+      if (this.#values.unstored.size > 0) {
+        this.#dueMove = undefined; // it may have been decided before
+        if (!isHalfLeft(timing) && this.#patience.mayAskForTime(timing)) {
+          await this.#values.askForTime();
+          continue;
+        }
+      }
+      const isNested = isOverdue || this.#open.isNested;
+      this.#dueMove ??= this.#moveOf(timing, { at: "once", isNested });
+      if (isNested || !(this.#dueMove || isLeftBehind)) return this.#start(name, timing, call);
+      const [oldest] = running.keys();
+      if (oldest === undefined) {
+        if (this.#dueMove && !isLeftBehind) this.#endDelayed(this.#dueMove);
+        this.#onceNames.delete(name);
+        throw new JobSuspended(released);
+      }
+      isOverdue = await this.#patience.endsForOnce(timing);
+      if (isOverdue) this.#warnings.onceInVain(name, oldest);
+    }
+  }
+
+  #start(name: string, { age }: Timing, call: () => Promise<unknown>): Promise<unknown> {
+    const fault = this.#values.roomFault(name, "null");
     if (fault) this.#discard(`${fault}; the function of once was not called. For many items, keep a cursor with save`);
-    return this.#open.during(this.#open.running, name, () => this.#callAndSave(name, f, schema));
+    return this.#open.run(name, age, call);
   }
 
   async #callAndSave(name: string, f: () => unknown, schema: Schema): Promise<unknown> {
@@ -202,7 +226,8 @@ export class Saved {
       if (this.#dueMove || this.#open.waits.size > 0) this.#hasFailedMeanwhile = true;
       throw error;
     }
-    const encoded = encode(this.#job.kind, name, result);
+    // To pass on the placeholder of an inner once is no use of it.
+    const encoded = probing(() => encode(this.#job.kind, name, result));
     const text = await this.#inTurn(() => this.#saveResult(name, encoded, schema));
     return text === undefined ? result : decode(`the saved value ${name}`, text, schema);
   }
@@ -210,40 +235,52 @@ export class Saved {
   /** Returns the JSON, unless it has stored null in its place. */
   async #saveResult(name: string, encoded: Encoded, schema: Schema): Promise<string | undefined> {
     if ("fault" in encoded) return this.#saveNull(name, `cannot save ${name}: ${encoded.fault}`);
-    const { refusal } = await this.#write(name, encoded.text);
+    const { refusal } = await this.#values.write(name, encoded.text);
     if (refusal) return this.#saveNull(name, refusal);
     await encoded.warnOfChanges(schema);
     return encoded.text;
   }
 
   async #saveNull(name: string, why: string): Promise<undefined> {
-    if (this.#isTest) this.#discard(why);
-    const { refusal } = await this.#write(name, "null");
+    if (this.#values.isTest) this.#discard(why);
+    const { refusal } = await this.#values.writeUnstored(name);
     if (refusal) this.#discard(refusal);
-    await this.#write(unstoredList, JSON.stringify([...this.#unstored(), name])); // it may have no room
     this.#warnings.notStored(name, why);
   }
 
-  #unstored(): unknown[] {
-    const names: unknown = JSON.parse(this.#values.get(unstoredList) ?? "[]");
-    return Array.isArray(names) ? names : [];
+  #placeholder(name: string): unknown {
+    return placeholder(name, (why) => this.#discard(why));
   }
 
   #moveOf(timing: Timing, call: Pick<Situation, "at" | "isNew" | "isNested">): Outcome | undefined {
     const move = moveOf({
       ...timing,
       ...call,
-      isLeaving: timing.isLeaving || this.#isNodeLeaving,
+      isLeaving: timing.isLeaving || this.#values.isNodeLeaving,
       maxAttempts: this.#job.maxAttempts,
-      hasAdvanced: this.#hasAdvanced,
+      hasAdvanced: this.#values.hasAdvanced,
+      hasUnstored: this.#values.unstored.size > 0,
       isOnceOpen: this.#open.onces.size > 0,
     });
     return outcomes[move];
   }
 
-  async #endAfter(others: Promise<void>, outcome: Outcome): Promise<never> {
-    await others;
+  async #endAfterOnces(name: string, outcome: Outcome): Promise<never> {
+    const { onces, running } = this.#open;
+    while (onces.size > 0 || !(await this.#open.staysIdle())) {
+      const timing = await this.#job.timing();
+      this.#job.check();
+      const [oldest = ""] = running.keys();
+      if (onces.size > 0 && (await this.#patience.endsForWait(timing))) {
+        this.#warnings.waitInVain(name, oldest);
+        break;
+      }
+    }
     this.#checkGoesOn();
+    return this.#endDelayed(outcome);
+  }
+
+  #endDelayed(outcome: Outcome): never {
     this.delayedEnding = new JobSuspended(outcome);
     throw this.#job.end(this.delayedEnding);
   }
@@ -273,46 +310,21 @@ export class Saved {
 
   async #valueOf(name: string): Promise<string | undefined> {
     await this.#read();
-    if (this.#signals.has(name)) this.#discardClash(name);
-    return this.#values.get(name);
+    if (this.#values.signals.has(name)) this.#discardClash(name);
+    return this.#values.texts.get(name);
   }
 
-  /** One call runs at a time, so that saves keep their order and a load sees them. */
   async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const call = this.#lastCall.then(work);
-    this.#lastCall = call.catch(() => {});
-    const result = await call;
+    const result = await this.#values.inTurn(work);
     this.#checkGoesOn();
     return result;
   }
 
   #read(): Promise<void> {
     return this.#inTurn(async () => {
-      if (this.#hasRead) return;
-      const { stored, refusal, isTest = false } = await this.#ask(undefined);
+      const refusal = await this.#values.read();
       if (refusal) this.#discard(refusal);
-      if (!stored) return;
-      const { saved, signals, waits } = stored;
-      this.#hasRead = true;
-      this.#isTest = isTest;
-      for (const name of waits ?? []) this.#signals.set(name, undefined);
-      for (const [name, value] of Object.entries(saved ?? {})) {
-        (signals?.includes(name) ? this.#signals : this.#values).set(name, toJson(value, { bigint: true }) as string);
-      }
     });
-  }
-
-  async #write(name: string, text: string): Promise<SavedAnswer> {
-    const { running } = this.#open;
-    const isRoomReserved = running.size > (running.has(name) ? 1 : 0);
-    const refusal = isRoomReserved && this.#roomFault(name, text);
-    if (refusal) return { refusal };
-    const answer = await this.#ask({ name, text });
-    if (answer.refusal) return answer;
-    this.#values.set(name, text);
-    this.#hasAdvanced ||= answer.isNew === true;
-    this.#isNodeLeaving = answer.isNodeLeaving === true;
-    return answer;
   }
 
   async #ask(write: Write | undefined): Promise<SavedAnswer> {
@@ -320,14 +332,6 @@ export class Saved {
     if (answer.stop) this.#job.stop(answer.stop);
     if (answer.suspend) this.#job.end(new JobSuspended(answer.suspend));
     return answer;
-  }
-
-  /** Each running function keeps room for null. */
-  #roomFault(name: string, text: string): string | undefined {
-    const reserved = [...this.#open.running].map((other) => [other, "null"] as const);
-    const waits = [...this.#open.waits].map((wait) => wait.name);
-    const fault = roomFault(new Map([...reserved, ...this.#values, [name, text]]), [...this.#signals.keys(), ...waits]);
-    return fault && `cannot save ${name}: ${fault}`;
   }
 
   #checkGoesOn(): void {

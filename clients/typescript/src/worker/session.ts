@@ -45,8 +45,14 @@ export class Session {
       callSaved: savedFrom(nodes, logger, {
         stop: (lease, reason) => this.#slots.stop(lease, reason),
         advance: (lease) => this.#slots.advance(lease),
+        renew: (lease, ago) => this.#link.send({ type: "renew", lease, ago }),
       }),
-      timing: async (job) => ({ ...job.times, isLeaving: this.#closing, graceLeft: this.#graceLeft() }),
+      timing: async (job) => ({
+        ...job.times,
+        isLeaving: this.#closing,
+        grace: shutdownTimeout,
+        graceLeft: this.#graceLeft(),
+      }),
       warn: warningsTo(logger),
     };
     this.#settings = settings;

@@ -101,7 +101,7 @@ export class Slots {
     const slot = this.#byLease.get(lease);
     if (!slot || slot.job.stopped) return;
     const { job } = slot;
-    slot.timedOut = reason === "timeout" || slot.cell.state === State.timedOut || (reason === "lost" && isOver(job));
+    slot.timedOut = reason === "timeout" || slot.cell.state === State.timedOut || (reason === "lost" && job.isOver);
     if (slot.timedOut) setTimeout(() => this.#settle(slot, undefined), placeWait);
     slot.stuckTimer = after(this.#settings.stuckTimeout, () => this.#stuck(slot));
     this.#stopped.add(slot);
@@ -132,7 +132,7 @@ export class Slots {
   /** The process ends because it is blocked. Tells of the time-outs that it has not seen, and of the jobs that die. */
   reportExit(blocker: Attempt | undefined): void {
     for (const slot of this.#byLease.values()) {
-      slot.timedOut ||= slot.cell.state === State.timedOut || (slot.job === blocker && isOver(slot.job));
+      slot.timedOut ||= slot.cell.state === State.timedOut || (slot.job === blocker && slot.job.isOver);
       if (slot.timedOut) this.#settle(slot, undefined);
       else if (slot.job.maxAttempts === 1 && !isTakenAway(slot.job)) {
         this.#handlers.stoppedForGood(slot.job, new JobStopped("shutdown"));
@@ -196,9 +196,4 @@ function isTakenAway({ stopped }: Attempt): boolean {
 function isDeadByStop(job: Attempt, outcome: Outcome | undefined): boolean {
   if (!job.stopped || job.maxAttempts !== 1 || isTakenAway(job)) return false;
   return outcome === interrupted(job, job.stopped);
-}
-
-/** The node keeps the time too, and then only says that the lease is lost. */
-function isOver(job: Attempt): boolean {
-  return Date.parse(job.leased.deadline) <= Date.now();
 }

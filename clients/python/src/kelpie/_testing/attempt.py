@@ -14,7 +14,7 @@ from .._codec import as_json, encode
 from .._errors import BadInput, TooLarge
 from .._job import Job, Progress
 from .._resume import Resume
-from .._saved import MAX_NAMES, MAX_SIZE
+from .._saved import MAX_NAMES, MAX_SIZE, counted
 from .._task import Handler
 from .recorded import RecordedJob
 
@@ -56,9 +56,9 @@ class Attempt(Job):
 
 
 def _within_limits(values: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
-    if len(values) + len(others) > MAX_NAMES:
+    if len(counted(values)) + len(counted(others)) > MAX_NAMES:
         raise BadInput("a job has at most 200 names", 422)
-    if sum(len(encode(value)) for value in values.values()) > MAX_SIZE:
+    if sum(len(encode(value)) for value in counted(values).values()) > MAX_SIZE:
         raise TooLarge("a job has at most 64 KiB of values, and 64 KiB of signals", 413)
     return values
 

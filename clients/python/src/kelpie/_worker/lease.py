@@ -35,6 +35,7 @@ class Lease:
     settlement: bytes | None = None  # when its outcome is decided
     lost = False
     has_advanced = False  # it came as a suspect, and has saved a new value
+    extra_time_from = 0.0  # when a save has started its timeout again
 
     progress: Progress | None = None  # not sent yet, like log
     log: list[str] | None = None
@@ -76,7 +77,9 @@ class Lease:
         fields: dict[str, Any] = marshal.loads(self.job)
         return fields
 
-    def is_past_deadline(self) -> bool:
+    def is_past_deadline(self, now: float) -> bool:
+        if self.extra_time_from:
+            return now >= self.extra_time_from + self.timeout
         return parse_time(self.fields()["deadline"]).timestamp() <= time.time()
 
     def for_hooks(self, failure: Failure) -> Lease:

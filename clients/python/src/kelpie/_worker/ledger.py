@@ -309,7 +309,7 @@ class Ledger:
                 slots.take_back(lease)
                 self._end(lease, COMPLETED.settlement if mark else RELEASED)
             return
-        if not lease.stop_reason and now > mark + lease.timeout:
+        if not lease.stop_reason and now > max(mark, lease.extra_time_from) + lease.timeout:
             lease.is_timed_out = True
             self._stop(lease, endings.TIME_IS_OVER, now)
         if lease.is_timed_out and lease.stack is not None and now > lease.stopped_at + _CLEAN_UP:
@@ -323,7 +323,7 @@ class Ledger:
     def _lose(self, lease: Lease, now: float) -> None:
         if lease.settlement is None and not lease.lost:
             lease.lost = True
-            if lease.slots and not lease.stop_reason and lease.is_past_deadline():
+            if lease.slots and not lease.stop_reason and lease.is_past_deadline(now):
                 lease.is_timed_out = lease.slots.child.marks[lease.cell] > 0
             self._stop(lease, "the job has timed out, or its lease is lost", now)
 

@@ -9,6 +9,7 @@ from multiprocessing.connection import Connection
 from queue import SimpleQueue
 
 from .._job import MAX_LOG_LINES, Progress
+from .._threads import start_in_wait_thread
 from .protocol import UNKNOWN_TIME, Notes, Outcomes, Reports
 
 
@@ -38,6 +39,11 @@ class Outbox:
         with self._lock:
             self._notes.append((verb, argument))
         self._wake.put(None)
+
+    def note_now(self, verb: str, argument: object) -> None:
+        """Like `note`, but the note has left the process before a handler can block that."""
+        self.note(verb, argument)
+        start_in_wait_thread(self._flush).result()  # in this thread, a stop could tear the message
 
     def add(self, cell: int, settlement: bytes | None) -> None:
         with self._lock:

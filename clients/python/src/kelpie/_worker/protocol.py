@@ -39,8 +39,9 @@ Order: TypeAlias = tuple[int, float, bytes, Failure | None]
 
 Reports: TypeAlias = dict[str, tuple[Progress | None, list[str]]]  # by lease
 Notes: TypeAlias = list[tuple[str, Any]]
-"""("stack", (cell, text)) after a stop, ("alive", cells) after a ping, ("retire", why), and
-("advanced", cell) when a suspect has saved a new value."""
+"""("stack", (cell, text)) after a stop, ("alive", cells) after a ping, ("retire", why),
+("advanced", cell) when a suspect has saved a new value, and ("renewed", (cell, lease, time)) when
+a save has started the timeout again."""
 Outcomes: TypeAlias = list[tuple[int, bytes | None]]
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 """The number is how long a handler takes on average."""

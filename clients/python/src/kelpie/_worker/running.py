@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
 
 from .._ending import stop
 from .._job import Job, Stopped, running
@@ -30,6 +31,7 @@ class Host:
 
     call_saved: Call
     note: Callable[[str, object], None]  # to the parent
+    note_now: Callable[[str, object], None]
     grace: float
     stopped_at: float | None = None  # the whole worker, not only this process
 
@@ -44,6 +46,7 @@ class RunningJob(Job):
     started_at = 0.0
     task: asyncio.Task[None] | None = None  # of an async handler that has started
     started: Started | None = None  # few jobs need it
+    _renewed_at = 0.0  # as an age
     _is_stuck = False
     _is_signalled = False  # the next signal may raise Stopped
     _was_interrupted = False
@@ -93,13 +96,22 @@ class RunningJob(Job):
         if self._fields.get("suspect"):
             self.host.note("advanced", self.cell)
 
+    def _renew(self, sent_at: float, deadline: str) -> None:
+        timing = self._timing()
+        if timing.is_half_over and not self._is_halted:
+            self._renewed_at = sent_at - self.started_at
+            left = timedelta(seconds=self._renewed_at + timing.timeout - timing.age)
+            self._fields["deadline"] = (datetime.now(timezone.utc) + left).isoformat()
+            self.host.note_now("renewed", (self.cell, self._fields["lease"], sent_at))
+
     def _timing(self) -> Timing:
         host, now = self.host, time.monotonic()
         age = now - self.started_at
         timeout = timeout_of(self._fields["options"])
+        timing = Timing(age, timeout, host.grace, grace=host.grace, renewed_at=self._renewed_at)
         if host.stopped_at is None:
-            return Timing(age, timeout, host.grace)
-        return Timing(age, timeout, host.stopped_at + host.grace - now, is_leaving=True)
+            return timing
+        return timing._replace(grace_left=host.stopped_at + host.grace - now, is_leaving=True)
 
     def _has_lost_programs(self) -> bool:
         return self.started is not None and self.started.has_lost_some

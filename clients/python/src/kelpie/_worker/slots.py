@@ -97,6 +97,10 @@ class Slots:
                 self.leases[argument[0]].stack = argument[1]
             elif verb == "advanced" and argument in self.leases:
                 self.leases[argument].has_advanced = True
+            elif verb == "renewed":
+                cell, name, at = argument
+                if cell in self.leases and self.leases[cell].name == name:
+                    self.leases[cell].extra_time_from = at
             elif verb == "alive":
                 for cell in self.leases.keys() & argument:
                     self.leases[cell].alive_at = now

@@ -97,6 +97,9 @@ export class Client {
       case "report":
         this.#heartbeats.report(message.lease, message.report);
         break;
+      case "renew":
+        this.#watch.renew(message.lease, message.ago);
+        break;
       case "pause":
         this.vitals.paused = message.paused;
         this.#watch.pause(message.paused || this.#closing);

@@ -13,7 +13,7 @@ export interface Lease extends Terms {
   readonly timeout: number;
   /** Until when it may wait for its start. */
   readonly startBy: number;
-  /** When the thread first saw it running. */
+  /** When the thread first saw it running, or a save has started its timeout again. */
   startedAt: number | undefined;
   /** Where its handler blocks the main thread. */
   place: string | undefined;

@@ -54,6 +54,11 @@ export class Watch {
     else this.#leases.send({ type: "stop", lease: lease.text, reason });
   }
 
+  renew(text: string, ago: number): void {
+    const lease = this.#leases.held.get(text);
+    if (lease && !lease.stopped) lease.startedAt = performance.now() - ago;
+  }
+
   check(): void {
     const now = performance.now();
     const back: [Lease, string][] = [];
