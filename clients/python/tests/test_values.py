@@ -138,6 +138,7 @@ def test_a_change_warns_once(app: kelpie.App, hint: Any, value: Any, text: str) 
     task = task_for(app, hint, [])
     with Recorder(app) as recorder, warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
+        warnings.simplefilter("ignore", ResourceWarning)  # from the sockets of earlier tests
         task.enqueue(value)
         task.enqueue(value)
     (warning,) = caught
