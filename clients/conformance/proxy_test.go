@@ -52,6 +52,8 @@ type call struct {
 	status int    // of the node; 0 if it has not answered
 	answer string // of the node
 	ended  bool
+
+	leaving string // Kelpie-Leaving
 }
 
 // exchange is a call that the proxy is handling.
@@ -101,6 +103,7 @@ func (p *proxy) serve(node int, w http.ResponseWriter, r *http.Request) {
 	x := &exchange{proxy: p, w: w, r: r}
 	p.mu.Lock()
 	x.call = call{node: node, route: route, key: r.Header.Get("Idempotency-Key"), body: string(body), at: time.Now()}
+	x.leaving = r.Header.Get("Kelpie-Leaving")
 	x.index, x.changed = len(p.log), p.changed
 	p.log = append(p.log, x.call)
 	handler := p.handler

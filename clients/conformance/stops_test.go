@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -47,6 +48,43 @@ func TestRow14AStopLeavesNoProgram(t *testing.T) {
 		w.wantExit(0)
 	})
 }
+
+func TestRow14HeartbeatsSayThatTheWorkerStops(t *testing.T) {
+	each(t, func(s *site) {
+		w := s.worker(nil)
+		id, until := s.running(w, "sleep")
+		lease := s.lastLease(id)
+		s.awaitHeartbeats(lease, 2)
+		if slices.ContainsFunc(s.proxy.all(routeHeartbeat), func(c call) bool { return c.leaving != "" }) {
+			s.Error("a heartbeat before the stop has Kelpie-Leaving")
+		}
+		w.signal(syscall.SIGTERM)
+		first := s.proxy.await("a heartbeat with Kelpie-Leaving", routeHeartbeat, isLeaving)
+		s.awaitHeartbeats(lease, 2)
+		s.open(until)
+		w.wantExit(0)
+		s.wantOneRun(w, id)
+		for _, c := range s.proxy.calls(routeHeartbeat, first.at) {
+			if !isLeaving(c) {
+				s.Errorf("a later heartbeat has Kelpie-Leaving %q", c.leaving)
+			}
+		}
+	})
+}
+
+func TestRow14AStopSendsAHeartbeatAtOnce(t *testing.T) {
+	each(t, func(s *site) {
+		w := s.worker(object{"lease_ms": 3_600_000, "heartbeat_ms": 1_800_000})
+		id := s.enqueue("ignore", object{"until": s.newGate()})
+		w.await("start", id)
+		w.signal(syscall.SIGTERM)
+		if c := s.proxy.await("a heartbeat", routeHeartbeat, isLeaving); !strings.Contains(c.body, s.lastLease(id)) {
+			s.Errorf("the heartbeat %s lacks the running job", c.body)
+		}
+	})
+}
+
+func isLeaving(c call) bool { return c.leaving == "true" }
 
 func TestRow27TheErrorHookHearsOfATimeOut(t *testing.T) {
 	testkit.Slow(t)

@@ -37,6 +37,9 @@ func TestAStoppedExampleWorkerReleasesTheJobOfItsLastPoll(t *testing.T) {
 					polls.Add(1)
 					<-stopped.Done()
 				}
+				if isAfterStop := r.URL.Path != "/v1/lease"; isAfterStop != (r.Header.Get("Kelpie-Leaving") == "true") {
+					t.Errorf("%s has Kelpie-Leaving %q", r.URL.Path, r.Header.Get("Kelpie-Leaving"))
+				}
 				httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r.WithContext(t.Context()))
 			}))
 			t.Cleanup(proxy.Close)

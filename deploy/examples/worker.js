@@ -76,7 +76,11 @@ async function settle(job, end) {
 
 // A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
 let stopping = false;
-for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (stopping = true));
+function stop() {
+  stopping = true;
+  headers["Kelpie-Leaving"] = "true"; // in heartbeats it says that no job should wait for this worker
+}
+for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, stop);
 (async () => {
   while (!stopping) {
     for (const job of await call("/v1/lease", poll, () => stopping)) await (stopping ? settle(job, { outcome: "released" }) : run(job));

@@ -73,6 +73,9 @@ function settle(array $job, array $end): void {
 $stopping = false;
 if (extension_loaded('pcntl')) { // without it a signal ends the worker at once, and the job comes back after its lease
     pcntl_async_signals(true);
-    foreach ([SIGTERM, SIGINT] as $signal) pcntl_signal($signal, function () use (&$stopping) { $stopping = true; });
+    foreach ([SIGTERM, SIGINT] as $signal) pcntl_signal($signal, function () use (&$stopping, &$headers) {
+        $stopping = true;
+        $headers['leaving'] = 'Kelpie-Leaving: true'; // in heartbeats it says that no job should wait for this worker
+    });
 }
 while (!$stopping) foreach (call('/v1/lease', $poll, $stopping) as $job) $stopping ? settle($job, ['outcome' => 'released']) : run($job);

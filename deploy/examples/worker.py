@@ -19,7 +19,8 @@ def handle(job, progress):  # Your code. It returns the result, or raises to fai
 
 def call(path, body, give_up=lambda: False):  # Any node can answer, and each call is safe to repeat.
     while not give_up():
-        request = urllib.request.Request(NODES[0] + path, json.dumps(body).encode(), HEADERS)
+        leaving = {"Kelpie-Leaving": "true"} if stopping.is_set() else {}  # so that no job waits for this worker
+        request = urllib.request.Request(NODES[0] + path, json.dumps(body).encode(), {**HEADERS, **leaving})
         try:
             with urllib.request.urlopen(request, timeout=10) as answer:
                 return json.load(answer)

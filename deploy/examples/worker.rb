@@ -22,9 +22,10 @@ end
 def call(path, value, give_up = -> { false }) # Any node can answer, and each call is safe to repeat.
   until give_up.call
     uri, body = URI(NODES.first + path), JSON.generate(value, max_nesting: false)
+    headers = $stopping ? HEADERS.merge("Kelpie-Leaving" => "true") : HEADERS # so that no job waits for this worker
     begin
       options = { use_ssl: uri.scheme == "https", open_timeout: 5, read_timeout: 10 }
-      answer = Net::HTTP.start(uri.hostname, uri.port, options) { |http| http.post(uri.path, body, HEADERS) }
+      answer = Net::HTTP.start(uri.hostname, uri.port, options) { |http| http.post(uri.path, body, headers) }
       return JSON.parse(answer.body, max_nesting: false) if %w[200 409].include?(answer.code)
       answer.code.to_i < 500 && answer.code != "429" ? abort(answer.body) : raise(answer.body)
     rescue => error
@@ -68,6 +69,6 @@ end
 
 $stdout.sync = true
 # A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
-stopping = false
-%w[TERM INT].each { |signal| trap(signal) { stopping = true } }
-call("/v1/lease", POLL, -> { stopping }).each { |job| stopping ? settle(job, { outcome: "released" }) : run(job) } until stopping
+$stopping = false
+%w[TERM INT].each { |signal| trap(signal) { $stopping = true } }
+call("/v1/lease", POLL, -> { $stopping }).each { |job| $stopping ? settle(job, { outcome: "released" }) : run(job) } until $stopping

@@ -98,6 +98,25 @@ test("a pause waits for handlers, and gives back the jobs of the open poll", asy
   (await site.started.take()).resolve();
 });
 
+test("a pause sends a heartbeat at once, which says so until the resume", async (t) => {
+  const site = await Site.start(t, { heartbeat: "10m" });
+  const said = new Inbox<unknown>();
+  site.onBeat = (call) => {
+    said.put(call.request.headers["kelpie-leaving"]);
+    statuses(call, "ok");
+  };
+  await site.deliver(leased("a"));
+  const running = await site.started.take();
+  const paused = site.worker.pause();
+  assert.equal(await said.take(), "true");
+
+  site.worker.resume();
+  await paused;
+  running.job.log("this line needs a heartbeat");
+  running.resolve();
+  assert.equal(await said.take(), undefined);
+});
+
 test("a worker that is paused before its run polls only after resume", async (t) => {
   const site = await Site.start(t, {}, (worker) => worker.pause());
   await setImmediate();

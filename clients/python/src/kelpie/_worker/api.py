@@ -32,6 +32,7 @@ log = logging.getLogger("kelpie")
 
 _WARN_EVERY = 10
 _STUCK_AFTER = 60  # seconds beyond the time-outs of a call
+_LEAVING = {"Kelpie-Leaving": "true"}  # no field, since nodes of 1.6 refuse an unknown one
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
 
@@ -67,6 +68,8 @@ class LeaseAPI:
         """When a node last said that Redis is away. Each lease begins anew when it is back."""
         self.is_behind_proxy = False
         """Whether the last poll has passed a proxy that names itself."""
+        self.is_leaving = False
+        """Heartbeats say that the worker takes no more jobs, so that no job waits for it."""
 
     def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> Polled:
         """Wait only at the node that has answered the last poll.
@@ -103,8 +106,9 @@ class LeaseAPI:
             # If Redis hangs, a node says so just after the usual time. So wait longer after a
             # failure, or the worker would take all nodes for dead and stop its handlers.
             timeout = self._heartbeat_timeout * (4 / 3 if self._heartbeat_failed else 1)
+            headers = _LEAVING if self.is_leaving else None
             try:
-                statuses = _statuses(node, "/v1/lease/heartbeat", entries, timeout)
+                statuses = _statuses(node, "/v1/lease/heartbeat", entries, timeout, headers)
             except NodeFailure:
                 self._heartbeat_failed = True
                 raise
@@ -156,8 +160,14 @@ class LeaseAPI:
         raise NoNode(pause)
 
 
-def _statuses(node: Node, path: str, entries: list[bytes], timeout: float) -> list[str]:
-    answer = node.send("POST", path, b"[%b]" % b",".join(entries), timeout)
+def _statuses(
+    node: Node,
+    path: str,
+    entries: list[bytes],
+    timeout: float,
+    headers: dict[str, str] | None = None,
+) -> list[str]:
+    answer = node.send("POST", path, b"[%b]" % b",".join(entries), timeout, headers=headers)
     statuses = answer.json(list)
     if len(statuses) != len(entries):
         raise answer.unexpected()

@@ -64,6 +64,7 @@ class Loops:
         self._on_done = on_done
         self._interrupt = Interrupt()
         self._closed = threading.Event()
+        self._skip_pause = threading.Event()  # between heartbeats
         self._logs_in_flight = threading.Lock()  # a settlement must not overtake the log
         self._has_backlog = False
 
@@ -84,12 +85,18 @@ class Loops:
             hang_up.daemon = True
             hang_up.start()
 
+    def announce_stop(self) -> None:
+        """Tell the nodes with a heartbeat at once, and with each later one."""
+        self._api.is_leaving = True
+        self._skip_pause.set()
+
     def is_polling(self) -> bool:
         return self._poller.is_alive()
 
     def close(self) -> None:
         self._interrupt.set()
         self._closed.set()
+        self._skip_pause.set()
         self._ledger.close()
 
     def _thread(self, loop: Callable[[], None]) -> threading.Thread:
@@ -139,8 +146,12 @@ class Loops:
 
     def _heartbeat_forever(self) -> None:
         began = time.monotonic()
-        # The least pause lets a settlement take the lock between slow heartbeats.
-        while not self._closed.wait(max(began + self._interval - time.monotonic(), _LINGER)):
+        while True:
+            # The least pause lets a settlement take the lock between slow heartbeats.
+            if self._skip_pause.wait(max(began + self._interval - time.monotonic(), _LINGER)):
+                self._skip_pause.clear()
+            if self._closed.is_set():
+                return
             began = time.monotonic()
             with self._logs_in_flight:
                 self._send_heartbeats(self._ledger.alive())

@@ -332,6 +332,7 @@ class Worker:
         if self._notifier:  # the sum of the following waits, and some time for the exit
             waits = _LAST_HOOKS + _LATE_HOOKS + _LAST_LIFESPANS + loops.wait + 2 * request_timeout
             self._notifier.stopping(self._grace + waits + 5)
+        loops.announce_stop()
         ledger.drain()
         loops.stop_polling()
         if ledger.has_running():

@@ -69,6 +69,7 @@ export class Client {
   #drain(force: boolean): void {
     this.#guard.close(force);
     this.vitals.draining = true;
+    this.#heartbeats.setLeaving(true);
     this.#process.changed();
   }
 
@@ -102,6 +103,7 @@ export class Client {
         break;
       case "pause":
         this.vitals.paused = message.paused;
+        this.#heartbeats.setLeaving(message.paused || this.vitals.draining);
         this.#watch.pause(message.paused || this.#closing);
         break;
       case "close":

@@ -7,6 +7,7 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 
 const keptLines = 20;
 const margin = 1.1; // a node takes 3 s to say that Redis hangs, as long as the default request timeout
+const leavingHeader = { "kelpie-leaving": "true" }; // no field, since nodes of 1.6 refuse an unknown one
 
 interface Beat {
   lease: Lease;
@@ -21,6 +22,7 @@ export class Heartbeats {
   readonly #stop: (lease: Lease, reason: StopReason) => void;
   #round: Promise<unknown> | undefined; // the open calls; log lines keep their order by waiting for them
   #due = false; // a tick has found a round open, which may have been for a few leases only
+  #isLeaving = false;
 
   constructor(leases: Leases, stop: (lease: Lease, reason: StopReason) => void) {
     this.#leases = leases;
@@ -32,6 +34,13 @@ export class Heartbeats {
     if (!lease) return;
     if (progress) lease.progress = progress;
     if (log !== undefined) lease.log = [...(lease.log ?? []), log].slice(-keptLines);
+  }
+
+  /** A worker that stops or pauses says so at once, and in each later heartbeat. Then no job waits for it. */
+  setLeaving(isLeaving: boolean): void {
+    this.#due ||= isLeaving && !this.#isLeaving;
+    this.#isLeaving = isLeaving;
+    this.#sendDue();
   }
 
   tick(): void {
@@ -83,6 +92,7 @@ export class Heartbeats {
     const call = {
       path: "/v1/lease/heartbeat",
       body: `[${beats.map((beat) => beat.text).join(",")}]`,
+      headers: this.#isLeaving ? leavingHeader : {},
       timeout: Math.min(data.connection.requestTimeout * margin, data.lease / 3), // leaves time for other nodes
       read: statuses(beats.length),
     };
