@@ -261,6 +261,11 @@ const handlers = {
     emit("program", job, { program: child.pid });
     return (await once(child, "exit"))[1];
   },
+  async command({ script }, job) {
+    const child = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] });
+    child.stdout.once("data", (line) => emit("program", job, { program: Number(line) }));
+    if ((await once(child, "exit"))[0] !== 0) throw new Error("the command has failed");
+  },
   async leak() {
     for (const leaked = []; ; await sleep(1)) leaked.push(new Array(1 << 20).fill(0));
   },
@@ -328,7 +333,7 @@ async function work() {
     const schema = kind === "typed" ? integerN : undefined;
     const defined = { maxAttempts: settings.max_attempts, timeout: settings.timeout_ms };
     const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add", ...defined });
-    worker.handle(definition, (data, job) => handler(data ?? {}, job));
+    worker.handle(definition, (data, job) => handler(data ?? {}, job), kind === "command" ? { retryOn: [] } : {});
   }
   if (settings.thread) worker.handle(defineJob("thread", { queue }), new URL(import.meta.url));
   for (let i = 0; i < (settings.more_kinds ?? 0); i++) worker.handle(defineJob(`more${i}`, { queue }), handlers.spawn);

@@ -253,6 +253,23 @@ async def aprogram() -> str:
         return signal.Signals(-await child.wait()).name
 
 
+def command(script: str) -> None:
+    with events(), subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as child:
+        assert child.stdout
+        emit("program", program=int(child.stdout.readline()))
+        if child.wait():
+            raise RuntimeError("the command has failed")
+
+
+async def acommand(script: str) -> None:
+    with events():
+        child = await asyncio.create_subprocess_exec("sh", "-c", script, stdout=subprocess.PIPE)
+        assert child.stdout
+        emit("program", program=int(await child.stdout.readline()))
+        if await child.wait():
+            raise RuntimeError("the command has failed")
+
+
 def spawn() -> str:
     with events():
         return app.enqueue("echo", queue=QUEUE, keep_result=True).id
@@ -406,12 +423,14 @@ STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (ignore, aignore),
     (hang, ahang),
     (program, aprogram),
+    (command, acommand),
     (spawn, aspawn),
     (collect, acollect),
     (script, ascript),
 ]
 for plain, on_loop in STYLES:
-    declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, **DEFINED)
+    retry_on = () if plain is command else None
+    declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, retry_on=retry_on, **DEFINED)
     declare(on_loop if IS_ASYNC else plain)
 
 for number in range(SETTINGS.get("more_kinds", 0)):

@@ -59,6 +59,10 @@
 // after that is no success, whatever its code. When a program ends by itself, the rest of its
 // group is killed. On Linux a program is also killed when its node dies.
 //
+// Some supervisors send SIGTERM to all processes. If a program dies of SIGTERM or exits with 143,
+// and its node stops or begins to within 1 s, the job returns to its queue and spends no attempt.
+// A job with one attempt is dead.
+//
 // # Not promised
 //
 // A process that leaves the group outlives the job; systemd ends it with the unit. So do children

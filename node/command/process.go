@@ -287,12 +287,22 @@ func (p *process) outcome(cause error) error {
 	if cause != nil {
 		return fmt.Errorf("cut short, %s: %w%s", describeExit(state), cause, output)
 	}
-	err := errors.New(describeExit(state) + output)
+	err := &exitError{text: describeExit(state) + output, exit: &exec.ExitError{ProcessState: state}}
 	if state.ExitCode() == exitDataErr {
 		return queue.Discard(err)
 	}
 	return err
 }
+
+// exitError is the failure of a program that ended without a signal from this package. By the
+// exit that it wraps, a node that stops sees whether its own SIGTERM has reached the program too.
+type exitError struct {
+	text string
+	exit *exec.ExitError
+}
+
+func (e *exitError) Error() string { return e.text }
+func (e *exitError) Unwrap() error { return e.exit }
 
 // describeExit returns "exit 3" or "signal 9 (killed)".
 func describeExit(state *os.ProcessState) string {

@@ -20,6 +20,7 @@ from ._errors import DecodeError, full_queue_in
 from ._hooks import Hooks
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, running
 from ._request import Duration, delay_text
+from ._sigterm import ais_from_stop, is_from_stop
 from ._task import Handler
 from ._trace import is_traced, parent_span
 
@@ -53,7 +54,7 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     try:
         return _after_return(job, _call(hooks, handler, job))
     except BaseException as error:
-        outcome = _judge(handler, job, error)
+        outcome = Outcome(STOPPED) if is_from_stop(job, error) else _judge(handler, job, error)
         if outcome.error:
             call_error_hooks(hooks, job, outcome.error)
         return _with_hold(job, outcome)
@@ -75,7 +76,8 @@ async def arun(
             job._thread = None
         return _after_return(job, outcome)
     except BaseException as error:
-        outcome = _judge(handler, job, error)
+        is_stopped = await ais_from_stop(job, error)
+        outcome = Outcome(STOPPED) if is_stopped else _judge(handler, job, error)
         if outcome.error:
             await acall_error_hooks(hooks, job, outcome.error)
         return _with_hold(job, outcome)

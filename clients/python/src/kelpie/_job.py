@@ -343,6 +343,9 @@ class Job:
     def _has_lost_programs(self) -> bool:
         return False
 
+    def _has_terminated_program(self) -> bool:
+        return False
+
     def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:
         decode = task._handler.decode_result
         for page in self._records(step):

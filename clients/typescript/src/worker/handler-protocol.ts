@@ -22,6 +22,8 @@ export type FromHandler =
   /** Its place under /proc. */
   | { type: "task"; task: string }
   | { type: "program"; pid: number; running: boolean }
+  /** A SIGTERM from outside has ended a program of the job. */
+  | { type: "terminated" }
   /** Code of an earlier job has thrown, and nothing has caught that. */
   | { type: "lateError"; text: string }
   | { type: "report"; lease: string; report: Report }

@@ -9,6 +9,7 @@ import { describe } from "./outcome.js";
 import { programsOfThread } from "./process-tree.js";
 import { endThreadPrograms, noteThreadPrograms } from "./programs.js";
 import type { Logger } from "./settings.js";
+import { noteTerminated } from "./sigterm.js";
 import { readStack } from "./thread-stack.js";
 
 const endAfter = 500; // for the finally blocks of a stopped handler
@@ -165,6 +166,9 @@ class HandlerThread {
         break;
       case "timing":
         void job.timing().then((value) => this.#send({ type: "answer", call: message.call, value }));
+        break;
+      case "terminated":
+        noteTerminated(job);
         break;
       case "warning":
         job.warn(message.warning);

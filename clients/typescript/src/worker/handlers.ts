@@ -8,11 +8,12 @@ import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads, isCrash } from "./handler-threads.js";
 import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
-import { completed, headline, interrupted, thrown, withAdded } from "./outcome.js";
+import { completed, headline, interrupted, releasedAtStop, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
 import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
+import { mayBeFromStop, stopsSoon } from "./sigterm.js";
 
 export type Handler<Data, Result> = (data: Data, job: Job<Data>) => Result | Promise<Result>;
 
@@ -151,6 +152,7 @@ export class Handlers {
       return withAdded(job, completed(definition.keepsResult || job.isInFlow ? result : undefined));
     } catch (error) {
       if (isSuspension(job, error)) return error.outcome;
+      if (!job.stopped && mayBeFromStop(job, error) && (await stopsSoon(job))) return releasedAtStop;
       if (job.stopped) {
         if (error !== job.stopped) job.place ??= framesOf(error);
         return interrupted(job, job.stopped);

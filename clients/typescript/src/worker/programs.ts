@@ -7,6 +7,7 @@ import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
 import { endProcesses, withDescendants } from "./process-tree.js";
 import type { Logger } from "./settings.js";
+import { isTerminated, noteTerminated } from "./sigterm.js";
 import { onSpawn, tryTracking } from "./spawns.js";
 import { reaperSource } from "./thread-source.js";
 
@@ -36,9 +37,11 @@ export function watchPrograms(): void {
   onSpawn(
     () => currentJob.getStore() !== undefined,
     (child, pid, options) => {
-      programs.set(pid, programOf(child, options));
+      const job = currentJob.getStore() as Attempt;
+      programs.set(pid, programOf(job, child, options));
       tellReaper();
       child.once("exit", () => {
+        if (isTerminated(child)) noteTerminated(job);
         programs.delete(pid);
         tellReaper();
       });
@@ -50,8 +53,7 @@ export function watchPrograms(): void {
  * The current job alone does not tell the owner: a limiter starts the program of one job in a callback of
  * another. So the calls and awaits must lead back to a handler, or no other handler may run.
  */
-function programOf(child: ChildProcess, { signal }: SpawnOptions): Program {
-  const job = currentJob.getStore() as Attempt;
+function programOf(job: Attempt, child: ChildProcess, { signal }: SpawnOptions): Program {
   const stack = wholeStack();
   const isAwaited = stack.includes("runKelpieHandler");
   const isOneOff = signal !== undefined || /execFile \(node:child_process/.test(stack);

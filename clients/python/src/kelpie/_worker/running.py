@@ -116,6 +116,9 @@ class RunningJob(Job):
     def _has_lost_programs(self) -> bool:
         return self.started is not None and self.started.has_lost_some
 
+    def _has_terminated_program(self) -> bool:
+        return self.started is not None and self.started.has_terminated()
+
     def _blocks_loop(self) -> bool:
         task = self.task
         return task is not None and asyncio.current_task(task.get_loop()) is task

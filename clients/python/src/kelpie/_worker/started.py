@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any
 
+from .._sigterm import RETURN_CODES
 from . import programs
 
 _in_pool: ContextVar[Started | None] = ContextVar("kelpie.programs", default=None)
@@ -31,12 +32,28 @@ class Started:
         self._awaited: list[int] = []
         self._shells: dict[int, list[int]] = {}  # threads in os.system, with their older programs
         self._at_stop: set[int] = set()
+        self._signalled: set[int] = set()  # by the job itself
+        self._had_terminated = False  # a program that is no longer among the running ones
 
     def add(self, program: subprocess.Popen[Any]) -> None:
         for pid, known in self._running.copy().items():
             if known.returncode is not None:
+                self.note_end(pid, known.returncode)
                 self._running.pop(pid, None)
         self._running[program.pid] = program
+
+    def note_signal(self, pid: int) -> None:
+        self._signalled.add(pid)
+
+    def note_end(self, pid: int | None, returncode: int | None) -> None:
+        if returncode in RETURN_CODES and pid not in self._signalled:
+            self._had_terminated = True
+
+    def has_terminated(self) -> bool:
+        """Whether a SIGTERM from outside has ended one of its programs."""
+        for pid, known in self._running.copy().items():
+            self.note_end(pid, known.returncode)
+        return self._had_terminated
 
     def claim(self, pid: int) -> None:
         """The job begins to wait for the end of a program."""
@@ -113,8 +130,17 @@ def watch(of_running_job: Callable[[], Started | None]) -> None:
             return await call(program, *args, **kwargs)
 
     def system(call: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with (current() or Started()).in_shell():
-            return call(*args, **kwargs)
+        started = current() or Started()
+        with started.in_shell():
+            status = call(*args, **kwargs)
+        if os.name == "posix" and status > 0:
+            started.note_end(None, os.waitstatus_to_exitcode(status))
+        return status
+
+    def send_signal(call: Any, program: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if started := current():
+            started.note_signal(program.pid)
+        return call(program, *args, **kwargs)
 
     def submit(call: Any, pool: Any, fn: Any, /, *args: Any, **kwargs: Any) -> Any:
         if type(pool) is ThreadPoolExecutor and (started := current()):  # a subclass may pickle
@@ -122,8 +148,9 @@ def watch(of_running_job: Callable[[], Started | None]) -> None:
         return call(pool, fn, *args, **kwargs)
 
     _wrap(subprocess.Popen, __init__=start, __enter__=enter, __exit__=leave)
-    _wrap(subprocess.Popen, wait=wait, communicate=wait)
+    _wrap(subprocess.Popen, wait=wait, communicate=wait, send_signal=send_signal)
     _wrap(asyncio.subprocess.Process, wait=await_end, communicate=await_end)
+    _wrap(asyncio.subprocess.Process, send_signal=send_signal, terminate=send_signal)
     _wrap(os, system=system)
     os.system.__module__ = "os"  # where pickle finds it, as for Pool.map(os.system, ...)
     _wrap(ThreadPoolExecutor, submit=submit)

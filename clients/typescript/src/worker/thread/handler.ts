@@ -7,6 +7,7 @@ import { currentJob } from "../current.js";
 import { type FromHandler, packError, type SentError, type ToHandler, unpackError } from "../handler-protocol.js";
 import { unhurried } from "../move.js";
 import { describe, resultText } from "../outcome.js";
+import { isTerminated, namesSigterm } from "../sigterm.js";
 import { onSpawn } from "../spawns.js";
 import { registerTsx } from "./tsx.js";
 
@@ -50,6 +51,7 @@ async function run(job: Attempt, keepsResult: boolean): Promise<void> {
     const result = await currentJob.run(job, () => job.call(handler as () => unknown));
     end = { result: keepsResult ? resultText(result) : undefined };
   } catch (error) {
+    if (namesSigterm(error)) send({ type: "terminated" });
     end = { error: packError(error), isEnding: job.ending !== undefined };
   }
   job.hasReturned = true;
@@ -61,7 +63,10 @@ onSpawn(
   () => true,
   (child, pid) => {
     send({ type: "program", pid, running: true });
-    child.once("exit", () => send({ type: "program", pid, running: false }));
+    child.once("exit", () => {
+      send({ type: "program", pid, running: false });
+      if (isTerminated(child)) send({ type: "terminated" });
+    });
   },
 );
 process.on("uncaughtException", (error) => {

@@ -1,0 +1,64 @@
+"""Some supervisors send SIGTERM to all processes of a worker, and so end the programs of its jobs.
+
+Such a job returns as in any planned stop. The signal may reach its program before the worker, so
+its failure waits a moment for the stop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import subprocess
+import time
+from collections.abc import Iterator
+
+from ._errors import members_of
+from ._job import Job, Snooze
+
+RETURN_CODES = (-15, 143)
+"""Of a program that has died of SIGTERM, and of a shell whose program has."""
+
+_WAIT = 1.0
+_LOOK_EVERY = 0.02
+_MOST_CAUSES = 5
+
+
+def is_from_stop(job: Job, error: BaseException) -> bool:
+    """Whether a handler has failed because the stop of its worker has ended its program."""
+    if not _may_be_from_stop(job, error):
+        return False
+    for pause in _pauses(job):
+        time.sleep(pause)
+    return job._timing().is_leaving
+
+
+async def ais_from_stop(job: Job, error: BaseException) -> bool:
+    if not _may_be_from_stop(job, error):
+        return False
+    with contextlib.suppress(asyncio.CancelledError):  # the job was stopped, and needs its outcome
+        for pause in _pauses(job):
+            await asyncio.sleep(pause)
+    return job._timing().is_leaving
+
+
+def _may_be_from_stop(job: Job, error: BaseException) -> bool:
+    """A job with one attempt must not start again."""
+    if job._stop or job._is_test or job.max_attempts == 1 or isinstance(error, Snooze):
+        return False
+    return job._has_terminated_program() or _names_sigterm(error)
+
+
+def _names_sigterm(error: BaseException | None, depth: int = 0) -> bool:
+    """For the programs that the worker cannot tie to the job, such as those of its own threads."""
+    if error is None or depth > _MOST_CAUSES:
+        return False
+    if isinstance(error, subprocess.CalledProcessError):
+        return error.returncode in RETURN_CODES
+    causes = (error.__cause__ or error.__context__, *members_of(error))
+    return any(_names_sigterm(cause, depth + 1) for cause in causes)
+
+
+def _pauses(job: Job) -> Iterator[float]:
+    deadline = time.monotonic() + _WAIT
+    while not job._stop and not job._timing().is_leaving and time.monotonic() < deadline:
+        yield _LOOK_EVERY
