@@ -18,6 +18,8 @@ STUCK_AFTER = 10
 class Child:
     """Notes the messages of the ledger. It starts no job by itself."""
 
+    pid = 1
+
     def __init__(self, ledger: Ledger, mean_time: float = UNKNOWN_TIME) -> None:
         self.messages: list[str] = []
         self.marks: Marks = [0.0] * (3 + MAX_AHEAD)

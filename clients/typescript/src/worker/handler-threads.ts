@@ -1,13 +1,16 @@
 import type { Worker as Thread } from "node:worker_threads";
 import { parseJson } from "../json.js";
+import { Snooze } from "../outcomes.js";
 import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
+import { Comparison, Standing } from "./failing.js";
 import { findModule, startHandlerThread } from "./handler-module.js";
 import { type FromHandler, packError, type ToHandler, unpackError } from "./handler-protocol.js";
 import type { JobStopped } from "./job.js";
 import { describe } from "./outcome.js";
 import { programsOfThread } from "./process-tree.js";
 import { endThreadPrograms, noteThreadPrograms } from "./programs.js";
+import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
 import { noteTerminated } from "./sigterm.js";
 import { readStack } from "./thread-stack.js";
@@ -28,7 +31,9 @@ export class HandlerThreads {
   readonly #module: string;
   readonly #keepsResult: boolean;
   readonly #logger: Logger;
-  readonly #idle: HandlerThread[] = [];
+  readonly #busy = new Set<HandlerThread>();
+  readonly #comparison = new Comparison();
+  #idle: HandlerThread[] = []; // the last one gets the next job
 
   constructor(module: URL, keepsResult: boolean, logger: Logger) {
     this.#module = findModule(module);
@@ -38,15 +43,38 @@ export class HandlerThreads {
 
   async run(job: Attempt): Promise<unknown> {
     job.check();
-    let thread = this.#idle.pop();
-    while (thread?.hasEnded || thread?.isSpoiled) thread = this.#idle.pop();
-    thread ??= new HandlerThread(this.#module, this.#logger);
+    const thread = this.#takeIdle(job) ?? new HandlerThread(this.#module, this.#logger);
+    const startedAt = performance.now();
+    this.#busy.add(thread);
     try {
-      return await thread.run(job, this.#keepsResult || job.isInFlow);
+      const result = await thread.run(job, this.#keepsResult || job.isInFlow);
+      this.#comparison.countCompletion(thread.standing, startedAt, performance.now());
+      return result;
+    } catch (error) {
+      const isFailure = !(job.stopped || error instanceof Snooze || error instanceof JobSuspended);
+      if (isFailure && thread.isUsable) this.#countFailure(thread, job);
+      throw error;
     } finally {
+      this.#busy.delete(thread);
       if (job.stopped || thread.isSpoiled) await thread.end();
+      else if (thread.standing.row > 0) this.#idle.unshift(thread);
       else this.#idle.push(thread);
     }
+  }
+
+  /** A retry prefers a thread that has not failed it. */
+  #takeIdle({ id }: Attempt): HandlerThread | undefined {
+    if (!this.#idle.every(({ isUsable }) => isUsable)) this.#idle = this.#idle.filter(({ isUsable }) => isUsable);
+    const at = this.#idle.findLastIndex(({ standing }) => !standing.failed.has(id));
+    return at < 0 ? this.#idle.pop() : this.#idle.splice(at, 1)[0];
+  }
+
+  #countFailure(thread: HandlerThread, { id, kind }: Attempt): void {
+    const all = [...this.#idle, ...this.#busy].filter(({ isUsable }) => isUsable).map(({ standing }) => standing);
+    if (!this.#comparison.countFailure(thread.standing, id, all, performance.now())) return;
+    const { row } = thread.standing;
+    this.#logger.error(`replacing a thread: it has failed ${row} jobs of kind ${kind} in a row, unlike the others`);
+    thread.isSpoiled = true;
   }
 
   async close(): Promise<void> {
@@ -56,8 +84,9 @@ export class HandlerThreads {
 
 class HandlerThread {
   hasEnded = false;
-  /** An uncaught error may have left its module broken, so it gets no more jobs. */
+  /** Its module may be broken, after an uncaught error or many failures. So it gets no more jobs. */
   isSpoiled = false;
+  readonly standing = new Standing();
   readonly #thread: Thread;
   readonly #name = `kelpie handler ${++threads}`;
   readonly #programs = new Set<number>();
@@ -87,6 +116,10 @@ class HandlerThread {
       died(error);
     });
     this.#thread.on("exit", (code) => died(new Error(`its thread has ended with code ${code}`)));
+  }
+
+  get isUsable(): boolean {
+    return !this.hasEnded && !this.isSpoiled;
   }
 
   async run(job: Attempt, keepsResult: boolean): Promise<unknown> {

@@ -21,5 +21,7 @@ A handler is ended in steps:
     stuck_after  its child gets no more jobs and is replaced. Stopped is raised in its thread
     then         the child is killed with all its programs, as soon as its other jobs have ended
 
+A child that keeps failing what its siblings complete is replaced too: see failing.py.
+
 Jobs move in batches: one poll, one message to each child, one message back, one settlement.
 """

@@ -45,7 +45,7 @@ def interrupted(lease: Lease) -> Ending:
 
 def crashed(lease: Lease, how: str) -> Ending:
     message = f"its process ended with {how}"
-    log.error("job %s (%s) has crashed: %s", lease.id, lease.fields()["kind"], message)
+    log.error("job %s (%s) has crashed: %s", lease.id, lease.kind, message)
     is_failure = not lease.lost and not lease.is_cancelled
     settlement = b'%b,"error":%b}' % (CRASHED, encode(message))
     return Ending(settlement, ("ChildProcessError", message) if is_failure else None)

@@ -56,11 +56,13 @@ class Lease:
         self.name: str = job["lease"]
         self.queue: str = job["queue"]
         self.id: str = job["id"]
+        self.kind: str = job["kind"]
         # Two jobs with the same key must not run side by side.
         self.key = (self.queue, "", job["group"]) if "order" in job else (self.queue, self.id, "")
         self.once: bool = job["max_attempts"] == 1
         self.is_ahead = is_ahead
         self.start_by = now + (_START_AHEAD_WITHIN if is_ahead else START_WITHIN)
+        self.arrived_at = now
         self.renewed_at = now
         self.timeout = timeout_of(job["options"])
         try:

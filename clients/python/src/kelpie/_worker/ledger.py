@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from .._attempt import COMPLETED, RELEASED
 from .._job import MAX_LOG_LINES
 from . import endings
+from .failing import Comparison
 from .lease import START_WITHIN, Lease
 from .protocol import MAX_AHEAD, Message
 from .slots import Child, Slots
@@ -42,6 +43,7 @@ class Ledger:
         self._room = threading.Condition(self._lock)
         self._has_ended = threading.Condition(self._lock)
         self._children: dict[Child, Slots] = {}
+        self._comparison = Comparison(self._children.values(), processes)
         self._leases: dict[str, Lease] = {}  # in all states
         self._waiting: list[Lease] = []
         self._running: dict[tuple[str, str, str], Lease] = {}  # those in children, by key
@@ -133,6 +135,7 @@ class Ledger:
             for cell, settlement in outcomes:
                 if lease := slots.confirm(cell):
                     self._end(lease, settlement)
+                    self._comparison.count(slots, lease, now)
             self._dispatch(now)
             self._room.notify()
 
@@ -148,6 +151,7 @@ class Ledger:
                     self._check(slots, lease, now, stuck_after)
                 slots.ping(now)
                 slots.retire_if_silent(now, stuck_after)
+            self._comparison.end_rests(now)
             self._dispatch(now)
             self._room.notify()
             return [child for child, slots in self._children.items() if slots.is_finished(now)]
@@ -287,7 +291,7 @@ class Ledger:
             call.start_by = now + START_WITHIN
         self._hook_calls, self._waiting, choices = [], [], list(usable)
         for lease in leases:
-            slots = choices[0] if len(choices) == 1 else min(choices, key=_load, default=None)
+            slots = choices[0] if len(choices) == 1 else self._comparison.choose(choices, lease)
             must_wait = slots and len(slots.leases) >= self._concurrency
             fits = lease.is_ahead if must_wait else free > 0
             if not slots or not fits or (lease.key in self._running and not lease.failure):
@@ -308,6 +312,7 @@ class Ledger:
             if now > (_OUTCOME_DELAY - mark if mark else lease.start_by + _MARK_DELAY):
                 slots.take_back(lease)
                 self._end(lease, COMPLETED.settlement if mark else RELEASED)
+                self._comparison.count(slots, lease, now)
             return
         if not lease.stop_reason and now > max(mark, lease.extra_time_from) + lease.timeout:
             lease.is_timed_out = True
@@ -381,7 +386,3 @@ class Ledger:
     def _forget(self, lease: Lease) -> None:
         del self._leases[lease.name]
         self._suspects.discard(lease)
-
-
-def _load(slots: Slots) -> int:
-    return len(slots.leases)

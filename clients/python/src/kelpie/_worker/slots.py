@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+from dataclasses import dataclass
 from typing import Protocol
 
 from .lease import Lease
@@ -17,9 +18,20 @@ _LAST_CHANCE = 1.0  # for a stuck handler to end after Stopped
 
 
 class Child(Protocol):
+    pid: int
     marks: Marks
 
     def send(self, verb: str, argument: object = None) -> None: ...
+
+
+@dataclass
+class Row:
+    """The different jobs of a kind that a child has failed since it last completed one."""
+
+    older: set[Lease]
+    """They ran already at the first failure, so their completions say nothing about the child."""
+    length: int = 0
+    rested_at: float | None = None
 
 
 class Slots:
@@ -31,6 +43,11 @@ class Slots:
         self.is_ready = False
         self.is_retired = False  # it gets no more jobs, and ends after those that it has
         self.stuck: set[Lease] = set()
+        # failing.py keeps the next four.
+        self.rows: dict[str, Row] = {}  # by kind
+        self.completed: dict[str, float] = {}  # by kind: when its newest completed job arrived
+        self.failed: dict[str, None] = {}  # ids of jobs, oldest first
+        self.rests_for = ""  # a kind; it gets no jobs, so that its siblings can try that kind
         self._concurrency = concurrency
         self._free_cells = list(range(len(child.marks)))
         self._unconfirmed: set[int] = set()  # cells whose jobs the parent has taken back
@@ -40,7 +57,7 @@ class Slots:
 
     def is_usable(self) -> bool:
         """A child that has not confirmed its last jobs is blocked, or has no free slot."""
-        return self.is_ready and not self.is_retired and not self._unconfirmed
+        return self.is_ready and not (self.is_retired or self._unconfirmed or self.rests_for)
 
     def has_cell(self) -> bool:
         return bool(self._free_cells) and not self.is_retired
