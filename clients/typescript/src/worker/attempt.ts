@@ -203,6 +203,10 @@ export class Attempt implements ResumableJob {
     this.#io.warn(this, warning);
   }
 
+  uses(io: JobIo): boolean {
+    return io === this.#io;
+  }
+
   /** Decides how the attempt ends, whatever its handler catches or returns. It returns the first such error. */
   end(error: Error): Error {
     this.#ending ??= error;

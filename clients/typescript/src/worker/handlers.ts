@@ -138,6 +138,12 @@ export class Handlers {
     else this.#track(error, job);
   }
 
+  /** Tells the hook of an error that code of the job has left uncaught. The log has it already. Never rejects. */
+  async reportUncaught(error: unknown, job: Attempt): Promise<void> {
+    if (this.#onError) await this.report(error, job);
+    else this.#track(error, job);
+  }
+
   /** programs.ts looks for this name in stacks. A minifier would change one that begins with #. */
   private async runKelpieHandler(job: Attempt): Promise<Outcome> {
     const route = this.#routes.get(job.kind);

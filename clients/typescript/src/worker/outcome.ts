@@ -57,6 +57,11 @@ export function interrupted(job: Terms, { reason, message }: Pick<JobStopped, "r
   return reason === "shutdown" ? releasedAtStop : released;
 }
 
+/** For a handler that an uncaught error may have left hanging. If its job were released, it could end each worker. */
+export function crashed(cause: string): Outcome {
+  return outcome({ outcome: "crashed", error: `its worker has ended after an ${cause}`.slice(0, longestError) });
+}
+
 export function withAdded({ added }: Attempt, fields: Outcome): Outcome {
   return added?.length ? `${fields},"add":[${added.join(",")}]` : fields;
 }

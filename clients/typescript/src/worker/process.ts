@@ -1,13 +1,26 @@
 // What a worker does with its process, unless manageProcess is false.
 
+import { sleep } from "../duration.js";
 import { ApiError } from "../errors.js";
+import type { Attempt } from "./attempt.js";
+import { currentJob } from "./current.js";
+import { describe, headline } from "./outcome.js";
+import type { Logger } from "./settings.js";
 import { stopSignals, tellSignals } from "./signals.js";
+import { catchUncaught } from "./uncaught.js";
 
 const lastWords = 2000; // for the code after run(), while abandoned handlers keep the process alive
+const hookWait = 2000; // for onError, after an uncaught error
+const uncaughtCode = 1; // as that of Node.js
 
 /** A worker that runs. */
 export interface Managed {
   close(force: boolean): void;
+  /** Closes it because of an uncaught error. */
+  closeAfter(error: string): void;
+  /** Tells its onError, if the job is one of its own. */
+  report(error: unknown, job: Attempt): Promise<void>;
+  logger: Logger;
   drained: Promise<void>;
 }
 
@@ -15,6 +28,9 @@ const workers = new Set<Managed>();
 let listener: (signal: string) => void;
 let signalled = false;
 let abandoned = false;
+let stopCatching: () => void;
+/** The first uncaught error, and the exit that follows it. */
+let uncaught: { cause: string; exit: Promise<never> } | undefined;
 
 /** Closes the worker at the first signal, and with force at the next one. All workers share one listener. */
 export async function manage(worker: Managed): Promise<void> {
@@ -25,11 +41,36 @@ export async function manage(worker: Managed): Promise<void> {
       for (const each of workers) each.close(force);
     });
     for (const signal of stopSignals) process.on(signal, listener);
+    stopCatching = catchUncaught(drainAfter);
   }
   workers.add(worker);
+  if (uncaught) worker.closeAfter(uncaught.cause);
   await worker.drained;
+  if (uncaught) await uncaught.exit; // the code after run() would take the end for a planned one
   workers.delete(worker);
-  if (workers.size === 0) for (const signal of stopSignals) process.off(signal, listener);
+  if (workers.size > 0) return;
+  for (const signal of stopSignals) process.off(signal, listener);
+  stopCatching();
+}
+
+/** Reports an error for which Node.js would end the process at once, and lets the running jobs finish first. */
+function drainAfter(error: unknown, what: string): void {
+  const job = currentJob.getStore();
+  const source = job ? `${what} in job ${job.id} (${job.kind})` : what;
+  const [first] = workers;
+  first?.logger.error(`${source}; the worker exits after its running jobs: ${describe(error)}`);
+  const reports = job ? [...workers].map((worker) => worker.report(error, job)) : [];
+  if (uncaught) return;
+  const cause = `${source}: ${headline(error)}`;
+  process.exitCode = uncaughtCode;
+  for (const worker of workers) worker.closeAfter(cause);
+  uncaught = { cause, exit: exitAfter(Promise.race([Promise.all(reports), sleep(hookWait)])) };
+}
+
+async function exitAfter(reported: Promise<unknown>): Promise<never> {
+  await reported;
+  for (const { drained } of workers) await drained; // also of a worker that starts meanwhile
+  process.exit(uncaughtCode);
 }
 
 /**

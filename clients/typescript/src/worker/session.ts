@@ -9,7 +9,8 @@ import { inputsFrom } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
 import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
-import { type FromThread, type LeasedJob, longestPoll, stopGrace } from "./protocol.js";
+import { crashed, releasedAtStop } from "./outcome.js";
+import { type FromThread, type LeasedJob, longestPoll, type Outcome, stopGrace } from "./protocol.js";
 import { savedFrom, warningsTo } from "./saved-io.js";
 import type { Settings } from "./settings.js";
 import { Slots } from "./slots.js";
@@ -27,6 +28,7 @@ export class Session {
   readonly #lanes: Lane[];
   readonly #slots: Slots;
   readonly #link: Link;
+  readonly #io: JobIo;
   readonly #waiters = new Set<() => void>();
   #flushDue = false;
   #collectDue = false; // a job has ended since the last poll
@@ -35,6 +37,8 @@ export class Session {
   #closedAt: number | undefined;
   #forced = false;
   #finished = false; // the thread has settled everything, or has died
+  #uncaught: string | undefined; // the error that has closed the worker
+  #crash: Outcome | undefined; // of the jobs that outlast the grace after that error
 
   constructor(connection: Connection, handlers: Handlers, settings: Settings, lanes: Lane[]) {
     const { name, lease, heartbeat, durable, stuckTimeout, shutdownTimeout, manageProcess, logger } = settings;
@@ -55,6 +59,7 @@ export class Session {
       }),
       warn: warningsTo(logger),
     };
+    this.#io = io;
     this.#settings = settings;
     this.#handlers = handlers;
     this.#lanes = lanes;
@@ -64,7 +69,7 @@ export class Session {
         handlers.definitions.check(job);
         return new Attempt(job, io);
       },
-      settle: (lease, outcome) => this.#link.send({ type: "settle", lease, outcome }),
+      settle: (lease, outcome) => this.#settle(lease, outcome),
       changed: (lane) => this.#changed(lane),
     });
     const times = { lease, heartbeat, stuckTimeout, shutdownTimeout };
@@ -94,6 +99,7 @@ export class Session {
     if (slots.taken > 0) logger.info(`worker stops; it waits up to ${shutdownTimeout} ms for ${slots.taken} jobs`);
     await this.#until(() => !this.#isWorking() || this.#forced, shutdownTimeout);
 
+    if (this.#uncaught) this.#crash = crashed(this.#uncaught);
     slots.stopAll();
     await this.#until(() => slots.taken === 0, stopGrace);
     this.abandoned = slots.taken > 0;
@@ -121,6 +127,16 @@ export class Session {
     this.#wake();
   }
 
+  /** Closes because of an uncaught error. The jobs that outlast the grace then count a crash. */
+  closeAfter(error: string): void {
+    this.#uncaught = error;
+    this.close(false);
+  }
+
+  async reportUncaught(error: unknown, job: Attempt): Promise<void> {
+    if (job.uses(this.#io)) await this.#handlers.reportUncaught(error, job);
+  }
+
   /** Resolves when no job runs and no poll is open, or at `resume`. */
   pause(): Promise<void> {
     this.#paused = true;
@@ -138,6 +154,11 @@ export class Session {
     const lane = this.#lanes[at] as Lane;
     lane.concurrency = concurrency;
     this.#changed(lane);
+  }
+
+  #settle(lease: string, outcome: Outcome): void {
+    const crash = outcome.startsWith(releasedAtStop) ? this.#crash : undefined;
+    this.#link.send({ type: "settle", lease, outcome: crash ?? outcome });
   }
 
   #graceLeft(): number {

@@ -21,7 +21,7 @@ export interface WorkerOptions {
   queues?: readonly string[] | Readonly<Record<string, number>> | undefined;
   /** With short jobs the worker takes up to 20 ms of work more than it has slots for. Default true. */
   ahead?: boolean | undefined;
-  /** Learns of each failed attempt. Default: a line in the log. */
+  /** Learns of each failed attempt, and of an error that a job leaves uncaught. Default: a line in the log. */
   onError?: ErrorHook | undefined;
   /** Default: lines on stderr. */
   logger?: Logger | undefined;
@@ -38,8 +38,9 @@ export interface WorkerOptions {
   /** How long a handler may ignore its stop before its slot counts as stuck. Default 10 s. */
   stuckTimeout?: Duration | undefined;
   /**
-   * By default the worker listens for SIGTERM and SIGINT, and ends the process if it cannot go on.
-   * With false it does neither: you call `close()`, and `run()` rejects instead.
+   * By default the worker listens for SIGTERM and SIGINT, and ends the process if it cannot go on. After an
+   * uncaught error it lets the running jobs finish before the process ends.
+   * With false it does none of this: you call `close()`, and `run()` rejects instead.
    */
   manageProcess?: boolean | undefined;
   /** Report readiness, the watchdog and a stop to systemd. Default: true if KELPIE_SYSTEMD is 1. */

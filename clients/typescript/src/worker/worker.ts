@@ -5,7 +5,7 @@ import { warnOfNames } from "../options.js";
 import { type Handler, Handlers, type Middleware, type ResumableHandler } from "./handlers.js";
 import type { Job } from "./job.js";
 import { Lane } from "./lane.js";
-import { exitFor, exitIfAbandoned, manage } from "./process.js";
+import { exitFor, exitIfAbandoned, type Managed, manage } from "./process.js";
 import type { HandleOptions } from "./retry-on.js";
 import { Session } from "./session.js";
 import { concurrencyFault, ownConcurrency, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
@@ -69,7 +69,14 @@ export class Worker {
     if (this.#paused) void session.pause();
     const drained = session.run();
     this.#running = { session, drained };
-    await (manageProcess ? manage({ close: (force) => session.close(force), drained }) : drained);
+    const managed: Managed = {
+      close: (force) => session.close(force),
+      closeAfter: (error) => session.closeAfter(error),
+      report: (error, job) => session.reportUncaught(error, job),
+      logger,
+      drained,
+    };
+    await (manageProcess ? manage(managed) : drained);
     this.#running = undefined;
 
     if (session.failure) {
