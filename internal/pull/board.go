@@ -20,7 +20,7 @@ const (
 	readOnPause     = 10 * time.Millisecond  // the same, if the next request will look further
 	lookTimeout     = 10 * time.Second       // for a poll that does not wait for jobs
 	readOnFor       = lookTimeout / 2        // so long such a poll waits while Redis passes over other kinds
-	lastLookTimeout = time.Second            // for a poll whose wait is over
+	lastLookTimeout = 2 * time.Second        // for a poll whose wait is over; clients allow 3 s
 	remembered      = time.Minute            // a kind counts as wanted so long after the last poll
 	maxKinds        = 1000                   // remembered for a queue; further ones count as all kinds
 )
@@ -64,6 +64,7 @@ type poll struct {
 	Request
 	look     bool // it ends when each of its queues has answered once
 	readsOn  bool // the last answer does not count, since Redis was still passing over other kinds
+	isLate   bool // its wait is over, and it has become a look
 	began    time.Time
 	reserved bool // by an offer
 	queues   []*Queue
@@ -77,6 +78,7 @@ type poll struct {
 type place struct {
 	group *group
 	entry *list.Element
+	asked bool // a request for the poll to this queue has ended
 }
 
 // NewQueue adds a queue. The board calls changed when Due or Idle may have changed. changed must
@@ -86,7 +88,8 @@ func (b *Board) NewQueue(name string, changed func()) *Queue {
 }
 
 // Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
-// short wait it asks each queue at least once. Only a free slot waits for a job.
+// short wait it asks each queue at least once. Only a free slot waits for a job. After the wait it
+// may need lastLookTimeout more: see beginLastLook.
 func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*store.Claim, error) {
 	if r.Kinds = slices.Compact(slices.Sorted(slices.Values(r.Kinds))); len(r.Kinds) == 0 {
 		r.Kinds = []string{store.AnyKind}
@@ -101,14 +104,7 @@ func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*store.
 			return claims, err
 		}
 	}
-	claims, err := b.wait(ctx, &poll{Request: r}, queues, r.Wait)
-	if len(claims) > 0 || err != nil || r.Waiting == nil || ctx.Err() != nil {
-		return claims, err
-	}
-	if queues = b.filter(queues, func(q *Queue) bool { return q.holds }); len(queues) > 0 { // the last reply may be old
-		claims, _ = b.wait(ctx, &poll{Request: r, look: true}, queues, lastLookTimeout) // the poll is answered in any case
-	}
-	return claims, nil
+	return b.wait(ctx, &poll{Request: r}, queues, r.Wait)
 }
 
 // filter returns the queues for which keep is true. It holds mu.
@@ -124,20 +120,59 @@ func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.D
 		return nil, err
 	}
 	var err error
-	select {
-	case <-p.done:
-	case <-ctx.Done():
-	case <-time.After(limit):
-		if p.look {
-			err = store.ErrUnreachable
-		}
+	switch {
+	case p.endsWithin(ctx, limit):
+	case p.look:
+		err = store.ErrUnreachable
+	default:
+		b.beginLastLook(p)
+		p.endsWithin(ctx, lastLookTimeout)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.end(p, err); p.Waiting != nil {
 		*p.Waiting = p.waiting
 	}
+	if p.isLate { // it has waited in vain, whatever became of its last look
+		return p.claims, nil
+	}
 	return p.claims, p.err
+}
+
+// endsWithin waits until the poll is answered or ctx ends. It returns false if limit passes first.
+func (p *poll) endsWithin(ctx context.Context, limit time.Duration) bool {
+	select {
+	case <-p.done:
+	case <-ctx.Done():
+	case <-time.After(limit):
+		return false
+	}
+	return true
+}
+
+// beginLastLook turns a poll whose wait is over into a look at the queues that still owe it an
+// answer. Otherwise a Redis that is slower than the wait would never give it a job. The poll also
+// asks again why jobs are held back, since the last reply may be old.
+func (b *Board) beginLastLook(p *poll) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.polls[p] {
+		return
+	}
+	p.look, p.isLate, p.readsOn = true, true, false
+	for q, at := range p.places {
+		isInFlight := p.reserved && q.inFlight > 0
+		missedTurn := !at.asked && (q.mayHave || q.inFlight > 0)
+		if isInFlight || missedTurn || q.holds && p.Waiting != nil {
+			at.group.polls.MoveToFront(at.entry)
+			q.changed()
+		} else {
+			q.remove(p)
+		}
+	}
+	if len(p.places) == 0 {
+		b.end(p, nil)
+	}
 }
 
 func (b *Board) add(p *poll, queues []*Queue) error {
@@ -213,7 +248,7 @@ func (q *Queue) add(p *poll) {
 		at, q.groups = len(q.groups), append(q.groups, &group{kinds: p.Kinds, kindMax: p.KindMax[q.name]})
 	}
 	g := q.groups[at]
-	p.places[q] = place{g, g.polls.PushBack(p)}
+	p.places[q] = place{group: g, entry: g.polls.PushBack(p)}
 	if p.look {
 		g.polls.MoveToFront(p.places[q].entry)
 	}

@@ -3,8 +3,10 @@ package pull
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -28,4 +30,40 @@ func TestALeaseKeepsOnlyTheKindsOfItsWorker(t *testing.T) {
 		release()
 		wantAfter(2*remembered, "")
 	})
+}
+
+func TestAPollWaitsBeyondItsTimeOnlyForAnAnswerThatIsOwed(t *testing.T) {
+	for name, tt := range map[string]struct {
+		answerAfter time.Duration
+		err         error
+		want        time.Duration
+	}{
+		"Redis has answered in time": {time.Millisecond, nil, time.Second},
+		"Redis has failed in time":   {time.Millisecond, store.ErrUnreachable, time.Second},
+		"the answer is late":         {1500 * time.Millisecond, nil, 1500 * time.Millisecond},
+		"the failure is late":        {1500 * time.Millisecond, store.ErrUnreachable, 1500 * time.Millisecond},
+		"Redis hangs":                {time.Minute, nil, time.Second + lastLookTimeout},
+	} {
+		testkit.Bubble(t, func(t *testing.T) {
+			var b Board
+			q, began, took := b.NewQueue("q", func() {}), time.Now(), make(chan time.Duration, 1)
+			go func() {
+				if _, err := b.Poll(t.Context(), Request{Max: 1, Wait: time.Second}, []*Queue{q}); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+				took <- time.Since(began)
+			}()
+			synctest.Wait()
+			o := q.Offer(time.Now(), 1)
+			<-time.After(tt.answerAfter)
+			if tt.err != nil {
+				o.Fail(tt.err)
+			} else {
+				o.Deliver(&store.FetchReply{}, nil, nil)
+			}
+			if got := <-took; got != tt.want {
+				t.Errorf("%s: the poll takes %v, want %v", name, got, tt.want)
+			}
+		})
+	}
 }

@@ -133,8 +133,8 @@ func (o *Offer) answer(reply *store.FetchReply) {
 	onlyForSlots := len(reply.Claims) <= o.Want && (len(reply.Claims) > 0 || o.Want == 0)
 	q.holds, q.needSlot = waiting.Jobs > 0, o.Ahead > 0 && onlyForSlots && reply.Backlog > 0 && !reply.Paused
 	for _, p := range o.polls {
-		p.readsOn = store.MoreToRead(reply) && time.Since(p.began) < readOnFor
-		if b.polls[p] && p.look && len(reply.Claims) == 0 && !p.readsOn {
+		p.readsOn = store.MoreToRead(reply) && !p.isLate && time.Since(p.began) < readOnFor
+		if _, asks := p.places[q]; asks && p.look && len(reply.Claims) == 0 && !p.readsOn {
 			q.remove(p)
 			p.waiting.Add(waiting)
 		}
@@ -175,6 +175,10 @@ func (o *Offer) release(mayHave bool) {
 	touched := map[*Queue]bool{o.queue: true}
 	for _, p := range o.polls {
 		p.reserved = false
+		if at, asks := p.places[o.queue]; asks {
+			at.asked = true
+			p.places[o.queue] = at
+		}
 		for q := range p.places {
 			touched[q] = true
 		}

@@ -39,7 +39,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 				reply.Claims = append(reply.Claims, &store.Claim{Info: store.Info{Fence: fence}})
 			}
 			if tt.secondGone {
-				<-time.After(2 * time.Second)
+				<-time.After(2*time.Second + lastLookTimeout)
 			}
 			left := o.Deliver(reply, reply.Claims, func(*store.Claim, Request) {})
 			synctest.Wait()
