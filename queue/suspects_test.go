@@ -135,7 +135,7 @@ func TestAJobIsDeadAfterFiveCrashesMoreThanItHasAttempts(t *testing.T) {
 		}
 		for crash := range 7 {
 			name := fmt.Sprint("n-", crash)
-			if got := s.exchange(s.session(name), store.Fetch{Want: 2, Suspects: store.Room{Free: 64, All: 64}}).Claims; len(got) != 2 {
+			if got := s.exchange(s.session(name), store.Fetch{Want: 2, Suspects: store.Room{Free: 2, All: 1}}).Claims; len(got) != 2 {
 				t.Fatalf("%d jobs for the node of death %d", len(got), crash+1)
 			}
 			s.die(epoch, name)
@@ -210,6 +210,27 @@ func TestANodeTakesAsManySuspectsAsItHasPlaces(t *testing.T) {
 			s.promote(s.epoch("n-9"))
 		}
 		s.conserved()
+	})
+}
+
+func TestNodeAndRedisCountThePlacesOfASuspectAlike(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		for all, want := range map[int][]int{4: {1, 2, 4, 4, 4, 4}, 16: {1, 2, 4, 8, 16, 16}, 81: {1, 3, 9, 27, 81, 81}, 340: {1, 4, 18, 79, 340, 340}} {
+			for further, places := range want {
+				for _, free := range []int{places - 1, places} {
+					id := fmt.Sprint(all, "-", further, "-", free)
+					s.add(JobOptions{ID: id})
+					s.ok(s.rdb.HSet(s.ctx, s.key("tries"), id, fmt.Sprintf("0 %d 0 0", 2+further)).Err())
+					got := s.exchange(n, store.Fetch{Want: 1, Suspects: store.Room{Free: free, All: all}}).Claims
+					if fits := free == places; fits != (len(got) == 1) || fits && got[0].Places(all) != places {
+						t.Errorf("%d crashes, %d of %d places free: %d jobs, want it to take %d places", 2+further, free, all, len(got), places)
+					}
+					_, err := s.c.Cancel(s.ctx, q, id)
+					s.ok(err)
+				}
+			}
+		}
 	})
 }
 

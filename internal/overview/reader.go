@@ -190,6 +190,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		q.CountingGroups = q.groupVersion() != groupVersion{} && state.groupsAt.IsZero()
 		q.CountingStuck = q.open() > 0 && !state.search.Done()
+		q.suspects = state.search.Suspects
 		if q.OldestWaiting > 0 && !state.changed {
 			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)
 		}

@@ -77,6 +77,7 @@ type Queue struct {
 
 	CountingStuck bool // the search for its stuck jobs has not ended yet
 	stuck         []stuck.Wait
+	suspects      int // as in stuck.Search
 }
 
 // View returns the JSON of the queue.

@@ -25,7 +25,7 @@ func (r *reader) readStuck(ctx context.Context) (bool, error) {
 		case q.Broken || q.Counting:
 		case q.open() == 0:
 			q.search, q.stuck = stuck.Search{}, nil
-		case q.search.Done() && age < period && (age < pollInterval/2 || !q.search.GoesOn() && (q.stuck == nil || q.version == q.searchedFor)):
+		case q.search.Done() && age < period && (age < pollInterval/2 || !q.search.GoesOn() && (q.stuck == nil && q.search.Suspects < manySuspects || q.version == q.searchedFor)):
 		case q.searchFailed && age < period:
 		case next == nil || q.searchedAt.Before(next.searchedAt):
 			next = q
@@ -79,6 +79,8 @@ func covers(p Problem, cause stuck.Cause) bool {
 		return p.Rule == RuleUnserved
 	case stuck.Blocked:
 		return p.Rule == RuleBlocked
+	case stuck.Suspect:
+		return p.Rule == ruleSuspects
 	case stuck.Lane:
 		return p.Rule == RuleLanes && p.Jobs > 0
 	case stuck.Breaker:

@@ -21,7 +21,7 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 	if q.OldestWaiting <= behindAfter || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}
-	if s.isNextInLine(q) {
+	if s.isNextInLine(q) || waitsOnlyAsSuspects(q) {
 		return nil
 	}
 	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -265,13 +266,14 @@ func (x Fetch) room() string {
 }
 
 // Places returns how many of the slots for suspects a claim takes. A normal job takes none. A
-// suspect takes one, doubled after each further crash, so that the job that kills nodes is
-// soon the only suspect on its node. lua/exchange has the same rule.
+// suspect takes one. Each further crash at least doubles that, and after four it takes all. So the
+// job that kills nodes is soon the only suspect on its node. lua/exchange has the same rule.
 func (c *Claim) Places(all int) int {
 	if c.tries.Stalls < 2 {
 		return 0
 	}
-	return min(1<<min(c.tries.Stalls-2, 30), all)
+	further := float64(min(c.tries.Stalls-2, 4))
+	return min(int(math.Round(math.Pow(float64(max(all, 16)), further/4))), all)
 }
 
 // noAttempt ends the line of a crash that cost no attempt; lua/reclaim.lua writes it.

@@ -155,7 +155,7 @@ func (s *scene) delayed(j *job) finding {
 	case j.tries.Snoozes == 1:
 		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
 	case j.tries.Stalls >= 2 && j.at.Sub(s.now) <= reportWithin && j.lastError().Reason == queue.ReasonStalled:
-		return finding{Suspect, "a place among suspects, after two crashes", "add a node; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
+		return finding{Suspect, "a place among suspects, after two crashes", "it starts after other suspects; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
 	case j.tries.Spent > 0:
 		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
 	}

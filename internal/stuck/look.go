@@ -200,9 +200,10 @@ const MostOfCause = 10
 
 // Search finds the stuck jobs of one queue, in short steps. The zero value is ready to use.
 type Search struct {
-	Found []Wait // the oldest first, and one for each group
-	at    progress
-	done  bool
+	Found    []Wait // the oldest first, and one for each group
+	Suspects int    // among the next 100 delayed jobs: those that have waited for a place for some seconds
+	at       progress
+	done     bool
 }
 
 // progress is the state of one pass through a queue.
@@ -236,11 +237,23 @@ func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name 
 	}
 	// A scan that has ended begins again, until the other one ends too.
 	s.at.ended = [2]bool{s.at.ended[0] || next.active == "0", s.at.ended[1] || next.groups == "0"}
+	s.Suspects = countSuspects(all)
 	s.Found, s.at.cursors = oldest(append(all, interrupted...)), next
 	if s.at.ended == [2]bool{true, true} {
 		s.at, s.done = progress{}, true
 	}
 	return nil
+}
+
+// countSuspects leaves out the jobs of a crash that has just happened. A job can be listed twice.
+func countSuspects(all []Wait) int {
+	jobs := map[string]bool{}
+	for _, w := range all {
+		if w.Cause == Suspect && w.Age >= 2*reportWithin {
+			jobs[w.Job] = true
+		}
+	}
+	return len(jobs)
 }
 
 // oldest returns the stuck jobs that a Search keeps.

@@ -1,9 +1,12 @@
 package slots
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // free returns how many slots nobody has.
@@ -122,4 +125,29 @@ func TestAQuarterOfTheWorkersMayRunSuspects(t *testing.T) {
 			t.Errorf("%d workers: the places that were not taken are not free again", workers)
 		}
 	}
+}
+
+func TestThePlacesOfSuspectsDoubleAndReturnToTheirFirstNumber(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		p := New(Limits{Workers: 100})
+		// placesAfter lets so many suspects end, and then some time pass.
+		placesAfter := func(ended int, d time.Duration) int {
+			for range ended {
+				p.SuspectEnded()
+				p.ReleaseSuspect(&store.Claim{})
+			}
+			<-time.After(d)
+			r := p.ReserveSuspects()
+			p.CommitSuspects(r, nil)
+			return r.All
+		}
+		got := []int{placesAfter(0, time.Hour), placesAfter(15, 0), placesAfter(1, 0), placesAfter(31, 0), placesAfter(1, 0)}
+		inFlight := p.ReserveSuspects()
+		got = append(got, placesAfter(64, 0))
+		p.CommitSuspects(inFlight, nil)
+		got = append(got, placesAfter(0, 0), placesAfter(500, forgetAfter/2), placesAfter(0, forgetAfter/2))
+		if want := []int{16, 16, 32, 32, 64, 64, 100, 100, 16}; !slices.Equal(got, want) {
+			t.Errorf("places: %v, want %v", got, want)
+		}
+	})
 }
