@@ -38,6 +38,9 @@ var shortLooks = []scriptEdit{
 	{"exchange", "range.size * 2, 64", "range.size + 1, 6"},
 }
 
+// oldNotesOneKind makes the node of 1.6 run out of bookmarks, as it does with over 64 kinds.
+var oldNotesOneKind = scriptEdit{"exchange", "count >= 64", "count >= 1"}
+
 // Even seeds have a plain queue, and odd seeds one with a rate, whose jobs wait in a lane.
 func TestClaimsWithBookmarksFollowTheModel(t *testing.T) {
 	t.Parallel()
@@ -96,7 +99,7 @@ type bookmarkModel struct {
 func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string) {
 	rdb := sharedRedis(t)
 	defer rdb.Close()
-	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRun16(t)})))
+	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRun16(t), oldNotesOneKind})))
 	m := &bookmarkModel{space: s, random: rand.New(rand.NewPCG(uint64(seed), 0)), old: s.session("old"), current: s.session("new")}
 	defer func() {
 		r := recover()

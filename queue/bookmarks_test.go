@@ -128,15 +128,15 @@ func TestJobsAtRiskThatOneTakerLeavesBlockNothing(t *testing.T) {
 	}
 }
 
-func TestARangeHasFewBookmarksHoweverManyKindsWait(t *testing.T) {
+func TestARangeHasBoundedBookmarksHoweverManyKindsWait(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		all := s.addEach(1000, func(i int) Request { return Request{Kind: fmt.Sprint("k", i)} })
+		all := s.addEach(2000, func(i int) Request { return Request{Kind: fmt.Sprint("k", i)} })
 		s.claimAll(n, onlyGood) // it ends, although the last jobs are out of sight
-		if count := strings.Count(s.rdb.HGet(s.ctx, s.key("meta"), "passed 19").Val(), "="); count != 65 {
-			t.Errorf("%d bookmarks, want 64 and one for the rest", count)
+		if count := strings.Count(s.rdb.HGet(s.ctx, s.key("meta"), "passed 19").Val(), "="); count != 1001 {
+			t.Errorf("%d bookmarks, want 1,000 and one for the rest", count)
 		}
-		if got := s.claimAll(n, map[string]int{"k3": 1, "k300": 1, store.AnyKind: 0}); !slices.Equal(got, []string{all[3], all[300]}) {
+		if got := s.claimAll(n, map[string]int{"k3": 1, "k1300": 1, store.AnyKind: 0}); !slices.Equal(got, []string{all[3], all[1300]}) {
 			t.Errorf("claimed %v, want a kind with a bookmark and one without", got)
 		}
 	})
@@ -225,5 +225,44 @@ func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 	s.exchange(n, store.Fetch{})
 	if x := s.exchange(s.session("old"), store.Fetch{Want: 1, Kinds: onlyGood}); len(x.Claims) != 1 || x.Claims[0].ID != want[0] {
 		t.Errorf("the old node has got %d jobs with its first call, want the one behind the backlog", len(x.Claims))
+	}
+}
+
+// A node of 1.6 notes only 64 kinds, and may have been there first.
+func TestBothReleasesShareTheBookmarksOfManyKinds(t *testing.T) {
+	t.Parallel()
+	for _, group := range []string{"", "g"} {
+		s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRun16(t)}))
+		old, current, o := s.session("old"), s.session("new"), JobOptions{Group: group}
+		good := func(int) Request { return Request{Kind: "good", JobOptions: o} }
+		others := s.addEach(2000, func(i int) Request { return Request{Kind: fmt.Sprint("k", i%200), JobOptions: o} })
+		want := s.addEach(3, good)
+		s.claimAll(old, onlyGood) // they are out of its sight
+		if !slices.Equal(s.claimAll(current, onlyGood), want) {
+			t.Fatalf("group %q: the new node misses the jobs behind 200 kinds", group)
+		}
+		if want := s.addEach(3, good); !slices.Equal(s.claimAll(old, onlyGood), want) {
+			t.Errorf("group %q: the old node does not use the bookmarks", group)
+		}
+		for n, kind := range map[*store.Session]int{old: 150, current: 199} {
+			got := s.claimAll(n, map[string]int{fmt.Sprint("k", kind): 100, store.AnyKind: 0})
+			if len(got) != 10 || got[0] != others[kind] {
+				t.Errorf("group %q: %s has got %d jobs of a late kind, want all ten in their order", group, n.ID(), len(got))
+			}
+		}
+		s.conserved()
+	}
+}
+
+func TestOneCallReadsOnlySomeBookmarksOfLanes(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t, sharedRedis(t), "redis-server", nil)
+	n, long := s.session("n-1"), strings.Repeat("k", 90)
+	s.addEach(40*300, func(i int) Request {
+		return Request{Kind: fmt.Sprint(long, i/40), JobOptions: JobOptions{Group: fmt.Sprint("g", i%40)}}
+	})
+	s.claimAll(n, onlyGood)
+	if x := s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood}); !store.OutOfSight(x) {
+		t.Error("one call reads over 1 MiB of bookmarks")
 	}
 }

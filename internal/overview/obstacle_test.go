@@ -21,7 +21,7 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 		"an ordered group": {1, func(int) queue.Request {
 			return queue.Request{Kind: "old", JobOptions: queue.JobOptions{Group: "a", Order: queue.OrderStrict}}
 		}, "Jobs wait behind a job of kind old in the ordered group a.", "of kind old, which comes first in the order of group a and waits for a handler"},
-		"too many kinds": {700, func(i int) queue.Request {
+		"too many kinds": {1700, func(i int) queue.Request {
 			return queue.Request{Kind: fmt.Sprint("old", i)}
 		}, "Jobs wait behind jobs of more kinds", "it may wait behind jobs of more kinds"},
 		"too many groups": {1100, func(i int) queue.Request {

@@ -173,6 +173,7 @@ local all_sorted = sort_inbox()
 if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
 if not all_sorted then fetch_heads() end
 local picked = pick(wanted)
+if unfinished and #picked.passed > 0 then picked.more = picked.more or MORE_TO_READ end -- the inbox may have a job for the caller
 store_groups()
 if lane_marks then lane_marks.store() end
 picked.throttled, picked.again, picked.cause = store_queue()
