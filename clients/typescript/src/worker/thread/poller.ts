@@ -8,7 +8,7 @@ import type { Settler } from "./settler.js";
 import type { Watch } from "./watch.js";
 
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
-const overdue = 1000; // after its wait no node holds a poll any more
+const overdue = 3000; // a node holds a poll at most 2 s beyond its wait
 const mostKinds = 1000;
 const mostUnsettled = 4 * maxLeases;
 
