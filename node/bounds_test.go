@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -47,9 +49,9 @@ func TestBlameTheLossOfAllTakersMakesNoNewcomerDoubtful(t *testing.T) {
 func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {
 	inEachTeam(t, func(t *testing.T, m *team) {
 		m.setFault("a", "discards")
-		m.enqueueRaw(400, "1s", queue.JobOptions{})
+		m.enqueueRaw(400, "1s", queue.JobOptions{}) // each of two nodes counts up to 10, before its slots and its probes
 		pass(time.Minute)
-		if q := m.queue("default"); q.Dead > 30 || q.Dead+q.Totals.Completed != 400 {
+		if q := m.queue("default"); q.Dead > 40 || q.Dead+q.Totals.Completed != 400 {
 			t.Errorf("%d jobs are dead, and %d have completed", q.Dead, q.Totals.Completed)
 		}
 		m.wantNamed("a")
@@ -76,7 +78,7 @@ func TestBlameRightDiscardsPauseNobodyBesideIdleTakers(t *testing.T) {
 // leaseAfter returns how long w1 waits for a job.
 func leaseAfter(t *testing.T, n *started) time.Duration {
 	began := time.Now()
-	n.Lease(t, func(r *pull.Request) { r.Wait = time.Minute })
+	n.Lease(t, func(r *pull.Request) { r.Kinds, r.Wait = []string{"raw"}, time.Minute })
 	return time.Since(began).Round(time.Second)
 }
 
@@ -118,6 +120,34 @@ func TestBlameHowLongAWorkerLeavesALastAttempt(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBlameAWorkerDoesNotWaitForTheWholeBacklogOfItsPeer(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.announce(n, "peer", "raw")
+		id := f.enqueue("raw", "", queue.JobOptions{MaxAttempts: 2, Backoff: retryNever.Backoff})
+		f.enqueueRaw(2, "", retryNever)
+		for _, c := range n.Lease(t, func(r *pull.Request) { r.Max = 3 }) {
+			n.Settle(t, c, errDiskFull)
+		}
+		for range 100 {
+			f.enqueue("other", "", queue.JobOptions{Priority: new(9)})
+		}
+		f.repeat(func(ctx context.Context) {
+			poll := pull.Request{Queues: []string{"default"}, Max: 1, Wait: time.Second, Silence: time.Hour, Worker: "peer", Durable: true}
+			claims, _ := n.sessions.Leases().Lease(ctx, poll)
+			for _, c := range claims {
+				waits.Sleep(ctx, 3*time.Second)
+				_, _ = n.sessions.Leases().Settle(ctx, []pull.Settlement{{Lease: pull.LeaseOf(c)}})
+			}
+		})
+		pass(time.Second)
+		f.runNow(id)
+		if got := leaseAfter(t, n); got < 5*time.Second || got > 9*time.Second {
+			t.Errorf("it gets the job after %v", got)
+		}
+	})
 }
 
 func TestBlameAWorkerCountsAgainAfterItsPause(t *testing.T) {

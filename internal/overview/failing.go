@@ -187,5 +187,8 @@ func (s *Snapshot) obstruction(q *Queue) (why, advice string) {
 	if kind := s.pausedKind(q); kind != "" {
 		return "The kind " + kind + " pauses, because its jobs fail everywhere.", advicePausedKind(kind)
 	}
-	return s.whyLeft(q)
+	if why, advice = s.whyLeft(q); why != "" {
+		return why, advice
+	}
+	return s.whyPaused(q)
 }

@@ -3,11 +3,11 @@ package overview
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
@@ -16,9 +16,10 @@ const ruleLeft Rule = "left"
 const (
 	leftFor    = 15 * time.Second // longer than an ordinary second opinion takes
 	leftPeriod = 5 * time.Second
+	leftKinds  = 100 // of a queue are checked
 )
 
-// leftJobs says that a node or worker with a free slot leaves jobs of the oldest kind to others.
+// leftJobs says that a node or worker with a free slot leaves jobs of a kind to others.
 type leftJobs struct {
 	kind  string
 	by    blame.Taker // the first that does so; "" if none does
@@ -29,7 +30,7 @@ type leftJobs struct {
 func (r *reader) readLeft(ctx context.Context) (bool, error) {
 	due := filter(r.queues, func(q *queueState) bool {
 		waited := q.OldestWaiting + r.polledAt.Sub(q.countedAt)
-		if q.Waiting == 0 || q.oldestKind == "" || q.Paused || q.Away || waited < leftFor || q.Totals.Retried+q.Totals.Stalled == 0 {
+		if q.Waiting == 0 || q.Paused || q.Away || waited < leftFor || q.Totals.Retried+q.Totals.Stalled == 0 {
 			q.left = leftJobs{}
 			return false
 		}
@@ -41,15 +42,30 @@ func (r *reader) readLeft(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	q := due[at]
-	rows, err := r.store.AllRows(ctx, q.oldestKind)
+	all, err := r.store.RowsOfKinds(ctx, r.kindsOf(q))
 	q.left, q.leftAt = leftJobs{}, time.Now()
-	for _, taker := range slices.Sorted(maps.Keys(rows)) {
-		ms := rows[taker].LeavesSince[q.Name]
-		if since := time.UnixMilli(ms); ms != 0 && (q.left.by == "" || since.Before(q.left.since)) {
-			q.left = leftJobs{q.oldestKind, taker, since}
+	for kind, rows := range all {
+		for taker, row := range rows {
+			ms := row.LeavesSince[q.Name]
+			if since := time.UnixMilli(ms); ms != 0 && (q.left.by == "" || since.Before(q.left.since)) {
+				q.left = leftJobs{kind, taker, since}
+			}
 		}
 	}
 	return true, err
+}
+
+// kindsOf returns the kind of the oldest waiting job, and those that nodes and workers take from a queue.
+func (r *reader) kindsOf(q *queueState) []string {
+	var kinds []string
+	for _, n := range r.live {
+		kinds = append(kinds, n.Pulled[q.Name]...)
+		if n.Workers > 0 && n.Queues[q.Name] > 0 {
+			kinds = append(kinds, n.Kinds...)
+		}
+	}
+	slices.Sort(kinds)
+	return append(first(slices.Compact(kinds), leftKinds), q.oldestKind)
 }
 
 // whyLeft explains jobs that wait for a second opinion. More workers would not help, since one is free.
@@ -63,10 +79,24 @@ func (s *Snapshot) whyLeft(q *Queue) (why, advice string) {
 		" --state waiting; the setting breaker with " + q.left.kind + "=off ends the wait"
 }
 
+// whyPaused explains jobs that a node or worker with an open breaker leaves to busy ones.
+func (s *Snapshot) whyPaused(q *Queue) (why, advice string) {
+	node, b := stuck.Pausing(s.Served, q.Name, q.oldestKind)
+	if b == nil {
+		return "", ""
+	}
+	why = fmt.Sprintf("Jobs of kind %s pause on %s after the error “%s”, and the others are busy.", b.Kind, view.Taker(node, b.Worker), b.Error)
+	return why, stuck.AdvicePausing(b.Kind)
+}
+
+// leftToOthers says nothing of a pause if the node or worker is named as failing.
 func (s *Snapshot) leftToOthers(q *Queue) *Problem {
 	why, advice := s.whyLeft(q)
 	if why == "" || s.At.Sub(q.left.since) < leftFor {
-		return nil
+		isKnown := slices.ContainsFunc(s.symptoms, func(y symptom) bool { return y.queue == q.Name && y.kind == q.oldestKind })
+		if why, advice = s.whyPaused(q); why == "" || isKnown || q.OldestWaiting < 2*leftFor {
+			return nil
+		}
 	}
 	return &Problem{
 		Rule: ruleLeft, Action: ActionQueue, Jobs: q.Waiting,

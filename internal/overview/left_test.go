@@ -2,6 +2,7 @@ package overview
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -40,6 +42,24 @@ func TestAJobThatIsLeftToOthersNeedsNoMoreWorkers(t *testing.T) {
 			if strings.Contains(p.Advice, "add nodes") {
 				t.Errorf("%s advises to %s", p.Key, p.Advice)
 			}
+		}
+	})
+}
+
+func TestAJobSaysThatTheFreeWorkerPausesItsKind(t *testing.T) {
+	t.Parallel()
+	virtual.Only(t, func(t *testing.T) {
+		s := newSpace(t, redistest.Client(t))
+		id := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail"}}))
+		time.Sleep(40 * time.Second)
+		info := `{"name":"vm1","pulled":{"mail":["send"]},"breakers":[{"kind":"send","queue":"mail","worker":"w1","error":"no route","open":true,"others":1}]}`
+		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(info)}))
+		got := s.snapshot()
+		if all := fmt.Sprint(got.Problems); !strings.Contains(all, "pause on pull worker w1 after the error “no route”") || strings.Contains(all, "add nodes") {
+			t.Errorf("the problems are %s", all)
+		}
+		if wait := must(stuck.Explain(s.ctx, s.Store(), got.Served, "mail", id))[0]; !strings.Contains(wait.For, "pull worker w1 pauses its kind") {
+			t.Errorf("the job waits for %s", wait.For)
 		}
 	})
 }

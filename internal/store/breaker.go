@@ -86,28 +86,39 @@ func (c *Store) withoutLeaving(ctx context.Context, queue string, names []string
 	return names, Wrap("list workers", queue, "", err)
 }
 
-// runnersSample is about how many active jobs Runners reads.
-const runnersSample = 200
+// Run is an active job.
+type Run struct {
+	Taker   blame.Taker // a job that was leased a moment ago may count for its node
+	Start   blame.Millis
+	IsRetry bool
+}
 
-// Runners returns the takers that run jobs of a queue. Among many jobs it may miss some. A job that
-// was leased a moment ago may count for its node.
-func (c *Store) Runners(ctx context.Context, queue string) (map[blame.Taker]bool, error) {
-	pairs, _, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runnersSample).Result()
-	if err != nil {
+// runsSample is about how many jobs SomeRuns reads.
+const runsSample = 200
+
+// SomeRuns returns the active jobs of a queue, or a sample of many.
+func (c *Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
+	pairs, _, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runsSample).Result()
+	if err != nil || len(pairs) == 0 {
 		return nil, Wrap("list active jobs", queue, "", err)
 	}
-	var ids []string
+	var ids, tokens []string
 	for pair := range slices.Chunk(pairs, 2) {
-		ids = append(ids, pair[0])
+		ids, tokens = append(ids, pair[0]), append(tokens, pair[1])
 	}
-	reports, _, err := c.LastReports(ctx, queue, ids)
-	runners := map[blame.Taker]bool{}
-	for _, r := range reports {
-		if _, session := SplitToken(r.Token); r.Worker == "" {
-			runners[blame.Taker(NodeName(session))] = true
-		} else {
-			runners[blame.Worker(r.Worker)] = true
+	pipe := c.Redis.Pipeline()
+	reports, records := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "tries"), ids...)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, Wrap("list active jobs", queue, "", err)
+	}
+	runs := make([]Run, len(ids))
+	for i, token := range tokens {
+		fence, session := SplitToken(token)
+		tries := ParseHistory(Reply(records.Val()).Str(i))
+		runs[i] = Run{blame.Taker(NodeName(session)), ParseInt(fence) / 1000, tries.Spent+tries.Stalls > 0}
+		if _, worker, _ := ParseProgress(Reply(reports.Val()).Str(i), token); worker != "" {
+			runs[i].Taker = blame.Worker(worker)
 		}
 	}
-	return runners, err
+	return runs, nil
 }

@@ -51,14 +51,25 @@ func (c *Store) readRows(ctx context.Context, pipe redis.Pipeliner) error {
 
 // AllRows returns the rows of a kind. One that has expired is there, and is empty.
 func (c *Store) AllRows(ctx context.Context, kind string) (Rows, error) {
-	pipe := c.Redis.Pipeline()
-	texts := pipe.HGetAll(ctx, c.rowsKey(kind))
-	err := c.readRows(ctx, pipe)
-	rows := Rows{}
-	for taker, text := range texts.Val() {
-		rows[blame.Taker(taker)] = parseRow(text, c.RowClock())
+	all, err := c.RowsOfKinds(ctx, []string{kind})
+	return all[kind], err
+}
+
+// RowsOfKinds is AllRows for several kinds.
+func (c *Store) RowsOfKinds(ctx context.Context, kinds []string) (map[string]Rows, error) {
+	pipe, replies := c.Redis.Pipeline(), map[string]*redis.MapStringStringCmd{}
+	for _, kind := range kinds {
+		replies[kind] = pipe.HGetAll(ctx, c.rowsKey(kind))
 	}
-	return rows, err
+	err := c.readRows(ctx, pipe)
+	all := map[string]Rows{}
+	for kind, texts := range replies {
+		all[kind] = Rows{}
+		for taker, text := range texts.Val() {
+			all[kind][blame.Taker(taker)] = parseRow(text, c.RowClock())
+		}
+	}
+	return all, err
 }
 
 // RowsOf returns, by kind, the rows that some takers have.

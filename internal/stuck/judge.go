@@ -241,6 +241,11 @@ func (s *scene) ready(j *job, since time.Time) finding {
 	if takers := s.leftBy[j.id]; takers != nil && !atLimit {
 		return finding{Breaker, leftToOthers(j, takers), "it starts when another node or worker of its kind is free, or has ended its jobs of this queue", since, s.unless(s.Active > 0 || !idle)}
 	}
+	if node, b := Pausing(s.served, s.Name, j.Kind); b != nil && !atLimit {
+		f.what += fmt.Sprintf(": %s pauses its kind after the error “%s”", view.Taker(node, b.Worker), b.Error)
+		f.advice = AdvicePausing(j.Kind)
+		return f
+	}
 	if setting != "" {
 		f.what, f.advice = "the limit "+setting+" of its nodes, which is reached", "raise "+setting+" on its nodes"
 	}

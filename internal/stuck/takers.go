@@ -78,6 +78,23 @@ func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 	return "", ""
 }
 
+// Pausing returns an open breaker of a kind in a queue, and the node that reports it. b is nil if there is none.
+func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInfo) {
+	for _, n := range served.Live {
+		for _, b := range n.Breakers {
+			if b.Open && b.Queue == name && b.Kind == kind {
+				return n.Name, &b
+			}
+		}
+	}
+	return "", nil
+}
+
+// AdvicePausing is for jobs that wait because some of their takers pause.
+func AdvicePausing(kind string) string {
+	return "remove the cause of that error; if the jobs themselves are bad, the setting breaker with " + kind + "=off ends the pause"
+}
+
 // readLeft finds out who leaves the waiting jobs to others. Only a job at risk costs a call.
 func (s *scene) readLeft(ctx context.Context, st *store.Store, jobs []job) (err error) {
 	s.leftBy = map[string][]blame.Taker{}

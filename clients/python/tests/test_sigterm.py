@@ -13,7 +13,7 @@ from programs import PATIENCE, worker
 import kelpie
 
 JOBS = """
-import os, subprocess, threading, time
+import json, os, subprocess, threading, time
 import kelpie
 
 app = kelpie.App()
@@ -34,6 +34,12 @@ def tidy():
     code = subprocess.call(SCRIPT, shell=True)
     subprocess.call(["true"])
     assert code == 0
+
+@task
+def reads():
+    program = subprocess.Popen(SCRIPT, shell=True, stdout=subprocess.PIPE)
+    os.write(1, program.stdout.readline())
+    json.load(program.stdout)
 
 @task
 def own_thread():
@@ -80,12 +86,13 @@ def queue(monkeypatch: pytest.MonkeyPatch) -> str:
     return name
 
 
-@pytest.mark.parametrize("flags", [[], ["--processes=4", "--concurrency=1", "--preload"]])
+@pytest.mark.parametrize("flags", [[], ["--processes=5", "--concurrency=1", "--preload"]])
 def test_a_job_whose_program_dies_of_the_stop_returns(
     node: str, project: Path, queue: str, flags: list[str]
 ) -> None:
-    jobs = stop_all(node, project, queue, ["run", "system", "tidy", "own_thread"], *flags)
-    assert [(job["state"], job["attempts"]) for job in jobs] == [("waiting", 0)] * 4
+    kinds = ["run", "system", "tidy", "reads", "own_thread"]
+    jobs = stop_all(node, project, queue, kinds, *flags)
+    assert [(job["state"], job["attempts"]) for job in jobs] == [("waiting", 0)] * 5
 
 
 def test_a_task_that_ends_its_program_itself_fails_in_a_stop(

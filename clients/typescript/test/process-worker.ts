@@ -3,6 +3,7 @@
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, writeSync } from "node:fs";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { isMainThread, threadId } from "node:worker_threads";
@@ -39,6 +40,7 @@ const handlers = {
   exec: (file: string) => promisify(execFile)("sh", sleeper(file)),
   execSync: (file: string) => execFileSync("sh", sleeper(file)),
   spawn: (file: string) => once(spawn("sh", sleeper(file)), "exit").then(raise),
+  reads: (file: string) => json(spawn("sh", sleeper(file)).stdout),
   async timesOut(file: string, job: Job) {
     await gate(file, job);
     await promisify(execFile)("sleep", ["600"], { timeout: 1 });

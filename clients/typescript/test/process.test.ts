@@ -156,7 +156,7 @@ for (const [name, options, env] of [
   });
 }
 
-for (const what of ["exec", "execSync", "spawn"] as const) {
+for (const what of ["exec", "execSync", "spawn", "reads"] as const) {
   for (const kind of ["work", "thread"]) {
     test(`a job of kind ${kind} returns if its program from ${what} dies of the stop`, async (t) => {
       const site = await Program.start(t);

@@ -343,7 +343,7 @@ class Job:
     def _has_lost_programs(self) -> bool:
         return False
 
-    def _has_terminated_program(self) -> bool:
+    def _has_terminated_program(self) -> bool | None:
         return False
 
     def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:

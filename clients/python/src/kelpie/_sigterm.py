@@ -19,32 +19,35 @@ RETURN_CODES = (-15, 143)
 """Of a program that has died of SIGTERM, and of a shell whose program has."""
 
 _WAIT = 1.0
+_EXIT_WAIT = 0.2  # the output of a program ends a moment before the program
 _LOOK_EVERY = 0.02
 _MOST_CAUSES = 5
 
 
 def is_from_stop(job: Job, error: BaseException) -> bool:
     """Whether a handler has failed because the stop of its worker has ended its program."""
-    if not _may_be_from_stop(job, error):
+    if not _may_return(job, error):
         return False
-    for pause in _pauses(job):
+    for pause in _pauses(job, error):
         time.sleep(pause)
-    return job._timing().is_leaving
+    return _has_sigterm(job, error) and job._timing().is_leaving
 
 
 async def ais_from_stop(job: Job, error: BaseException) -> bool:
-    if not _may_be_from_stop(job, error):
+    if not _may_return(job, error):
         return False
     with contextlib.suppress(asyncio.CancelledError):  # the job was stopped, and needs its outcome
-        for pause in _pauses(job):
+        for pause in _pauses(job, error):
             await asyncio.sleep(pause)
-    return job._timing().is_leaving
+    return _has_sigterm(job, error) and job._timing().is_leaving
 
 
-def _may_be_from_stop(job: Job, error: BaseException) -> bool:
+def _may_return(job: Job, error: BaseException) -> bool:
     """A job with one attempt must not start again."""
-    if job._stop or job._is_test or job.max_attempts == 1 or isinstance(error, Snooze):
-        return False
+    return not (job._stop or job._is_test or job.max_attempts == 1 or isinstance(error, Snooze))
+
+
+def _has_sigterm(job: Job, error: BaseException) -> bool:
     return job._has_terminated_program() or _names_sigterm(error)
 
 
@@ -58,7 +61,10 @@ def _names_sigterm(error: BaseException | None, depth: int = 0) -> bool:
     return any(_names_sigterm(cause, depth + 1) for cause in causes)
 
 
-def _pauses(job: Job) -> Iterator[float]:
-    deadline = time.monotonic() + _WAIT
-    while not job._stop and not job._timing().is_leaving and time.monotonic() < deadline:
+def _pauses(job: Job, error: BaseException) -> Iterator[float]:
+    began = time.monotonic()
+    while job._has_terminated_program() is None and time.monotonic() < began + _EXIT_WAIT:
         yield _LOOK_EVERY
+    if _has_sigterm(job, error):
+        while not job._stop and not job._timing().is_leaving and time.monotonic() < began + _WAIT:
+            yield _LOOK_EVERY

@@ -13,7 +13,7 @@ import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
 import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
-import { mayBeFromStop, stopsSoon } from "./sigterm.js";
+import { isFromStop, mayBeFromStop } from "./sigterm.js";
 
 export type Handler<Data, Result> = (data: Data, job: Job<Data>) => Result | Promise<Result>;
 
@@ -158,7 +158,7 @@ export class Handlers {
       return withAdded(job, completed(definition.keepsResult || job.isInFlow ? result : undefined));
     } catch (error) {
       if (isSuspension(job, error)) return error.outcome;
-      if (!job.stopped && mayBeFromStop(job, error) && (await stopsSoon(job))) return releasedAtStop;
+      if (!job.stopped && mayBeFromStop(job, error) && (await isFromStop(job, error))) return releasedAtStop;
       if (job.stopped) {
         if (error !== job.stopped) job.place ??= framesOf(error);
         return interrupted(job, job.stopped);

@@ -7,7 +7,7 @@ import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
 import { endProcesses, withDescendants } from "./process-tree.js";
 import type { Logger } from "./settings.js";
-import { isTerminated, noteTerminated } from "./sigterm.js";
+import { watchEnd } from "./sigterm.js";
 import { onSpawn, tryTracking } from "./spawns.js";
 import { reaperSource } from "./thread-source.js";
 
@@ -40,8 +40,8 @@ export function watchPrograms(): void {
       const job = currentJob.getStore() as Attempt;
       programs.set(pid, programOf(job, child, options));
       tellReaper();
+      watchEnd(job, child);
       child.once("exit", () => {
-        if (isTerminated(child)) noteTerminated(job);
         programs.delete(pid);
         tellReaper();
       });

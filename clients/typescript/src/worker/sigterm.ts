@@ -9,10 +9,12 @@ import type { Attempt } from "./attempt.js";
 import { causeOf } from "./outcome.js";
 
 const stopWait = 1000;
+const exitWait = 200; // the output of a program ends a moment before the program
 const lookEvery = 20;
 const shellCode = 143; // of a shell whose program has died of SIGTERM
 const mostCauses = 3;
 const withTerminatedProgram = new WeakSet<Attempt>();
+const runningPrograms = new WeakMap<Attempt, number>();
 
 /** @internal Says whether a SIGTERM from outside has ended the program. */
 export function isTerminated({ killed, signalCode, exitCode }: ChildProcess): boolean {
@@ -32,19 +34,41 @@ export function namesSigterm(error: unknown, depth = 0): boolean {
   }
 }
 
+/** @internal Notes how a program of the job ends. */
+export function watchEnd(job: Attempt, child: ChildProcess): void {
+  const count = (change: number) => runningPrograms.set(job, (runningPrograms.get(job) ?? 0) + change);
+  count(1);
+  child.once("exit", () => {
+    count(-1);
+    if (isTerminated(child)) noteTerminated(job);
+  });
+}
+
 /** @internal */
 export function noteTerminated(job: Attempt): void {
   withTerminatedProgram.add(job);
 }
 
-/** @internal Says whether a stop would explain the error of a handler. A job with one attempt must not start again. */
+/** @internal Gives the programs of a handler that has failed a moment to end. */
+export async function awaitExits(areRunning: () => unknown): Promise<void> {
+  const deadline = performance.now() + exitWait;
+  while (areRunning() && performance.now() < deadline) await sleep(lookEvery);
+}
+
+/** @internal Says whether a stop may explain the error of a handler. A job with one attempt must not start again. */
 export function mayBeFromStop(job: Attempt, error: unknown): boolean {
   if (job.maxAttempts === 1 || job.ending || error instanceof Snooze) return false;
+  return hasSigterm(job, error) || Boolean(runningPrograms.get(job));
+}
+
+function hasSigterm(job: Attempt, error: unknown): boolean {
   return withTerminatedProgram.has(job) || namesSigterm(error);
 }
 
-/** @internal Says whether the worker stops, or begins to in a moment. */
-export async function stopsSoon(job: Attempt): Promise<boolean> {
+/** @internal Says whether SIGTERM has ended a program, and the worker stops or begins to in a moment. */
+export async function isFromStop(job: Attempt, error: unknown): Promise<boolean> {
+  await awaitExits(() => !hasSigterm(job, error) && runningPrograms.get(job));
+  if (!hasSigterm(job, error)) return false;
   const deadline = performance.now() + stopWait;
   while (!(await job.timing()).isLeaving) {
     if (job.stopped || performance.now() > deadline) return false;

@@ -116,7 +116,7 @@ class RunningJob(Job):
     def _has_lost_programs(self) -> bool:
         return self.started is not None and self.started.has_lost_some
 
-    def _has_terminated_program(self) -> bool:
+    def _has_terminated_program(self) -> bool | None:
         return self.started is not None and self.started.has_terminated()
 
     def _blocks_loop(self) -> bool:

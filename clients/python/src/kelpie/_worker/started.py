@@ -49,11 +49,12 @@ class Started:
         if returncode in RETURN_CODES and pid not in self._signalled:
             self._had_terminated = True
 
-    def has_terminated(self) -> bool:
-        """Whether a SIGTERM from outside has ended one of its programs."""
-        for pid, known in self._running.copy().items():
-            self.note_end(pid, known.returncode)
-        return self._had_terminated
+    def has_terminated(self) -> bool | None:
+        """Whether a SIGTERM from outside has ended one of its programs. None if one still runs."""
+        codes = {pid: _return_code(known) for pid, known in self._running.copy().items()}
+        for pid, code in codes.items():
+            self.note_end(pid, code)
+        return self._had_terminated or (None if None in codes.values() else False)
 
     def claim(self, pid: int) -> None:
         """The job begins to wait for the end of a program."""
@@ -89,6 +90,15 @@ class Started:
 
     def _pids(self) -> set[int]:
         return {pid for pid, known in self._running.copy().items() if known.returncode is None}
+
+
+def _return_code(program: subprocess.Popen[Any]) -> int | None:
+    """Unlike poll(), this leaves a program that has ended to whoever waits for it."""
+    if program.returncode is None and hasattr(os, "waitid"):
+        with contextlib.suppress(ChildProcessError):
+            if end := os.waitid(os.P_PID, program.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+                return end.si_status if end.si_code == os.CLD_EXITED else -end.si_status
+    return program.returncode
 
 
 def watch(of_running_job: Callable[[], Started | None]) -> None:

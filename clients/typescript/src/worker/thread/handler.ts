@@ -7,7 +7,7 @@ import { currentJob } from "../current.js";
 import { type FromHandler, packError, type SentError, type ToHandler, unpackError } from "../handler-protocol.js";
 import { unhurried } from "../move.js";
 import { describe, resultText } from "../outcome.js";
-import { isTerminated, namesSigterm } from "../sigterm.js";
+import { awaitExits, isTerminated, namesSigterm } from "../sigterm.js";
 import { onSpawn } from "../spawns.js";
 import { registerTsx } from "./tsx.js";
 
@@ -15,6 +15,7 @@ import { registerTsx } from "./tsx.js";
 declare function importModule(url: string): Promise<{ default?: { default?: unknown } }>;
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
+let runningPrograms = 0;
 const answers = new Map<number, (value: unknown, error: SentError | undefined) => void>();
 let loaderReady: Promise<void> | undefined;
 let calls = 0;
@@ -53,6 +54,7 @@ async function run(job: Attempt, keepsResult: boolean): Promise<void> {
   } catch (error) {
     if (namesSigterm(error)) send({ type: "terminated" });
     end = { error: packError(error), isEnding: job.ending !== undefined };
+    if (!end.isEnding) await awaitExits(() => runningPrograms);
   }
   job.hasReturned = true;
   send({ type: "end", ...end, hold: job.hold, added: job.added, place: job.place });
@@ -63,7 +65,9 @@ onSpawn(
   () => true,
   (child, pid) => {
     send({ type: "program", pid, running: true });
+    runningPrograms++;
     child.once("exit", () => {
+      runningPrograms--;
       send({ type: "program", pid, running: false });
       if (isTerminated(child)) send({ type: "terminated" });
     });
