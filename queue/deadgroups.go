@@ -3,8 +3,6 @@ package queue
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/base32"
 	"errors"
 	"fmt"
 	"regexp"
@@ -112,21 +110,13 @@ func causeOf(r *Record) string {
 	if len(r.Errors) == 0 && r.State != Dead {
 		return ""
 	}
-	return causeCode(r.Kind, withoutNumbers(lastError(r)))
+	return store.CauseCode(r.Kind, withoutNumbers(lastError(r)))
 }
 
 // CauseOf returns the Cause and the Error of the DeadGroup of a job with this kind and last error.
 func CauseOf(kind, lastError string) (code, text string) {
 	text = withoutNumbers(lastError)
-	return causeCode(kind, text), text
-}
-
-var causeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
-
-// causeCode must stay stable: users save the codes, and two releases can share a namespace.
-func causeCode(kind, text string) string {
-	sum := sha256.Sum256([]byte(kind + "\n" + text))
-	return strings.ToLower(causeEncoding.EncodeToString(sum[:5]))
+	return store.CauseCode(kind, text), text
 }
 
 var causeForm = regexp.MustCompile(`^[a-z2-7]{8}$`)

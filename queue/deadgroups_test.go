@@ -1,13 +1,13 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // TestCausesStayTheSame holds what an error is without its numbers, and the code
@@ -33,11 +33,11 @@ func TestCausesStayTheSame(t *testing.T) {
 		{"\n first\tline \nsecond line", "first line", "scro3noh"},
 	} {
 		text := withoutNumbers(tt.error)
-		if code := causeCode("mail.send", text); text != tt.text || code != tt.code {
+		if code := store.CauseCode("mail.send", text); text != tt.text || code != tt.code {
 			t.Errorf("%q:\n%q, code %s\nwant %q, code %s", tt.error, text, code, tt.text, tt.code)
 		}
 	}
-	if causeCode("a", "x") == causeCode("b", "x") {
+	if store.CauseCode("a", "x") == store.CauseCode("b", "x") {
 		t.Error("two kinds have one cause")
 	}
 }

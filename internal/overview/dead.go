@@ -113,8 +113,9 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 		if d.readAt = time.Now(); !d.partial {
 			d.readFor, d.earlier, d.idsOnly = q.deadVersion(), nil, false
 		}
-		tooSoon := d.partial && len(d.jobs) > store.MaxDead && time.Since(d.groupedAt) < time.Second // grouping reads all jobs
-		if d.earlier == nil && !tooSoon {                                                            // until then the old groups are closer to the truth
+		isSlow := len(d.jobs) > store.MaxDead || len(d.causes) > maxGroups // grouping reads all jobs, and sorts all causes
+		tooSoon := d.partial && isSlow && time.Since(d.groupedAt) < time.Second
+		if d.earlier == nil && !tooSoon { // until then the old groups are closer to the truth
 			r.group(q)
 		}
 	}
@@ -138,7 +139,7 @@ func (d *deadIndex) apply(r store.Reply) {
 			return
 		}
 	}
-	byText := map[[2]string]*cause{}
+	byText := map[string]*errorText{}
 	for i := 0; i < len(list); i += 2 {
 		key := keyAt(list, i)
 		c := d.earlier[key]
@@ -169,20 +170,32 @@ func (d *deadIndex) restart(size int) {
 	d.jobs, d.lastID, d.idsOnly, d.partial = nil, "", true, true
 }
 
+// errorText is what equal errors share, in jobs of any kind.
+type errorText struct {
+	text, example string
+	causes        map[string]*cause // by kind
+}
+
 // causeOf returns the cause of a job. byText saves the slow search for numbers in equal errors.
-func (d *deadIndex) causeOf(kind string, failures []store.Failure, byText map[[2]string]*cause) *cause {
-	key := [2]string{kind}
+func (d *deadIndex) causeOf(kind string, failures []store.Failure, byText map[string]*errorText) *cause {
+	last := ""
 	if len(failures) > 0 {
-		key[1] = failures[0].Error
+		last = failures[0].Error
 	}
-	if byText[key] == nil {
-		code, text := queue.CauseOf(kind, key[1])
+	e := byText[last]
+	if e == nil {
+		_, text := queue.CauseOf(kind, last)
+		e = &errorText{text, exampleOf(last), map[string]*cause{}}
+		byText[last] = e
+	}
+	if e.causes[kind] == nil {
+		code := store.CauseCode(kind, e.text)
 		if d.causes[code] == nil {
-			d.causes[code] = &cause{code: code, kind: kind, text: text, example: exampleOf(key[1])}
+			d.causes[code] = &cause{code: code, kind: kind, text: e.text, example: e.example}
 		}
-		byText[key] = d.causes[code]
+		e.causes[kind] = d.causes[code]
 	}
-	return byText[key]
+	return e.causes[kind]
 }
 
 // exampleOf returns the start of an error, in one line.

@@ -89,6 +89,33 @@ func TestDeadGroupsFollowEveryChange(t *testing.T) {
 	s.wantGroups("without jobs")
 }
 
+func TestEqualErrorsOfManyKindsHaveACauseForEachKind(t *testing.T) {
+	t.Parallel()
+	const kinds = 3 * maxGroups
+	s := newSpace(t, redistest.Client(t))
+	for i := range kinds {
+		must(s.Enqueue(s.ctx, queue.Request{Kind: fmt.Sprint("k", i), JobOptions: queue.JobOptions{Queue: "mail"}}))
+	}
+	var results []*store.Result
+	for len(results) < kinds {
+		for _, claim := range must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 100})).Claims {
+			results = append(results, claim.Settle("n1", queue.Discard(errors.New("refused 3 times"))))
+		}
+	}
+	for page := range slices.Chunk(results, 100) {
+		must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: page}))
+	}
+	got := s.snapshot()
+	if len(got.Dead) != maxGroups || got.Queues[0].OtherDead != kinds-maxGroups {
+		t.Fatalf("%d groups and %d other jobs", len(got.Dead), got.Queues[0].OtherDead)
+	}
+	for _, g := range got.Dead {
+		if code, text := queue.CauseOf(g.Kind, "refused 3 times"); g.Cause != code || g.Error != text || g.Jobs != 1 {
+			t.Fatalf("the group is %+v, want the cause %s", g, code)
+		}
+	}
+}
+
 func TestOnlyAStalledJobWarnsThatItsWorkMayBeDone(t *testing.T) {
 	t.Parallel()
 	s := newSpace(t, redistest.Client(t))

@@ -1,0 +1,16 @@
+package store
+
+import (
+	"crypto/sha256"
+	"encoding/base32"
+	"strings"
+)
+
+var causeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
+
+// CauseCode returns the code of the dead jobs with a kind and an error without numbers. It must stay
+// stable: users save the codes, and two releases can share a namespace.
+func CauseCode(kind, text string) string {
+	sum := sha256.Sum256([]byte(kind + "\n" + text))
+	return strings.ToLower(causeEncoding.EncodeToString(sum[:5]))
+}
