@@ -138,6 +138,9 @@ func (c *Checker) Declares(n queue.NodeInfo, name string) bool {
 	return found
 }
 
+// SetOf returns the schedules that a node declares, as far as Load has read them.
+func (c *Checker) SetOf(n queue.NodeInfo) []store.ScheduleDefinition { return c.sets[n.ScheduleSet] }
+
 // IsGone reports whether an app has had no live node for a while, as of the last call of Problems.
 func (c *Checker) IsGone(app string) bool {
 	_, lives := c.seen[app]

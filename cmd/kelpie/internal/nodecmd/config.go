@@ -49,7 +49,8 @@ With --connect it also tries Redis, with user, password and rights, and the port
 and HTTP. The exit codes are those of "kelpie node": 77 if Redis refuses the login or a
 command, 1 if a port is in use, and 69 if Redis is not reachable, in which case a node would
 wait. Stop a node that runs here first, since it uses its ports. It also warns of each
-schedule and limit that the file would remove or take from another node, even if a port is in use.
+schedule and limit that the file would remove, replace or bring into force, even if a port is
+in use.
 
 The JSON is an array of {file, line, column, setting, fault}, [] if all is well.
 Warnings, and the faults that --connect finds, go to stderr.`,

@@ -18,11 +18,11 @@ import (
 )
 
 // warnOfRemovals lists the schedules and limits that this machine's node would remove with the file,
-// and those of other live nodes that it would replace.
+// those of other live nodes that it would replace, and those that would come into force.
 func (f *Flags) warnOfRemovals(ctx context.Context, w io.Writer) {
 	warnings, err := f.removals(ctx, cmp.Or(f.Config.Name, store.DefaultNodeName(f.Config.Instance)))
 	if err != nil {
-		warnings = append(warnings, "cannot list all that this file would remove: "+cli.OneLine(err.Error()))
+		warnings = append(warnings, "cannot list all that this file would change: "+cli.OneLine(err.Error()))
 	}
 	for _, warning := range warnings {
 		fmt.Fprintln(w, "kelpie: warning:", warning)
@@ -59,16 +59,17 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 		p.warnings = append(p.warnings, differ+"; "+scheduler.AdviceApps)
 	}
 	err = cmp.Or(p.addSchedules(ctx, own), p.addLimits(ctx))
-	return p.warnings, err
+	return append(p.warnings, p.coming...), err
 }
 
-// preview finds the stored schedules and limits of an app that a file lacks or changes.
+// preview finds the stored schedules and limits of an app that a file lacks or changes, and the new ones.
 type preview struct {
 	store    *store.Store
 	subject  string           // of each warning
 	self     queue.NodeInfo   // the node with that file
 	others   []queue.NodeInfo // the other live nodes of its app, the newest first
 	warnings []string
+	coming   []string // the warnings of what would come into force
 }
 
 func (p *preview) owns(app string) bool { return scheduler.AppOf(app) == scheduler.AppOf(p.self.App) }
@@ -83,10 +84,13 @@ func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
 
 func (p *preview) yieldsTo(n queue.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) < 0 }
 
-// addChange warns if another node declares what the file gives a new value.
+// addChange warns that the file has a new value.
 func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bool) {
 	i := slices.IndexFunc(p.others, declares)
 	if i < 0 {
+		if slices.ContainsFunc(p.inForce(), p.isSelf) {
+			p.warnings = append(p.warnings, fmt.Sprintf("%s would replace %s by %s", p.subject, what, value))
+		}
 		return
 	}
 	text := fmt.Sprintf("%s would replace %s, which node %s declares, by %s", p.subject, what, p.others[i].Name, value)
@@ -109,6 +113,7 @@ func (p *preview) addSchedules(ctx context.Context, own []store.ScheduleDefiniti
 	if err := cmp.Or(err, sets.Load(ctx, p.store, p.others, nil)); err != nil {
 		return err
 	}
+	coming, replaced := p.comingSchedules(stored, own, &sets)
 	for _, d := range own {
 		if r := stored[d.Name]; p.owns(r.App) && !isSameSchedule(r.ScheduleDefinition, d) {
 			value := "one with other settings"
@@ -120,10 +125,11 @@ func (p *preview) addSchedules(ctx context.Context, own []store.ScheduleDefiniti
 		delete(stored, d.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
-		if r := stored[name]; p.owns(r.App) && !r.Paused {
+		if r := stored[name]; p.owns(r.App) && !r.Paused && !replaced[name] {
 			p.add("schedule "+name, func(n queue.NodeInfo) bool { return sets.Declares(n, name) })
 		}
 	}
+	p.coming = append(p.coming, coming...)
 	return nil
 }
 
@@ -133,20 +139,32 @@ func (p *preview) addLimits(ctx context.Context) error {
 		return err
 	}
 	found, err := p.store.Declarations(ctx, names)
+	if err != nil {
+		return err
+	}
+	stored := map[limitKey]declared{}
 	for _, d := range found {
 		for _, s := range store.Settings {
-			declares := func(n queue.NodeInfo) bool { return n.Limits[d.Queue][s.Name] != "" }
-			value, app, _ := strings.Cut(d.Fields[s.Name], " ")
-			if !p.owns(app) {
-				continue
-			}
-			what := fmt.Sprintf("%s %s of queue %s", s.Name, s.Format(value), d.Queue)
-			if own := p.self.Limits[d.Queue][s.Name]; own == "" {
-				p.add(what, declares)
-			} else if own != s.Format(value) {
-				p.addChange(what, own, declares)
+			if value, app, _ := strings.Cut(d.Fields[s.Name], " "); value != "" {
+				stored[limitKey{d.Queue, s.Name}] = declared{s.Format(value), app}
 			}
 		}
 	}
-	return err
+	coming, replaced := p.comingLimits(stored)
+	for _, d := range found {
+		for _, s := range store.Settings {
+			l := limitKey{d.Queue, s.Name}
+			declares := func(n queue.NodeInfo) bool { return l.of(n) != "" }
+			if !p.owns(stored[l].app) {
+				continue
+			}
+			if own := l.of(p.self); own == "" && !replaced[l] {
+				p.add(l.with(stored[l].value), declares)
+			} else if own != "" && own != stored[l].value {
+				p.addChange(l.with(stored[l].value), own, declares)
+			}
+		}
+	}
+	p.coming = append(p.coming, coming...)
+	return nil
 }
