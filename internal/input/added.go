@@ -20,6 +20,8 @@ func ReadAdded(r io.Reader, a store.Attempt) error {
 			return nil
 		case err == nil:
 			err = t.locate(text, addJob(a, text))
+		case errors.Is(err, ErrEndlessLine):
+			return store.Discard(err)
 		case !errors.Is(err, ErrLongLine) && !errors.Is(err, errOpenArray):
 			return err
 		}

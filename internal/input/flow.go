@@ -48,6 +48,8 @@ func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(
 		switch {
 		case err == io.EOF:
 			return f.start(ctx)
+		case errors.Is(err, ErrEndlessLine):
+			err = fmt.Errorf("%w%w", err, store.BadInput)
 		case errors.Is(err, ErrLongLine), errors.Is(err, errOpenArray):
 			err = f.bad(err)
 		case err == nil:

@@ -17,6 +17,7 @@ import (
 const (
 	MaxLine    = 2 * queue.DefaultMaxPayload // enough for a payload of full size as base64
 	ReadBuffer = 256 << 10
+	maxSkipped = 128 << 20 // of a longer line, to get to the next one
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -40,6 +41,17 @@ func (l *Lines) Number() int { return l.n }
 
 // ErrLongLine is the error of a line over MaxLine.
 var ErrLongLine = fmt.Errorf("longer than %d bytes; a payload may have %d", MaxLine, queue.DefaultMaxPayload)
+
+// ErrEndlessLine ends an input in which a line or an element is too long even to be skipped.
+var ErrEndlessLine = fmt.Errorf("has no end within %d MiB; a line or an element may have %d bytes", maxSkipped>>20, MaxLine)
+
+// checkEnd returns ErrEndlessLine if too much was read since a number of bytes.
+func (l *Lines) checkEnd(since int64, line int) error {
+	if l.bytes-since > maxSkipped {
+		return fmt.Errorf("line %d %w", line, ErrEndlessLine)
+	}
+	return nil
+}
 
 // Interrupted reports whether a read failed because its connection stalled or broke.
 func Interrupted(err error) bool {
@@ -65,8 +77,11 @@ func (l *Lines) Next() ([]byte, error) {
 	l.begin()
 	l.long = l.long[:0]
 	l.n++
-	tooLong := false
+	tooLong, since := false, l.bytes
 	for {
+		if err := l.checkEnd(since, l.n); err != nil {
+			return nil, err
+		}
 		part, err := l.r.ReadSlice('\n')
 		l.bytes += int64(len(part))
 		if errors.Is(err, bufio.ErrBufferFull) || len(l.long) > 0 || tooLong {
@@ -106,6 +121,7 @@ type Jobs struct {
 	array  bool // inside a JSON array
 	place  Place
 	start  int64 // of the current line, as bytes counts
+	since  int64 // where the search for the current text began
 	column int64 // of the text in its first line, from 0
 }
 
@@ -122,6 +138,7 @@ var errOpenArray = errors.New("the JSON array is incomplete")
 // ErrLongLine and errOpenArray.
 func (t *Jobs) next() ([]byte, error) {
 	t.begin()
+	t.since = t.bytes
 	c, err := t.skip()
 	for err == nil && (c == '[' && !t.array || c == ']' && t.array) {
 		_, _ = t.r.Discard(1) // skip has seen it
@@ -157,6 +174,9 @@ func (t *Jobs) next() ([]byte, error) {
 // skip returns the first byte after blanks and the commas of an array, without reading it.
 func (t *Jobs) skip() (byte, error) {
 	for {
+		if err := t.checkEnd(t.since, t.n+1); err != nil {
+			return 0, err
+		}
 		c, err := t.r.ReadByte()
 		if err != nil {
 			return 0, err
@@ -193,6 +213,9 @@ func (t *Jobs) value(begun string) ([]byte, error) {
 		return t.long, nil
 	}
 	for !tooLong || !t.stopAtLong {
+		if err := t.checkEnd(t.since, t.place.Line); err != nil {
+			return nil, err
+		}
 		c, err := t.r.ReadByte()
 		if err == io.EOF {
 			t.array = false // the text is incomplete, which is reported once

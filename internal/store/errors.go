@@ -185,6 +185,9 @@ func NotSent(err error) error {
 	if _, definite := Explain(err); definite {
 		return err
 	}
+	if errors.Is(err, context.Canceled) { // Redis may be well
+		return &EndedError{Why: context.Canceled}
+	}
 	return &notSentError{strings.TrimPrefix(err.Error(), ErrUnreachable.Error()+": ")}
 }
 

@@ -131,7 +131,7 @@ func MarkInterrupted(ctx context.Context, err error) error {
 		return nil
 	}
 	if cause, ok := context.Cause(ctx).(Interrupted); ok {
-		err = WithCode(SignalCode(cause.Signal), err)
+		err = WithCode(SignalCode(cause.Signal), cause.explain(err))
 	}
 	return runError{err}
 }
@@ -140,6 +140,29 @@ func MarkInterrupted(ctx context.Context, err error) error {
 type Interrupted struct{ Signal os.Signal }
 
 func (i Interrupted) Error() string { return "cut short by a signal (" + i.Signal.String() + ")" }
+
+// explain names the signal in the error of a call that it has ended.
+func (i Interrupted) explain(err error) error {
+	text, canceled := err.Error(), context.Canceled.Error()
+	switch {
+	case strings.Contains(text, i.Error()):
+		text = strings.Replace(text, canceled+": ", "", 1)
+	case strings.Contains(text, canceled):
+		text = strings.Replace(text, canceled, i.Error(), 1)
+	case errors.Is(err, context.Canceled), CodeOf(err) == ExitUnreachable:
+		text = i.Error() + "; " + text
+	}
+	return reworded{err, text}
+}
+
+// reworded is an error with another text.
+type reworded struct {
+	error
+	text string
+}
+
+func (r reworded) Error() string { return r.text }
+func (r reworded) Unwrap() error { return r.error }
 
 // SignalCode is the exit code for a signal, as shells have it: 128 and its number.
 func SignalCode(s os.Signal) int {

@@ -205,7 +205,8 @@ func (m *bulkAction) end(ctx context.Context) error {
 // sayLeft sums up the jobs that the action has not reached.
 func (m *bulkAction) sayLeft() {
 	if m.left > 0 {
-		m.say("left out " + cli.CountJobs(m.left, "") + " named above: the command does not cover the new state. Run it again to see what is left")
+		m.say("left out " + cli.CountJobs(m.left, "") + " named above, whose new state the command does not cover. That is no failure, so the exit code stays the same. " +
+			"Run the command again to see what is left")
 	}
 	if gone := m.total - m.done.sum() - m.failed - m.left; gone > 0 && !m.confirm.Yes {
 		m.say("left out " + cli.CountJobs(gone, "counted") + ": ended, removed, replaced or retried since the question")

@@ -203,7 +203,9 @@ func (b *fileEnqueue) abort(err error) error {
 		code, hint = cli.ExitFailed, strings.TrimPrefix(hint, connect.NothingWritten)
 	}
 	rest := fmt.Sprintf("stopped after %s with %s stored, the rest was not sent", b.last.To(b.last), cli.Plural(b.stored, "job", "jobs"))
-	if b.noRoom && b.stored > 0 { // the refused jobs come before the last line
+	if b.last.N == 0 {
+		rest = "nothing was stored"
+	} else if b.noRoom && b.stored > 0 { // the refused jobs come before the last line
 		rest = fmt.Sprintf("%s, and after %s the rest was not sent", b.partlyStored(), b.last.To(b.last))
 	}
 	return cli.Errorf(code, hint, "%w; %s", err, rest)
