@@ -200,6 +200,15 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 
 // change acts on jobs, in several commands if they are large.
 func (r *bulkRun) change(ctx context.Context, ids []string) error {
+	if undo := r.filter.scope.Undo; undo != nil {
+		ids = slices.DeleteFunc(ids, undo.Has) // a job may be listed twice
+		work, err := undo.Take(ctx, r.client.store, r.queue, ids)
+		if err != nil {
+			return err
+		}
+		r.taken += int64(len(ids) - len(work))
+		ids = work
+	}
 	for len(ids) > 0 {
 		step, refused, err := r.send(ctx, r.from, ids)
 		if err != nil {

@@ -22,6 +22,9 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
 
+// deferred is the move that cancels a job of an undo step, until its work has run again.
+const deferred = "defer"
+
 func (q *Queue) move(m history.Move) {
 	switch m.What {
 	case history.Cancel:
@@ -30,6 +33,8 @@ func (q *Queue) move(m history.Move) {
 	case history.Expire:
 		q.counts.totals.Expired++
 		q.end(m, q.from(m, Waiting, Delayed))
+	case deferred:
+		q.end(m, q.from(m, Waiting, Delayed, Dead))
 	case history.ToCancel:
 		j := q.from(m, Active)
 		j.Marked = true

@@ -23,6 +23,8 @@ type JobAction struct {
 
 	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
 	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
+
+	retry queue.RetryOptions
 }
 
 // The actions on jobs. ForceRemove also takes active jobs from their handlers.
@@ -49,7 +51,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 		words = append(words, "from the start")
 	}
 	return JobAction{
-		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over,
+		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			return queue.Dead, c.RetryWith(ctx, q, []string{id}, o)[0].Err
 		},
@@ -86,11 +88,12 @@ type Batch struct {
 	entries  []store.Act
 	spread   *store.Spread
 	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
+	undo     *store.UndoJobs
 }
 
 // Batch starts a batch. The caller ends it with Record, also after an error.
 func (o Operator) Batch(a JobAction) *Batch {
-	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}}
+	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: store.NewUndoJobs()}
 }
 
 // Expect says how many jobs the batch will get. A retry needs that to spread their due times.

@@ -2,7 +2,6 @@ package flows
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -33,14 +32,14 @@ func StartedCompensations(f Info, step string) (names []string) {
 	return names
 }
 
-// NeedlessCompensations returns those that have not completed, and whose failure was taken back.
+// NeedlessCompensations returns those that run or have failed, and whose failure was taken back.
 func NeedlessCompensations(f Info) (steps []StepInfo) {
 	if f.Cancelling || f.State == Cancelled {
 		return nil
 	}
 	caused := behind(f.Steps, func(s StepInfo) bool { return s.Failed > 0 })
 	for _, s := range f.Steps {
-		if s.When == Failed && s.Outdated && !caused[s.Name] && s.State != Completed {
+		if s.When == Failed && s.Outdated && !caused[s.Name] && (s.State == Running || s.State == Failed) {
 			steps = append(steps, s)
 		}
 	}
@@ -63,19 +62,14 @@ func RunningCompensation(f Info) string {
 	return ""
 }
 
-// checkRetry returns an ErrWrongState if a compensation still runs, or if a retry would run a failed job
-// of a needless one again.
-func (f *Flow) checkRetry(ctx context.Context) error {
+// retryAct returns the act of flowmark.lua for a retry, or an ErrWrongState if a compensation prevents it.
+func (f *Flow) retryAct(ctx context.Context) (string, error) {
 	if name := RunningCompensation(f.Info); name != "" {
-		return fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
+		return "", fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
 	}
-	for _, s := range NeedlessCompensations(f.Info) {
-		_, err := f.toSkip(ctx, s.Name, nil) // s.Failed still counts the jobs that were skipped a moment ago
-		if err == nil {
-			return fmt.Errorf("%w: step %s (when: failed) would run again, but no step before it has a failed job; skip its jobs first", store.ErrWrongState, s.Name)
-		} else if !errors.Is(err, store.ErrWrongState) {
-			return err
-		}
+	act, why, err := f.record.store.RetryAct(ctx, &f.record.Flow)
+	if why != "" {
+		err = fmt.Errorf("%w: %s", store.ErrWrongState, why)
 	}
-	return nil
+	return act, err
 }

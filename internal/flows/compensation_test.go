@@ -54,20 +54,6 @@ func TestARetryWithOutdatedStepsRemovesAWaitingCompensation(t *testing.T) {
 	r.is("completed, completed 1 0 0 0, skipped 0 0 0 0")
 }
 
-func TestARetryDoesNotRunANeedlessCompensationAgain(t *testing.T) {
-	r, _ := undoRig(t)
-	r.runs("undo0", errDead)
-	testkit.Check(t, r.revive(0, 0))
-	r.runs("a0", nil)
-	r.sweep()
-	r.refusesRetry(r.flow, "step undo (when: failed) would run again")
-	r.nothingRuns()
-	testkit.Must(r.flow.Skip(t.Context(), "undo", nil))
-	testkit.Check(t, r.flow.Retry(t.Context())) // before the sweeper has seen the skip
-	r.sweep()
-	r.is("completed, completed 1 0 0 0, completed 0 0 0 1")
-}
-
 func TestAHeldJobNamesTheDeadJobThatHoldsItNow(t *testing.T) {
 	r := blockedRig(t, 2, part{"undo", 1, inGroup, Failed, []string{"a"}})
 	r.runs("undo0", errDead)

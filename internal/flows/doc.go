@@ -56,6 +56,13 @@
 // it again, passes remove its old jobs from their queue, give them new ids and drop those that will be
 // added again (rerun.go). It is blocked meanwhile.
 //
+// # Undo steps
+//
+// A retry defers a failed undo step (rules/undo.go). Passes cancel its jobs in their queue and mark them
+// in errors (undo.go). They make no scan meanwhile, so the failed work waits for an active undo job. A
+// retry of dead jobs leaves those of undo steps for its end, and asks their flow before it revives one
+// (flowretry.go in package store).
+//
 // # Sleep
 //
 // A flow whose open jobs are all delayed gets no scan until the first is due, or for 12 hours. The

@@ -295,7 +295,7 @@ func (d *Draft) send(ctx context.Context, total, plan, status any, queues string
 		}
 		d.written = true
 	}
-	reply, err := request(ctx, s, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
+	reply, err := s.RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
 	switch {
 	case reply.Status() == "TAKEN":
 		err = store.ErrFlowExists

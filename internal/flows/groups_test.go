@@ -187,7 +187,7 @@ func TestEachRetryFreesHeldJobsInOrder(t *testing.T) {
 func TestARetryKeepsItsOrderIfTheSweeperDiesAfterItsLook(t *testing.T) {
 	r := blockedRig(t, 3)
 	testkit.Check(t, r.flow.Retry(r.Context()))
-	p := &pass{runner: r.runner, sender: &sender{store: r.store}}
+	p := &pass{runner: r.runner, sender: &sender{store: r.store}, ages: map[string]int64{}}
 	testkit.Check(t, p.read(r.Context(), r.flow.record.UID, nil))
 	jobs, _, err := p.readJobs(r.Context(), testkit.Must(p.choose(r.Context())))
 	testkit.Check(t, err)
@@ -199,7 +199,7 @@ func TestARetryKeepsItsOrderIfTheSweeperDiesAfterItsLook(t *testing.T) {
 
 func TestAStrictBatchKeepsItsOrderIfAnEnqueueIsLost(t *testing.T) {
 	r := newGroupRig(t, part{name: "a", jobs: rules.PageJobs + 1, options: inGroup})
-	r.flow.record.Status.Steps[0].Sent, r.flow.record.revision = rules.PageJobs, r.flow.record.UID
+	r.flow.record.Status.Steps[0].Sent, r.flow.record.Revision = rules.PageJobs, r.flow.record.UID
 	if !testkit.Must(r.flow.record.save(r.Context(), nil, nil, 0)) {
 		t.Fatal("the first page is not taken")
 	}

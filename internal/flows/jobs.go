@@ -82,7 +82,7 @@ func (r *record) describe(jobs []rules.Job) []Job {
 		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
 		if r.Status.Steps[j.Number.Step()].Rerun != nil { // its old result does not count
 			out[i].State = Open
-		} else if steps[j.Number.Step()] == Skipped {
+		} else if steps[j.Number.Step()] == Skipped && !j.Completed {
 			out[i].Skipped = true
 		} else if j.Completed && j.Skipped() {
 			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true

@@ -66,7 +66,7 @@ local us = `}}},
 	{name: "calls have no age", effect: "after the cancel", seed: 134, edits: []edit{
 		{"enqueue", "ms - age_ms > 300000", "false"}}},
 	{name: "a failed job of this round is deleted", effect: "again", seed: 3, edits: []edit{
-		{"flowlook", "or 0) >= round then", "or 0) > round then"}}},
+		{"flowlook", "or 0) < round or", "or 0) <= round or"}}},
 }
 
 // blindScan hides the open jobs from the scan.
@@ -93,9 +93,10 @@ func TestTheModelFindsAMissingProtection(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	b := newBench(t)
-	for i, planted := range slices.Concat(bugs, groupBugs) {
+	for i, planted := range slices.Concat(bugs, groupBugs, undoBugs) {
 		t.Run(planted.name, func(t *testing.T) {
-			b.withGroups = i >= len(bugs)
+			b.withUndo = i >= len(bugs)+len(groupBugs)
+			b.withGroups = i >= len(bugs) && !b.withUndo
 			b.plant(t, planted)
 			seed, wrong := planted.seed-themes, ""
 			for !strings.Contains(wrong, planted.effect) {

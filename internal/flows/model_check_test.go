@@ -37,6 +37,7 @@ type history struct {
 	operated bool // an operator has cancelled or removed a job
 
 	reruns reruns
+	undo   undoHistory
 
 	cancelled    bool // a user has asked for it
 	wasCancelled bool // the flow has ended so
@@ -51,6 +52,7 @@ type completed struct {
 func newHistory() history {
 	return history{
 		wasHead:     map[string]bool{},
+		undo:        undoHistory{died: map[string]bool{}},
 		reruns:      reruns{read: map[string]string{}, done: map[string]bool{}},
 		completions: map[string][]completed{}, results: map[string]completed{},
 		stored: map[string]int{}, turns: map[string]bool{}, excused: map[string]bool{}, held: map[string]bool{},
@@ -97,6 +99,7 @@ func (w *world) observe(by *task, script *store.Script, args []any, reply store.
 		w.state = State(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "state").Val())
 	case store.FlowSaveScript:
 		w.noteHeld(by, args[6].([]byte))
+		w.noteDeferred(args[6].([]byte))
 		w.checkSave(by, State(args[3].(string)))
 	}
 }
@@ -292,7 +295,8 @@ func (w *world) checkState(f *Flow, s StepInfo, count map[State]int) {
 	for _, name := range s.After {
 		parents[f.Steps[name[1]-'0'].State]++
 	}
-	if f.State == Completed && s.State == Skipped && (s.When == Ended || s.When == Completed && parents[Skipped] == 0) {
+	isNeedless := len(w.workOf(w.step(s.Name))) > 0 && slices.Contains(f.DeferredSteps(), s.Name)
+	if f.State == Completed && s.State == Skipped && !isNeedless && (s.When == Ended || s.When == Completed && parents[Skipped] == 0) {
 		w.fail("the flow has completed without %s", s.Name)
 	}
 	if s.State != Blocked && s.State != Skipped && parents[Running]+parents[Blocked] > 0 && !w.retried && !w.revived && !w.skipped && !w.lostWrites && (!w.grouped || !w.operated) {

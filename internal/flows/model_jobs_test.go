@@ -20,6 +20,7 @@ func (w *world) claim(name string) bool {
 		w.log("claim %s %s, fence %d", c.ID, c.Payload, c.Fence)
 		w.checkClaim(c)
 		w.checkOrder(c)
+		w.checkUndo(c)
 		if !store.MarkOf(c).Inputs {
 			w.attempts = append(w.attempts, c)
 			continue
@@ -52,7 +53,7 @@ func (w *world) readInputs(ctx context.Context, c *store.Claim) {
 func (w *world) settle() {
 	for range min(w.stride, len(w.attempts)) {
 		c := take(w, &w.attempts)
-		if !w.calm && w.chance(15) || store.MarkOf(c).Round != 0 && w.chance(20) { // a retry may fail in the calm too
+		if w.undoing && w.chance(25) || !w.calm && w.chance(15) || store.MarkOf(c).Round != 0 && w.chance(20) { // a retry may fail in the calm too
 			w.report(c.Settle("node", store.Discard(errors.New("no"))))
 			continue
 		}
@@ -87,6 +88,7 @@ func (w *world) report(r *store.Result) bool {
 		return false
 	}
 	w.failures = w.failures || r.Verb == store.OutcomeDead
+	w.undo.died[c.ID] = w.undo.died[c.ID] || r.Verb == store.OutcomeDead
 	for i := range w.sweepers {
 		if w.chance(70) {
 			w.sweepers[i].hints = append(w.sweepers[i].hints, c.ID)
@@ -122,22 +124,46 @@ func (w *world) operate() {
 		return
 	}
 	id := oneOf(w, ids...)
-	if script == store.ReviveScript && must(w.store.OverFlows(background, []string{id}))[id] != nil {
-		w.meet("refused retry", id)
+	if script == store.ReviveScript {
+		w.reviveDead(name, id)
 		return
 	}
 	w.turn++
 	must(w.store.Run(background, script, name, slices.Concat([]any{"operator", w.turn, w.now}, args, []any{id})...))
-	w.operated = w.operated || script != store.ReviveScript
-	switch w.failures = true; script {
-	case store.RemoveScript:
+	w.operated, w.failures = true, true
+	if script == store.RemoveScript {
 		w.meet("removed job", id)
 		w.excused[id] = true
-	case store.ReviveScript:
-		w.meet("revived job", id)
-		w.free()
-		if w.revived = true; w.chance(50) { // this call may get lost
-			w.store.ResumeFlows(background, []string{id})
-		}
 	}
+}
+
+// reviveDead does what a client does to retry a dead job.
+func (w *world) reviveDead(name, id string) {
+	var decided map[string]error
+	w.atOnce("operator", func(ctx context.Context) { decided = must(w.store.HandOver(ctx, name, []string{id})) })
+	if refusal, isDecided := decided[id]; refusal != nil {
+		w.meet("refused retry", id)
+		return
+	} else if isDecided {
+		w.meet("job handed over", id)
+		w.revived = true
+		w.free()
+		return
+	}
+	w.turn++
+	must(w.store.Run(background, store.ReviveScript, name, "operator", w.turn, w.now, "", 0, 0, 0, id))
+	w.meet("revived job", id)
+	w.free()
+	w.failures, w.revived = true, true
+	if w.undoing || w.chance(50) { // this call may get lost
+		w.atOnce("operator", func(ctx context.Context) { w.store.ResumeFlows(ctx, []string{id}) })
+	}
+}
+
+// atOnce runs the calls of a user without faults, and without other calls between them.
+func (w *world) atOnce(name string, work func(context.Context)) {
+	calm := w.calm
+	w.calm = true
+	w.spawn(name, func(ctx context.Context, _ *task) { work(ctx) }).finish()
+	w.calm = calm
 }

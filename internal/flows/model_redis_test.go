@@ -30,6 +30,7 @@ type bench struct {
 	bug           bug
 	withGroups    bool // most steps of its worlds have a strict group
 	withReruns    bool // its users run outdated steps again
+	withUndo      bool // many steps have "when: failed", and jobs fail often
 	*world
 }
 

@@ -84,6 +84,7 @@ type world struct {
 	theme     uint64
 	grouped   bool
 	rerunning bool
+	undoing   bool
 
 	uid       string
 	retention time.Duration
@@ -121,7 +122,7 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	if b.world, w.grouped = w, b.withGroups; *oneSeed != 0 {
 		w.trace = t.Log
 	}
-	w.rerunning = b.withReruns
+	w.rerunning, w.undoing = b.withReruns, b.withUndo
 	w.client = must(queue.New(b.hooked, queue.Options{Patience: time.Nanosecond})) // the hook repeats calls
 	w.store = w.client.Store()
 	w.session = must(w.store.Session("worker"))
@@ -195,6 +196,9 @@ func (w *world) plan(large bool) {
 		if w.grouped {
 			w.giveGroup(&s)
 		}
+		if w.undoing && len(s.After) > 0 && w.chance(50) {
+			s.When = Failed
+		}
 		w.steps = append(w.steps, s)
 	}
 	for i := range w.steps {
@@ -254,6 +258,9 @@ func (w *world) storm() {
 	if w.rerunning {
 		add(oneOf(w, 0, 3, 8), w.rerun)
 	}
+	if w.undoing {
+		add(oneOf(w, 0, 4, 12), w.retryDead)
+	}
 	if w.grouped {
 		add(oneOf(w, 0, 4), w.skip)
 		add(oneOf(w, 0, 4), w.removeHead)
@@ -284,7 +291,7 @@ func (w *world) settleDown() {
 	w.calm, w.rollback = true, false
 	w.freeze()
 	for round := 0; w.wrong == ""; round++ {
-		if round == 400 && !w.rerunning || round == 1200 { // reruns repeat much of the work
+		if round == 400 && !w.rerunning && !w.undoing || round == 1200 { // reruns repeat much of the work
 			w.fail("the flow hangs in the state %s", w.state)
 		}
 		w.wait(1)
@@ -320,17 +327,16 @@ func (w *world) settleDown() {
 	}
 }
 
-// retryInTheCalm retries a failed flow, and follows the advice of a refusal.
+// retryInTheCalm retries a failed flow.
 func (w *world) retryInTheCalm(f *Flow) {
 	if w.grouped && w.lostWrites && f.record.Scan.At <= w.now { // that scan frees a group whose removed head the flow has lost
 		return
 	}
-	for _, s := range NeedlessCompensations(f.Info) {
-		if n, _ := f.Skip(background, s.Name, nil); n > 0 { // its failed jobs may all be held
-			w.meet("needless compensation", s.Name)
-		}
+	if w.undoing && w.chance(60) {
+		w.retryDead()
+		return
 	}
-	must(0, f.Retry(background))
+	w.spawn("retry", func(ctx context.Context, _ *task) { must(0, f.Retry(ctx)) }).finish()
 }
 
 // workOff runs all jobs that can run, and recovers those that no worker has.

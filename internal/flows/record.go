@@ -19,31 +19,22 @@ import (
 // record is a flow as one read has found it.
 type record struct {
 	rules.Flow
-	store    *store.Store
-	revision string           // "" if the flow has not started, or is deleted
-	closing  bool             // it was removed as a failed flow, so its dead and held jobs must be ended
-	saved    []rules.Progress // the counts as Redis has them
+	store *store.Store
 }
 
 // askRecord adds the read of a record to a pipeline.
 func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
-	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel", "closing", "rerun_round")
+	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), rules.Fields...)
 }
 
 func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, error) {
 	if reply.Err() != nil {
 		return nil, store.WrapError("read flow", reply.Err())
 	}
-	fields := store.Reply(reply.Val())
-	r := &record{store: s, revision: fields.Str(0)}
-	r.UID, r.State, r.Cancelling = uid, State(fields.Str(1)), fields.Str(6) != ""
-	if r.closing = fields.Str(7) != ""; r.revision == "" {
-		return r, nil
-	}
-	if json.Unmarshal([]byte(fields.Str(2)), &r.Plan) != nil || json.Unmarshal([]byte(fields.Str(3)), &r.Status) != nil || len(r.Plan.Steps) != len(r.Status.Steps) {
+	r := &record{Flow: rules.Flow{UID: uid}, store: s}
+	if !store.LoadFlow(&r.Flow, reply.Val()) {
 		return nil, r.damaged()
 	}
-	r.note(fields.Str(4), fields.Int(5), fields.Int(8))
 	return r, nil
 }
 
@@ -52,7 +43,7 @@ func (r *record) damaged() error {
 }
 
 // exists reports whether users can see the flow.
-func (r *record) exists() bool { return r.revision != "" && r.State != rules.Removed }
+func (r *record) exists() bool { return r.Revision != "" && r.State != rules.Removed }
 
 // readRecord returns a flow that exists.
 func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error) {
@@ -77,7 +68,7 @@ func (r *record) readJobs(ctx context.Context, numbers []rules.Number) (jobs []r
 	if err != nil {
 		return nil, false, store.WrapError("read flow", err)
 	}
-	values, current := reply.List(3), reply.Str(2) == r.revision
+	values, current := reply.List(3), reply.Str(2) == r.Revision
 	jobs = make([]rules.Job, 0, len(values)/2)
 	for i := range len(values) / 2 {
 		head, data, _ := strings.Cut(values.Str(2*i), "\n")
@@ -129,7 +120,7 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 			value = encodeEntry(&w.Job)
 		case rules.Keep:
 			number, value = w.Number.KeptAt().String(), encodeEntry(&w.Job)
-		case rules.Fail:
+		case rules.Fail, rules.Defer:
 			value = strconv.FormatInt(w.Round, 10) + " " + w.Error
 		}
 		member := w.Hash
@@ -141,32 +132,13 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 	for queue, ids := range copies {
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.revision, rand.Text(), string(r.State), status, nextPass, items, store.Flag(r.HasOutdated()))
+	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items, store.Flag(r.HasOutdated()))
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }
 
 // appendItem encodes a change for flowsave.lua.
 func appendItem(items []byte, verb rules.Verb, number, member, value string) []byte {
 	return append(append(fmt.Appendf(items, "%s%s %d %d ", verb, number, len(member), len(value)), member...), value...)
-}
-
-// request runs a script of a client, whose first argument is its age. It repeats a call with an
-// unknown result for as long as an enqueue would.
-func request(ctx context.Context, s *store.Store, script *store.Script, uid string, args ...any) (store.Reply, error) {
-	age, err := store.ThroughFailover(ctx, s, func() (int64, error) { return s.ServerTime(ctx, store.FlowsName) })
-	if err != nil {
-		return nil, store.NotSent(err)
-	}
-	args = append([]any{age, uid}, args...)
-	var reply store.Reply
-	err = s.Repeat(ctx, func() (err error) {
-		reply, err = s.RunOnFlow(ctx, script, uid, args...)
-		return err
-	})
-	if reply.Status() == "OLD" {
-		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
-	}
-	return reply, err
 }
 
 // sleep waits for d or for wake, which may be nil. It returns false if ctx has ended.

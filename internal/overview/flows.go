@@ -135,7 +135,7 @@ func (f Flows) describe(p *Problem) bool {
 	p.Title = fmt.Sprintf("%s failed at step %s in %s.", subject, step.Name, step.Queue)
 	p.Advice = fmt.Sprintf("kelpie flows jobs %s %s --failed; then retry or remove the flow, or skip these jobs", view.ShellQuote(id), step.Name)
 	if step.When == flows.Failed && step.Outdated { // it is the first step with a failed job
-		p.Advice = fmt.Sprintf("kelpie flows skip %s %s; the failure that started this step was taken back", view.ShellQuote(id), step.Name)
+		p.Advice = fmt.Sprintf("kelpie flows retry %s; that skips this step, since the failure that started it was taken back", view.ShellQuote(id))
 	}
 	if f.runs[id] { // it is not among the failed flows, and cannot be removed
 		p.Flow, p.Detail = id, p.Detail+" That flow still runs."

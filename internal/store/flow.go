@@ -2,16 +2,12 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // This file has what jobs and queues know of flows. Package internal/flows has the rest.
@@ -56,91 +52,6 @@ func FlowOfJob(id string) (uid, rest string, ok bool) {
 		return "", "", false
 	}
 	return strings.Cut(rest, ":")
-}
-
-// ErrFlowOver refuses the retry of a job whose flow was cancelled or removed. It is an ErrWrongState.
-var ErrFlowOver = fmt.Errorf("%w", ErrWrongState)
-
-// OverFlows returns an ErrFlowOver, by id, for each job whose flow was cancelled or removed. It sends
-// no command if none of the jobs belongs to a flow.
-func (c *Store) OverFlows(ctx context.Context, ids []string) (map[string]error, error) {
-	pipe, records := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
-	for _, id := range ids {
-		if uid, _, ok := FlowOfJob(id); ok && records[uid] == nil {
-			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), "id", "state", "cancel")
-		}
-	}
-	if len(records) == 0 {
-		return nil, nil
-	}
-	if err := PipelineError(pipe.Exec(ctx)); err != nil {
-		return nil, NotSent(err)
-	}
-	over := map[string]error{}
-	for _, id := range ids {
-		uid, _, ok := FlowOfJob(id)
-		if !ok {
-			continue
-		}
-		if record := Reply(records[uid].Val()); record.Str(1) == "removed" {
-			over[id] = fmt.Errorf("%w: its flow %s was removed", ErrFlowOver, record.Str(0))
-		} else if record.Str(2) != "" {
-			over[id] = fmt.Errorf("%w: its flow %s was cancelled", ErrFlowOver, record.Str(0))
-		}
-	}
-	return over, nil
-}
-
-// ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
-// notices these jobs by itself, but later.
-func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
-	done := map[string]bool{}
-	for _, id := range ids {
-		if uid, _, ok := FlowOfJob(id); ok && !done[uid] {
-			done[uid] = true
-			noteResumed(ctx, uid)
-			age, err := c.ServerTime(ctx, FlowsName)
-			if err == nil {
-				_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, age, uid, "check", rand.Text(), 0)
-			}
-			if err != nil {
-				return
-			}
-		}
-	}
-}
-
-// ResumedFlows has the first flows that ResumeFlows has got with a context.
-type ResumedFlows struct {
-	mu   sync.Mutex
-	uids []string
-}
-
-type resumedKey struct{}
-
-const maxResumed = 200
-
-// WithResumedFlows returns a context that collects them.
-func WithResumedFlows(ctx context.Context) (context.Context, *ResumedFlows) {
-	r := new(ResumedFlows)
-	return context.WithValue(ctx, resumedKey{}, r), r
-}
-
-// UIDs returns those so far.
-func (r *ResumedFlows) UIDs() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.uids)
-}
-
-func noteResumed(ctx context.Context, uid string) {
-	if r, ok := ctx.Value(resumedKey{}).(*ResumedFlows); ok {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if len(r.uids) < maxResumed && !slices.Contains(r.uids, uid) {
-			r.uids = append(r.uids, uid)
-		}
-	}
 }
 
 // FlowMark is the header option f of a job of a flow:

@@ -84,6 +84,7 @@ var logForms = map[string]logForm{
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},
 	"expire":     {"id from until", "", Cancelled}, // a flow has found that its job is too late to start
+	"defer":      {"id from until", "", Cancelled}, // a job of an undo step waits until its work has run again
 	"mark":       {fields: "id"},                   // an active job will end as cancelled
 	"remove":     {fields: "id from to until"},     // by an operator; a chosen id stays reserved in "to"
 	"pause":      {},                               // the queue was paused

@@ -16,4 +16,5 @@ type Scope struct {
 	// For an operation.
 	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with
 	Strict *SetAside // shared by the operations on one queue; the caller finishes it
+	Undo   *UndoJobs // shared by the retries in all queues; the caller finishes it
 }

@@ -43,7 +43,8 @@ func flowRoutes() []route {
 		params: []param{cursorParam, {in: "query", name: "failed", doc: "true lists only failed jobs.", values: []string{"true", "false"}}},
 		roles:  read, answers: answers{200: flowJobList{}}, serve: listFlowJobs,
 	}, {
-		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again", doc: "The flow must be running or failed.",
+		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again",
+		doc:    "The flow must be running or failed. A failed step that undoes work runs only if that work fails again.",
 		params: []param{{in: "query", name: "outdated", doc: "true also runs the outdated steps again. Then the flow may have completed.", values: []string{"true", "false"}}},
 		roles:  operate, answers: one, serve: retryFlow,
 	}, {

@@ -285,12 +285,24 @@ func stepPage(r *request, f *flows.Flow) error {
 
 func retryFlow(r *request, f *flows.Flow) error {
 	if !r.confirmed() {
-		return r.ask(question{
-			Title: "Retry flow " + f.ID + "?", Button: "Retry",
-			Text: plural(summaryOf(f).Failed, "failed job runs", "failed jobs run") + " again, and skipped steps are decided again. Completed jobs do not run again.",
-		})
+		return r.ask(question{Title: "Retry flow " + f.ID + "?", Button: "Retry", Text: retryText(f)})
 	}
 	return r.finishAct(r.operator().RetryFlow(r.ctx, f), flowURL(f.ID))
+}
+
+// retryText says what a retry of a flow does.
+func retryText(f *flows.Flow) string {
+	deferred, jobs := f.DeferredByRetry(), 0
+	for _, s := range f.Steps {
+		if !slices.Contains(deferred, s.Name) {
+			jobs += s.Failed
+		}
+	}
+	text := plural(jobs, "failed job runs", "failed jobs run") + " again, and skipped steps are decided again. Completed jobs do not run again."
+	if len(deferred) > 0 {
+		text += " These steps undo work, and run only if it fails again: " + strings.Join(deferred, ", ") + "."
+	}
+	return text
 }
 
 func skipInFlow(r *request, f *flows.Flow) error {

@@ -139,9 +139,9 @@ func pages[T any, Cursor int | int64](read func(Cursor) ([]T, Cursor, error)) it
 }
 
 // Retry runs the failed jobs of a running or failed flow again, and decides again about the skipped
-// steps. Completed jobs do not run again. queue.ErrWrongState: the flow has completed or was cancelled,
-// or a step with When(Failed) could undo the work: it still runs, or it has failed jobs although the
-// failure before it was taken back. Wait for the former, and Skip the latter.
+// steps. Completed jobs do not run again. A failed step with When(Failed) waits for the work before it,
+// and runs only if that fails again. queue.ErrWrongState: the flow has completed or was cancelled, or a
+// step with When(Failed) still runs, and could undo the work.
 func Retry(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Retry)
 }

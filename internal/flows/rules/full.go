@@ -9,7 +9,7 @@ func (f *Flow) Room() int { return max(MaxOpenIfFull-max(f.Taken()-f.Missing, 0)
 // Taken counts the open jobs that a pass has taken. They are in their queues, or missing.
 func (f *Flow) Taken() (open int) {
 	for _, s := range f.Status.Steps {
-		open += s.Sent - s.Completed - s.Failed
+		open += max(s.Sent-s.Completed-s.Failed, 0) // a deferred step keeps its completed jobs
 	}
 	return open
 }

@@ -105,19 +105,14 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 	if was == Failed && !skips && (found.State == "" || found.State == Failed && same) {
 		return
 	}
-	if was == Failed { // it is counted anew
-		step.Failed--
-	}
-	if held {
-		step.Held = max(step.Held-1, 0) // a record of release 1.4 lacks this count
-	}
+	f.uncount(&j)
 	switch {
 	case skips:
 		step.Completed, step.Skipped = step.Completed+1, step.Skipped+1
 		j.Completed, j.Data = true, ""
 		d.Writes = append(d.Writes, Write{Skip, j})
 	case found.State == Open:
-		if was == Failed || j.Skipped() {
+		if was == Failed || j.Skipped() || j.IsDeferred() {
 			d.Writes = append(d.Writes, Write{Reopen, j})
 		}
 		if f.Cancelling || found.HeadRemoved {
@@ -135,7 +130,22 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 		j.Error, j.Round = found.Error, f.Round
 		d.Writes = append(d.Writes, Write{Fail, j})
 	default:
+		if j.IsDeferred() {
+			d.Writes = append(d.Writes, Write{Reopen, j})
+		}
 		d.Enqueue = append(d.Enqueue, j)
+	}
+}
+
+// uncount takes a failed job out of the counts of its step, before it is counted anew.
+func (f *Flow) uncount(j *Job) {
+	if f.StateOf(j) != Failed {
+		return
+	}
+	step := &f.Status.Steps[j.Number.Step()]
+	step.Failed--
+	if j.WasHeld() {
+		step.Held = max(step.Held-1, 0) // a record of release 1.4 lacks this count
 	}
 }
 

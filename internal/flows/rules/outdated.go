@@ -43,8 +43,15 @@ func (f *Flow) MarkOutdated(before []Progress) {
 		return !ended || now[i].Outdated || now[i].Completed-now[i].Skipped > before[i].Completed-before[i].Skipped
 	})
 	for i := range now {
-		now[i].Outdated = now[i].Outdated || now[i].StartedAt != 0 && changed[i] && !f.Cancelling
+		now[i].Outdated = (now[i].Outdated || now[i].StartedAt != 0 && changed[i] && !f.Cancelling) && !f.isGivenUp(i)
 	}
+}
+
+// isGivenUp reports that a user has skipped all jobs of a step, so that it has nothing to redo. A step
+// that gets its jobs from another one may get new ones.
+func (f *Flow) isGivenUp(step int) bool {
+	p := f.Status.Steps[step]
+	return p.Jobs > 0 && p.Skipped == p.Jobs && !slices.ContainsFunc(f.Plan.Steps[:step], func(s Step) bool { return slices.Contains(s.AddsTo, step) })
 }
 
 // HasOutdated reports whether a step is outdated.
@@ -53,10 +60,15 @@ func (f *Flow) HasOutdated() bool {
 }
 
 // AfterFailure returns, for each step, whether it is outdated or a retry would make it so.
-func (f *Flow) AfterFailure() []bool {
-	all := f.behind(func(i int) bool { return f.Status.Steps[i].Failed > 0 || f.Status.Steps[i].Outdated })
+func (f *Flow) AfterFailure() []bool { return f.outdatedBy(f.hasFailure) }
+
+// AfterRevival returns, for each step, whether it is outdated or the jobs that were just revived make it so.
+func (f *Flow) AfterRevival() []bool { return f.outdatedBy(f.wasRevived) }
+
+func (f *Flow) outdatedBy(runsAgain func(step int) bool) []bool {
+	all := f.behind(func(i int) bool { return runsAgain(i) || f.Status.Steps[i].Outdated })
 	for i, p := range f.Status.Steps {
-		all[i] = p.Outdated || all[i] && p.StartedAt != 0
+		all[i] = p.Outdated || all[i] && p.StartedAt != 0 && !f.isGivenUp(i)
 	}
 	return all
 }
@@ -65,6 +77,9 @@ func (f *Flow) AfterFailure() []bool {
 // of the pass, as it has read them.
 func (f *Flow) KeepPayloads(jobs []Job, d *Decisions) {
 	keeps := f.AfterFailure()
+	for i, p := range f.Status.Steps {
+		keeps[i] = keeps[i] || p.Deferred || p.Skipped > 0 && f.Plan.mayBeOutdated(i)
+	}
 	if !slices.Contains(keeps, true) {
 		return
 	}
@@ -95,10 +110,12 @@ func (f *Flow) CheckRerun() string {
 		switch s, p := &f.Plan.Steps[i], f.Status.Steps[i]; {
 		case p.Rerun != nil:
 			return "step " + s.Name + " is still being prepared for the last such retry"
+		case p.Withdraw > 0:
+			return "step " + s.Name + " is still being stopped for the last retry"
 		case !again:
 		case p.Kept != p.Completed:
 			return "step " + s.Name + " cannot run again: a sweeper of an older release has not kept its payloads"
-		case p.Completed < p.Jobs && (s.IsOrdered() || s.Group() != "" && f.Stop.Groups):
+		case p.Completed < p.Jobs && !p.Deferred && (s.IsOrdered() || s.Group() != "" && f.Stop.Groups):
 			return "step " + s.Name + " has a place in the order of its group: first let its jobs complete, or skip them"
 		}
 	}
@@ -115,7 +132,7 @@ func (f *Flow) StartRerun() {
 				rerun.Adders = append(rerun.Adders, adder)
 			}
 		}
-		if p.Outdated {
+		if p.Outdated || p.Deferred && rerun.Adders != nil {
 			rerun.Old = p.Jobs
 		}
 		if p.Outdated || rerun.Adders != nil {
@@ -182,8 +199,13 @@ func (j *Job) adderPrefix() string { return j.Hash[:max(len(j.Hash)-hashLength, 
 
 // prefixFor returns that for the jobs which a step adds. It is "" unless the step can become outdated.
 func (p *Plan) prefixFor(adder int) string {
-	if passes := func(i int) bool { return p.Steps[i].When != Completed }; passes(adder) || p.behind(passes)[adder] {
+	if p.mayBeOutdated(adder) {
 		return prefixOf(adder)
 	}
 	return ""
+}
+
+func (p *Plan) mayBeOutdated(step int) bool {
+	passes := func(i int) bool { return p.Steps[i].When != Completed }
+	return passes(step) || p.behind(passes)[step]
 }

@@ -2,8 +2,8 @@
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
 --       9 failed ZSET  10 cancelled ZSET  11 errors HASH  12 outdated ZSET
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, rerun, cancel, remove, skip or check)  4 token (random)
---       5 seen (how many steps the client has seen as started; only a retry checks it)
---       then, for skip, per item: the number of a job
+--       5 seen (how many steps the client has seen as started; only a retry checks it, unless it is '')
+--       then per item, for skip: the number of a job; for check: r (a job was revived) or d (defer it), and the place of a step
 -- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
 --       | CHANGED ms (a step has started since, so the client must check its retry again)
 -- AGAIN OK: the record keeps the token of the last call of each act
@@ -21,13 +21,15 @@ if not done and (not state or state == 'removed') then return {'GONE', int(ms)} 
 local allowed = state ~= 'running'
 if act ~= 'remove' then allowed = (state ~= 'completed' or act == 'rerun') and not cancelling end
 if not done and not allowed then return {'WRONG', int(ms), state == 'running' and cancelling and 'cancelling' or state} end
-if not done and act == 'retry' then
+if not done and act == 'retry' and ARGV[5] ~= '' then
   local _, started = string.gsub(call('HGET', record, 'status'), '"t".%d', '') -- Progress.StartedAt
   if started ~= tonumber(ARGV[5]) then return {'CHANGED', int(ms)} end
 end
 
+local retried = act == 'check' and not done and #ARGV > 5 and (call('HGET', record, 'retried') or '')
 local marked, skipped = {}, 0
 for i = 6, #ARGV do
+  if retried then retried = string.gsub(retried, ' ' .. ARGV[i] .. '=%d+', '') .. ' ' .. ARGV[i] .. '=' .. int(ms) end
   local failed_in, text = match(call('HGET', errors, ARGV[i]) or '', '^(%d+) (.*)$')
   if text and match(text, '^ skipped ') then
     skipped = skipped + 1
@@ -39,6 +41,7 @@ end
 
 call('ZREM', due, '') -- opener
 many('HSET', errors, marked)
+if retried then call('HSET', record, 'retried', retried) end
 if not done and act == 'remove' and state == 'failed' then
   call('HSET', record, 'revision', token, act, token, 'mark', token, 'cancel', token, 'closing', '1')
   call('ZADD', due, int(ms), uid)

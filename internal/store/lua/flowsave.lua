@@ -8,7 +8,7 @@
 --       8 has_outdated (1: a step is outdated)
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
 --       S skipped (value: its entry; it keeps its error)  K a kept payload (value: its entry)
---       X not open any more under this id
+--       X not open any more under this id  W deferred (value: its mark in errors)
 --       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms | CHANGED ms
 -- AGAIN CHANGED
@@ -27,7 +27,7 @@ if state ~= old_state then
   check_keys('SCARD', queues)
 end
 
-local values, added, done, new_errors, ranks, cleared, recorded, skipped = {}, {}, {}, {}, {}, {}, {}, {}
+local values, added, done, new_errors, ranks, cleared, recorded, unranked = {}, {}, {}, {}, {}, {}, {}, {}
 local function push(list, first, second)
   local length = #list
   list[length + 1] = first
@@ -45,10 +45,13 @@ while at <= #items do
   if verb == 'F' then
     push(new_errors, number, value)
     push(ranks, number, number)
+  elseif verb == 'W' then
+    push(new_errors, number, value)
+    push(unranked, number)
   elseif verb == 'S' then
     push(values, number, value)
     push(done, member)
-    push(skipped, number)
+    push(unranked, number)
   elseif verb == 'R' then
     push(recorded, int(ms), member)
   elseif any_failed and verb ~= 'A' then
@@ -71,7 +74,7 @@ else
   many('ZADD', failures, ranks)
   many('HDEL', errors, cleared)
   many('ZREM', failures, cleared)
-  many('ZREM', failures, skipped)
+  many('ZREM', failures, unranked)
   many('ZADD', copies, recorded)
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)

@@ -135,11 +135,13 @@ local output = forgotten < 100 and call('EXISTS', results, progress, lines, adds
 }
 
 -- old_values returns those of a sample of saved whose jobs have ended, 10 minutes after their last write: a retried
--- flow enqueues its job again. Many jobs may wait for days, so a small sample comes first.
+-- flow enqueues its job again. A deferred job of a flow is cancelled, and keeps them. Many jobs may wait for days, so a
+-- small sample comes first.
 local function old_values(size)
   local out, bytes = {}, 0
   for _, id in ipairs(call('HRANDFIELD', saved, size)) do
-    if bytes < most and not whereabouts(id) and not call('ZSCORE', dead, id) then
+    local may_run = whereabouts(id) or call('ZSCORE', dead, id) or flow_and_step(id) and call('ZSCORE', cancelled, id)
+    if bytes < most and not may_run then
       local text = call('HGET', saved, id)
       bytes = bytes + #text
       if before(match(text, '^%d+ (%d+)') or 0, memory) then out[#out + 1] = id end

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -92,7 +91,8 @@ func newRetry() *cobra.Command {
 		Short: "Run the failed jobs of a flow again",
 		Long: `Run the failed jobs of a running or failed flow again, with the same ids. Skipped steps are
 decided again. Completed jobs do not run again. The retry is refused while a step with
-"when: failed" still handles the failure.
+"when: failed" still handles the failure. If such a step has failed too, it waits for the work
+before it, and runs only if that fails again.
 
 A step with "when: ended" or "when: failed" that has started after a failure is outdated once a
 retry takes that failure back, and so are the steps after it. They keep their old results.
@@ -106,9 +106,8 @@ retry takes that failure back, and so are the steps after it. They keep their ol
 			hint = commandFor("retry", c.flow.ID, "--outdated") + " runs its outdated steps again"
 		} else if step := flows.RunningCompensation(c.flow.Info); step != "" {
 			hint = c.adviseToEnd(step)
-		} else if steps := flows.NeedlessCompensations(c.flow.Info); len(steps) > 0 {
-			step := steps[max(slices.IndexFunc(steps, func(s flows.StepInfo) bool { return s.Failed > 0 }), 0)]
-			hint = commandFor("skip", c.flow.ID, step.Name) + ` gives it up; "kelpie dead retry" runs a dead job all the same`
+		} else if c.flow.State == flows.Failed && !c.flow.Cancelling {
+			hint = commandFor("show", c.flow.ID) + " lists its steps"
 		}
 		started := flows.StartedCompensations(c.flow.Info, "")
 		if err := c.act(act, hint); err != nil {

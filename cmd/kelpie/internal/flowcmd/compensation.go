@@ -11,21 +11,26 @@ import (
 	"github.com/kelpiehq/kelpie/internal/flows"
 )
 
-// warnOfStarted names the steps with "when: failed" that had started before a retry or a skip.
+// warnOfStarted names the steps with "when: failed" that had started before a retry or a skip. It leaves
+// out those that have not completed a job, and now wait for their work or were skipped.
 func (c call) warnOfStarted(steps []string) {
-	for _, name := range steps {
-		fmt.Fprintf(c.cmd.ErrOrStderr(), "warning: step %s (when: failed) has already started; the flow goes on, and does not undo what that step has done\n", name)
+	for _, s := range c.flow.Steps {
+		isTakenBack := s.Completed == 0 && (s.State == flows.Blocked || s.State == flows.Skipped)
+		if slices.Contains(steps, s.Name) && !isTakenBack {
+			fmt.Fprintf(c.cmd.ErrOrStderr(), "warning: step %s (when: failed) has already started; the flow goes on, and does not undo what that step has done\n", s.Name)
+		}
 	}
 }
 
 // warnOfNeedless says how to give up the steps with "when: failed" whose failure was taken back.
 func warnOfNeedless(cmd *cobra.Command, f *flows.Flow) {
 	for _, s := range flows.NeedlessCompensations(f.Info) {
-		state, advice := "has failed", commandFor("skip", f.ID, s.Name)+" gives it up"
+		state := "has failed"
 		if s.State == flows.Running {
-			state, advice = "still runs", adviseToStop(cmd.Context(), f, s)
+			state = "still runs"
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: step %s (when: failed) %s, but no step before it has a failed job now; %s\n", s.Name, state, cli.OneLine(advice))
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: step %s (when: failed) %s, but no step before it has a failed job now; %s skips it\n",
+			s.Name, state, cli.OneLine(commandFor("retry", f.ID)))
 	}
 }
 
@@ -35,7 +40,7 @@ func adviseToStop(ctx context.Context, f *flows.Flow, s flows.StepInfo) string {
 	if page, _, _ := f.Jobs(ctx, s.Name, false, 0); s.Jobs == 1 && len(page) == 1 {
 		ids, list = page[0].ID, ""
 	}
-	return fmt.Sprintf(`"kelpie jobs cancel -q %s %s" stops it, and then %s gives it up%s`, cli.ShellQuote(s.Queue), ids, commandFor("skip", f.ID, s.Name), list)
+	return fmt.Sprintf(`"kelpie jobs cancel -q %s %s" stops it, and then you can retry the flow%s`, cli.ShellQuote(s.Queue), ids, list)
 }
 
 // adviseToEnd says what to do about a step that keeps a flow from a retry.

@@ -215,7 +215,7 @@ func (n *actionByID) try(ctx context.Context, queues []string, id string) (q str
 		return q, r.State, n.checkState(r)
 	}
 	s, err = n.changes.ChangeJob(ctx, q, id)
-	if concernsOneJob(err) && !errors.Is(err, store.ErrFlowOver) {
+	if concernsOneJob(err) && !errors.Is(err, store.ErrFlowRefuses) {
 		if r, e := findJob(ctx, n.client, n.queue, id); e != nil {
 			err = e
 		} else if wrong := n.checkState(r); wrong != nil {

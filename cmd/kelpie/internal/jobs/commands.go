@@ -259,6 +259,9 @@ may still have done its work, so check that first.
 A job goes on with the values that it has saved, and with its signals. --from-start deletes
 both, so all its work is done again. That cannot be undone.
 
+A job that undoes the work of a flow ("when: failed") does not run if that work is retried too,
+or has completed since. It runs only if the work fails again.
+
 Many jobs at once can flood a service, and new jobs wait behind them. With --over they are
 delayed, and become due one by one in the order in which they died, or in that of their ids.
 A filter spreads the jobs of each queue over the whole time. The head of a strict group

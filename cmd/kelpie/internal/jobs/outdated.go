@@ -19,18 +19,31 @@ func WarnOfOutdated(w io.Writer, id string, steps []string) {
 		cli.OneLine(id), cli.FirstOf(steps), cli.OneLine(cli.ShellQuote(id)))
 }
 
-// warnOfFlows names the steps that have become outdated, since the action has revived jobs of their flows.
+// SayDeferred names the undo steps that a retry has kept from running with their work.
+func SayDeferred(w io.Writer, f *flows.Flow) {
+	if steps := f.DeferredSteps(); len(steps) > 0 && !f.Cancelling && f.State != flows.Cancelled {
+		fmt.Fprintf(w, "flow %s: these steps undo work that was retried, and run only if it fails again: %s\n", cli.OneLine(f.ID), cli.FirstOf(steps))
+	}
+}
+
+// warnOfFlows says what the action has done to flows beyond reviving their jobs.
 func (r *actionRun) warnOfFlows(ctx context.Context, resumed *store.ResumedFlows) {
 	named := 0
 	for _, f := range flows.Resumed(ctx, r.client, resumed.UIDs()) {
-		steps := f.StepsAfterFailure()
-		if len(steps) == 0 {
+		outdated, whole := f.StepsAfterRevival(), resumed.WasRetried(f.UID())
+		if len(outdated)+len(f.DeferredSteps()) == 0 && !whole {
 			continue
 		}
 		if named++; named > namedFlows {
-			r.say(`warning: so have more flows; "kelpie flows list --state outdated" lists them when they have completed`)
+			r.say(`warning: more flows have such steps; "kelpie flows list --state outdated" lists those with outdated ones when they have completed`)
 			return
 		}
-		WarnOfOutdated(r.cmd.ErrOrStderr(), f.ID, steps)
+		if whole {
+			r.say("flow " + cli.OneLine(f.ID) + ": a step that undoes the work has open jobs, so the flow stops it first, and then retries all its failed jobs")
+		}
+		SayDeferred(r.cmd.ErrOrStderr(), f)
+		if len(outdated) > 0 {
+			WarnOfOutdated(r.cmd.ErrOrStderr(), f.ID, outdated)
+		}
 	}
 }

@@ -1,0 +1,30 @@
+package admin
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// retryUndoJobs retries the jobs that the calls of a plan have left for its end.
+func (a *application) retryUndoJobs(ctx context.Context) {
+	for q, ids := range a.undo.All() {
+		var step queue.Progress
+		var failure error
+		for _, r := range a.client.RetryWith(store.WithSpread(ctx, a.undo.Spreads[q]), q, ids, a.Action.retry) {
+			switch {
+			case r.Err == nil:
+				step.IDs, step.States = append(step.IDs, r.ID), append(step.States, queue.Dead)
+			case errors.Is(r.Err, queue.ErrWrongState):
+				step.Failed = append(step.Failed, r)
+			case !errors.Is(r.Err, queue.ErrNoJob):
+				failure = r.Err
+			}
+		}
+		if !a.report(q, step, failure) {
+			return
+		}
+	}
+}

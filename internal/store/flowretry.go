@@ -1,0 +1,278 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+)
+
+// This file has what a retry of dead jobs does for their flows. rules/undo.go has the rule.
+
+// ErrFlowRefuses is an ErrWrongState for the retry of a job that its flow does not allow.
+var ErrFlowRefuses = fmt.Errorf("%w", ErrWrongState)
+
+// LoadFlow reads the values of rules.Fields into f. It returns false if they are damaged.
+func LoadFlow(f *rules.Flow, values Reply) bool {
+	return f.Load(func(field string) string { return values.Str(slices.Index(rules.Fields, field)) })
+}
+
+// FlowJobs has the flows of some jobs, by uid.
+type FlowJobs map[string]*jobsFlow
+
+type jobsFlow struct {
+	rules.Flow
+	levels []int
+	routes []rules.Route
+}
+
+// FlowsOfJobs reads the flows of jobs. It sends no command if none of the jobs belongs to a flow.
+func (c *Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) {
+	pipe, records := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
+	for _, id := range ids {
+		if uid, _, ok := FlowOfJob(id); ok && records[uid] == nil {
+			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), rules.Fields...)
+		}
+	}
+	if len(records) == 0 {
+		return nil, nil
+	}
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, NotSent(err)
+	}
+	all := FlowJobs{}
+	for uid, record := range records {
+		f := &jobsFlow{Flow: rules.Flow{UID: uid}}
+		if LoadFlow(&f.Flow, record.Val()) { // a damaged flow does not keep its jobs dead
+			f.levels, f.routes = f.Levels(), f.Routes()
+		}
+		all[uid] = f
+	}
+	return all, nil
+}
+
+// stepOfJob returns the uid of a job's flow, and the place of its step.
+func stepOfJob(id string) (uid string, step int, ok bool) {
+	uid, name, ok := FlowOfJob(id)
+	text, _, _ := strings.Cut(name, ":")
+	step, err := strconv.Atoi(text)
+	return uid, step, ok && err == nil && step >= 0
+}
+
+// find returns the flow and the step of a job, or nil.
+func (all FlowJobs) find(id string) (*jobsFlow, int) {
+	if uid, step, ok := stepOfJob(id); ok && all[uid] != nil && step < len(all[uid].routes) {
+		return all[uid], step
+	}
+	return nil, 0
+}
+
+// Level is that of the job's step: see rules.Plan.Levels. It is 0 for a job of no flow.
+func (all FlowJobs) Level(id string) int {
+	if f, step := all.find(id); f != nil {
+		return f.levels[step]
+	}
+	return 0
+}
+
+// HandOver decides about the retry of some jobs of a queue, which must have one level. It returns a
+// result, by id, for each job that must not be revived: nil if its flow takes care of it, ErrNoJob, or
+// an ErrFlowRefuses.
+func (c *Store) HandOver(ctx context.Context, queue string, ids []string) (map[string]error, error) {
+	all, err := c.FlowsOfJobs(ctx, ids)
+	if err != nil || all == nil {
+		return nil, err
+	}
+	results, resumed := map[string]error{}, resumedOf(ctx)
+	var uids []string
+	taken := map[string][]string{} // by uid
+	for _, id := range ids {
+		uid, step, ok := stepOfJob(id)
+		f := all[uid]
+		switch {
+		case !ok:
+		case f.State == rules.Removed:
+			results[id] = fmt.Errorf("%w: its flow %s was removed", ErrFlowRefuses, f.ID)
+		case f.Cancelling:
+			results[id] = fmt.Errorf("%w: its flow %s was cancelled", ErrFlowRefuses, f.ID)
+		case resumed.WasRetried(f.UID):
+			results[id] = nil
+		case step < len(f.routes) && f.routes[step] != rules.Revive:
+			if taken[f.UID] == nil {
+				uids = append(uids, f.UID)
+			}
+			taken[f.UID] = append(taken[f.UID], id)
+		}
+	}
+	for _, uid := range uids {
+		if err := c.handTo(ctx, all, queue, taken[uid], results); err != nil {
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+// handTo gives jobs to their flow, which is the same for all, and adds their results.
+func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []string, results map[string]error) error {
+	pipe := c.Redis.Pipeline()
+	var dead, cancelled []*redis.FloatCmd
+	for _, id := range ids {
+		dead = append(dead, pipe.ZScore(ctx, c.Keys.Of(queue, "dead"), id))
+		cancelled = append(cancelled, pipe.ZScore(ctx, c.Keys.Of(queue, "cancelled"), id))
+	}
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return NotSent(err)
+	}
+	f, _ := all.find(ids[0])
+	var items []any
+	var retries bool
+	for i, id := range ids {
+		_, step := all.find(id)
+		deferred := f.Status.Steps[step].Deferred
+		if dead[i].Err() != nil && (!deferred || cancelled[i].Err() != nil) {
+			results[id] = ErrNoJob
+			continue
+		}
+		results[id] = nil
+		retries = retries || f.routes[step] == rules.RetryFlow
+		if item := rules.DeferredItem(step); !deferred && !slices.Contains(items, any(item)) {
+			items = append(items, item)
+		}
+	}
+	var refusal, err error
+	if retries {
+		refusal, err = c.retryFlow(ctx, &f.Flow)
+	} else if len(items) > 0 {
+		resumedOf(ctx).note(f.UID, false)
+		refusal, err = c.markFlow(ctx, &f.Flow, "check", items...)
+	}
+	for _, id := range ids {
+		if results[id] == nil {
+			results[id] = refusal
+		}
+	}
+	return err
+}
+
+func (c *Store) retryFlow(ctx context.Context, f *rules.Flow) (refusal, err error) {
+	act, why, err := c.RetryAct(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	if why != "" {
+		return fmt.Errorf("%w: in its flow %s, %s", ErrFlowRefuses, f.ID, why), nil
+	}
+	if refusal, err = c.markFlow(ctx, f, act); refusal == nil && err == nil {
+		resumedOf(ctx).note(f.UID, true)
+	}
+	return refusal, err
+}
+
+// anySteps lets flowmark.lua accept a retry however many steps have started.
+const anySteps = ""
+
+// markFlow calls flowmark.lua. A flow that is gone or has completed needs no undo, so that is no refusal.
+func (c *Store) markFlow(ctx context.Context, f *rules.Flow, act string, items ...any) (refusal, err error) {
+	reply, err := c.RequestOnFlow(ctx, FlowMarkScript, f.UID, append([]any{act, rand.Text(), anySteps}, items...)...)
+	if state := reply.Str(2); reply.Status() == "WRONG" && state != string(rules.Completed) {
+		return fmt.Errorf("%w: its flow %s was cancelled", ErrFlowRefuses, f.ID), nil
+	}
+	return nil, err
+}
+
+// RequestOnFlow runs a script of a client, whose first argument is its age. It repeats a call with an
+// unknown result for as long as an enqueue would.
+func (c *Store) RequestOnFlow(ctx context.Context, script *Script, uid string, args ...any) (Reply, error) {
+	age, err := ThroughFailover(ctx, c, func() (int64, error) { return c.ServerTime(ctx, FlowsName) })
+	if err != nil {
+		return nil, NotSent(err)
+	}
+	args = append([]any{age, uid}, args...)
+	var reply Reply
+	err = c.Repeat(ctx, func() (err error) {
+		reply, err = c.RunOnFlow(ctx, script, uid, args...)
+		return err
+	})
+	if reply.Status() == "OLD" {
+		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", ErrUnknown)
+	}
+	return reply, err
+}
+
+// deferFormat is the first version of the data in which the sweeper defers undo steps.
+const deferFormat = 7
+
+// RetryAct returns the act of flowmark.lua that retries a flow, or says why there is none. An older
+// sweeper keeps an undo step from its work only in a retry with outdated steps.
+func (c *Store) RetryAct(ctx context.Context, f *rules.Flow) (act, why string, err error) {
+	undo := slices.Index(f.DeferredByRetry(), true)
+	if undo < 0 || f.Cancelling {
+		return "retry", "", nil
+	}
+	old, err := c.mayHaveOldSweeper(ctx)
+	switch {
+	case err != nil:
+		return "", "", NotSent(err)
+	case !old:
+		return "retry", "", nil
+	case f.RerunEqualsRetry():
+		return "rerun", "", nil
+	}
+	return "", "step " + f.Plan.Steps[undo].Name + " could undo the work of the retry, since the sweeper is a node of release 1.6; upgrade that node, or skip the failed jobs of this step", nil
+}
+
+// mayHaveOldSweeper asks the sweeper, or all nodes if there is none.
+func (c *Store) mayHaveOldSweeper(ctx context.Context) (old bool, err error) {
+	pipe := c.Redis.Pipeline()
+	lock, nodes := pipe.Get(ctx, c.SweeperKey()), pipe.HGetAll(ctx, c.Keys.Shared("nodes"))
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return false, err
+	}
+	for session, text := range nodes.Val() {
+		var n struct {
+			MinorFormat int `json:"minor_format"`
+			Workers     int `json:"workers"`
+		}
+		_ = json.Unmarshal([]byte(text), &n) // unreadable fields stay empty
+		isOld := IsOlderNode(n.MinorFormat, n.Workers, deferFormat)
+		if LockHolder(lock.Val()) == session {
+			return isOld, nil
+		}
+		old = old || isOld
+	}
+	return old, nil
+}
+
+// ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
+// notices these jobs by itself, but later.
+func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
+	var uids []string
+	items := map[string][]any{}
+	for _, id := range ids {
+		uid, step, ok := stepOfJob(id)
+		if !ok || slices.Contains(items[uid], any(rules.RevivedItem(step))) {
+			continue
+		}
+		if items[uid] == nil {
+			uids = append(uids, uid)
+		}
+		items[uid] = append(items[uid], rules.RevivedItem(step))
+	}
+	for _, uid := range uids {
+		resumedOf(ctx).note(uid, false)
+		age, err := c.ServerTime(ctx, FlowsName)
+		if err == nil {
+			_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, append([]any{age, uid, "check", rand.Text(), anySteps}, items[uid]...)...)
+		}
+		if err != nil {
+			return
+		}
+	}
+}

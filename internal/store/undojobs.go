@@ -1,0 +1,116 @@
+package store
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// UndoJobs are the jobs of undo steps that a retry of many jobs leaves for its end. Their flows then
+// know whether the work is retried too, in whichever queue and order it came.
+type UndoJobs struct {
+	ids     map[int]map[string][]string // by level and queue
+	has     map[string]bool
+	Spreads map[string]*Spread // by queue
+}
+
+// NewUndoJobs returns an empty set.
+func NewUndoJobs() *UndoJobs {
+	return &UndoJobs{ids: map[int]map[string][]string{}, has: map[string]bool{}, Spreads: map[string]*Spread{}}
+}
+
+// Take keeps the undo jobs among some jobs of a queue, and returns the others.
+func (u *UndoJobs) Take(ctx context.Context, c *Store, queue string, ids []string) (others []string, err error) {
+	all, err := c.FlowsOfJobs(ctx, ids)
+	if all == nil {
+		return ids, err
+	}
+	for _, id := range ids {
+		level := all.Level(id)
+		if level == 0 {
+			others = append(others, id)
+			continue
+		}
+		if u.ids[level] == nil {
+			u.ids[level] = map[string][]string{}
+		}
+		u.ids[level][queue] = append(u.ids[level][queue], id)
+		u.has[id] = true
+	}
+	return others, nil
+}
+
+// Has reports whether Take has kept a job.
+func (u *UndoJobs) Has(id string) bool { return u.has[id] }
+
+// Len counts the jobs that Take has kept.
+func (u *UndoJobs) Len() int64 { return int64(len(u.has)) }
+
+// undoPage is how many jobs All yields at a time.
+const undoPage = 100
+
+// All yields queues with some of their jobs, the lowest level first.
+func (u *UndoJobs) All() iter.Seq2[string, []string] {
+	return func(yield func(string, []string) bool) {
+		for _, level := range slices.Sorted(maps.Keys(u.ids)) {
+			for _, queue := range slices.Sorted(maps.Keys(u.ids[level])) {
+				for page := range slices.Chunk(u.ids[level][queue], undoPage) {
+					if !yield(queue, page) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// ResumedFlows has the flows that the retries with one context have changed.
+type ResumedFlows struct {
+	mu      sync.Mutex
+	uids    []string // the first ones
+	retried map[string]bool
+}
+
+type resumedKey struct{}
+
+const maxResumed = 200
+
+// WithResumedFlows returns a context that collects them. It keeps those that ctx collects already.
+func WithResumedFlows(ctx context.Context) (context.Context, *ResumedFlows) {
+	r := resumedOf(ctx)
+	return context.WithValue(ctx, resumedKey{}, r), r
+}
+
+func resumedOf(ctx context.Context) *ResumedFlows {
+	if r, ok := ctx.Value(resumedKey{}).(*ResumedFlows); ok {
+		return r
+	}
+	return &ResumedFlows{retried: map[string]bool{}}
+}
+
+// UIDs returns the first ones so far.
+func (r *ResumedFlows) UIDs() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.uids)
+}
+
+// WasRetried reports whether the whole flow was retried in place of one of its jobs.
+func (r *ResumedFlows) WasRetried(uid string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.retried[uid]
+}
+
+func (r *ResumedFlows) note(uid string, retried bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if retried {
+		r.retried[uid] = true
+	}
+	if len(r.uids) < maxResumed && !slices.Contains(r.uids, uid) {
+		r.uids = append(r.uids, uid)
+	}
+}
