@@ -46,6 +46,34 @@ func TestBlameTheLossOfAllTakersMakesNoNewcomerDoubtful(t *testing.T) {
 	})
 }
 
+func TestBlameTwoSickTakersOfThreeMakeNoJobDead(t *testing.T) {
+	inEachTeam(t, func(_ *testing.T, m *team) {
+		m.setFault("a", "fails")
+		m.setFault("b", "fails")
+		for range 20 {
+			m.enqueueRaw(1, "200ms", queue.JobOptions{})
+			pass(time.Second)
+		}
+		m.awaitEnd(0)
+	})
+}
+
+func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		n := f.gateway("a")
+		f.announce(n, "proven", "raw")
+		f.enqueue("raw", "")
+		for range 2 {
+			crash := pull.Settlement{Lease: pull.LeaseOf(n.Lease(t, nil)[0]), Crash: errCrash}
+			testkit.Must(n.sessions.Leases().Settle(t.Context(), []pull.Settlement{crash}))
+			pass(2 * time.Second)
+		}
+		if got := n.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = "replacement", 20*time.Second }); len(got) > 0 {
+			t.Error("the replacement gets the job")
+		}
+	})
+}
+
 func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {
 	inEachTeam(t, func(t *testing.T, m *team) {
 		m.setFault("a", "discards")

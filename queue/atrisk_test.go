@@ -23,12 +23,14 @@ func randomRecord(random *rand.Rand) string {
 
 // If the two differed, a node would claim a job and hand it back without end.
 func TestRedisAndGoAgreeOnWhichJobsATakerLeaves(t *testing.T) {
-	for seed, owner := range []blame.Taker{"", "vm1", blame.Worker("web:1"), blame.Worker("web:*")} {
+	for seed, owner := range []blame.Taker{"", "vm1", blame.Worker("web:1"), blame.Worker("web:*"), store.AnyOwner} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {
 				random, records, leave := rand.New(rand.NewPCG(uint64(seed), 0)), map[string]string{}, blame.LeavesOwn
 				if owner == "" {
 					leave = blame.LeavesAll
+				} else if owner == store.AnyOwner {
+					leave = blame.LeavesAny
 				}
 				all := s.addEach(150, func(i int) Request {
 					return Request{Kind: "k", JobOptions: JobOptions{Expires: time.Duration(i%5/4) * time.Hour}}

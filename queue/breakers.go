@@ -6,7 +6,7 @@ import "time"
 // A timeout or a crash counts as 4.
 type BreakerInfo struct {
 	Kind   string    `json:"kind"`
-	Worker string    `json:"worker,omitempty"` // "" for the node's own handler; "HOST:*" for workers that keep restarting there, or "*" on several hosts
+	Worker string    `json:"worker,omitempty"` // "" for the node's own handler; "HOST:*" for workers that keep restarting there, "*" for any with new names
 	Queue  string    `json:"queue"`            // of the last job
 	Error  string    `json:"error"`            // the first line of the last one
 	Since  time.Time `json:"since"`            // by Redis's clock

@@ -39,8 +39,8 @@ func TestANodeMayPassOverOnlyAJobThatItLeavesToOthers(t *testing.T) {
 		failedOn, want string
 	}{
 		"its last attempt, after a failure there":     {2, 0, "n2-b", Pass},
-		"its last attempt, after a failure elsewhere": {2, 9, "n3-c", Fail},
-		"the same on a doubtful node":                 {2, 10, "n3-c", Pass},
+		"its last attempt, after a failure elsewhere": {2, 2, "n3-c", Fail},
+		"the same on a failing node":                  {2, 3, "n3-c", Pass},
 		"it has two attempts left":                    {3, 10, "n2-b", Fail},
 	} {
 		w := newWorld()

@@ -13,6 +13,7 @@ import (
 const (
 	crashPoints  = 5  // also of a timeout; an error has 1
 	doubtfulFrom = 10 // points since the last completion
+	failingFrom  = 3  // the same, from which a node leaves any last attempt
 	keptMisses   = 10 // in the record of a job
 )
 
@@ -96,7 +97,7 @@ func (j *judge) mayShareARow(session string, us int64) bool {
 }
 
 // mayLeave reports whether the claims of a step may pass over a job. The job must be at risk. It
-// must have mostly missed on that node, or the node must be doubtful. For pull workers the risk is
+// must have mostly missed on that node, or the node must be failing. For pull workers the risk is
 // enough, because the log does not say for which of them a node has asked.
 func (j *judge) mayLeave(s history.Step, id string) bool {
 	node, missed, settings := nodeOf(s.Who), j.missesOf(key{s.Queue, id}, s.US), j.h.Run.Settings
@@ -107,5 +108,5 @@ func (j *judge) mayLeave(s history.Step, id string) bool {
 	if isPulled || missed.areMostlyOn(node) || j.mayShareARow(s.Who, s.US) {
 		return true
 	}
-	return max(j.pointsOf(node, s.US), j.pointsOf(node, s.US-clockSlop)) >= doubtfulFrom
+	return max(j.pointsOf(node, s.US), j.pointsOf(node, s.US-clockSlop)) >= failingFrom
 }

@@ -12,6 +12,10 @@ func TestMergeKeepsWhatEachSideHasCounted(t *testing.T) {
 		r.Complete(at)
 		return r
 	}
+	crashed := func(r Row, start, at Millis) Row {
+		r.Miss(at, Miss{Points: CrashPoints, Took: at - start, IsCrash: true})
+		return r
+	}
 	base := missed(Row{}, 1, 5)
 	for name, tt := range map[string]struct {
 		one, other Row
@@ -19,6 +23,8 @@ func TestMergeKeepsWhatEachSideHasCounted(t *testing.T) {
 	}{
 		"only one has missed":       {missed(base, 2, 1), base, 6},
 		"both have missed":          {missed(base, 2, 1), missed(base, 3, 4), 10},
+		"both have seen one crash":  {crashed(base, 2, 4), crashed(base, 3, 5), 10},
+		"both have seen two":        {crashed(base, 2, 3), crashed(base, 4, 5), 15},
 		"a completion came last":    {missed(base, 2, 1), completed(base, 3), 0},
 		"a miss came last":          {completed(base, 2), missed(base, 3, 1), 1},
 		"one has begun a new row":   {missed(base, 2, 4), missed(completed(base, 3), 4, 1), 1},

@@ -34,7 +34,7 @@ func (s *Snapshot) findSymptoms(silences map[string]store.Silence) {
 	add := func(y symptom, rule Rule, worker string) {
 		own := string(rule) + ":" + y.node
 		if worker == string(blame.Newcomers) {
-			own = string(rule) + ":new-workers"
+			own = string(rule) + ":newcomers"
 		} else if worker != "" {
 			own = string(rule) + ":" + keyPart(strings.Replace(worker, ":*", "-workers", 1))
 		}
@@ -147,6 +147,10 @@ func failing(y symptom, kinds string) Problem {
 	if b.Crashed {
 		p.Title = who + " keeps crashing during jobs of " + kinds
 		p.Advice = "look at the log and the memory of that machine; it works again when it completes a job"
+	}
+	if b.Worker == string(blame.Newcomers) {
+		others = count(int64(b.Others), "other")
+		p.Advice = "look at the logs and the memory of those that keep being replaced; they work again when one completes a job"
 	}
 	if b.Open && b.Others > 0 {
 		p.Title += ", and leaves them to " + others + "."

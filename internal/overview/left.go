@@ -76,13 +76,13 @@ func (s *Snapshot) whyLeft(q *Queue) (why, advice string) {
 	why = fmt.Sprintf("Jobs of kind %s have crashed, or have one attempt left. After its own failures, %s has left them to others for %s.",
 		q.left.kind, view.Taker(string(q.left.by), q.left.by.Worker()), span(s.At.Sub(q.left.since)))
 	return why, "they start when another node or worker is free or has ended its jobs of this queue; to see their errors: kelpie jobs list -q " + q.Name +
-		" --state waiting; the setting breaker with " + q.left.kind + "=off ends the wait"
+		" --state waiting; to end the wait: " + stuck.BreakerOff(q.left.kind)
 }
 
 // whyPaused explains jobs that a node or worker with an open breaker leaves to busy ones.
 func (s *Snapshot) whyPaused(q *Queue) (why, advice string) {
 	node, b := stuck.Pausing(s.Served, q.Name, q.oldestKind)
-	if b == nil {
+	if b == nil || q.Paused {
 		return "", ""
 	}
 	why = fmt.Sprintf("Jobs of kind %s pause on %s after the error “%s”, and the others are busy.", b.Kind, view.Taker(node, b.Worker), b.Error)

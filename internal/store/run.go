@@ -88,7 +88,7 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 			return c.Released()
 		}
 		return c.Interrupted(node, cause)
-	case errors.Is(cause, ErrTimeout):
+	case errors.Is(cause, ErrTimeout) && !errors.Is(err, ErrTimeout):
 		return c.Settle(node, fmt.Errorf("%w: %w", ErrTimeout, err))
 	}
 	return c.Settle(node, err)

@@ -92,7 +92,12 @@ func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInf
 
 // AdvicePausing is for jobs that wait because some of their takers pause.
 func AdvicePausing(kind string) string {
-	return "remove the cause of that error; if the jobs themselves are bad, the setting breaker with " + kind + "=off ends the pause"
+	return "remove the cause of that error; if the jobs themselves are bad, " + BreakerOff(kind)
+}
+
+// BreakerOff says how to turn off the breakers of a kind.
+func BreakerOff(kind string) string {
+	return "give all nodes the setting breaker with " + kind + "=off, and reload them"
 }
 
 // readLeft finds out who leaves the waiting jobs to others. Only a job at risk costs a call.

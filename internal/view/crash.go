@@ -43,8 +43,9 @@ func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
 func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
 	for _, n := range live {
 		for _, b := range n.Breakers {
-			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker) || b.Worker == string(blame.Newcomers) && f.Worker != ""
-			if b.CompletedElsewhere && isSame && (f.Worker != "" || n.Name == f.Node) {
+			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker)
+			isSame = isSame && (f.Worker != "" || n.Name == f.Node)
+			if b.CompletedElsewhere && (isSame || b.Worker == string(blame.Newcomers)) {
 				return true
 			}
 		}

@@ -17,7 +17,7 @@ type Breaker struct {
 	FailedAt           Time   `json:"failed_at,omitzero" doc:"The last failure."`
 	Open               bool   `json:"open" doc:"The kind pauses."`
 	CompletedElsewhere bool   `json:"completed_elsewhere" doc:"Other nodes or workers complete this kind."`
-	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, HOST:* for those that keep restarting on a host, or * for those on several. Without it the handler of the node fails."`
+	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, HOST:* for those that keep restarting on a host, or * for nodes and workers that keep getting new names. Without it the handler of the node fails."`
 }
 
 func breakerOf(b queue.BreakerInfo) Breaker {
@@ -50,11 +50,8 @@ func longJobsOf(l queue.LongJobsInfo) LongJobs {
 
 // Taker names a pull worker for people, or without one the node.
 func Taker(node, worker string) string {
-	switch newcomers := string(blame.Newcomers); newcomers {
-	case node:
-		return "new nodes and workers"
-	case worker:
-		return "each new pull worker"
+	if newcomers := string(blame.Newcomers); node == newcomers || worker == newcomers {
+		return "each new node or worker"
 	}
 	if host, restarts := strings.CutSuffix(worker, ":*"); restarts {
 		return "a pull worker on " + host

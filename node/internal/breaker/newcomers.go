@@ -19,7 +19,7 @@ type crash struct {
 // countCrash counts one crash, however many jobs the worker has held.
 func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	now := s.now()
-	if now-m.Took < b.crashedAt {
+	if start := now - m.Took; start < b.crashedAt || b.row.HasCrashedSince(start) {
 		return
 	}
 	b.crashedAt = now
@@ -40,7 +40,13 @@ func (s *Set) countCrash(b *breaker, m blame.Miss) {
 func (s *Set) addCrash(shared *breaker) {
 	c := shared.crash
 	shared.crash = nil
-	if c != nil && shared.row.Counts(c.of.id) {
+	if c == nil {
+		return
+	}
+	if shared.row.Points == 0 {
+		shared.beganBy = c.of
+	}
+	if shared.row.Counts(c.of.id) || shared.beganBy == c.of { // a worker can outlive its crashes, and then be replaced
 		s.miss(shared, c.miss)
 	}
 }
@@ -65,9 +71,15 @@ func (s *Set) acting(b *breaker) *breaker {
 	return shared
 }
 
-// completeAsNewcomer ends the shared row if the taker has started after it began.
+// completeAsNewcomer ends the shared row if the taker has started after it began, or has had all its crashes.
 func (s *Set) completeAsNewcomer(b *breaker) {
-	if shared := s.newcomers.breakers[b.kind]; shared != nil && (b.bornAt > shared.row.Began || shared.row.Has(b.id)) {
+	shared := s.newcomers.breakers[b.kind]
+	if shared == nil {
+		return
+	}
+	isAlone := shared.beganBy == b && len(shared.row.Members) == 0
+	if b.bornAt > shared.row.Began || shared.row.Has(b.id) || isAlone {
+		shared.beganBy = nil
 		s.complete(shared)
 	}
 }
