@@ -72,6 +72,10 @@ type takerProcess struct {
 
 const firstQueue = "first"
 
+// workerLease ends before the timeout of a job does. Otherwise a kill would count as a timeout, but
+// not in the plain run.
+const workerLease = pull.LateStart
+
 func (r *harmRun) configOf(name string) Config {
 	c := r.config(name)
 	c.Gossip, c.DrainTimeout, c.Log = gossipOff, time.Millisecond, c.Log.Level(zerolog.WarnLevel)
@@ -200,7 +204,7 @@ func (r *harmRun) work(p *takerProcess) {
 	service := r.gateway.sessions.Leases()
 	request := pull.Request{
 		Queues: []string{queue.DefaultQueue}, Kinds: []string{stepsKind.Name(), longKind.Name()},
-		Max: 1, Wait: 5 * time.Second, Silence: 10 * time.Second, Worker: p.id.Worker(), Durable: true,
+		Max: 1, Wait: 5 * time.Second, Silence: workerLease, Worker: p.id.Worker(), Durable: true,
 	}
 	if p.state == prefersElse {
 		look := request
@@ -244,7 +248,7 @@ func (r *harmRun) runLeased(p *takerProcess, service pull.Service, leased *queue
 	a.deadline.Store(int64(c.Timeout))
 	c.Payload = leased.Payload
 	store.SetRunner(c, a)
-	ended, beat := make(chan error, 1), time.Tick(3*time.Second)
+	ended, beat := make(chan error, 1), time.Tick(workerLease*3/4)
 	go c.Run(ctx, stepsKind.Handler(r.handlerOf(p)), func(err error) { ended <- err })
 	for timeout := time.NewTimer(c.Timeout); ; {
 		select {

@@ -86,7 +86,7 @@ func (s *Snapshot) whyPaused(q *Queue) (why, advice string) {
 		return "", ""
 	}
 	why = fmt.Sprintf("Jobs of kind %s pause on %s after the error “%s”, and the others are busy.", b.Kind, view.Taker(node, b.Worker), b.Error)
-	return why, stuck.AdvicePausing(b.Kind)
+	return why, stuck.AdvicePausing(b)
 }
 
 // leftToOthers says nothing of a pause if the node or worker is named as failing.

@@ -243,7 +243,7 @@ func (s *scene) ready(j *job, since time.Time) finding {
 	}
 	if node, b := Pausing(s.served, s.Name, j.Kind); b != nil && !atLimit {
 		f.what += fmt.Sprintf(": %s pauses its kind after the error “%s”", view.Taker(node, b.Worker), b.Error)
-		f.advice = AdvicePausing(j.Kind)
+		f.advice = AdvicePausing(b)
 		return f
 	}
 	if setting != "" {

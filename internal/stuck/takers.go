@@ -91,8 +91,11 @@ func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInf
 }
 
 // AdvicePausing is for jobs that wait because some of their takers pause.
-func AdvicePausing(kind string) string {
-	return "remove the cause of that error; if the jobs themselves are bad, " + BreakerOff(kind)
+func AdvicePausing(b *queue.BreakerInfo) string {
+	if b.Crashed {
+		return "look at its log and its memory; it works again when it completes a job"
+	}
+	return "remove the cause of that error; if the jobs themselves are bad, " + BreakerOff(b.Kind)
 }
 
 // BreakerOff says how to turn off the breakers of a kind.

@@ -87,12 +87,5 @@ func (r *request) takers() iter.Seq[string] {
 
 // leavesJobs reports that a request may have left jobs at risk to others. Such a node is not stalled.
 func (r *request) leavesJobs(node string) bool {
-	for _, kind := range r.reply.Passed {
-		for _, owner := range []blame.Taker{"", store.AnyOwner, blame.Taker(node)} {
-			if _, leaves := r.exchange.Kinds[store.AtRisk(kind, owner)]; leaves {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.reply.Passed, func(kind string) bool { return store.LeavesAtRisk(r.exchange.Kinds, kind, blame.Taker(node)) })
 }
