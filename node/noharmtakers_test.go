@@ -67,7 +67,7 @@ type takerProcess struct {
 
 	leaves  atomic.Bool
 	running atomic.Int64 // jobs of the default queue
-	failed  sync.Map     // the ids of jobs
+	failed  *sync.Map    // the ids of jobs. The gateway keeps those of a worker by its name
 }
 
 const firstQueue = "first"
@@ -149,12 +149,17 @@ func (r *harmRun) scheduleKills() (over time.Duration) {
 }
 
 func (r *harmRun) startProcess(d drawnTaker, name string) *takerProcess {
-	p := &takerProcess{drawnTaker: d, id: blame.Taker(name)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := &takerProcess{drawnTaker: d, id: blame.Taker(name), failed: &sync.Map{}}
 	p.life, p.kill = context.WithCancel(r.life)
 	var running sync.WaitGroup
 	r.t.Cleanup(running.Wait)
 	if d.isWorker {
 		p.id = blame.Worker(name)
+		if i := slices.IndexFunc(r.processes, func(old *takerProcess) bool { return old.id == p.id }); i >= 0 {
+			p.failed = r.processes[i].failed
+		}
 		for range d.slots {
 			running.Go(func() { r.work(p) })
 		}
@@ -162,8 +167,6 @@ func (r *harmRun) startProcess(d drawnTaker, name string) *takerProcess {
 		n := r.nodeOf(p)
 		running.Go(func() { _ = n.Run(p.life) })
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.processes = append(r.processes, p)
 	return p
 }

@@ -70,7 +70,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
 	if r.exchange.Want > 0 && f.breakers.InUse() {
-		f.breakers.Asked(f.queue, r.takers(), r.exchange.Kinds, r.reply)
+		f.breakers.Asked(f.queue, r.takers(), r.exchange, r.reply)
 	}
 	if r.offer != nil {
 		r.offer.Rest = func(alone time.Duration) time.Duration { return f.passingPause(r, alone) }
