@@ -83,8 +83,6 @@ func covers(p Problem, cause stuck.Cause) bool {
 		return p.Rule == ruleSuspects
 	case stuck.Lane:
 		return p.Rule == RuleLanes && p.Jobs > 0
-	case stuck.Breaker:
-		return p.Rule == ruleLeft
 	case stuck.Worker:
 		return p.Rule == RuleBehind && p.Action == ActionQueue
 	}

@@ -78,11 +78,12 @@ func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 	return "", ""
 }
 
-// Pausing returns an open breaker of a kind in a queue, and the node that reports it. b is nil if there is none.
+// Pausing returns an open breaker that leaves a kind of a queue to good takers, and the node that
+// reports it. b is nil if there is none.
 func Pausing(served Served, name, kind string) (node string, b *queue.BreakerInfo) {
 	for _, n := range served.Live {
 		for _, b := range n.Breakers {
-			if b.Open && b.Queue == name && b.Kind == kind {
+			if b.Open && b.Others > 0 && b.Queue == name && b.Kind == kind {
 				return n.Name, &b
 			}
 		}
