@@ -54,6 +54,7 @@ type deadJob struct {
 type cause struct {
 	code, kind, text, example string
 	hasSaved, hasStalled      bool // one of its jobs
+	hasFlowJob                bool
 }
 
 type crash struct {
@@ -150,6 +151,7 @@ func (d *deadIndex) apply(r store.Reply) {
 			kind, hasSaved := strings.CutSuffix(details.Str(i), " +")
 			c = d.causeOf(kind, failures, byText)
 			c.hasSaved = c.hasSaved || hasSaved
+			c.hasFlowJob = c.hasFlowJob || strings.HasPrefix(list.Str(i), store.FlowJobPrefix)
 			c.hasStalled = c.hasStalled || len(failures) > 0 && failures[0].Reason == queue.ReasonStalled
 			if view.Crashed(failures, nil) != "" {
 				d.crashes[key] = crash{list.Str(i), failures}
@@ -218,7 +220,7 @@ func (r *reader) group(q *queueState) {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
 			groups = append(groups, DeadGroup{
 				DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at},
-				Example:   c.example, hasSaved: c.hasSaved, hasStalled: c.hasStalled,
+				Example:   c.example, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob,
 			})
 		}
 		g := &groups[i]

@@ -24,8 +24,9 @@ type Flows struct {
 	Unread bool                  // the other fields are missing or old, for example because their master is away
 	Counts map[flows.State]int64 // nil for a viewer of some queues
 	lag    time.Duration
-	failed []failedFlow    // newest first, but those that still run before the others
-	runs   map[string]bool // which of them still run
+	failed []failedFlow       // newest first, but those that still run before the others
+	runs   map[string]bool    // which of them still run
+	undo   map[queueKind]bool // their unfinished undo steps
 
 	Searched  bool        // the first search for stuck flows has ended
 	Unchecked bool        // it has begun, and has not seen all running flows
@@ -33,6 +34,8 @@ type Flows struct {
 
 	outdated []outdatedFlow // newest first
 }
+
+type queueKind struct{ queue, kind string }
 
 // failedFlow is a flow with the first of its steps that has a failed job.
 type failedFlow struct {
@@ -82,13 +85,31 @@ func (r *reader) readFailedFlows(ctx context.Context) error {
 		return err
 	}
 	r.known.Flows.failed, r.known.Flows.runs = nil, map[string]bool{}
+	r.known.Flows.undo = map[queueKind]bool{}
 	for _, f := range append(filter(failing, func(f *flows.Flow) bool { return !f.Cancelling }), all...) {
 		r.known.Flows.runs[f.ID] = f.State == flows.Running
 		if i := slices.IndexFunc(f.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 }); i >= 0 {
 			r.known.Flows.failed = append(r.known.Flows.failed, failedFlow{f.ID, f.Queues(), f.Steps[i]})
 		}
+		deferred := f.DeferredByRetry()
+		for _, s := range f.Steps {
+			if slices.Contains(deferred, s.Name) {
+				r.known.Flows.undo[queueKind{s.Queue, s.Kind}] = true
+			}
+		}
 	}
 	return nil
+}
+
+// markUndo sets DeadGroup.Undoes. It does not change groups.
+func (f Flows) markUndo(groups []DeadGroup) []DeadGroup {
+	if len(f.undo) == 0 {
+		return groups
+	}
+	return view.Map(groups, func(g DeadGroup) DeadGroup {
+		g.Undoes = g.hasFlowJob && f.undo[queueKind{g.Queue, g.Kind}]
+		return g
+	})
 }
 
 // problems has one problem for all flows that failed at the same step, so that an outage does

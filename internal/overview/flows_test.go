@@ -74,3 +74,34 @@ func TestAViewerSeesOnlyOutdatedFlowsOfItsQueues(t *testing.T) {
 		t.Errorf("others see %+v", p)
 	}
 }
+
+func TestTheAdviceForADeadUndoIsToRetryItsFlow(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t, redistest.Shared(t).Client(t))
+	d, runner := must(flows.NewDraft(s.Client, "order", 0)), flows.NewRunner(s.Client, check)
+	steps := []flows.Definition{{Name: "ship"}, {Name: "refund", After: []string{"ship"}, When: flows.Failed}}
+	for _, step := range steps {
+		step.Request = queue.Request{Kind: step.Name, JobOptions: queue.JobOptions{Queue: step.Name}}
+		check(d.Step(s.ctx, step))
+		check(d.Job(s.ctx, step.Name, nil))
+	}
+	must(d.Start(s.ctx))
+	must(runner.Settle(s.ctx))
+	for _, step := range steps {
+		claim := must(s.session.Fetch(s.ctx, step.Name, store.Fetch{Want: 1})).Claims[0]
+		must(s.session.Fetch(s.ctx, step.Name, store.Fetch{Settle: []*store.Result{claim.Settle("n1", queue.Discard(queue.ErrBadInput))}}))
+		must(runner.Settle(s.ctx))
+	}
+	dead := map[string]Problem{}
+	for _, p := range s.snapshot().Problems {
+		if p.Rule == RuleDead {
+			dead[p.Queue] = p
+		}
+	}
+	if p := dead["refund"]; p.Action != ActionFlow || strings.Contains(p.Advice, "dead retry") {
+		t.Errorf("the problem of the undo is %+v", p)
+	}
+	if p := dead["ship"]; p.Action != ActionRetry {
+		t.Errorf("the problem of the work is %+v", p)
+	}
+}

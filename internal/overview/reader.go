@@ -200,7 +200,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 		s.Counting.History = s.Counting.History || state.historyUntil.IsZero() && !q.Away
 		s.Queues = append(s.Queues, &q)
 	}
-	s.Total, s.Dead = sum(s.Queues), withCulprits(r.deadGroups(), r.live)
+	s.Total, s.Dead = sum(s.Queues), r.known.Flows.markUndo(withCulprits(r.deadGroups(), r.live))
 	if s.Away != nil {
 		s.Dead = filter(s.Dead, func(g DeadGroup) bool { _, away := slices.BinarySearch(s.Away, g.Queue); return !away })
 	}

@@ -93,11 +93,13 @@ type DeadGroup struct {
 	Hour         [20]int32 // the same in steps of 3 minutes, oldest first
 	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
 	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
+	Undoes       bool      // its jobs may undo failed work, so the retry to advise is that of their flows
 
 	crashes  []crash // oldest first
 	hasSaved bool    // one of its jobs has saved a value
 
 	hasStalled bool // the last attempt of one of its jobs has an unknown outcome
+	hasFlowJob bool
 }
 
 // ErrorSentence quotes a real error of the group.
