@@ -132,7 +132,8 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 	for queue, ids := range copies {
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items, store.Flag(r.HasOutdated()))
+	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items,
+		store.Flag(r.HasOutdated()), r.OwnRound())
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }
 

@@ -301,3 +301,37 @@ func TestARetryAsksASweeperOfTheLastReleaseOnlyForWhatItCanDo(t *testing.T) {
 	r.sweep()
 	r.refusesRetry(r.flow, "step refund could undo the work of the retry, since the sweeper is a node of release 1.6")
 }
+
+// A sweeper of release 1.6 runs a cancelled job again only if it is of an earlier round.
+func TestADeferredJobIsOfAnEarlierRound(t *testing.T) {
+	t.Parallel()
+	for name, retry := range retriesOfBoth {
+		t.Run(name, func(t *testing.T) {
+			r := outageRig(t)
+			retry(r)
+			r.sweep()
+			round := r.store.Redis.HGet(t.Context(), r.store.Keys.Flow(r.flow.UID(), "record"), "round").Val()
+			if got := r.flow.record.Round; got == 0 || got != store.ParseInt(round) {
+				t.Errorf("the status has the round %d and the record %q, want the same new one", got, round)
+			}
+		})
+	}
+}
+
+func TestTheRoundOfADeferredStepRetriesNoOtherJob(t *testing.T) {
+	r := outageRig(t, part{"mail", 1, queue.JobOptions{Queue: "other"}, Completed, nil})
+	mail := testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Want: 1})).Claims[0]
+	testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Settle: []*store.Result{mail.Settle("n", errDead)}}))
+	r.sweep()
+	retriesOfBoth["ids"](r)
+	r.sweep()
+	r.runs("a0", errDead)
+	r.sweep()
+	r.runs("undo0", nil)
+	testkit.Must(r.flow.Skip(t.Context(), "a", nil)) // so that a scan looks at all jobs
+	r.sweep()
+	r.is("failed, completed 0 0 0 1, completed 1 0 0 0, failed 0 1 0 0")
+	if dead := testkit.Must(r.client.Count(t.Context(), "other", queue.Dead, queue.Filter{})); dead != 1 {
+		t.Errorf("%d jobs are dead in the other queue, want 1", dead)
+	}
+}

@@ -5,7 +5,7 @@
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       7 items (for each job: <verb><number> <size of member> <size of value> <member in open><value>)
---       8 has_outdated (1: a step is outdated)
+--       8 has_outdated (1: a step is outdated)  9 round (a new one in which the failed jobs stay failed, or 0)
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
 --       S skipped (value: its entry; it keeps its error)  K a kept payload (value: its entry)
 --       X not open any more under this id  W deferred (value: its mark in errors)
@@ -61,6 +61,16 @@ end
 if #recorded > 0 then call('ZCARD', copies) end
 local may_fail = (any_failed or #new_errors > 0) and call('ZCARD', failing)
 
+local function start_round(round)
+  local carried = {}
+  for _, number in ipairs(call('ZRANGE', failures, 0, -1)) do
+    local text = match(call('HGET', errors, number) or '', '^%d+( .*)$')
+    if text then push(carried, number, round .. text) end
+  end
+  many('HSET', errors, carried)
+  call('HSET', record, 'round', round)
+end
+
 call('ZREM', due, '') -- opener
 if state == 'deleted' then
   call('UNLINK', record, entries, open, errors, failures)
@@ -76,6 +86,7 @@ else
   many('ZREM', failures, cleared)
   many('ZREM', failures, unranked)
   many('ZADD', copies, recorded)
+  if ARGV[9] ~= '0' then start_round(ARGV[9]) end
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)
