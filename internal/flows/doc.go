@@ -61,7 +61,7 @@
 // A retry defers a failed undo step (rules/undo.go). Passes cancel its jobs in their queue and mark them
 // in errors (undo.go). They make no scan meanwhile, so the failed work waits for an active undo job. A
 // retry of dead jobs leaves those of undo steps for its end, and asks their flow before it revives one
-// (flowretry.go in package store).
+// (flowretry.go in package store). It locks the flow meanwhile (flowlock.go).
 //
 // # Sleep
 //

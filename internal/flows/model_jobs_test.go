@@ -137,7 +137,8 @@ func (w *world) operate() {
 	}
 }
 
-// reviveDead does what a client does to retry a dead job.
+// reviveDead does what a client does to retry a dead job. The client locks the flow, so no other such
+// retry comes between its calls.
 func (w *world) reviveDead(name, id string) {
 	var decided map[string]error
 	w.atOnce("operator", func(ctx context.Context) { decided = must(w.store.HandOver(ctx, name, []string{id})) })

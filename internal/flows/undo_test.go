@@ -1,6 +1,7 @@
 package flows
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -55,6 +56,13 @@ var retriesOfBoth = map[string]func(r *groupRig){
 	},
 	"undo, then work": func(r *groupRig) {
 		testkit.Check(r, errors.Join(r.revive(1, 0), r.revive(0, 0)))
+	},
+	"both at once": func(r *groupRig) {
+		other := testkit.Must(queue.New(r.server.Client(r.T), queue.Options{}))
+		testkit.Must(other.Count(r.Context(), "q", queue.Dead, queue.Filter{})) // it connects
+		undo, done := r.id(1, 0), make(chan error)
+		go func() { done <- other.Retry(r.Context(), "q", []string{undo})[0].Err }()
+		testkit.Check(r, errors.Join(r.revive(0, 0), <-done))
 	},
 	"undo, a pass, then work": func(r *groupRig) {
 		testkit.Check(r, r.revive(1, 0))
@@ -334,4 +342,21 @@ func TestTheRoundOfADeferredStepRetriesNoOtherJob(t *testing.T) {
 	if dead := testkit.Must(r.client.Count(t.Context(), "other", queue.Dead, queue.Filter{})); dead != 1 {
 		t.Errorf("%d jobs are dead in the other queue, want 1", dead)
 	}
+}
+
+func TestARetryOfDeadJobsWaitsForAnotherInItsFlow(t *testing.T) {
+	r := outageRig(t)
+	unlock := testkit.Must(r.store.LockFlows(t.Context(), []string{r.id(0, 0)}))
+	if left := r.store.Redis.PTTL(t.Context(), r.store.Keys.Flow(r.flow.UID(), "retrying")).Val(); left <= 0 {
+		t.Errorf("the lock has the lease %v", left)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := r.client.Retry(ctx, "q", []string{r.id(1, 0)})[0].Err; err == nil {
+		t.Error("the retry has not waited")
+	}
+	r.nothingRuns()
+	unlock()
+	testkit.Check(t, r.revive(1, 0))
+	r.runs("undo0", nil)
 }

@@ -25,7 +25,7 @@ var (
 )
 
 // keysOfOneFlow exist for each flow. The other keys under FlowsName are shared by all flows.
-var keysOfOneFlow = []string{"record", "entries", "open", "errors", "failures"}
+var keysOfOneFlow = []string{"record", "entries", "open", "errors", "failures", "retrying"}
 
 // Flow returns a key under FlowsName.
 func (k Keys) Flow(uid, what string) string {
