@@ -289,10 +289,17 @@ func TestASkippedUndoIsNotOutdated(t *testing.T) {
 	r.hasOutdated()
 }
 
+// addOldNode registers a node of release 1.6 beside a sweeper of this release.
+func (r *groupRig) addOldNode() {
+	nodes := []any{"old-1", `{"workers":4,"minor_format":6}`, "new-1", `{"workers":4,"minor_format":7}`}
+	testkit.Check(r, r.store.Redis.HSet(r.Context(), r.store.Keys.Shared("nodes"), nodes...).Err())
+	testkit.Check(r, r.store.Redis.Set(r.Context(), r.store.SweeperKey(), "new-1", 0).Err())
+}
+
 func TestARetryAsksASweeperOfTheLastReleaseOnlyForWhatItCanDo(t *testing.T) {
 	r, _ := undoRig(t, part{"refund", 1, inNoGroup, Completed, []string{"undo"}})
 	ctx, record := t.Context(), r.store.Keys.Flow(r.flow.UID(), "record")
-	testkit.Check(t, r.store.Redis.HSet(ctx, r.store.Keys.Shared("nodes"), "old-1", `{"workers":4,"minor_format":6}`).Err())
+	r.addOldNode()
 	r.runs("undo0", errDead)
 	r.sweep()
 	testkit.Check(t, r.flow.Retry(ctx))
@@ -307,7 +314,7 @@ func TestARetryAsksASweeperOfTheLastReleaseOnlyForWhatItCanDo(t *testing.T) {
 		r.runs(job.payload, job.end)
 	}
 	r.sweep()
-	r.refusesRetry(r.flow, "step refund could undo the work of the retry, since the sweeper is a node of release 1.6")
+	r.refusesRetry(r.flow, "step refund could undo the work of the retry, since a node of release 1.6 runs")
 }
 
 // A sweeper of release 1.6 runs a cancelled job again only if it is of an earlier round.

@@ -225,29 +225,23 @@ func (c *Store) RetryAct(ctx context.Context, f *rules.Flow) (act, why string, e
 	case f.RerunEqualsRetry():
 		return "rerun", "", nil
 	}
-	return "", "step " + f.Plan.Steps[undo].Name + " could undo the work of the retry, since the sweeper is a node of release 1.6; upgrade that node, or skip the failed jobs of this step", nil
+	return "", "step " + f.Plan.Steps[undo].Name + " could undo the work of the retry, since a node of release 1.6 runs; upgrade that node, or skip the failed jobs of this step", nil
 }
 
-// mayHaveOldSweeper asks the sweeper, or all nodes if there is none.
-func (c *Store) mayHaveOldSweeper(ctx context.Context) (old bool, err error) {
-	pipe := c.Redis.Pipeline()
-	lock, nodes := pipe.Get(ctx, c.SweeperKey()), pipe.HGetAll(ctx, c.Keys.Shared("nodes"))
-	if err := PipelineError(pipe.Exec(ctx)); err != nil {
-		return false, err
-	}
-	for session, text := range nodes.Val() {
+// mayHaveOldSweeper asks all nodes, since each may be the sweeper before a request is carried out.
+func (c *Store) mayHaveOldSweeper(ctx context.Context) (bool, error) {
+	nodes, err := c.Redis.HGetAll(ctx, c.Keys.Shared("nodes")).Result()
+	for _, text := range nodes {
 		var n struct {
 			MinorFormat int `json:"minor_format"`
 			Workers     int `json:"workers"`
 		}
 		_ = json.Unmarshal([]byte(text), &n) // unreadable fields stay empty
-		isOld := IsOlderNode(n.MinorFormat, n.Workers, deferFormat)
-		if LockHolder(lock.Val()) == session {
-			return isOld, nil
+		if IsOlderNode(n.MinorFormat, n.Workers, deferFormat) {
+			return true, nil
 		}
-		old = old || isOld
 	}
-	return old, nil
+	return false, err
 }
 
 // ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
