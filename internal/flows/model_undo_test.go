@@ -1,6 +1,7 @@
 package flows
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -36,6 +37,8 @@ var undoBugs = []bug{
 	{name: "a retry does not know undo steps", effect: "runs again", seed: 1, read: noUndoSteps},
 	{name: "revived jobs are not noted", effect: "runs again", seed: 1, edits: []edit{
 		{"flowmark", "if retried then call('HSET', record, 'retried', retried) end", ""}}},
+	{name: "a deferral starts no round", effect: "current round", seed: 1, edits: []edit{
+		{"flowsave", "if ARGV[9] ~= '0' then start_round(ARGV[9]) end", ""}}},
 }
 
 // noUndoSteps tells those who retry a dead job that no step has "when: failed".
@@ -68,7 +71,7 @@ func (w *world) retryDead() {
 
 var deferredItem = regexp.MustCompile(`W(\d+) \d+ \d+ (\S+)-1  deferred`)
 
-// noteDeferred reads the items of a save. A deferred job is enqueued again without a new round.
+// noteDeferred reads the items of a save. A deferred job is enqueued again without a retry of the flow.
 func (w *world) noteDeferred(items []byte) {
 	for _, item := range deferredItem.FindAllSubmatch(items, -1) {
 		job := rules.Job{Number: rules.Number(store.ParseInt(string(item[1])))}
@@ -77,10 +80,22 @@ func (w *world) noteDeferred(items []byte) {
 		}
 		id := store.FlowJobPrefix + w.uid + ":" + job.Name()
 		w.meet("deferred job", id)
+		w.checkRoundOfDeferred(id)
 		for key := range w.stored {
 			if strings.HasPrefix(key, id+"f") {
 				delete(w.stored, key)
 			}
+		}
+	}
+}
+
+// checkRoundOfDeferred checks that a sweeper of release 1.6 would run a deferred job again.
+func (w *world) checkRoundOfDeferred(id string) {
+	round := cmp.Or(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "round").Val(), "0")
+	for _, name := range modelQueues {
+		body := w.redis.HGet(background, w.store.Key(name, "jobs"), id).Val()
+		if strings.Contains(body, " f"+round+"/s") && !w.lostWrites {
+			w.fail("the deferred job %s is of the current round", id)
 		}
 	}
 }

@@ -293,7 +293,7 @@ func TestASkippedUndoIsNotOutdated(t *testing.T) {
 func (r *groupRig) addOldNode() {
 	nodes := []any{"old-1", `{"workers":4,"minor_format":6}`, "new-1", `{"workers":4,"minor_format":7}`}
 	testkit.Check(r, r.store.Redis.HSet(r.Context(), r.store.Keys.Shared("nodes"), nodes...).Err())
-	testkit.Check(r, r.store.Redis.Set(r.Context(), r.store.SweeperKey(), "new-1", 0).Err())
+	testkit.Check(r, r.store.Redis.Set(r.Context(), r.store.SweeperKey(), strings.Repeat("t", store.LockTokenLength)+"new-1", 0).Err())
 }
 
 func TestARetryAsksASweeperOfTheLastReleaseOnlyForWhatItCanDo(t *testing.T) {
@@ -366,4 +366,18 @@ func TestARetryOfDeadJobsWaitsForAnotherInItsFlow(t *testing.T) {
 	unlock()
 	testkit.Check(t, r.revive(1, 0))
 	r.runs("undo0", nil)
+}
+
+func TestAnUndoStaysDeadBesideANodeOfTheLastRelease(t *testing.T) {
+	r := outageRig(t)
+	r.addOldNode()
+	ctx, resumed := store.WithResumedFlows(t.Context())
+	for _, result := range r.client.Retry(ctx, "q", []string{r.id(0, 0), r.id(1, 0)}) {
+		testkit.Check(t, result.Err)
+	}
+	if deferred, leftDead := resumed.NotRevived(); deferred != 0 || leftDead != 1 {
+		t.Errorf("%d jobs are deferred and %d left dead, want 0 and 1", deferred, leftDead)
+	}
+	r.sweep()
+	r.is("running, running 0 0 0 0, failed 0 1 0 0")
 }

@@ -133,6 +133,7 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 	f, _ := all.find(ids[0])
 	var items []any
 	var retries bool
+	var undo int64 // how many of the jobs wait for their work
 	for i, id := range ids {
 		_, step := all.find(id)
 		deferred := f.Status.Steps[step].Deferred
@@ -142,6 +143,9 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 		}
 		results[id] = nil
 		retries = retries || f.routes[step] == rules.RetryFlow
+		if f.routes[step] == rules.DeferStep {
+			undo++
+		}
 		if item := rules.DeferredItem(step); !deferred && !slices.Contains(items, any(item)) {
 			items = append(items, item)
 		}
@@ -150,8 +154,9 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 	if retries {
 		refusal, err = c.retryFlow(ctx, &f.Flow)
 	} else if len(items) > 0 {
-		resumedOf(ctx).note(f.UID, false)
-		refusal, err = c.markFlow(ctx, &f.Flow, "check", items...)
+		refusal, err = c.deferSteps(ctx, &f.Flow, undo, items)
+	} else {
+		resumedOf(ctx).count(undo, 0)
 	}
 	for _, id := range ids {
 		if results[id] == nil {
@@ -159,6 +164,24 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 		}
 	}
 	return err
+}
+
+// deferSteps asks the sweeper to defer some steps with so many dead jobs. An older sweeper would ignore
+// that, so the jobs then stay dead.
+func (c *Store) deferSteps(ctx context.Context, f *rules.Flow, jobs int64, items []any) (refusal, err error) {
+	old, err := c.mayHaveOldSweeper(ctx)
+	if err != nil {
+		return nil, NotSent(err)
+	}
+	if old {
+		resumedOf(ctx).count(0, jobs)
+		return nil, nil
+	}
+	resumedOf(ctx).note(f.UID, false)
+	if refusal, err = c.markFlow(ctx, f, "check", items...); refusal == nil && err == nil {
+		resumedOf(ctx).count(jobs, 0)
+	}
+	return refusal, err
 }
 
 func (c *Store) retryFlow(ctx context.Context, f *rules.Flow) (refusal, err error) {

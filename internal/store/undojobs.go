@@ -71,6 +71,8 @@ type ResumedFlows struct {
 	mu      sync.Mutex
 	uids    []string // the first ones
 	retried map[string]bool
+
+	deferred, leftDead int64 // jobs of undo steps
 }
 
 type resumedKey struct{}
@@ -113,4 +115,18 @@ func (r *ResumedFlows) note(uid string, retried bool) {
 	if len(r.uids) < maxResumed && !slices.Contains(r.uids, uid) {
 		r.uids = append(r.uids, uid)
 	}
+}
+
+// NotRevived returns how many of the retried jobs belong to undo steps and do not wait in their queues.
+func (r *ResumedFlows) NotRevived() (deferred, leftDead int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.deferred, r.leftDead
+}
+
+func (r *ResumedFlows) count(deferred, leftDead int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.deferred += deferred
+	r.leftDead += leftDead
 }

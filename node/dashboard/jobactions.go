@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -187,6 +188,9 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.Name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
 	q.Title = q.Button + "?"
 	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+filter, ", ") + ". " + a.effect
+	if !q.Harm && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
+		q.Text += " A job that undoes the work of a flow does not run while that work is retried."
+	}
 	if total < len(r.Form["job"]) {
 		q.Text += " The other selected jobs stay as they are. " + a.rule
 	}
