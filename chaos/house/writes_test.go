@@ -18,6 +18,7 @@ var mayBeRefused = map[string]string{
 	"internal/store.AdmitQueue":  "it comes before an enqueue, which is refused too",
 	"internal/store.CheckRights": "the first heartbeat writes the same key",
 	"internal/store.KeepLog":     "only tests and chaos runs keep a log",
+	"internal/store.lockFlow":    "it comes before a revival, which is refused too",
 	"internal/store.foldInto":    "the history catches up later",
 	"internal/store.sendLongest": "its caller runs it inside Force",
 	"internal/flows.send":        "no flow starts",

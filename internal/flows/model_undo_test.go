@@ -38,7 +38,7 @@ var undoBugs = []bug{
 	{name: "revived jobs are not noted", effect: "runs again", seed: 1, edits: []edit{
 		{"flowmark", "if retried then call('HSET', record, 'retried', retried) end", ""}}},
 	{name: "a deferral starts no round", effect: "current round", seed: 1, edits: []edit{
-		{"flowsave", "if ARGV[9] ~= '0' then start_round(ARGV[9]) end", ""}}},
+		{"flowsave", "if ARGV[9] ~= '0' then", "if false then"}}},
 }
 
 // noUndoSteps tells those who retry a dead job that no step has "when: failed".

@@ -27,6 +27,9 @@ func (c *Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err
 	unlock = func() { c.unlockFlows(ctx, asked) }
 	for _, key := range slices.Compact(keys) {
 		at, err := c.lockFlow(ctx, key)
+		if isFull(err) { // no job can be revived either
+			continue
+		}
 		if err != nil {
 			unlock()
 			return nil, NotSent(err)

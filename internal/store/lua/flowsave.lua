@@ -61,16 +61,6 @@ end
 if #recorded > 0 then call('ZCARD', copies) end
 local may_fail = (any_failed or #new_errors > 0) and call('ZCARD', failing)
 
-local function start_round(round)
-  local carried = {}
-  for _, number in ipairs(call('ZRANGE', failures, 0, -1)) do
-    local text = match(call('HGET', errors, number) or '', '^%d+( .*)$')
-    if text then push(carried, number, round .. text) end
-  end
-  many('HSET', errors, carried)
-  call('HSET', record, 'round', round)
-end
-
 call('ZREM', due, '') -- opener
 if state == 'deleted' then
   call('UNLINK', record, entries, open, errors, failures)
@@ -86,7 +76,15 @@ else
   many('ZREM', failures, cleared)
   many('ZREM', failures, unranked)
   many('ZADD', copies, recorded)
-  if ARGV[9] ~= '0' then start_round(ARGV[9]) end
+  if ARGV[9] ~= '0' then
+    local carried = {}
+    for _, number in ipairs(call('ZRANGE', failures, 0, -1)) do
+      local text = match(call('HGET', errors, number) or '', '^%d+( .*)$')
+      if text then push(carried, number, ARGV[9] .. text) end
+    end
+    many('HSET', errors, carried)
+    call('HSET', record, 'round', ARGV[9])
+  end
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)
