@@ -170,9 +170,8 @@ def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:
     api, ledger = LeaseAPI(Transport(server.app(refused)._settings), 3600), Ledger(1, 1)
     server.replies += [refused, accepted, accepted]
     ledger.drain()
-    ledger.add(
-        [{"lease": n, "id": n, "queue": "q", "max_attempts": 3, "options": {}} for n in "ab"], 0
-    )
+    job = {"queue": "q", "kind": "k", "max_attempts": 3, "options": {}}
+    ledger.add([{"lease": n, "id": n, **job} for n in "ab"], 0)
     loops = Loops(api, ledger, {}, lease=10, heartbeat=1, burst=False, on_done=print)
     loops._settle_queue(ledger.take_ended())
     sent = [(e["lease"], e["outcome"]) for c in server.calls[2:] for e in json.loads(c["body"])]

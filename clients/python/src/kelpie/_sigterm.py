@@ -44,7 +44,7 @@ async def ais_from_stop(job: Job, error: BaseException) -> bool:
 
 def _may_return(job: Job, error: BaseException) -> bool:
     """A job with one attempt must not start again."""
-    return not (job._stop or job._is_test or job.max_attempts == 1 or isinstance(error, Snooze))
+    return not (isinstance(error, Snooze) or job._stop or job._is_test or job.max_attempts == 1)
 
 
 def _has_sigterm(job: Job, error: BaseException) -> bool:
