@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -50,12 +51,22 @@ func TestBlameTwoSickTakersOfThreeMakeNoJobDead(t *testing.T) {
 	inEachTeam(t, func(_ *testing.T, m *team) {
 		m.setFault("a", "fails")
 		m.setFault("b", "fails")
+		for !m.hasFailed("a", 3) || !m.hasFailed("b", 3) { // until then nothing tells them from the healthy one
+			m.enqueueRaw(1, "3s", queue.JobOptions{MaxAttempts: 1})
+			pass(time.Second)
+		}
+		dead := m.queue("default").Dead
 		for range 20 {
 			m.enqueueRaw(1, "200ms", queue.JobOptions{})
 			pass(time.Second)
 		}
-		m.awaitEnd(0)
+		m.awaitEnd(dead)
 	})
+}
+
+// hasFailed reports whether the row of a node, or of the first worker on a host, has so many points.
+func (m *team) hasFailed(name string, points int) bool {
+	return max(m.rowOf(blame.Taker(name)).Points, m.rowOf(blame.Worker(name+":1")).Points) >= points
 }
 
 func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *testing.T) {
@@ -77,9 +88,9 @@ func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *test
 func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {
 	inEachTeam(t, func(t *testing.T, m *team) {
 		m.setFault("a", "discards")
-		m.enqueueRaw(400, "1s", queue.JobOptions{}) // each of two nodes counts up to 10, before its slots and its probes
+		m.enqueueRaw(400, "1s", queue.JobOptions{}) // two nodes count the results of a worker, and learn late of each other
 		pass(time.Minute)
-		if q := m.queue("default"); q.Dead > 40 || q.Dead+q.Totals.Completed != 400 {
+		if q := m.queue("default"); q.Dead > 60 || q.Dead+q.Totals.Completed != 400 {
 			t.Errorf("%d jobs are dead, and %d have completed", q.Dead, q.Totals.Completed)
 		}
 		m.wantNamed("a")
