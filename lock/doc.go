@@ -59,6 +59,19 @@
 // since it may hold somebody's data. Each candidate logs one error for it, with
 // the remedy, within two TTLs. Stats.Blocked reports it until it is gone.
 //
+// # A clock that is set back
+//
+// Redis stores when a key expires. After a failover to a Redis whose clock is behind, a
+// lock that nobody refreshes would therefore last for the whole difference. Each
+// candidate inspects the key within two TTLs:
+//
+//   - It removes the lock of its own last term.
+//   - If the clock was set back since its last inspection, it shortens the lock by that
+//     much, but not below its own TTL. Otherwise a holder with a longer TTL is left alone.
+//   - It shortens a lock to its own TTL if Found.Blocks calls it too long.
+//
+// So a process that starts after such a failover may wait up to that limit of Blocks.
+//
 // # Not promised
 //
 // Mutual exclusion. For a moment two processes can both act as the leader: after a

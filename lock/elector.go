@@ -19,6 +19,8 @@ type elector struct {
 	nudged      bool      // Nudge ended the last pause
 	failures    int       // attempts in a row that failed with an error
 	selfEnded   int       // terms in a row that the duty ended
+	lastValue   string    // of the key in the last term
+	lastSeen    sighting  // at the last inspection of another's lock
 }
 
 // acquire tries until it obtains the lock. It returns nil when ctx ends.
@@ -44,6 +46,7 @@ func (c *elector) try(ctx context.Context) *Tenure {
 	t, err := c.obtain(ctx)
 	c.countFailure(err)
 	if err == nil {
+		c.lastValue = t.Value()
 		c.clearBlocked()
 		return t
 	}

@@ -15,6 +15,9 @@ var inspectSource string
 
 var inspectScript = redis.NewScript(inspectSource)
 
+// headLen is how many bytes of a value the scripts read and compare.
+const headLen = 256
+
 // Found describes what the key of a lock holds.
 type Found struct {
 	Kind  string        // its type, as Redis names it; "" if there is no key
@@ -26,7 +29,6 @@ type Found struct {
 // the key is a lock that will expire. Another process may use a longer TTL than
 // ttl, so up to ten times as much (at least a minute) is accepted.
 func (f Found) Blocks(ttl time.Duration) string {
-	limit := max(10*ttl, time.Minute)
 	switch {
 	case f.Kind == "":
 		return ""
@@ -34,35 +36,31 @@ func (f Found) Blocks(ttl time.Duration) string {
 		return fmt.Sprintf("the key holds a %s, not a lock", f.Kind)
 	case f.TTL < 0:
 		return "the key has no expiry, so it is not the lock of a live process"
-	case f.TTL > limit:
-		return fmt.Sprintf("the key expires only in %v, so it is not the lock of a live process", f.TTL.Round(time.Second))
+	case f.TTL > longestTTL(ttl):
+		return fmt.Sprintf("the key expires only in %v, so no live process has refreshed it", f.TTL.Round(time.Second))
 	}
 	return ""
 }
 
-// inspect logs an error when the key can never become free by waiting, and logs
-// when that is over. Its own errors are ignored: the attempt before has logged
-// them. It also removes a pinned lock that is past its deadline.
-func (l *Lock) inspect(ctx context.Context) {
-	f, err := l.readKey(ctx)
+func longestTTL(ttl time.Duration) time.Duration { return max(10*ttl, time.Minute) }
+
+// inspect ends a leftover lock. It logs an error when the key can never become
+// free by waiting, and logs when that is over. Its own errors are ignored: the
+// attempt before has logged them.
+func (c *elector) inspect(ctx context.Context) {
+	s, err := c.readKey(ctx)
 	if err != nil {
 		return
 	}
-	if f.Kind == "string" && f.TTL == 0 {
-		ctx, cancel := callContext(ctx, l.opts.Attempt)
-		defer cancel()
-		if Remove(ctx, l.rdb, l.opts.Key, f) == nil {
-			l.Nudge()
-		}
-	}
-	why := f.Blocks(l.opts.TTL)
+	f := c.endLeftover(ctx, s)
+	why := f.Blocks(c.opts.TTL)
 	if why == "" {
-		l.clearBlocked()
+		c.clearBlocked()
 		return
 	}
-	if l.count.blocked.Swap(&why) == nil {
-		l.opts.Log.Error().Str("reason", why).Str("value", f.Value).
-			Str("hint", fmt.Sprintf("remove it: kelpie sweeper unlock, or redis-cli DEL '%s'", l.opts.Key)).
+	if c.count.blocked.Swap(&why) == nil {
+		c.opts.Log.Error().Str("reason", why).Str("value", f.Value).
+			Str("hint", fmt.Sprintf("remove it: kelpie sweeper unlock, or redis-cli DEL '%s'", c.opts.Key)).
 			Msg("nobody can obtain the lock")
 	}
 }
@@ -73,46 +71,55 @@ func (l *Lock) clearBlocked() {
 	}
 }
 
-func (l *Lock) readKey(ctx context.Context) (Found, error) {
+func (l *Lock) readKey(ctx context.Context) (sighting, error) {
 	ctx, cancel := callContext(ctx, l.opts.Attempt)
 	defer cancel()
-	return Look(ctx, l.rdb, l.opts.Key)
+	return sight(ctx, l.rdb, l.opts.Key)
 }
 
 // Look reads the key of a lock and changes nothing.
 func Look(ctx context.Context, rdb redis.Scripter, key string) (Found, error) {
-	f, err := look(ctx, rdb, []string{key})
-	if err != nil || f.Kind != "string" || f.TTL >= 0 {
-		return f, err
+	s, err := sight(ctx, rdb, key)
+	return s.Found, err
+}
+
+func sight(ctx context.Context, rdb redis.Scripter, key string) (sighting, error) {
+	s, err := look(ctx, rdb, []string{key})
+	if err != nil || s.Kind != "string" || s.TTL >= 0 {
+		return s, err
 	}
 	pinned, err := look(ctx, rdb, pinKeys(key))
 	if _, refused := errors.AsType[redis.Error](err); refused { // such as for a key without a hash tag
-		return f, nil
+		return s, nil
 	}
 	return pinned, err
 }
 
-func look(ctx context.Context, rdb redis.Scripter, keys []string) (Found, error) {
+func look(ctx context.Context, rdb redis.Scripter, keys []string) (sighting, error) {
+	sent := time.Now()
 	reply, err := inspectScript.Run(ctx, rdb, keys).Slice()
 	if err != nil {
-		return Found{}, err
+		return sighting{}, err
 	}
-	return parseFound(reply)
+	s, err := parseSighting(reply)
+	s.sent, s.got = sent, time.Now()
+	return s, err
 }
 
-func parseFound(reply []any) (Found, error) {
+func parseSighting(reply []any) (sighting, error) {
 	if len(reply) == 1 && reply[0] == "FREE" {
-		return Found{}, nil
+		return sighting{}, nil
 	}
-	if len(reply) == 4 && reply[0] == "HELD" {
+	if len(reply) == 5 && reply[0] == "HELD" {
 		kind, isKind := reply[1].(string)
 		ms, isNumber := reply[2].(int64)
 		value, isValue := reply[3].(string)
-		if isKind && isNumber && isValue {
-			return Found{Kind: kind, TTL: time.Duration(ms) * time.Millisecond, Value: value}, nil
+		at, isTime := reply[4].(int64)
+		if isKind && isNumber && isValue && isTime {
+			return sighting{Found: Found{Kind: kind, TTL: time.Duration(ms) * time.Millisecond, Value: value}, at: time.UnixMilli(at)}, nil
 		}
 	}
-	return Found{}, fmt.Errorf("lock: unexpected reply of look: %v", reply)
+	return sighting{}, fmt.Errorf("lock: unexpected reply of look: %v", reply)
 }
 
 //go:embed remove.lua

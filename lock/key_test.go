@@ -19,8 +19,8 @@ func TestAKeyThatNeverExpiresIsReported(t *testing.T) {
 		says string // part of the report, "" if there is none
 	}{
 		"a foreign value without expiry": {func(w *world) { _ = w.redis.Set(testKey, foreign) }, "no expiry"},
-		"a foreign value for ten years": {func(w *world) {
-			_ = w.redis.Set(testKey, foreign)
+		"a value that is no lock, for ten years": {func(w *world) {
+			_ = w.redis.Set(testKey, "data")
 			w.redis.SetTTL(testKey, 10*365*24*time.Hour)
 		}, "expires only in 87599h59m"},
 		"a key of the wrong type":        {func(w *world) { w.redis.HSet(testKey, "f", "v") }, "holds a hash"},
@@ -75,12 +75,12 @@ func TestAnUnexpectedReplyOfLookIsAnError(t *testing.T) {
 		"nothing":        {},
 		"another word":   {"WHAT"},
 		"too short":      {"HELD", "string", int64(1)},
-		"a TTL as text":  {"HELD", "string", "1", ""},
-		"a type as code": {"HELD", int64(1), int64(1), ""},
+		"a TTL as text":  {"HELD", "string", "1", "", int64(1)},
+		"a type as code": {"HELD", int64(1), int64(1), "", int64(1)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if f, err := parseFound(reply); err == nil {
-				t.Errorf("parseFound = %+v", f)
+			if f, err := parseSighting(reply); err == nil {
+				t.Errorf("parseSighting = %+v", f)
 			}
 		})
 	}

@@ -240,7 +240,7 @@ func TestWhatLookFinds(t *testing.T) {
 				if err := tt.put(t.Context(), rdb, key); err != nil {
 					t.Fatal(err)
 				}
-				if got, err := l.readKey(t.Context()); err != nil || got != tt.want {
+				if got, err := l.readKey(t.Context()); err != nil || got.Found != tt.want {
 					t.Errorf("ask = %+v, %v; want %+v", got, err, tt.want)
 				}
 				if got, err := l.obtain(t.Context()); (err == nil) != (tt.want.Kind == "") {
