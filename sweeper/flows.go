@@ -24,6 +24,7 @@ func (t *term) runFlows(ctx context.Context) {
 			return
 		}
 	}
+	t.s.waiters.Go(func() { t.rescanFlows(ctx) })
 	t.flows.Run(ctx)
 }
 

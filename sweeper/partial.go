@@ -76,6 +76,7 @@ func (w *Watch) SeeReply(sent, got time.Time, answer store.HeartbeatReply) {
 		w.replies = nil
 	}
 	r, n := reply{sent, got, answer.At.UnixMilli(), answer.Partial, answer.Forgot}, len(w.replies)
+	w.seeClock(r)
 	disturbed := r.forgot || n > 0 && r.at < w.replies[n-1].earliest(sent)
 	wasPartial := w.isPartial()
 	w.replies = append(w.replies[max(n-repliesKept, 0):], r)

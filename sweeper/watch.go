@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,7 +22,8 @@ const missingKept = time.Minute
 // The node passes the answers to See. Watch makes no calls. All methods are
 // safe for concurrent use.
 type Watch struct {
-	changed chan struct{}
+	changed  chan struct{}
+	setBacks atomic.Int64 // how often the clock of Redis was set back
 
 	mu      sync.Mutex // guards all below
 	gap     time.Duration
@@ -29,6 +31,7 @@ type Watch struct {
 	last    time.Time // when the last answered heartbeat was sent
 	seen    map[string]observedBeat
 	missing map[string]time.Time // sessions that have disappeared since the last gap, and when
+	newest  reply                // also before a gap
 
 	// for partial answers: see partial.go
 	lateAfter time.Duration

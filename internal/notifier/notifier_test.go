@@ -214,3 +214,16 @@ func TestAFullRedisTakesNotifications(t *testing.T) {
 		t.Errorf("%+v, %v, want one notification", q, err)
 	}
 }
+
+func TestALeaseDoesNotOutliveAClockThatWasSetBack(t *testing.T) {
+	c, err := queue.New(redistest.Client(t), queue.Options{Prefix: redistest.Prefix(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, w := range []*watcher{{client: c, id: "before", lease: time.Hour}, {client: c, id: "after", lease: lease}} {
+		if ok, err := w.exchange(t.Context(), nil); !ok || err != nil {
+			t.Errorf("watcher %s has the lease: %v, %v", w.id, ok, err)
+		}
+	}
+}

@@ -47,6 +47,9 @@ func (c *Store) lockFlow(ctx context.Context, key string) (time.Time, error) {
 		if got || err != nil {
 			return at, err
 		}
+		if c.Redis.PTTL(ctx, key).Val() > retryLease { // the clock of Redis was set back
+			c.Redis.PExpire(ctx, key, retryLease) // after an error the next turn tries again
+		}
 		select {
 		case <-ctx.Done():
 			return at, ctx.Err()

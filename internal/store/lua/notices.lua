@@ -6,7 +6,8 @@
 -- WHY   The lease only saves work. The revision keeps a late write from replacing a newer record.
 --       A full Redis is a problem too, so this works on one.
 local watcher, leased_until, revision = unpack(call('HMGET', notices, 'watcher', 'until', 'revision'))
-if watcher ~= ARGV[1] and (tonumber(leased_until or 0) or 0) > ms then return {'TAKEN', int(ms)} end
+local left = (tonumber(leased_until or 0) or 0) - ms -- more than a lease if the clock was set back
+if watcher ~= ARGV[1] and left > 0 and left <= tonumber(ARGV[2]) then return {'TAKEN', int(ms)} end
 if (revision or '') ~= ARGV[3] then return {'CHANGED', int(ms), revision or '', call('HGET', notices, 'record') or ''} end
 call('HDEL', notices, '') -- opener
 call('HSET', notices, 'watcher', ARGV[1], 'until', int(ms + ARGV[2]))

@@ -69,7 +69,7 @@ func TestDurableLeasesKeepTheResetOfCrashesAfterATakeover(t *testing.T) {
 	last, now, err := h.client.Store().LastReports(t.Context(), "default", []string{id})
 	testkit.Check(t, err)
 	h.savePage(c)
-	result, _ := s.checkTaken(t.Context(), &takenLease{last[id], c, func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)
+	result, _ := s.checkTaken(t.Context(), &takenLease{Reported: last[id], claim: c, shared: func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)
 	s.endTaken(t.Context(), "default", []*store.Result{result})
 	if r := h.job(id); r.State != queue.Waiting || r.Stalls != 1 {
 		t.Errorf("%+v, want it waiting after one crash", r)
