@@ -12,7 +12,7 @@ func (s *Snapshot) lossProblems(silences map[string]store.Silence) (all []Proble
 		if l.Silenced && !silences[l.Key()].Until.After(s.At) {
 			continue
 		}
-		server, extent := "Redis", "It was emptied, or went back to a time before a node had started."
+		server, extent := "Redis", "It was emptied, or went back by an unknown time."
 		if l.Master != "" {
 			server += " master " + l.Master
 		}

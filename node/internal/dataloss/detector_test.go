@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
@@ -108,6 +109,38 @@ func TestALossDuringARestartOfTheNodeIsNoticed(t *testing.T) {
 				t.Errorf("got %+v, want %d losses", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestARestoreIsOneLossAlthoughMarkersAreAheadOfTheClock(t *testing.T) {
+	t.Parallel()
+	s, dirs := newSpace(t), map[string]string{"a": t.TempDir(), "b": t.TempDir(), "c": t.TempDir()}
+	ahead := float64(time.Now().Add(time.Hour).UnixMilli())
+	restore := func() {
+		for name := range dirs {
+			testkit.Check(t, s.ControlClient.ZAdd(t.Context(), s.Control.Store().Keys.Shared("markers"), redis.Z{Score: ahead, Member: name}).Err())
+		}
+	}
+	runAll := func() {
+		for name, dir := range dirs {
+			d := New(name)
+			stop := d.Watch(s.Set, NewFile(dir, 1, "redis://redis", "kelpie", name), noLog)
+			s.beat(d)
+			stop()
+		}
+	}
+	restore()
+	runAll()
+	restore()
+	runAll()
+	if got := s.losses(); len(got) != 1 || got[0].Back != 0 {
+		t.Fatalf("got %+v, want one loss of unknown length", got)
+	}
+	testkit.Check(t, s.Control.Store().Silence(t.Context(), store.LossRule, time.Hour))
+	restore()
+	runAll()
+	if got := s.losses(); len(got) != 2 {
+		t.Errorf("got %+v, want a second loss", got)
 	}
 }
 
