@@ -85,7 +85,7 @@ type NodeInfo struct {
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock
-	HeartbeatAge time.Duration `json:"-"` // by Redis's clock
+	HeartbeatAge time.Duration `json:"-"` // by Redis's clock; if that was set back, how far the heartbeat is ahead
 }
 
 // KnownMembers returns how many members its gossip sees, itself included.
@@ -120,7 +120,7 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 	_ = json.Unmarshal([]byte(infos[session]), &n) // unreadable fields stay empty
 	n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
 	n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
-	n.HeartbeatAge = max(now.Sub(n.Heartbeat), 0)
+	n.HeartbeatAge = now.Sub(n.Heartbeat).Abs()
 	if n.Sweeper = store.LockHolder(lock) == session; n.Sweeper {
 		n.Epoch = store.ParseInt(epoch)
 	}
@@ -222,8 +222,10 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, store.Wrap("list lost nodes", "", "", err)
 	}
-	last := map[string]string{}     // the latest session of each node name
+	last := map[string]string{} // the latest session of each node name
+	endedAt := map[string]float64{}
 	for _, z := range ended.Val() { // in the order of their end
+		endedAt[z.Member.(string)] = z.Score
 		last[store.NodeName(z.Member.(string))] = z.Member.(string)
 	}
 	for _, session := range live.Val() {
@@ -231,6 +233,9 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	}
 	var out []LostNode
 	for _, z := range lost.Val() {
+		if at, ok := endedAt[z.Member.(string)]; ok {
+			z.Score = min(z.Score, at) // the clock may have been set back after its last heartbeat
+		}
 		n := LostNode{Session: z.Member.(string), Heartbeat: time.UnixMilli(int64(z.Score)).UTC()}
 		n.Name, n.HeartbeatAge = store.NodeName(n.Session), max(now.Val().Sub(n.Heartbeat), 0)
 		if last[n.Name] == n.Session && n.HeartbeatAge <= 24*time.Hour {

@@ -112,7 +112,7 @@ func (b batcher) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPip
 }
 
 // batchable are the commands whose replies setReply knows.
-var batchable = strings.Fields("get hexists hget hgetall hlen hmget llen lrange scard sismember time zcard zrange zscore")
+var batchable = strings.Fields("get hexists hget hgetall hlen hmget llen lrange pttl scard sismember time zcard zrange zscore")
 
 // send runs the first commands, and returns their number.
 func (b batcher) send(ctx context.Context, cmds []redis.Cmder) (int, error) {
@@ -162,6 +162,8 @@ func setReply(cmd redis.Cmder, value any) {
 		cmd.SetVal(one.Int(0) == 1)
 	case *redis.FloatCmd:
 		cmd.SetVal(parseScore(one.Str(0)))
+	case *redis.DurationCmd: // of PTTL
+		cmd.SetVal(time.Duration(one.Int(0)) * time.Millisecond)
 	case *redis.TimeCmd:
 		cmd.SetVal(time.Unix(list.Int(0), list.Int(1)*1000))
 	case *redis.SliceCmd:

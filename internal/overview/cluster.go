@@ -48,7 +48,7 @@ func (r *reader) readPart(name string, version any, read func() error) error {
 func (r *reader) readCluster(ctx context.Context) error {
 	pipe, key := r.store.Redis.Pipeline(), r.store.Keys.Shared
 	beats, now := pipe.ZRangeWithScores(ctx, key("sessions"), 0, -1), pipe.Time(ctx)
-	lock, epoch := pipe.Get(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
+	lock, lockTTL, epoch := pipe.Get(ctx, key("sweeper")), pipe.PTTL(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
 	queues, meta := pipe.SCard(ctx, key("queues")), pipe.HMGet(ctx, key("meta"), "schedules", "flows")
 	act, death := pipe.LRange(ctx, key("acts"), 0, 0), pipe.LRange(ctx, key("deaths"), 0, 0)
 	ended, silenced := pipe.ZRange(ctx, key("condemned"), -1, -1), pipe.HGetAll(ctx, key("silenced"))
@@ -63,7 +63,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	if versions.Str(1) != "" && !s.Flows.Used {
 		s.Flows = Flows{Used: true, Unread: true}
 	}
-	live := r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), store.ParseInt(epoch.Val()))
+	live := WithoutReplaced(r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), store.ParseInt(epoch.Val())))
 	err := cmp.Or(
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
@@ -71,7 +71,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
 		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
-		r.readSweeper(ctx, live, lock.Val()),
+		r.readSweeper(ctx, live, lock.Val(), lockTTL.Val()),
 	)
 	r.live = live
 	s.Served, s.Nodes = stuck.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
@@ -95,7 +95,7 @@ func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper st
 		r.descriptions[texts[session]] = n
 		n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
 		n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
-		n.HeartbeatAge = max(r.known.At.Sub(n.Heartbeat), 0)
+		n.HeartbeatAge = r.known.At.Sub(n.Heartbeat).Abs()
 		if session == sweeper {
 			n.Sweeper, n.Epoch = true, epoch
 		}
@@ -114,24 +114,44 @@ func stateOf(n queue.NodeInfo) NodeState {
 	return Running
 }
 
-// readSweeper inspects the lock only if no live node holds it.
-func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, lock string) error {
-	if i := slices.IndexFunc(live, func(n queue.NodeInfo) bool { return n.Sweeper }); i >= 0 {
-		leader := view.Leader{Epoch: live[i].Epoch, Holder: live[i], Alive: true}
+// WithoutReplaced leaves out each silent session whose node runs in another one. Such a session is
+// listed after a crash or a restore, until the sweeper marks it dead.
+func WithoutReplaced(nodes []queue.NodeInfo) []queue.NodeInfo {
+	runs := map[string]bool{}
+	for _, n := range nodes {
+		runs[n.Name] = runs[n.Name] || stateOf(n) != Suspected
+	}
+	return filter(nodes, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || !runs[n.Name] })
+}
+
+// readSweeper inspects the lock, unless a live node holds it and it expires as usual. ttl is the
+// reply of PTTL. A node whose lock blocks is not the sweeper, so it loses that mark in live.
+func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, value string, ttl time.Duration) error {
+	holder := slices.IndexFunc(live, func(n queue.NodeInfo) bool { return n.Sweeper })
+	if holder >= 0 && ttl >= 0 && ttl <= view.LockTTL {
+		leader := view.Leader{Epoch: live[holder].Epoch, Holder: live[holder], Alive: true}
 		leader.Found.Kind = "string"
 		r.known.Sweeper, r.noSweeperSince = view.SweeperOf(leader), time.Time{}
 		delete(r.parts, "sweeper")
 		return nil
 	}
-	r.noSweeperSince = cmp.Or(r.noSweeperSince, r.known.At)
+	if r.noSweeperSince.IsZero() || r.noSweeperSince.After(r.known.At) {
+		r.noSweeperSince = r.known.At
+	}
 	if !slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || n.HeartbeatAge < noSweeperFor }) {
 		r.noSweeperSince = r.known.At.Add(-noSweeperFor) // no node is left to take the lock
 	}
-	return r.readPart("sweeper", []any{lock, len(live)}, func() error {
+	err := r.readPart("sweeper", []any{value, len(live), ttl / time.Second}, func() error {
 		leader, err := view.ReadLeader(ctx, r.client)
 		if r.known.Sweeper = view.SweeperOf(leader); leader.Found.Blocks(view.LockTTL) != "" { // waiting cannot help
 			r.noSweeperSince = r.known.At.Add(-noSweeperFor)
 		}
 		return err
 	})
+	if holder >= 0 && r.known.Sweeper.Trouble == "" {
+		r.noSweeperSince = time.Time{}
+	} else if holder >= 0 {
+		live[holder].Sweeper = false
+	}
+	return err
 }

@@ -116,7 +116,8 @@ func ClockOf(nodes []queue.NodeInfo) time.Time {
 	if len(nodes) == 0 {
 		return time.Now()
 	}
-	return nodes[0].Heartbeat.Add(nodes[0].HeartbeatAge)
+	oldest := slices.MinFunc(nodes, func(a, b queue.NodeInfo) int { return a.Heartbeat.Compare(b.Heartbeat) }) // another may be ahead of the clock
+	return oldest.Heartbeat.Add(oldest.HeartbeatAge)
 }
 
 // ChangeBy describes a change that the declarations of a node have caused, for the audit log.

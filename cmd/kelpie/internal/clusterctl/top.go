@@ -132,7 +132,11 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	for _, n := range s.Nodes {
 		names[n.State], busy, workers = append(names[n.State], n.Name), busy+n.Busy(), workers+n.Workers
 	}
-	nodes := fmt.Sprintf("%d running, %d of %d workers busy, sweeper: %s", len(names[overview.Running]), busy, workers, cmp.Or(s.Sweeper.Node, "none"))
+	sweeper := s.Sweeper.Node
+	if sweeper == "" || s.Sweeper.Trouble != "" {
+		sweeper = "none"
+	}
+	nodes := fmt.Sprintf("%d running, %d of %d workers busy, sweeper: %s", len(names[overview.Running]), busy, workers, sweeper)
 	for _, state := range []overview.NodeState{overview.Draining, overview.Suspected, overview.Dead} {
 		if names[state] != nil {
 			nodes += fmt.Sprintf("; %s: %s", state, cli.FirstOf(names[state]))
