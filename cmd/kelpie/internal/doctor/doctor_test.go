@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/user"
@@ -40,7 +39,7 @@ func someNodes(change func(nodes []queue.NodeInfo)) []queue.NodeInfo {
 // The wanted findings are written as "status: part of the text".
 func TestTheDoctorsJudgement(t *testing.T) {
 	t.Parallel()
-	lost := errors.New("no answer")
+	open, closed := probe{answered: pings}, probe{missed: pings}
 	peers := []queue.NodeInfo{{Name: "n1", Gossip: "10.0.0.1:7946"}, {Name: "n2", Gossip: "10.0.0.2:7947"}}
 	for name, tt := range map[string]struct {
 		found []finding
@@ -89,9 +88,12 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"a node that sees nobody":      {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[1].Members = []string{"n2"} }), "v1"), []string{"warning: n2 knows 1 of 2"}},
 		"one that has just started":    {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[1].Members, n[1].Since = []string{"n2"}, time.Now() }), "v1"), []string{"ok: 2"}},
 		"no sweeper":                   {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[0].Sweeper = false }), "v1"), []string{"warning: no node is the sweeper"}},
-		"all answer":                   {judgePeers(peers, []error{nil, nil}, []error{nil, nil}), []string{"ok: UDP: n1, n2"}},
-		"UDP is blocked":               {judgePeers(peers, []error{nil, nil}, []error{nil, lost}), []string{"ok: UDP: n1", "warning: n2 at 10.0.0.2:7947 answers by TCP and not by UDP"}},
-		"all is blocked":               {judgePeers(peers[:1], []error{lost}, []error{lost}), []string{"warning: neither by TCP nor by UDP"}},
+		"all answer":                   {judgePeers(peers, []probe{open, open}, []probe{open, open}), []string{"ok: UDP: n1, n2"}},
+		"UDP is blocked":               {judgePeers(peers, []probe{open, open}, []probe{open, closed}), []string{"ok: UDP: n1", "warning: n2 at 10.0.0.2:7947 answers by TCP and not by UDP"}},
+		"packets get lost":             {judgePeers(peers[:1], []probe{{8, 4}}, []probe{{10, 3}}), []string{"warning: seem to get lost: 7 of 20"}},
+		"a late answer":                {judgePeers(peers[:1], []probe{{10, 1}}, []probe{{10, 1}}), []string{"ok: UDP: n1"}},
+		"TCP is blocked":               {judgePeers(peers[:1], []probe{closed}, []probe{open}), []string{"warning: by UDP and not by TCP"}},
+		"all is blocked":               {judgePeers(peers[:1], []probe{closed}, []probe{closed}), []string{"warning: neither by TCP nor by UDP"}},
 		"a port that is free":          {[]finding{judgeBind(nil, "10.0.0.1:7946", false, nil)}, []string{"ok: is free"}},
 		"any port":                     {[]finding{judgeBind(nil, "10.0.0.1:0", false, nil)}, []string{"ok: any free port"}},
 		"a port of a node":             {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, []queue.NodeInfo{{Name: "n1", Gossip: "127.0.0.1:7946"}})}, []string{"ok: n1 listens"}},

@@ -37,6 +37,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	}
 	d.info, _ = c.Store().Info(ctx) // the same question has just succeeded
 	d.nodes, d.nodesErr = c.Nodes(ctx)
+	d.nodes = overview.WithoutReplaced(d.nodes)
 	if errors.Is(d.nodesErr, queue.ErrBusy) && c.Store().Cluster == nil {
 		d.client = nil // it would not answer other questions either
 		return errorFinding(d.explain(d.nodesErr)), done
