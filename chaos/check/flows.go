@@ -29,6 +29,7 @@ type flow struct {
 	steps           map[string]history.FlowStep
 	attempts        map[history.FlowJob][]*run // by start
 	final           history.FlowFinal          // no State: it does not exist
+	forgotten       map[key]bool
 
 	// lossy says that Redis may have lost writes of the flow. Then its jobs may run again, and the
 	// log may lack their ends.
@@ -56,11 +57,11 @@ func (j *judge) checkFlows() {
 
 // readFlows returns the flows in the order of their start.
 func (j *judge) readFlows() (all []*flow) {
-	byID := map[string]*flow{}
+	byID, forgotten := map[string]*flow{}, j.forgottenJobs()
 	for _, c := range j.calls.all {
 		switch f := byID[c.ID]; {
 		case c.Graph != nil:
-			f = &flow{judge: j, start: c, steps: map[string]history.FlowStep{}, attempts: map[history.FlowJob][]*run{}}
+			f = &flow{judge: j, start: c, forgotten: forgotten, steps: map[string]history.FlowStep{}, attempts: map[history.FlowJob][]*run{}}
 			for _, s := range c.Graph.Steps {
 				f.steps[s.Name] = s
 			}
@@ -174,12 +175,21 @@ func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 	right := map[string]bool{
 		completed: done == len(jobs),
 		failed:    got.Failed > 0 && done+got.Failed == len(jobs),
-		skipped:   done+got.Failed == 0 && !f.due(s),
+		skipped:   got.Failed == 0 && (done == 0 && !f.due(s) || f.isUndoOfRetry(s, f.isNotDue)),
 	}
 	if !right[got.State] && f.final.State != life.Cancelled {
 		f.violated(Flows, "%s, step %s is %s with %d jobs, %d completed and %d failed", f.start.ID, s.Name, got.State, len(jobs), done, got.Failed)
 	}
 }
+
+// isUndoOfRetry reports an undo step of a retried flow, whose step with "when: failed" fits. The retry
+// opens its failed jobs, but they run only if the work fails again.
+func (f *flow) isUndoOfRetry(s history.FlowStep, fits func(history.FlowStep) bool) bool {
+	needsUndo := s.When == completed && slices.ContainsFunc(s.After, func(name string) bool { return f.isUndoOfRetry(f.steps[name], fits) })
+	return len(f.retries) > 0 && (s.When == failed && fits(s) || needsUndo)
+}
+
+func (f *flow) isNotDue(s history.FlowStep) bool { return !f.due(s) }
 
 // due reports whether the final states of the other steps meet the condition of a step.
 func (f *flow) due(s history.FlowStep) bool {
@@ -226,10 +236,11 @@ func (f *flow) compareWithLog(s history.FlowStep) {
 		state := "open"
 		if completions > 0 {
 			state = completed
-		} else if model != nil && model.Job(job.ID).Over() {
+		} else if model != nil && model.Job(job.ID).Over() || f.forgotten[k] {
 			state = failed
 		}
-		if state != job.State || completions > 1 {
+		isDeferred := state == failed && job.State == "open" && f.isUndoOfRetry(s, func(undo history.FlowStep) bool { return f.isNotDue(undo) || len(f.cancel) > 0 })
+		if state != job.State && !isDeferred || completions > 1 {
 			f.violated(Flows, "%s has %s as %s, but by the log it is %s, with %d completions", f.start.ID, k, job.State, state, completions)
 		}
 		redone := f.log.changes[history.Redo][k]
@@ -245,6 +256,19 @@ func (f *flow) compareWithLog(s history.FlowStep) {
 			f.violated(Flows, "%s ran as job %s of %s, which does not list it", r.key(), r.Flow.Name, f.start.ID)
 		}
 	}
+}
+
+// forgottenJobs returns the jobs of flows that Redis has forgotten, as it does 10 minutes after a cancel.
+func (j *judge) forgottenJobs() map[key]bool {
+	all := map[key]bool{}
+	for _, s := range j.h.Steps {
+		for _, m := range s.Moves {
+			if k := (key{s.Queue, m.ID}); k.inFlow() {
+				all[k] = m.What == history.Forget
+			}
+		}
+	}
+	return all
 }
 
 // missed reports whether a job has not started since a retry of its failed flow. A retry of a
