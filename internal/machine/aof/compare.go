@@ -1,0 +1,101 @@
+package aof
+
+import (
+	"cmp"
+	"fmt"
+)
+
+// End is a place in the files of one server.
+type End struct {
+	File int64 `json:"file"` // the number of an increment, from 1
+	Size int64 `json:"size"`
+}
+
+// Before reports whether e comes before other.
+func (e End) Before(other End) bool {
+	return cmp.Or(cmp.Compare(e.File, other.File), cmp.Compare(e.Size, other.Size)) < 0
+}
+
+// Stamp says where the master's files ended before the stamp was written. Redis syncs a write before
+// it runs the next command, so all up to there was on the master's disk.
+type Stamp struct {
+	Epoch int64 `json:"epoch"` // of the Sentinels; each has one master
+	End   End   `json:"end"`
+}
+
+// A stamp is written by HSET PREFIX:{cluster}:machines stamp STAMP.
+const (
+	stampKey   = ":{cluster}:machines"
+	StampField = "stamp"
+)
+
+const stampFormat = "%d %d %d"
+
+func (s Stamp) String() string { return fmt.Sprintf(stampFormat, s.Epoch, s.End.File, s.End.Size) }
+
+func parseStamp(text string) (s Stamp) {
+	if _, err := fmt.Sscanf(text, stampFormat, &s.Epoch, &s.End.File, &s.End.Size); err != nil {
+		return Stamp{}
+	}
+	return s
+}
+
+// Order says how one copy relates to another.
+type Order int
+
+// The orders.
+const (
+	Pending      Order = iota // one has not searched for the other's tail yet
+	Older                     // the other has all its writes, and more
+	Same                      // they end with the same write
+	Newer                     // it has all writes of the other, and more
+	Incomparable              // nothing shows which is newer
+)
+
+// Compare returns how c relates to other. epoch is the Sentinels' current one.
+func (c *Copy) Compare(other *Copy, epoch int64) Order {
+	ours, searched := c.after(other.Tail)
+	theirs, otherSearched := other.after(c.Tail)
+	switch {
+	case c.showsCut(other, epoch):
+		return Newer
+	case other.showsCut(c, epoch):
+		return Older
+	case c.Empty && other.Empty, c.Tail != "" && c.Tail == other.Tail:
+		return Same
+	case other.Empty, ours > 0:
+		return Newer
+	case c.Empty, theirs > 0:
+		return Older
+	case c.hasLaterStamp(other, epoch):
+		return Newer
+	case other.hasLaterStamp(c, epoch):
+		return Older
+	case searched && otherSearched:
+		return Incomparable
+	}
+	return Pending
+}
+
+func (c *Copy) after(tail Tail) (writes int64, searched bool) {
+	if writes, searched = c.After[tail]; !searched {
+		return NotFound, tail == ""
+	}
+	return writes, true
+}
+
+// hasLaterStamp trusts only a stamp of the current master. A replaced master may have gone on
+// writing stamps that no other copy has.
+func (c *Copy) hasLaterStamp(other *Copy, epoch int64) bool {
+	if !c.isStampedIn(epoch) || other.Stamp == (Stamp{}) {
+		return false
+	}
+	return other.Stamp.Epoch < epoch || other.Stamp.Epoch == epoch && other.Stamp.End.Before(c.Stamp.End)
+}
+
+func (c *Copy) isStampedIn(epoch int64) bool { return c.Stamp != Stamp{} && c.Stamp.Epoch == epoch }
+
+// showsCut reports that the master's files were longer once, even if they have lost all their writes.
+func (c *Copy) showsCut(master *Copy, epoch int64) bool {
+	return master.OfMaster && c.isStampedIn(epoch) && master.End.Before(c.Stamp.End)
+}
