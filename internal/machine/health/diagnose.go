@@ -1,0 +1,329 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	// CLI is the command that talks to the Redis of a machine.
+	CLI = "/usr/share/kelpie/kelpie-redis cli"
+
+	// DataDir is the folder of Redis's data.
+	DataDir = "/var/lib/kelpie-redis"
+
+	restartRedis = "systemctl restart kelpie-redis"
+	redisLog     = "journalctl -u kelpie-redis -u kelpie-keeper -n 30"
+	kernelLog    = "journalctl -k -n 30"
+	largestFiles = "du -xhd 3 $(findmnt -no TARGET -T " + DataDir + ") | sort -h | tail"
+	makeRoom     = "delete other files, enlarge the disk, or purge jobs"
+	manual       = "docs/sick-machines.md"
+
+	manyCrashes  = 3
+	maxClockSkew = 5 * time.Second
+)
+
+// diagnosis finds the troubles of one machine.
+type diagnosis struct {
+	Seen
+	others []Seen
+}
+
+// troubles lists causes before symptoms. A cause replaces a symptom that would only say less.
+func (d diagnosis) troubles() []Trouble {
+	all := present(d.disk(), d.boot(), d.unit(), d.crashes(), d.pace())
+	isExplained := len(all) > 0
+	redis, sentinel := d.symptom("Redis", "kelpie-redis", d.Redis), d.symptom("Sentinel", "kelpie-sentinel", d.Sentinel)
+	if d.Redis.Cause == Silent && d.Sentinel.Cause == Silent && !isExplained {
+		redis, sentinel = d.silent(), Trouble{}
+	}
+	if isExplained && isVague(redis.Cause) {
+		all[0].Level, redis = Blocks, Trouble{}
+	}
+	if isExplained && (all[0].Cause == DiskError && d.Sentinel.IsDown() || all[0].Cause == SlowNetwork && isVague(sentinel.Cause)) {
+		all[0].Level, sentinel = Blocks, Trouble{}
+	}
+	if isExplained && d.IsMaster && slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.Cause == Behind }) && d.pace().Cause != "" {
+		all[0].Level = Blocks
+	}
+	if d.waitsForMaster() {
+		redis = Trouble{}
+	}
+	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake())...)
+	if i := slices.IndexFunc(all, func(t Trouble) bool { return t.Level == Blocks }); i >= 0 {
+		d.adviseSuccessor(&all[i])
+	}
+	all = append(all, d.warnings()...)
+	for i := range all {
+		if all[i].Command != "" {
+			all[i].On = cmp.Or(all[i].On, d.name())
+		}
+	}
+	return all
+}
+
+// waitsForMaster reports a replica that cannot catch up because the master is down or slow.
+func (d diagnosis) waitsForMaster() bool {
+	i := slices.IndexFunc(d.others, func(m Seen) bool { return m.IsMaster })
+	if i < 0 || d.Redis.Cause != Starting && d.Redis.Cause != Behind {
+		return false
+	}
+	master := diagnosis{d.others[i], append(slices.Delete(slices.Clone(d.others), i, i+1), d.Seen)}
+	return master.Redis.IsDown() || d.Redis.Cause == Behind && (master.Redis.Cause == SlowMaster || master.pace().Cause != "")
+}
+
+func present(all ...Trouble) []Trouble {
+	return slices.DeleteFunc(all, func(t Trouble) bool { return t.Cause == "" })
+}
+
+func isVague(c Cause) bool {
+	return slices.Contains([]Cause{Silent, Stopped, Starting, Behind, SlowMaster, Other}, c)
+}
+
+func trouble(cause Cause, level Level, text, advice, command string) Trouble {
+	return Trouble{Cause: cause, Level: level, Text: text, Advice: advice, Command: command}
+}
+
+func (d diagnosis) silent() Trouble {
+	return trouble(Silent, Blocks, "it does not answer", "start it or mend its network, or replace it as docs/machines.md says", "")
+}
+
+func (d diagnosis) symptom(process, unit string, s Symptom) Trouble {
+	t := trouble(s.Cause, Blocks, "its "+process+" "+s.Text, "its log says why", "journalctl -u "+unit+" -u kelpie-keeper -n 30")
+	switch {
+	case s.Advice != "":
+		t.Advice, t.Command = s.Advice, s.Command
+	case s.Cause == Starting, s.Cause == Tilt:
+		t.Advice, t.Command = "wait: this ends by itself", ""
+	case s.Cause == Blind, s.Cause == Replaced:
+		t.Advice, t.Command = "restart it", "systemctl restart "+unit
+	case s.Cause == SlowMaster:
+		t.Advice, t.Command = d.adviseSwitch("look at its disk, its CPU and its network", "")
+	case s.Cause == Stopped && process == "Sentinel" && d.SentinelUnit != "":
+		return stoppedUnit(unit, d.SentinelUnit)
+	}
+	return t
+}
+
+func (d diagnosis) disk() Trouble {
+	switch err := d.Disk.Error; {
+	case err == syscall.ENOSPC.Error():
+		return trouble(DiskShort, Blocks, "its disk is full", makeRoom, largestFiles)
+	case err != "":
+		return trouble(DiskError, Blocks, "its disk cannot be written: "+err, "repair the disk, or replace the machine; the kernel's log says more", kernelLog)
+	case d.Disk.IsShort():
+		text := fmt.Sprintf("its disk has %s free, and Redis needs %s", size(d.Disk.Free), size(d.Disk.Needed))
+		return trouble(DiskShort, Problem, text, makeRoom, largestFiles)
+	}
+	return Trouble{}
+}
+
+func (d diagnosis) brake() Trouble {
+	if !d.Braking {
+		return Trouble{}
+	}
+	return trouble(Refusing, Problem, "it refuses new jobs, since two disks are nearly full", "purge jobs, or give two disks 512 MiB of free room", "")
+}
+
+// boot explains why Redis waits. The facts may be some seconds older than a Redis that answers.
+func (d diagnosis) boot() Trouble {
+	if !d.Redis.IsDown() {
+		return Trouble{}
+	}
+	const copies = "wait, and do not repair the files: it copies the data from the next master"
+	switch d.Waits {
+	case WaitsDamaged:
+		return trouble(Damaged, Blocks, "its files are damaged: "+d.Damage, copies, "")
+	case WaitsBehind:
+		return trouble(LostWrites, Blocks, "its files have lost writes that a replica has, so it does not serve", copies, "")
+	case WaitsDoubt:
+		return trouble(Doubt, Blocks, "its files lack the last writes of both replicas, and nothing shows which copy is newer", "see "+manual, "")
+	case WaitsEmpty:
+		return trouble(Starting, Blocks, "it has no data, and waits for a master", "start the other machines", "")
+	case WaitsSentinels:
+		return trouble(Starting, Blocks, "it was the master, and asks the Sentinels whether it still is", "start the other machines, and wait", "")
+	case WaitsCopies:
+		return trouble(Starting, Blocks, "it was the master, and compares its files with those of the replicas", "start the other machines, and wait a minute", "")
+	case WaitsRoom:
+		if !d.Disk.IsShort() {
+			return trouble(CopyFails, Blocks, "it could not write the data that it had copied, and tries again within a minute", "its log says why", redisLog)
+		}
+	}
+	return Trouble{}
+}
+
+func (d diagnosis) unit() Trouble {
+	if d.RedisUnit == "" || !d.Redis.IsDown() {
+		return Trouble{}
+	}
+	return stoppedUnit("kelpie-redis", d.RedisUnit)
+}
+
+func stoppedUnit(unit, state string) Trouble {
+	command := "systemctl start " + unit
+	if state == "masked" {
+		command = "systemctl unmask " + unit + " && " + command
+	}
+	return trouble(Stopped, Blocks, "the unit "+unit+" is "+state, "start it", command)
+}
+
+func (d diagnosis) crashes() Trouble {
+	if d.Crashes < manyCrashes {
+		return Trouble{}
+	}
+	text := fmt.Sprintf("its Redis has crashed %d times in %.0f minutes, the last time with %s", d.Crashes, CrashWindow.Minutes(), d.LastCrash)
+	if d.OutOfMemory && strings.Contains(d.LastCrash, "KILL") {
+		return trouble(Crashes, Problem, text+", for lack of memory", "give the machine or the unit more memory; the kernel's log says which", kernelLog)
+	}
+	return trouble(Crashes, Problem, text, "after a repair, a restart of kelpie-redis clears this; its log says why it crashed", redisLog)
+}
+
+// slowness has the trouble of each cause that makes a machine slow.
+var slowness = map[Cause]Trouble{
+	SlowDisk:    trouble(SlowDisk, Problem, "its disk is slow: writes take 100 ms or more", "find what else uses the disk, or give it a faster one", kernelLog),
+	Starved:     trouble(Starved, Problem, "its Redis answers slowly, although it uses little CPU", "find what takes its CPU or makes it swap", "top -b -n 1 | head -n 15"),
+	SlowNetwork: trouble(SlowNetwork, Problem, "its Redis answers the other machines slowly: its network may lose packets", "look at its network", "ip -s link"),
+}
+
+func (d diagnosis) pace() Trouble {
+	cause := d.Pace.Sickness()
+	seenLate := !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Late[d.Address] < Often })
+	if seenLate && d.Pace.IsQuick() && !d.Pace.Excused {
+		cause = SlowNetwork
+	}
+	t := slowness[cause]
+	if d.IsMaster && cause != "" {
+		t.Text = "the master is slow, since " + t.Text
+		t.Advice, t.Command = d.adviseSwitch(t.Advice, t.Command)
+	}
+	return t
+}
+
+// adviseSwitch advises a restart of a slow master if both replicas would do better.
+func (d diagnosis) adviseSwitch(advice, command string) (string, string) {
+	for _, m := range d.others {
+		if m.Redis.Cause != "" && m.Redis.Cause != Behind || m.Sentinel.IsDown() || !m.Pace.IsQuick() {
+			return advice, command
+		}
+	}
+	return "restart its Redis, so that another machine becomes the master", restartRedis
+}
+
+// clockError compares with the median of the clocks. With only two, the observer's is the third.
+func (d diagnosis) clockError() time.Duration {
+	all := []time.Duration{*d.Ahead}
+	for _, m := range d.others {
+		if m.Ahead != nil {
+			all = append(all, *m.Ahead)
+		}
+	}
+	if len(all) == 2 {
+		all = append(all, 0)
+	}
+	slices.Sort(all)
+	return *d.Ahead - all[len(all)/2]
+}
+
+func (d diagnosis) clock() Trouble {
+	if d.Ahead == nil || d.clockError().Abs() <= maxClockSkew {
+		return Trouble{}
+	}
+	return trouble(Clock, Blocks, "its clock is "+clockText(d.clockError()), "let a time service set it, and check that the service reaches its servers",
+		"timedatectl set-ntp true || apt-get install -y systemd-timesyncd")
+}
+
+func (d diagnosis) copies() Trouble {
+	if d.Copies < ManyCopies || d.Redis.Cause != Starting && d.Redis.Cause != Behind {
+		return Trouble{}
+	}
+	return trouble(CopyFails, Blocks, fmt.Sprintf("its Redis has begun to copy the data %d times", d.Copies), "its log says why", redisLog)
+}
+
+func (d diagnosis) persistence() Trouble {
+	switch {
+	case d.Redis.Cause != "":
+	case d.Stale:
+		return trouble(Starting, Blocks, "its Redis has copied the data, and still writes them to disk", "wait: this ends by itself", "")
+	case d.Fsync != "" && d.Fsync != "always":
+		return trouble(NotOnDisk, Blocks, "its Redis has appendfsync "+d.Fsync+", so it confirms writes that are not on disk", "set it back", SetCommand("appendfsync always"))
+	}
+	return Trouble{}
+}
+
+// SetCommand returns the command that changes a setting of Redis for good.
+func SetCommand(setting string) string {
+	return CLI + " config set " + setting + " && " + CLI + " config rewrite"
+}
+
+func (d diagnosis) rights() Trouble {
+	const advice = "make /etc/kelpie-redis/users.acl the same on all machines, and load it"
+	switch {
+	case d.Lacks != nil:
+		return trouble(Rights, Blocks, "the user kelpie of its Redis may not run "+strings.Join(d.Lacks, ", "), advice, CLI+" acl load")
+	case d.Users != nil:
+		return trouble(Rights, Blocks, "its Redis takes none of the passwords that the master takes for the user "+strings.Join(d.Users, ", "), advice, CLI+" acl load")
+	}
+	return Trouble{}
+}
+
+// adviseSuccessor names the replica that an operator should make the master, if all wait for this one.
+func (d diagnosis) adviseSuccessor(t *Trouble) {
+	if !d.IsMaster || !d.Redis.IsDown() || len(d.others) == 0 {
+		return
+	}
+	best := slices.MaxFunc(d.others, func(a, b Seen) int { return cmp.Compare(a.Successor, b.Successor) })
+	comesBack := d.Waits == WaitsSentinels || d.Waits == WaitsCopies || d.RedisUnit != ""
+	if best.Successor < Readable || comesBack || d.Waits.StandsBack() && best.Successor == Newest {
+		return
+	}
+	choice := "make " + best.name() + " the master: it has the newest copy of the replicas"
+	if best.Successor != Newest {
+		choice = "the copies of the replicas cannot be compared, so make " + best.name() + " the master, although it may lack writes"
+	}
+	if slices.ContainsFunc(d.others, func(m Seen) bool { return m.Gone }) {
+		choice = "first start the other replica and its keeper; if you cannot, make " + best.name() + " the master, although it may lack writes"
+	}
+	if d.Waits == "" {
+		choice = "bring it back, since the others wait for it; if it is gone for good, " + choice
+	}
+	t.Advice, t.Command, t.On = choice, CLI+" config set replica-priority 100", best.name()
+}
+
+// lacksKeeper is false for a machine that is off, and while no keeper can store facts in Redis.
+func (d diagnosis) lacksKeeper() bool {
+	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
+	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
+	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
+	return d.Gone && !isOff && (isHeard || allRun)
+}
+
+// keptName guards a command for root. The user of the nodes could write other facts into Redis.
+var keptName = regexp.MustCompile(`^kept-[0-9a-f-]+$`)
+
+func (d diagnosis) warnings() (all []Trouble) {
+	if d.lacksKeeper() {
+		all = append(all, trouble(NoKeeper, Warning, "no keeper checks its disk, its speed and its users", "upgrade it to 1.7, or start the keeper",
+			"systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper"))
+	}
+	if t, ok := slowness[d.GaveWay]; ok && d.pace().Cause != t.Cause {
+		t.Level, t.Text = Warning, "it gave way as the master within the last hour, when the keeper found that "+t.Text
+		all = append(all, t)
+	}
+	for _, name := range d.Kept {
+		if keptName.MatchString(name) {
+			all = append(all, trouble(KeptCopy, Warning, "it keeps files of Redis that were damaged, or may have been newer than the master's", "delete them if no jobs are missing", "rm -r "+DataDir+"/"+name))
+		}
+	}
+	if d.OldProgram {
+		all = append(all, trouble(OldProgram, Warning, "its Redis still runs the program from before an update", "restart it while a machine may fail", "systemctl restart kelpie-sentinel kelpie-redis"))
+	}
+	if d.NoOvercommit {
+		all = append(all, trouble(Settings, Warning, "vm.overcommit_memory is not 1, so Redis may fail to rewrite its file", "set it, also in /etc/sysctl.d", "sysctl vm.overcommit_memory=1"))
+	}
+	return all
+}

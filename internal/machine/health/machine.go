@@ -1,0 +1,183 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Machine is one row of "kelpie machines".
+type Machine struct {
+	Name     string    `json:"name"` // its address if that is unknown
+	Address  string    `json:"address"`
+	Redis    string    `json:"redis"`    // master, replica or down
+	Sentinel string    `json:"sentinel"` // ready, not ready or down
+	Node     string    `json:"node"`     // running, draining, suspected, dead, none or unknown
+	Keeper   bool      `json:"keeper"`
+	Disk     *Disk     `json:"disk"`     // nil without a keeper
+	ClockMS  *int64    `json:"clock_ms"` // how far it is ahead of the others; nil if Redis is down
+	Troubles []Trouble `json:"troubles"` // the cause comes first
+}
+
+// Trouble is something that is wrong with a machine.
+type Trouble struct {
+	Cause   Cause  `json:"cause"`
+	Level   Level  `json:"level"`
+	Text    string `json:"text"`    // follows the name of the machine and a colon
+	Advice  string `json:"advice"`  // leads to the command
+	Command string `json:"command"` // for root, or ""
+	On      string `json:"on"`      // the machine for the command
+}
+
+// Level says how grave a trouble is.
+type Level string
+
+// The levels.
+const (
+	Blocks  Level = "blocks"  // the reserve is not whole
+	Problem Level = "problem" // it needs an operator, but a machine may still fail
+	Warning Level = "warning"
+)
+
+// Cause names a kind of trouble. docs/sick-machines.md lists them.
+type Cause string
+
+// The causes.
+const (
+	Silent      Cause = "silent"
+	Stopped     Cause = "stopped"
+	Crashes     Cause = "crashes"
+	DiskError   Cause = "disk-error"
+	DiskShort   Cause = "disk-short"
+	Refusing    Cause = "refusing"
+	SlowDisk    Cause = "slow-disk"
+	Starved     Cause = "starved"
+	SlowNetwork Cause = "slow-network"
+	SlowMaster  Cause = "slow"
+	Damaged     Cause = "damaged"
+	LostWrites  Cause = "lost-writes"
+	Doubt       Cause = "doubt"
+	Starting    Cause = "starting"
+	Behind      Cause = "behind"
+	CopyFails   Cause = "copy-fails"
+	NotOnDisk   Cause = "not-on-disk"
+	Clock       Cause = "clock"
+	Blind       Cause = "blind"
+	Tilt        Cause = "tilt"
+	Replaced    Cause = "replaced"
+	Rights      Cause = "rights"
+	Settings    Cause = "settings"
+	KeptCopy    Cause = "kept-copy"
+	OldProgram  Cause = "old-program"
+	NoKeeper    Cause = "no-keeper"
+	Other       Cause = "other"
+)
+
+// Remedy returns the advice with its command.
+func (t Trouble) Remedy() string {
+	if t.Command == "" {
+		return t.Advice
+	}
+	return fmt.Sprintf("%s; on %s: %s", t.Advice, t.On, t.Command)
+}
+
+// Symptom is what a client sees of a server or a Sentinel. It is zero if all is well.
+type Symptom struct {
+	Cause Cause
+	Text  string // follows "its Redis" or "its Sentinel"
+
+	Advice, Command string // if they differ from those of the cause
+}
+
+// IsDown reports that the process gave no answer.
+func (s Symptom) IsDown() bool { return s.Cause == Silent || s.Cause == Stopped }
+
+// Seen is all that is known about a machine.
+type Seen struct {
+	Facts
+	IsMaster        bool // the Sentinels name it
+	Redis, Sentinel Symptom
+	Ahead           *time.Duration // its Redis's clock, against that of the observer
+}
+
+func (m Seen) name() string { return cmp.Or(m.Name, m.Address) }
+
+// Diagnose returns the rows of the machines, by name.
+func Diagnose(all []Seen) (rows []Machine) {
+	for i, m := range all {
+		d := diagnosis{Seen: m, others: slices.Delete(slices.Clone(all), i, i+1)}
+		row := Machine{
+			Name: m.name(), Address: m.Address, Redis: "replica", Sentinel: "ready", Node: "unknown",
+			Keeper: !m.Gone, Troubles: d.troubles(),
+		}
+		if m.Redis.IsDown() {
+			row.Redis = "down"
+		} else if m.IsMaster {
+			row.Redis = "master"
+		}
+		if m.Sentinel.IsDown() {
+			row.Sentinel = "down"
+		} else if m.Sentinel.Cause != "" {
+			row.Sentinel = "not ready"
+		}
+		if m.Disk.Size > 0 {
+			row.Disk = &m.Disk
+		}
+		if m.Ahead != nil {
+			row.ClockMS = new(d.clockError().Milliseconds())
+		}
+		rows = append(rows, row)
+	}
+	slices.SortFunc(rows, func(a, b Machine) int { return strings.Compare(a.Name, b.Name) })
+	return rows
+}
+
+// Named returns the machine under another name.
+func (m Machine) Named(name string) Machine {
+	m.Troubles = slices.Clone(m.Troubles)
+	for i, t := range m.Troubles {
+		if t.On == m.Name {
+			m.Troubles[i].On = name
+		}
+	}
+	m.Name = name
+	return m
+}
+
+// Describe returns a trouble with the name of its machine.
+func (m Machine) Describe(t Trouble) string { return m.Name + ": " + t.Text }
+
+// DiskText returns a text such as "12.0 GiB free", or "unknown".
+func (m Machine) DiskText() string {
+	if m.Disk == nil {
+		return "unknown"
+	}
+	return size(m.Disk.Free) + " free"
+}
+
+// ClockText returns "right", a text such as "1m0s behind", or "unknown".
+func (m Machine) ClockText() string {
+	if m.ClockMS == nil {
+		return "unknown"
+	}
+	return clockText(time.Duration(*m.ClockMS) * time.Millisecond)
+}
+
+func clockText(ahead time.Duration) string {
+	switch {
+	case ahead >= 2*time.Second: // less may be the time of an answer
+		return ahead.Round(time.Second).String() + " ahead"
+	case ahead <= -2*time.Second:
+		return (-ahead).Round(time.Second).String() + " behind"
+	}
+	return "right"
+}
+
+func size(bytes int64) string {
+	if bytes < 1<<30 {
+		return fmt.Sprintf("%d MiB", bytes>>20)
+	}
+	return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))
+}
