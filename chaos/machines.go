@@ -3,7 +3,10 @@ package chaos
 import (
 	"context"
 	"path/filepath"
+	"slices"
 
+	"github.com/kelpiehq/kelpie/chaos/fault"
+	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
 )
@@ -17,7 +20,11 @@ func machineStore(ctx context.Context, r *run) (runRedis, error) {
 	}
 	r.closers = append(r.closers, r.outbox.Close)
 	r.cluster.Extend("", []string{"--outbox", r.outbox.URL})
-	three, err := machines.Start(ctx, r.group, r.cluster.Hosts(), r.fail)
+	sick := slices.ContainsFunc(r.plan.Plan, func(f history.Fault) bool {
+		kind, _ := fault.Find(f.Kind)
+		return slices.Contains(kind.Needs, machines.NeedsSick)
+	})
+	three, err := machines.Start(ctx, r.group, r.cluster.Hosts(), machines.Options{Kelpie: r.Kelpie, Prefix: r.prefix, Sick: sick, Failed: r.fail})
 	if err != nil {
 		return runRedis{}, err
 	}

@@ -13,7 +13,7 @@ import (
 // Kinds of faults, by what they can do. Package fault has them all.
 var (
 	// onConnections keep a node from Redis. onCommands do it only if they hit heartbeats.
-	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug", "machine-cut", "machine-link"}
+	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug", "machine-cut", "machine-link", "machine-lossy"}
 	onCommands    = []string{"hold", "late", "lose"}
 	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
 	// onRedis keep all nodes from Redis, or Redis from writing.

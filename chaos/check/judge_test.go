@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -399,6 +400,10 @@ var broken = map[string]struct {
 		w.soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[history.NodeGoroutines] += minute })
 	}},
 	"a job that waits beside free workers": {healthy, func(w *world) { w.waitInSoak(func() {}) }},
+	"a sick master that stays": {sickRule, func(w *world) {
+		hit := w.strike("machine-slow-disk", "", "", time.Second)
+		w.h.FaultEvents = append(w.h.FaultEvents, history.FaultEvent{T: hit.T, N: hit.N, Kind: hit.Kind, Phase: machines.Wrong, Note: "not within 30s"})
+	}},
 	"a revival that the log does not know": {Linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 )
 
 // relayedRows is a name for Coverage: rows that have left an outbox.
@@ -13,7 +14,18 @@ const relayedRows = "relayed rows"
 // slowPause is in ms: as long as clients repeat a call.
 const slowPause = 10_000
 
+// slowStop is in ms: the pause that a stop of the master may cause.
+const slowStop = 5000
+
+// sickRule is the name of the invariant about sick machines.
+const sickRule = "sick"
+
 func (b *fault) onMachine() bool { return strings.HasPrefix(b.kind, "machine-") }
+
+// machineFailedBefore reports that a fault of a machine may have stopped all work in the µs before a step.
+func (j *judge) machineFailedBefore(s history.Step, us int64) bool {
+	return j.faults.during(j.at(s)-us, j.at(s), (*fault).onMachine) != nil
+}
 
 // checkMachines checks that nothing confirmed was undone, and measures what each fault cost.
 func (j *judge) checkMachines() {
@@ -30,21 +42,47 @@ func (j *judge) checkMachines() {
 			j.events[relayedRows]++
 		}
 	}
+	j.checkSickness()
 	m := j.v.Measures
-	m["master_losses"], m["slow_master_losses"] = 0, 0
+	m["master_losses"], m["slow_master_losses"], m["machine_pause_max_ms"] = 0, 0, 0
 	for _, b := range j.faults.all {
-		if b.is("machine-blackout") {
+		if b.is("machine-blackout", "machine-disks-fill") || strings.HasPrefix(b.kind, "machine-power-") {
 			continue
 		}
 		pause := j.pauseAfter(b)
 		m["machine_pause_max_ms"] = max(m["machine_pause_max_ms"], pause)
-		if b.plan.Aim != "master" || b.is("machine-link", "machine-failover") {
+		if b.plan.Aim != "master" || !b.is("machine-kill", "machine-wipe", "machine-freeze", "machine-cut") {
 			continue
 		}
 		m["master_losses"]++
 		if pause > slowPause || j.enqueueFailed(b) {
 			m["slow_master_losses"]++
 		}
+	}
+}
+
+// checkSickness takes over what the faults have found, and checks that most stops are quick.
+func (j *judge) checkSickness() {
+	for _, e := range j.h.FaultEvents {
+		if e.Phase == machines.Wrong {
+			j.violated(sickRule, "fault %d, %s at %s: %s", e.N, e.Kind, e.Target, e.Note)
+		}
+	}
+	stops, slow := 0, 0
+	for _, b := range j.faults.all {
+		j.checked(sickRule, 1)
+		if b.is("machine-stop") && b.plan.Aim == "master" {
+			stops++
+			if j.pauseAfter(b) > slowStop {
+				slow++
+			}
+		}
+	}
+	if stops > 0 {
+		j.v.Measures["slow_master_stops"] = float64(slow)
+	}
+	if 2*slow > stops {
+		j.violated(sickRule, "%d of %d stops of the master paused work for more than 5 s", slow, stops)
 	}
 }
 

@@ -64,7 +64,7 @@ func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
 		w.outcome = m.Verb
 	case m.To != "":
 		w.snoozed = m.What == history.Settle && m.Verb == "S" && m.To == life.Delayed
-		if w.since > 0 && s.US-w.since > longestWake {
+		if w.since > 0 && s.US-w.since > longestWake && !j.machineFailedBefore(s, s.US-w.since) {
 			j.violated(Signals, "%s stayed delayed for %d ms with its signal", k, (s.US-w.since)/1000)
 		}
 		if w.since = 0; m.What == history.Settle && m.Verb == "S" && w.outcome == history.Came {

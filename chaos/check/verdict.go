@@ -180,6 +180,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
+	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, and no healthy one was blamed or stopped"},
 	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
 }
 

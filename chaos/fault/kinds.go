@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 )
 
 // Aims of a fault.
@@ -55,7 +56,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds)
+	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds, sickKinds, powerCutKinds, twinKinds)
 }
 
 // Find returns the kind of that name.
@@ -84,7 +85,7 @@ func Check(f history.Fault) error {
 func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
-		OwnHandlers: w.Handlers != nil, threeMachines: w.Machines != nil,
+		OwnHandlers: w.Handlers != nil, threeMachines: w.Machines != nil, machines.NeedsSick: w.Machines != nil,
 		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {

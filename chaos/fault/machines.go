@@ -33,7 +33,9 @@ var machineKinds = []Kind{
 type machineFault struct {
 	*injection
 	target   *machines.Machine
+	master   *machines.Machine   // at the beginning
 	replicas []*machines.Machine // in a drawn order; a target is the first
+	since    time.Time           // from when a promise counts
 }
 
 func machineKind(name, says string, inject func(*machineFault, context.Context) error) Kind {
@@ -55,6 +57,7 @@ func (f *machineFault) begin(ctx context.Context) (err error) {
 		f.problem(err.Error())
 		return err
 	}
+	f.master = f.target
 	if f.rand.IntN(2) == 0 {
 		slices.Reverse(f.replicas)
 	}
@@ -70,10 +73,10 @@ func (f *machineFault) begin(ctx context.Context) (err error) {
 	return history.Sleep(ctx, f.fault.Delay)
 }
 
-// repair mends the network, and starts all that does not run.
+// repair mends the network, the disks and the clocks, and starts all that does not run.
 func (f *machineFault) repair(ctx context.Context) (err error) {
 	for _, m := range f.w.Machines.All {
-		err = errors.Join(err, m.Mend(ctx), m.Boot(ctx))
+		err = errors.Join(err, m.Mend(ctx), m.Cure(ctx), m.Boot(ctx))
 		node := f.nodeOf(m)
 		node.Resume()
 		if !node.Running() {
@@ -102,8 +105,7 @@ func (f *machineFault) powerOff(ctx context.Context, m *machines.Machine) (err e
 		err = m.CutOff(ctx)
 	}
 	f.nodeOf(m).Kill()
-	m.Kill()
-	return err
+	return errors.Join(err, m.Kill())
 }
 
 func (f *machineFault) kill(ctx context.Context) error {
@@ -173,7 +175,7 @@ func (f *machineFault) blackout(ctx context.Context) error {
 		}
 	}
 	for _, m := range f.w.Machines.All {
-		err = errors.Join(err, m.Mend(ctx), m.Sentinel.Start(ctx))
+		err = errors.Join(err, m.Mend(ctx), m.Sentinel.Start(ctx), m.Keeper.Start(ctx))
 	}
 	return errors.Join(err, f.target.Boot(ctx), history.Sleep(ctx, slowBoot))
 }

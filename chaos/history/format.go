@@ -346,7 +346,7 @@ const (
 // FaultEvent is a line of faults.jsonl.
 type FaultEvent struct {
 	T       int64    `json:"t"`
-	Phase   string   `json:"phase"` // begin, hit, heal, end, skip, health
+	Phase   string   `json:"phase"` // begin, hit, heal, end, skip, wrong, health
 	N       int      `json:"n"`     // of the plan
 	Kind    string   `json:"kind"`
 	Aim     string   `json:"aim,omitempty"`

@@ -42,9 +42,13 @@ var places = map[string]map[string][][2]string{
 		"ALL":   {{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
 	},
 	"boot": {
-		"EMPTY":    {{"internal/machine/kelpie-redis", `until master=$(named_by_others) && [ -n "$master" ] && [ "$master" != "$self" ]`}},
-		"FORMER":   {{"internal/machine/kelpie-redis", "if (answers >= 2) print master"}},
-		"PRIORITY": {{"internal/machine/kelpie-redis", "--replica-priority 0"}},
+		"EMPTY":    {{"internal/machine/boot.go", `if master == "" || master == b.self {`}},
+		"FORMER":   {{"internal/machine/sentinels.go", "if answers < 2 {"}},
+		"PRIORITY": {{"internal/machine/boot.go", `"--replica-priority", "0"`}},
+		"COMPARE":  {{"internal/machine/copies.go", "case order == aof.Newer:"}, {"internal/machine/boot.go", "return health.WaitsDamaged, nil"}},
+		"BOTH":     {{"internal/machine/copies.go", "case open != nil && waited < patience:"}},
+		"SURE":     {{"internal/machine/copies.go", "case lacked == len(replicas):"}},
+		"NEWEST":   {{"internal/machine/decide.go", "s.facts.Successor == health.Newest && s.boots[master].Waits.StandsBack()"}},
 	},
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},

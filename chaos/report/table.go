@@ -126,6 +126,7 @@ var meanings = []page.Fact{
 	{Name: "machine_pause_max_ms", Value: "longest pause of all work when one machine failed"},
 	{Name: "master_losses", Value: "losses of the master's machine"},
 	{Name: "slow_master_losses", Value: "of them with a pause over 10 s, or a failed enqueue"},
+	{Name: "slow_master_stops", Value: "stops of the master that paused work for more than 5 s"},
 	{Name: check.OthersCancelled, Value: "handlers cancelled on healthy shards"},
 	{Name: check.GroupIdle, Value: "longest wait of a group that could start a job"},
 	{Name: check.GroupRecovery, Value: "from a kill until its groups had their slots back, max"},

@@ -21,7 +21,7 @@ import (
 
 const (
 	within   = time.Minute      // a run must find its bug in this time
-	patience = 4 * time.Minute  // a run may take this long
+	patience = 8 * time.Minute  // a run may take this long
 	farewell = 20 * time.Second // for it to end its processes
 )
 
@@ -57,14 +57,11 @@ func (t *trial) run(ctx context.Context, clean, binary, dir string) {
 	if t.skew {
 		args = append(args, "--skewed", binary)
 	}
-	if slices.ContainsFunc(t.bug.Edits, func(e Edit) bool { return e.File == bootScript }) {
-		clean = binary // the judge brings that script; its own code is the same
-	}
 	var said, grumble bytes.Buffer
 	cmd := exec.CommandContext(limited, clean, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it ends its own processes
 	cmd.WaitDelay = farewell
-	if t.onMachines() { // WAIT of Redis 7.0 hides one of these bugs
+	if t.onRedis8() {
 		var folder string
 		if folder, t.err = redis8(); t.err != nil {
 			return

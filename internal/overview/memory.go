@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -85,7 +86,12 @@ func (s *Snapshot) bySize() []*Queue {
 
 // explainMemory names the largest queues in a problem of RuleMemory, and says what frees the first.
 func (s *Snapshot) explainMemory(p *Problem) {
+	enlarge := "raise maxmemory"
 	p.Detail, p.Advice = memoryDetail, AdviceMemory
+	if s.Redis.MaxBytes == health.Brake {
+		enlarge = makeRoom
+		p.Detail, p.Advice = "That does not stop the jobs that it has.", AdviceBrake
+	}
 	queues := s.bySize()
 	if len(queues) == 0 {
 		return
@@ -97,12 +103,15 @@ func (s *Snapshot) explainMemory(p *Problem) {
 	}
 	if measured && 10*total < s.Redis.Bytes {
 		p.Detail += fmt.Sprintf(" The queues shown use only %s of %s.", view.Bytes(total), view.Bytes(s.Redis.Bytes))
-		p.Advice = "raise maxmemory, or look for ended flows and other data: redis-cli --memkeys"
+		p.Advice = enlarge + ", or look for ended flows and other data: redis-cli --memkeys"
+		if s.Redis.MaxBytes == health.Brake {
+			p.Advice = enlarge
+		}
 		return
 	}
 	largest := queues[0]
 	jobs, advice := contents(largest)
-	p.Advice = "raise maxmemory, or " + advice
+	p.Advice = enlarge + ", or " + advice
 	if largest.size.bytes == 0 {
 		p.Detail += fmt.Sprintf(" The queue with the most jobs is %s, with %s.", largest.Name, jobs)
 		return

@@ -216,6 +216,13 @@ func (m *Monitor) publish(s *Snapshot) {
 	}
 }
 
+// ReadNodes returns only the nodes.
+func ReadNodes(ctx context.Context, c *queue.Client) ([]Node, error) {
+	r := newReader(c)
+	err := r.readCluster(ctx)
+	return r.known.Nodes, err
+}
+
 // Read returns one snapshot, as fast as Redis answers. After the time limit it stops counting
 // and returns what it has.
 func Read(ctx context.Context, c *queue.Client, limit time.Duration) (*Snapshot, error) {

@@ -207,6 +207,9 @@ func (r *reader) snapshot(err error) *Snapshot {
 	s.Away = slices.Compact(slices.Sorted(slices.Values(append(s.Away, r.schedulesAway...))))
 	s.Total.History = r.known.Total.History
 	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
+	if err == nil {
+		s.Reserve = WithNodes(s.Reserve, s.Nodes)
+	}
 	s.Counting.Reserve = r.store.Sentinel.IsUsed() && s.Reserve == nil
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)

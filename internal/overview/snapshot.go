@@ -158,6 +158,7 @@ type Rule string
 const (
 	RuleMaster      Rule = "master"
 	RuleReserve     Rule = "reserve"
+	RuleMachine     Rule = "machine"
 	RuleSweeper     Rule = "sweeper"
 	RuleDataLoss    Rule = store.LossRule
 	RuleMemory      Rule = "memory"
@@ -203,7 +204,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE or machine:NAME:CAUSE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""

@@ -38,7 +38,7 @@ type Status interface {
 	Master() string
 	MasterIsDown() bool
 	Watch() (stop func())
-	Inspect(context.Context) *Reserve
+	Inspect(ctx context.Context, prefix string) *Reserve
 }
 
 // IsUsed reports that the client comes from a Sentinel address.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/machine/health"
 )
 
 const (
@@ -35,23 +37,27 @@ type serverReport struct {
 	err    error
 	info   fields
 	offset int64 // of a master, before it has waited for its replicas
+
+	ahead *time.Duration // its clock, against ours
+	facts []health.Facts // that the keepers have stored
 }
 
 // inspection has the reports of all Sentinels, and of the servers that they name.
 type inspection struct {
 	sentinels []sentinelReport
 	servers   map[string]*serverReport
+	local     []health.Facts // from the keeper of this machine
 }
 
 // Inspect asks all Sentinels and logs in to all servers. It takes at most 1.5 s, and also works
-// without a master. It returns nil if h is nil.
-func (h *Handle) Inspect(ctx context.Context) *Reserve {
+// without a master. It returns nil if h is nil. prefix names the namespace with the keepers' facts.
+func (h *Handle) Inspect(ctx context.Context, prefix string) *Reserve {
 	if h == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	in := inspection{make([]sentinelReport, len(h.address.Sentinels)), map[string]*serverReport{}}
+	in := inspection{sentinels: make([]sentinelReport, len(h.address.Sentinels)), servers: map[string]*serverReport{}}
 	var calls sync.WaitGroup
 	var mu sync.Mutex
 	visit := func(addr string) { // at once, so that a silent Sentinel does not use up the time
@@ -60,7 +66,7 @@ func (h *Handle) Inspect(ctx context.Context) *Reserve {
 		if addr != "" && in.servers[addr] == nil {
 			report := new(serverReport)
 			in.servers[addr] = report
-			calls.Go(func() { *report = h.inspectServer(ctx, addr) })
+			calls.Go(func() { *report = h.inspectServer(ctx, addr, prefix) })
 		}
 	}
 	for i, addr := range h.address.Sentinels {
@@ -75,6 +81,9 @@ func (h *Handle) Inspect(ctx context.Context) *Reserve {
 		})
 	}
 	calls.Wait()
+	if h.Confirms() {
+		in.local = health.ReadFile()
+	}
 	return in.reserve(h.Confirms())
 }
 
@@ -100,7 +109,7 @@ func (h *Handle) inspectSentinel(ctx context.Context, addr string) sentinelRepor
 	return sentinelReport{addr, nil, a.leadsTo, parseFields(info.Val(), "\r\n", ":"), master.Val(), replicas.Val(), peers.Val(), peers.Err() != nil}
 }
 
-func (h *Handle) inspectServer(ctx context.Context, addr string) serverReport {
+func (h *Handle) inspectServer(ctx context.Context, addr, prefix string) serverReport {
 	l, err := h.open(ctx, addr, h.server)
 	if err != nil {
 		return serverReport{err: err}
@@ -108,14 +117,22 @@ func (h *Handle) inspectServer(ctx context.Context, addr string) serverReport {
 	defer l.close()
 	text, err := l.Info(ctx).Result()
 	r := serverReport{err: err, info: parseFields(text, "\r\n", ":")}
-	if !h.Confirms() || r.info["role"] != "master" {
+	if !h.Confirms() || err != nil {
 		return r
 	}
-	r.offset = number(r.info["master_repl_offset"])
+	if now := number(r.info["server_time_usec"]); now > 0 {
+		r.ahead = new(time.Until(time.UnixMicro(now)))
+	}
+	facts := redis.NewStringCmd(ctx, "hget", health.Key(prefix), health.FactsField)
+	l.send(ctx, facts)
+	r.facts = health.Parse([]byte(facts.Val()))
+	if r.info["role"] != "master" {
+		return r
+	}
 	after := redis.NewStringCmd(ctx, "info")
 	l.send(ctx, redis.NewIntCmd(ctx, "publish", channel, ""), redis.NewIntCmd(ctx, "wait", r.info["connected_slaves"], catchUpMS), after)
 	if after.Err() == nil {
-		r.info = parseFields(after.Val(), "\r\n", ":")
+		r.offset, r.info = number(r.info["master_repl_offset"]), parseFields(after.Val(), "\r\n", ":")
 	}
 	return r
 }
@@ -132,17 +149,17 @@ func parseFields(text, betweenFields, afterName string) fields {
 }
 
 // troubleOf describes an error in words that follow the name of an instance.
-func troubleOf(err error) string {
+func troubleOf(err error) health.Symptom {
 	word, _, _ := strings.Cut(err.Error(), " ")
 	switch {
 	case word == "WRONGPASS", word == "NOAUTH":
-		return refusesLogin
+		return health.Symptom{Cause: health.Rights, Text: refusesLogin, Advice: "give all servers and Sentinels the same users"}
 	case errors.As(err, new(unknownMasterError)):
-		return "does not know this master"
+		return symptom(health.Other, "does not know this master")
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "does not run"
-	case errors.As(err, new(net.Error)):
-		return "does not answer"
+		return symptom(health.Stopped, "does not run")
+	case errors.As(err, new(net.Error)), errors.Is(err, net.ErrClosed):
+		return symptom(health.Silent, "does not answer")
 	}
-	return "cannot be asked: " + err.Error()
+	return symptom(health.Other, "cannot be asked: "+err.Error())
 }

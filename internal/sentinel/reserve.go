@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/machine/health"
 )
 
 // Reserve says whether a replica could replace the master now.
@@ -17,6 +19,9 @@ type Reserve struct {
 	Confirmed bool       `json:"confirmed"` // replies are confirmed
 	Lacks     []string   `json:"lacks"`     // why it is not whole
 	Instances []Instance `json:"instances"` // the master, the replicas, and the Sentinels of the address
+
+	// Machines has a row for each of three machines with a server and a Sentinel. Other set-ups have none.
+	Machines []health.Machine `json:"machines,omitempty"`
 }
 
 // Instance is a server or a Sentinel.
@@ -24,7 +29,11 @@ type Instance struct {
 	Role    string `json:"role"` // master, replica or sentinel
 	Addr    string `json:"address"`
 	Trouble string `json:"trouble"` // such as "does not answer"; or ""
+
+	symptom health.Symptom
 }
+
+func instance(role, addr string, s health.Symptom) Instance { return Instance{role, addr, s.Text, s} }
 
 func (i Instance) String() string { return strings.TrimSpace(i.Role + " " + i.Addr + " " + i.Trouble) }
 
@@ -61,28 +70,19 @@ func (in inspection) reserve(confirmed bool) *Reserve {
 	}
 	r, master := &Reserve{Confirmed: confirmed, Lacks: []string{}}, chooseMaster(answers, "")
 	if master != "" {
-		r.Instances = append([]Instance{{"master", master, in.masterTrouble(master)}}, in.replicas(master, confirmed)...)
+		r.Instances = append([]Instance{instance("master", master, in.masterTrouble(master, confirmed))}, in.replicas(master, confirmed)...)
 	}
 	for _, s := range in.sentinels {
-		r.Instances = append(r.Instances, Instance{"sentinel", s.addr, s.trouble(master)})
+		r.Instances = append(r.Instances, instance("sentinel", s.addr, s.trouble(master)))
 	}
 	if confirmed {
+		r.Machines = in.machines(r.Instances)
 		r.Lacks = append(r.Lacks, in.lacksOfThree(r)...)
 	} else {
 		r.Lacks = append(r.Lacks, in.lacksOfAny(r)...)
 	}
 	r.Whole = len(r.Lacks) == 0
 	return r
-}
-
-func (in inspection) masterTrouble(addr string) string {
-	switch s := in.servers[addr]; {
-	case s.err != nil:
-		return troubleOf(s.err)
-	case s.info["role"] != "master":
-		return "is a replica"
-	}
-	return ""
 }
 
 // replicas lists those that the master or a Sentinel knows.
@@ -102,52 +102,9 @@ func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
 		if !confirmed && m.err == nil && links[addr] == nil && in.servers[addr].info["master_link_status"] == "up" {
 			continue // the master lists it under a host name
 		}
-		all = append(all, Instance{"replica", addr, replicaTrouble(in.servers[addr], m, links[addr], confirmed)})
+		all = append(all, instance("replica", addr, replicaTrouble(in.servers[addr], m, links[addr], confirmed)))
 	}
 	return all
-}
-
-// maxLag is in seconds. A replica reports to its master once a second.
-const maxLag = 10
-
-// replicaTrouble judges a replica by its own report, which may be nil, and by its link to the master.
-func replicaTrouble(own, master *serverReport, link fields, confirmed bool) string {
-	switch {
-	case own != nil && own.err != nil:
-		return troubleOf(own.err)
-	case link == nil:
-		return "does not follow the master"
-	case link["state"] != "online":
-		return "is copying the data"
-	case number(link["offset"]) < master.offset, number(link["lag"]) > maxLag:
-		return "is behind"
-	case own == nil && confirmed:
-		return "is not known to the Sentinels yet"
-	case own == nil:
-		return ""
-	}
-	priority, limit := own.info["slave_priority"], number(own.info["maxmemory"])
-	switch {
-	case limit > 0 && limit < min(number(master.info["used_memory"]), number(master.info["maxmemory"])):
-		return "would be full as the master: its maxmemory is lower"
-	case priority == "0":
-		return "may not become the master yet (replica-priority is 0)"
-	case priority != "100" && confirmed: // Sentinel compares priorities before offsets
-		return "has replica-priority " + priority + " instead of 100"
-	}
-	return ""
-}
-
-func (s sentinelReport) trouble(master string) string {
-	switch {
-	case s.err != nil:
-		return troubleOf(s.err)
-	case s.info["sentinel_tilt"] == "1":
-		return "rests for 30 s after a pause of its machine (TILT)"
-	case s.leadsTo != master:
-		return "names the master " + s.leadsTo
-	}
-	return ""
 }
 
 // reachable counts the instances that a Sentinel can use.
@@ -163,8 +120,10 @@ func reachable(instances []fields) (n int) {
 // lacksOfThree names what three machines lack. What the Sentinels think of others is left out
 // while an instance has trouble, since it would only repeat that.
 func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
+	lacks = r.LacksOfMachines()
+	isExplained := lacks != nil
 	for _, i := range r.Instances {
-		if i.Trouble != "" {
+		if i.Trouble != "" && !(isExplained && r.hasMachineFor(i)) {
 			lacks = append(lacks, i.String())
 		}
 	}
@@ -194,7 +153,7 @@ func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
 		}
 		addrByID[id] = s.addr
 		if trouble != "" {
-			lacks = append(lacks, Instance{"sentinel", s.addr, trouble}.String())
+			lacks = append(lacks, "sentinel "+s.addr+" "+trouble)
 		}
 	}
 	return lacks
@@ -204,6 +163,9 @@ func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
 func (in inspection) lacksOfAny(r *Reserve) (lacks []string) {
 	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 && !isReply(in.servers[r.Instances[0].Addr].err) { // its user may lack INFO
 		lacks = append(lacks, "no replica could replace the master")
+	}
+	if len(r.Instances) > 0 && r.Instances[0].Role == "master" && r.Instances[0].symptom.IsDown() {
+		lacks = append(lacks, r.Instances[0].String())
 	}
 	hasQuorum := func(s sentinelReport) bool {
 		majority := (len(s.peers)+1)/2 + 1

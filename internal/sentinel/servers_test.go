@@ -48,7 +48,7 @@ func start(t *testing.T, name string) *servers {
 	}
 	g := testkit.Must(process.Open(process.Options{Name: "kelpie-sentinels"}))
 	t.Cleanup(func() { testkit.Check(t, g.Close()) })
-	all, err := redisserver.StartSentinel(t.Context(), g, redisserver.Options{Name: name, NoAOF: true})
+	all, err := redisserver.StartSentinel(t.Context(), g, redisserver.Options{Name: name, NoAOF: name == plain})
 	testkit.Check(t, err)
 	t.Cleanup(func() { _ = all.Close() })
 	s := &servers{Sentinel: all, t: t, master: testkit.Must(all.Master(t.Context()))}
@@ -215,7 +215,7 @@ func TestOtherClientsHaveNoHandle(t *testing.T) {
 	t.Parallel()
 	rdb := testkit.Must(queue.Connect("redis://127.0.0.1:1"))
 	defer rdb.Close()
-	if h := sentinel.HandleOf(rdb); h != nil || h.Confirms() || h.Master() != "" || h.Inspect(t.Context()) != nil {
+	if h := sentinel.HandleOf(rdb); h != nil || h.Confirms() || h.Master() != "" || h.Inspect(t.Context(), "kelpie") != nil {
 		t.Errorf("a plain client has the handle %v", h)
 	}
 }

@@ -86,6 +86,16 @@ var rights = []right{
 	{"exec", nil},
 }
 
+// Probes returns a call of each command that nodes need where replies are confirmed, for ACL DRYRUN.
+func Probes(prefix string) [][]any {
+	keys := Keys{prefix}
+	all := [][]any{{"publish", "kelpie", ""}, {"wait", 0, 1}}
+	for _, r := range rights {
+		all = append(all, r.words(keys.Shared("format"), keys.Of(DefaultQueue, "absent")))
+	}
+	return all
+}
+
 // OptionalCommand measures queues. A node can work without it. It is in ACL SETUSER syntax.
 const OptionalCommand = "memory|usage"
 

@@ -79,7 +79,7 @@ var (
 	internal       = problemType{500, "internal", "Internal error", `Run "kelpie doctor", and read the log of the node.`}
 	redisRefused   = problemType{500, "redis-refused", "Redis refused the node", `The Redis user of the node lacks a right. "kelpie doctor" prints the command that grants it.`}
 	unavailable    = problemType{503, "unavailable", "Redis is not available", `Repeat the call in a few seconds. If the problem stays, run "kelpie doctor".`}
-	redisFull      = problemType{503, "redis-full", "Redis is out of memory", "Repeat the call when jobs have ended. Or remove jobs, or raise maxmemory."}
+	redisFull      = problemType{503, "redis-full", "Redis is out of memory", "Repeat the call when jobs have ended. Or remove jobs, or raise maxmemory. On three machines, nearly full disks cause this too."}
 	draining       = problemType{503, "draining", "The node drains", "Send new requests to another node."}
 	interrupted    = problemType{503, "interrupted", "The request was interrupted", "Send the whole request again."}
 	outcomeUnknown = problemType{504, "outcome-unknown", "The outcome is unknown", "Redis may have applied the call. Repeat it with the same id or Idempotency-Key."}

@@ -5,42 +5,44 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// Boot starts Redis and the Sentinel, or lets them go on if they are frozen.
+// Boot starts the units, or lets them go on if they are frozen.
 func (m *Machine) Boot(ctx context.Context) (err error) {
-	for _, p := range []*process.Service{m.Redis, m.Sentinel} {
-		p.Resume()
-		if !p.Running() {
-			err = errors.Join(err, p.Start(ctx))
+	for _, unit := range m.units() {
+		unit.Resume()
+		if !unit.Running() {
+			err = errors.Join(err, unit.Start(ctx))
 		}
 	}
 	return err
 }
 
-// Kill is kill -9 of Redis and the Sentinel.
-func (m *Machine) Kill() {
-	m.Redis.Kill()
-	m.Sentinel.Kill()
+// Kill is a loss of power: all units end at once, and /run is lost.
+func (m *Machine) Kill() error {
+	m.Freeze()
+	for _, unit := range m.units() {
+		unit.Kill()
+	}
+	return errors.Join(os.RemoveAll(m.runDir()), os.Mkdir(m.runDir(), 0o700))
 }
 
-// Freeze is SIGSTOP of both.
+// Freeze is SIGSTOP of all units.
 func (m *Machine) Freeze() {
-	m.Redis.Pause()
-	m.Sentinel.Pause()
+	for _, unit := range m.units() {
+		unit.Pause()
+	}
 }
 
 // Wipe deletes the data of a killed machine. With all, it also deletes the role of its Redis and
 // the state of its Sentinel.
 func (m *Machine) Wipe(all bool) error {
-	data := filepath.Join(m.root, "var/lib/kelpie-redis")
+	data := m.dataDir()
 	if !all {
 		return os.RemoveAll(filepath.Join(data, "appendonlydir"))
 	}
@@ -61,7 +63,7 @@ var localPort = regexp.MustCompile(`laddr=\S+:(\d+)`)
 
 // Lag makes a replica miss what its master sends. All other connections go on.
 func (m *Machine) Lag(ctx context.Context) error {
-	link, err := m.do(ctx, "6379", "client", "list", "type", "master")
+	link, err := m.do(ctx, "6379", "client", "list", "type", "master").Text()
 	port := localPort.FindStringSubmatch(link)
 	if port == nil {
 		return errors.Join(err, fmt.Errorf("%s has no link to a master", m.Name))
@@ -74,14 +76,49 @@ func (m *Machine) Mend(ctx context.Context) error { return m.iptables(ctx, "--fl
 
 // Failover asks the Sentinel of this machine to replace the master.
 func (m *Machine) Failover(ctx context.Context) error {
-	_, err := m.do(ctx, "26379", "sentinel", "failover", masterName)
-	return err
+	return m.do(ctx, "26379", "sentinel", "failover", masterName).Err()
 }
 
-func (m *Machine) do(ctx context.Context, port string, command ...any) (string, error) {
+// Do sends a command to this machine's Redis.
+func (m *Machine) Do(ctx context.Context, command ...any) error {
+	return m.do(ctx, "6379", command...).Err()
+}
+
+// Setting returns a setting of its Redis.
+func (m *Machine) Setting(ctx context.Context, name string) (string, error) {
+	pair, err := m.do(ctx, "6379", "config", "get", name).StringSlice()
+	if len(pair) != 2 {
+		return "", errors.Join(err, fmt.Errorf("%s has no setting %s", m.Name, name))
+	}
+	return pair[1], nil
+}
+
+// Configure changes a setting for good.
+func (m *Machine) Configure(ctx context.Context, name, value string) error {
+	return errors.Join(m.Do(ctx, "config", "set", name, value), m.Do(ctx, "config", "rewrite"))
+}
+
+// Runs reports that its Redis and its Sentinel answer.
+func (m *Machine) Runs(ctx context.Context) bool {
+	return errors.Join(m.Do(ctx, "ping"), m.do(ctx, "26379", "ping").Err()) == nil
+}
+
+// Rewrites reports that its Redis rewrites its file.
+func (m *Machine) Rewrites(ctx context.Context) bool {
+	info, _ := m.do(ctx, "6379", "info", "persistence").Text()
+	return strings.Contains(info, "aof_rewrite_in_progress:1")
+}
+
+// Follows reports that its Redis is a replica with a link to its master.
+func (m *Machine) Follows(ctx context.Context) bool {
+	info, _ := m.do(ctx, "6379", "info", "replication").Text()
+	return strings.Contains(info, "master_link_status:up")
+}
+
+func (m *Machine) do(ctx context.Context, port string, command ...any) *redis.Cmd {
 	rdb := redis.NewClient(&redis.Options{Addr: m.IP + ":" + port, Username: "admin", Password: m.password, Protocol: 2, MaxRetries: -1})
 	defer rdb.Close()
-	return rdb.Do(ctx, command...).Text()
+	return rdb.Do(ctx, command...)
 }
 
 func (m *Machine) drop(ctx context.Context, chain string, match ...string) error {
@@ -91,8 +128,5 @@ func (m *Machine) drop(ctx context.Context, chain string, match ...string) error
 // iptables changes only the firewall of this machine's namespace.
 func (m *Machine) iptables(ctx context.Context, args ...string) error {
 	program, args := m.Enter("iptables", append([]string{"--wait"}, args...))
-	if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %s: %w: %s", program, args, err, out)
-	}
-	return nil
+	return command(ctx, program, args...)
 }

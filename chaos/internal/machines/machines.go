@@ -1,5 +1,5 @@
-// Package machines runs Redis and a Sentinel on each of three machines, with the script and the
-// settings that deploy/install uses. A machine is a network namespace, so this needs Linux and root.
+// Package machines runs Redis, a Sentinel and a keeper on each of three machines, as the units of
+// the package do. A machine is a network namespace, so this needs Linux and root.
 package machines
 
 import (
@@ -30,12 +30,21 @@ type Host struct {
 	Enter    func(program string, args []string) (string, []string) // makes a command run there
 }
 
-// Machine is a host with its Redis and its Sentinel.
+// Machine is a host with its Redis, its Sentinel and its keeper.
 type Machine struct {
 	Host
-	Redis, Sentinel *process.Service
+	Redis, Sentinel, Keeper *process.Service
 
-	root, password string
+	root, password, url  string
+	kelpie, prefix, shim string
+}
+
+// Options of three machines.
+type Options struct {
+	Kelpie string      // path of the binary under test
+	Prefix string      // of the nodes
+	Sick   bool        // faults can make disks and clocks sick
+	Failed func(error) // gets the error of a unit that ends by itself
 }
 
 // Three are the machines of a run.
@@ -44,12 +53,12 @@ type Three struct {
 	URL string // for nodes and producers
 	Dir string // of all their files
 
-	rdb *redis.Client
+	rdb    *redis.Client
+	prefix string
 }
 
-// Start starts all servers, and waits until the reserve is whole. failed gets the error of a
-// process that ends by itself. The group ends the processes.
-func Start(ctx context.Context, g *process.Group, hosts []Host, failed func(error)) (*Three, error) {
+// Start starts all servers, and waits until the reserve is whole. The group ends the processes.
+func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *Three, err error) {
 	if len(hosts) < sentinel.Machines {
 		return nil, errors.New("three machines need at least three nodes")
 	}
@@ -58,13 +67,23 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, failed func(erro
 			return nil, fmt.Errorf("three machines need the program %s", program)
 		}
 	}
-	t, password := &Three{Dir: filepath.Join(g.Dir(), "machines")}, rand.Text()
+	t, password, shim := &Three{Dir: filepath.Join(g.Dir(), "machines"), prefix: o.Prefix}, rand.Text(), ""
+	if o.Sick {
+		if shim, err = buildShim(ctx, t.Dir); err != nil {
+			return nil, err
+		}
+	}
 	var ips []string
 	for _, h := range hosts[:sentinel.Machines] {
-		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password}
-		m.Redis = process.NewService("redis-"+h.Name, g, func() process.Command { return m.script("server") }, failed)
-		m.Sentinel = process.NewService("sentinel-"+h.Name, g, func() process.Command { return m.script("sentinel") }, failed)
-		t.All, ips = append(t.All, m), append(ips, h.IP)
+		ips = append(ips, h.IP)
+	}
+	t.URL = fmt.Sprintf("redis+sentinel://admin:%s@%s/%s?sentinel_username=reader&sentinel_password=%[1]s", password, strings.Join(ips, ","), masterName)
+	for _, h := range hosts[:sentinel.Machines] {
+		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password, url: t.URL, kelpie: o.Kelpie, prefix: o.Prefix, shim: shim}
+		m.Redis = m.unit(g, "redis", UnitRedis, o.Failed)
+		m.Sentinel = m.unit(g, "sentinel", UnitSentinel, o.Failed)
+		m.Keeper = m.unit(g, "keeper", UnitKeeper, o.Failed)
+		t.All = append(t.All, m)
 	}
 	for _, m := range t.All {
 		if err := m.install(ctx, g, ips); err != nil {
@@ -76,8 +95,6 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, failed func(erro
 			return nil, err
 		}
 	}
-	t.URL = fmt.Sprintf("redis+sentinel://admin:%s@%s/%s?sentinel_username=reader&sentinel_password=%[1]s", password, strings.Join(ips, ","), masterName)
-	var err error
 	if t.rdb, err = queue.Connect(t.URL); err != nil {
 		return nil, err
 	}
@@ -90,10 +107,21 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, failed func(erro
 // Close kills all servers.
 func (t *Three) Close() error {
 	for _, m := range t.All {
-		m.Redis.Close()
-		m.Sentinel.Close()
+		for _, unit := range m.units() {
+			unit.Close()
+		}
 	}
 	return t.rdb.Close()
+}
+
+// Client returns a client of a namespace. The caller closes it.
+func (t *Three) Client(prefix string) (*queue.Client, error) {
+	return queue.New(t.rdb, queue.Options{Prefix: prefix})
+}
+
+// Reserve inspects the machines from outside.
+func (t *Three) Reserve(ctx context.Context) *sentinel.Reserve {
+	return sentinel.HandleOf(t.rdb).Inspect(ctx, t.prefix)
 }
 
 // wholeWithin outlasts the 30 s for which a Sentinel rests after a freeze.
@@ -102,7 +130,7 @@ const wholeWithin = time.Minute
 // WaitWhole waits until the reserve is whole, and returns the machines by their roles.
 func (t *Three) WaitWhole(ctx context.Context) (master *Machine, replicas []*Machine, _ error) {
 	for end := time.Now().Add(wholeWithin); ; {
-		r := sentinel.HandleOf(t.rdb).Inspect(ctx)
+		r := t.Reserve(ctx)
 		if r.Whole {
 			for _, m := range t.All {
 				if r.Instances[0].Addr == m.IP+":6379" {
@@ -119,35 +147,33 @@ func (t *Three) WaitWhole(ctx context.Context) (master *Machine, replicas []*Mac
 	}
 }
 
-// install writes what deploy/install would. The first address is that of the first master.
+func (m *Machine) dataDir() string { return filepath.Join(m.root, "var/lib/kelpie-redis") }
+func (m *Machine) runDir() string  { return filepath.Join(m.root, "run/kelpie-redis") }
+
+// install writes what deploy/install would. The first address is that of the first master. The
+// nodes of a run log in as admin, but the keeper finds their prefix in the rights of the user kelpie.
 func (m *Machine) install(ctx context.Context, g *process.Group, ips []string) error {
 	etc := filepath.Join(m.root, "etc/kelpie-redis")
 	users, err := machine.Files.ReadFile("sentinel.acl")
-	if err := errors.Join(err, os.CopyFS(m.root, machine.Files), os.MkdirAll(etc, 0o700)); err != nil {
+	if err := errors.Join(err, os.MkdirAll(etc, 0o700), os.MkdirAll(m.runDir(), 0o700)); err != nil {
 		return err
 	}
 	for name, text := range map[string]string{
-		"address": m.IP, "machines": strings.Join(ips, "\n"), "admin.password": m.password,
-		"users.acl":    "user default off ~* &* +@all\nuser admin on >" + m.password + " ~* &* +@all",
+		"address": m.IP, "machines": strings.Join(ips, "\n"), "admin.password": m.password, "../hostname": m.Name,
+		"users.acl":    fmt.Sprintf("user default off ~* &* +@all\nuser admin on >%s ~* &* +@all\nuser kelpie on >%[1]s ~%s:* &kelpie +@all", m.password, m.prefix),
 		"sentinel.acl": strings.NewReplacer("ANOTHER-PASSWORD", m.password, "SENTINEL-PASSWORD", m.password).Replace(string(users)),
 	} {
 		if err := os.WriteFile(filepath.Join(etc, name), []byte(text+"\n"), 0o600); err != nil {
 			return err
 		}
 	}
-	child, err := g.Start(m.script("init", ips[0]))
-	if err != nil {
-		return err
+	if m.shim != "" {
+		if err := m.prepareSickness(ctx, g); err != nil {
+			return err
+		}
 	}
-	defer context.AfterFunc(ctx, child.Kill)()
-	if err := child.Err(); err != nil {
-		return fmt.Errorf("kelpie-redis init, which needs Redis 7 or later: %w: %s", err, child.LogTail(5))
+	if err := m.Script(ctx, "init", ips[0]); err != nil {
+		return fmt.Errorf("three machines need Redis 7 or later: %w", err)
 	}
 	return nil
-}
-
-func (m *Machine) script(args ...string) process.Command {
-	c := process.Command{Name: "redis-" + m.Name, Env: []string{"MACHINE_ROOT=" + m.root}}
-	c.Program, c.Args = m.Enter("/bin/sh", append([]string{filepath.Join(m.root, "kelpie-redis")}, args...))
-	return c
 }

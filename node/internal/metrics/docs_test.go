@@ -30,6 +30,7 @@ var metricSections = []struct{ title, names, intro string }{
 		"While the database is away, the gauges keep their last values."},
 	{"The node and Redis", "build|doubt|draining|exchange|redis|sessions",
 		"The gauges of memory and lost data are the same on all nodes, and absent while Redis does not answer."},
+	{"Three machines", "machine", "These are what [`kelpie machines`](sick-machines.md) shows. All nodes have the same, so use the maximum."},
 	{"The sweeper and schedules", "lock|schedule|sweeper|tenures",
 		"The counters cover only the time when this node was the sweeper, so add up those of all nodes."},
 	{"Gossip", "gossip", "These show how well this node [reaches the others](gossip.md)."},

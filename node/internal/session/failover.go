@@ -46,5 +46,5 @@ func (s *Session) longOutage(now time.Time) error {
 	if !st.Sentinel.Confirms() || min(s.lease.silentFor(now), now.Sub(s.born)) < st.Patience || s.redisUp(now) {
 		return nil
 	}
-	return store.NotSent(errors.New("this node finds no master with a replica; kelpie doctor says which machines are down"))
+	return store.NotSent(errors.New("this node finds no master with a replica; kelpie machines says which machine is down or slow"))
 }

@@ -49,15 +49,32 @@ The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A probl
 rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
 read everything. On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
 jobs_per_minute, percent, hot, advice}. away_queues names the queues that cannot be read. Behind
-Sentinels it has reserve: {whole, confirmed, lacks, instances: {role, address, trouble}}.`,
+Sentinels it has reserve: {whole, confirmed, lacks, instances: {role, address, trouble}}. On three
+machines that also has the machines of "kelpie machines".`,
 		Example: "  kelpie top\n  kelpie top --json | jq -r '.problems[].title'",
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    f.Run(connect.Read, nil, f.show),
 	}
+	cmd.RunE = f.blameMachines(cmd.RunE)
 	f.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.once, "once", false, "print once, also in a terminal")
 	cli.JSONFlag(cmd, &f.json, "one JSON object")
 	return cmd
+}
+
+// blameMachines names the trouble of the three machines if Redis cannot be read.
+func (f *topFlags) blameMachines(run cli.RunFunc) cli.RunFunc {
+	return func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context() // that of run has ended when it returns
+		err := run(cmd, args)
+		if cli.CodeOf(err) != cli.ExitUnreachable || !sentinel.HandleOf(f.RDB).Confirms() {
+			return err
+		}
+		if r := sentinel.HandleOf(f.RDB).Inspect(ctx, f.Prefix); r.LacksOfMachines() != nil {
+			return cli.MarkInterrupted(ctx, cli.Errorf(cli.ExitUnreachable, overview.AdviceReserve(r), "Redis is not reachable. %s", overview.DescribeLacks(r)))
+		}
+		return err
+	}
 }
 
 type topJSON struct {
@@ -143,7 +160,9 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 		}
 	}
 	lines = append(append(lines, ""), wrap("Nodes:", nodes, width)...)
-	if s.Reserve != nil {
+	if s.Reserve != nil && s.Reserve.Machines != nil {
+		lines = append(lines, wrap("Redis:", overview.DescribeMachines(s.Reserve.Machines), width)...)
+	} else if s.Reserve != nil {
 		lines = append(lines, wrap("Redis:", s.Reserve.Summary(), width)...)
 	}
 	if s.Masters != nil {

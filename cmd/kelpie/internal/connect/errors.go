@@ -15,6 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -23,7 +25,7 @@ import (
 // NothingWritten begins a hint. A command that works in steps removes it after its first step.
 const NothingWritten = "nothing was written; "
 
-const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; the line reserve of "kelpie doctor" says which are missing`
+const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; "kelpie machines" says which are missing or slow`
 
 // Explain turns a server-wide Redis error into one sentence with the address and a hint. It
 // returns other errors unchanged.
@@ -55,6 +57,8 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitFailed, NothingWritten+sentinelsHint, "Redis behind the Sentinels %s takes no writes: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrReadOnly):
 		return cli.Errorf(cli.ExitFailed, NothingWritten+readOnlyHint(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
+	case errors.Is(err, queue.ErrFull) && s.isBraking():
+		return cli.Errorf(cli.ExitFailed, NothingWritten+overview.AdviceBrake, "%s", overview.Braking)
 	case errors.Is(err, queue.ErrFull):
 		return cli.Errorf(cli.ExitFailed, NothingWritten+"raise maxmemory, wait until the nodes have run more jobs, or remove jobs",
 			"Redis at %s is out of memory: %s", at, RedisMessage(err))
@@ -68,6 +72,15 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}
 	return err
+}
+
+// isBraking reports that a keeper has made Redis refuse new jobs.
+func (s *Connection) isBraking() bool {
+	if !sentinel.HandleOf(s.RDB).Confirms() {
+		return false
+	}
+	info, _ := store.New(s.RDB, s.Prefix).Info(context.Background()) // without it, the usual message follows
+	return store.ServerOf(info).MaxBytes == health.Brake
 }
 
 // queueFull names the queue, but not the job: the refused jobs of a file then share one line.

@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -154,6 +156,9 @@ func (d *doctor) checkMemory(ctx context.Context) []finding {
 func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (all []finding) {
 	if s.Embedded() {
 		return nil
+	}
+	if s.MaxBytes == health.Brake {
+		return []finding{bad(cli.ExitFailed, overview.AdviceBrake, overview.Braking)}
 	}
 	const noeviction = overview.AdviceNoEviction
 	used, most, of := infoNumber(info["used_memory"]), s.MaxBytes, "maxmemory"
@@ -320,11 +325,8 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if fork := time.Duration(infoNumber(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
-	if !d.redisIsHere() {
+	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil { // the keepers check all three
 		return all
-	}
-	if pages, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled"); err == nil && strings.Contains(string(pages), "[always]") {
-		all = append(all, warn("echo madvise > /sys/kernel/mm/transparent_hugepage/enabled, at each boot", "transparent huge pages are on: Redis stalls and grows while it saves"))
 	}
 	if mode, err := os.ReadFile("/proc/sys/vm/overcommit_memory"); err == nil && strings.TrimSpace(string(mode)) != "1" {
 		all = append(all, warn("sysctl vm.overcommit_memory=1, and the same in /etc/sysctl.d", "vm.overcommit_memory is %s: Redis may fail to save when memory is short", strings.TrimSpace(string(mode))))

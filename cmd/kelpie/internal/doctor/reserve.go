@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 // checkReserve asks all Sentinels, and logs in to each server. It needs no master.
 func (d *doctor) checkReserve(ctx context.Context) []finding {
-	r := sentinel.HandleOf(d.RDB).Inspect(ctx)
+	r := sentinel.HandleOf(d.RDB).Inspect(ctx, d.Prefix)
 	if r == nil {
 		return nil
 	}
@@ -22,6 +23,16 @@ func judgeReserve(r *sentinel.Reserve) []finding {
 	all := []finding{fine("whole: %s", r.Summary())}
 	if !r.Whole {
 		all[0] = warn(overview.AdviceReserve(r), "not whole: %s", strings.Join(r.Lacks, "; "))
+	}
+	for _, m := range r.Machines {
+		for _, t := range m.Troubles {
+			if t.Level != health.Blocks {
+				all = append(all, of("machines", warn(t.Remedy(), "%s", m.Describe(t)))...)
+			}
+		}
+	}
+	if r.Machines != nil {
+		return append(all, of("servers", fine("%s", overview.DescribeMachines(r.Machines)))...)
 	}
 	var healthy []string
 	for _, i := range r.Instances {

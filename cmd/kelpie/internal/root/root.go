@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/flowcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/access"
@@ -63,7 +64,7 @@ func New() *cobra.Command {
 	})
 	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), flowcmd.New(),
 		outboxcmd.New(), clusterctl.NewAudit())
-	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
+	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), machinecmd.New(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
 		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())

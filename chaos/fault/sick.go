@@ -1,0 +1,305 @@
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+// sickKinds make one of three machines sick, and check what Kelpie does and says about it. They last
+// until that is shown.
+var sickKinds = []Kind{
+	sickKind("machine-stop", "Redis gets SIGTERM, and its unit starts it again", (*machineFault).stopRedis),
+	sickKind("machine-slow-disk", "each sync of a machine takes Delay", (*machineFault).slowDisk),
+	sickKind("machine-starve", "Redis runs only 10 ms of each 400", (*machineFault).starve),
+	sickKind("machine-lossy", "a machine loses a fifth of its packets, and the operator follows the advice", (*machineFault).losePackets),
+	sickKind("machine-crashes", "Redis is killed again and again", (*machineFault).crashes),
+	sickKind("machine-disk-full", "a disk has no room left", (*machineFault).diskFull),
+	sickKind("machine-read-only", "a disk becomes read-only", (*machineFault).readOnly),
+	sickKind("machine-no-file", "a Redis copies the data, but cannot write its file of them", (*machineFault).noFile),
+	sickKind("machine-clock", "the clock of a machine jumps by a minute, back or ahead", (*machineFault).shiftClock),
+	sickKind("machine-blind", "the clock of a replica's Sentinel is set back by an hour, and then the master loses its power", (*machineFault).blind),
+	sickKind("machine-full-failover", "a master above maxmemory stands still until it is replaced", (*machineFault).fullFailover),
+	sickKind("machine-rights", "the user of the nodes loses a right on one server, and the operator follows the advice", (*machineFault).loseRight),
+}
+
+func sickKind(name, says string, inject func(*machineFault, context.Context) error) Kind {
+	k := machineKind(name, says, func(f *machineFault, ctx context.Context) error {
+		f.onHeal(f.getWell)
+		return inject(f, ctx)
+	})
+	k.Needs = append(k.Needs, machines.NeedsSick)
+	return k
+}
+
+// getWell ends the sickness, and waits until the keepers have noticed that.
+func (f *machineFault) getWell(ctx context.Context) error {
+	err := f.repair(ctx)
+	poll(ctx, healedWithin, func() bool { return !f.statusHas(ctx, health.Problem) })
+	return err
+}
+
+// statusHas reports that "kelpie machines" on the target shows a trouble of this level, or fails.
+func (f *machineFault) statusHas(ctx context.Context, level health.Level) bool {
+	_ = history.Sleep(ctx, time.Second/2)
+	rows, err := f.target.Status(ctx)
+	return err != nil || slices.ContainsFunc(rows, func(m health.Machine) bool {
+		return slices.ContainsFunc(m.Troubles, func(t health.Trouble) bool { return t.Level == level })
+	})
+}
+
+// The promises about a sick machine.
+const (
+	namedWithin     = time.Minute
+	healedWithin    = 30 * time.Second
+	afterPowerCutIn = 90 * time.Second
+)
+
+// wrong records a broken promise.
+func (f *machineFault) wrong(format string, args ...any) {
+	f.record(history.FaultEvent{Phase: machines.Wrong, Target: f.target.Name, Note: fmt.Sprintf(format, args...)})
+}
+
+// fallsSick records the hit, and starts the clock of the promises.
+func (f *machineFault) fallsSick() {
+	f.hitRedis()
+	f.since = time.Now()
+}
+
+// until waits for a promise, and notes how long it took.
+func (f *machineFault) until(ctx context.Context, what string, within time.Duration, holds func() bool) bool {
+	switch ok := poll(ctx, within-time.Since(f.since), holds); {
+	case ok && time.Since(f.since) <= within:
+		f.note("%s after %.1f s", what, time.Since(f.since).Seconds())
+		return true
+	case ctx.Err() == nil:
+		f.wrong("not within %v: %s", within, what)
+	}
+	return false
+}
+
+// worksWithout waits until another machine than the target confirms calls.
+func (f *machineFault) worksWithout(ctx context.Context) {
+	f.until(ctx, "another master confirms calls", healedWithin, func() bool {
+		master := f.w.Machines.Serving(ctx)
+		return master != nil && master != f.target
+	})
+}
+
+// passing are the troubles of a healthy machine during a failover, or when the host of the run stalls.
+var passing = []health.Cause{health.Starting, health.Behind, health.Tilt, health.Silent, health.Other}
+
+// names waits until "kelpie machines" gives the target one of these causes, and the others none.
+func (f *machineFault) names(ctx context.Context, causes ...health.Cause) (found health.Trouble) {
+	observer := f.w.Machines.All[(slices.Index(f.w.Machines.All, f.target)+1)%len(f.w.Machines.All)]
+	var said []string
+	named := f.until(ctx, fmt.Sprint("the status names ", causes[0]), namedWithin, func() bool {
+		_ = history.Sleep(ctx, time.Second/2)
+		rows, _ := observer.Status(ctx) // without rows it asks again
+		found, said = health.Trouble{}, nil
+		blamesOthers := false
+		for _, m := range rows {
+			for _, t := range m.Troubles {
+				said = append(said, m.Describe(t))
+				switch {
+				case m.Address == f.target.IP:
+					if slices.Contains(causes, t.Cause) && found.Cause == "" {
+						found = t
+					}
+				case t.Level != health.Warning:
+					blamesOthers = true
+					if !slices.Contains(passing, t.Cause) {
+						f.wrong("the status blames a healthy machine: %s", m.Describe(t))
+					}
+				}
+			}
+		}
+		return found.Cause != "" && !blamesOthers
+	})
+	if !named {
+		f.note("the status said %q", said)
+	}
+	return found
+}
+
+// treats checks both promises side by side, and that a sick replica costs no failover.
+func (f *machineFault) treats(ctx context.Context, causes ...health.Cause) {
+	pid := f.master.PID(machines.UnitRedis)
+	var checks sync.WaitGroup
+	checks.Go(func() { f.worksWithout(ctx) })
+	f.names(ctx, causes...)
+	checks.Wait()
+	if f.target != f.master && f.master.PID(machines.UnitRedis) != pid {
+		f.wrong("the Redis of the healthy master %s has ended", f.master.Name)
+	}
+}
+
+// inBackground runs do until stop cancels its context. stop waits for it.
+func inBackground(ctx context.Context, do func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		do(ctx)
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// follow runs the command of an advice.
+func (f *machineFault) follow(ctx context.Context, advice health.Trouble) {
+	if advice.Cause == "" { // names has said so
+		return
+	}
+	if err := f.w.Machines.Follow(ctx, advice); err != nil {
+		f.wrong("the advice has failed: %v", err)
+	}
+	f.since = time.Now()
+}
+
+func (f *machineFault) becomesWhole(ctx context.Context, within time.Duration) {
+	f.until(ctx, "the reserve is whole", within, func() bool { return f.w.Machines.Reserve(ctx).Whole && !f.statusHas(ctx, health.Blocks) })
+}
+
+// retry repeats a step that meets a write by chance.
+func retry(ctx context.Context, step func() error) (err error) {
+	poll(ctx, 5*time.Second, func() bool { err = step(); return err == nil })
+	return err
+}
+
+func (f *machineFault) stopRedis(ctx context.Context) error {
+	f.fallsSick()
+	f.target.Signal(machines.UnitRedis, syscall.SIGTERM)
+	f.worksWithout(ctx)
+	return nil
+}
+
+func (f *machineFault) slowDisk(ctx context.Context) error {
+	f.fallsSick()
+	defer f.treats(ctx, health.SlowDisk)
+	return f.target.SlowDisk(f.fault.Delay)
+}
+
+func (f *machineFault) starve(ctx context.Context) error {
+	f.fallsSick()
+	defer inBackground(ctx, func(ctx context.Context) {
+		for history.Sleep(ctx, 10*time.Millisecond) == nil {
+			f.target.Signal(machines.UnitRedis, syscall.SIGSTOP)
+			_ = history.Sleep(ctx, 390*time.Millisecond)
+			f.target.Signal(machines.UnitRedis, syscall.SIGCONT)
+		}
+	})()
+	f.treats(ctx, health.Starved)
+	return nil
+}
+
+func (f *machineFault) losePackets(ctx context.Context) error {
+	f.hitNode(f.target, "")
+	f.since = time.Now()
+	if err := f.target.LosePackets(ctx); err != nil {
+		return err
+	}
+	var advice health.Trouble
+	for range 5 { // it advises no restart while a replica seems to be away
+		advice = f.names(ctx, health.SlowNetwork)
+		if advice.Cause == "" || advice.Command != "ip -s link" || f.w.Machines.Serving(ctx) != f.target {
+			break
+		}
+	}
+	f.follow(ctx, advice)
+	f.worksWithout(ctx)
+	return nil
+}
+
+func (f *machineFault) crashes(ctx context.Context) error {
+	f.fallsSick()
+	defer inBackground(ctx, func(ctx context.Context) {
+		for ok := true; ok; ok = history.Sleep(ctx, 4*time.Second) == nil {
+			f.target.Signal(machines.UnitRedis, syscall.SIGKILL)
+		}
+	})()
+	f.treats(ctx, health.Crashes)
+	return nil
+}
+
+func (f *machineFault) diskFull(ctx context.Context) error {
+	f.fallsSick()
+	defer f.treats(ctx, health.DiskShort)
+	defer f.wait(ctx)
+	return retry(ctx, func() error { return f.target.LeaveFree(ctx, 0) })
+}
+
+func (f *machineFault) readOnly(ctx context.Context) error {
+	f.fallsSick()
+	defer f.treats(ctx, health.DiskError)
+	return retry(ctx, func() error { return f.target.ReadOnly(ctx) })
+}
+
+func (f *machineFault) noFile(ctx context.Context) error {
+	f.fallsSick()
+	defer f.treats(ctx, health.CopyFails)
+	defer f.target.Signal(machines.UnitRedis, syscall.SIGTERM) // each start needs a whole copy
+	return f.target.FailRewrites()
+}
+
+// restoreClock spares the 30 s for which a Sentinel rests after its clock has jumped ahead.
+func (f *machineFault) restoreClock(m *machines.Machine) {
+	f.onHeal(func(ctx context.Context) error {
+		defer m.Signal(machines.UnitSentinel, syscall.SIGTERM)
+		return m.ShiftClock(0, machines.UnitRedis, machines.UnitSentinel)
+	})
+}
+
+func (f *machineFault) shiftClock(ctx context.Context) error {
+	f.fallsSick()
+	f.restoreClock(f.target)
+	defer f.names(ctx, health.Clock)
+	defer f.wait(ctx)
+	return f.target.ShiftClock(time.Minute*time.Duration(1-2*f.rand.IntN(2)), machines.UnitRedis, machines.UnitSentinel)
+}
+
+func (f *machineFault) blind(ctx context.Context) error {
+	f.restoreClock(f.replicas[0])
+	err := errors.Join(f.replicas[0].ShiftClock(-time.Hour, machines.UnitSentinel), history.Sleep(ctx, f.fault.For))
+	f.since = time.Now()
+	defer f.worksWithout(ctx)
+	return errors.Join(err, f.powerOff(ctx, f.target))
+}
+
+func (f *machineFault) fullFailover(ctx context.Context) error {
+	limit, err := f.target.Setting(ctx, "maxmemory")
+	if err != nil {
+		return err
+	}
+	f.onHeal(func(ctx context.Context) error {
+		return retry(ctx, func() error { return f.target.Configure(ctx, "maxmemory", limit) })
+	})
+	f.fallsSick()
+	err = f.target.Do(ctx, "config", "set", "maxmemory", 1)
+	f.target.Signal(machines.UnitRedis, syscall.SIGSTOP)
+	f.worksWithout(ctx)
+	f.target.Signal(machines.UnitRedis, syscall.SIGCONT)
+	f.since = time.Now()
+	f.until(ctx, "the former master follows", healedWithin, func() bool { return f.target.Follows(ctx) })
+	return err
+}
+
+func (f *machineFault) loseRight(ctx context.Context) error {
+	f.fallsSick()
+	if err := f.target.Do(ctx, "acl", "setuser", "kelpie", "-hset"); err != nil {
+		return err
+	}
+	f.follow(ctx, f.names(ctx, health.Rights))
+	f.becomesWhole(ctx, healedWithin)
+	return nil
+}

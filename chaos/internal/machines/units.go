@@ -1,0 +1,80 @@
+package machines
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/kelpiehq/kelpie/chaos/process"
+)
+
+// The commands of kelpie-redis that have a unit.
+const (
+	UnitRedis    = "server"
+	UnitSentinel = "sentinel"
+	UnitKeeper   = "keep"
+)
+
+// unitScript does what the units of the package do: it runs a command, tells "after" how that has
+// ended, and starts it again a second later. $1 is kelpie, and $2 the command.
+const unitScript = `while :; do
+	"$1" machines redis "$2" &
+	echo $! >"$MACHINE_ROOT/$2.pid"
+	wait $!
+	export EXIT_STATUS=$? EXIT_CODE=exited
+	[ $EXIT_STATUS -lt 128 ] || EXIT_CODE=killed EXIT_STATUS=$(kill -l $EXIT_STATUS)
+	[ "$2" = sentinel ] || "$1" machines redis after "$2"
+	sleep 1
+done`
+
+func (m *Machine) unit(g *process.Group, name, command string, failed func(error)) *process.Service {
+	return process.NewService(name+"-"+m.Name, g, func() process.Command {
+		c := process.Command{Env: append(m.sickEnv(command), "MACHINE_ROOT="+m.root)}
+		c.Program, c.Args = m.Enter("/bin/sh", []string{"-c", unitScript, "unit", m.kelpie, command})
+		return c
+	}, failed)
+}
+
+func (m *Machine) units() []*process.Service {
+	return []*process.Service{m.Redis, m.Sentinel, m.Keeper}
+}
+
+// PID returns the process id of the last program of a unit, or 0.
+func (m *Machine) PID(unit string) int {
+	text, _ := os.ReadFile(filepath.Join(m.root, unit+".pid"))
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	return pid
+}
+
+// Signal signals the program of a unit. If that ends it, the unit starts it again.
+func (m *Machine) Signal(unit string, s syscall.Signal) {
+	service := map[string]*process.Service{UnitRedis: m.Redis, UnitSentinel: m.Sentinel, UnitKeeper: m.Keeper}[unit]
+	pid := m.PID(unit)
+	if group, err := syscall.Getpgid(pid); pid > 0 && err == nil && group == service.PID() { // else it has ended
+		_ = syscall.Kill(pid, s)
+	}
+}
+
+// run runs a program on the machine, and returns its standard output.
+func (m *Machine) run(ctx context.Context, program string, args ...string) ([]byte, error) {
+	program, args = m.Enter(program, args)
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), "MACHINE_ROOT="+m.root, "KELPIE_CONFIG=off", "KELPIE_REDIS="+m.url)
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%s on %s: %w: %s", args, m.Name, err, exit.Stderr)
+	}
+	return out, err
+}
+
+// Script runs a command of kelpie-redis.
+func (m *Machine) Script(ctx context.Context, args ...string) error {
+	_, err := m.run(ctx, m.kelpie, append([]string{"machines", "redis"}, args...)...)
+	return err
+}

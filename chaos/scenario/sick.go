@@ -1,0 +1,102 @@
+package scenario
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// step is a fault, with about the time until the reserve is whole again.
+type step struct {
+	history.Fault
+	takes time.Duration
+}
+
+func onMaster(kind string, takes time.Duration) step {
+	return step{history.Fault{Kind: "machine-" + kind, Aim: "master"}, takes}
+}
+
+func onReplica(kind string, takes time.Duration) step {
+	return step{history.Fault{Kind: "machine-" + kind, Aim: "replica"}, takes}
+}
+
+func (s step) lasting(d time.Duration) step { s.For = d; return s }
+func (s step) by(d time.Duration) step      { s.Delay = d; return s }
+
+// late lets one replica miss writes before a power cut, and boots the other 16 s late.
+func (s step) late() step {
+	s.Times, s.Delay, s.For, s.takes = 1, 4*sec, 16*sec, s.takes+20*sec
+	return s
+}
+
+var (
+	slowMasters = []step{onMaster("slow-disk", 30*sec).by(150 * ms), onMaster("starve", 32*sec)}
+	sicknesses  = append(slices.Clone(slowMasters),
+		onMaster("slow-disk", 40*sec).by(900*ms), onReplica("slow-disk", 20*sec).by(300*ms), onReplica("starve", 22*sec), onMaster("lossy", 35*sec),
+		onMaster("crashes", 18*sec), onReplica("crashes", 16*sec),
+		onMaster("disk-full", 18*sec).lasting(8*sec), onReplica("disk-full", 14*sec).lasting(8*sec),
+		onMaster("read-only", 14*sec), onReplica("read-only", 10*sec), onReplica("no-file", 12*sec),
+		onReplica("clock", 12*sec).lasting(5*sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
+		onMaster("damage", 15*sec), onReplica("damage", 10*sec),
+		onMaster("power-cut", 20*sec), onMaster("power-cut", 20*sec).late(), onReplica("power-cut", 15*sec),
+		onMaster("power-empty", 20*sec), onMaster("power-nulls", 20*sec), onMaster("power-padded", 15*sec), onReplica("power-nulls", 15*sec),
+		onMaster("power-damage", 20*sec).late(), onReplica("power-damage", 15*sec), onMaster("power-snapshot", 20*sec),
+		step{history.Fault{Kind: "machine-power-gone", Aim: "master", Times: 1, Delay: sec}, 35 * sec},
+		step{history.Fault{Kind: "machine-power-doubt", Aim: "master", Times: 2, Delay: sec / 2}, 25 * sec},
+	)
+	twins = []string{"scripts", "rewrites", "slow-disks", "bursts", "backups", "busy-core", "keeper-kills"}
+)
+
+// sickScenarios have the promises of docs/sick-machines.md. The short ones find planted bugs.
+var sickScenarios = []Scenario{
+	onSickMachines("machine-sickness", "one of three machines after the other falls sick, also in a power cut: nothing confirmed is undone, work goes on by itself, and the status names the cause",
+		shuffled, sicknesses...),
+	onSickMachines("machine-power-cuts", "the master's file is padded, cut and damaged in power cuts, and the best replica boots late: nothing confirmed is undone",
+		inOrder, onMaster("power-padded", 12*sec), onMaster("power-cut", 15*sec).late(), onMaster("power-damage", 15*sec).late()),
+	onSickMachines("machine-slow-masters", "the master's disk is slow, and then its Redis is starved of CPU: it gives way", inOrder, slowMasters...),
+	onSickMachines("machine-repairs", "a Sentinel is blind, a full master is replaced, and a replica cannot write its copy: the keeper stops them",
+		inOrder, onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 28*sec), onReplica("no-file", 10*sec)),
+	onSickMachines("machine-disks", "jobs fill all three disks: a problem comes first, then new jobs are refused, and a purge ends it, also after a power cut",
+		inOrder, onMaster("disks-fill", 100*sec)),
+	masterStops(),
+	onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
+		3*time.Minute, func(p *planner) {
+			for i := 0; p.next(0, sec); i++ {
+				p.addAndWait(onMaster(twins[i%len(twins)], 0).lasting(24 * sec).Fault)
+			}
+		}),
+}
+
+func masterStops() Scenario {
+	s := onSickMachines("machine-stops", "the master's Redis is stopped ten times: work pauses for at most 5 s, with one exception at most",
+		inOrder, slices.Repeat([]step{onMaster("stop", 16*sec)}, 10)...)
+	s.Bars = append(s.Bars, history.Bar{Measure: "slow_master_stops", Most: 1, Why: "the machine that stops hurries the election"})
+	return s
+}
+
+func inOrder(*planner, []step) {}
+
+func shuffled(p *planner, steps []step) {
+	p.rand.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+}
+
+// onSickMachines returns a scenario that lasts as long as its steps take.
+func onSickMachines(name, says string, order func(*planner, []step), steps ...step) Scenario {
+	const warmUp = 3 * sec
+	length := warmUp + lastStart
+	for _, s := range steps {
+		length += s.takes
+	}
+	return onMachines(name, says, length, func(p *planner) {
+		steps := slices.Clone(steps)
+		order(p, steps)
+		p.cursor = warmUp
+		for i, s := range steps {
+			if i == 0 || p.cursor+s.takes <= p.end {
+				p.add(s.Fault)
+				p.cursor += s.takes
+			}
+		}
+	})
+}

@@ -1,0 +1,39 @@
+package machinecmd
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
+)
+
+func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
+	t.Parallel()
+	disk := health.Disk{Size: 40 << 30, Free: 31 << 30}
+	r := &sentinel.Reserve{Machines: health.Diagnose([]health.Seen{
+		{Facts: health.Facts{Address: "10.0.0.3", Name: "vm3\x1b", Disk: disk, RedisUnit: "stopped"}, Redis: health.Symptom{Cause: health.Stopped}},
+		{Facts: health.Facts{Address: "10.0.0.2", Gone: true}, Ahead: new(time.Duration)},
+		{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", Disk: disk}, IsMaster: true, Ahead: new(-3 * time.Second)},
+	})}
+	r.Lacks = append(r.LacksOfMachines(), "the number of replicas is 3, and must be 2")
+	const want = `MACHINE   ADDRESS   REDIS    SENTINEL  NODE     DISK           CLOCK      TROUBLE
+10.0.0.2  10.0.0.2  replica  ready     unknown  unknown        right      no-keeper
+vm1       10.0.0.1  master   ready     unknown  31.0 GiB free  3s behind  -
+vm3\x1b   10.0.0.3  down     ready     unknown  31.0 GiB free  unknown    stopped
+
+warning: 10.0.0.2: no keeper checks its disk, its speed and its users
+  > upgrade it to 1.7, or start the keeper
+  on 10.0.0.2: systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper
+
+! vm3\x1b: the unit kelpie-redis is stopped
+  > start it
+  on vm3\x1b: systemctl start kelpie-redis
+
+! the number of replicas is 3, and must be 2
+
+No further machine may fail now.`
+	if got := machinesText(r); got != want {
+		t.Errorf("got\n%s", got)
+	}
+}

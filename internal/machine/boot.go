@@ -1,0 +1,282 @@
+package machine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+// allowFailover is the time that the Sentinels get to replace a master. If it came back sooner, all
+// work would wait until it has loaded its data and a replica has copied them again.
+const allowFailover = 12 * time.Second
+
+var waitTexts = map[health.Wait]string{
+	health.WaitsEmpty:     "this machine has no data; waiting until both other Sentinels name another master",
+	health.WaitsDamaged:   "the files are damaged; do not repair them; waiting until another master serves",
+	health.WaitsDisk:      "the disk cannot be written; waiting until it can",
+	health.WaitsRoom:      "a copy of the data may not fit on the disk; resting for a minute",
+	health.WaitsSentinels: "this machine was the master; waiting until two Sentinels say whether it still is",
+	health.WaitsCopies:    "this machine is still the master; comparing its files with those of the replicas",
+	health.WaitsBehind:    "a replica has writes that these files have lost; waiting until another master serves",
+	health.WaitsDoubt:     `nothing shows whose files are newer; "kelpie machines" says what to do`,
+}
+
+// boot decides when Redis may start, and in which role.
+type boot struct {
+	*host
+	sentinels links
+	servers   []*link // of the other machines
+
+	copy   *aof.Copy
+	survey survey
+	infos  []fields // of servers
+	waits  health.Wait
+
+	failoverUntil time.Duration // by uptime, as the next two
+	comparesSince time.Duration
+	restsSince    time.Duration
+	lastingWait   health.Wait // an answer has shown that this copy must not serve
+}
+
+func (h *host) runServer(ctx context.Context) error {
+	h.removeTemporaryFiles()
+	b := &boot{host: h, sentinels: h.links(sentinelPort, askTimeout), copy: aof.Read(h.aofDir()), failoverUntil: uptime() + allowFailover}
+	for _, address := range h.others {
+		b.servers = append(b.servers, h.link(address, redisPort, askTimeout))
+	}
+	if b.copy.Damage != "" {
+		h.say("the files are damaged: %s", b.copy.Damage)
+	}
+	if err := b.wait(ctx); err != nil {
+		return err
+	}
+	if cut, err := b.copy.CutTornEnd(); err != nil {
+		return err
+	} else if cut {
+		h.say("has cut null bytes or a partial write from the end of its file")
+	}
+	if err := errors.Join(set(h.redisConf(), "masterauth", h.password()), h.releaseInConf(), h.startRaiser(ctx)); err != nil {
+		return err
+	}
+	return become(os.Environ(), "redis-server", h.redisConf(), "--replica-priority", "0")
+}
+
+// wait returns when Redis may start.
+func (b *boot) wait(ctx context.Context) error {
+	for {
+		mine := &post{Facts: health.Facts{Address: b.self, Waits: b.waits, Damage: b.copy.Damage}, IsBoot: true, Copy: b.copy}
+		asked := make(chan []fields, 1)
+		go func() { asked <- askServers(ctx, b.servers...) }()
+		b.survey = b.askSentinels(ctx, b.sentinels, mine)
+		b.infos = <-asked
+		waits, err := b.step()
+		if waits == "" || err != nil {
+			return err
+		}
+		if waits != b.waits {
+			b.waits = waits
+			b.say("%s", waitTexts[waits])
+		} else if !sleep(ctx, tick) {
+			return ctx.Err()
+		}
+	}
+}
+
+// step returns why Redis must not start yet, or "".
+func (b *boot) step() (health.Wait, error) {
+	if b.testWrite() != nil {
+		b.failoverUntil, b.comparesSince = uptime()+allowFailover, 0 // a replica may have been allowed to take over
+		return health.WaitsDisk, nil
+	}
+	if !aof.Exists(b.aofDir()) && !b.hasFollowed() || !hasContent(b.redisConf()) {
+		master := b.survey.namedBy(b.others)
+		if master == "" || master == b.self {
+			return health.WaitsEmpty, nil
+		}
+		if err := b.setMaster(master); err != nil {
+			return "", err
+		}
+	}
+	if b.wasMaster() {
+		if waits, err := b.asFormerMaster(); waits != "" || err != nil || b.wasMaster() {
+			return waits, err
+		}
+	}
+	return b.asReplica()
+}
+
+// hasFollowed reports that this replica has found its master, and only rests.
+func (b *boot) hasFollowed() bool { return b.restsSince != 0 }
+
+// asFormerMaster applies rule 4. It changes the role if the Sentinels name another master.
+func (b *boot) asFormerMaster() (health.Wait, error) {
+	master, epoch := b.survey.newest()
+	b.copy.OfMaster = master == b.self
+	switch {
+	case master != "" && master != b.self:
+		return "", b.setMaster(master)
+	case b.copy.Damage != "":
+		return health.WaitsDamaged, nil
+	case !hasContent(b.sentinelConf()): // the first master of an installation
+		return "", nil
+	case master == "" || uptime() < b.failoverUntil && mayFailOver(b.infos):
+		return cmp.Or(b.lastingWait, health.WaitsSentinels), nil
+	}
+	return b.compare(epoch)
+}
+
+// compare applies rule 5.
+func (b *boot) compare(epoch int64) (health.Wait, error) {
+	others := b.otherCopies(b.survey)
+	if tails := unsearched(b.copy, others); tails != nil {
+		b.copy, b.comparesSince = aof.Read(b.aofDir(), tails...), 0
+		return cmp.Or(b.lastingWait, health.WaitsCopies), nil // the survey is too old now
+	}
+	if mayBeLost(b.copy, others, epoch) {
+		if err := b.keepCopy(b.copy); err != nil {
+			return "", err
+		}
+	}
+	b.comparesSince = cmp.Or(b.comparesSince, uptime())
+	replicas := map[string]post{}
+	for _, address := range b.others {
+		replicas[address] = b.survey.keepers[address]
+	}
+	v := judge(b.copy, replicas, epoch, uptime()-b.comparesSince)
+	if v.waits == health.WaitsBehind || v.waits == health.WaitsDoubt && b.lastingWait == "" {
+		b.lastingWait = v.waits
+	}
+	if waits := cmp.Or(b.lastingWait, v.waits); waits != "" {
+		return waits, nil
+	}
+	open := b.readUnproven()
+	for _, address := range v.unproven {
+		b.say("serves, although it could not compare its files with those of %s", address)
+		open[address] = cmp.Or(open[address], b.copy)
+	}
+	return "", b.writeUnproven(open)
+}
+
+// mayFailOver is false if both replicas have restarted too, as after a power cut.
+func mayFailOver(replicas []fields) bool {
+	return slices.ContainsFunc(replicas, func(r fields) bool { return !r.answers() || r.isElectable() || r.isMaster() })
+}
+
+// asReplica protects the files, which a copy from the master replaces, and the master's disk.
+func (b *boot) asReplica() (health.Wait, error) {
+	address, epoch := b.survey.newest()
+	var master fields
+	if i := slices.Index(b.others, address); i >= 0 && b.infos[i].serves() {
+		master = b.infos[i]
+	}
+	if started := b.survey.keepers[address].Unproven[b.self]; started != nil && b.copy.Damage == "" {
+		if order := b.copy.Compare(started, epoch); order != aof.Older && order != aof.Same {
+			if err := b.keepCopy(b.copy); err != nil {
+				return "", err
+			}
+		}
+	}
+	switch {
+	case master == nil && b.copy.Damage != "":
+		return health.WaitsDamaged, nil
+	case master == nil:
+		return "", nil
+	case b.copy.Damage != "":
+		if err := errors.Join(b.setMaster(address), b.moveAside(b.copy)); err != nil {
+			return "", err
+		}
+		b.copy = &aof.Copy{Empty: true}
+	}
+	return b.makeRoom(address)
+}
+
+// makeRoom lets a replica rest while a whole copy from the master may not fit on its disk.
+func (b *boot) makeRoom(master string) (health.Wait, error) {
+	if b.restsSince == 0 {
+		b.restsSince = uptime()
+		b.report("delete the last copy", remove(b.dump())) // Redis never loads it, and the next needs its room
+	}
+	i := slices.Index(b.others, master)
+	other := b.others[1-i]
+	r := room{
+		free: b.disk().Free, files: sizeOfAll(filesIn(b.aofDir(), "*")), master: b.infos[i], other: b.infos[1-i],
+		otherIsFirst: b.survey.boots[other].Waits == health.WaitsRoom && other < b.self, rested: uptime() - b.restsSince,
+	}
+	r.sinceFailure, r.failure = b.note(noteRest)
+	switch {
+	case !b.copy.Empty && r.dropsFiles():
+		b.say("deletes its old files, since the copy from the master has not fitted beside them")
+		return "", b.dropFiles()
+	case r.rests():
+		return health.WaitsRoom, nil
+	}
+	return "", nil
+}
+
+// startRaiser starts the process that ends rule 3, so that this needs no keeper. A shell detaches
+// it, since Redis expects to know all its children.
+func (h *host) startRaiser(ctx context.Context) error {
+	raise, err := ownCommand("raise", fmt.Sprint(os.Getpid()))
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{"-c", `"$@" &`, "sh"}, raise...)...)
+	cmd.Stderr = os.Stderr
+	return cmd.Run()
+}
+
+// raisePriority ends rule 3 for the Redis with this process id. On a master it keeps waiting.
+func (h *host) raisePriority(ctx context.Context, pid string) error {
+	own := h.link(h.self, redisPort, askTimeout)
+	defer own.close()
+	for number(pid) > 0 && sleep(ctx, time.Second) && syscall.Kill(int(number(pid)), 0) == nil {
+		if info := own.info(ctx); info.isLinked() && !info.isRewriting() && own.ask(ctx, "config", "set", "replica-priority", 100).Err() == nil {
+			break
+		}
+	}
+	return nil
+}
+
+// runSentinel starts a new Sentinel last. Started before, it would win elections without knowing a replica.
+func (h *host) runSentinel(ctx context.Context) error {
+	if !hasContent(h.sentinelConf()) {
+		h.say("waiting until Redis on this machine has the data")
+		master, err := h.ownMaster(ctx)
+		if err != nil {
+			return err
+		}
+		if err := h.writeSentinelConf(master); err != nil {
+			return err
+		}
+	}
+	err := errors.Join(set(h.sentinelConf(), "sentinel auth-pass", masterName+" "+h.password()), set(h.sentinelConf(), "sentinel sentinel-pass", h.password()))
+	if err != nil {
+		return err
+	}
+	return become(os.Environ(), "redis-server", h.sentinelConf(), "--sentinel")
+}
+
+// ownMaster waits until this machine's Redis has the data, and returns its master.
+func (h *host) ownMaster(ctx context.Context) (string, error) {
+	own := h.link(h.self, redisPort, askTimeout)
+	defer own.close()
+	for {
+		switch info := own.info(ctx); {
+		case info.isMaster():
+			return h.self, nil
+		case info.isLinked():
+			return info["master_host"], nil
+		case !sleep(ctx, tick):
+			return "", ctx.Err()
+		}
+	}
+}

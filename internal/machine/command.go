@@ -1,0 +1,118 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+const help = `Usage: kelpie-redis COMMAND
+
+Manages Redis on one of the three machines that the installer has set up. Run it as root.
+
+  cli ARGS...           redis-cli as the user admin; with "-p 26379" it talks to the Sentinel
+  wait [SECONDS]        wait until the reserve is whole (default: at most 600 s)
+  backup >FILE          write a snapshot of the master
+
+The installer and the units use these:
+
+  init MASTER           prepare an empty machine as the master, or as its replica
+  restore <FILE         make this empty machine the master, with a snapshot and its queues paused
+  server, sentinel      run Redis, or the Sentinel
+  keep                  run the keeper, which watches and heals this machine
+  after server|keep     clean up after Redis or the keeper has ended
+`
+
+// Probes returns a call of each command that the nodes of a namespace need.
+type Probes func(prefix string) [][]any
+
+// Run runs a command of kelpie-redis, and returns its exit code. Some commands replace the process.
+func Run(ctx context.Context, args []string, probes Probes, stdout, stderr io.Writer) int {
+	if len(args) > 0 && (args[0] == "-h" || args[0] == "--help") {
+		fmt.Fprint(stdout, help)
+		return 0
+	}
+	h := &host{probes: probes, stdout: stdout, stderr: stderr}
+	command := h.command(args)
+	if command == nil {
+		fmt.Fprint(stderr, help)
+		return 2
+	}
+	err := h.load()
+	if err == nil {
+		err = command(ctx)
+	}
+	if err != nil {
+		h.say("%v", err)
+		return 1
+	}
+	return 0
+}
+
+// command returns nil for a command line that is wrong.
+func (h *host) command(args []string) func(context.Context) error {
+	if len(args) == 0 {
+		return nil
+	}
+	argument := strings.Join(args[1:], " ")
+	commands := map[string]func(context.Context) error{
+		"cli":      func(context.Context) error { return h.cli(args[1:]) },
+		"wait":     func(ctx context.Context) error { return h.waitForReserve(ctx, argument) },
+		"backup":   h.backup,
+		"init":     func(ctx context.Context) error { return h.initialize(ctx, argument, nil) },
+		"restore":  func(ctx context.Context) error { return h.restore(ctx, argument) },
+		"server":   h.runServer,
+		"sentinel": h.runSentinel,
+		"keep":     h.keep,
+		"raise":    func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
+		"after":    map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
+	}
+	return commands[args[0]]
+}
+
+// ownCommand returns the command line that runs Run with these arguments.
+func ownCommand(args ...string) ([]string, error) {
+	program, err := os.Executable()
+	return slices.Concat([]string{program, "machines", "redis"}, args), err
+}
+
+// become replaces this process.
+func become(env []string, program string, args ...string) error {
+	path, err := exec.LookPath(program)
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%s: %w", path, syscall.Exec(path, append([]string{program}, args...), env))
+}
+
+func (h *host) cli(args []string) error {
+	return become(h.loginEnv(), "redis-cli", append([]string{"-e", "-h", h.self, "--user", "admin"}, args...)...)
+}
+
+// loginEnv gives redis-cli the password. Other users can see arguments.
+func (h *host) loginEnv() []string {
+	const name = "REDISCLI_AUTH="
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, name) })
+	return append(env, name+h.password())
+}
+
+// kelpie runs another command of this program, and returns what it prints.
+func kelpie(ctx context.Context, env []string, args ...string) ([]byte, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), env...)
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = errors.New(strings.TrimSpace(string(exit.Stderr)))
+	}
+	return out, err
+}

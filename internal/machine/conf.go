@@ -1,0 +1,85 @@
+package machine
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+)
+
+// setting returns the value of the last line of a configuration that sets name, or "".
+func setting(path, name string) (value string) {
+	for line := range strings.Lines(readText(path)) {
+		if rest, ok := strings.CutPrefix(line, name+" "); ok {
+			value = strings.Trim(rest, "\" \r\n")
+		}
+	}
+	return value
+}
+
+// set changes one setting and keeps all others. An empty value deletes it.
+func set(path, name, value string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("%w: it must belong to the user redis", err)
+	}
+	if setting(path, name) == value { // so that a full disk is no obstacle
+		return nil
+	}
+	lines := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
+	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, name+" ") })
+	if value != "" {
+		lines = append(lines, name+" "+value)
+	}
+	return writeFile(path, strings.Join(lines, "\n")+"\n")
+}
+
+func shipped(name string) string {
+	text, _ := fs.ReadFile(Files, name) // it is part of the program
+	return string(text)
+}
+
+func (h *host) sharedSettings(users string) string {
+	return fmt.Sprintf("bind %s\nbind-source-addr %[1]s\ndir \"%s\"\naclfile \"%s/%s\"\n", h.self, h.data, h.etc, users)
+}
+
+// memorySettings sizes Redis for a machine with memoryMB. limitMB, if it is not 0, is the most that
+// the disks allow. Half of the memory stays free for snapshots, and some for the node.
+func memorySettings(memoryMB, limitMB int64) string {
+	maxMB := memoryMB * 4 / 10
+	if limitMB > 0 {
+		maxMB = min(maxMB, limitMB)
+	}
+	// The master keeps new writes for a replica that copies the data, outside of maxmemory. Above
+	// this limit the copy starts again.
+	bufferMB := min(max(memoryMB/10, 64), 1024)
+	return fmt.Sprintf("maxmemory %dmb\nclient-output-buffer-limit replica %dmb 0 0\n", maxMB, bufferMB)
+}
+
+func (h *host) memorySettings() string {
+	return memorySettings(kernelNumber("/proc/meminfo", "MemTotal:")>>10, number(readText(h.etc, "maxmemory-mb")))
+}
+
+// setMaster writes the role into redis.conf, and keeps what an operator has changed there.
+func (h *host) setMaster(master string) error {
+	if !hasContent(h.redisConf()) {
+		if err := writeFile(h.redisConf(), shipped("redis.conf")+h.sharedSettings("users.acl")+h.memorySettings()); err != nil {
+			return err
+		}
+	}
+	if master == h.self {
+		return set(h.redisConf(), "replicaof", "")
+	}
+	return set(h.redisConf(), "replicaof", master+" "+redisPort)
+}
+
+// wasMaster reports the role in redis.conf.
+func (h *host) wasMaster() bool { return setting(h.redisConf(), "replicaof") == "" }
+
+func (h *host) writeSentinelConf(master string) error {
+	text := strings.Replace(shipped("sentinel.conf"), " MASTER ", " "+master+" ", 1)
+	return writeFile(h.sentinelConf(), text+h.sharedSettings("sentinel.acl"))
+}
+
+func hasContent(path string) bool { return sizeOf(path) > 0 }

@@ -1,0 +1,234 @@
+package machine
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+// keeper looks after one machine. Each thing that can hang has a goroutine of its own: each
+// Sentinel, each other Redis, the disk, and the reading of the files. They meet in shared.
+type keeper struct {
+	*host
+	shared
+	own *link // to this machine's Redis
+
+	// These belong to the goroutine of keep.
+	runID                      string
+	meter                      paceMeter
+	replacedSince, lastRewrite time.Duration
+	copiesAtLoss               int64 // the master's count of whole copies when the link was lost; -1 with a link
+	oomKills                   int64
+	lastOOMKill                time.Duration
+	names                      map[string]string // of all machines, also of those that are gone
+}
+
+// ownTimeout is long, since a slow answer tells more than none.
+const ownTimeout = 5 * time.Second
+
+// keep runs until its process is ended. It has nothing to undo but the brake: see afterKeeper.
+func (h *host) keep(ctx context.Context) error {
+	k := &keeper{host: h, own: h.link(h.self, redisPort, ownTimeout), copiesAtLoss: -1, oomKills: -1, names: map[string]string{}}
+	k.peers = map[string]*peer{h.others[0]: {}, h.others[1]: {}}
+	k.answers, k.readsSince = map[string]answer{}, uptime()
+	defer k.own.close()
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	for _, address := range h.others {
+		loops.Go(func() { k.watchPeer(ctx, address) })
+	}
+	for _, address := range h.all {
+		loops.Go(func() { k.watchSentinel(ctx, address) })
+	}
+	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.store} {
+		loops.Go(func() { loop(ctx) })
+	}
+	h.say("the keeper looks after %s", h.self)
+	for due := uptime(); ctx.Err() == nil; {
+		s := k.look(ctx, due)
+		k.publish(s)
+		k.act(ctx, s)
+		due = uptime() + tick
+		sleep(ctx, tick)
+	}
+	return nil
+}
+
+// look asks this machine's Redis, and adds what the other goroutines have found.
+func (k *keeper) look(ctx context.Context, due time.Duration) sight {
+	dump, _ := os.Stat(k.dump()) // nil if there is none
+	replies := k.own.askAll(ctx, []any{"info"}, []any{"time"},
+		[]any{"latency", "history", "aof-fsync-always"}, []any{"latency", "history", "aof-write"},
+		[]any{"config", "get", "appendfsync", "repl-diskless-sync-delay", "shutdown-timeout", "latency-monitor-threshold"})
+	now := uptime()
+	s := k.gathered()
+	s.self, s.others, s.own, s.config = k.self, k.others, infoOf(replies[0]), pairsOf(replies[4])
+	s.dump, s.sinceRewrite = k.dumpState(dump, s.own), now-k.lastRewrite
+	if !s.isReplaced() || k.replacedSince == 0 {
+		k.replacedSince = now
+	}
+	s.replacedFor = now - k.replacedSince
+	if s.own.answers() && s.own["run_id"] != k.runID {
+		k.runID, k.meter = s.own["run_id"], paceMeter{}
+	}
+	if clock, _ := replies[1].StringSlice(); s.own.answers() && len(clock) > 0 {
+		s.facts.Pace = k.meter.add(paceSample{
+			at: now, took: now - due, cpu: s.own.cpuTime(), cpuWait: cpuWait(s.own.number("process_id")), movesAllData: s.own.movesAllData(),
+			syncs: historyOf(replies[2], replies[3]), redisNow: time.Duration(number(clock[0])) * time.Second,
+		})
+	}
+	s.wasBusy = k.meter.wasBusyWithin(health.Slow*time.Second, now)
+	k.addFacts(ctx, &s)
+	return s
+}
+
+func (k *keeper) addFacts(ctx context.Context, s *sight) {
+	f := &s.facts
+	master, _ := s.newest()
+	f.Address, f.Name = k.self, hostName()
+	disk := k.disk()
+	f.Disk.Free, f.Disk.Size = disk.Free, disk.Size
+	f.Disk.Needed = neededFor(max(s.own.number("used_memory"), s.peers[master].number("used_memory")))
+	f.Braking = s.own.number("maxmemory") == health.Brake
+	f.Stale, f.Fsync = s.dump == notRewritten, s.config["appendfsync"]
+	for _, dir := range filesIn(k.data, keptPattern) {
+		f.Kept = append(f.Kept, filepath.Base(dir))
+	}
+	f.Copies = k.countCopies(s.own, s.peers[master])
+	f.OldProgram = runsDeletedProgram(s.own.number("process_id")) || runsDeletedProgram(s.views[k.self].pid)
+	f.NoOvercommit = lacksOvercommit()
+	k.addCrashes(f)
+	if age, cause := k.note(noteGaveWay); age < giveWayEvery {
+		f.GaveWay = health.Cause(cause)
+	}
+	if boot, waits := s.boots[k.self]; waits && !s.own.answers() {
+		f.Waits, f.Damage = boot.Waits, boot.Damage
+	} else if !s.own.answers() {
+		f.RedisUnit = unitState(ctx, "kelpie-redis")
+	}
+	if s.views[k.self].master == "" {
+		f.SentinelUnit = unitState(ctx, "kelpie-sentinel")
+	}
+}
+
+// countCopies tells a copy that keeps failing from a long one.
+func (k *keeper) countCopies(own, master fields) int {
+	if !own.answers() || own.isLinked() || own.isMaster() || !master.serves() {
+		k.copiesAtLoss = -1
+		return 0
+	}
+	if k.copiesAtLoss < 0 {
+		k.copiesAtLoss = master.number("sync_full")
+	}
+	return int(master.number("sync_full") - k.copiesAtLoss)
+}
+
+func (k *keeper) addCrashes(f *health.Facts) {
+	kills := kernelNumber("/proc/vmstat", "oom_kill")
+	if k.oomKills >= 0 && kills > k.oomKills {
+		k.lastOOMKill = uptime()
+	}
+	k.oomKills = kills
+	if crashes := k.recentCrashes(); crashes != nil {
+		f.Crashes = len(crashes)
+		_, f.LastCrash = parseNote(crashes[len(crashes)-1])
+		f.OutOfMemory = k.lastOOMKill != 0 && uptime()-k.lastOOMKill < health.CrashWindow
+	}
+}
+
+// publish hands the sight to the other goroutines, and writes the facts of all machines to a file.
+func (k *keeper) publish(s sight) {
+	var all []health.Facts
+	for _, address := range k.all {
+		p, isHeard := s.keepers[address]
+		if address == k.self {
+			p.Facts = s.facts
+		} else if !isHeard {
+			p.Facts = health.Facts{Address: address, Name: k.names[address], Gone: true}
+		}
+		k.names[address] = p.Name
+		all = append(all, p.Facts)
+	}
+	text, _ := json.Marshal(all) // it has only plain types
+	k.share(s, string(text), k.readUnproven())
+	k.writeNote(filepath.Base(health.File()), string(text))
+}
+
+// act carries out the decisions.
+func (k *keeper) act(ctx context.Context, s sight) {
+	if s.stopsSentinel() {
+		k.say("stops the Sentinel: the clock was set back, and it no longer pings")
+		k.report("stop the Sentinel", stopProcess(ctx, s.views[k.self].pid, k.forgetOwnView))
+	}
+	if !s.own.answers() {
+		return
+	}
+	if why := s.stopsRedis(); why != "" {
+		k.stopRedis(ctx, s, why)
+		return
+	}
+	if pairs := s.missingSettings(); pairs != nil {
+		k.report("change the settings of Redis", k.own.ask(ctx, append([]any{"config", "set"}, pairs...)...).Err())
+	}
+	if s.offersItself() {
+		k.say("has the newest copy of the replicas, and may be elected")
+		k.report("raise the priority", k.own.ask(ctx, "config", "set", "replica-priority", 100).Err())
+	}
+	k.tendDisk(ctx, s)
+	k.tendUnproven(s)
+}
+
+func (k *keeper) stopRedis(ctx context.Context, s sight, why stopReason) {
+	k.say("stops Redis: %s", why)
+	if why == stopNoFile || why == stopNoRoom {
+		cause := health.CopyFails
+		if s.facts.Disk.IsShort() {
+			cause = health.DiskShort
+		}
+		k.writeNote(noteRest, noteLine(string(cause)))
+	}
+	k.report("stop Redis", stopProcess(ctx, s.own.number("process_id"), func() {
+		if why == stopSlow { // only now: a keeper that dies before has not given way
+			k.writeNote(noteGaveWay, noteLine(string(s.facts.Pace.Sickness())))
+		}
+	}))
+}
+
+func (k *keeper) tendDisk(ctx context.Context, s sight) {
+	if limit := s.own["maxmemory"]; !s.facts.Braking && limit != readText(k.savedMaxmemory()) && s.facts.Disk.Error == "" {
+		k.report("save maxmemory", writeFile(k.savedMaxmemory(), limit))
+	}
+	switch brakes := s.brakes(); {
+	case brakes && !s.facts.Braking:
+		k.say("refuses new jobs: two disks are nearly full")
+		k.report("refuse new jobs", k.brake(ctx, k.own))
+	case !brakes && s.facts.Braking:
+		k.say("accepts new jobs again")
+		k.report("accept new jobs", k.release(ctx, k.own))
+	}
+	if s.removesDump() {
+		k.report("delete dump.rdb", remove(k.dump()))
+	}
+	if s.rewrites() {
+		k.lastRewrite = uptime()
+		k.say("rewrites the append-only file")
+		k.report("start a rewrite", k.own.ask(ctx, "bgrewriteaof").Err())
+	}
+}
+
+// tendUnproven drops the replicas that have replaced their files by now.
+func (k *keeper) tendUnproven(s sight) {
+	open := k.readUnproven()
+	before := len(open)
+	maps.DeleteFunc(open, func(address string, _ *aof.Copy) bool { return s.own.isLinked() || s.peers[address].isLinked() })
+	if len(open) < before {
+		k.report("write "+k.unprovenFile(), k.writeUnproven(open))
+	}
+}

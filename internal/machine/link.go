@@ -1,0 +1,156 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+)
+
+const askTimeout = 2 * time.Second
+
+// link is a connection as the user admin. It dials when it needs to. One goroutine uses it at a time.
+type link struct {
+	network, addr string
+	password      func() string // nil: no login
+	timeout       time.Duration
+
+	conn   net.Conn
+	client *redis.Client
+}
+
+func (h *host) link(address, port string, timeout time.Duration) *link {
+	return &link{network: "tcp", addr: net.JoinHostPort(address, port), password: h.password, timeout: timeout}
+}
+
+func (l *link) close() {
+	if l.client != nil {
+		_ = errors.Join(l.client.Close(), l.conn.Close()) // one of them finds it closed
+		l.client = nil
+	}
+}
+
+func (l *link) ask(ctx context.Context, args ...any) *redis.Cmd { return l.askAll(ctx, args)[0] }
+
+// askAll sends a pipeline. Each command has its own result or error.
+func (l *link) askAll(ctx context.Context, commands ...[]any) []*redis.Cmd {
+	wasOpen := l.client != nil
+	replies, err := l.send(ctx, commands)
+	if err != nil && wasOpen && !errors.Is(err, os.ErrDeadlineExceeded) { // a change of role closes all connections
+		replies, _ = l.send(ctx, commands)
+	}
+	return replies
+}
+
+// send returns an error if the connection has failed.
+func (l *link) send(ctx context.Context, commands [][]any) (replies []*redis.Cmd, err error) {
+	for _, args := range commands {
+		replies = append(replies, redis.NewCmd(ctx, args...))
+	}
+	if err = l.open(ctx); err == nil {
+		pipe := l.client.Pipeline()
+		for _, reply := range replies {
+			_ = pipe.Process(ctx, reply) // it only collects them
+		}
+		_, _ = pipe.Exec(ctx) // the replies have the errors
+	}
+	for _, reply := range replies {
+		switch {
+		case err != nil:
+			reply.SetErr(err)
+		case reply.Err() == nil && reply.Val() == nil:
+			err = errors.New("the login has failed")
+			reply.SetErr(err)
+		case reply.Err() != nil && !errors.As(reply.Err(), new(redis.Error)):
+			err = reply.Err()
+		}
+	}
+	if err != nil {
+		l.close()
+	}
+	return replies, err
+}
+
+// open gives go-redis one connection, so that it neither logs nor delays the attempts to dial.
+func (l *link) open(ctx context.Context) error {
+	if l.client != nil {
+		return nil
+	}
+	conn, err := (&net.Dialer{Timeout: l.timeout}).DialContext(ctx, l.network, l.addr)
+	if err != nil {
+		return err
+	}
+	o := &redis.Options{
+		Addr: l.addr, Dialer: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		ReadTimeout: l.timeout, PoolSize: 1, PipelinePoolSize: -1, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	}
+	if l.password != nil {
+		o.Username, o.Password = "admin", l.password()
+	}
+	l.conn, l.client = conn, redis.NewClient(o)
+	return nil
+}
+
+// fields are those of INFO, or of a reply with names and values. They are empty without an answer.
+type fields map[string]string
+
+func (l *link) info(ctx context.Context) fields { return infoOf(l.ask(ctx, "info")) }
+
+func infoOf(reply *redis.Cmd) fields {
+	text, _ := reply.Text()
+	return splitFields(text, "\r\n", ":")
+}
+
+func splitFields(text, betweenFields, afterName string) fields {
+	all := fields{}
+	for field := range strings.SplitSeq(text, betweenFields) {
+		if name, value, ok := strings.Cut(field, afterName); ok {
+			all[name] = value
+		}
+	}
+	return all
+}
+
+func pairsOf(reply *redis.Cmd) fields {
+	words, _ := reply.StringSlice()
+	all := fields{}
+	for i := 0; i+1 < len(words); i += 2 {
+		all[words[i]] = words[i+1]
+	}
+	return all
+}
+
+func (f fields) number(name string) int64 { return number(f[name]) }
+
+// These methods read the INFO of a server.
+
+func (f fields) answers() bool     { return f["role"] != "" }
+func (f fields) isMaster() bool    { return f["role"] == "master" }
+func (f fields) isLoading() bool   { return f["loading"] == "1" }
+func (f fields) serves() bool      { return f.isMaster() && !f.isLoading() }
+func (f fields) isLinked() bool    { return f["master_link_status"] == "up" }
+func (f fields) isElectable() bool { return f["slave_priority"] == "100" }
+
+func (f fields) isRewriting() bool {
+	return f["aof_rewrite_in_progress"] == "1" || f["aof_rewrite_scheduled"] == "1"
+}
+
+func (f fields) rewriteFailed() bool { return f["aof_last_bgrewrite_status"] == "err" }
+
+// movesAllData reports work that slows a healthy server down: a load, a rewrite or a whole copy.
+func (f fields) movesAllData() bool {
+	return f.isLoading() || f.isRewriting() || f["rdb_bgsave_in_progress"] == "1" || f["master_sync_in_progress"] == "1"
+}
+
+func (f fields) cpuTime() time.Duration {
+	system, _ := strconv.ParseFloat(f["used_cpu_sys"], 64)
+	user, _ := strconv.ParseFloat(f["used_cpu_user"], 64)
+	return time.Duration((system + user) * float64(time.Second))
+}

@@ -1,0 +1,103 @@
+package machine
+
+import (
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+const (
+	slow    = 100 * time.Millisecond // a sync or an answer
+	slowish = 50 * time.Millisecond  // the latency-monitor-threshold
+	window  = health.Window * time.Second
+
+	excuseAfter = 10 * time.Second // of a load, a rewrite or a copy
+	excuseLimit = 5 * time.Minute  // for one after the other
+)
+
+// span is something that took time, by any one clock.
+type span struct{ end, took time.Duration }
+
+// slowSeconds counts the seconds of the window that a span of at least this length has touched.
+func slowSeconds(spans []span, least, now time.Duration) int {
+	touched := map[time.Duration]bool{}
+	for _, s := range spans {
+		for second := (s.end - s.took).Truncate(time.Second); s.took >= least && second <= s.end; second += time.Second {
+			if age := now - second; age >= 0 && age < window {
+				touched[second] = true
+			}
+		}
+	}
+	return len(touched)
+}
+
+// addAnswer notes an answer that has just arrived, and forgets those before the window.
+func addAnswer(spans []span, now, took time.Duration) []span {
+	spans = slices.DeleteFunc(spans, func(s span) bool { return now-s.end > window })
+	return append(spans, span{now, took})
+}
+
+// historyOf reads replies to LATENCY HISTORY. Their clock is that of TIME, in whole seconds.
+func historyOf(replies ...*redis.Cmd) (spans []span) {
+	for _, reply := range replies {
+		events, _ := reply.Slice()
+		for _, event := range events {
+			if pair, ok := event.([]any); ok && len(pair) == 2 {
+				second, _ := pair[0].(int64)
+				ms, _ := pair[1].(int64)
+				middle := time.Duration(second)*time.Second + time.Second/2
+				spans = append(spans, span{middle, time.Duration(ms) * time.Millisecond})
+			}
+		}
+	}
+	return spans
+}
+
+// paceSample is one answer of the machine's own Redis.
+type paceSample struct {
+	at           time.Duration // by uptime
+	took         time.Duration // from when the question was due, so that a stalled machine counts too
+	cpu, cpuWait time.Duration // since the start of Redis
+	movesAllData bool
+
+	syncs    []span
+	redisNow time.Duration // the clock of syncs
+}
+
+// paceMeter follows one run of Redis.
+type paceMeter struct {
+	samples             []paceSample // within the window
+	busySince, busyLast time.Duration
+}
+
+func (m *paceMeter) add(s paceSample) health.Pace {
+	m.samples = append(slices.DeleteFunc(m.samples, func(old paceSample) bool { return s.at-old.at > window }), s)
+	if s.movesAllData {
+		if m.busyLast == 0 || s.at-m.busyLast > excuseAfter {
+			m.busySince = s.at
+		}
+		m.busyLast = s.at
+	}
+	var answers []span
+	for _, old := range m.samples {
+		answers = append(answers, span{old.at, old.took})
+	}
+	p := health.Pace{
+		SlowSyncs: slowSeconds(s.syncs, slow, s.redisNow), SlowishSyncs: slowSeconds(s.syncs, slowish, s.redisNow),
+		SlowAnswers: slowSeconds(answers, slow, s.at),
+		Excused:     m.wasBusyWithin(excuseAfter, s.at),
+	}
+	if first := m.samples[0]; s.at > first.at {
+		p.CPU = int(100 * (s.cpu - first.cpu) / (s.at - first.at))
+		p.CPUWait = int(100 * (s.cpuWait - first.cpuWait) / (s.at - first.at))
+	}
+	return p
+}
+
+// wasBusyWithin reports a recent load, rewrite or copy, unless those have gone on for too long.
+func (m *paceMeter) wasBusyWithin(d, now time.Duration) bool {
+	return m.busyLast != 0 && now-m.busyLast <= d && now-m.busySince < excuseLimit
+}

@@ -1,0 +1,58 @@
+package machine
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+func TestSlowSeconds(t *testing.T) {
+	t.Parallel()
+	const now, ms = 100 * time.Second, time.Millisecond
+	for name, tt := range map[string]struct {
+		spans []span
+		want  int
+	}{
+		"two in one second count once":      {[]span{{99300 * ms, 150 * ms}, {99800 * ms, 150 * ms}}, 1},
+		"a quick one does not count":        {[]span{{99300 * ms, 99 * ms}}, 0},
+		"a long one counts for each second": {[]span{{99500 * ms, 2000 * ms}}, 3},
+		"but only within the window":        {[]span{{99500 * ms, time.Minute}}, 19},
+		"the clock was set back":            {[]span{{time.Hour, 150 * ms}}, 0},
+	} {
+		if got := slowSeconds(tt.spans, slow, now); got != tt.want {
+			t.Errorf("%s: %d, want %d", name, got, tt.want)
+		}
+	}
+}
+
+// paceAfter samples a Redis that answers slowly, once a second.
+func paceAfter(seconds int, cpuPercent time.Duration, movesAllData func(second int) bool) (p health.Pace) {
+	var m paceMeter
+	for second := 1; second <= seconds; second++ {
+		at := time.Duration(second)*time.Second + time.Second/2
+		p = m.add(paceSample{at: at, took: 200 * time.Millisecond, cpu: at * cpuPercent / 100, movesAllData: movesAllData(second)})
+	}
+	return p
+}
+
+func TestARewriteExcusesForSomeTime(t *testing.T) {
+	t.Parallel()
+	until := func(last int) func(int) bool { return func(second int) bool { return second <= last } }
+	for name, tt := range map[string]struct {
+		pace health.Pace
+		want health.Cause
+	}{
+		"no rewrite":                 {paceAfter(16, 2, until(0)), health.Starved},
+		"not for long enough":        {paceAfter(14, 2, until(0)), ""},
+		"it uses its CPU":            {paceAfter(60, 90, until(0)), ""},
+		"a rewrite has just ended":   {paceAfter(40, 2, until(30)), ""},
+		"that was 11 s ago":          {paceAfter(41, 2, until(30)), health.Starved},
+		"a copy takes 4 minutes":     {paceAfter(240, 2, until(240)), ""},
+		"rewrites never seem to end": {paceAfter(310, 2, func(second int) bool { return second%5 == 0 }), health.Starved},
+	} {
+		if got := tt.pace.Sickness(); got != tt.want {
+			t.Errorf("%s: %q, want %q (%+v)", name, got, tt.want, tt.pace)
+		}
+	}
+}

@@ -1,0 +1,252 @@
+package machine
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/signal"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+// untilSignal lets a command clean up before it ends.
+func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
+}
+
+// initialize writes the first append-only file, from a snapshot if there is one. The file moves
+// into place last, so an interrupted run leaves the machine empty.
+func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader) error {
+	ctx, stop := untilSignal(ctx)
+	defer stop()
+	if aof.Exists(h.aofDir()) {
+		return fmt.Errorf("%s has data already, so nothing was changed", h.data)
+	}
+	if !slices.Contains(h.all, master) {
+		return fmt.Errorf("%q is none of the addresses in %s/machines", master, h.etc)
+	}
+	dir := filepath.Join(h.data, "new")
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Chdir(dir)); err != nil { // the path of a socket must be short
+		return err
+	}
+	if snapshot != nil {
+		if err := receiveSnapshot(ctx, snapshot); err != nil {
+			return err
+		}
+	}
+	if err := h.writeFirstFile(ctx, snapshot != nil); err != nil {
+		return err
+	}
+	err := errors.Join(h.setMaster(master), remove(h.sentinelConf()), remove(h.dump()), remove(h.unprovenFile()))
+	if err == nil && master != h.self { // the master may wait for this Sentinel, by rule 4
+		err = h.writeSentinelConf(master)
+	}
+	if err == nil && health.Root() == "" {
+		err = giveToRedis(h.data)
+	}
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(remove(h.aofDir()), os.Rename("appendonlydir", h.aofDir()), syncDir(h.data)); err != nil {
+		return err
+	}
+	return os.RemoveAll(dir)
+}
+
+// giveToRedis changes the owner of a folder and of all in it. The keeper may delete files meanwhile.
+func giveToRedis(dir string) error {
+	owner, err := user.Lookup("redis")
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir) // the user redis can create links there, which must not lead outside
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(path string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			err = root.Lchown(path, int(number(owner.Uid)), int(number(owner.Gid)))
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+}
+
+func receiveSnapshot(ctx context.Context, snapshot io.Reader) error {
+	f, err := os.Create("dump.rdb")
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, snapshot)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	if exec.CommandContext(ctx, "redis-check-rdb", f.Name()).Run() != nil {
+		return errors.New("the input is no whole snapshot that this Redis can read")
+	}
+	return nil
+}
+
+// writeFirstFile runs a Redis without a port in the working folder.
+func (h *host) writeFirstFile(ctx context.Context, pause bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	server := exec.CommandContext(ctx, "redis-server", "--port", "0", "--unixsocket", "socket", "--save", "", "--logfile", "log")
+	if err := server.Start(); err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() {
+		ended <- server.Wait()
+		cancel()
+	}()
+	loader := &link{network: "unix", addr: "socket", timeout: time.Minute}
+	defer loader.close()
+	waitUntil := func(done func(fields) bool) error {
+		for !done(loader.info(ctx)) {
+			if !sleep(ctx, 100*time.Millisecond) {
+				return errors.New("Redis has ended: " + lastLines("log"))
+			}
+		}
+		return nil
+	}
+	err := waitUntil(fields.serves)
+	if err == nil && pause {
+		err = h.pauseQueues(ctx)
+	}
+	if err == nil {
+		err = loader.ask(ctx, "config", "set", "appendonly", "yes").Err()
+	}
+	if err == nil {
+		err = waitUntil(func(info fields) bool { return info.rewriteFailed() || info.answers() && !info.isRewriting() })
+	}
+	if err == nil && loader.info(ctx).rewriteFailed() {
+		err = errors.New("Redis could not write: " + lastLines("log"))
+	}
+	if err != nil {
+		cancel()
+		<-ended
+		return err
+	}
+	return errors.Join(server.Process.Signal(syscall.SIGTERM), <-ended)
+}
+
+func lastLines(path string) string {
+	lines := strings.Split(readText(path), "\n")
+	return strings.Join(lines[max(len(lines)-3, 0):], "\n")
+}
+
+// pauseQueues notes which queues of a snapshot were running, and pauses them.
+func (h *host) pauseQueues(ctx context.Context) error {
+	env := []string{"KELPIE_REDIS=unix://" + filepath.Join(h.data, "new", "socket")}
+	listed, err := kelpie(ctx, env, "queues", "--json")
+	if err != nil {
+		return err
+	}
+	var queues []struct {
+		Queue  string `json:"queue"`
+		Paused bool   `json:"paused"`
+	}
+	if err := json.Unmarshal(listed, &queues); err != nil || len(queues) == 0 {
+		return errors.New("the snapshot has no queue in database 0 under the prefix of /etc/kelpie/kelpie.yaml")
+	}
+	var running strings.Builder
+	for _, q := range queues {
+		if !q.Paused {
+			fmt.Fprintln(&running, q.Queue)
+		}
+	}
+	if err := writeFile(filepath.Join(h.data, "paused-by-restore"), running.String()); err != nil {
+		return err
+	}
+	for _, args := range [][]string{{"queues"}, {"queues", "pause", "--all"}} {
+		out, err := kelpie(ctx, env, args...)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(h.stdout, "%s", out)
+	}
+	return nil
+}
+
+func (h *host) restore(ctx context.Context, argument string) error {
+	if argument != "" || term.IsTerminal(int(os.Stdin.Fd())) {
+		return errors.New("restore reads its standard input: write restore <FILE")
+	}
+	for _, address := range h.all {
+		for _, port := range []string{redisPort, sentinelPort} {
+			l := h.link(address, port, askTimeout)
+			err := l.open(ctx)
+			l.close()
+			if err == nil {
+				return fmt.Errorf("Redis or the Sentinel still runs on %s, and would undo the restore", address)
+			}
+		}
+	}
+	return h.initialize(ctx, h.self, os.Stdin)
+}
+
+func (h *host) backup(ctx context.Context) error {
+	if term.IsTerminal(int(os.Stdout.Fd())) {
+		return errors.New("backup writes to its standard output: add >FILE")
+	}
+	ctx, stop := untilSignal(ctx)
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	all := h.links(sentinelPort, askTimeout)
+	defer all.close()
+	master, _ := h.askSentinels(ctx, all, nil).newest()
+	if master == "" {
+		return errors.New("fewer than two Sentinels answer")
+	}
+	snapshot, err := os.CreateTemp(h.data, "backup.*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(snapshot.Name())
+	defer snapshot.Close()
+	fetch := exec.CommandContext(ctx, "redis-cli", "-h", master, "--user", "admin", "--rdb", snapshot.Name())
+	fetch.Env, fetch.Stdout, fetch.Stderr = h.loginEnv(), h.stderr, h.stderr
+	if err := fetch.Run(); err != nil {
+		return fmt.Errorf("redis-cli: %w", err)
+	}
+	defer context.AfterFunc(ctx, func() { _ = snapshot.Close() })() // ends the copy
+	_, err = io.Copy(h.stdout, snapshot)
+	return err
+}
+
+func (h *host) waitForReserve(ctx context.Context, argument string) error {
+	seconds, err := strconv.ParseUint(cmp.Or(argument, "600"), 10, 32)
+	if err != nil {
+		return fmt.Errorf("wait %s: must be a number of seconds", argument)
+	}
+	for end := uptime() + time.Duration(seconds)*time.Second; ; {
+		if status, _ := kelpie(ctx, nil, "machines", "--json"); bytes.Contains(status, []byte(`"whole":true`)) {
+			return nil
+		}
+		if uptime() >= end || !sleep(ctx, time.Second) {
+			return fmt.Errorf(`the reserve is not whole after %d s; "kelpie machines" says why`, seconds)
+		}
+	}
+}

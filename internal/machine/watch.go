@@ -1,0 +1,189 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+)
+
+// shared is what the goroutines of a keeper tell each other.
+type shared struct {
+	mu sync.Mutex
+
+	answers map[string]answer // of the Sentinels
+	peers   map[string]*peer
+
+	writeError   string
+	writingSince time.Duration // of the test write that runs, or 0
+	lacks, users []string
+
+	readsSince time.Duration // when this replica first found that no master serves
+	reading    bool
+	copy       *aof.Copy // while it may have to be compared
+
+	last         sight  // of the main loop
+	lastFacts    string // JSON of all machines
+	lastUnproven unproven
+}
+
+// peer is the Redis of another machine.
+type peer struct {
+	info    fields
+	heard   time.Duration
+	answers []span
+}
+
+const (
+	peerValidFor = 3 * time.Second
+	hangsAfter   = 10 * time.Second
+)
+
+func (s *shared) locked(do func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do()
+}
+
+// gathered returns a sight with all that the other goroutines have found.
+func (k *keeper) gathered() sight {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now := uptime()
+	s := sight{survey: surveyOf(k.answers), peers: map[string]fields{}}
+	s.facts.Late = map[string]int{}
+	for address, p := range k.peers {
+		if now-p.heard < peerValidFor {
+			s.peers[address] = p.info
+		}
+		if late := slowSeconds(p.answers, slow, now); late > 0 {
+			s.facts.Late[address] = late
+		}
+	}
+	s.facts.Lacks, s.facts.Users, s.facts.Disk.Error = k.lacks, k.users, k.writeError
+	if k.writingSince != 0 && now-k.writingSince > hangsAfter {
+		s.facts.Disk.Error = health.DiskHangs
+	}
+	if master, epoch := s.newest(); slices.Contains(k.others, master) {
+		other := k.others[1-slices.Index(k.others, master)]
+		s.facts.Successor = rank(k.copy, s.keepers[other], epoch, now-k.readsSince)
+	}
+	return s
+}
+
+func (s *shared) share(last sight, facts string, u unproven) {
+	s.locked(func() { s.last, s.lastFacts, s.lastUnproven = last, facts, u })
+}
+
+// latest returns the last sight of the main loop. It is zero at first.
+func (s *shared) latest() sight {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
+}
+
+// forgetOwnView keeps the keeper from stopping one Sentinel twice.
+func (k *keeper) forgetOwnView() {
+	k.locked(func() { delete(k.answers, k.self) })
+}
+
+func (k *keeper) watchSentinel(ctx context.Context, address string) {
+	l := k.link(address, sentinelPort, askTimeout)
+	defer l.close()
+	for ok := true; ok; ok = sleep(ctx, tick) {
+		var mine *post
+		k.locked(func() {
+			if k.last.self != "" {
+				mine = &post{Facts: k.last.facts, Reading: k.reading, Copy: k.copy, Unproven: k.lastUnproven}
+			}
+		})
+		a := k.askSentinel(ctx, l, mine)
+		k.locked(func() { k.answers[address] = a })
+	}
+}
+
+func (k *keeper) watchPeer(ctx context.Context, address string) {
+	l := k.link(address, redisPort, ownTimeout)
+	defer l.close()
+	for ok := true; ok; ok = sleep(ctx, tick) {
+		asked := uptime()
+		info := l.info(ctx)
+		k.locked(func() {
+			p := k.peers[address]
+			p.info, p.heard = info, uptime()
+			if info.answers() && !info.isLoading() { // a machine that is away is not slow
+				p.answers = addAnswer(p.answers, uptime(), uptime()-asked)
+			}
+		})
+	}
+}
+
+// watchDisk tries a write every two seconds. While the disk is short, it also watches rewrites closely.
+func (k *keeper) watchDisk(ctx context.Context) {
+	const writeEvery, closely = 2 * time.Second, 50 * time.Millisecond
+	for written := -writeEvery; ctx.Err() == nil; {
+		if uptime()-written >= writeEvery {
+			written = uptime()
+			k.locked(func() { k.writingSince = written })
+			err := k.testWrite()
+			k.locked(func() {
+				k.writingSince, k.writeError = 0, ""
+				if err != nil {
+					k.writeError = err.Error()
+				}
+			})
+		}
+		pause := tick
+		if s := k.latest(); s.facts.Disk.IsShort() {
+			k.limitRewrite(s.own)
+			pause = closely
+		}
+		sleep(ctx, pause)
+	}
+}
+
+// watchCopy reads this replica's files while no master serves, and again when they or the others' change.
+func (k *keeper) watchCopy(ctx context.Context) {
+	var own *aof.Copy
+	var readFiles string
+	for sleep(ctx, tick/2) {
+		s := k.latest()
+		if !s.readsCopy() {
+			own = nil
+			k.locked(func() { k.copy, k.reading, k.readsSince = nil, false, uptime() })
+			continue
+		}
+		others, files := k.otherCopies(s.survey), k.describeFiles()
+		if files != readFiles {
+			own = nil
+		}
+		if own == nil || unsearched(own, others) != nil {
+			k.locked(func() { k.copy, k.reading = own, true })
+			own, readFiles = aof.Read(k.aofDir(), unsearched(new(aof.Copy), others)...), files
+		}
+		if k.describeFiles() != files { // Redis has replaced a file meanwhile
+			continue
+		}
+		if _, epoch := s.newest(); own.Damage == "" && mayBeLost(own, others, epoch) {
+			k.report("keep the files", k.keepCopy(own))
+		}
+		k.locked(func() { k.copy, k.reading = own, false })
+	}
+}
+
+// describeFiles returns a text that changes when the append-only files do.
+func (h *host) describeFiles() string {
+	entries, _ := os.ReadDir(h.aofDir()) // a missing folder has none
+	var text []byte
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			text = fmt.Append(text, e.Name(), info.Size(), info.ModTime().UnixNano())
+		}
+	}
+	return string(text)
+}
