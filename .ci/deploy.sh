@@ -15,11 +15,11 @@ package() {
 	ls "$to"/*.deb
 }
 
-# release puts the sources of the release that users run into a folder.
-release() {
-	rm -rf "$1" && mkdir -p "$1/.cache"
-	sh .ci/released.sh source "$1"
-	cp -R .cache/nfpm-* "$1/.cache"
+# released prints the path of a .deb of the release that users run.
+released() {
+	local tree=$own/release
+	rm -rf "$tree" && mkdir -p "$tree/.cache" && sh .ci/released.sh source "$tree" && cp -R .cache/nfpm-* "$tree/.cache" &&
+		package 9.0.0 "$tree" && rm -rf "$tree"
 }
 
 tools ssh:openssh-client
@@ -34,12 +34,11 @@ case " $* " in
 *" -three failovers "* | *" -three production "*)
 	quietly client sh .ci/clients.sh build typescript
 	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
+*" -three keeper "*) previous=$(released) ;;
 *" -three "*) ;;
 *)
 	KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers
-	release "$own/release"
-	previous=$(package 9.0.0 "$own/release")
-	rm -rf "$own/release" ;;
+	previous=$(released) ;;
 esac
 say "the packages"
 GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./deploy/prove -image "$host" -package "$current" -previous "$previous" -client "$client" "$@"

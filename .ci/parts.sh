@@ -7,13 +7,13 @@ gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
-chaos      crash-loop machine-loss
+chaos      crash-loop machine-loss machine-sickness machine-disks machine-stops machine-calm
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
-deploy     three-install three-failovers three-procedures three-production
+deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -117,14 +117,25 @@ part_harness() {
 # the model test in which features meet
 part_features() { go_test ./chaos/features; }
 # two planted bugs, drawn by the seed; make chaos-selftest tries all
-part_planted-bugs() { need ip:iproute2 iptables:iptables; rm -rf .cache/selftest; make_as_root chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
-# the scenario machine-loss, on Redis 8 with even seeds
-part_machine-loss() {
-	need ip:iproute2 iptables:iptables
+part_planted-bugs() { need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6-dev; rm -rf .cache/selftest; make_as_root chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
+# on_machines SCENARIO runs it on Redis 8 with even seeds.
+on_machines() {
+	need ip:iproute2 iptables:iptables cc:gcc
+	need_packages libc6-dev
 	[ $((seed % 2)) = 1 ] || PATH=$(sh .ci/engines.sh | grep redis-8):$PATH
-	rm -rf .cache/chaos/machine-loss
-	make_as_root chaos ARGS="--scenario machine-loss --seed $seed --report .cache/chaos/machine-loss"
+	rm -rf ".cache/chaos/$1"
+	make_as_root chaos ARGS="--scenario $1 --seed $seed --report .cache/chaos/$1"
 }
+# three machines that die; this and the next four run on Redis 8 with even seeds
+part_machine-loss() { on_machines machine-loss; }
+# three machines that fall sick
+part_machine-sickness() { on_machines machine-sickness; }
+# three disks that fill together
+part_machine-disks() { on_machines machine-disks; }
+# ten stops of the master
+part_machine-stops() { on_machines machine-stops; }
+# healthy machines that only look sick
+part_machine-calm() { on_machines machine-calm; }
 # one minute of make soak
 part_soak() {
 	# That is too short to judge growth, or to be sure that a kill meets a job. There must be no other doubt.
@@ -202,3 +213,7 @@ part_three-failovers() { make_as_root test-deploy ARGS="-three failovers"; }
 part_three-procedures() { make_as_root test-deploy ARGS="-three procedures"; }
 # docs/production.md, word for word, with Python and Node.js; each node stops under load
 part_three-production() { make_as_root test-deploy ARGS="-three production"; }
+# three machines of the last release get the keeper under load, fall sick, and go back
+part_three-keeper() { make_as_root test-deploy ARGS="-three keeper"; }
+# a switch and a power cut with 5,000,000 waiting jobs; it needs 8 GB of memory
+part_three-large() { make_as_root test-deploy ARGS="-three large"; }

@@ -88,8 +88,23 @@ groups:
         for: 3m # longer than a reboot
         labels: {severity: critical}
         annotations:
-          summary: Redis lacks a replica or a Sentinel. The next failure may stop all work.
-          description: '"kelpie doctor" says what is missing. Start that machine or replace it, and restart no other one meanwhile.'
+          summary: Redis lacks a healthy replica or Sentinel. The next failure may stop all work.
+          description: '"kelpie machines" says what is missing, and what to do. Restart no other machine meanwhile.'
+
+      - alert: KelpieMachineDiskLow
+        expr: max by (job, machine) (kelpie_machine_trouble{cause="disk-short"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.machine }} has too little room for Redis. When two are nearly full, new jobs are refused.
+          description: '"kelpie machines" says how much it needs. Delete other files, enlarge the disk, or purge jobs.'
+
+      - alert: KelpieMachineSick
+        expr: max by (job, machine, cause) (kelpie_machine_trouble{level="problem", cause!~"disk-short|refusing"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The machine {{ $labels.machine }} is sick ({{ $labels.cause }}).
+          description: '"kelpie machines" says what is wrong, and what to do.'
 
       - alert: KelpieRedisFull
         expr: max by (job) (kelpie_redis_full) == 1
@@ -97,7 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Redis is full and accepts no new jobs.
-          description: '"kelpie queues" shows which queue takes the memory. Raise maxmemory, or make room with "kelpie dead purge" and "kelpie jobs remove".'
+          description: '"kelpie queues" shows which queue takes the memory. Raise maxmemory, or make room with "kelpie dead purge" and "kelpie jobs remove". With KelpieMachineDiskLow the cause may be the disks; "kelpie top" tells.'
 
       - alert: KelpieRedisNearlyFull
         expr: max by (job) (kelpie_redis_memory_bytes / (kelpie_redis_memory_max_bytes > 0)) > 0.8 unless on (job) max by (job) (kelpie_redis_full) == 1

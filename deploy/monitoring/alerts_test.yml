@@ -910,6 +910,25 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieRedisNoReserve",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
 
+  - name: one disk runs short, another is slow, and a third machine has no keeper
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x30'}
+      - {series: 'kelpie_machine_trouble{job="kelpie",instance="a",machine="vm1",cause="disk-short",level="problem"}', values: '_x10 1x10 stale'}
+      - {series: 'kelpie_machine_trouble{job="kelpie",instance="a",machine="vm2",cause="slow-disk",level="problem"}', values: '_x10 1x10 stale'}
+      - {series: 'kelpie_machine_trouble{job="kelpie",instance="a",machine="vm3",cause="no-keeper",level="warning"}', values: '1x30'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieMachineDiskLow",alertstate="firing",severity="critical",job="kelpie",machine="vm1"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieMachineDiskLow",alertstate="firing",severity="critical",job="kelpie",machine="vm1"}', value: 1}
+          - {labels: 'ALERTS{alertname="KelpieMachineSick",alertstate="firing",severity="warning",job="kelpie",machine="vm2",cause="slow-disk"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m}
+
   - name: flows wait because Redis is full
     interval: 15s
     input_series:

@@ -106,14 +106,14 @@ contents:
     dst: /usr/share/kelpie/
     file_info: {mode: 0644}
   # Redis on three machines; only deploy/install starts it
-  - src: deploy/systemd/kelpie-{redis,sentinel}.service
+  - src: deploy/systemd/kelpie-{redis,sentinel,keeper}.service
     dst: /usr/lib/systemd/system/
     file_info: {mode: 0644}
   - src: machine/kelpie-redis
     dst: /usr/share/kelpie/kelpie-redis
     file_info: {mode: 0755}
-  - src: machine/{redis.conf,sentinel.conf,sentinel.acl}
-    dst: /usr/share/kelpie/
+  - src: machine/sentinel.acl
+    dst: /usr/share/kelpie/sentinel.acl
     file_info: {mode: 0644}
   - dst: /usr/share/doc/kelpie
     type: dir

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -25,10 +26,15 @@ func (t *three) procedures(ctx context.Context) {
 	t.waitForWork(ctx)
 	powerOff(ctx, hosts[0], hosts[2])
 	powerOn(ctx, hosts[1:]...)
-	tryAll(hosts[1:], func(h *host) {
-		await(ctx, "loaded Redis", time.Minute, time.Second, func() bool { return h.sh(ctx, "/usr/share/kelpie/kelpie-redis cli ping") == "PONG" })
+	await(ctx, "advice to choose the newer copy", time.Minute, time.Second, func() bool {
+		for _, m := range t.status(ctx, hosts[1]) {
+			if m.Address == hosts[0].ip && strings.Contains(m.Troubles[0].Advice, "make "+hosts[2].name+" the master: it has the newest copy") {
+				t.obey(ctx, m.Troubles[0])
+				return true
+			}
+		}
+		return false
 	})
-	t.follow(ctx, "Come back from a power cut", 0, "vm2", hosts[1].name, "vm3", hosts[2].name)
 	t.waitForWork(ctx)
 	t.destroy(ctx, hosts[0])
 	t.follow(ctx, "Replace a machine", 0)

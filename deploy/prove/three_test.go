@@ -24,10 +24,10 @@ type three struct {
 func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
 	part := map[string]func(context.Context){
-		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production,
+		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
 	}[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers, procedures or production", b.three))
+		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper or large", b.three))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)
@@ -63,7 +63,7 @@ func (t *three) operate(ctx context.Context, script string) string {
 
 // block returns block n of a language, from 0, below a heading of the manual.
 func block(language, heading string, n int) string {
-	for _, page := range []string{"deploy/README.md", "docs/machines.md", "docs/production.md"} {
+	for _, page := range []string{"deploy/README.md", "docs/machines.md", "docs/sick-machines.md", "docs/production.md"} {
 		_, section, _ := strings.Cut(string(must(os.ReadFile(page))), "# "+heading+"\n")
 		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1)
 		if n < len(blocks) {
@@ -116,7 +116,7 @@ func (t *three) startLoad(ctx context.Context) {
 func (t *three) whole(ctx context.Context) []*host {
 	var master string
 	await(ctx, "whole reserve", 2*time.Minute, 300*time.Millisecond, func() bool {
-		r := t.client.Store().Sentinel.Inspect(ctx)
+		r := t.client.Store().Reserve(ctx)
 		if !r.Whole {
 			check(fmt.Errorf("%s", r.Lacks))
 		}
