@@ -124,7 +124,7 @@ func (f *machineFault) fillDisks(ctx context.Context) error {
 			_ = enqueue(payload[:size/2]) // isRefused tells
 		}
 		wasWarned = wasWarned || f.statusHas(ctx, health.Problem) && !isRefused()
-		return isRefused()
+		return isRefused() && history.Sleep(ctx, 3*time.Second) == nil && isRefused() // the end of a rewrite may brake for a moment
 	}) {
 		return nil
 	}

@@ -73,7 +73,7 @@ func keeperBugs(undone []string) []Bug {
 		bug("replaced", "a full master stays one after it was replaced", "repairs", sick,
 			Edit{keeperRules, "case s.replacedFor > replacedAfter:", "case s.replacedFor < 0:"}),
 		bug("no-file", "a replica goes on without a file of its data", "repairs", sick,
-			Edit{keeperRules, "s.own.isLinked() && s.own.rewriteFailed():", "s.own.isLinked() && s.own.isMaster():"}),
+			Edit{keeperRules, "s.own.isLinked() && s.own.rewriteFailed()", "s.own.isLinked() && s.own.isMaster()"}),
 		bug("no-brake", "new jobs are accepted until the disks are full", "disks", sick,
 			Edit{keeperRules, "full >= 2", "full > 3"}),
 		bug("brake-stays", "the brake outlasts its keeper", "disks", sick,

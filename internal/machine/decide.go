@@ -57,7 +57,7 @@ func (s sight) stopsRedis() stopReason {
 	switch {
 	case s.replacedFor > replacedAfter:
 		return stopReplaced
-	case s.dump == notRewritten && s.own.isLinked() && s.own.rewriteFailed():
+	case s.dump == notRewritten && s.own.isLinked() && s.own.rewriteFailed() && s.own["aof_rewrite_in_progress"] != "1":
 		// With priority 0 it would still confirm writes, and a replica that lacks them would be elected.
 		return stopNoFile
 	case s.facts.Copies >= health.ManyCopies && s.facts.Disk.IsShort() && !s.own.isLoading():
@@ -96,8 +96,8 @@ func (s sight) stopsSentinel() bool { return s.views[s.self].isBlind }
 // One full disk stops only its own machine.
 func (s sight) brakes() bool {
 	limit := int64(brakeBelow)
-	if s.facts.Braking { // after a purge less is enough, since there may be no more to free
-		limit = min(releaseAbove, brakeBelow+spareRoom+s.own.number("used_memory"))
+	if s.facts.Braking {
+		limit = releaseAbove
 	}
 	full := 0
 	for _, d := range []health.Disk{s.facts.Disk, s.keepers[s.others[0]].Disk, s.keepers[s.others[1]].Disk} {

@@ -86,9 +86,12 @@ func TestOtherReasonsToStopRedis(t *testing.T) {
 		change func(*sight)
 		want   stopReason
 	}{
-		"a slow replica stays":            {func(s *sight) { s.facts.Pace.SlowSyncs = 20 }, ""},
-		"the first rewrite has failed":    {func(s *sight) { s.dump, s.own["aof_last_bgrewrite_status"] = notRewritten, "err" }, stopNoFile},
-		"it still runs":                   {func(s *sight) { s.dump, s.own["aof_rewrite_in_progress"] = notRewritten, "1" }, ""},
+		"a slow replica stays":         {func(s *sight) { s.facts.Pace.SlowSyncs = 20 }, ""},
+		"the first rewrite has failed": {func(s *sight) { s.dump, s.own["aof_last_bgrewrite_status"] = notRewritten, "err" }, stopNoFile},
+		"it still runs":                {func(s *sight) { s.dump, s.own["aof_rewrite_in_progress"] = notRewritten, "1" }, ""},
+		"only an earlier one has failed": {func(s *sight) {
+			s.dump, s.own["aof_last_bgrewrite_status"], s.own["aof_rewrite_in_progress"] = notRewritten, "err", "1"
+		}, ""},
 		"a later one, beside an old dump": {func(s *sight) { s.dump, s.own["aof_last_bgrewrite_status"] = leftOver, "err" }, ""},
 		"it was replaced 16 s ago":        {func(s *sight) { s.replacedFor = 16 * time.Second }, stopReplaced},
 		"its copies fail on a short disk": {func(s *sight) { s.facts.Copies, s.facts.Disk.Free = 4, mb }, stopNoRoom},
@@ -123,14 +126,13 @@ func TestTheBrake(t *testing.T) {
 		freeMB        [3]int64 // its own first; 0 is unknown
 		braking, want bool
 	}{
-		"two disks are nearly full":        {"a", [3]int64{8000, 200, 200}, false, true},
-		"only the master's is":             {"a", [3]int64{10, 8000, 8000}, false, false},
-		"all are only short":               {"a", [3]int64{300, 300, 300}, false, false},
-		"then it stays, if it is on":       {"a", [3]int64{300, 300, 300}, true, true},
-		"with little data, less is enough": {"a", [3]int64{450, 450, 450}, true, false},
-		"two have room again":              {"a", [3]int64{300, 600, 600}, true, false},
-		"the other keepers are gone":       {"a", [3]int64{200, 0, 0}, true, false},
-		"the master has become a replica":  {"b", [3]int64{200, 200, 200}, true, false},
+		"two disks are nearly full":       {"a", [3]int64{8000, 200, 200}, false, true},
+		"only the master's is":            {"a", [3]int64{10, 8000, 8000}, false, false},
+		"all are only short":              {"a", [3]int64{300, 300, 300}, false, false},
+		"then it stays, if it is on":      {"a", [3]int64{300, 300, 300}, true, true},
+		"two have room again":             {"a", [3]int64{300, 330, 330}, true, false},
+		"the other keepers are gone":      {"a", [3]int64{200, 0, 0}, true, false},
+		"the master has become a replica": {"b", [3]int64{200, 200, 200}, true, false},
 	} {
 		s := healthy(tt.self)
 		s.facts.Braking, s.facts.Disk.Free = tt.braking, tt.freeMB[0]*mb

@@ -16,13 +16,13 @@ import (
 
 const (
 	brakeBelow   = 256 << 20 // bytes free
-	releaseAbove = 512 << 20
-	spareRoom    = 64 << 20 // that a rewrite must leave
+	releaseAbove = 320 << 20 // not much more: a purge may free little, and the end of a rewrite may brake for a moment
+	spareRoom    = 64 << 20  // that a rewrite must leave
 )
 
 // neededFor returns the free room that a Redis needs for a rewrite and a whole copy. It is more than
 // the brake needs, so that the problem comes first.
-func neededFor(usedMemory int64) int64 { return 2*usedMemory + releaseAbove }
+func neededFor(usedMemory int64) int64 { return 2*usedMemory + 2*brakeBelow }
 
 // temporaryFiles are those of a rewrite or a copy that runs, or that was killed.
 func (h *host) temporaryFiles() []string {
