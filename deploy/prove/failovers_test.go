@@ -227,7 +227,7 @@ func (t *three) twoDown(ctx context.Context, p *producers, what string, left *ho
 	defer powerOn(ctx, down...)
 	said := left.sh(ctx, "kelpie doctor || :")
 	p.take()
-	t.holds(what+" down: the doctor names them", strings.Contains(said, "sentinel "+down[0].ip+":26379 does not"), "")
+	t.holds(what+" down: the doctor names them", strings.Contains(said, down[0].name+": it does not answer") && strings.Contains(said, down[1].name+": it does not answer"), "")
 	pause(ctx, limit+10*time.Second)
 	outcomes := p.take()
 	for _, language := range languages {
