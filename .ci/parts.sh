@@ -7,7 +7,7 @@ gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
-chaos      crash-loop machine-loss machine-sickness machine-disks machine-stops machine-calm
+chaos      crash-loop machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
@@ -126,12 +126,14 @@ on_machines() {
 	rm -rf ".cache/chaos/$1"
 	make_as_root chaos ARGS="--scenario $1 --seed $seed --report .cache/chaos/$1"
 }
-# three machines that die; this and the next four run on Redis 8 with even seeds
+# three machines that die; this and the next five run on Redis 8 with even seeds
 part_machine-loss() { on_machines machine-loss; }
 # three machines that fall sick
 part_machine-sickness() { on_machines machine-sickness; }
 # three disks that fill together
 part_machine-disks() { on_machines machine-disks; }
+# the same with a power cut
+part_machine-full-boots() { on_machines machine-full-boots; }
 # ten stops of the master
 part_machine-stops() { on_machines machine-stops; }
 # healthy machines that only look sick

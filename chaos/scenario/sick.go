@@ -57,8 +57,10 @@ var sickScenarios = []Scenario{
 	onSickMachines("machine-slow-masters", "the master's disk is slow, and then its Redis is starved of CPU: it gives way", inOrder, slowMasters...),
 	onSickMachines("machine-repairs", "a Sentinel is blind, a full master is replaced, and a replica cannot write its copy: the keeper stops them",
 		inOrder, onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 28*sec), onReplica("no-file", 10*sec)),
-	onSickMachines("machine-disks", "jobs fill all three disks: a problem comes first, then new jobs are refused, and a purge ends it, also after a power cut",
-		inOrder, onMaster("disks-fill", 100*sec)),
+	onSickMachines("machine-disks", "jobs fill all three disks: a problem comes first, then new jobs are refused, and a purge ends it",
+		inOrder, onMaster("disks-fill", 60*sec)),
+	onSickMachines("machine-full-boots", "jobs fill all three disks, and then the power fails: a replica makes room for its copy, and a purge works",
+		inOrder, onMaster("power-full", 80*sec)),
 	masterStops(),
 	onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
 		3*time.Minute, func(p *planner) {

@@ -82,7 +82,7 @@ func keeperBugs(undone []string) []Bug {
 			Edit{keeperRules, "|| s.sinceRewrite < rewriteEvery", "|| s.sinceRewrite > 0"}),
 		bug("doomed-rewrite", "a rewrite may fill the disk", "disks", sick,
 			Edit{"internal/machine/disk.go", "return free - min(spareRoom, free/2)", "return 2 * free"}),
-		bug("old-files", "a replica keeps its old files although no copy fits beside them", "disks", sick,
+		bug("old-files", "a replica keeps its old files although no copy fits beside them", "full-boots", sick,
 			Edit{"internal/machine/room.go", "return lackedRoom && wouldFit", "return !lackedRoom && r.free < 0 && wouldFit"}),
 		bug("no-hurry", "a master that stops leaves the election to the Sentinels", "stops", sick,
 			Edit{"internal/machine/hurry.go", "	if h.wasMaster() {", "	if h.wasMaster() && h.self == \"\" {"}),
