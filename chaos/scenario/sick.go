@@ -60,7 +60,7 @@ var sickScenarios = []Scenario{
 	onSickMachines("machine-disks", "jobs fill all three disks: a problem comes first, then new jobs are refused, and a purge ends it",
 		inOrder, onMaster("disks-fill", 60*sec)),
 	onSickMachines("machine-full-boots", "jobs fill all three disks, and then the power fails: a replica makes room for its copy, and a purge works",
-		inOrder, onMaster("power-full", 80*sec)),
+		inOrder, onMaster("power-full", 130*sec)),
 	masterStops(),
 	onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
 		3*time.Minute, func(p *planner) {
