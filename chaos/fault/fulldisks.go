@@ -84,13 +84,15 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	return full, nil
 }
 
-// whileBraking starts rewrites that cannot fit, and kills the keeper that brakes.
-func (f *fullFault) whileBraking(ctx context.Context) error {
+// whileBraking starts rewrites that cannot fit, and kills the keeper that brakes. Redis then begins
+// no rewrite of its own, as if its file had not doubled yet.
+func (f *fullFault) whileBraking(ctx context.Context) (err error) {
 	defer f.stopsNothing()()
 	for _, m := range f.w.Machines.All {
 		_ = m.Do(ctx, "bgrewriteaof") // it is refused while one runs
+		err = errors.Join(err, m.Do(ctx, "config", "set", "auto-aof-rewrite-percentage", 0))
 	}
-	err := history.Sleep(ctx, 5*time.Second)
+	err = errors.Join(err, history.Sleep(ctx, 5*time.Second))
 	f.since = time.Now()
 	f.master.Signal(machines.UnitKeeper, syscall.SIGKILL)
 	f.until(ctx, "the keeper's death has ended the refusals", 10*time.Second, func() bool { return !f.isRefused(ctx) })
