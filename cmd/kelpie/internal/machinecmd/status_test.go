@@ -20,15 +20,15 @@ func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
 	const want = `MACHINE   ADDRESS   REDIS    SENTINEL  NODE     DISK           CLOCK      TROUBLE
 10.0.0.2  10.0.0.2  replica  ready     unknown  unknown        right      no-keeper
 vm1       10.0.0.1  master   ready     unknown  31.0 GiB free  3s behind  -
-vm3\x1b   10.0.0.3  down     ready     unknown  31.0 GiB free  unknown    stopped
+vm3       10.0.0.3  down     ready     unknown  31.0 GiB free  unknown    stopped
 
 warning: 10.0.0.2: no keeper checks its disk, its speed and its users
   > upgrade it to 1.7, or start the keeper
   on 10.0.0.2: systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper
 
-! vm3\x1b: the unit kelpie-redis is stopped
+! vm3 : the unit kelpie-redis is stopped
   > start it
-  on vm3\x1b: systemctl start kelpie-redis
+  on vm3 : systemctl start kelpie-redis
 
 ! the number of replicas is 3, and must be 2
 
