@@ -73,7 +73,16 @@ func (s sight) stopsRedis() stopReason {
 func (s sight) isSlow() bool {
 	p := s.facts.Pace
 	seenLate := !slices.ContainsFunc(s.others, func(m string) bool { return s.keepers[m].Late[s.self] < health.Often })
-	return p.Sickness() == health.SlowDisk || p.Sickness() == health.Starved && p.CPU < idleCPU && seenLate
+	return p.Sickness() == health.SlowDisk || p.Sickness() == health.Starved && p.CPU < idleCPU && seenLate && !s.replicaLacksCPU()
+}
+
+// replicaLacksCPU reports a replica that mostly waits for a CPU too, as when all three share an
+// overloaded host. It is quick only because it has less to do.
+func (s sight) replicaLacksCPU() bool {
+	return slices.ContainsFunc(s.others, func(m string) bool {
+		p := s.keepers[m].Pace
+		return p.CPUWait > max(idleCPU, 2*p.CPU)
+	})
 }
 
 func (s sight) replicasAreFit() bool {

@@ -51,12 +51,16 @@ func TestWhenASlowMasterGivesWay(t *testing.T) {
 		change func(*sight)
 		stops  bool
 	}{
-		"its syncs are slow":                     {func(*sight) {}, true},
-		"only in 14 of 20 seconds":               {func(s *sight) { s.facts.Pace.SlowSyncs = 14 }, false},
-		"it rewrites":                            {func(s *sight) { s.facts.Pace.Excused = true }, false},
-		"it did so 12 s ago":                     {func(s *sight) { s.wasBusy = true }, false},
-		"it has given way within the hour":       {func(s *sight) { s.facts.GaveWay = health.SlowDisk }, false},
-		"it is starved of CPU":                   {starve(3, "b", "c"), true},
+		"its syncs are slow":               {func(*sight) {}, true},
+		"only in 14 of 20 seconds":         {func(s *sight) { s.facts.Pace.SlowSyncs = 14 }, false},
+		"it rewrites":                      {func(s *sight) { s.facts.Pace.Excused = true }, false},
+		"it did so 12 s ago":               {func(s *sight) { s.wasBusy = true }, false},
+		"it has given way within the hour": {func(s *sight) { s.facts.GaveWay = health.SlowDisk }, false},
+		"it is starved of CPU":             {starve(3, "b", "c"), true},
+		"so is a replica": {func(s *sight) {
+			starve(3, "b", "c")(s)
+			s.changePost("b", func(p *post) { p.Pace = health.Pace{CPU: 2, CPUWait: 25} })
+		}, false},
 		"it runs long scripts":                   {starve(90, "b", "c"), false},
 		"it runs them beside a busy core":        {starve(20, "b", "c"), false},
 		"only its keeper and one other think so": {starve(3, "b"), false},
