@@ -31,6 +31,9 @@ func twin(name, says string, step func(*machineFault, context.Context) error) Ki
 		for err == nil && ctx.Err() == nil && time.Since(f.since) < f.fault.For {
 			err = step(f, ctx)
 		}
+		if err != nil { // Redis may have been stopped, and its unit must start it before that shows
+			_ = history.Sleep(ctx, 5*time.Second)
+		}
 		return err
 	})
 }
