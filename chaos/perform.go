@@ -222,6 +222,9 @@ func (r *run) waitForEnd(ctx context.Context) error {
 		return err
 	}
 	final.Waited, final.Problems = waited, r.problems()
+	if r.store.machines != nil {
+		final.Restarts = r.store.machines.Restarts()
+	}
 	for _, p := range r.producers {
 		final.Settled = final.Settled && !p.Running()
 	}

@@ -45,6 +45,9 @@ func (j *judge) checkMachines() {
 	j.checkSickness()
 	m := j.v.Measures
 	m["master_losses"], m["slow_master_losses"], m["machine_pause_max_ms"] = 0, 0, 0
+	if j.h.Final != nil {
+		m["machine_restarts"] = float64(j.h.Final.Restarts)
+	}
 	for _, b := range j.faults.all {
 		if b.is("machine-blackout", "machine-disks-fill") || strings.HasPrefix(b.kind, "machine-power-") {
 			continue

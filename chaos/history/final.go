@@ -23,6 +23,7 @@ type Final struct {
 	Flows     map[string]FlowFinal  `json:"flows,omitempty"`    // by id
 	Losses    []string              `json:"losses,omitempty"`   // the problems about lost data
 	Problems  []string              `json:"problems,omitempty"` // that "kelpie top" has shown; only in the scenario calm
+	Restarts  int                   `json:"restarts,omitempty"` // of a Redis or a Sentinel on three machines
 }
 
 // QueueFinal is all that a queue holds.

@@ -124,6 +124,7 @@ var meanings = []page.Fact{
 	{Name: check.LossWindow, Value: "age of the oldest job that Redis lost"},
 	{Name: check.OthersPause, Value: "longest pause of a queue on a healthy shard"},
 	{Name: "machine_pause_max_ms", Value: "longest pause of all work when one machine failed"},
+	{Name: "machine_restarts", Value: "restarts of a Redis or a Sentinel"},
 	{Name: "master_losses", Value: "losses of the master's machine"},
 	{Name: "slow_master_losses", Value: "of them with a pause over 10 s, or a failed enqueue"},
 	{Name: "slow_master_stops", Value: "stops of the master that paused work for more than 5 s"},

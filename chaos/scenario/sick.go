@@ -62,12 +62,18 @@ var sickScenarios = []Scenario{
 	onSickMachines("machine-full-boots", "jobs fill all three disks, and then the power fails: a replica makes room for its copy, and a purge works",
 		inOrder, onMaster("power-full", 130*sec)),
 	masterStops(),
-	onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
+	calmMachines(),
+}
+
+func calmMachines() Scenario {
+	s := onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
 		3*time.Minute, func(p *planner) {
 			for i := 0; p.next(0, sec); i++ {
 				p.addAndWait(onMaster(twins[i%len(twins)], 0).lasting(24 * sec).Fault)
 			}
-		}),
+		})
+	s.Bars = append(s.Bars, none("machine_restarts", "all machines were healthy"))
+	return s
 }
 
 func masterStops() Scenario {

@@ -25,7 +25,7 @@ const (
 // ended, and starts it again a second later. $1 is kelpie, and $2 the command.
 const unitScript = `while :; do
 	"$1" machines redis "$2" &
-	echo $! >"$MACHINE_ROOT/$2.pid"
+	echo $! >>"$MACHINE_ROOT/$2.pids"
 	wait $!
 	export EXIT_STATUS=$? EXIT_CODE=exited
 	[ $EXIT_STATUS -lt 128 ] || EXIT_CODE=killed EXIT_STATUS=$(kill -l $EXIT_STATUS)
@@ -45,11 +45,26 @@ func (m *Machine) units() []*process.Service {
 	return []*process.Service{m.Redis, m.Sentinel, m.Keeper}
 }
 
+// pids returns the process ids of all programs that a unit has started.
+func (m *Machine) pids(unit string) []string {
+	text, _ := os.ReadFile(filepath.Join(m.root, unit+".pids"))
+	return strings.Fields(string(text))
+}
+
 // PID returns the process id of the last program of a unit, or 0.
-func (m *Machine) PID(unit string) int {
-	text, _ := os.ReadFile(filepath.Join(m.root, unit+".pid"))
-	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+func (m *Machine) PID(unit string) (pid int) {
+	if all := m.pids(unit); len(all) > 0 {
+		pid, _ = strconv.Atoi(all[len(all)-1])
+	}
 	return pid
+}
+
+// Restarts counts how often a Redis or a Sentinel was started again.
+func (t *Three) Restarts() (n int) {
+	for _, m := range t.All {
+		n += len(m.pids(UnitRedis)) + len(m.pids(UnitSentinel)) - 2
+	}
+	return n
 }
 
 // Signal signals the program of a unit. If that ends it, the unit starts it again.
