@@ -34,7 +34,7 @@ case " $* " in
 *" -three failovers "* | *" -three production "*)
 	quietly client sh .ci/clients.sh build typescript
 	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
-*" -three keeper "*) previous=$(released) ;;
+*" -three keeper "* | *" -three commands "* | *" -three interrupts "*) previous=$(released) ;;
 *" -three "*) ;;
 *)
 	KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers

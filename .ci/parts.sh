@@ -14,6 +14,7 @@ cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
+deploy     three-commands three-interrupts
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -219,3 +220,7 @@ part_three-production() { make_as_root test-deploy ARGS="-three production"; }
 part_three-keeper() { make_as_root test-deploy ARGS="-three keeper"; }
 # a switch and a power cut with 5,000,000 waiting jobs; it needs 8 GB of memory
 part_three-large() { make_as_root test-deploy ARGS="-three large"; }
+# each command of "kelpie machines" under load, from a folder with only the program and the package
+part_three-commands() { make_as_root test-deploy ARGS="-three commands"; }
+# apply, restart and restore are killed at each of their steps, and repeated
+part_three-interrupts() { make_as_root test-deploy ARGS="-three interrupts"; }

@@ -40,7 +40,8 @@ func nginx(s *site, address *net.TCPAddr) (args []string, settings object) {
 	s.check(err)
 	config := strings.NewReplacer(
 		"listen 443", fmt.Sprint("listen ", address),
-		"server 127.0.0.1:9746;", s.serverLines("server %[2]s; # %[1]s"),
+		"server 10.0.0.1:9746;", s.serverLines("server %[2]s; # %[1]s"),
+		"server 10.0.0.2:9746;", "", "server 10.0.0.3:9746;", "",
 		"/etc/ssl/certs/kelpie.pem", s.writeFile("cert.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate.Certificate[0]}))),
 		"/etc/ssl/private/kelpie.key", s.writeFile("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))),
 	).Replace(string(shipped))

@@ -155,7 +155,12 @@ func (g *gateway) proxyCommand(t *testing.T, program, address string) process.Co
 	example := func(name string, changes ...string) string {
 		text, err := os.ReadFile("../../deploy/proxy/" + name)
 		noError(t, err)
-		return strings.NewReplacer(append(changes, "127.0.0.1:9746", g.address)...).Replace(string(text))
+		changes = append(changes, "10.0.0.1:9746", g.address, "server 10.0.0.2:9746;", "", "server 10.0.0.3:9746;", "", " 10.0.0.2:9746 10.0.0.3:9746", "")
+		changed := strings.NewReplacer(changes...).Replace(string(text))
+		if strings.Contains(changed, "10.0.0.") {
+			t.Fatalf("the test cannot replace the addresses in %s", name)
+		}
+		return changed
 	}
 	c := process.Command{Name: program, Program: program, Env: []string{"XDG_CONFIG_HOME=" + g.dir, "XDG_DATA_HOME=" + g.dir}}
 	if program == "caddy" {

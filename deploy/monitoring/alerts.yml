@@ -99,12 +99,20 @@ groups:
           description: '"kelpie machines" says how much it needs. Delete other files, enlarge the disk, or purge jobs.'
 
       - alert: KelpieMachineSick
-        expr: max by (job, machine, cause) (kelpie_machine_trouble{level="problem", cause!~"disk-short|refusing"}) == 1
+        expr: max by (job, machine, cause) (kelpie_machine_trouble{level="problem", cause!~"disk-short|refusing|backup"}) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: The machine {{ $labels.machine }} is sick ({{ $labels.cause }}).
           description: '"kelpie machines" says what is wrong, and what to do.'
+
+      - alert: KelpieBackupMissing
+        expr: max by (job, machine) (kelpie_machine_trouble{cause="backup"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The daily backup of {{ $labels.machine }} has failed, or is older than 30 hours.
+          description: '"kelpie machines" says why, and how to make one now.'
 
       - alert: KelpieRedisFull
         expr: max by (job) (kelpie_redis_full) == 1

@@ -929,6 +929,18 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieMachineSick",alertstate="firing",severity="warning",job="kelpie",machine="vm2",cause="slow-disk"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m}
 
+  - name: a daily backup fails
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x30'}
+      - {series: 'kelpie_machine_trouble{job="kelpie",instance="a",machine="vm1",cause="backup",level="problem"}', values: '_x10 1x10 stale'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieBackupMissing",alertstate="firing",severity="warning",job="kelpie",machine="vm1"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m}
+
   - name: flows wait because Redis is full
     interval: 15s
     input_series:

@@ -105,8 +105,8 @@ contents:
   - src: deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
     dst: /usr/share/kelpie/
     file_info: {mode: 0644}
-  # Redis on three machines; only deploy/install starts it
-  - src: deploy/systemd/kelpie-{redis,sentinel,keeper}.service
+  # Redis on three machines; only "kelpie machines apply" starts it
+  - src: deploy/systemd/kelpie-{redis.service,sentinel.service,keeper.service,backup.service,backup.timer}
     dst: /usr/lib/systemd/system/
     file_info: {mode: 0644}
   - src: machine/kelpie-redis

@@ -9,7 +9,7 @@
 // .ci/deploy.sh builds. The receiver answers each webhook after 1 to 10 s. It records
 // which host asked for which job, and whether that host waited for the answer.
 //
-// With -three it tests deploy/install, docs/machines.md and docs/production.md instead.
+// With -three it tests "kelpie machines", docs/machines.md and docs/production.md instead.
 //
 // Each scenario prints what it measured beside the limit. The test fails if a limit was
 // missed or a scenario could not run.
@@ -52,7 +52,7 @@ func init() {
 	flag.StringVar(&flags.current, "package", "", "the .deb under test; without it no host is started")
 	flag.StringVar(&flags.previous, "previous", "", "the .deb of the last release, for scenario 3 and -three keeper")
 	flag.StringVar(&flags.scenarios, "scenarios", "", "only these, such as 1,4")
-	flag.StringVar(&flags.three, "three", "", "test deploy/install instead: install, failovers, procedures, production, keeper or large")
+	flag.StringVar(&flags.three, "three", "", "test three machines instead: install, failovers, procedures, production, keeper, large, commands or interrupts")
 	flag.StringVar(&flags.typeScript, "client", "", "the .tgz of the client for TypeScript, for -three failovers and production")
 	flag.BoolVar(&flags.full, "full", false, "five rounds of rolling restarts, outages of 30 and 60 s")
 	flag.BoolVar(&flags.keep, "keep", false, "leave the hosts running at the end")

@@ -3,8 +3,6 @@ package prove
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 )
@@ -14,8 +12,7 @@ const installThree = "deploy/install vm1 vm2 vm3"
 // installAndReplace installs, and then loses hosts under load.
 func (t *three) installAndReplace(ctx context.Context) {
 	t.beforeInstall(ctx)
-	t.interruptedInstalls(ctx)
-	t.afterInstall(ctx, t.follow(ctx, "Install on three machines", 1))
+	t.afterInstall(ctx, t.operate(ctx, installThree))
 	t.startLoad(ctx)
 	for _, h := range t.whole(ctx) {
 		t.destroy(ctx, h)
@@ -36,12 +33,20 @@ func (t *three) installAndReplace(ctx context.Context) {
 	t.follow(ctx, "Add and remove nodes", 0, "vm4", "db")
 	got := fmt.Sprint(len(must(t.client.Nodes(ctx))), " ", t.db.sh(ctx, "ls /etc/kelpie-redis | xargs; pgrep redis || :"))
 	t.holds("a fourth machine gets only a node", got == "4 address machines", got)
+	t.refuses(ctx, "the removal of one of the three", "kelpie machines remove vm2 --yes", "is one of the three machines")
+	said := t.follow(ctx, "Add and remove nodes", 1, "vm4", "db")
+	got = fmt.Sprint(len(must(t.client.Nodes(ctx))), " ", t.db.sh(ctx, "ls -d /etc/kelpie* /etc/credstore/* /usr/bin/kelpie 2>/dev/null || :"))
+	t.holds("and is taken away again", got == "3 " && strings.Contains(said, "Left on db"), got)
+
+	tryAll(t.nodes, func(h *host) { h.sh(ctx, "dpkg --purge kelpie") })
+	t.operate(ctx, installThree)
+	t.eachHasParked(ctx, "1000000")
 }
 
 func (t *three) beforeInstall(ctx context.Context) {
 	allowContainer(ctx, t.db, "redis-server")
 	t.db.sh(ctx, "systemctl start redis-server")
-	t.refuses(ctx, "a host with another Redis", "deploy/install vm1 vm2 db", "has a Redis that this script did not set up")
+	t.refuses(ctx, "a host with another Redis", "deploy/install vm1 vm2 db", "has a Redis that Kelpie did not set up")
 	t.db.sh(ctx, "systemctl stop redis-server")
 	t.refuses(ctx, "one host twice", "deploy/install vm1 vm2 vm1", "another host has the address")
 	t.refuses(ctx, "the address of another host", "deploy/install vm1 vm2 vm3="+t.db.ip, "is not its address")
@@ -50,33 +55,6 @@ func (t *three) beforeInstall(ctx context.Context) {
 	t.holds("refusals and --dry-run change nothing", changed == "" && strings.Contains(plan, "would create an empty master"), changed)
 	running := t.db.sh(ctx, "dpkg --install %[1]s >&2; dpkg --install %[1]s >&2; pgrep redis || systemctl is-enabled kelpie-redis || :", t.db.send(ctx, t.current))
 	t.holds("the package alone starts no Redis", running == "disabled", running)
-}
-
-// failingSSH fails after each command that no earlier run has sent. The first time it also cuts that
-// command's input short. It lets the questions at the start pass.
-const failingSSH = `cat >input
-if [ ! -s input ] || grep -q 'refuse()\|--version\|tar -cz\|enable --now kelpie |\|doctor\|^cat ' input; then exec ssh "$@" <input; fi
-seen=seen-$1-$(cksum <input | cut -d ' ' -f 1)
-[ ! -e $seen ] || exec ssh "$@" <input
-touch $seen
-head -c 200 input | ssh "$@"
-grep -aq '^!<arch>' input || ssh "$@" <input
-exit 255
-`
-
-// interruptedInstalls repeats the installer, which loses its connection after each of its changes.
-func (t *three) interruptedInstalls(ctx context.Context) {
-	check(os.WriteFile(filepath.Join(t.dir, "failing-ssh"), []byte(failingSSH), 0o600))
-	for n := 0; ; n++ {
-		err := try(func() { t.operate(ctx, installThree+" --ssh 'sh failing-ssh'") })
-		if err == nil {
-			t.add("interrupted installs before one went through", fmt.Sprint(n), "at least 12", n >= 12)
-			return
-		}
-		if n == 25 {
-			check(err)
-		}
-	}
 }
 
 // afterInstall checks the result and the output of the installer.
@@ -90,7 +68,7 @@ func (t *three) afterInstall(ctx context.Context, said string) {
 		t.holds("jobs cannot read the password of admin", got == "", got)
 	}
 	t.refuses(ctx, "a new address", "deploy/install vm1 vm2 db", "give a new machine the address of the old one")
-	t.refuses(ctx, "a restore over data", installThree+" --restore failing-ssh", "has data, so nothing was restored")
+	t.refuses(ctx, "a restore over data", "kelpie machines backup some.rdb; "+installThree+" --restore some.rdb", "has data, so nothing was restored")
 }
 
 // powerCuts kills all hosts at once. Then it does so while a replica is away, and while the former

@@ -38,7 +38,7 @@ func (t *three) keeper(ctx context.Context) {
 	powerOff(ctx, t.nodes...)
 	powerOn(ctx, t.nodes...)
 	t.whole(ctx)
-	got = t.nodes[0].sh(ctx, "find /etc/systemd -name 'kelpie-keeper*'; systemctl list-units --failed --plain --no-legend 'kelpie*'")
+	got = t.nodes[0].sh(ctx, "find /etc/systemd -name 'kelpie-keeper*' -o -name 'kelpie-backup*'; systemctl list-units --failed --plain --no-legend 'kelpie*'")
 	t.holds("the last release boots again, and nothing of the keeper is left", got == "", got)
 	t.nothingLost(ctx)
 }

@@ -16,11 +16,10 @@ func (t *three) procedures(ctx context.Context) {
 	began, old := time.Now(), t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis")
 	t.follow(ctx, "Change a password", 0)
 	t.follow(ctx, "Change a password", 1)
-	t.follow(ctx, "Reboot all three in turn", 0)
 	hosts := t.whole(ctx)
-	t.refuses(ctx, "the old password after the reboots", `ssh vm1 "kelpie queues --redis '`+old+`'"`, "WRONGPASS")
+	t.refuses(ctx, "the old password after the restarts", `ssh vm1 "kelpie queues --redis '`+old+`'"`, "WRONGPASS")
 	t.info("longest pause of work", round(t.calls.longestPause(began)))
-	t.none("jobs that the new password or the reboots made run twice", t.calls.repeated(began))
+	t.none("jobs that the new password or the restarts made run twice", t.calls.repeated(began))
 
 	powerOff(ctx, hosts[1]) // so that its copy is older
 	t.waitForWork(ctx)
@@ -41,10 +40,13 @@ func (t *three) procedures(ctx context.Context) {
 	hosts = t.whole(ctx)
 	t.nothingLost(ctx)
 
+	t.follow(ctx, "Give Redis more memory", 0)
 	t.destroy(ctx, hosts[:2]...)
-	t.refuses(ctx, "a replica as the only copy", installThree, "has the only copy")
-	t.follow(ctx, "Two machines are lost", 0, "ssh vm1", "ssh "+hosts[2].name)
+	t.refuses(ctx, "a replica as the only copy", "kelpie machines apply --yes", "has the only copy")
+	t.follow(ctx, "Two machines are lost", 0)
 	t.eachHasParked(ctx, "100")
+	limit := hosts[0].sh(ctx, "/usr/share/kelpie/kelpie-redis cli config get maxmemory | tail -n 1")
+	t.holds("a new machine gets the chosen maxmemory", limit == fmt.Sprint(4<<30), limit)
 	t.backUpAndRestore(ctx)
 }
 
@@ -56,7 +58,8 @@ func (t *three) moveFromOneRedis(ctx context.Context) {
 	t.stopLoad = inBackground(ctx, t.load.run)
 	t.waitForWork(ctx)
 	t.refuses(ctx, "the nodes of another Redis", installThree, "has a node of another Redis")
-	t.follow(ctx, "Move here from one Redis", 0, "ANOTHER-PASSWORD", password)
+	t.refuses(ctx, "a move from a host without Redis", "kelpie machines apply --yes --move-from vm1", "it has no Redis of the unit")
+	t.follow(ctx, "Move here from one Redis", 0)
 	t.stopLoad()
 	check(t.client.Close())
 	check(t.rdb.Close())
@@ -67,7 +70,6 @@ func (t *three) moveFromOneRedis(ctx context.Context) {
 }
 
 func (t *three) backUpAndRestore(ctx context.Context) {
-	t.follow(ctx, "Give Redis more memory", 0)
 	check(t.client.Pause(ctx, "parked"))
 	check(t.rdb.ConfigSet(ctx, "repl-diskless-sync-delay", "11").Err()) // so that each Sentinel sees the backup
 	t.follow(ctx, "Back up", 0)
@@ -75,9 +77,9 @@ func (t *three) backUpAndRestore(ctx context.Context) {
 	for _, err := range t.client.Purge(ctx, "parked") {
 		check(err)
 	}
-	said := t.follow(ctx, "Restore a backup", 0)
+	said := t.follow(ctx, "Restore a backup", 0, "kelpie.rdb", "kelpie.rdb 2>&1")
 	counts := regexp.MustCompile(`(?m)^parked .* 100 `).FindAllString(said, -1)
-	t.holds("it counts the jobs at its start and its end, and pauses them", len(counts) == 2 && must(t.client.Queue(ctx, queueName)).Paused, "")
+	t.holds("it counts the jobs, and pauses them", len(counts) == 1 && must(t.client.Queue(ctx, queueName)).Paused, "")
 	t.follow(ctx, "Restore a backup", 1)
 	t.holds("a queue that was paused stays so", must(t.client.Queue(ctx, "parked")).Paused, "")
 	t.stopLoad = inBackground(ctx, t.load.run)

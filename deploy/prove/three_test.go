@@ -14,10 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// three is the testbed for deploy/install. The folder of the testbed stands for an operator's clone.
+// three is the testbed for "kelpie machines". The folder of the testbed stands for an operator's clone.
 type three struct {
 	*testbed
 	stopLoad func()
+	folder   string // in which the operator works, below that of the testbed
 }
 
 // runThree runs one part of the test on three machines.
@@ -25,9 +26,10 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
 	part := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
+		"commands": t.commands, "interrupts": t.interrupts,
 	}[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper or large", b.three))
+		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands or interrupts", b.three))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)
@@ -40,9 +42,10 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	return b.print()
 }
 
-// prepareClone provides the scripts, the units, the package, and an ssh that knows the hosts.
+// prepareClone provides the scripts, the units, the package, its program, and an ssh that knows the hosts.
 func (t *three) prepareClone(ctx context.Context) {
-	command(ctx, "", "sh", "-ec", `mkdir "$1/bin" "$1/deploy" "$1/dist"; cp -R deploy/install deploy/rolling-restart deploy/systemd "$1/deploy"; cp "$2" "$1/dist"`, "sh", t.dir, t.current)
+	command(ctx, "", "sh", "-ec", `mkdir "$1/bin" "$1/deploy" "$1/dist"; cp -R deploy/install deploy/rolling-restart deploy/systemd "$1/deploy"; cp "$2" "$1/dist"
+		dpkg-deb --fsys-tarfile "$2" | tar -x --strip-components 3 -C "$1/bin" ./usr/bin/kelpie`, "sh", t.dir, t.current)
 	ssh := fmt.Sprintf("#!/bin/sh\nexec %s -F %s -o KexAlgorithms=curve25519-sha256 \"$@\"\n", must(exec.LookPath("ssh")), t.sshConfig())
 	check(os.WriteFile(filepath.Join(t.dir, "bin/ssh"), []byte(ssh), 0o700))
 }
@@ -56,9 +59,14 @@ func makeBare(ctx context.Context, h *host) {
 
 // operate runs a script as the operator.
 func (t *three) operate(ctx context.Context, script string) string {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	return command(ctx, "", "sh", "-ec", `cd "$1"; PATH=$1/bin:$PATH; `+script, "sh", t.dir)
+	return command(ctx, "", "sh", t.shell(script)...)
+}
+
+// shell returns the arguments with which sh runs a script of the operator.
+func (t *three) shell(script string) []string {
+	return []string{"-ec", `cd "$1/$2"; export PATH=$PWD:$1/bin:$PATH KELPIE_MACHINES=vm1,vm2,vm3; ` + script, "sh", t.dir, t.folder}
 }
 
 // block returns block n of a language, from 0, below a heading of the manual.
@@ -76,8 +84,9 @@ func block(language, heading string, n int) string {
 // follow runs a block of the manual. names are pairs of a word in the manual and what it stands
 // for here.
 func (t *three) follow(ctx context.Context, heading string, n int, names ...string) string {
+	const agrees = `kelpie() { case $2 in apply | restore | remove | drill) command kelpie "$@" --yes ;; *) command kelpie "$@" ;; esac }; `
 	began := time.Now()
-	out := t.operate(ctx, strings.NewReplacer(names...).Replace(block("sh", heading, n)))
+	out := t.operate(ctx, agrees+strings.NewReplacer(names...).Replace(block("sh", heading, n)))
 	t.info(heading, round(time.Since(began)))
 	return out
 }
@@ -138,10 +147,9 @@ func (t *three) waitForWork(ctx context.Context) {
 	})
 }
 
-// nothingLost ends the load, and checks that each accepted job has run.
-func (t *three) nothingLost(ctx context.Context) {
+// endOfLoad ends the load, and waits for its last job.
+func (t *three) endOfLoad(ctx context.Context) (q queue.QueueInfo) {
 	t.stopLoad()
-	var q queue.QueueInfo
 	began := time.Now()
 	// Jobs that two power cuts have interrupted are suspects, and a node runs only a few of those at a time.
 	await(ctx, "end of all jobs", 5*time.Minute, 200*time.Millisecond, func() bool {
@@ -149,6 +157,12 @@ func (t *three) nothingLost(ctx context.Context) {
 		return q.Waiting+q.Delayed+q.Active == 0
 	})
 	t.info("from the last enqueue to the end of all jobs", round(time.Since(began)))
+	return q
+}
+
+// nothingLost ends the load, and checks that each accepted job has run.
+func (t *three) nothingLost(ctx context.Context) {
+	q := t.endOfLoad(ctx)
 	all := t.load.all()
 	t.none(fmt.Sprintf("lost, of %d accepted", len(all)), len(t.calls.unanswered(all)))
 	t.none("accepted, but not completed exactly once by Redis's own count", max(len(all)-int(q.Totals.Completed), int(q.Totals.Completed-q.Totals.Enqueued)))

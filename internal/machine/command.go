@@ -25,6 +25,7 @@ The installer and the units use these:
   init MASTER           prepare an empty machine as the master, or as its replica
   restore <FILE         make this empty machine the master, with a snapshot and its queues paused
   server, sentinel      run Redis, or the Sentinel
+  daily-backup          make the backup of today in /var/lib/kelpie-redis/backups
   keep                  run the keeper, which watches and heals this machine
   after server|keep     clean up after Redis or the keeper has ended
 `
@@ -62,16 +63,17 @@ func (h *host) command(args []string) func(context.Context) error {
 	}
 	argument := strings.Join(args[1:], " ")
 	commands := map[string]func(context.Context) error{
-		"cli":      func(context.Context) error { return h.cli(args[1:]) },
-		"wait":     func(ctx context.Context) error { return h.waitForReserve(ctx, argument) },
-		"backup":   h.backup,
-		"init":     func(ctx context.Context) error { return h.initialize(ctx, argument, nil) },
-		"restore":  func(ctx context.Context) error { return h.restore(ctx, argument) },
-		"server":   h.runServer,
-		"sentinel": h.runSentinel,
-		"keep":     h.keep,
-		"raise":    func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
-		"after":    map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
+		"cli":          func(context.Context) error { return h.cli(args[1:]) },
+		"wait":         func(ctx context.Context) error { return h.waitForReserve(ctx, argument) },
+		"backup":       h.backup,
+		"daily-backup": h.dailyBackup,
+		"init":         func(ctx context.Context) error { return h.initialize(ctx, argument, nil) },
+		"restore":      func(ctx context.Context) error { return h.restore(ctx, argument) },
+		"server":       h.runServer,
+		"sentinel":     h.runSentinel,
+		"keep":         h.keep,
+		"raise":        func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
+		"after":        map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
 	}
 	return commands[args[0]]
 }

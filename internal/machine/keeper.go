@@ -104,6 +104,7 @@ func (k *keeper) addFacts(ctx context.Context, s *sight) {
 	f.Copies = k.countCopies(s.own, s.peers[master])
 	f.OldProgram = runsDeletedProgram(s.own.number("process_id")) || runsDeletedProgram(s.views[k.self].pid)
 	f.NoOvercommit = lacksOvercommit()
+	f.Backup = k.backupFacts()
 	k.addCrashes(f)
 	if age, cause := k.note(noteGaveWay); age < giveWayEvery {
 		f.GaveWay = health.Cause(cause)
@@ -167,6 +168,7 @@ func (k *keeper) act(ctx context.Context, s sight) {
 		k.say("stops the Sentinel: the clock was set back, and it no longer pings")
 		k.report("stop the Sentinel", stopProcess(ctx, s.views[k.self].pid, k.forgetOwnView))
 	}
+	k.tendBackups(s.facts.Disk) // also for a Redis that waits for room
 	if !s.own.answers() {
 		return
 	}

@@ -15,13 +15,14 @@ type Breaker struct {
 	Error              string `json:"error"`
 	Since              Time   `json:"since"`
 	FailedAt           Time   `json:"failed_at,omitzero" doc:"The last failure."`
+	Crashed            bool   `json:"crashed" doc:"The last failure was a crash."`
 	Open               bool   `json:"open" doc:"The kind pauses."`
 	CompletedElsewhere bool   `json:"completed_elsewhere" doc:"Other nodes or workers complete this kind."`
 	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, HOST:* for those that keep restarting on a host, or * for nodes and workers that keep getting new names. Without it the handler of the node fails."`
 }
 
 func breakerOf(b queue.BreakerInfo) Breaker {
-	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), Time(b.FailedAt), b.Open, b.CompletedElsewhere, b.Worker}
+	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), Time(b.FailedAt), b.Crashed, b.Open, b.CompletedElsewhere, b.Worker}
 }
 
 // NeverCompleted is the JSON of a kind that has only failed so far.

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"net"
 	"net/http"
 	"regexp"
 	"strings"
@@ -82,13 +83,18 @@ func (r *request) askForLogin() error {
 type loginView struct {
 	HasTokens, Private bool
 	Next, Error        string
+	Address            string // on which this node has got the request
 }
 
 func (r *request) showLogin(status int, problem string) error {
 	if !r.source.Guard.On() {
 		status = http.StatusNotFound
 	}
-	return r.renderStatus(status, "login", "Log in", loginView{r.source.Guard.HasTokens(), r.tokenCookie() != "", localAddress(r.value("next")), problem})
+	v := loginView{HasTokens: r.source.Guard.HasTokens(), Private: r.tokenCookie() != "", Next: localAddress(r.value("next")), Error: problem}
+	if own, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
+		v.Address = own.String()
+	}
+	return r.renderStatus(status, "login", "Log in", v)
 }
 
 func loginPage(r *request) error { return r.showLogin(http.StatusOK, "") }

@@ -209,6 +209,11 @@ func checkBase(path string) (int64, error) {
 		}
 		return size, err
 	}
+	return CheckSnapshot(path)
+}
+
+// CheckSnapshot returns the size of an RDB file whose checksum is right.
+func CheckSnapshot(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
@@ -216,6 +221,9 @@ func checkBase(path string) (int64, error) {
 	defer f.Close()
 	const endMark, sumSize = 0xff, 8
 	in, size := bufio.NewReaderSize(f, 1<<20), int64(sumSize)
+	if name, _ := in.Peek(6); len(name) == 6 && !bytes.HasPrefix(name, []byte("REDIS")) && string(name) != "VALKEY" {
+		return 0, fmt.Errorf("%s is no snapshot of Redis", path)
+	}
 	sum, lastByte := ^uint64(0), byte(0) // Go inverts the sum before and after, and Redis does not
 	for {
 		block, err := in.Peek(in.Size())

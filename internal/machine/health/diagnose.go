@@ -25,6 +25,7 @@ const (
 	manual       = "docs/sick-machines.md"
 
 	manyCrashes  = 3
+	oldBackup    = 30 // hours; a day, the spread of the timer, and a change to winter time
 	maxClockSkew = 5 * time.Second
 )
 
@@ -54,7 +55,7 @@ func (d diagnosis) troubles() []Trouble {
 	if d.waitsForMaster() {
 		redis = Trouble{}
 	}
-	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake())...)
+	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake(), d.backup())...)
 	if i := slices.IndexFunc(all, func(t Trouble) bool { return t.Level == Blocks }); i >= 0 {
 		d.adviseSuccessor(&all[i])
 	}
@@ -128,6 +129,19 @@ func (d diagnosis) brake() Trouble {
 		return Trouble{}
 	}
 	return trouble(Refusing, Problem, "it refuses new jobs, since two disks are nearly full", "purge jobs, or give two disks 512 MiB of free room", "")
+}
+
+func (d diagnosis) backup() Trouble {
+	const advice, command = "make one now", "systemctl enable --now kelpie-backup.timer && systemctl restart kelpie-backup"
+	switch b := d.Backup; {
+	case b.Error != "":
+		return trouble(NoBackup, Problem, "its daily backup has failed: "+b.Error, "remove the cause, and "+advice, command)
+	case b.Hours < oldBackup:
+		return Trouble{}
+	case b.Count == 0:
+		return trouble(NoBackup, Problem, "it has no daily backup", advice, command)
+	}
+	return trouble(NoBackup, Problem, fmt.Sprintf("its newest daily backup is %d hours old", d.Backup.Hours), advice, command)
 }
 
 // boot explains why Redis waits. The facts may be some seconds older than a Redis that answers.
@@ -316,7 +330,7 @@ func (d diagnosis) warnings() (all []Trouble) {
 	}
 	for _, name := range d.Kept {
 		if keptName.MatchString(name) {
-			all = append(all, trouble(KeptCopy, Warning, "it keeps files of Redis that were damaged, or may have been newer than the master's", "delete them if no jobs are missing", "rm -r "+DataDir+"/"+name))
+			all = append(all, trouble(KeptCopy, Warning, "it keeps files of Redis that were damaged, were replaced by a restore, or may have been newer than the master's", "delete them if no jobs are missing", "rm -r "+DataDir+"/"+name))
 		}
 	}
 	if d.OldProgram {

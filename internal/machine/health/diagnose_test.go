@@ -69,6 +69,9 @@ func TestEachTroubleHasOneCauseAndBlamesOneMachine(t *testing.T) {
 		"it does not sync":          {func(m []Seen) { m[0].Fsync = "everysec" }, "vm1 not-on-disk blocks", "config set appendfsync always"},
 		"two disks are nearly full": {func(m []Seen) { m[0].Braking = true }, "vm1 refusing problem", "512 MiB"},
 		"a copy was kept":           {func(m []Seen) { m[1].Kept = []string{"kept-0a1b", "x; reboot"} }, "vm2 kept-copy warning", "rm -r /var/lib/kelpie-redis/kept-0a1b"},
+		"a backup of yesterday":     {func(m []Seen) { m[1].Backup = Backup{Count: 7, Hours: 29} }, "", ""},
+		"a backup is old":           {func(m []Seen) { m[1].Backup = Backup{Count: 7, Hours: 30} }, "vm2 backup problem", "restart kelpie-backup"},
+		"a backup has failed":       {func(m []Seen) { m[1].Backup.Error = "no room" }, "vm2 backup problem", "remove the cause"},
 		"a right is missing":        {func(m []Seen) { m[2].Lacks = []string{"hset"} }, "vm3 rights blocks", "acl load"},
 
 		"the master is gone":                     {afterPowerCut("", Outdated, Newest), "vm1 silent blocks", "on vm3: " + choose},

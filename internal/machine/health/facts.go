@@ -22,6 +22,8 @@ type Facts struct {
 	Copies  int      `json:"copies,omitempty"`  // whole copies that the master has begun since this replica lost its link
 	Kept    []string `json:"kept,omitempty"`    // names of the folders with copies that were set aside
 
+	Backup Backup `json:"backup,omitzero"`
+
 	Pace    Pace           `json:"pace,omitzero"`
 	GaveWay Cause          `json:"gave_way,omitempty"` // why the keeper has stopped this master within the last hour
 	Late    map[string]int `json:"late,omitempty"`     // by address: in how many seconds of the window another Redis answered late
@@ -48,6 +50,13 @@ type Disk struct {
 	Free   int64  `json:"free"`            // with the temporary files of Redis
 	Needed int64  `json:"needed"`          // free, for a rewrite and a whole copy
 	Error  string `json:"error,omitempty"` // of a test write
+}
+
+// Backup describes the daily backups of a machine.
+type Backup struct {
+	Count int    `json:"count,omitempty"`
+	Hours int    `json:"hours,omitempty"` // the age of the newest; without one, how long there has been none
+	Error string `json:"error,omitempty"` // of the last attempt
 }
 
 // DiskHangs is the error of a test write that does not end.

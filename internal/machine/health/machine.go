@@ -68,6 +68,7 @@ const (
 	Tilt        Cause = "tilt"
 	Replaced    Cause = "replaced"
 	Rights      Cause = "rights"
+	NoBackup    Cause = "backup"
 	Settings    Cause = "settings"
 	KeptCopy    Cause = "kept-copy"
 	OldProgram  Cause = "old-program"

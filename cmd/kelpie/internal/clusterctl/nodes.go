@@ -81,7 +81,7 @@ handlers for), active, workers, draining, sweeper, epoch (of its term, 0 if it i
 the sweeper), heartbeat_age_ms, gossip (members that it knows, itself included, 50 at
 most), lost (true only with --lost)}. leased is the part of active that pull workers run,
 if there is any. breakers is there if the node or one of its pull workers has failed many jobs
-of a kind in a row: {kind, queue, error, since, failed_at, open, completed_elsewhere, worker}.
+of a kind in a row: {kind, queue, error, since, failed_at, crashed, open, completed_elsewhere, worker}.
 long_jobs is there if jobs seem to hang: {kind, queue, jobs, since, holds_limit, worker}.
 never_completed is there if a kind has just failed and has not completed since the node or worker
 started, unless it fails everywhere: {kind, queue, others_do_better, worker}.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -24,7 +25,7 @@ type kill struct {
 
 // onTheWire is how long after a kill an arrival may still come from the killed node.
 // Such an arrival is no recovery.
-const onTheWire = 100 * time.Millisecond
+const onTheWire = ledger.OnTheWire
 
 // injectFaults kills the node that holds the most jobs, then the sweeper. After each
 // recovery it starts another node. It returns when the last one has joined.

@@ -3,10 +3,10 @@ package demo
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/hookserver"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
 )
 
 // evidence is everything that the verdict is based on.
@@ -59,7 +59,7 @@ func spreadOf(d []time.Duration) spread {
 }
 
 // never is the recovery time if some job never arrived again.
-const never = time.Duration(-1)
+const never = ledger.Never
 
 // verdict is the result of judge.
 type verdict struct {
@@ -86,7 +86,6 @@ type verdict struct {
 type outcome struct {
 	accepted
 	first   time.Time // of the first arrival; zero if there was none
-	accepts int       // arrivals that the receiver accepted, even if the caller was gone
 	taken   bool
 	refused bool
 }
@@ -94,46 +93,45 @@ type outcome struct {
 // judge compares the evidence with the promises.
 func judge(e evidence) verdict {
 	v := verdict{accepted: len(e.posted), lag: e.lag}
-	outcomes := v.assign(e)
-	var lost []string
+	outcomes, runs := v.assign(e)
+	var ids []string
 	for id, f := range outcomes {
-		switch {
-		case f.refused:
+		ids = append(ids, id)
+		if f.refused {
 			v.dead++
-		case f.taken:
+		} else if f.taken {
 			v.delivered++
-		default:
-			v.lost++
-			lost = append(lost, id)
 		}
 		if f.plan.refused() {
 			v.refused++
 		}
-		if f.accepts > 1 {
-			v.duplicates++
-			if !slices.ContainsFunc(e.kills, func(k kill) bool { return slices.Contains(k.held, id) }) {
-				v.unexplained++
-			}
-		}
 	}
-	v.late, v.lateAlone = lateness(outcomes, e.kills)
+	var kills []ledger.Kill
 	for _, k := range e.kills {
-		v.recovery = append(v.recovery, recovery(k, e.arrivals))
+		kills = append(kills, k.inLedger())
 	}
-	v.findBroken(e, outcomes, lost)
+	a := ledger.Judge(ids, runs, kills)
+	v.lost, v.unknown, v.recovery = len(a.Lost), a.Unknown, a.Recovery
+	v.duplicates, v.unexplained = a.Duplicates, a.Unexplained
+	v.late, v.lateAlone = lateness(outcomes, e.kills)
+	v.findBroken(e, outcomes, a.Lost)
 	return v
 }
 
-// assign finds the webhook of each arrival, and counts arrivals without one.
-func (v *verdict) assign(e evidence) map[string]*outcome {
+func (k kill) inLedger() ledger.Kill { return ledger.Kill{Node: k.node, At: k.at, Held: k.held} }
+
+// assign finds the webhook of each arrival. An arrival that the receiver has accepted has had its
+// effect, even if the caller was gone.
+func (v *verdict) assign(e evidence) (map[string]*outcome, []ledger.Run) {
 	outcomes := make(map[string]*outcome, len(e.posted))
 	for _, p := range e.posted {
 		outcomes[p.id] = &outcome{accepted: p}
 	}
-	for _, a := range e.arrivals {
+	runs := make([]ledger.Run, len(e.arrivals))
+	for i, a := range e.arrivals {
+		runs[i] = ledger.Run{ID: a.ID, Start: a.Start}
 		f := outcomes[a.ID]
 		if f == nil {
-			v.unknown++
 			continue
 		}
 		if f.first.IsZero() {
@@ -146,13 +144,11 @@ func (v *verdict) assign(e evidence) map[string]*outcome {
 		if !f.due.IsZero() && a.Start.Before(f.due) {
 			v.early++
 		}
-		if accepts(a.Answer) {
-			f.accepts++
-		}
 		f.taken = f.taken || a.Answered && accepts(a.Answer)
 		f.refused = f.refused || a.Answered && isFinal(a.Answer)
+		runs[i].HadEffect, runs[i].Ended = accepts(a.Answer), f.taken || f.refused
 	}
-	return outcomes
+	return outcomes, runs
 }
 
 // lateness returns how late delayed webhooks first arrived. alone are those that were
@@ -175,19 +171,6 @@ func lateness(outcomes map[string]*outcome, kills []kill) (served, alone spread)
 	return spreadOf(late), spreadOf(lateAlone)
 }
 
-// recovery returns the time from the kill to the arrival of the last job that
-// the killed node held.
-func recovery(k kill, arrivals []hookserver.Call) (longest time.Duration) {
-	for _, id := range k.held {
-		i := slices.IndexFunc(arrivals, func(a hookserver.Call) bool { return a.ID == id && a.Start.Sub(k.at) > onTheWire })
-		if i < 0 {
-			return never
-		}
-		longest = max(longest, arrivals[i].Start.Sub(k.at))
-	}
-	return longest
-}
-
 // findBroken names every promise that did not hold.
 func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []string) {
 	broken := func(format string, args ...any) { v.broken = append(v.broken, fmt.Sprintf(format, args...)) }
@@ -195,7 +178,7 @@ func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []st
 		broken("nothing was accepted")
 	}
 	if v.lost > 0 {
-		broken("%d accepted webhooks were neither delivered nor refused for good: %s", v.lost, some(lost))
+		broken("%d accepted webhooks were neither delivered nor refused for good: %s", v.lost, ledger.Some(lost))
 	}
 	if v.wrong > 0 {
 		broken("%d arrivals had other bytes than were enqueued", v.wrong)
@@ -211,13 +194,8 @@ func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []st
 		broken("%d nodes were killed, %d were meant to be", len(e.kills), e.bars.kills)
 	}
 	for i, k := range e.kills {
-		switch d := v.recovery[i]; {
-		case len(k.held) == 0:
-			broken("the kill of %s hit no running job, so it proves nothing", k.node)
-		case d == never:
-			broken("not all jobs of %s came back after its kill", k.node)
-		case d >= e.bars.recovery:
-			broken("the recovery from the kill of %s took %.2f s: must be under %v", k.node, d.Seconds(), e.bars.recovery)
+		if fault := k.inLedger().Fault(v.recovery[i], e.bars.recovery); fault != "" {
+			broken("%s", fault)
 		}
 	}
 	over := e.bars.late > 0 && v.late.p99 >= e.bars.late
@@ -242,7 +220,7 @@ func (v *verdict) findWrongDead(e evidence, outcomes map[string]*outcome, broken
 		}
 	}
 	if len(unplanned) > 0 {
-		broken("%d jobs are dead that nobody refused for good: %s", len(unplanned), some(unplanned))
+		broken("%d jobs are dead that nobody refused for good: %s", len(unplanned), ledger.Some(unplanned))
 	}
 	var missing []string
 	for id, f := range outcomes {
@@ -251,16 +229,6 @@ func (v *verdict) findWrongDead(e evidence, outcomes map[string]*outcome, broken
 		}
 	}
 	if len(missing) > 0 {
-		broken("%d webhooks that were to be refused for good are not among the dead: %s", len(missing), some(missing))
+		broken("%d webhooks that were to be refused for good are not among the dead: %s", len(missing), ledger.Some(missing))
 	}
-}
-
-// some names the first few.
-func some(ids []string) string {
-	const few = 3
-	slices.Sort(ids)
-	if more := len(ids) - few; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(ids[:few], ", "), more)
-	}
-	return strings.Join(ids, ", ")
 }

@@ -26,7 +26,7 @@ func (d *doctor) checkAPI(context.Context) (all []finding) {
 	case err != nil:
 		return []finding{bad(cli.ExitConfig, `"kelpie token new" writes the lines of this file`, "%v", err)}
 	case guard.On() && c.HTTPCert == "" && !access.IsLoopback(c.HTTP):
-		all = append(all, warn("set http_cert and http_key, or listen on 127.0.0.1 behind a proxy with TLS", "tokens reach %s over plain HTTP, so the network can read them", c.HTTP))
+		all = append(all, warn("put a proxy with TLS in front, or set http_cert and http_key; those end plain HTTP at once, so applications need https:// in KELPIE_API at the same time", "tokens reach %s over plain HTTP, so the network can read them", c.HTTP))
 	case guard.On():
 		all = append(all, fine("on for the tokens in %s", c.HTTPTokens))
 	case !c.HTTPOpen:

@@ -4,6 +4,7 @@ package machinecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,27 +15,40 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
-	"github.com/kelpiehq/kelpie/internal/machine"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 const machinesHelp = `Show each of the three machines: the role of its Redis, its Sentinel, its node, its disk and its
 clock. Then come the troubles, each with its cause and a command for root. The last line says
-whether a machine may fail now.
+whether a machine may fail now. The commands below install and run the machines.
 
-On one of the machines it also works while Redis is down. Troubles do not change the exit code.
+All of them run on your computer, and reach the hosts by ssh. Name these by --hosts or in
+KELPIE_MACHINES. A command that changes hosts first looks at all of them, has --dry-run, and continues
+when you repeat it. It keeps other operators' commands away while it runs.
+
+The status works while Redis is down, and needs no hosts on one of the machines. Troubles do not
+change the exit code.
 
 The JSON is {whole, lacks, machines}. A machine is {name, address, redis, sentinel, node, keeper,
 disk: {size, free, needed, error}, clock_ms, troubles}. A trouble is {cause, level, text, advice,
-command, on}. Its level is blocks (no machine may fail), problem or warning.`
+command, on}. Its level is blocks (no machine may fail), problem or warning. With --report the JSON is
+{file, hosts, missing}.`
+
+const machinesExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
+  kelpie machines apply                     # install
+  kelpie machines                           # the status
+  kelpie machines --json | jq .whole
+  kelpie machines --report report.tar.gz    # for support`
 
 type machinesFlags struct {
 	connect.Connection
-	json bool
+	login
+	json   bool
+	report string
 }
 
 // New returns the command "kelpie machines".
@@ -44,21 +58,17 @@ func New() *cobra.Command {
 		Use:     "machines",
 		Short:   "Show the three machines, and whether one may fail now",
 		Long:    machinesHelp,
-		Example: "  kelpie machines\n  kelpie machines --json | jq .whole",
+		Example: machinesExample,
 		Args:    cli.KnownCommand,
 		RunE:    cli.Run(f.show),
 	}
 	f.AddFlags(cmd)
+	f.addFlags(cmd)
+	cmd.Flags().StringVar(&f.report, "report", "", "write an archive for support to this `FILE`: status, settings, versions and logs, without secrets or payloads")
+	cli.CommandLineOnly(cmd, "report")
 	cli.JSONFlag(cmd, &f.json, "one JSON object")
-	cmd.AddCommand(&cobra.Command{
-		Use: "redis", Short: "Run a command of the script kelpie-redis", Hidden: true, DisableFlagParsing: true,
-		RunE: cli.RunOwnSignals(func(cmd *cobra.Command, args []string) error {
-			if code := machine.Run(cmd.Context(), args, store.Probes, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != cli.ExitOK {
-				return cli.Printed(cli.Errorf(code, "", "kelpie-redis has failed"))
-			}
-			return nil
-		}),
-	})
+	cmd.AddCommand(newApply(), newRestart(), newBackup(), newRestore(), newDrill(), newRemove())
+	cmd.AddCommand(forScripts()...)
 	return cmd
 }
 
@@ -69,13 +79,19 @@ type machinesJSON struct {
 }
 
 func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
+	switch flags := cmd.Flags(); {
+	case flags.Changed("report"):
+		return f.writeReport(cmd)
+	case flags.Changed("hosts"), len(f.targets()) > 0 && !flags.Changed("redis"):
+		return f.showBySSH(cmd)
+	}
 	c, closeAll, err := f.OpenUnchecked(connect.Read)
 	if err != nil {
 		return err
 	}
 	defer closeAll()
 	if !c.Store().Sentinel.IsUsed() {
-		return cli.Errorf(cli.ExitConfig, `run this as root on one of them, or give their address by --redis; "kelpie doctor" checks any other Redis`,
+		return cli.Errorf(cli.ExitConfig, `add --hosts vm1,vm2,vm3, or run this as root on one of them; "kelpie doctor" checks any other Redis`,
 			"the Redis at %s is not one of three machines", f.Address())
 	}
 	r := inspectWithNodes(cmd.Context(), c)
@@ -83,6 +99,24 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...)}, machinesText(r))
+}
+
+// showBySSH prints the status from the first machine that has one.
+func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
+	o, all, err := f.open(cmd)
+	if err != nil {
+		return err
+	}
+	var failures error
+	for _, h := range all.Servers() {
+		var status strings.Builder
+		err := o.Call(cmd.Context(), h.Name, &status, "status", fmt.Sprint("--json=", f.json))
+		if err == nil {
+			return cli.NewOutput(cmd, false).PrintAll(status.String())
+		}
+		failures = errors.Join(failures, hosts.Explain(h.Name, err))
+	}
+	return cmp.Or(context.Cause(cmd.Context()), failures)
 }
 
 // inspectWithNodes leaves the state of the nodes unknown if no master answers soon.

@@ -1,0 +1,225 @@
+// Package drill shows on an installation that any one machine may fail.
+//
+// For each machine, this program enqueues jobs and runs them as a pull worker, through an ssh tunnel
+// to its node. So the jobs take the way of an application's, and one clock times them all.
+package drill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/internal/access"
+)
+
+const (
+	pauseLimit    = 30 * time.Second // three elections
+	recoveryLimit = 45 * time.Second // and then a node's lease; the machine comes back by itself after 60 s
+	startWithin   = 30 * time.Second
+)
+
+// Verdict is the result of a drill.
+type Verdict struct {
+	Verdict  string   `json:"verdict"` // PASS or FAIL
+	Broken   []string `json:"broken"`  // promises, a sentence each
+	Accepted int      `json:"accepted"`
+	Lost     int      `json:"lost"`
+	Repeated int      `json:"repeated"`
+	Machines []Round  `json:"machines"`
+}
+
+// Round is what the death of one machine has cost.
+type Round struct {
+	Host        string `json:"host"`
+	Redis       string `json:"redis"` // master or replica
+	Interrupted int    `json:"interrupted"`
+	PauseMS     int64  `json:"pause_ms"`
+	RecoveryMS  *int64 `json:"recovery_ms"` // until its jobs ran again; nil if one did not
+	WholeMS     int64  `json:"whole_ms"`    // until the next machine could fail
+}
+
+// NewToken returns a token that may use only the queue of the drill, and its line for the token files.
+func NewToken() (secret, line string) {
+	return access.NewToken(access.Caller{Name: name, Roles: []access.Role{access.Enqueue, access.Work}, Queues: []string{name}})
+}
+
+type drill struct {
+	*hosts.Operator
+	book    *book
+	workers map[string]*worker
+	stops   map[string]func()
+	enough  chan struct{}
+	v       Verdict
+}
+
+// Run carries out a drill, and cleans up also after an error or Ctrl-C. With an error there is no verdict.
+func Run(ctx context.Context, o *hosts.Operator, steps plan.Drill, token string) (_ Verdict, err error) {
+	d := &drill{Operator: o, book: newBook(), workers: map[string]*worker{}, stops: map[string]func(){}, enough: make(chan struct{})}
+	if _, err := o.Run(ctx, steps.Prepare[0]); err != nil {
+		return Verdict{}, err
+	}
+	defer func() {
+		for _, stop := range d.stops {
+			stop()
+		}
+		err = cmp.Or(err, d.anyway(ctx, steps.CleanUp...))
+	}()
+	if _, err := o.Run(ctx, steps.Prepare[1:]...); err != nil {
+		return Verdict{}, err
+	}
+	if err := d.startWork(ctx, steps.Rounds, token); err != nil {
+		return Verdict{}, err
+	}
+	for _, r := range steps.Rounds {
+		if err := d.round(ctx, r); err != nil {
+			return Verdict{}, err
+		}
+		if d.v.Broken != nil {
+			break
+		}
+	}
+	d.judge(ctx)
+	return d.v, context.Cause(ctx)
+}
+
+// anyway runs each step even if ctx has ended, or another has failed.
+func (d *drill) anyway(ctx context.Context, steps ...plan.Step) (all error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Minute)
+	defer cancel()
+	for _, s := range steps {
+		d.Say(s.Host, s.What)
+		if err := d.Call(ctx, s.Host, nil, s.Call...); err != nil {
+			all = errors.Join(all, fmt.Errorf("%s: could not %s: %w", s.Host, s.What, err))
+		}
+	}
+	return all
+}
+
+func (d *drill) startWork(ctx context.Context, rounds []plan.Round, token string) error {
+	for _, r := range rounds {
+		h := r.Host
+		address := h.HTTP
+		if ip, port, _ := net.SplitHostPort(address); ip == "" || net.ParseIP(ip).IsUnspecified() {
+			address = net.JoinHostPort(h.Address(), port)
+		}
+		dial := func(stderr io.Writer) (net.Conn, error) { return d.Dial(h.Name, address, stderr) }
+		d.workers[h.Name] = newWorker(h.Name, plan.Hosts{h}.Scheme()+"://"+address+"/v1", token, d.book, dial)
+		d.start(ctx, h.Name)
+	}
+	for _, r := range rounds {
+		w := d.workers[r.Host.Name]
+		d.Say(w.host, "run jobs through its node")
+		if !await(ctx, startWithin, w.hasCompleted.Load) {
+			why := cmp.Or(w.lastError.Load(), new("no job has come"))
+			return cmp.Or(context.Cause(ctx), fmt.Errorf("%s: could not run a job through an ssh tunnel to its node, so nothing was killed: %s", w.host, *why))
+		}
+	}
+	return nil
+}
+
+func (d *drill) start(ctx context.Context, host string) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		d.workers[host].work(ctx, d.enough)
+	}()
+	d.stops[host] = func() {
+		cancel()
+		<-ended
+	}
+}
+
+func (d *drill) round(ctx context.Context, r plan.Round) error {
+	host := r.Host.Name
+	if _, err := d.Operator.Run(ctx, r.Check); err != nil {
+		return err
+	}
+	await(ctx, startWithin, func() bool { return d.book.hasJustStarted(host) }) // else the kill proves nothing, which is a fault
+	d.stops[host]()
+	kill := d.book.kill(host)
+	_, err := d.Operator.Run(ctx, r.Silence)
+	silent := time.Now()
+	goesOn := func() bool { return d.book.hasCompletedSince(silent) }
+	if err == nil {
+		await(ctx, recoveryLimit, func() bool { return goesOn() && d.book.recovery(kill) != ledger.Never })
+	}
+	wentOn, recovery := goesOn(), d.book.recovery(kill)
+	if err := cmp.Or(err, d.anyway(ctx, r.Kill), context.Cause(ctx)); err != nil {
+		return err
+	}
+	if !wentOn {
+		d.broken("no job was completed while %s was away", host)
+	}
+	if fault := kill.Fault(recovery, recoveryLimit); fault != "" {
+		d.broken("%s", fault)
+	}
+	if _, err := d.Operator.Run(ctx, r.Return...); ctx.Err() != nil {
+		return err
+	} else if err != nil {
+		d.broken("%v", err)
+	}
+	d.start(ctx, host)
+	d.note(r.Host, kill, recovery)
+	return nil
+}
+
+func (d *drill) note(h plan.Host, kill ledger.Kill, recovery time.Duration) {
+	pause := d.book.longestPause(kill.At)
+	if pause > pauseLimit {
+		d.broken("the death of %s paused work for %.0f s: must be under %v", h.Name, pause.Seconds(), pauseLimit)
+	}
+	r := Round{Host: h.Name, Redis: "master", Interrupted: len(kill.Held), PauseMS: pause.Milliseconds(), WholeMS: time.Since(kill.At).Milliseconds()}
+	if h.IsReplica {
+		r.Redis = "replica"
+	}
+	if recovery != ledger.Never {
+		r.RecoveryMS = new(recovery.Milliseconds())
+	}
+	d.v.Machines = append(d.v.Machines, r)
+}
+
+func (d *drill) broken(format string, args ...any) {
+	d.v.Broken = append(d.v.Broken, fmt.Sprintf(format, args...))
+}
+
+// judge ends the enqueues, and waits for the last jobs.
+func (d *drill) judge(ctx context.Context) {
+	close(d.enough)
+	await(ctx, recoveryLimit, func() bool {
+		a, _ := d.book.account()
+		return a.Lost == nil
+	})
+	for _, stop := range d.stops {
+		stop()
+	}
+	a, accepted := d.book.account()
+	d.v.Accepted, d.v.Lost, d.v.Repeated = accepted, len(a.Lost), a.Duplicates
+	if a.Lost != nil {
+		d.broken("%d accepted jobs never ran to their end", len(a.Lost))
+	}
+	if undone := d.book.undone; undone != nil {
+		d.broken("%d jobs ran again after their completion was confirmed", len(undone))
+	}
+	d.v.Verdict = "FAIL"
+	if d.v.Broken == nil {
+		d.v.Verdict, d.v.Broken = "PASS", []string{}
+	}
+}
+
+// await reports whether a condition holds within some time.
+func await(ctx context.Context, limit time.Duration, holds func() bool) bool {
+	for began := time.Now(); !holds(); {
+		if time.Since(began) > limit || !wait(ctx, 50*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}

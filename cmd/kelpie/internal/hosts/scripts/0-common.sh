@@ -1,0 +1,58 @@
+# The files of this folder are sent to a host as one script, followed by the call of one function.
+# It runs as root, with "set -eu". Each function can be repeated after an interruption, and works
+# with the package of release 1.6 too.
+# shellcheck shell=sh disable=SC2034 # the other files use the variables
+umask 077
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+unset KELPIE_MACHINES # "kelpie machines" shall look at this machine
+trap 'exit 1' HUP INT PIPE TERM
+
+CONNECTION=${1:-} # as in SSH_CONNECTION
+ETC=/etc/kelpie-redis
+DATA=/var/lib/kelpie-redis
+YAML=/etc/kelpie/kelpie.yaml
+SHARE=/usr/share/kelpie
+KELPIE_REDIS_SCRIPT=$SHARE/kelpie-redis
+STATE=/var/lib/kelpie-machines # the package, and notes for a command that is repeated
+INPUT=$STATE/input             # what was uploaded for a step
+LOCKS=${MACHINE_ROOT:-}/run
+
+fail() { echo "$*" >&2 && exit 1; }
+
+check_root() { [ "$(id -u)" = 0 ] || fail "the login is not root: add --sudo"; }
+
+has_unit() { [ -e "/usr/lib/systemd/system/$1" ]; }
+
+# setting FILE NAME prints a setting of a node.
+setting() {
+	kelpie config print --config "$1" --json 2>/dev/null | sed -n "s/^{\"setting\":\"$2\",\"value\":\"\([^\"]*\)\".*/\1/p"
+}
+
+# lock WHO keeps other operators away while this shell runs.
+lock() {
+	[ -w "$LOCKS" ] || check_root
+	exec 8>>"$LOCKS/kelpie-machines.lock" 9>>"$LOCKS/kelpie-machines.step"
+	flock --wait 3 8 || fail "another operator is at work: $(cat "$LOCKS/kelpie-machines.lock")"
+	echo "$1, since $(date '+%H:%M %Z')" >"$LOCKS/kelpie-machines.lock"
+	if ! flock --nonblock 9; then
+		echo "wait for the last step of an interrupted command"
+		flock --wait 900 9 || fail "a step of an interrupted command still runs after 15 minutes"
+	fi
+	exec 9>&-
+}
+
+# begin_step makes the next command wait for this step, which may outlive its connection.
+begin_step() {
+	exec 9>>"$LOCKS/kelpie-machines.step"
+	flock --shared 9
+}
+
+# reserve prints JSON about the reserve.
+reserve() { kelpie machines --json 2>/dev/null || kelpie top --json || :; }
+
+status() {
+	check_root
+	[ -e "$ETC/admin.password" ] || fail "it is none of the three machines"
+	has_unit kelpie-keeper.service || fail 'its Kelpie is older than 1.7; "kelpie doctor" there shows the reserve'
+	kelpie machines "$@"
+}

@@ -1,0 +1,117 @@
+# Prints the facts about a host, one on each line. plan/facts.go explains them.
+# shellcheck shell=sh
+
+listens() { cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | grep -q ":$(printf %04X "$1") 0*:0000 0A"; }
+
+is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
+
+# if_true FACT COMMAND... prints a fact if the command succeeds.
+if_true() {
+	fact=$1
+	shift
+	! "$@" >/dev/null 2>&1 || echo "$fact"
+}
+
+is_supported() {
+	command -v apt-get && [ -d /run/systemd/system ] &&
+		[ "$(systemctl --version | grep -Eom 1 '^systemd [0-9]+' | cut -c 9-)" -ge 251 ]
+}
+
+has_other_redis() {
+	listens 6379 || listens 26379 || systemctl is-enabled redis-server redis-sentinel | grep -qx enabled
+}
+
+has_node() { [ -e /etc/credstore/kelpie.redis ] || grep -q '^redis:' "$YAML" || systemctl is-active kelpie; }
+
+has_data() { [ -s "$DATA/appendonlydir/appendonly.aof.manifest" ] || listens 6379; }
+
+has_former_data() { find "$DATA" -maxdepth 2 -name 'kept-*' -o -name 'kelpie-*.rdb' | grep .; }
+
+look() {
+	check_root
+	echo "connection $(echo "$CONNECTION" | cut -d ' ' -f 3)"
+	echo "addresses $(hostname -I 2>/dev/null)"
+	if_true supported is_supported
+	if_true time-service systemctl is-active systemd-timesyncd chrony ntp ntpsec openntpd ntpd-rs
+	look_at_packages
+	look_at_settings
+	look_at_nodes
+	look_at_data
+	look_at_old_redis
+	echo looked
+}
+
+look_at_packages() {
+	echo "arch $(dpkg --print-architecture 2>/dev/null)"
+	if_true redis is_installed redis-server
+	if_true unproven test -e "$STATE/unproven"
+	is_installed kelpie && [ -e "$KELPIE_REDIS_SCRIPT" ] || return 0
+	version=$(dpkg-query -W -f '${Version}' kelpie)
+	echo "version $version"
+	if [ "$(dpkg-deb --field "$STATE/kelpie.deb" Version 2>/dev/null)" = "$version" ]; then
+		echo "kept $(sha256sum <"$STATE/kelpie.deb" | cut -d ' ' -f 1)"
+	fi
+}
+
+look_at_settings() {
+	if [ -e "$ETC/address" ]; then
+		echo "address $(cat "$ETC/address")"
+		echo "machines $(paste -s -d ' ' "$ETC/machines")"
+		if_true configured grep -q '^redis:' "$YAML"
+	elif [ ! -d "$ETC" ]; then
+		if_true other-redis has_other_redis
+		if_true other-node has_node
+		if cat /etc/credstore/kelpie.redis "$YAML" 2>/dev/null | grep -v '^ *#' | grep -Eq 'rediss?\+[a-z]+://|rediss?://[^/]*/0*[1-9]'; then
+			echo unmovable
+		fi
+	fi
+	echo "http $(setting "$YAML" http)"
+	if_true tls grep -Eq '^http_cert: *[^ "#]|^http_cert: *"[^"]' "$YAML"
+}
+
+look_at_nodes() {
+	units=$({
+		ls /etc/systemd/system/*.wants/
+		systemctl list-units --plain --no-legend --state=active,activating 'kelpie*' | cut -d ' ' -f 1
+	} 2>/dev/null | sed -n 's/^\(kelpie\(@[A-Za-z0-9_.-]*\)\{0,1\}\)\.service$/\1/p' | sort -u)
+	for unit in $units; do
+		config=$YAML name=$(hostname) state=stopped
+		case $unit in *@*) config=/etc/kelpie/${unit#*@}.yaml name=$name-${unit#*@} ;; esac
+		chosen=$(setting "$config" name)
+		! systemctl --quiet is-active "$unit" || state=running
+		case $(readlink "/proc/$(systemctl show --property MainPID --value "$unit")/exe") in *' (deleted)') state=outdated ;; esac
+		echo "node $unit $config ${chosen:-$name} $state"
+	done
+	# The note of a restart counts for an hour, and only while packages and settings stay the same.
+	if [ -n "$(find "$STATE/restarted" -mmin -60 2>/dev/null)" ] &&
+		[ -z "$(find /etc/kelpie "$ETC" /etc/credstore /etc/systemd /var/lib/dpkg/status -type f -newer "$STATE/restarted" 2>/dev/null)" ]; then
+		echo "restarted $(cat "$STATE/restarted")"
+	fi
+}
+
+look_at_data() {
+	if_true data has_data
+	if_true former-data has_former_data
+	if_true replica grep -q '^replicaof ' "$DATA/redis.conf"
+	if_true moving test -e "$STATE/moving"
+	disk=$DATA
+	[ -d "$disk" ] || disk=/var/lib
+	echo "free $(df -Pm "$disk" | awk 'END { print $4 }')"
+	echo "used $(du -sm "$DATA" 2>/dev/null | cut -f 1)"
+	echo "memory $(awk '/^MemTotal:/ { print int($2 / 1024) }' /proc/meminfo)"
+	echo "maxmemory $(sed -n 's/^maxmemory //p' "$DATA/redis.conf" 2>/dev/null | tail -n 1 | tr -d bB | tr kmg KMG |
+		numfmt --from=iec --to-unit=1048576 2>/dev/null)"
+	echo "disk-limit $(cat "$ETC/maxmemory-mb" 2>/dev/null)"
+	echo "chosen-limit $(cat "$ETC/chosen-maxmemory-mb" 2>/dev/null)"
+	find "$DATA/backups" -name 'kelpie-*.rdb' -printf 'backup %f %s %Ts\n' 2>/dev/null || :
+}
+
+# A Redis keeps its last writes over a stop only if it has an append-only file.
+look_at_old_redis() {
+	grep -Eq '^appendonly +yes' /etc/redis/redis.conf 2>/dev/null || return 0
+	if ! systemctl --quiet is-active redis-server; then
+		echo "old-redis stopped"
+	elif [ -n "$(find "/proc/$(systemctl show --property MainPID --value redis-server)/fd" -lname '*.aof' 2>/dev/null)" ]; then
+		echo "old-redis running"
+	fi
+}

@@ -1,0 +1,28 @@
+# The steps that take Kelpie away from a host.
+# shellcheck shell=sh
+
+# try_drain UNIT CONFIG NODE goes on if Redis is gone.
+try_drain() { drain "$@" || :; }
+
+# remove_kelpie keeps the data, under a name that no Redis loads.
+remove_kelpie() {
+	stop_units kelpie-backup.timer kelpie-backup
+	set_data_aside
+	finish_interrupted_dpkg
+	if dpkg-query -W kelpie >/dev/null 2>&1; then apt_get purge kelpie; fi
+	rm -rf /etc/credstore/kelpie.* /etc/sysctl.d/60-kelpie-redis.conf /run/kelpie-redis "$STATE"
+	[ ! -d "$DATA" ] || find "$DATA" -mindepth 1 -maxdepth 1 ! -name 'kept-*' ! -name backups ! -name lost+found -exec rm -rf {} +
+	rm -rf "$ETC"
+}
+
+print_leftovers() {
+	if has_former_data >/dev/null 2>&1; then
+		echo "the data and the backups in $DATA; delete them with: rm -r $DATA/*"
+	fi
+	if [ "$(systemctl is-enabled redis-server 2>/dev/null)" = masked ]; then
+		echo "Debian's Redis, whose unit is masked; remove it with: apt-get purge redis-server redis-tools && systemctl unmask redis-server"
+	fi
+	[ ! -e /root/kelpie.redis.old ] || echo "the address of the former Redis in /root/kelpie.redis.old"
+	! getent passwd kelpie >/dev/null || echo "the user kelpie, which other files may belong to"
+	find /etc/systemd/system -maxdepth 1 -name 'kelpie*' -printf 'your own %p\n'
+}

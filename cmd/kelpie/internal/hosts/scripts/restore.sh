@@ -1,0 +1,100 @@
+# The steps of a backup, of a restore, and of the move from one Redis.
+# shellcheck shell=sh
+
+print_snapshot() { "$KELPIE_REDIS_SCRIPT" backup; }
+
+print_backup() { cat "$DATA/backups/$1"; }
+
+# load SOCKET COMMAND... runs a Redis without a port until this shell ends, and waits until it has its data.
+load() {
+	socket=$1
+	shift
+	"$@" --port 0 --unixsocket "$socket" --save '' >/run/kelpie-machines.log 2>&1 &
+	loader=$!
+	trap 'kill $loader 2>/dev/null; wait $loader || :' EXIT
+	until redis-cli -e -s "$socket" ping >/dev/null 2>&1; do
+		kill -0 $loader 2>/dev/null || fail "Redis could not load it: $(tail -n 3 /run/kelpie-machines.log)"
+		sleep 0.1
+	done
+}
+
+# check_backup loads the uploaded backup while the present data still serve.
+check_backup() {
+	mv "$INPUT" "$STATE/backup.rdb"
+	load "$STATE/socket" redis-server --dir "$STATE" --dbfilename backup.rdb
+	if ! KELPIE_REDIS=unix://$STATE/socket kelpie queues --json | grep -q '"queue"'; then
+		rm "$STATE/backup.rdb"
+		fail "it has no queue in database 0 under the prefix of $YAML"
+	fi
+}
+
+# stop_units UNIT... passes over those that this host does not have.
+stop_units() {
+	for unit; do
+		[ "$(systemctl show --property LoadState --value "$unit")" = not-found ] || systemctl stop "$unit"
+	done
+}
+
+start_units() { [ $# = 0 ] || systemctl start "$@"; }
+
+# set_data_aside gives the folder a name that "kelpie machines" reports.
+set_data_aside() {
+	stop_units kelpie-keeper kelpie-sentinel kelpie-redis
+	[ -d "$DATA/appendonlydir" ] || return 0
+	mv -T "$DATA/appendonlydir" "$DATA/kept-$(date +%Y%m%d-%H%M%S-%N | cut -c -19)"
+	sync "$DATA"
+}
+
+restore_master() {
+	systemctl stop kelpie-sentinel kelpie-redis
+	"$KELPIE_REDIS_SCRIPT" restore <"$STATE/backup.rdb"
+	rm "$STATE/backup.rdb"
+}
+
+# resume_restored prints the queues that ran at the time of the backup, and now run again.
+resume_restored() {
+	[ -e "$DATA/paused-by-restore" ] || return 0
+	kelpie queues --json | sed -n 's/^[^{]*{"queue":"\([^"]*\)".*/\1/p' | grep -Fx -f "$DATA/paused-by-restore" | while read -r queue; do
+		kelpie queues resume -- "$queue" >&2
+		echo "$queue"
+	done
+	kelpie silence data-loss >&2 || : # there may be no such problem
+	rm -f "$DATA/paused-by-restore"
+}
+
+end_move() {
+	[ ! -e "$STATE/moving" ] || resume_restored
+	rm -f "$STATE/moving"
+}
+
+stop_old_redis() { systemctl disable --now redis-server; }
+
+start_old_redis() { systemctl enable --now redis-server; }
+
+# old_setting NAME DEFAULT
+old_setting() {
+	value=$(sed -n "s/^$1  *//p" /etc/redis/redis.conf | tail -n 1 | tr -d '"\r')
+	echo "${value:-$2}"
+}
+
+# print_old_data turns the files of the stopped Redis into a snapshot. That needs no password.
+print_old_data() {
+	dir=$(old_setting dir /var/lib/redis)
+	set -- --appendonly yes --appendfilename "$(old_setting appendfilename appendonly.aof)"
+	folder=$(old_setting appenddirname '')
+	[ -z "$folder" ] || set -- "$@" --appenddirname "$folder"
+	cd "$dir" || exit
+	load "$dir/kelpie-move.sock" setpriv --reuid redis --regid redis --init-groups redis-server --dbfilename kelpie-move.rdb "$@"
+	redis-cli -e -s "$dir/kelpie-move.sock" save >&2
+	cat kelpie-move.rdb
+	rm kelpie-move.rdb
+}
+
+# leave_old_redis keeps the address of the old Redis in /root. The note keeps an empty master from being made.
+leave_old_redis() {
+	mkdir -p "$STATE"
+	touch "$STATE/moving"
+	[ ! -d "$ETC" ] || return 0
+	[ ! -e /etc/credstore/kelpie.redis ] || mv /etc/credstore/kelpie.redis /root/kelpie.redis.old
+	[ ! -e "$YAML" ] || sed -i '/^redis:/d' "$YAML"
+}

@@ -1,0 +1,186 @@
+package machinecmd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/deb"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+)
+
+const applyHelp = `Install Kelpie on Debian hosts, so that any one of them may fail. The first three each get Redis,
+a Sentinel, a keeper and a node. Further hosts get only a node. It makes all passwords and a first
+token, runs "kelpie doctor", and prints the variables that applications need.
+
+Run it again after an interruption, with a further host, or after you have replaced a machine by an
+empty one with the same address. It keeps the data, passwords and settings that exist.
+
+An empty host gets the package that the others run. For the first installation, put the .deb of this
+release into the working folder or beside this program. Only --package upgrades or goes back: host
+by host, each node finishes its jobs and restarts, while Redis keeps running. That stops if a node
+then keeps crashing, or fails every job of a kind that others complete.
+
+The hosts need Debian 12 or later, and a login by ssh as root or with --sudo. Each listens on the
+private IPv4 address that ssh connects to; HOST=ADDRESS chooses another. That address must never
+change. The traffic is not encrypted.
+
+The JSON is {` + outcomeHelp + `, variables}.`
+
+const applyExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
+  kelpie machines apply                                     # install, or fill a replaced machine
+  kelpie machines apply --hosts vm1,vm2,vm3,vm4             # add a node
+  kelpie machines apply --package kelpie_1.7.1_amd64.deb    # upgrade, or go back
+  kelpie machines apply --sudo --hosts admin@vm1=10.0.0.1,admin@vm2=10.0.0.2,admin@vm3=10.0.0.3`
+
+type applyFlags struct {
+	operation
+	plan.Apply
+	packageFile, moveFrom string
+}
+
+func newApply() *cobra.Command {
+	var f applyFlags
+	cmd := &cobra.Command{
+		Use: "apply", Short: "Install or upgrade Kelpie, replace a machine, or add nodes",
+		Long: applyHelp, Example: applyExample, Args: noHostArgs, RunE: f.run(f.apply),
+	}
+	f.addFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.packageFile, "package", "", "give all hosts the .deb in this `FILE`, also if that upgrades them or goes back")
+	flags.BoolVar(&f.IgnoreFailing, "ignore-failing", false, "go on although an upgraded node fails or crashes")
+	flags.Var(cli.ValueFlag(&f.MaxMemoryMB, "SIZE", "", parseMemory), "maxmemory", "let Redis use this much memory, such as 4gb (default: 40 % of a new machine's)")
+	flags.BoolVar(&f.FromLastCopy, "from-last-copy", false, "after the loss of two machines, go on with the data of the third")
+	flags.StringVar(&f.moveFrom, "move-from", "", "take over the jobs and the nodes of the one Redis on this `HOST`, and stop it")
+	cli.CommandLineOnly(cmd, "package", "ignore-failing", "maxmemory", "from-last-copy", "move-from")
+	return cmd
+}
+
+// noHostArgs helps those who name the hosts as deploy/install wants them.
+func noHostArgs(cmd *cobra.Command, args []string) error {
+	if err := cli.ExactArgs(0, "")(cmd, args); err != nil {
+		return cli.WithHint("name the hosts like this: --hosts vm1,vm2,vm3", err)
+	}
+	return nil
+}
+
+var memorySize = regexp.MustCompile(`^(\d{1,7}) ?([mg])i?b?$`)
+
+// parseMemory returns MB.
+func parseMemory(text string) (int64, error) {
+	m := memorySize.FindStringSubmatch(strings.ToLower(text))
+	if m == nil {
+		return 0, errors.New("must be a size such as 512mb or 4gb")
+	}
+	size, _ := strconv.ParseInt(m[1], 10, 64) // it has only digits
+	if m[2] == "g" {
+		size <<= 10
+	}
+	if size < 64 {
+		return 0, errors.New("must be at least 64mb")
+	}
+	return size, nil
+}
+
+// findPackages reads the operator's package. Without one it looks in some folders.
+func findPackages(file string, folders ...string) (c plan.Packages, _ error) {
+	if file == "" {
+		c.Nearby = deb.Find(folders...)
+		return c, nil
+	}
+	given, err := deb.Read(file)
+	if err != nil {
+		return c, unchanged(cli.BadDataf("%s: %w", file, err))
+	}
+	c.Given = &given
+	return c, nil
+}
+
+// ownPackages is findPackages for the working folder, that of the program, and a clone's dist.
+func ownPackages(file string) (plan.Packages, error) {
+	folders := []string{".", "dist"}
+	if program, err := os.Executable(); err == nil {
+		folders = append(folders, filepath.Dir(program))
+	}
+	c, err := findPackages(file, folders...)
+	c.Program = cli.Build().Version
+	return c, err
+}
+
+type applyJSON struct {
+	outcome
+	Variables map[string]string `json:"variables,omitempty"`
+}
+
+func (f *applyFlags) apply([]string) (text string, _ any, err error) {
+	if f.cmd.Flags().Changed("package") && f.packageFile == "" {
+		return "", nil, cli.Usagef("--package: the name of the file is empty")
+	}
+	if f.Packages, err = ownPackages(f.packageFile); err != nil {
+		return "", nil, err
+	}
+	f.Upgrades = f.Given != nil
+	var more []*plan.Host
+	if f.cmd.Flags().Changed("move-from") {
+		if !remote.IsName(f.moveFrom) {
+			return "", nil, cli.Usagef("--move-from %s: must be the name of a host for ssh", cli.QuoteArg(f.moveFrom))
+		}
+		f.MoveFrom = &plan.Host{Name: f.moveFrom}
+		more = append(more, f.MoveFrom)
+	}
+	if err := f.look(more...); err != nil {
+		return "", nil, err
+	}
+	text, results, err := f.carryOut(f.Plan(f.all))
+	if err != nil || f.DryRun {
+		return text, f.result(err), err
+	}
+	if f.Upgrades && f.all[0].IsConfigured && f.all[0].Version != "" && !f.json {
+		return fmt.Sprintf("\nKelpie %s runs on %d machines, and any one may fail.", f.Given.Version, len(f.all)), nil, nil
+	}
+	return f.installedText(results), applyJSON{f.out, variablesOf(results)}, nil
+}
+
+// result is the JSON of a dry run. After an error, run makes it.
+func (o *operation) result(err error) any {
+	if err != nil {
+		return nil
+	}
+	return o.out
+}
+
+func variablesOf(results []hosts.Done) map[string]string {
+	all := map[string]string{}
+	for _, r := range results {
+		for _, line := range r.Result {
+			name, value, _ := strings.Cut(line, "=")
+			all[name] = strings.Trim(value, `"`)
+		}
+	}
+	return all
+}
+
+// installedText ends with the variables.
+func (o *operation) installedText(results []hosts.Done) string {
+	if len(results) == 0 {
+		return ""
+	}
+	source, _ := o.all.Named(results[0].Host)
+	return fmt.Sprintf(`
+Kelpie runs on %d machines, and any one may fail.
+For the dashboard, run "ssh -L 9746:%s:9746 %s" and open %s://127.0.0.1:9746/.
+Python and TypeScript need the first two of these variables, and a Go program that enqueues the third.
+They are also in /etc/kelpie-redis/application.env. The token has all roles: docs/production.md
+shows how to give a web server and a worker their own.
+
+%s`, len(o.all), source.Address(), source.Name, o.all.Scheme(), strings.Join(results[0].Result, "\n"))
+}

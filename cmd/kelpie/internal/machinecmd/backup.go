@@ -1,0 +1,166 @@
+package machinecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+)
+
+const backupHelp = `Fetch a new snapshot of all jobs from the master, check it, and write it to FILE on this computer.
+The default is kelpie-DATE.rdb. Work goes on meanwhile. One machine that answers is enough, and on a
+machine it needs no hosts.
+
+Each machine also makes a backup of its own each night, and keeps up to seven. --list shows them.
+"kelpie machines restore" takes such a name, or a file. A backup has all payloads, but no passwords,
+tokens or settings.
+
+The JSON is {dry_run, file, host, size}. With --list it is an array of {name, host, size, time}.`
+
+type backupFlags struct {
+	login
+	list, dryRun, json bool
+}
+
+func newBackup() *cobra.Command {
+	var f backupFlags
+	cmd := &cobra.Command{
+		Use: "backup [FILE]", Short: "Fetch a backup, or list the daily ones",
+		Long: backupHelp, Example: "  kelpie machines backup kelpie.rdb\n  kelpie machines backup --list",
+		Args: cli.MaxArgs(1), RunE: cli.Run(f.backup), ValidArgsFunction: completeFiles,
+	}
+	f.addFlags(cmd)
+	cmd.Flags().BoolVar(&f.list, "list", false, "list the daily backups on the machines")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be done")
+	cli.CommandLineOnly(cmd, "list", "dry-run")
+	cli.JSONFlag(cmd, &f.json, "JSON")
+	return cmd
+}
+
+func completeFiles(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	return nil, cobra.ShellCompDirectiveDefault
+}
+
+func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
+	file := "kelpie-" + time.Now().Format("2006-01-02-150405") + ".rdb"
+	if len(args) > 0 {
+		file = args[0]
+	}
+	if f.list && len(args) > 0 {
+		return cli.Usagef("--list: takes no FILE")
+	}
+	o, all, err := f.openOrLocal(cmd)
+	if err != nil {
+		return err
+	}
+	if all, err = answering(cmd, o, all.Servers()); err != nil {
+		return err
+	}
+	out := cli.NewOutput(cmd, f.json)
+	if f.list {
+		return listBackups(cmd, out, all)
+	}
+	result := struct {
+		DryRun bool   `json:"dry_run"`
+		File   string `json:"file"`
+		Host   string `json:"host"`
+		Size   int64  `json:"size"`
+	}{f.dryRun, file, hostName(all[0].Name), 0}
+	if f.dryRun {
+		return out.Result(result, fmt.Sprintf("%-16s would fetch a snapshot of the master into %s", result.Host, cli.OneLine(file)))
+	}
+	err = writeWhole(file, func(w *os.File) (failures error) {
+		for _, h := range all { // the disk of one may be full
+			result.Host = hostName(h.Name)
+			if result.Size, err = fetchSnapshot(cmd.Context(), o, h.Name, w); err == nil || cmd.Context().Err() != nil {
+				return err
+			}
+			failures = errors.Join(failures, fmt.Errorf("%s: could not fetch a snapshot: %w", result.Host, err))
+		}
+		return failures
+	})
+	if err != nil {
+		return err
+	}
+	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), sizeText(result.Size)))
+}
+
+// fetchSnapshot replaces the content of a file, and checks it.
+func fetchSnapshot(ctx context.Context, o *hosts.Operator, host string, w *os.File) (size int64, _ error) {
+	o.Say(hostName(host), "fetch a snapshot of the master")
+	_, err := w.Seek(0, io.SeekStart)
+	if err := errors.Join(err, w.Truncate(0)); err != nil {
+		return 0, err
+	}
+	if err := o.Call(ctx, host, w, "print_snapshot"); err != nil {
+		return 0, err
+	}
+	return aof.CheckSnapshot(w.Name())
+}
+
+// hostName names this computer too.
+func hostName(name string) string {
+	own, _ := os.Hostname() // there is a last resort
+	return cmp.Or(name, own, "localhost")
+}
+
+// answering returns the installed machines that answer, and warns of the others.
+func answering(cmd *cobra.Command, o *hosts.Operator, servers plan.Hosts) (found plan.Hosts, _ error) {
+	var failures []error
+	for _, h := range servers {
+		err := o.Look(cmd.Context(), &h)
+		if err == nil && h.Installed == "" && len(h.Backups) == 0 {
+			err = fmt.Errorf("%s: it is not installed", hostName(h.Name))
+		}
+		if err != nil {
+			failures = append(failures, err)
+		} else {
+			found = append(found, h)
+		}
+	}
+	if len(found) == 0 || cmd.Context().Err() != nil {
+		return nil, errors.Join(failures...)
+	}
+	for _, err := range failures {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(err.Error()))
+	}
+	return found, nil
+}
+
+func listBackups(cmd *cobra.Command, out *cli.Output, all plan.Hosts) error {
+	l := out.Listing("BACKUP", "HOST", "SIZE", "MADE")
+	for _, b := range all.Backups() {
+		b.Host = hostName(b.Host)
+		_ = l.Add(b, b.Name, b.Host, sizeText(b.Size), cli.RoughDuration(time.Since(b.Time))+" ago") // End returns the error
+	}
+	return l.End(cmd.ErrOrStderr(), "no daily backups yet: each machine makes its first within 5 hours of its installation")
+}
+
+func sizeText(bytes int64) string { return fmt.Sprintf("%.1f MB", float64(bytes)/(1<<20)) }
+
+// writeWhole replaces a file only if write succeeds. Only its owner can read it.
+func writeWhole(name string, write func(*os.File) error) error {
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || name == "" || name == "-" {
+		return cli.Usagef("%s: must be the name of a file", cli.QuoteArg(name))
+	}
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
+	if err != nil {
+		return cli.Failedf("%s: %w", name, cli.FileError(err))
+	}
+	defer os.Remove(f.Name())
+	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), name)
+}

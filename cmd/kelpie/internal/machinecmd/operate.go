@@ -1,0 +1,229 @@
+package machinecmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+)
+
+const hostsVariable = "KELPIE_MACHINES"
+
+// login holds the flags that say how to reach the hosts.
+type login struct {
+	hosts, ssh string
+	sudo       bool
+}
+
+func (l *login) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&l.hosts, "hosts", "", "the three machines and then further nodes, as `HOSTS` such as vm1,vm2,vm3 (default: the variable "+hostsVariable+")")
+	cli.CommandLineOnly(cmd, "hosts")
+	l.addSSHFlags(cmd)
+}
+
+func (l *login) addSSHFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&l.ssh, "ssh", "", "`COMMAND` that reaches a host, such as \"ssh -F FILE\" (default ssh)")
+	cmd.Flags().BoolVar(&l.sudo, "sudo", false, "use sudo on the hosts, if the login is not root")
+}
+
+func (l *login) targets() []string {
+	return strings.FieldsFunc(cmp.Or(l.hosts, os.Getenv(hostsVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n", r) })
+}
+
+// open checks the flags. Nothing is sent yet.
+func (l *login) open(cmd *cobra.Command) (*hosts.Operator, plan.Hosts, error) {
+	if len(l.targets()) == 0 {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, or set "+hostsVariable, "%s: the hosts are missing", cmd.CommandPath())
+	}
+	all, err := hosts.ParseHosts(l.targets())
+	if err != nil {
+		return nil, nil, cli.Usagef("%w", err)
+	}
+	ssh := strings.Fields(cmp.Or(strings.TrimSpace(l.ssh), remote.DefaultSSH))
+	if _, err := exec.LookPath(ssh[0]); err != nil {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "install the client of OpenSSH, or correct --ssh", "the program %s is missing", ssh[0])
+	}
+	return &hosts.Operator{SSH: ssh, Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
+}
+
+// openOrLocal returns this computer as the only host if none is named.
+func (l *login) openOrLocal(cmd *cobra.Command) (*hosts.Operator, plan.Hosts, error) {
+	if len(l.targets()) > 0 {
+		return l.open(cmd)
+	}
+	if _, err := os.Stat("/etc/kelpie-redis"); err != nil || os.Geteuid() != 0 {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, set "+hostsVariable+", or run this as root on one of them", "%s: the hosts are missing", cmd.CommandPath())
+	}
+	return &hosts.Operator{Progress: cmd.ErrOrStderr()}, plan.Hosts{{IsServer: true}}, nil
+}
+
+// operation is a command that changes hosts: it locks them, looks at them, plans, asks, and runs the plan.
+type operation struct {
+	login
+	cli.Confirmation
+	json bool
+
+	cmd      *cobra.Command
+	operator *hosts.Operator
+	all      plan.Hosts
+	out      outcome
+	warnAs   string // begins a warning
+}
+
+// outcome is the JSON of an operation.
+type outcome struct {
+	DryRun   bool       `json:"dry_run"`
+	Warnings []string   `json:"warnings"`
+	Steps    []stepJSON `json:"steps"` // that were done, or would be
+	Error    string     `json:"error,omitempty"`
+}
+
+type stepJSON struct {
+	Host string `json:"host"`
+	What string `json:"what"`
+	MS   int64  `json:"ms"`
+}
+
+const outcomeHelp = "dry_run, warnings, steps: [{host, what, ms}], error"
+
+func (o *operation) addFlags(cmd *cobra.Command) {
+	o.login.addFlags(cmd)
+	o.Flags(cmd)
+	cli.JSONFlag(cmd, &o.json, "one JSON object")
+}
+
+// run returns the body of a command. do returns the result for people and for --json; the latter embeds o.out.
+func (o *operation) run(do func(args []string) (text string, result any, err error)) cli.RunFunc {
+	return cli.Run(func(cmd *cobra.Command, args []string) error {
+		o.cmd, o.out = cmd, outcome{DryRun: o.DryRun, Warnings: []string{}, Steps: []stepJSON{}}
+		text, result, err := do(args)
+		if o.operator != nil {
+			o.operator.Unlock()
+		}
+		if err != nil && result == nil {
+			o.out.Error = err.Error()
+			result, text = o.out, ""
+		}
+		out := cli.NewOutput(cmd, o.json)
+		if out.Strict = true; o.json || text != "" {
+			return cmp.Or(out.Result(result, text), err)
+		}
+		return err
+	})
+}
+
+func unchanged(err error) error {
+	if err == nil {
+		return nil
+	}
+	return cli.WithHint("nothing was changed", err)
+}
+
+// look locks the hosts, and finds their facts. more are hosts outside of the list.
+func (o *operation) look(more ...*plan.Host) (err error) {
+	if o.operator == nil {
+		if o.operator, o.all, err = o.open(o.cmd); err != nil {
+			return err
+		}
+	}
+	for i := range o.all {
+		more = append(more, &o.all[i])
+	}
+	ctx := o.cmd.Context()
+	if !o.DryRun {
+		if err := o.operator.Lock(ctx, o.who(), cli.Map(more, func(h *plan.Host) string { return h.Name })); err != nil {
+			return explainLogin(err)
+		}
+	}
+	for _, h := range more {
+		if err := o.operator.Look(ctx, h); err != nil {
+			return explainLogin(err)
+		}
+	}
+	return nil
+}
+
+func explainLogin(err error) error {
+	if remote.IsLost(err) {
+		return cli.WithHint("all hosts must answer; nothing was changed", err)
+	}
+	return unchanged(err)
+}
+
+// who tells another operator whose command holds the lock.
+func (o *operation) who() string {
+	name, computer := "somebody", "another computer"
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	if host, err := os.Hostname(); err == nil {
+		computer = host
+	}
+	return fmt.Sprintf("%s runs %q on %s", name, o.cmd.CommandPath(), computer)
+}
+
+// announce prints the warnings and asks. With --dry-run it returns the steps as text instead.
+func (o *operation) announce(p plan.Plan) (text string, _ error) {
+	for _, warning := range p.Warnings {
+		o.out.Warnings = append(o.out.Warnings, warning)
+		fmt.Fprintln(o.cmd.ErrOrStderr(), o.warnAs+"warning:", cli.OneLine(warning))
+	}
+	if o.DryRun {
+		return o.describe(p.Steps), nil
+	}
+	if p.Question == "" {
+		return "", nil
+	}
+	if err := o.Check(o.cmd, nil); err != nil {
+		fmt.Fprintln(o.cmd.ErrOrStderr(), cli.OneLine(p.Question))
+		return "", err
+	}
+	return "", o.Ask(o.cmd, p.Question)
+}
+
+func (o *operation) describe(steps []plan.Step) string {
+	var lines []string
+	for _, s := range steps {
+		if !s.IsQuiet {
+			o.out.Steps = append(o.out.Steps, stepJSON{Host: s.Host, What: s.What})
+			lines = append(lines, fmt.Sprintf("%-16s would %s", s.Host, cli.OneLine(s.What)))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// carryOut announces a plan and runs it. It returns the steps that have printed a result.
+func (o *operation) carryOut(p plan.Plan, planErr error) (text string, results []hosts.Done, err error) {
+	if planErr != nil {
+		return "", nil, unchanged(planErr)
+	}
+	if text, err = o.announce(p); err != nil || o.DryRun {
+		return text, nil, err
+	}
+	done, err := o.operator.Run(o.cmd.Context(), p.Steps...)
+	for _, d := range done {
+		if !d.IsQuiet {
+			o.out.Steps = append(o.out.Steps, stepJSON{d.Host, d.What, d.Took.Milliseconds()})
+		}
+		if len(d.Result) > 0 {
+			results = append(results, d)
+		}
+	}
+	switch {
+	case errors.As(err, new(hosts.BadRelease)):
+		err = cli.WithHint("mend it or go back; to accept the fault, repeat the command with --ignore-failing", err)
+	case err != nil:
+		err = cli.WithHint("the same command continues from here", err)
+	}
+	return "", results, err
+}

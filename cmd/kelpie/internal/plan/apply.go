@@ -1,0 +1,221 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Apply makes the hosts a whole installation.
+type Apply struct {
+	Packages
+	IgnoreFailing bool
+	MaxMemoryMB   int64 // 0 leaves it
+	FromLastCopy  bool  // a replica with the only copy becomes the master
+	Restore       *Restore
+	MoveFrom      *Host // of the old Redis
+}
+
+// application is the state of Apply.Plan.
+type application struct {
+	Apply
+	plan              Plan
+	all, servers      Hosts
+	source            Host  // of passwords and settings
+	withData          Hosts // of the servers, when Redis starts
+	hasNewMaster      bool  // from a backup or from the old Redis
+	limitMB, chosenMB int64 // for maxmemory, by the disks and by the operator
+}
+
+// Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
+func (a Apply) Plan(all Hosts) (Plan, error) {
+	s := &application{Apply: a, all: all, servers: all.Servers()}
+	s.withData = s.servers.where(Host.hasCopy)
+	s.source = slices.Concat(s.servers.where(func(h Host) bool { return h.IsConfigured }), s.servers.where(func(h Host) bool { return h.Installed != "" }), s.servers)[0]
+	if err := cmp.Or(a.checkFit(all), all.checkAddresses()); err != nil {
+		return Plan{}, err
+	}
+	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
+	parts := []func() error{s.check, s.installPackages, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
+	if len(s.withData) == Servers && s.source.IsConfigured {
+		parts = []func() error{s.check, s.upgrade, s.installPackages, s.replaceData, s.startRedis, s.startNodes, s.finish}
+	}
+	for _, part := range parts {
+		if err := part(); err != nil {
+			return Plan{}, err
+		}
+	}
+	return s.plan, nil
+}
+
+func (s *application) check() (err error) {
+	switch {
+	case s.Restore != nil:
+		err = s.checkRestore()
+	case s.MoveFrom != nil:
+		err = s.checkMove()
+	}
+	if err == nil && !s.hasNewMaster {
+		err = s.checkCopies()
+	}
+	if err != nil {
+		return err
+	}
+	s.chosenMB = s.MaxMemoryMB
+	for _, h := range s.servers {
+		s.chosenMB = cmp.Or(s.chosenMB, h.ChosenLimitMB)
+	}
+	for _, h := range s.servers {
+		if s.chosenMB > h.MemoryMB && s.setsMaxMemory(h) {
+			return fmt.Errorf("%s: it has only %d MB of memory, and maxmemory would be %d MB. Choose less by --maxmemory", h.Name, h.MemoryMB, s.chosenMB)
+		}
+	}
+	for _, h := range s.all.where(func(h Host) bool { return h.Installed == "" && !isPrivate(h.Address()) }) {
+		s.plan.warn("%s is no private address, and the traffic of %s is not encrypted: close its ports to all but your own machines", h.Address(), h.Name)
+	}
+	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.source.Installed == "" && !s.hasNewMaster)
+	return err
+}
+
+// setsMaxMemory gives a new machine the value that the operator has chosen for the others.
+func (s *application) setsMaxMemory(h Host) bool {
+	return s.MaxMemoryMB > 0 || s.chosenMB > 0 && h.ChosenLimitMB == 0
+}
+
+// checkCopies refuses to make a master that may lack data, unless the operator agrees.
+func (s *application) checkCopies() error {
+	moving, former := s.all.where(func(h Host) bool { return h.IsMoving }), s.servers.where(func(h Host) bool { return h.HasFormerData })
+	switch {
+	case len(s.withData) == 0 && len(moving) > 0:
+		return fmt.Errorf("%s: a move from one Redis was interrupted: repeat it with --move-from", moving[0].Name)
+	case len(s.withData) == 0 && len(former) > 0:
+		return fmt.Errorf(`%s: no machine has data, but it keeps former ones. Run "kelpie machines restore", or repeat it if it was interrupted. `+
+			"To begin empty, delete kept-* and backups in /var/lib/kelpie-redis on %s", former[0].Name, former.names())
+	case len(s.withData) != 1 || !s.withData[0].IsReplica:
+		return nil
+	case !s.FromLastCopy:
+		return fmt.Errorf(`%s has the only copy of the data, and may lack the last writes. If both other machines are lost, run "kelpie machines apply --from-last-copy"`, s.withData[0].Name)
+	}
+	s.plan.Question = fmt.Sprintf("%s has the only copy of the data, and may lack the last writes. Make it the master?", s.withData[0].Name)
+	return nil
+}
+
+func (s *application) upgrade() error { return s.Packages.upgrade(&s.plan, s.all, !s.IgnoreFailing) }
+
+func (s *application) installPackages() error {
+	for _, h := range s.all {
+		// A node that comes from another Redis gets the package of the operator before it starts again.
+		isOutdated := s.Upgrades && !h.IsConfigured && s.differs(h)
+		if h.Version == "" && !(s.Upgrades && h.IsConfigured) || isOutdated {
+			step, err := s.install(&s.plan, h, s.all)
+			if err != nil {
+				return err
+			}
+			s.plan.add(step)
+		}
+		if h.IsServer && !h.HasRedis {
+			s.plan.add(h.step("install Redis", "install_redis"))
+		}
+	}
+	if len(s.withData) == Servers { // their versions differ during an upgrade of Debian
+		return nil
+	}
+	for _, h := range s.servers[1:] {
+		s.compareRedis(h, "eq", s.servers[0], "use the same release of Debian on all three")
+	}
+	return nil
+}
+
+func (s *application) compareRedis(h Host, operator string, other Host, advice string) {
+	s.plan.add(h.step("use its Redis", "compare_redis", operator, other.Name, advice).reading(other.output("print_redis_series")).quiet())
+}
+
+// replaceData configures the hosts. A restore and a move also make a new master on the first.
+func (s *application) replaceData() error {
+	if s.hasNewMaster && s.MoveFrom != nil {
+		s.leaveOldRedis()
+	}
+	s.configure()
+	if s.Restore != nil {
+		s.stopForRestore()
+	}
+	return nil
+}
+
+func (s *application) configure() {
+	machines := strings.Join(s.all.machines(), " ")
+	if address := s.source.Address(); !s.source.IsConfigured {
+		what := "make the passwords and a token, and configure " + address
+		if s.source.Installed != "" {
+			what = "keep the passwords, and configure " + address
+		}
+		s.plan.add(s.source.step(what, "configure_first", machines, address, fmt.Sprint(s.limitMB)))
+	}
+	for _, h := range s.all.where(func(h Host) bool { return !h.IsConfigured && h.Name != s.source.Name }) {
+		what := fmt.Sprintf("copy the passwords and settings of %s, and configure %s", s.source.Name, h.Address())
+		s.plan.add(h.step(what, "copy_settings", machines, h.Address(), h.role()).reading(s.source.output("print_settings", h.role())))
+	}
+}
+
+// startRedis names the master if fewer than two copies exist. Beside two, an empty machine asks their Sentinels.
+func (s *application) startRedis() error {
+	master := slices.Concat(s.withData, s.servers)[0]
+	switch {
+	case s.hasNewMaster:
+		s.plan.add(master.step("create a master from "+s.origin(), "restore_master").printing(Shown))
+	case len(s.withData) == 0:
+		s.plan.add(master.step("create an empty master", "init_redis", master.Address()))
+	case len(s.withData) == 1 && master.IsReplica:
+		s.plan.add(master.step("make its Redis the master", "make_master"))
+	}
+	for _, h := range s.servers {
+		if len(s.withData) < 2 && h.Name != master.Name {
+			s.plan.add(h.step("prepare a replica of "+master.Address(), "init_redis", master.Address()))
+		}
+		s.plan.add(h.step("run Redis, the Sentinel and the keeper", "run_redis"))
+	}
+	limit := func(hosts Hosts) {
+		for _, h := range hosts.where(s.setsMaxMemory) {
+			s.plan.add(h.step(fmt.Sprintf("set maxmemory to %d MB", s.chosenMB), "set_maxmemory", fmt.Sprint(s.chosenMB)))
+		}
+	}
+	// Full servers may need the memory to get well. A new one does not answer yet.
+	isComplete := len(s.withData) == Servers
+	if isComplete {
+		limit(s.servers)
+	}
+	s.plan.add(s.source.AwaitReserve())
+	if !isComplete {
+		limit(s.servers)
+	}
+	return nil
+}
+
+func (s *application) startNodes() error {
+	for _, h := range s.all {
+		s.plan.add(h.step("run the node", append([]string{"run_nodes"}, h.units()...)...))
+	}
+	return nil
+}
+
+func (s *application) finish() error {
+	for _, h := range s.all.where(func(h Host) bool { return h.IsMoving || s.MoveFrom != nil && s.hasNewMaster }) {
+		step := h.step("let the moved queues run", "end_move")
+		step.IsQuiet = h.Name != s.servers[0].Name
+		s.plan.add(step)
+	}
+	s.plan.add(
+		s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait).printing(Shown).quiet(),
+		s.source.step("read the variables", "print_variables", s.all.Scheme()).as(Wait).printing(Result).quiet(),
+	)
+	return nil
+}
+
+// Scheme returns that of the nodes' HTTP.
+func (all Hosts) Scheme() string {
+	if len(all.Servers().where(func(h Host) bool { return h.HasTLS })) > 0 {
+		return "https"
+	}
+	return "http"
+}

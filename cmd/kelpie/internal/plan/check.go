@@ -1,0 +1,119 @@
+package plan
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+)
+
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10") // as in a tailnet
+
+func isPrivate(address string) bool {
+	ip, err := netip.ParseAddr(address)
+	return err == nil && ip.Is4() && (ip.IsPrivate() || sharedAddresses.Contains(ip))
+}
+
+// checkAddresses refuses hosts that are not those of one installation.
+func (all Hosts) checkAddresses() error {
+	const cannotChange = "An address cannot change, since all applications and Sentinels name it: "
+	for i, h := range all {
+		switch address := h.Address(); {
+		case h.Chosen == "" && h.Installed == "" && !isPrivate(address):
+			return fmt.Errorf("%s: %q is no private IPv4 address, and the traffic is not encrypted. Choose one of its private network: %[1]s=ADDRESS", h.Name, address)
+		case slices.ContainsFunc(all[:i], func(other Host) bool { return other.Address() == address }):
+			return fmt.Errorf("%s: another host has the address %s too", h.Name, address)
+		case h.Installed != "" && (address != h.Installed || !slices.Contains(h.Addresses, address)):
+			return fmt.Errorf("%s: it was installed with the address %s, and has %s. %sgive it the old one, and name no other",
+				h.Name, h.Installed, strings.Join(h.Addresses, ", "), cannotChange)
+		case !slices.Contains(h.Addresses, address):
+			return fmt.Errorf("%s: %s is not its address; it has: %s", h.Name, address, strings.Join(h.Addresses, " "))
+		}
+	}
+	for _, known := range all.where(func(h Host) bool { return h.Installed != "" }) {
+		if strangers := all.Servers().where(func(h Host) bool { return !slices.Contains(known.Machines, h.Address()) }); len(strangers) > 0 {
+			return fmt.Errorf("%s: its address is %s, but %s knows the three machines as %s. Name those first. %s"+
+				"give a new machine the address of the old one. If you cannot, restore a backup on three new machines",
+				strangers[0].Name, strangers[0].Address(), known.Name, strings.Join(known.Machines, ", "), cannotChange)
+		}
+	}
+	return nil
+}
+
+// CheckInstalled refuses hosts that are not the whole of one installation.
+func (all Hosts) CheckInstalled() error {
+	if bare := all.where(func(h Host) bool { return !h.IsConfigured || h.Version == "" }); len(bare) > 0 {
+		return fmt.Errorf(`%s: it is not installed; "kelpie machines apply" does that`, bare[0].Name)
+	}
+	return all.checkAddresses()
+}
+
+// checkFit refuses hosts on which an installation would fail, or harm what is there.
+func (a Apply) checkFit(all Hosts) error {
+	for _, h := range all {
+		isOldRedis := a.MoveFrom != nil && a.MoveFrom.Name == h.Name
+		switch {
+		case !h.IsSupported:
+			return fmt.Errorf("%s: needs Debian 12, Ubuntu 24.04 or later, with systemd", h.Name)
+		case h.IsServer && h.HasOtherRedis && !isOldRedis:
+			return fmt.Errorf("%s: has a Redis that Kelpie did not set up. Use another host, or back that Redis up and disable it", h.Name)
+		case h.HasOtherNode && a.MoveFrom == nil:
+			return fmt.Errorf(`%s: has a node of another Redis. "kelpie machines apply --move-from HOST" moves its jobs here`, h.Name)
+		case h.IsUnmovable:
+			return fmt.Errorf("%s: its node uses Sentinels, a Redis Cluster or another database than 0, from which no move is possible", h.Name)
+		}
+	}
+	return nil
+}
+
+const (
+	leastMemoryMB = 64
+	spareDiskMB   = 1024
+)
+
+// diskFor returns the disk that a Redis needs.
+func diskFor(maxMemoryMB int64) int64 { return 4*maxMemoryMB + spareDiskMB }
+
+// maxMemory returns what the Redis of a host has, or will get. It follows package machine.
+func (h Host) maxMemory() int64 {
+	switch {
+	case h.MaxMemoryMB >= leastMemoryMB: // less is the keeper's brake
+		return h.MaxMemoryMB
+	case h.DiskLimitMB > 0:
+		return min(h.DiskLimitMB, h.MemoryMB*4/10)
+	}
+	return h.MemoryMB * 4 / 10
+}
+
+// checkSizes warns of small disks. Only a new installation gets a lower maxmemory, which it returns.
+func (p *Plan) checkSizes(servers Hosts, chosenMB int64, isNew bool) (limitMB int64, _ error) {
+	var smallest Host
+	for _, h := range servers {
+		if !h.HasTimeService {
+			p.warn("%s runs no time service, so its clock will drift: apt-get install systemd-timesyncd", h.Name)
+		}
+		disk, memory := h.FreeMB+h.UsedMB, h.maxMemory()
+		if chosenMB > 0 {
+			memory = chosenMB
+		}
+		if chosenMB > h.MemoryMB/2 {
+			p.warn("%s has only %d MB of memory, and a snapshot can need twice the maxmemory of %d MB", h.Name, h.MemoryMB, chosenMB)
+		}
+		fits := (disk - spareDiskMB) / 4
+		lower := fits * 9 / 10 // packages and logs will take some of it
+		switch {
+		case fits >= memory:
+		case !isNew || chosenMB > 0:
+			p.warn("%s has %d MB of disk for Redis, but maxmemory %d MB needs %d MB. Enlarge the disk, or lower maxmemory: see docs/machines.md",
+				h.Name, disk, memory, diskFor(memory))
+		case fits < leastMemoryMB:
+			return 0, fmt.Errorf("%s: it has %d MB of disk free in /var/lib, and Redis needs at least %d MB", h.Name, disk, diskFor(leastMemoryMB))
+		case limitMB == 0 || lower < limitMB:
+			limitMB, smallest = lower, h
+		}
+	}
+	if limitMB > 0 {
+		p.warn("%s has only %d MB of disk for Redis, so maxmemory will be %d MB on all three", smallest.Name, smallest.FreeMB+smallest.UsedMB, limitMB)
+	}
+	return limitMB, nil
+}

@@ -1,0 +1,60 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// Drill has the steps on the hosts. Package drill runs its jobs between them.
+type Drill struct {
+	Prepare, CleanUp []Step
+	Rounds           []Round
+}
+
+// Round is the death of one machine.
+type Round struct {
+	Host                 Host
+	Check, Silence, Kill Step
+	Return               []Step
+}
+
+// NewDrill takes the master last, so that it changes only once. token is a line for the token files.
+func NewDrill(all Hosts, token string) (d Drill, _ error) {
+	if err := all.CheckInstalled(); err != nil {
+		return d, err
+	}
+	servers := all.Servers()
+	slices.SortStableFunc(servers, func(a, b Host) int { return cmp.Compare(turnOf(a, Reserve{}), turnOf(b, Reserve{})) })
+	check := servers[0].step("make sure that any one machine may fail").as(AwaitOthers)
+	removeQueue := servers[0].step("remove the queue of the drill", "remove_drill_queue")
+	d.Prepare = []Step{check, removeQueue.quiet()}
+	for _, h := range servers {
+		if h.HTTP == "" || !slices.ContainsFunc(h.Nodes, func(n Node) bool { return n.Unit == "kelpie" && n.State != "stopped" }) {
+			return d, fmt.Errorf("%s: a drill needs a node that runs, and has the setting http", h.Name)
+		}
+		d.Prepare = append(d.Prepare, h.step("add the token of the drill", "set_drill_token", token))
+		d.CleanUp = append(d.CleanUp, h.step("delete the token of the drill", "set_drill_token"))
+		d.Rounds = append(d.Rounds, Round{
+			Host: h, Check: check.quiet(),
+			Silence: h.step("freeze Redis, the Sentinel and the node, until work goes on without them", "silence_machine"),
+			Kill:    h.step("kill them, so that they start again", "kill_machine"),
+			Return:  append([]Step{h.AwaitReserve()}, h.AwaitNodes()...),
+		})
+	}
+	d.CleanUp = append(d.CleanUp, removeQueue)
+	return d, nil
+}
+
+// Plan returns all steps in their order.
+func (d Drill) Plan() (p Plan) {
+	p.Question = "This kills Redis, the Sentinel and the node of each machine in turn, for about two minutes. Running jobs of your application " +
+		"are interrupted, and those with one attempt become dead. Start the drill?"
+	p.add(d.Prepare...)
+	for _, r := range d.Rounds {
+		p.add(r.Check, r.Silence, r.Kill)
+		p.add(r.Return...)
+	}
+	p.add(d.CleanUp...)
+	return p
+}

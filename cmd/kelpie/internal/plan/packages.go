@@ -1,0 +1,111 @@
+package plan
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/deb"
+)
+
+// Packages are those that a host can get.
+type Packages struct {
+	Given    *deb.Package
+	Upgrades bool          // installed hosts get Given too
+	Nearby   []deb.Package // on this computer, the newest first
+	Program  string        // the version of this program; "" takes the newest of Nearby, as deploy/install does
+}
+
+var releaseNumber = regexp.MustCompile(`^v?(\d+)\.(\d+)`)
+
+// release returns a number such as 1007 for a version of 1.7.
+func release(version string) int64 {
+	m := releaseNumber.FindStringSubmatch(version)
+	if m == nil {
+		return 0
+	}
+	return 1000*number(m[1]) + number(m[2])
+}
+
+const firstRelease = 1006 // that has three machines
+
+func installing(h Host, function string, p deb.Package) Step {
+	return h.step("install "+filepath.Base(p.Path), function).reading(Source{File: p.Path})
+}
+
+func checkPackage(h Host, p deb.Package) error {
+	switch distance := release(p.Version) - release(h.Version); {
+	case p.Arch != h.Arch:
+		return fmt.Errorf("%s: it needs a package for %s, but %s is for %s", h.Name, h.Arch, p.Path, p.Arch)
+	case release(p.Version) < firstRelease:
+		return fmt.Errorf("%s: this package is older than 1.6, and cannot run three machines", p.Path)
+	case h.Version != "" && max(distance, -distance) > 1:
+		return fmt.Errorf("%s: it runs %s, and %s has %s. Skip no release: see docs/upgrading.md", h.Name, h.Version, p.Path, p.Version)
+	}
+	return nil
+}
+
+// install returns the step for a host without Kelpie. It gets the version that the others run, if
+// that is at hand.
+func (c Packages) install(p *Plan, h Host, all Hosts) (Step, error) {
+	running := ""
+	if installed := all.where(func(h Host) bool { return h.IsConfigured && h.Version != "" }); len(installed) > 0 {
+		running = installed[0].Version
+	}
+	nearby := func(fits func(deb.Package) bool) *deb.Package {
+		if i := slices.IndexFunc(c.Nearby, func(p deb.Package) bool { return p.Arch == h.Arch && fits(p) }); i >= 0 {
+			return &c.Nearby[i]
+		}
+		return nil
+	}
+	chosen := c.Given
+	if chosen == nil {
+		chosen = nearby(func(p deb.Package) bool { return c.Program == "" || p.Version == running })
+	}
+	if keepers := all.where(func(k Host) bool { return k.Kept != "" && k.Version == running && k.Arch == h.Arch }); chosen == nil && len(keepers) > 0 {
+		return h.step("install the package of "+keepers[0].Name, "install_kelpie").reading(keepers[0].output("print_package")), nil
+	}
+	if chosen == nil {
+		chosen = nearby(func(p deb.Package) bool { return release(p.Version) == release(c.Program) })
+	}
+	if chosen == nil {
+		return Step{}, fmt.Errorf(`%s: there is no package for it: add --package FILE. In a clone, make packages ARGS='--only "deb %s"' builds one`, h.Name, h.Arch)
+	}
+	if running != "" && chosen.Version != running && !c.Upgrades {
+		p.warn("%s gets version %s, while others run %s", h.Name, chosen.Version, running)
+	}
+	return installing(h, "install_kelpie", *chosen), checkPackage(h, *chosen)
+}
+
+// differs reports a host that has another package than Given, even another build of its version.
+func (c Packages) differs(h Host) bool {
+	return h.Version != c.Given.Version || h.Kept != "" && h.Kept != c.Given.Sum
+}
+
+// upgrade adds the steps that give installed hosts the package Given, one after the other. Redis keeps running.
+func (c Packages) upgrade(p *Plan, all Hosts, watches bool) error {
+	due := all.where(func(h Host) bool {
+		return c.Upgrades && h.IsConfigured && (c.differs(h) || h.IsUnproven || h.hasNode("outdated"))
+	})
+	isBegun := func(h Host) bool { return h.IsUnproven || h.Version == "" }
+	for _, h := range slices.Concat(due.where(isBegun), due.where(func(h Host) bool { return !isBegun(h) })) {
+		if err := checkPackage(h, *c.Given); err != nil {
+			return err
+		}
+		steps, undo := h.drains("drain")
+		if h.Version == "" { // dpkg was interrupted, and the program may be missing
+			p.add(installing(h, "upgrade", *c.Given))
+		} else if c.differs(h) {
+			steps = append(steps, installing(h, "upgrade", *c.Given))
+		}
+		p.addWithUndo(undo, slices.Concat(steps, h.configChecks())...)
+		p.add(h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...))
+		p.add(h.AwaitNodes()...)
+		if watches {
+			p.add(h.watches()...)
+		}
+		p.add(h.step("end the upgrade", "end_upgrade").quiet())
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Remove returns the plan that takes away one further node, or with the name "" the whole installation.
+func Remove(all Hosts, name string) (p Plan, _ error) {
+	due := all
+	p.Question = fmt.Sprintf("This stops Kelpie on %s, and deletes its package, settings, passwords and tokens. The data and the backups stay. Remove it?", all.names())
+	if name != "" {
+		h, _ := all.Named(name)
+		if h.IsServer || slices.Contains(h.Machines, h.Installed) {
+			return p, fmt.Errorf(`%s is one of the three machines, and Kelpie needs all three. "kelpie machines apply" fills an empty one with its address`, name)
+		}
+		due = Hosts{h}
+		p.Question = fmt.Sprintf("This lets the jobs of %s finish, and deletes Kelpie and its settings there. Remove it?", h.Name)
+	}
+	if err := checkRemoval(due); err != nil {
+		return p, err
+	}
+	for _, h := range due.where(func(h Host) bool { return len(h.Nodes) > 0 }) {
+		drains, undo := h.drains("try_drain")
+		p.addWithUndo(undo, drains...)
+		p.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
+	}
+	for _, h := range due.Servers() {
+		p.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))
+	}
+	for _, h := range due {
+		p.add(h.step("remove Kelpie", "remove_kelpie"), h.step("list what is left", "print_leftovers").printing(Result).quiet())
+	}
+	return p, nil
+}
+
+// checkRemoval refuses what belongs to something else, and a part of the three machines.
+func checkRemoval(due Hosts) error {
+	for _, h := range due {
+		switch {
+		case h.HasOtherNode:
+			return fmt.Errorf(`%s: it has a node that "kelpie machines" did not set up; "apt-get purge kelpie" there removes that`, h.Name)
+		case !h.IsSupported:
+			return fmt.Errorf("%s: it is no host of an installation", h.Name)
+		}
+	}
+	installed := due.where(func(h Host) bool { return h.Installed != "" })
+	for _, h := range installed {
+		for _, address := range h.Machines {
+			isNamed := slices.ContainsFunc(due, func(other Host) bool { return slices.Contains(other.Addresses, address) })
+			if len(due) > 1 && !isNamed {
+				return fmt.Errorf("%s: one of its three machines has the address %s, which is none of the hosts", h.Name, address)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Restore is a backup that becomes the data of the installation.
+type Restore struct {
+	Name     string
+	From     Source
+	Size     int64
+	Replaces bool // the present data; otherwise no host may have any
+}
+
+func (s *application) origin() string {
+	if s.Restore != nil {
+		return s.Restore.Name
+	}
+	return "the data of " + s.MoveFrom.Name
+}
+
+func (s *application) checkRestore() error {
+	if len(s.withData) > 0 && !s.Restore.Replaces {
+		return fmt.Errorf(`%s has data, so nothing was restored. If an interrupted run has restored them, go on without --restore. Otherwise run "kelpie machines restore"`, s.withData[0].Name)
+	}
+	needed := 3*s.Restore.Size>>20 + 64 // the upload, the copy that Redis loads, and its own file
+	if short := s.servers.where(func(h Host) bool { return h.FreeMB < needed }); len(short) > 0 {
+		return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", short[0].Name, short[0].FreeMB, needed)
+	}
+	if len(s.withData) > 0 {
+		s.plan.Question = fmt.Sprintf("This stops Kelpie on %s, and takes all jobs back to the time of %s. Later jobs are lost, and finished ones may run again. Restore it?",
+			s.all.names(), s.Restore.Name)
+	}
+	s.withData, s.hasNewMaster = nil, true
+	return nil
+}
+
+// stopForRestore stops all Sentinels before any Redis, since they would promote a replica with the present data.
+// It does so after an interruption too, when some hosts may have restored data, and others the former ones.
+func (s *application) stopForRestore() {
+	s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", "check_backup").reading(s.Restore.From))
+	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
+		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
+	}
+	installed := s.servers.where(func(h Host) bool { return h.Installed != "" || h.hasCopy() })
+	for _, h := range installed {
+		s.plan.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))
+	}
+	// The master comes last. So if only one copy is left after an interruption, it has all writes.
+	isReplica := func(h Host) bool { return h.IsReplica }
+	for _, h := range slices.Concat(installed.where(isReplica), installed.where(func(h Host) bool { return !h.IsReplica })) {
+		s.plan.add(h.step("stop Redis, and set its files aside", "set_data_aside"))
+	}
+}
+
+// Resume returns the plan that ends the pause of a restore.
+func Resume(all Hosts) (p Plan, _ error) {
+	for _, h := range all.Servers() { // the hosts of the restore may have had another order
+		p.add(h.step("let the restored queues run", "resume_restored").printing(Result).quiet())
+	}
+	return p, all.CheckInstalled()
+}
+
+func (s *application) checkMove() error {
+	old := s.MoveFrom
+	switch {
+	case old.OldRedis == "":
+		return fmt.Errorf(`%s: it has no Redis of the unit redis-server with "appendonly yes" in /etc/redis/redis.conf. Without that, a stop would lose jobs`, old.Name)
+	case len(s.withData) > 0 && old.OldRedis == "running":
+		return fmt.Errorf("%s has data already, so those of %s cannot move here", s.withData[0].Name, old.Name)
+	case len(s.withData) > 0:
+		s.plan.warn("%s has data already, so nothing more is moved", s.withData[0].Name)
+		return nil
+	}
+	s.plan.Question = fmt.Sprintf("This stops the nodes on %s, and stops the Redis on %s for good. Enqueues fail until your applications have the new address. Move?", s.all.names(), old.Name)
+	s.hasNewMaster = true
+	return nil
+}
+
+// leaveOldRedis stops the old Redis before it reads its files, so a forgotten producer loses nothing.
+func (s *application) leaveOldRedis() {
+	old, first := *s.MoveFrom, s.servers[0]
+	s.compareRedis(first, "ge", old, "use a newer release of Debian")
+	var steps, undo []Step
+	for _, h := range s.all.where(func(h Host) bool { return h.HasOtherNode && len(h.Nodes) > 0 }) {
+		drains, resumes := h.drains("drain")
+		steps = slices.Concat(steps, drains, []Step{h.step("stop the node", append([]string{"stop_units"}, h.units()...)...)})
+		undo = slices.Concat(undo, []Step{h.step("start the node again", append([]string{"start_units"}, h.units()...)...)}, resumes)
+	}
+	if len(s.all.where(func(h Host) bool { return h.IsMoving })) == 0 {
+		undo = slices.Insert(undo, 0, old.step("start the old Redis again", "start_old_redis"))
+	} else {
+		undo = nil // some nodes have left it already
+	}
+	s.plan.addWithUndo(undo, append(steps,
+		old.step("stop the old Redis", "stop_old_redis"),
+		first.step("load the data of "+old.Name+" on trial", "check_backup").reading(old.output("print_old_data")),
+	)...)
+	for _, h := range s.all {
+		s.plan.add(h.step("forget the old Redis", "leave_old_redis").quiet())
+	}
+}
