@@ -176,10 +176,10 @@ func (t *three) restoreUnderLoad(ctx context.Context) {
 
 // report puts a mark into each place where a payload can show.
 func (t *three) report(ctx context.Context) {
-	const mark, secret = "MARKED-PAYLOAD", "A-SECRET-OF-OURS"
+	const mark, secret = "MARKED-PAYLOAD", "ASecretOfOursWithThirtyTwoLetter"
 	tryAll(t.nodes, func(h *host) {
 		h.put(ctx, "/usr/local/bin/leak", "root:root", "0755", "#!/bin/sh\ntee /dev/stderr; exit 1\n")
-		h.put(ctx, "/etc/credstore/kelpie.webhook", "root:root", "0600", secret+"-that-signs-webhooks")
+		h.put(ctx, "/etc/credstore/kelpie.webhook", "root:root", "0600", "whsec_"+secret)
 		h.sh(ctx, `printf '%%s\n' 'command: {leak: /usr/local/bin/leak %[1]s}' 'command_log: all' 'log_level: debug' 'webhook_secret: cred:kelpie.webhook' \
 			'notify: http://%[3]s:%[4]d/%[1]s' 'schedules: [{name: s, cron: "* * * * *", queue: %[5]s, kind: leak, payload: %[2]s}]' >>/etc/kelpie/kelpie.yaml
 			systemctl restart kelpie`, secret, mark, outside, firstPort, queueName)
@@ -223,4 +223,6 @@ func (t *three) removeAll(ctx context.Context) {
 	}
 	t.operate(ctx, "kelpie machines remove --yes")
 	t.refuses(ctx, "an empty master beside former data", "kelpie machines apply --package "+t.current, "keeps former ones")
+	t.operate(ctx, "kelpie machines restore --package "+t.current+" "+t.backups(ctx)[0].Name)
+	t.eachHasParked(ctx, "100")
 }

@@ -64,9 +64,8 @@ func (h *host) makeBackup(ctx context.Context) error {
 	if err := h.fetchSnapshot(ctx, source, unfinished, room()); err != nil {
 		return err
 	}
-	if out, err := exec.CommandContext(ctx, "redis-check-rdb", unfinished).CombinedOutput(); err != nil {
-		h.say("%s", out)
-		return errors.New("redis-check-rdb has refused the snapshot")
+	if err := exec.CommandContext(ctx, "redis-check-rdb", unfinished).Run(); err != nil {
+		return fmt.Errorf("redis-check-rdb has refused the snapshot: %w", err)
 	}
 	made := filepath.Join(h.backupDir(), backupPrefix+time.Now().Format("2006-01-02-1504")+".rdb")
 	if err := errors.Join(os.Rename(unfinished, made), syncDir(h.backupDir())); err != nil {

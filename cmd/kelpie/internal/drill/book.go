@@ -18,11 +18,13 @@ type book struct {
 	confirmed map[string]time.Time // when a node had stored its completion
 	runs      []ledger.Run
 	running   map[int]string // index of a run -> its host
+	unsettled map[int]string // the same for runs whose result has no answer yet
+	kills     []ledger.Kill  // with all jobs that may run again
 	undone    []string       // jobs that started after they were confirmed
 }
 
 func newBook() *book {
-	return &book{accepted: map[string]time.Time{}, confirmed: map[string]time.Time{}, running: map[int]string{}}
+	return &book{accepted: map[string]time.Time{}, confirmed: map[string]time.Time{}, running: map[int]string{}, unsettled: map[int]string{}}
 }
 
 func (b *book) locked(do func()) {
@@ -59,9 +61,12 @@ func (b *book) start(id, host string, asked time.Time) (run int) {
 func (b *book) end(run int) {
 	b.locked(func() {
 		b.runs[run].Ended = true
+		b.unsettled[run] = b.running[run]
 		delete(b.running, run)
 	})
 }
+
+func (b *book) answer(run int) { b.locked(func() { delete(b.unsettled, run) }) }
 
 // hasJustStarted reports that a host runs a job that is far from its end.
 func (b *book) hasJustStarted(host string) (has bool) {
@@ -83,6 +88,13 @@ func (b *book) kill(host string) ledger.Kill {
 				delete(b.running, run)
 			}
 		}
+		mayRepeat := slices.Clone(k.Held)
+		for run, at := range b.unsettled {
+			if at == host {
+				mayRepeat = append(mayRepeat, b.runs[run].ID)
+			}
+		}
+		b.kills = append(b.kills, ledger.Kill{Held: mayRepeat})
 	})
 	return k
 }
@@ -117,7 +129,7 @@ func (b *book) longestPause(since time.Time) (longest time.Duration) {
 // account also returns how many jobs were accepted. The others have failed, or had no answer, so they may run or not.
 func (b *book) account() (a ledger.Account, accepted int) {
 	b.locked(func() {
-		a, accepted = ledger.Judge(slices.Collect(maps.Keys(b.accepted)), b.runs, nil), len(b.accepted)
+		a, accepted = ledger.Judge(slices.Collect(maps.Keys(b.accepted)), b.runs, b.kills), len(b.accepted)
 	})
 	return a, accepted
 }

@@ -16,6 +16,7 @@ func TestTheBookFindsLostAndUndoneJobs(t *testing.T) {
 	}
 	polled := time.Now().Add(-time.Second)
 	b.end(b.start("done", "vm1", polled))
+	b.answer(0)
 	b.confirm("done")
 	b.start("held", "vm1", polled)
 	b.end(b.start("unanswered", "vm2", polled))
@@ -31,7 +32,7 @@ func TestTheBookFindsLostAndUndoneJobs(t *testing.T) {
 	b.start("done", "vm2", time.Now().Add(time.Second))
 	b.end(b.start("held", "vm2", polled))
 	a, accepted := b.account()
-	if accepted != 3 || !slices.Equal(a.Lost, []string{"lost"}) || a.Duplicates != 2 || !slices.Equal(b.undone, []string{"done"}) {
+	if accepted != 3 || !slices.Equal(a.Lost, []string{"lost"}) || a.Duplicates != 2 || a.Unexplained != 1 || !slices.Equal(b.undone, []string{"done"}) {
 		t.Errorf("%d accepted, %+v, undone %q", accepted, a, b.undone)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
@@ -22,6 +23,7 @@ import (
 const (
 	pauseLimit    = 30 * time.Second // three elections
 	recoveryLimit = 45 * time.Second // and then a node's lease; the machine comes back by itself after 60 s
+	shortPause    = 10 * time.Second // for which healthy nodes surely keep their jobs
 	startWithin   = 30 * time.Second
 )
 
@@ -91,7 +93,7 @@ func Run(ctx context.Context, o *hosts.Operator, steps plan.Drill, token string)
 
 // anyway runs each step even if ctx has ended, or another has failed.
 func (d *drill) anyway(ctx context.Context, steps ...plan.Step) (all error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Minute)
 	defer cancel()
 	for _, s := range steps {
 		d.Say(s.Host, s.What)
@@ -207,6 +209,10 @@ func (d *drill) judge(ctx context.Context) {
 	}
 	if undone := d.book.undone; undone != nil {
 		d.broken("%d jobs ran again after their completion was confirmed", len(undone))
+	}
+	wasLong := slices.ContainsFunc(d.v.Machines, func(r Round) bool { return r.PauseMS > shortPause.Milliseconds() })
+	if a.Unexplained > 0 && !wasLong {
+		d.broken("%d jobs ran twice, although their machine had not died", a.Unexplained)
 	}
 	d.v.Verdict = "FAIL"
 	if d.v.Broken == nil {

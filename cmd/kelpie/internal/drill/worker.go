@@ -113,6 +113,7 @@ func (w *worker) settle(ctx context.Context, results <-chan result) {
 		}
 		for i, a := range answers[:min(len(answers), len(batch))] {
 			if a.Status == "ok" {
+				w.book.answer(batch[i].run)
 				w.book.confirm(batch[i].id)
 				w.hasCompleted.Store(true)
 			}
@@ -145,7 +146,7 @@ func (w *worker) post(ctx context.Context, path string, body, answer any) error 
 	if text, err = io.ReadAll(response.Body); err != nil {
 		return err
 	}
-	if response.StatusCode >= http.StatusMultipleChoices {
+	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusConflict { // all leases are lost
 		return fmt.Errorf("%s: %s", response.Status, bytes.TrimSpace(text))
 	}
 	return json.Unmarshal(text, answer)

@@ -153,23 +153,26 @@ func (o *Operator) awaitReserve(ctx context.Context, host string, limit time.Dur
 
 // reboot takes the lock of the host again. Meanwhile those of the others keep other operators away.
 func (o *Operator) reboot(ctx context.Context, host string) error {
-	if err := o.Call(ctx, host, nil, "begin_reboot"); err != nil && !remote.IsLost(err) {
+	if err := o.Call(ctx, host, nil, "begin_reboot"); err != nil {
+		return err
+	}
+	const goesDown = 3
+	err := o.Call(ctx, host, nil, "reboot_once")
+	if refusal, ok := errors.AsType[*remote.Error](err); ok && refusal.Code != goesDown && refusal.Stderr != "" && !remote.IsLost(err) {
 		return err
 	}
 	if session := o.locks[host]; session != nil {
 		session.Close()
 	}
-	for began := time.Now(); ; {
+	for began := time.Now(); err != nil; err = o.Call(ctx, host, nil, "reboot_once") {
+		if time.Since(began) > rebootWithin {
+			return fmt.Errorf("it is not back after 15 minutes: %w", err)
+		}
 		if err := Sleep(ctx, 2*time.Second); err != nil {
 			return err
 		}
-		if o.Call(ctx, host, nil, "has_rebooted") == nil {
-			return o.lock(ctx, host)
-		}
-		if time.Since(began) > rebootWithin {
-			return errors.New("it is not back after 15 minutes")
-		}
 	}
+	return o.lock(ctx, host)
 }
 
 // Sleep returns an error if ctx ends first.

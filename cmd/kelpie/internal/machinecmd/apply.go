@@ -57,7 +57,7 @@ func newApply() *cobra.Command {
 	f.addFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.packageFile, "package", "", "give all hosts the .deb in this `FILE`, also if that upgrades them or goes back")
-	flags.BoolVar(&f.IgnoreFailing, "ignore-failing", false, "go on although an upgraded node fails or crashes")
+	flags.BoolVar(&f.IgnoreFailing, "ignore-failing", false, "go on although an upgraded node fails or crashes, or no master serves")
 	flags.Var(cli.ValueFlag(&f.MaxMemoryMB, "SIZE", "", parseMemory), "maxmemory", "let Redis use this much memory, such as 4gb (default: 40 % of a new machine's)")
 	flags.BoolVar(&f.FromLastCopy, "from-last-copy", false, "after the loss of two machines, go on with the data of the third")
 	flags.StringVar(&f.moveFrom, "move-from", "", "take over the jobs and the nodes of the one Redis on this `HOST`, and stop it")
@@ -144,7 +144,7 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
 	}
-	if f.Upgrades && f.all[0].IsConfigured && f.all[0].Version != "" && !f.json {
+	if f.Upgrades && f.all.IsComplete() && !f.json {
 		return fmt.Sprintf("\nKelpie %s runs on %d machines, and any one may fail.", f.Given.Version, len(f.all)), nil, nil
 	}
 	return f.installedText(results), applyJSON{f.out, variablesOf(results)}, nil

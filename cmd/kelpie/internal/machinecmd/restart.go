@@ -16,7 +16,7 @@ two can do without it, and the next follows when it is ready again. The command 
 node keeps crashing, or fails every job of a kind that others complete.
 
 A repeat within an hour leaves out the hosts that an interrupted run has done, unless their packages
-or settings have changed.
+or the files in /etc/kelpie or /etc/systemd have changed.
 
 The JSON is {` + outcomeHelp + `}.`
 

@@ -1,7 +1,9 @@
 package machinecmd
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -33,7 +35,8 @@ const restoreExample = `  kelpie machines restore kelpie.rdb
 
 type restoreFlags struct {
 	operation
-	resumes bool
+	resumes     bool
+	packageFile string
 }
 
 func newRestore() *cobra.Command {
@@ -50,7 +53,8 @@ func newRestore() *cobra.Command {
 	}
 	f.addFlags(cmd)
 	cmd.Flags().BoolVar(&f.resumes, "resume", false, "after a restore, let the queues run that ran at the time of the backup")
-	cli.CommandLineOnly(cmd, "resume")
+	cmd.Flags().StringVar(&f.packageFile, "package", "", "give empty hosts the .deb in this `FILE`")
+	cli.CommandLineOnly(cmd, "resume", "package")
 	return cmd
 }
 
@@ -65,17 +69,26 @@ func readBackup(file string) (*plan.Restore, error) {
 	if err != nil {
 		return nil, unchanged(cli.BadDataf("%w", err))
 	}
-	return &plan.Restore{Name: file, From: plan.Source{File: file}, Size: size}, nil
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return &plan.Restore{Name: file, ID: fmt.Sprintf("%x", sum.Sum(nil)), From: plan.Source{File: file}, Size: size}, err
 }
 
 // dailyBackup finds a backup on the machines.
 func dailyBackup(all plan.Hosts, name string) (*plan.Restore, error) {
 	backups := all.Backups()
 	i := slices.IndexFunc(backups, func(b plan.Backup) bool { return b.Name == name })
-	if i < 0 {
+	if i < 0 && all.Knows(name) { // the keeper has deleted it meanwhile
+		return &plan.Restore{Name: name, ID: name}, nil
+	} else if i < 0 {
 		return nil, cli.Errorf(cli.ExitData, `"kelpie machines backup --list" shows the daily backups; nothing was changed`, "%s: no such file, and no daily backup has that name", name)
 	}
-	return &plan.Restore{Name: name, From: plan.Source{Host: backups[i].Host, Call: []string{"print_backup", name}}, Size: backups[i].Size}, nil
+	return &plan.Restore{Name: name, ID: name, From: plan.Source{Host: backups[i].Host, Call: []string{"print_backup", name}}, Size: backups[i].Size}, nil
 }
 
 func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
@@ -83,6 +96,9 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 		return f.resume()
 	}
 	var a plan.Apply
+	if a.Packages, err = ownPackages(f.packageFile); err != nil {
+		return "", nil, err
+	}
 	if _, missing := os.Stat(args[0]); missing == nil {
 		if a.Restore, err = readBackup(args[0]); err != nil {
 			return "", nil, err
@@ -97,14 +113,11 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 		}
 	}
 	a.Restore.Replaces = true
-	if a.Packages, err = ownPackages(""); err != nil {
-		return "", nil, err
-	}
 	text, results, err := f.carryOut(a.Plan(f.all))
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
 	}
-	if !slices.ContainsFunc(f.all, func(h plan.Host) bool { return h.IsConfigured }) { // the passwords are new
+	if !f.all.IsComplete() { // the passwords may be new
 		text = f.installedText(results) + "\n"
 	}
 	text += "\nThe backup is restored, and its queues are paused. Cancel the jobs that must not run again. Then run:\n  kelpie machines restore --resume"

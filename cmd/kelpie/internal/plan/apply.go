@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -70,6 +71,9 @@ func (s *application) check() (err error) {
 		if s.chosenMB > h.MemoryMB && s.setsMaxMemory(h) {
 			return fmt.Errorf("%s: it has only %d MB of memory, and maxmemory would be %d MB. Choose less by --maxmemory", h.Name, h.MemoryMB, s.chosenMB)
 		}
+		if s.MaxMemoryMB > 0 && s.MaxMemoryMB <= h.UsedMemoryMB {
+			return fmt.Errorf("%s: its Redis uses %d MB, so with a maxmemory of %d MB it would refuse all new jobs", h.Name, h.UsedMemoryMB, s.MaxMemoryMB)
+		}
 	}
 	for _, h := range s.all.where(func(h Host) bool { return h.Installed == "" && !isPrivate(h.Address()) }) {
 		s.plan.warn("%s is no private address, and the traffic of %s is not encrypted: close its ports to all but your own machines", h.Address(), h.Name)
@@ -85,10 +89,10 @@ func (s *application) setsMaxMemory(h Host) bool {
 
 // checkCopies refuses to make a master that may lack data, unless the operator agrees.
 func (s *application) checkCopies() error {
-	moving, former := s.all.where(func(h Host) bool { return h.IsMoving }), s.servers.where(func(h Host) bool { return h.HasFormerData })
+	former := s.servers.where(func(h Host) bool { return h.HasFormerData })
 	switch {
-	case len(s.withData) == 0 && len(moving) > 0:
-		return fmt.Errorf("%s: a move from one Redis was interrupted: repeat it with --move-from", moving[0].Name)
+	case len(s.withData) == 0 && s.all.isMoving():
+		return errors.New("a move from one Redis was interrupted: repeat it with --move-from")
 	case len(s.withData) == 0 && len(former) > 0:
 		return fmt.Errorf(`%s: no machine has data, but it keeps former ones. Run "kelpie machines restore", or repeat it if it was interrupted. `+
 			"To begin empty, delete kept-* and backups in /var/lib/kelpie-redis on %s", former[0].Name, former.names())
@@ -101,7 +105,24 @@ func (s *application) checkCopies() error {
 	return nil
 }
 
-func (s *application) upgrade() error { return s.Packages.upgrade(&s.plan, s.all, !s.IgnoreFailing) }
+func (s *application) upgrade() error {
+	isDown := len(s.withData) == Servers && !slices.ContainsFunc(s.servers, func(h Host) bool { return h.IsMaster })
+	due := s.dueForUpgrade(s.all)
+	if isDown && len(due) > 0 && !s.IgnoreFailing {
+		return errors.New(`no master serves, so no node can show that it works; "kelpie machines" says why. If the release is the cause, add --ignore-failing`)
+	}
+	for _, h := range due {
+		if err := checkPackage(h, *s.Given); err != nil {
+			return err
+		}
+		if isDown {
+			s.upgradeAtOnce(&s.plan, h)
+		} else {
+			s.upgradeInTurn(&s.plan, h, !s.IgnoreFailing)
+		}
+	}
+	return nil
+}
 
 func (s *application) installPackages() error {
 	for _, h := range s.all {
@@ -133,11 +154,19 @@ func (s *application) compareRedis(h Host, operator string, other Host, advice s
 
 // replaceData configures the hosts. A restore and a move also make a new master on the first.
 func (s *application) replaceData() error {
-	if s.hasNewMaster && s.MoveFrom != nil {
+	switch {
+	case !s.hasNewMaster:
+		s.configure()
+	case s.MoveFrom != nil:
 		s.leaveOldRedis()
-	}
-	s.configure()
-	if s.Restore != nil {
+		s.configure()
+	case s.source.Name == s.servers[0].Name:
+		s.tryBackup()
+		s.configure()
+		s.stopForRestore()
+	default: // the trial needs the prefix of the others
+		s.configure()
+		s.tryBackup()
 		s.stopForRestore()
 	}
 	return nil
@@ -163,7 +192,7 @@ func (s *application) startRedis() error {
 	master := slices.Concat(s.withData, s.servers)[0]
 	switch {
 	case s.hasNewMaster:
-		s.plan.add(master.step("create a master from "+s.origin(), "restore_master").printing(Shown))
+		s.plan.add(master.step("create a master from "+s.origin(), "restore_master", s.backupID()).printing(Shown))
 	case len(s.withData) == 0:
 		s.plan.add(master.step("create an empty master", "init_redis", master.Address()))
 	case len(s.withData) == 1 && master.IsReplica:
@@ -199,16 +228,22 @@ func (s *application) startNodes() error {
 	return nil
 }
 
+// finish deletes the notes last, so that a repeat knows what it continues.
 func (s *application) finish() error {
-	for _, h := range s.all.where(func(h Host) bool { return h.IsMoving || s.MoveFrom != nil && s.hasNewMaster }) {
-		step := h.step("let the moved queues run", "end_move")
-		step.IsQuiet = h.Name != s.servers[0].Name
-		s.plan.add(step)
+	first, moves := s.servers[0], s.MoveFrom != nil || s.all.isMoving()
+	if moves {
+		s.plan.add(first.step("let the moved queues run", "resume_restored"))
 	}
 	s.plan.add(
 		s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait).printing(Shown).quiet(),
 		s.source.step("read the variables", "print_variables", s.all.Scheme()).as(Wait).printing(Result).quiet(),
 	)
+	if s.Restore != nil || first.Restore != "" {
+		s.plan.add(first.step("end the restore", "end_restore").quiet())
+	}
+	for _, h := range s.servers.where(func(Host) bool { return moves }) {
+		s.plan.add(h.step("end the move", "end_move").quiet())
+	}
 	return nil
 }
 

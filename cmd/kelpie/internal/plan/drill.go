@@ -27,8 +27,7 @@ func NewDrill(all Hosts, token string) (d Drill, _ error) {
 	servers := all.Servers()
 	slices.SortStableFunc(servers, func(a, b Host) int { return cmp.Compare(turnOf(a, Reserve{}), turnOf(b, Reserve{})) })
 	check := servers[0].step("make sure that any one machine may fail").as(AwaitOthers)
-	removeQueue := servers[0].step("remove the queue of the drill", "remove_drill_queue")
-	d.Prepare = []Step{check, removeQueue.quiet()}
+	d.Prepare = []Step{check, servers[0].step("delete the jobs of an earlier drill", "purge_drill_queue").quiet()}
 	for _, h := range servers {
 		if h.HTTP == "" || !slices.ContainsFunc(h.Nodes, func(n Node) bool { return n.Unit == "kelpie" && n.State != "stopped" }) {
 			return d, fmt.Errorf("%s: a drill needs a node that runs, and has the setting http", h.Name)
@@ -42,7 +41,7 @@ func NewDrill(all Hosts, token string) (d Drill, _ error) {
 			Return:  append([]Step{h.AwaitReserve()}, h.AwaitNodes()...),
 		})
 	}
-	d.CleanUp = append(d.CleanUp, removeQueue)
+	d.CleanUp = append(d.CleanUp, servers[0].step("remove the queue of the drill, which takes a minute", "remove_drill_queue"))
 	return d, nil
 }
 

@@ -40,6 +40,8 @@ type Facts struct {
 	Nodes        []Node
 
 	HasData, IsReplica bool
+	IsMaster           bool // its Redis says so now
+	UsedMemoryMB       int64
 	HasFormerData      bool  // backups, or files that were set aside
 	FreeMB, UsedMB     int64 // of the disk for Redis
 	MaxMemoryMB        int64 // in redis.conf, or 0
@@ -53,6 +55,7 @@ type Facts struct {
 
 	IsUnproven bool   // an upgrade has not ended here
 	IsMoving   bool   // nor has a move
+	Restore    string // "checked ID" or "placed ID", if the restore of a backup has come so far
 	Restarted  string // restart or reboot, if such a command has done this host and has not ended
 }
 
@@ -75,15 +78,16 @@ func (h *Host) ReadFacts(output string) error {
 	f, isWhole := &h.Facts, false
 	texts := map[string]*string{
 		"connection": &f.Connection, "arch": &f.Arch, "version": &f.Version, "kept": &f.Kept, "address": &f.Installed,
-		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted,
+		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore,
 	}
 	flags := map[string]*bool{
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
-		"data": &f.HasData, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
+		"data": &f.HasData, "master": &f.IsMaster, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
 		"other-node": &f.HasOtherNode, "unmovable": &f.IsUnmovable, "unproven": &f.IsUnproven, "moving": &f.IsMoving, "looked": &isWhole,
 	}
 	numbers := map[string]*int64{
-		"memory": &f.MemoryMB, "free": &f.FreeMB, "used": &f.UsedMB, "maxmemory": &f.MaxMemoryMB, "disk-limit": &f.DiskLimitMB, "chosen-limit": &f.ChosenLimitMB,
+		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,
+		"maxmemory": &f.MaxMemoryMB, "disk-limit": &f.DiskLimitMB, "chosen-limit": &f.ChosenLimitMB,
 	}
 	for line := range strings.Lines(output) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -186,4 +190,9 @@ func (all Hosts) Backups() []Backup {
 	}
 	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
 	return backups
+}
+
+// IsComplete reports that the operator has seen an installation end, and has its variables.
+func (all Hosts) IsComplete() bool {
+	return !slices.ContainsFunc(all.Servers(), func(h Host) bool { return !h.IsConfigured || len(h.Nodes) == 0 || h.IsMoving })
 }

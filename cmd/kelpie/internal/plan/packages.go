@@ -83,29 +83,38 @@ func (c Packages) differs(h Host) bool {
 	return h.Version != c.Given.Version || h.Kept != "" && h.Kept != c.Given.Sum
 }
 
-// upgrade adds the steps that give installed hosts the package Given, one after the other. Redis keeps running.
-func (c Packages) upgrade(p *Plan, all Hosts, watches bool) error {
+// dueForUpgrade puts a host first on which an upgrade has stopped.
+func (c Packages) dueForUpgrade(all Hosts) Hosts {
 	due := all.where(func(h Host) bool {
 		return c.Upgrades && h.IsConfigured && (c.differs(h) || h.IsUnproven || h.hasNode("outdated"))
 	})
 	isBegun := func(h Host) bool { return h.IsUnproven || h.Version == "" }
-	for _, h := range slices.Concat(due.where(isBegun), due.where(func(h Host) bool { return !isBegun(h) })) {
-		if err := checkPackage(h, *c.Given); err != nil {
-			return err
-		}
-		steps, undo := h.drains("drain")
-		if h.Version == "" { // dpkg was interrupted, and the program may be missing
-			p.add(installing(h, "upgrade", *c.Given))
-		} else if c.differs(h) {
-			steps = append(steps, installing(h, "upgrade", *c.Given))
-		}
-		p.addWithUndo(undo, slices.Concat(steps, h.configChecks())...)
-		p.add(h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...))
-		p.add(h.AwaitNodes()...)
-		if watches {
-			p.add(h.watches()...)
-		}
-		p.add(h.step("end the upgrade", "end_upgrade").quiet())
+	return slices.Concat(due.where(isBegun), due.where(func(h Host) bool { return !isBegun(h) }))
+}
+
+// upgradeInTurn interrupts no job, and Redis keeps running.
+func (c Packages) upgradeInTurn(p *Plan, h Host, watches bool) {
+	steps, undo := h.drains("drain")
+	if h.Version == "" { // dpkg was interrupted, and the program may be missing
+		p.add(installing(h, "upgrade", *c.Given))
+	} else if c.differs(h) {
+		steps = append(steps, installing(h, "upgrade", *c.Given))
 	}
-	return nil
+	p.addWithUndo(undo, slices.Concat(steps, h.configChecks())...)
+	p.add(h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...))
+	p.add(h.AwaitNodes()...)
+	if watches {
+		p.add(h.watches()...)
+	}
+	p.add(h.step("end the upgrade", "end_upgrade").quiet())
+}
+
+// upgradeAtOnce waits for nothing, since no master serves.
+func (c Packages) upgradeAtOnce(p *Plan, h Host) {
+	p.add(
+		installing(h, "upgrade", *c.Given),
+		h.step("restart Redis if it does not answer", "restart_silent_redis"),
+		h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...),
+		h.step("end the upgrade", "end_upgrade").quiet(),
+	)
 }

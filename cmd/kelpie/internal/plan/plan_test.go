@@ -29,6 +29,7 @@ func installed(n int) Host {
 	h := bare(n)
 	h.Version, h.Kept, h.Installed, h.Machines = current.Version, current.Sum, h.Connection, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	h.IsConfigured, h.HTTP, h.Nodes = true, h.Connection+":9746", []Node{{"kelpie", "kelpie.yaml", h.Name, "running"}}
+	h.IsMaster = n == 1
 	h.HasRedis, h.HasData, h.IsReplica = h.IsServer, h.IsServer, h.IsServer && n > 1
 	return h
 }
@@ -107,7 +108,7 @@ func upgradeOf(n int, file string) string {
 
 func TestThePlanOfApply(t *testing.T) {
 	t.Parallel()
-	backup := &Restore{Name: "a.rdb", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
+	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
 	runsOld := each(func(h *Host) { h.Version, h.Kept = older.Version, "" })
 	ofOneRedis := each(func(h *Host) { h.Version, h.HasOtherNode, h.Nodes = current.Version, true, installed(1).Nodes })
 	oldRedis := func(state string) *Host { return &Host{Name: "db", Facts: Facts{OldRedis: state}} }
@@ -129,10 +130,13 @@ func TestThePlanOfApply(t *testing.T) {
 		"after a purge": {hosts("iii", each(func(h *Host) { h.Version, h.Kept, h.IsConfigured = "", "", false })), Apply{Packages: nearby},
 			wanted{steps: "1:install_kelpie<new.deb ... 1:configure_first 2:copy_settings<vm1 3:copy_settings<vm1 " + runAll}},
 
-		"no upgrade unasked":   {hosts("iii", runsOld), Apply{Packages: nearby}, wanted{steps: runAll}},
-		"nor by the script":    {hosts("iii", runsOld), Apply{Packages: Packages{Given: &current}}, wanted{steps: runAll}},
-		"an upgrade":           {hosts("iii", runsOld), Apply{Packages: given(current)}, wanted{steps: upgradeOf(1, "new.deb") + upgradeOf(2, "new.deb") + upgradeOf(3, "new.deb") + runAll}},
-		"the way back":         {hosts("iii"), Apply{Packages: given(older)}, wanted{steps: upgradeOf(1, "old.deb") + "..."}},
+		"no upgrade unasked":     {hosts("iii", runsOld), Apply{Packages: nearby}, wanted{steps: runAll}},
+		"nor by the script":      {hosts("iii", runsOld), Apply{Packages: Packages{Given: &current}}, wanted{steps: runAll}},
+		"an upgrade":             {hosts("iii", runsOld), Apply{Packages: given(current)}, wanted{steps: upgradeOf(1, "new.deb") + upgradeOf(2, "new.deb") + upgradeOf(3, "new.deb") + runAll}},
+		"the way back":           {hosts("iii"), Apply{Packages: given(older)}, wanted{steps: upgradeOf(1, "old.deb") + "..."}},
+		"while no master serves": {hosts("iii", func(h Hosts) { h[0].IsMaster = false }), Apply{Packages: given(older)}, wanted{refusal: "no master serves"}},
+		"then all at once": {hosts("iii", func(h Hosts) { h[0].IsMaster = false }), Apply{Packages: given(older), IgnoreFailing: true},
+			wanted{steps: "1:upgrade<old.deb 1:restart_silent_redis 1:restart_nodes 2:upgrade<old.deb ... 3:restart_nodes " + runAll}},
 		"the same package":     {hosts("iii"), Apply{Packages: given(current)}, wanted{steps: runAll}},
 		"another build of it":  {hosts("iii", func(h Hosts) { h[1].Kept = "other" }), Apply{Packages: given(current)}, wanted{steps: upgradeOf(2, "new.deb") + runAll}},
 		"a release is skipped": {hosts("iii", runsOld), Apply{Packages: given(deb.Package{Version: "1.8.0", Arch: "amd64"})}, wanted{refusal: "Skip no release"}},
@@ -154,6 +158,7 @@ func TestThePlanOfApply(t *testing.T) {
 		"a tiny disk":              {hosts("bbb", func(h Hosts) { h[1].FreeMB = 1100 }), Apply{}, wanted{refusal: "needs at least 1280 MB"}},
 		"a small disk later":       {hosts("iii", func(h Hosts) { h[1].FreeMB = 1100 }), Apply{}, wanted{steps: runAll, warning: "maxmemory 1600 MB needs 7424 MB"}},
 		"more memory":              {hosts("iii"), Apply{MaxMemoryMB: 2000}, wanted{steps: "... 1:set_maxmemory 2:set_maxmemory 3:set_maxmemory 1:reserve ..."}},
+		"less than is used":        {hosts("iii", func(h Hosts) { h[0].UsedMemoryMB = 500 }), Apply{MaxMemoryMB: 400}, wanted{refusal: "its Redis uses 500 MB"}},
 		"more than there is":       {hosts("iii"), Apply{MaxMemoryMB: 5000}, wanted{refusal: "it has only 4000 MB"}},
 		"a new machine gets it":    {hosts("iib", func(h Hosts) { h[0].ChosenLimitMB, h[1].ChosenLimitMB = 900, 900 }), Apply{}, wanted{steps: "... 1:reserve 3:set_maxmemory 1:run_nodes ..."}},
 
@@ -164,15 +169,18 @@ func TestThePlanOfApply(t *testing.T) {
 
 		"a restore": {hosts("iiii"), Apply{Restore: backup}, wanted{question: "back to the time of a.rdb", steps: "1:check_backup<a.rdb 1:stop_units 2:stop_units 3:stop_units 4:stop_units " +
 			"1:stop_units 2:stop_units 3:stop_units 2:set_data_aside 3:set_data_aside 1:set_data_aside 1:restore_master " + newReplicas + " 4:run_nodes"}},
-		"on empty hosts":     {hosts("bbb"), Apply{Packages: nearby, Restore: backup}, wanted{steps: "... 3:copy_settings<vm1 1:check_backup<a.rdb 1:restore_master " + newReplicas}},
-		"without room":       {hosts("iii", func(h Hosts) { h[2].FreeMB = 300 }), Apply{Restore: backup}, wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"}},
-		"by the script":      {hosts("iii"), Apply{Restore: &Restore{}}, wanted{refusal: "has data, so nothing was restored"}},
-		"nodes of one Redis": {hosts("bbb", ofOneRedis), Apply{}, wanted{refusal: "has a node of another Redis"}},
+		"on empty hosts":               {hosts("bbb"), Apply{Packages: nearby, Restore: backup}, wanted{steps: "... 3:install_redis 1:check_backup<a.rdb 1:configure_first ... 3:copy_settings<vm1 1:restore_master " + newReplicas}},
+		"a repeat has the file":        {hosts("iii", func(h Hosts) { h[0].Restore = "checked a" }), Apply{Restore: backup}, wanted{steps: "1:stop_units ...", question: "Restore it?"}},
+		"a late repeat keeps new jobs": {hosts("iii", func(h Hosts) { h[0].Restore = "placed a" }), Apply{Restore: backup}, wanted{steps: runAll, warning: "is restored already"}},
+		"but not for another backup":   {hosts("iii", func(h Hosts) { h[0].Restore = "placed b" }), Apply{Restore: backup}, wanted{steps: "1:check_backup<a.rdb ...", question: "Restore it?"}},
+		"without room":                 {hosts("iii", func(h Hosts) { h[2].FreeMB = 300 }), Apply{Restore: backup}, wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"}},
+		"by the script":                {hosts("iii"), Apply{Restore: &Restore{}}, wanted{refusal: "has data, so nothing was restored"}},
+		"nodes of one Redis":           {hosts("bbb", ofOneRedis), Apply{}, wanted{refusal: "has a node of another Redis"}},
 		"a move": {hosts("bbb", ofOneRedis), Apply{MoveFrom: oldRedis("running")}, wanted{question: "stops the Redis on db for good",
-			steps: "... 3:drain 3:stop_units db:stop_old_redis 1:check_backup<db 1:configure_first ... 1:restore_master " + newReplicas + " 1:end_move"}},
+			steps: "... 3:drain 3:stop_units db:stop_old_redis 1:check_backup<db 1:configure_first ... 1:restore_master " + newReplicas + " 1:resume_restored"}},
 		"from a Redis that would forget":            {hosts("bbb", ofOneRedis), Apply{MoveFrom: oldRedis("")}, wanted{refusal: "a stop would lose jobs"}},
-		"into an installation":                      {hosts("iii"), Apply{MoveFrom: oldRedis("running")}, wanted{refusal: "has data already"}},
-		"its end":                                   {hosts("iii", func(h Hosts) { h[0].IsMoving = true }), Apply{MoveFrom: oldRedis("stopped")}, wanted{steps: runAll + " 1:end_move", warning: "nothing more is moved"}},
+		"into an installation":                      {hosts("iii"), Apply{MoveFrom: oldRedis("stopped")}, wanted{refusal: "has data already"}},
+		"its end":                                   {hosts("iii", func(h Hosts) { h[0].IsMoving = true }), Apply{MoveFrom: oldRedis("stopped")}, wanted{steps: runAll + " 1:resume_restored", warning: "have moved already"}},
 		"no empty master after an interrupted move": {hosts("bbb", func(h Hosts) { h[0].IsMoving = true }), Apply{}, wanted{refusal: "repeat it with --move-from"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -228,7 +236,7 @@ func TestThePlanOfRemove(t *testing.T) {
 		"a further node":           {hosts("iiii"), "vm4", wanted{steps: "4:try_drain 4:stop_units 4:remove_kelpie", question: "jobs of vm4"}},
 		"one of the three":         {hosts("iii"), "vm2", wanted{refusal: "is one of the three machines"}},
 		"also under another name":  {append(hosts("iii"), Host{Name: "alias", Facts: installed(2).Facts}), "alias", wanted{refusal: "is one of the three machines"}},
-		"all":                      {hosts("iii"), "", wanted{steps: "1:try_drain ... 3:stop_units 1:remove_kelpie 2:remove_kelpie 3:remove_kelpie", question: "vm1, vm2, vm3"}},
+		"all":                      {hosts("iii"), "", wanted{steps: "1:try_drain ... 3:stop_units 1:last_backup 1:stop_units 2:stop_units 3:stop_units 1:remove_kelpie 2:remove_kelpie 3:remove_kelpie", question: "vm1, vm2, vm3"}},
 		"a repeat":                 {hosts("bbi"), "", wanted{steps: "3:try_drain ... 3:remove_kelpie", question: "Remove it?"}},
 		"a part of the three":      {hosts("iib", func(h Hosts) { h[2].Facts = bare(9).Facts }), "", wanted{refusal: "10.0.0.3, which is none of the hosts"}},
 		"a node of something else": {hosts("iiib", func(h Hosts) { h[3].HasOtherNode = true }), "vm4", wanted{refusal: "did not set up"}},

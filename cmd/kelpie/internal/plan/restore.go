@@ -8,6 +8,7 @@ import (
 // Restore is a backup that becomes the data of the installation.
 type Restore struct {
 	Name     string
+	ID       string // one word, the same for the same content
 	From     Source
 	Size     int64
 	Replaces bool // the present data; otherwise no host may have any
@@ -20,13 +21,34 @@ func (s *application) origin() string {
 	return "the data of " + s.MoveFrom.Name
 }
 
+// Knows reports that an interrupted restore has the backup with this id.
+func (all Hosts) Knows(id string) bool {
+	return all[0].Restore == "checked "+id || all[0].Restore == "placed "+id
+}
+
+func (s *application) backupID() string {
+	if s.Restore != nil {
+		return s.Restore.ID
+	}
+	return "move"
+}
+
 func (s *application) checkRestore() error {
+	if first := s.servers[0]; first.Restore == "placed "+s.Restore.ID && first.HasData {
+		s.plan.warn("%s is restored already, so this only ends the interrupted restore. To restore it anew, run the command once more", s.Restore.Name)
+		return nil
+	}
 	if len(s.withData) > 0 && !s.Restore.Replaces {
-		return fmt.Errorf(`%s has data, so nothing was restored. If an interrupted run has restored them, go on without --restore. Otherwise run "kelpie machines restore"`, s.withData[0].Name)
+		return fmt.Errorf(`%s has data, so nothing was restored. "kelpie machines restore" replaces them`, s.withData[0].Name)
 	}
 	needed := 3*s.Restore.Size>>20 + 64 // the upload, the copy that Redis loads, and its own file
-	if short := s.servers.where(func(h Host) bool { return h.FreeMB < needed }); len(short) > 0 {
-		return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", short[0].Name, short[0].FreeMB, needed)
+	for _, h := range s.servers {
+		if h.FreeMB < needed {
+			return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", h.Name, h.FreeMB, needed)
+		}
+		if len(h.Backups) > 0 && h.FreeMB < needed+2*h.UsedMemoryMB+512 { // as the keeper reckons
+			s.plan.warn("%s has so little disk free that its keeper may delete daily backups. First copy those that you may need", h.Name)
+		}
 	}
 	if len(s.withData) > 0 {
 		s.plan.Question = fmt.Sprintf("This stops Kelpie on %s, and takes all jobs back to the time of %s. Later jobs are lost, and finished ones may run again. Restore it?",
@@ -36,10 +58,15 @@ func (s *application) checkRestore() error {
 	return nil
 }
 
+func (s *application) tryBackup() {
+	if !s.servers.Knows(s.Restore.ID) {
+		s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", "check_backup", s.Restore.ID).reading(s.Restore.From))
+	}
+}
+
 // stopForRestore stops all Sentinels before any Redis, since they would promote a replica with the present data.
 // It does so after an interruption too, when some hosts may have restored data, and others the former ones.
 func (s *application) stopForRestore() {
-	s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", "check_backup").reading(s.Restore.From))
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
 		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
 	}
@@ -62,15 +89,19 @@ func Resume(all Hosts) (p Plan, _ error) {
 	return p, all.CheckInstalled()
 }
 
+func (all Hosts) isMoving() bool {
+	return slices.ContainsFunc(all, func(h Host) bool { return h.IsMoving })
+}
+
 func (s *application) checkMove() error {
 	old := s.MoveFrom
 	switch {
 	case old.OldRedis == "":
 		return fmt.Errorf(`%s: it has no Redis of the unit redis-server with "appendonly yes" in /etc/redis/redis.conf. Without that, a stop would lose jobs`, old.Name)
-	case len(s.withData) > 0 && old.OldRedis == "running":
+	case len(s.withData) > 0 && (old.OldRedis == "running" || !s.all.isMoving()):
 		return fmt.Errorf("%s has data already, so those of %s cannot move here", s.withData[0].Name, old.Name)
 	case len(s.withData) > 0:
-		s.plan.warn("%s has data already, so nothing more is moved", s.withData[0].Name)
+		s.plan.warn("the data have moved already, so this only ends the interrupted move")
 		return nil
 	}
 	s.plan.Question = fmt.Sprintf("This stops the nodes on %s, and stops the Redis on %s for good. Enqueues fail until your applications have the new address. Move?", s.all.names(), old.Name)
@@ -88,14 +119,17 @@ func (s *application) leaveOldRedis() {
 		steps = slices.Concat(steps, drains, []Step{h.step("stop the node", append([]string{"stop_units"}, h.units()...)...)})
 		undo = slices.Concat(undo, []Step{h.step("start the node again", append([]string{"start_units"}, h.units()...)...)}, resumes)
 	}
-	if len(s.all.where(func(h Host) bool { return h.IsMoving })) == 0 {
-		undo = slices.Insert(undo, 0, old.step("start the old Redis again", "start_old_redis"))
-	} else {
-		undo = nil // some nodes have left it already
+	undo = slices.Insert(undo, 0, old.step("start the old Redis again", "start_old_redis"))
+	for _, h := range s.servers {
+		steps = append(steps, h.step("begin the move", "begin_move").quiet())
+		undo = append(undo, h.step("give up the move", "end_move"))
+	}
+	if s.all.isMoving() { // some nodes may have left the old Redis already
+		undo = nil
 	}
 	s.plan.addWithUndo(undo, append(steps,
 		old.step("stop the old Redis", "stop_old_redis"),
-		first.step("load the data of "+old.Name+" on trial", "check_backup").reading(old.output("print_old_data")),
+		first.step("load the data of "+old.Name+" on trial", "check_backup", s.backupID()).reading(old.output("print_old_data")),
 	)...)
 	for _, h := range s.all {
 		s.plan.add(h.step("forget the old Redis", "leave_old_redis").quiet())

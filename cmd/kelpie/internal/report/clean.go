@@ -14,6 +14,7 @@ var secrets = []*regexp.Regexp{
 	regexp.MustCompile(`(klp_|klq_|whsec_|sha256:)[\w+/=.-]+`),
 	regexp.MustCompile(`(://)[^/\s"]+@`),
 	regexp.MustCompile(`(?i)((?:password|secret|token)=)[^&\s"]+`),
+	regexp.MustCompile(`(\.ya?ml:\d+:\d+: ).*`), // a fault of a setting quotes its value
 	regexp.MustCompile(`(?m)^((?:masterauth|requirepass|tls-\S*pass|sentinel sentinel-pass|sentinel auth-pass \S+) ).*`),
 }
 
@@ -137,7 +138,7 @@ func redisLine(line string) string {
 
 var (
 	// jobFields show that a line is about the work of users.
-	jobFields = []string{"job", "jobs", "kind", "flow", "schedule", "row", "rows", "group", "url"}
+	jobFields = []string{"job", "jobs", "kind", "flow", "schedule", "row", "rows", "group", "url", "outbox"}
 	// safeFields are kept in such a line.
 	safeFields = []string{"level", "time", "message", "node", "session", "component", "queue", "kind", "worker", "state"}
 )
@@ -154,7 +155,7 @@ func nodeLine(line string) string {
 	if !ok {
 		return ""
 	}
-	isAboutJobs := fields["component"] == "outbox" || slices.ContainsFunc(jobFields, func(name string) bool { return fields[name] != nil })
+	isAboutJobs := slices.ContainsFunc(jobFields, func(name string) bool { return fields[name] != nil })
 	for name, value := range fields {
 		text, isText := value.(string)
 		_, isNumber := value.(json.Number)

@@ -13,12 +13,16 @@ set_drill_token() {
 	echo "$1" >>"$tokens"
 }
 
+has_drill_queue() { kelpie queues --json | grep -q "\"queue\":\"$DRILL\""; }
+
+purge_drill_queue() { ! has_drill_queue || kelpie queues purge $DRILL --state waiting,delayed,dead,completed,cancelled --yes; }
+
+# remove_drill_queue waits, since the nodes serve a queue for a minute after its last poll.
 remove_drill_queue() {
-	for _ in $(seq 40); do # until the last leases have ended
-		kelpie queues --json | grep -q "\"queue\":\"$DRILL\"" || return 0
-		kelpie queues purge $DRILL --state waiting,delayed,dead,completed,cancelled --yes
-		! kelpie queues remove $DRILL || return 0
-		sleep 1
+	for _ in $(seq 45); do
+		purge_drill_queue
+		has_drill_queue && ! kelpie queues remove $DRILL || return 0
+		sleep 2
 	done
 	return 1
 }

@@ -84,7 +84,7 @@ look_at_nodes() {
 	done
 	# The note of a restart counts for an hour, and only while packages and settings stay the same.
 	if [ -n "$(find "$STATE/restarted" -mmin -60 2>/dev/null)" ] &&
-		[ -z "$(find /etc/kelpie "$ETC" /etc/credstore /etc/systemd /var/lib/dpkg/status -type f -newer "$STATE/restarted" 2>/dev/null)" ]; then
+		[ -z "$(find /etc/kelpie* /etc/credstore /etc/systemd /var/lib/dpkg/status -type f -newer "$STATE/restarted" 2>/dev/null)" ]; then
 		echo "restarted $(cat "$STATE/restarted")"
 	fi
 }
@@ -94,6 +94,9 @@ look_at_data() {
 	if_true former-data has_former_data
 	if_true replica grep -q '^replicaof ' "$DATA/redis.conf"
 	if_true moving test -e "$STATE/moving"
+	[ -z "$(find "$STATE/restore" -mtime -1 2>/dev/null)" ] || echo "restore $(cat "$STATE/restore")"
+	info=$(timeout 3 "$KELPIE_REDIS_SCRIPT" cli info memory replication 2>/dev/null | tr -d '\r')
+	echo "$info" | awk -F : '$0 == "role:master" { print "master" } $1 == "used_memory" { print "used-memory", int($2 / 1048576) }'
 	disk=$DATA
 	[ -d "$disk" ] || disk=/var/lib
 	echo "free $(df -Pm "$disk" | awk 'END { print $4 }')"

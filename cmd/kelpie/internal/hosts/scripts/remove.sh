@@ -4,6 +4,15 @@
 # try_drain UNIT CONFIG NODE goes on if Redis is gone.
 try_drain() { drain "$@" || :; }
 
+# last_backup makes a file that "kelpie machines restore" takes. It goes on if Redis is gone.
+last_backup() {
+	install -d -m 700 -o redis -g redis "$DATA/backups"
+	if "$KELPIE_REDIS_SCRIPT" backup >"$DATA/backups/.last"; then
+		mv "$DATA/backups/.last" "$DATA/backups/kelpie-$(date +%F-%H%M).rdb"
+	fi
+	rm -f "$DATA/backups/.last"
+}
+
 # remove_kelpie keeps the data, under a name that no Redis loads.
 remove_kelpie() {
 	stop_units kelpie-backup.timer kelpie-backup

@@ -39,12 +39,19 @@ restart_machine() {
 	[ $# = 0 ] || systemctl start "$@"
 }
 
-begin_reboot() {
-	touch /run/kelpie-before-reboot
-	systemctl reboot
+begin_reboot() { touch /run/kelpie-before-reboot; }
+
+# reboot_once succeeds when the host is back. Its exit code is 3 while it goes down.
+reboot_once() {
+	[ -e /run/kelpie-before-reboot ] || return 0
+	[ "$(systemctl is-system-running)" = stopping ] || systemctl reboot
+	exit 3
 }
 
-has_rebooted() { [ ! -e /run/kelpie-before-reboot ] && [ "$(systemctl is-system-running)" != stopping ]; }
+# restart_silent_redis gives the new program to a Redis that does not get beyond its start.
+restart_silent_redis() {
+	[ ! -e "$ETC/admin.password" ] || timeout 10 "$KELPIE_REDIS_SCRIPT" cli info server || systemctl restart kelpie-redis
+}
 
 # await_node UNIT CONFIG NODE
 await_node() {

@@ -18,14 +18,19 @@ load() {
 	done
 }
 
-# check_backup loads the uploaded backup while the present data still serve.
+# check_backup ID tries the uploaded backup while the present data still serve. It loads it only if
+# that leaves them enough memory.
 check_backup() {
-	mv "$INPUT" "$STATE/backup.rdb"
-	load "$STATE/socket" redis-server --dir "$STATE" --dbfilename backup.rdb
-	if ! KELPIE_REDIS=unix://$STATE/socket kelpie queues --json | grep -q '"queue"'; then
-		rm "$STATE/backup.rdb"
-		fail "it has no queue in database 0 under the prefix of $YAML"
+	rm -f "$STATE/restore"
+	found=$(redis-check-rdb "$INPUT") || fail "it is no whole snapshot that this Redis can read"
+	memory=$(echo "$found" | sed -n "s/.*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
+	if [ "$((${memory:-0} / 512))" -lt "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" ]; then
+		load "$STATE/socket" redis-server --dir "$STATE" --dbfilename input
+		KELPIE_REDIS=unix://$STATE/socket kelpie queues --json | grep -q '"queue"' ||
+			{ rm "$INPUT" && fail "it has no queue in database 0 under the prefix of $YAML"; }
 	fi
+	mv "$INPUT" "$STATE/backup.rdb"
+	echo "checked $1" >"$STATE/restore"
 }
 
 # stop_units UNIT... passes over those that this host does not have.
@@ -45,31 +50,45 @@ set_data_aside() {
 	sync "$DATA"
 }
 
+# restore_master ID. With its note, a repeat keeps the jobs that have come since.
 restore_master() {
 	systemctl stop kelpie-sentinel kelpie-redis
+	echo "placed $1" >"$STATE/restore"
+	sync -f "$STATE"
 	"$KELPIE_REDIS_SCRIPT" restore <"$STATE/backup.rdb"
-	rm "$STATE/backup.rdb"
 }
 
 # resume_restored prints the queues that ran at the time of the backup, and now run again.
 resume_restored() {
 	[ -e "$DATA/paused-by-restore" ] || return 0
-	kelpie queues --json | sed -n 's/^[^{]*{"queue":"\([^"]*\)".*/\1/p' | grep -Fx -f "$DATA/paused-by-restore" | while read -r queue; do
+	queues=$(kelpie queues --json)
+	echo "$queues" | sed -n 's/^[^{]*{"queue":"\([^"]*\)".*/\1/p' | grep -Fx -f "$DATA/paused-by-restore" | while read -r queue; do
 		kelpie queues resume -- "$queue" >&2
 		echo "$queue"
 	done
 	kelpie silence data-loss >&2 || : # there may be no such problem
 	rm -f "$DATA/paused-by-restore"
+	end_restore
 }
 
-end_move() {
-	[ ! -e "$STATE/moving" ] || resume_restored
-	rm -f "$STATE/moving"
+end_restore() { rm -f "$STATE/restore" "$STATE/backup.rdb"; }
+
+# begin_move leaves a note, which keeps an empty master from being made.
+begin_move() {
+	mkdir -p "$STATE"
+	touch "$STATE/moving"
 }
+
+end_move() { rm -f "$STATE/moving"; }
 
 stop_old_redis() { systemctl disable --now redis-server; }
 
-start_old_redis() { systemctl enable --now redis-server; }
+# start_old_redis first ends the Redis of print_old_data, which has the same files.
+start_old_redis() {
+	redis-cli -s "$(old_setting dir /var/lib/redis)/kelpie-move.sock" shutdown nosave 2>/dev/null || :
+	flock "$LOCKS/kelpie-machines.step" true
+	systemctl enable --now redis-server
+}
 
 # old_setting NAME DEFAULT
 old_setting() {
@@ -90,10 +109,8 @@ print_old_data() {
 	rm kelpie-move.rdb
 }
 
-# leave_old_redis keeps the address of the old Redis in /root. The note keeps an empty master from being made.
+# leave_old_redis keeps the address of the old Redis in /root.
 leave_old_redis() {
-	mkdir -p "$STATE"
-	touch "$STATE/moving"
 	[ ! -d "$ETC" ] || return 0
 	[ ! -e /etc/credstore/kelpie.redis ] || mv /etc/credstore/kelpie.redis /root/kelpie.redis.old
 	[ ! -e "$YAML" ] || sed -i '/^redis:/d' "$YAML"
