@@ -28,6 +28,7 @@ func (t *three) commands(ctx context.Context) {
 
 	began := time.Now()
 	t.changeRelease(ctx, t.previous, "9.0.0")
+	t.holds("the status works with the last release", strings.HasSuffix(t.operate(ctx, "kelpie machines"), "Any one machine may fail now."), "")
 	t.changeRelease(ctx, t.current, "9.0.1")
 	master := t.whole(ctx)[0]
 	said := t.follow(ctx, "Restart or reboot", 0, "--reboot", "--reboot 2>&1")
@@ -36,7 +37,7 @@ func (t *three) commands(ctx context.Context) {
 	t.none("jobs that the upgrades and reboots made run twice", t.calls.repeated(began))
 	t.info("longest pause of work meanwhile", round(t.calls.longestPause(began)))
 
-	daily := t.dailyBackups(ctx)
+	t.dailyBackups(ctx)
 	t.operate(ctx, "rm *.deb") // the new master gets the package of the others
 	master = t.whole(ctx)[0]
 	t.destroy(ctx, master)
@@ -46,7 +47,9 @@ func (t *three) commands(ctx context.Context) {
 	t.restoreUnderLoad(ctx)
 	t.report(ctx)
 	t.drillFindsABug(ctx)
-	t.operate(ctx, "kelpie machines restore --yes "+daily())
+	all := t.backups(ctx)
+	daily := all[slices.IndexFunc(all, func(b listedBackup) bool { return strings.HasPrefix(b.Name, "kelpie-") })]
+	t.operate(ctx, "kelpie machines restore --yes "+daily.Name)
 	t.eachHasParked(ctx, "100")
 	t.removeAll(ctx)
 }
@@ -127,8 +130,8 @@ func (t *three) backups(ctx context.Context) (all []listedBackup) {
 	return all
 }
 
-// dailyBackups returns a function that names the newest. That has 100 parked jobs.
-func (t *three) dailyBackups(ctx context.Context) (newest func() string) {
+// dailyBackups leaves one with 100 parked jobs on each machine.
+func (t *three) dailyBackups(ctx context.Context) {
 	const folder = health.DataDir + "/backups"
 	t.park(ctx, 100)
 	hosts := t.whole(ctx)
@@ -149,7 +152,6 @@ func (t *three) dailyBackups(ctx context.Context) (newest func() string) {
 	}
 	kept := sick.sh(ctx, "ls -A %s | xargs", folder)
 	t.holds("seven are kept, and one a day", len(strings.Fields(kept)) == 7 && strings.HasPrefix(kept, "kelpie-2020-01-02") && len(t.backups(ctx)) == 9, "")
-	return func() string { return t.backups(ctx)[0].Name }
 }
 
 // restoreUnderLoad may lose only the jobs that came between the backup and the end of the restore.
@@ -168,6 +170,7 @@ func (t *three) restoreUnderLoad(ctx context.Context) {
 	restored := len(t.load.all())
 	t.holds("the queues are paused", must(t.client.Queue(ctx, queueName)).Paused, "")
 	t.follow(ctx, "Restore a backup", 1)
+	t.holds("the jobs before the restore are backed up", strings.HasPrefix(t.backups(ctx)[0].Name, "before-restore-"), "")
 	t.whole(ctx)
 	t.endOfLoad(ctx)
 	kept := slices.Concat(before, t.load.all()[restored:])
@@ -214,7 +217,10 @@ func (t *three) report(ctx context.Context) {
 
 func (t *three) removeAll(ctx context.Context) {
 	secret := t.nodes[0].sh(ctx, "cat /etc/kelpie-redis/admin.password")
+	t.nodes[1].sh(ctx, "echo mine >/var/lib/kelpie/ledger")
 	said := t.follow(ctx, "Remove Kelpie", 0)
+	kept := t.nodes[1].sh(ctx, "cat /var/lib/kelpie-removed-*/ledger")
+	t.holds("the files of jobs stay", kept == "mine" && strings.Count(said, "the files that your jobs had") == 1, kept)
 	t.holds("remove says what is left", strings.Count(said, "the data and the backups in") == 3 && strings.Contains(said, "Debian's Redis"), "")
 	for _, h := range t.nodes {
 		left := h.sh(ctx, `set +e; pgrep -l 'redis|kelpie'; ls -d /etc/kelpie* /etc/credstore/* /etc/sysctl.d/*kelpie* /usr/bin/kelpie /etc/systemd/system/*.wants/kelpie* 2>/dev/null

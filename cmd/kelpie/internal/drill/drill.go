@@ -67,6 +67,7 @@ func Run(ctx context.Context, o *hosts.Operator, steps plan.Drill, token string)
 	if _, err := o.Run(ctx, steps.Prepare[0]); err != nil {
 		return Verdict{}, err
 	}
+	defer context.AfterFunc(ctx, func() { o.Say("", "interrupted: cleaning up; a second Ctrl-C leaves that to the next drill") })()
 	defer func() {
 		for _, stop := range d.stops {
 			stop()

@@ -48,7 +48,9 @@ func (o *Operator) Watch(ctx context.Context, host, config string, w rollout.Wat
 func (o *Operator) watchNode(ctx context.Context, s plan.Step, earlier map[string][]rollout.Restart) error {
 	unit := s.Node.Unit
 	earlier[unit] = append(earlier[unit], rollout.Restart{Name: s.Node.Name})
-	return o.Watch(ctx, s.Host, s.Node.Config, rollout.Watch{Unit: unit, Restarted: earlier[unit]}, func(note string) { o.Say(s.Host, note) })
+	return o.Watch(ctx, s.Host, s.Node.Config, rollout.Watch{Unit: unit, Restarted: earlier[unit]}, func(note string) {
+		o.Say(s.Host, strings.TrimPrefix(note, s.Node.Name+": "))
+	})
 }
 
 func (o *Operator) sample(ctx context.Context, host, config, unit string) (s rollout.Sample, _ error) {

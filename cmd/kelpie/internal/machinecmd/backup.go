@@ -30,7 +30,7 @@ The JSON is {dry_run, file, host, size}. With --list it is an array of {name, ho
 
 type backupFlags struct {
 	login
-	list, dryRun, json bool
+	list, force, dryRun, json bool
 }
 
 func newBackup() *cobra.Command {
@@ -43,7 +43,8 @@ func newBackup() *cobra.Command {
 	f.addFlags(cmd)
 	cmd.Flags().BoolVar(&f.list, "list", false, "list the daily backups on the machines")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be done")
-	cli.CommandLineOnly(cmd, "list", "dry-run")
+	cmd.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
+	cli.CommandLineOnly(cmd, "list", "force", "dry-run")
 	cli.JSONFlag(cmd, &f.json, "JSON")
 	return cmd
 }
@@ -59,6 +60,9 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	}
 	if f.list && len(args) > 0 {
 		return cli.Usagef("--list: takes no FILE")
+	}
+	if !f.list && !f.force && isFile(file) {
+		return cli.Errorf(cli.ExitFailed, "choose another name, or add --force", "%s: this file exists", file)
 	}
 	o, all, err := f.openOrLocal(cmd)
 	if err != nil {
@@ -120,7 +124,7 @@ func answering(cmd *cobra.Command, o *hosts.Operator, servers plan.Hosts) (found
 	var failures []error
 	for _, h := range servers {
 		err := o.Look(cmd.Context(), &h)
-		if err == nil && h.Installed == "" && len(h.Backups) == 0 {
+		if err == nil && h.Installed == "" && !h.HasFormerData {
 			err = fmt.Errorf("%s: it is not installed", hostName(h.Name))
 		}
 		if err != nil {

@@ -99,6 +99,7 @@ const outcomeHelp = "dry_run, warnings, steps: [{host, what, ms}], error"
 func (o *operation) addFlags(cmd *cobra.Command) {
 	o.login.addFlags(cmd)
 	o.Flags(cmd)
+	cmd.Flags().Lookup("yes").Usage = "agree if it has a question; without a terminal it cannot ask"
 	cli.JSONFlag(cmd, &o.json, "one JSON object")
 }
 

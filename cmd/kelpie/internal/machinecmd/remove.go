@@ -13,8 +13,9 @@ import (
 const removeHelp = `Take away a further node. Without HOST, take away the whole installation. It asks first.
 
 The nodes finish their jobs. Then the package, the settings, the passwords and the tokens are deleted.
-The data, the daily backups and Debian's Redis stay. If Redis serves, it makes a last backup, which
-"kelpie machines restore" takes. The last lines say what is left, and how to delete it.
+The data, the daily backups, your jobs' files in /var/lib/kelpie and Debian's Redis stay. If Redis
+serves, it makes a last backup, which "kelpie machines restore" takes. The last lines say what is
+left, and how to delete it.
 
 The JSON is {` + outcomeHelp + `, left: [{host, what}]}.`
 

@@ -17,11 +17,12 @@ import (
 
 const restoreHelp = `Take all jobs back to the time of a backup. FILE is on this computer, or is a name from "kelpie
 machines backup --list". It asks first. Jobs that came after the backup are lost, and jobs that
-have finished since will run again, so all queues are paused afterwards.
+have finished since will run again, so all queues are paused afterwards. Stop your producers first:
+jobs that come before Redis has stopped are lost too.
 
-It loads the backup on trial before it stops anything. Then it stops all hosts, sets their files
-aside in /var/lib/kelpie-redis/kept-*, and starts them with the backup. Empty hosts are installed as
-by "kelpie machines apply". If you may want the present jobs back, run "kelpie machines backup" first.
+It loads the backup on trial before it stops anything. Then it stops the nodes, and backs up the
+present jobs as before-restore-DATE.rdb, so that you can undo the restore. The files of Redis move to
+/var/lib/kelpie-redis/kept-*. Empty hosts are installed as by "kelpie machines apply".
 
 Jobs that were running at the backup count as interrupted. Those with one attempt become dead,
 although they may have finished. Cancel the jobs that must not run again, and then use --resume.

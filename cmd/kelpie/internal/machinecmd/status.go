@@ -4,7 +4,6 @@ package machinecmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
@@ -31,7 +29,8 @@ KELPIE_MACHINES. A command that changes hosts first looks at all of them, has --
 when you repeat it. It keeps other operators' commands away while it runs.
 
 The status works while Redis is down, and needs no hosts on one of the machines. Troubles do not
-change the exit code.
+change the exit code. It does not look at jobs: "kelpie top" on a machine does. The settings of each
+host's node are in its /etc/kelpie/kelpie.yaml, and the manual is in its /usr/share/doc/kelpie.
 
 The JSON is {whole, lacks, machines}. A machine is {name, address, redis, sentinel, node, keeper,
 disk: {size, free, needed, error}, clock_ms, troubles}. A trouble is {cause, level, text, advice,
@@ -101,24 +100,6 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...)}, machinesText(r))
 }
 
-// showBySSH prints the status from the first machine that has one.
-func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
-	o, all, err := f.open(cmd)
-	if err != nil {
-		return err
-	}
-	var failures error
-	for _, h := range all.Servers() {
-		var status strings.Builder
-		err := o.Call(cmd.Context(), h.Name, &status, "status", fmt.Sprint("--json=", f.json))
-		if err == nil {
-			return cli.NewOutput(cmd, false).PrintAll(status.String())
-		}
-		failures = errors.Join(failures, hosts.Explain(h.Name, err))
-	}
-	return cmp.Or(context.Cause(cmd.Context()), failures)
-}
-
 // inspectWithNodes leaves the state of the nodes unknown if no master answers soon.
 func inspectWithNodes(ctx context.Context, c *queue.Client) *sentinel.Reserve {
 	const patience = 2 * time.Second
@@ -140,6 +121,12 @@ func machinesText(r *sentinel.Reserve) string {
 	} else {
 		writeMachines(&text, r.Machines)
 	}
+	return text.String() + verdictOn(r)
+}
+
+// verdictOn begins with the lacks that belong to no machine.
+func verdictOn(r *sentinel.Reserve) string {
+	var text strings.Builder
 	for _, lack := range r.OtherLacks() {
 		fmt.Fprintf(&text, "\n! %s\n", cli.OneLine(lack))
 	}
@@ -156,7 +143,7 @@ func writeMachines(text *strings.Builder, machines []health.Machine) {
 	w := tabwriter.NewWriter(text, 2, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MACHINE\tADDRESS\tREDIS\tSENTINEL\tNODE\tDISK\tCLOCK\tTROUBLE")
 	for _, m := range machines {
-		causes := strings.Join(cli.Map(m.Troubles, func(t health.Trouble) string { return string(t.Cause) }), ", ")
+		causes := strings.Join(slices.Compact(cli.Map(m.Troubles, func(t health.Trouble) string { return string(t.Cause) })), ", ")
 		cells := []string{m.Name, m.Address, m.Redis, m.Sentinel, m.Node, m.DiskText(), m.ClockText(), cmp.Or(causes, "-")}
 		fmt.Fprintln(w, strings.Join(cli.Map(cells, cli.OneLine), "\t"))
 	}

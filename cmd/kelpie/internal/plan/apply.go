@@ -57,6 +57,9 @@ func (s *application) check() (err error) {
 	case s.MoveFrom != nil:
 		err = s.checkMove()
 	}
+	if s.Restore == nil && s.MoveFrom == nil && strings.HasPrefix(s.servers[0].Restore, "checked ") {
+		s.plan.warn("a restore was interrupted; this gives it up, and starts Redis with the former data")
+	}
 	if err == nil && !s.hasNewMaster {
 		err = s.checkCopies()
 	}
@@ -234,10 +237,14 @@ func (s *application) finish() error {
 	if moves {
 		s.plan.add(first.step("let the moved queues run", "resume_restored"))
 	}
-	s.plan.add(
-		s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait).printing(Shown).quiet(),
-		s.source.step("read the variables", "print_variables", s.all.Scheme()).as(Wait).printing(Result).quiet(),
-	)
+	check := s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait)
+	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for
+		check = check.printing(Shown).quiet()
+	}
+	s.plan.add(check, s.source.step("read the variables", "print_variables", s.all.Scheme()).as(Wait).printing(Result).quiet())
+	if s.Upgrades && s.all.IsComplete() {
+		s.plan.add(s.all.nameOtherNodes())
+	}
 	if s.Restore != nil || first.Restore != "" {
 		s.plan.add(first.step("end the restore", "end_restore").quiet())
 	}

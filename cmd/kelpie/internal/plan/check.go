@@ -117,3 +117,26 @@ func (p *Plan) checkSizes(servers Hosts, chosenMB int64, isNew bool) (limitMB in
 	}
 	return limitMB, nil
 }
+
+// Notes returns what the status of the three machines does not show about a host.
+func (h Host) Notes() (notes []string) {
+	note := func(text string) { notes = append(notes, h.Name+": "+text) }
+	switch {
+	case h.IsMoving:
+		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)
+	case h.Restore != "":
+		note(`a restore has not ended; repeat "kelpie machines restore"`)
+	case h.IsUnproven:
+		note(`an upgrade has not ended; repeat "kelpie machines apply --package", or go back`)
+	case !h.IsConfigured || h.Version == "":
+		note(`it is not installed; "kelpie machines apply" does that`)
+	}
+	for _, n := range h.Nodes {
+		if n.State == "outdated" && !h.IsUnproven {
+			note("its node " + n.Name + ` still runs the former package; "kelpie machines restart" ends that`)
+		} else if n.State == "stopped" && (!h.IsServer || n.Unit != "kelpie") {
+			note(fmt.Sprintf(`its node %s does not run; "journalctl -u %s" there shows why`, n.Name, n.Unit))
+		}
+	}
+	return notes
+}

@@ -65,7 +65,7 @@ type Node struct {
 	State              string // running, stopped, or outdated if its program was replaced
 }
 
-// Backup is one of the daily backups.
+// Backup is one of the backups on a machine.
 type Backup struct {
 	Name string    `json:"name"`
 	Host string    `json:"host"`

@@ -167,11 +167,11 @@ func TestThePlanOfApply(t *testing.T) {
 		"and shall be the master":                      {hosts("bib"), Apply{FromLastCopy: true}, wanted{steps: "... 2:make_master 1:init_redis 1:run_redis 2:run_redis 3:init_redis ...", question: "may lack the last writes"}},
 		"no empty master after an interrupted restore": {hosts("iii", each(func(h *Host) { h.HasData, h.HasFormerData = false, true })), Apply{}, wanted{refusal: "keeps former ones"}},
 
-		"a restore": {hosts("iiii"), Apply{Restore: backup}, wanted{question: "back to the time of a.rdb", steps: "1:check_backup<a.rdb 1:stop_units 2:stop_units 3:stop_units 4:stop_units " +
-			"1:stop_units 2:stop_units 3:stop_units 2:set_data_aside 3:set_data_aside 1:set_data_aside 1:restore_master " + newReplicas + " 4:run_nodes"}},
-		"on empty hosts":               {hosts("bbb"), Apply{Packages: nearby, Restore: backup}, wanted{steps: "... 3:install_redis 1:check_backup<a.rdb 1:configure_first ... 3:copy_settings<vm1 1:restore_master " + newReplicas}},
+		"a restore": {hosts("iiii"), Apply{Restore: backup}, wanted{question: "back to the time of a.rdb", steps: "1:check_backup<a.rdb 1:stop_units 2:stop_units 3:stop_units 4:stop_units 1:last_backup " +
+			"1:stop_units 2:stop_units 3:stop_units 2:set_data_aside 3:set_data_aside 1:set_data_aside 1:restore_master " + newReplicas + " 4:run_nodes 1:check_installation"}},
+		"on empty hosts":               {hosts("bbb"), Apply{Packages: nearby, Restore: backup}, wanted{steps: "... 3:install_redis 1:check_backup<a.rdb 1:configure_first ... 3:copy_settings<vm1 1:restore_master " + newReplicas + "..."}},
 		"a repeat has the file":        {hosts("iii", func(h Hosts) { h[0].Restore = "checked a" }), Apply{Restore: backup}, wanted{steps: "1:stop_units ...", question: "Restore it?"}},
-		"a late repeat keeps new jobs": {hosts("iii", func(h Hosts) { h[0].Restore = "placed a" }), Apply{Restore: backup}, wanted{steps: runAll, warning: "is restored already"}},
+		"a late repeat keeps new jobs": {hosts("iii", func(h Hosts) { h[0].Restore = "placed a" }), Apply{Restore: backup}, wanted{steps: runAll + " 1:check_installation", warning: "is restored already"}},
 		"but not for another backup":   {hosts("iii", func(h Hosts) { h[0].Restore = "placed b" }), Apply{Restore: backup}, wanted{steps: "1:check_backup<a.rdb ...", question: "Restore it?"}},
 		"without room":                 {hosts("iii", func(h Hosts) { h[2].FreeMB = 300 }), Apply{Restore: backup}, wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"}},
 		"by the script":                {hosts("iii"), Apply{Restore: &Restore{}}, wanted{refusal: "has data, so nothing was restored"}},
@@ -245,5 +245,22 @@ func TestThePlanOfRemove(t *testing.T) {
 			p, err := Remove(tt.hosts, tt.host)
 			tt.check(t, p, err)
 		})
+	}
+}
+
+func TestNotesNameWhatIsUnfinished(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*Host){
+		"": func(*Host) {},
+		`vm4: a restore has not ended; repeat "kelpie machines restore"`: func(h *Host) { h.Restore = "placed a" },
+		"vm4: an upgrade has not ended":                                  func(h *Host) { h.IsUnproven = true },
+		"vm4: its node vm4 does not run":                                 func(h *Host) { h.Nodes[0].State = "stopped" },
+		"vm4: it is not installed":                                       func(h *Host) { *h = bare(4) },
+	} {
+		h := installed(4)
+		change(&h)
+		if got := strings.Join(h.Notes(), "\n"); !strings.HasPrefix(got, want) || want == "" && got != "" {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

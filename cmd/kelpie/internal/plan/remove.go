@@ -26,7 +26,7 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		p.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
 	}
 	if running := due.where(func(h Host) bool { return h.IsMaster && h.Installed != "" }); len(running) > 0 {
-		p.add(running[0].step("make a last backup", "last_backup"))
+		p.add(running[0].step("make a last backup", "last_backup", "before-remove"))
 	}
 	for _, h := range due.Servers() {
 		p.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))

@@ -54,8 +54,11 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 	for _, h := range due {
 		r.addHost(&p, h, all.Servers())
 	}
-	for _, h := range all.where(func(Host) bool { return r.Only == "" }) {
-		p.add(h.step("end the "+r.how(), "end_restart").quiet())
+	if r.Only == "" {
+		p.add(all.nameOtherNodes())
+		for _, h := range all {
+			p.add(h.step("end the "+r.how(), "end_restart").quiet())
+		}
 	}
 	return p, nil
 }

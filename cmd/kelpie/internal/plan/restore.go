@@ -14,6 +14,9 @@ type Restore struct {
 	Replaces bool // the present data; otherwise no host may have any
 }
 
+// neededMB is room for the upload, for the copy that Redis loads, and for its own file.
+func (r *Restore) neededMB() int64 { return 3*r.Size>>20 + 64 }
+
 func (s *application) origin() string {
 	if s.Restore != nil {
 		return s.Restore.Name
@@ -41,7 +44,7 @@ func (s *application) checkRestore() error {
 	if len(s.withData) > 0 && !s.Restore.Replaces {
 		return fmt.Errorf(`%s has data, so nothing was restored. "kelpie machines restore" replaces them`, s.withData[0].Name)
 	}
-	needed := 3*s.Restore.Size>>20 + 64 // the upload, the copy that Redis loads, and its own file
+	needed := s.Restore.neededMB()
 	for _, h := range s.servers {
 		if h.FreeMB < needed {
 			return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", h.Name, h.FreeMB, needed)
@@ -51,7 +54,8 @@ func (s *application) checkRestore() error {
 		}
 	}
 	if len(s.withData) > 0 {
-		s.plan.Question = fmt.Sprintf("This stops Kelpie on %s, and takes all jobs back to the time of %s. Later jobs are lost, and finished ones may run again. Restore it?",
+		s.plan.Question = fmt.Sprintf("This stops Kelpie on %s, and takes all jobs back to the time of %s. Finished jobs may run again. Later jobs are lost, "+
+			"also those that come during the restore, so stop your producers first. Restore it?",
 			s.all.names(), s.Restore.Name)
 	}
 	s.withData, s.hasNewMaster = nil, true
@@ -69,6 +73,13 @@ func (s *application) tryBackup() {
 func (s *application) stopForRestore() {
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
 		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
+	}
+	for _, h := range s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() }) {
+		if h.FreeMB < s.Restore.neededMB()+2*h.UsedMemoryMB {
+			s.plan.warn("%s has no room for a backup of the present jobs, so only their files will stay", h.Name)
+			continue
+		}
+		s.plan.add(h.step("back up the present jobs", "last_backup", "before-restore"))
 	}
 	installed := s.servers.where(func(h Host) bool { return h.Installed != "" || h.hasCopy() })
 	for _, h := range installed {

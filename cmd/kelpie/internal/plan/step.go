@@ -114,3 +114,14 @@ func (h Host) configChecks() (steps []Step) {
 	}
 	return steps
 }
+
+// nameOtherNodes returns the step that warns of live nodes on none of the hosts.
+func (all Hosts) nameOtherNodes() Step {
+	call := []string{"name_other_nodes"}
+	for _, h := range all {
+		for _, n := range h.Nodes {
+			call = append(call, n.Name)
+		}
+	}
+	return all[0].step("list the nodes", call...).as(Wait).printing(Messages).quiet()
+}

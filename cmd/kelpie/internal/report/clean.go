@@ -123,6 +123,7 @@ func userLine(line string) string {
 var (
 	journalLine = regexp.MustCompile(`^(\S+ \S+ ([^\s\[]+)\[\d+\]: )(.*)`)
 	stackLine   = regexp.MustCompile(`^(goroutine \d+ |\s*/?\S+\.go:\d+|kelpie: )`)
+	errorCode   = regexp.MustCompile(`^(exit|answer) \d{1,3}\b`)
 	redisNormal = regexp.MustCompile(`^(\d+:[CMSX] \d\d \w+ \d{4} |\d+:signal-handler |kelpie-redis: )`)
 	redisQuotes = regexp.MustCompile(`(?i)argv\[|query buffer|qbuf|protocol error|latest backlog|== critical ==|key '|script`)
 )
@@ -162,6 +163,8 @@ func nodeLine(line string) string {
 		switch {
 		case isAboutJobs && name == "message":
 			fields[name], _, _ = strings.Cut(text, ":")
+		case isAboutJobs && name == "error":
+			fields[name] = strings.TrimSpace(errorCode.FindString(text) + " " + hidden)
 		case isAboutJobs && !isNumber && !slices.Contains(safeFields, name):
 			fields[name] = hidden
 		case isText: // Redis quotes a command that it does not know

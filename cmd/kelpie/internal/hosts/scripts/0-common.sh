@@ -52,7 +52,7 @@ reserve() { kelpie machines --json 2>/dev/null || kelpie top --json || :; }
 
 status() {
 	check_root
-	[ -e "$ETC/admin.password" ] || fail "it is none of the three machines"
-	has_unit kelpie-keeper.service || fail 'its Kelpie is older than 1.7; "kelpie doctor" there shows the reserve'
+	[ -e "$ETC/admin.password" ] || fail 'Redis is not installed there; "kelpie machines apply" does that'
+	has_unit kelpie-keeper.service || exit 4 # release 1.6
 	kelpie machines "$@"
 }

@@ -25,7 +25,7 @@ has_node() { [ -e /etc/credstore/kelpie.redis ] || grep -q '^redis:' "$YAML" || 
 
 has_data() { [ -s "$DATA/appendonlydir/appendonly.aof.manifest" ] || listens 6379; }
 
-has_former_data() { find "$DATA" -maxdepth 2 -name 'kept-*' -o -name 'kelpie-*.rdb' | grep .; }
+has_former_data() { find "$DATA" -maxdepth 2 -name 'kept-*' -o -name '*.rdb' -path '*/backups/*' | grep .; }
 
 look() {
 	check_root
@@ -106,7 +106,7 @@ look_at_data() {
 		numfmt --from=iec --to-unit=1048576 2>/dev/null)"
 	echo "disk-limit $(cat "$ETC/maxmemory-mb" 2>/dev/null)"
 	echo "chosen-limit $(cat "$ETC/chosen-maxmemory-mb" 2>/dev/null)"
-	find "$DATA/backups" -name 'kelpie-*.rdb' -printf 'backup %f %s %Ts\n' 2>/dev/null || :
+	find "$DATA/backups" -name '*.rdb' -printf 'backup %f %s %Ts\n' 2>/dev/null || :
 }
 
 # A Redis keeps its last writes over a stop only if it has an append-only file.
@@ -114,7 +114,7 @@ look_at_old_redis() {
 	grep -Eq '^appendonly +yes' /etc/redis/redis.conf 2>/dev/null || return 0
 	if ! systemctl --quiet is-active redis-server; then
 		echo "old-redis stopped"
-	elif [ -n "$(find "/proc/$(systemctl show --property MainPID --value redis-server)/fd" -lname '*.aof' 2>/dev/null)" ]; then
+	elif cd / && [ -n "$(setpriv --reuid redis --regid redis --clear-groups find "/proc/$(systemctl show --property MainPID --value redis-server)/fd" -lname '*.aof' 2>/dev/null)" ]; then
 		echo "old-redis running"
 	fi
 }

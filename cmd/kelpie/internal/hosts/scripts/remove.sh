@@ -4,13 +4,10 @@
 # try_drain UNIT CONFIG NODE goes on if Redis is gone.
 try_drain() { drain "$@" || :; }
 
-# last_backup makes a file that "kelpie machines restore" takes. It goes on if Redis is gone.
-last_backup() {
-	install -d -m 700 -o redis -g redis "$DATA/backups"
-	if "$KELPIE_REDIS_SCRIPT" backup >"$DATA/backups/.last"; then
-		mv "$DATA/backups/.last" "$DATA/backups/kelpie-$(date +%F-%H%M).rdb"
-	fi
-	rm -f "$DATA/backups/.last"
+# The programs of jobs can write only to the folder of the node, which a purge deletes.
+keep_files_of_jobs() {
+	[ -z "$(find /var/lib/kelpie ! -type d ! -name lock ! -name markers 2>/dev/null)" ] ||
+		mv -T /var/lib/kelpie "/var/lib/kelpie-removed-$(date +%Y%m%d-%H%M%S)"
 }
 
 # remove_kelpie keeps the data, under a name that no Redis loads.
@@ -18,6 +15,7 @@ remove_kelpie() {
 	stop_units kelpie-backup.timer kelpie-backup
 	set_data_aside
 	finish_interrupted_dpkg
+	keep_files_of_jobs
 	if dpkg-query -W kelpie >/dev/null 2>&1; then apt_get purge kelpie; fi
 	rm -rf /etc/credstore/kelpie.* /etc/sysctl.d/60-kelpie-redis.conf /run/kelpie-redis "$STATE"
 	[ ! -d "$DATA" ] || find "$DATA" -mindepth 1 -maxdepth 1 ! -name 'kept-*' ! -name backups ! -name lost+found -exec rm -rf {} +
@@ -28,6 +26,8 @@ print_leftovers() {
 	if has_former_data >/dev/null 2>&1; then
 		echo "the data and the backups in $DATA; delete them with: rm -r $DATA/*"
 	fi
+	find "$DATA/backups" -name 'before-remove-*' -printf 'among them the last backup, %f\n' 2>/dev/null || :
+	find /var/lib -maxdepth 1 -name 'kelpie-removed-*' -printf 'the files that your jobs had in /var/lib/kelpie, now in %p\n'
 	if [ "$(systemctl is-enabled redis-server 2>/dev/null)" = masked ]; then
 		echo "Debian's Redis, whose unit is masked; remove it with: apt-get purge redis-server redis-tools && systemctl unmask redis-server"
 	fi

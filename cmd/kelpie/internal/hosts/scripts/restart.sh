@@ -71,3 +71,9 @@ note_restart() {
 }
 
 end_restart() { rm -f "$STATE/restarted"; }
+
+# name_other_nodes NODE...
+name_other_nodes() {
+	others=$(kelpie nodes --json | sed -n 's/^{"name":"\([^"]*\)".*/\1/p' | grep -Fvx "$(printf '%s\n' "$@")" | sort -u | paste -s -d ' ' -)
+	[ -z "$others" ] || echo "warning: these nodes are no units of the hosts that you have named, so they were left alone: $others" >&2
+}

@@ -5,6 +5,17 @@ print_snapshot() { "$KELPIE_REDIS_SCRIPT" backup; }
 
 print_backup() { cat "$DATA/backups/$1"; }
 
+# last_backup NAME replaces the previous one of that name. It goes on if Redis is gone.
+last_backup() {
+	install -d -m 700 -o redis -g redis "$DATA/backups"
+	cd "$DATA/backups" || exit
+	if "$KELPIE_REDIS_SCRIPT" backup >.last; then
+		rm -f "$1"-*.rdb
+		mv .last "$1-$(date +%F-%H%M%S).rdb"
+	fi
+	rm -f .last
+}
+
 # load SOCKET COMMAND... runs a Redis without a port until this shell ends, and waits until it has its data.
 load() {
 	socket=$1
@@ -55,6 +66,7 @@ restore_master() {
 	systemctl stop kelpie-sentinel kelpie-redis
 	echo "placed $1" >"$STATE/restore"
 	sync -f "$STATE"
+	echo "The backup has these queues:"
 	"$KELPIE_REDIS_SCRIPT" restore <"$STATE/backup.rdb"
 }
 

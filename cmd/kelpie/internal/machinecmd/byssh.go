@@ -1,0 +1,80 @@
+package machinecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
+)
+
+// showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.
+func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
+	const hasNoStatus = 4 // the exit code on a host of release 1.6
+	o, all, err := f.open(cmd)
+	if err != nil {
+		return err
+	}
+	var failures error
+	oldHost := ""
+	for _, h := range all.Servers() {
+		var status strings.Builder
+		err := o.Call(cmd.Context(), h.Name, &status, "status", fmt.Sprint("--json=", f.json))
+		if err == nil {
+			err = cli.NewOutput(cmd, false).PrintAll(status.String())
+			f.warnOfHosts(cmd, o, all)
+			return err
+		}
+		if exit, ok := errors.AsType[*remote.Error](err); ok && exit.Code == hasNoStatus {
+			oldHost = h.Name
+		}
+		failures = errors.Join(failures, hosts.Explain(h.Name, err))
+	}
+	if oldHost == "" {
+		return cmp.Or(context.Cause(cmd.Context()), failures)
+	}
+	r, err := o.Reserve(cmd.Context(), oldHost)
+	if err != nil {
+		return hosts.Explain(oldHost, err)
+	}
+	text := `The machines run release 1.6, which reports only the reserve; "kelpie doctor" on one of them says more.` + "\n" +
+		verdictOn(&sentinel.Reserve{Whole: r.IsWhole, Lacks: r.Lacks})
+	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.IsWhole, append([]string{}, r.Lacks...), []health.Machine{}}, text)
+}
+
+// warnOfHosts waits only shortly. The status has named a machine that is off.
+func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all plan.Hosts) {
+	if f.json {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), 8*time.Second)
+	defer cancel()
+	notes := make([][]string, len(all))
+	var looks sync.WaitGroup
+	for i, h := range all {
+		looks.Go(func() {
+			if o.Look(ctx, &h) == nil {
+				notes[i] = h.Notes()
+			} else if !h.IsServer {
+				notes[i] = []string{h.Name + ": it does not answer"}
+			}
+		})
+	}
+	looks.Wait()
+	for _, some := range notes {
+		for _, note := range some {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(note))
+		}
+	}
+}
