@@ -199,12 +199,16 @@ func (t *three) report(ctx context.Context) {
 	}
 	await(ctx, "dead jobs", time.Minute, 200*time.Millisecond, func() bool { return must(t.client.Queue(ctx, queueName)).Dead >= dead+60 })
 	secrets := strings.Fields(t.nodes[0].sh(ctx, `cat /etc/kelpie-redis/* /etc/kelpie/tokens | grep -Eo '[0-9a-f]{48,}|klp_\w+' | sort -u`))
-	raw := t.nodes[0].sh(ctx, "journalctl --sync; journalctl -u kelpie -n 3000 | grep -c %s", mark)
+	logged := 0
+	for _, h := range t.nodes {
+		logged += strings.Count(h.sh(ctx, "journalctl --sync; journalctl -u kelpie -n 1000"), mark)
+	}
+	t.add("payloads in the logs", fmt.Sprint(logged), "at least 20", logged >= 20)
 
 	t.follow(ctx, "Ask for support", 0)
 	text := t.operate(ctx, "tar -xzOf report.tar.gz")
 	t.none(fmt.Sprintf("of %d secrets, in the report", len(secrets)+1), len(slices.DeleteFunc(append(secrets, secret), func(s string) bool { return !strings.Contains(text, s) })))
-	t.none("payloads in the report, of "+raw+" in one node's log", strings.Count(text, mark))
+	t.none("payloads in the report", strings.Count(text, mark))
 	for line := range strings.Lines(text) {
 		if strings.Contains(line, mark) || strings.Contains(line, secret) {
 			fmt.Fprint(t.out, line)

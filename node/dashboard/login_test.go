@@ -27,7 +27,7 @@ func TestTheCookieNeedsAPrivateConnection(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1").as("")
 	form := url.Values{"token": {c.tokens["all"]}}
-	if p := c.do("POST", "/login", form, "X-Forwarded-Proto", "http").want(403, "--http-cert", "ssh -L"); p.header["Set-Cookie"] != nil {
+	if p := c.do("POST", "/login", form, "X-Forwarded-Proto", "http").want(403, "--http-cert", "ssh -L 9746:"+strings.TrimPrefix(c.url, "http://")+" HOST"); p.header["Set-Cookie"] != nil {
 		t.Errorf("plain HTTP through a proxy got a cookie")
 	}
 	cookie := c.do("POST", "/login", form, "X-Forwarded-Proto", "https", "Kelpie-Dialog", "1").want(204).header.Get("Set-Cookie")

@@ -264,3 +264,11 @@ func TestNotesNameWhatIsUnfinished(t *testing.T) {
 		}
 	}
 }
+
+func TestApplicationsGetHTTPSFromNodesWithACertificate(t *testing.T) {
+	t.Parallel()
+	p, _ := Apply{}.Plan(hosts("iii", each(func(h *Host) { h.HasTLS = true })))
+	if !slices.ContainsFunc(p.Steps, func(s Step) bool { return slices.Equal(s.Call, []string{"print_variables", "https"}) }) {
+		t.Errorf("steps %+v", p.Steps)
+	}
+}
