@@ -47,7 +47,7 @@ func NewDrill(all Hosts, token string) (d Drill, _ error) {
 
 // Plan returns all steps in their order.
 func (d Drill) Plan() (p Plan) {
-	p.Question = "This kills Redis, the Sentinel and the node of each machine in turn, for about two minutes. Running jobs of your application " +
+	p.Question = "This kills Redis, the Sentinel and the node of each machine in turn, within about two minutes. Running jobs of your application " +
 		"are interrupted, and those with one attempt become dead. Start the drill?"
 	p.add(d.Prepare...)
 	for _, r := range d.Rounds {
