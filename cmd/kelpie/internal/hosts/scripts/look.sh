@@ -84,7 +84,7 @@ look_at_nodes() {
 	done
 	# The note of a restart counts for an hour, and only while packages and settings stay the same.
 	if [ -n "$(find "$STATE/restarted" -mmin -60 2>/dev/null)" ] &&
-		[ -z "$(find /etc/kelpie* /etc/credstore /etc/systemd /var/lib/dpkg/status -type f -newer "$STATE/restarted" 2>/dev/null)" ]; then
+		[ -z "$(find /etc/kelpie* /etc/credstore /etc/systemd /var/log/dpkg.log -type f -newer "$STATE/restarted" 2>/dev/null)" ]; then
 		echo "restarted $(cat "$STATE/restarted")"
 	fi
 }
