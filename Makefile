@@ -59,7 +59,7 @@ lint-staticcheck:
 	@$(call go_linter,"$(CURDIR)/.cache/bin/staticcheck" -checks $(CHECKS))
 
 lint-scripts:
-	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning --format gcc $$(git grep -lE '^#(!/.*sh$$| shellcheck shell=)' -- .ci cmd deploy chaos examples internal); fi
+	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning --format gcc $$(git grep -lE '^#(!/.*sh$$| shellcheck shell=)' -- .ci cmd/kelpie/internal deploy chaos examples internal); fi
 
 lint-workflows:
 	@CGO_ENABLED=0 go run $(ACTIONLINT)
