@@ -3,9 +3,9 @@ package hosts
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -17,8 +17,8 @@ import (
 
 // newOperator reaches hosts that are folders of dir. As ssh does, it gives its last argument to a shell.
 func newOperator(t *testing.T, dir string) *Operator {
-	if _, err := exec.LookPath("flock"); err != nil {
-		t.Skip("there is no flock here")
+	if runtime.GOOS != "linux" {
+		t.Skip("the scripts are for Linux hosts")
 	}
 	ssh := filepath.Join(t.TempDir(), "ssh")
 	script := "cd " + remote.Quote(dir) + `/"$1" 2>/dev/null || { echo no route >&2; exit 255; }; MACHINE_ROOT=$PWD exec sh -c "$2"`

@@ -21,9 +21,11 @@ The Redis, the Sentinel and the node of a machine first freeze, as if its power 
 goes on without them, they are killed and start again. The next machine follows when the reserve is
 whole. If the drill is interrupted, a frozen machine comes back by itself after a minute.
 
-The verdict is PASS if no accepted job is lost, work pauses for under 30 s, and only the jobs of the
-dead machine run again, within 45 s. Otherwise the exit code is 1. The jobs run on this computer, and
-reach the nodes through ssh, which must allow forwarding.
+The verdict is PASS if no accepted job is lost, and work pauses for under 30 s. The jobs of the dead
+machine must run again within 45 s. Other jobs may run twice only if a pause was over 10 s, and never
+after their completion was confirmed. After a FAIL the exit code is 1.
+
+The jobs run on this computer. They reach the nodes through ssh, which must allow forwarding.
 
 The JSON is {dry_run, warnings, steps, error, verdict, broken, accepted, lost, repeated, machines:
 [{host, redis, interrupted, pause_ms, recovery_ms, whole_ms}]}.`
