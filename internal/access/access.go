@@ -3,7 +3,6 @@
 package access
 
 import (
-	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Errors of Identify and ByToken.
@@ -23,6 +23,16 @@ var (
 	ErrUnknownToken = errors.New("the token is not in the token file of this node")
 	ErrNoRole       = errors.New("the application gives this request no role")
 )
+
+// ExpiredError is the error of Identify and ByToken for a token that has expired.
+type ExpiredError struct {
+	Name string
+	At   time.Time
+}
+
+func (e *ExpiredError) Error() string {
+	return fmt.Sprintf("token %s has expired on %s UTC", e.Name, e.At.UTC().Format("2006-01-02 at 15:04:05"))
+}
 
 // OpenName is the name of a caller that needs no token, see Options.Open.
 const OpenName = "http-open"
@@ -43,7 +53,7 @@ type Guard struct {
 
 	mu     sync.Mutex
 	file   watchedFile
-	tokens []token
+	tokens []Token
 	warner warner
 }
 
@@ -55,7 +65,7 @@ func New(o Options) (*Guard, error) {
 	}
 	_, err := g.file.refresh()
 	if err == nil {
-		g.tokens, err = parseTokens(g.file.text)
+		g.tokens, err = ParseTokens(g.file.text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("token file %s: %w", o.TokenFile, err)
@@ -72,7 +82,7 @@ func (g *Guard) IsMounted() bool { return g.user != nil }
 
 // current returns the tokens that are in the file now. It skips wrong lines instead of keeping
 // the old tokens, so that a typing error cannot keep a revoked token valid.
-func (g *Guard) current() []token {
+func (g *Guard) current() []Token {
 	if g.file.path == "" {
 		return nil
 	}
@@ -87,7 +97,7 @@ func (g *Guard) current() []token {
 	case errors.Is(err, fs.ErrNotExist):
 		g.tokens, effect = nil, "the node accepts no token"
 	case err == nil:
-		g.tokens, err = parseTokens(g.file.text)
+		g.tokens, err = ParseTokens(g.file.text)
 		effect = "the node accepts the tokens of the other lines"
 	}
 	if err != nil {
@@ -98,6 +108,7 @@ func (g *Guard) current() []token {
 }
 
 // On reports whether the API is on now: it is open or mounted, or the file has a token.
+// An expired token counts, here and in HasTokens.
 func (g *Guard) On() bool { return g.open || g.IsMounted() || len(g.current()) > 0 }
 
 // HasTokens reports whether the file has a token now.
@@ -130,11 +141,15 @@ func (g *Guard) ByToken(secret string) (*Caller, error) {
 	if secret == "" {
 		return nil, ErrNoToken
 	}
-	hash := sha256.Sum256([]byte(secret))
+	hash := []byte(HashOf(secret))
 	for _, t := range g.current() {
-		if subtle.ConstantTimeCompare(t.hash, hash[:]) == 1 {
-			return t.caller, nil
+		if subtle.ConstantTimeCompare([]byte(t.Hash), hash) != 1 {
+			continue
 		}
+		if t.HasExpired(time.Now()) {
+			return nil, &ExpiredError{t.Name, t.Expires}
+		}
+		return t.Caller, nil
 	}
 	return nil, ErrUnknownToken
 }

@@ -12,6 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/plaintext"
 )
 
 // Role is a set of calls that a token allows. No role contains another one.
@@ -40,7 +43,8 @@ type Caller struct {
 	Queues []string // names, in which * stands for any text
 	IsUser bool     // it has no token, see ForApplication
 
-	Requests int // that a token may send to a node in a second; 0: DefaultRequests
+	Requests int       // that a token may send to a node in a second; 0: DefaultRequests
+	Expires  time.Time // the token fails from then on; zero: never
 }
 
 // Limits of Caller.Requests.
@@ -56,6 +60,9 @@ func (c *Caller) Label() string {
 	}
 	return "token " + c.Name
 }
+
+// HasExpired reports whether the token of the caller fails at this time.
+func (c *Caller) HasExpired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
 
 // Has reports whether the caller has a role.
 func (c *Caller) Has(r Role) bool { return slices.Contains(c.Roles, r) }
@@ -83,11 +90,20 @@ func NewToken(c Caller) (secret, line string) {
 	for i, r := range c.Roles {
 		roles[i] = string(r)
 	}
-	line = fmt.Sprintf("%s %s %s sha256:%x", c.Name, strings.Join(roles, ","), strings.Join(c.Queues, ","), sha256.Sum256([]byte(secret)))
+	line = fmt.Sprintf("%s %s %s sha256:%s", c.Name, strings.Join(roles, ","), strings.Join(c.Queues, ","), HashOf(secret))
 	if c.Requests > 0 {
 		line += " " + requestsField + strconv.Itoa(c.Requests)
 	}
+	if !c.Expires.IsZero() {
+		line += " " + expiresField + FormatExpiry(c.Expires)
+	}
 	return secret, line
+}
+
+// HashOf returns Token.Hash for a token.
+func HashOf(secret string) string {
+	hash := sha256.Sum256([]byte(secret))
+	return hex.EncodeToString(hash[:])
 }
 
 var (
@@ -123,8 +139,11 @@ func ParseQueue(s string) (string, error) {
 	return s, nil
 }
 
-// requestsField begins the optional last field of a line.
-const requestsField = "requests="
+// The beginnings of the optional fields, which follow the hash in any order.
+const (
+	requestsField = "requests="
+	expiresField  = "expires="
+)
 
 // ParseRequests reads Caller.Requests.
 func ParseRequests(s string) (int, error) {
@@ -135,18 +154,39 @@ func ParseRequests(s string) (int, error) {
 	return n, nil
 }
 
-// token is a line of the token file.
-type token struct {
-	caller *Caller
-	hash   []byte
+// FormatExpiry returns Caller.Expires as the token file has it: in UTC, and midnight as a date alone.
+func FormatExpiry(t time.Time) string {
+	return strings.TrimSuffix(t.UTC().Format(time.RFC3339), "T00:00:00Z")
+}
+
+// ParseExpiry reads Caller.Expires.
+func ParseExpiry(s string) (time.Time, error) {
+	t, err := time.Parse(time.DateOnly, s)
+	if err != nil {
+		t, err = time.Parse(time.RFC3339, s)
+	}
+	if err != nil || t.IsZero() { // zero would mean never
+		return time.Time{}, errors.New("must be a date like 2027-03-01, or a time like 2027-03-01T12:30:00Z")
+	}
+	return t.UTC(), nil
+}
+
+// Token is a line of the token file.
+type Token struct {
+	*Caller
+	Hash string // 64 lower-case hexadecimal digits
 }
 
 // maxFaults limits the message about a file that is not a token file at all.
 const maxFaults = 5
 
-// parseTokens returns the tokens of all valid lines, and an error that names the others.
-// Tokens may share a name, so that a new one can replace an old one without a gap.
-func parseTokens(text []byte) (tokens []token, err error) {
+// ParseTokens reads the bytes of a token file. It returns the tokens of all valid lines, also
+// expired ones, and an error that names the other lines. Tokens may share a name, so that a new
+// one can replace an old one without a gap.
+func ParseTokens(text []byte) (tokens []Token, err error) {
+	if text, err = plaintext.Decode(text); err != nil {
+		return nil, err
+	}
 	var faults []string
 	seen := map[string]int{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
@@ -155,14 +195,14 @@ func parseTokens(text []byte) (tokens []token, err error) {
 			continue
 		}
 		t, err := parseLine(line)
-		if first := seen[string(t.hash)]; err == nil && first > 0 {
+		if first := seen[t.Hash]; err == nil && first > 0 {
 			err = fmt.Errorf("has the same hash as line %d", first)
 		}
 		if err != nil {
 			faults = append(faults, fmt.Sprintf("line %d: %v", i+1, err))
 			continue
 		}
-		tokens, seen[string(t.hash)] = append(tokens, t), i+1
+		tokens, seen[t.Hash] = append(tokens, t), i+1
 	}
 	if more := len(faults) - maxFaults; more > 0 {
 		faults = append(faults[:maxFaults], fmt.Sprintf("and %d more", more))
@@ -173,33 +213,54 @@ func parseTokens(text []byte) (tokens []token, err error) {
 	return tokens, err
 }
 
-// parseLine reads NAME ROLES QUEUES sha256:HASH [requests=N]. Its errors never contain a token.
-func parseLine(line string) (token, error) {
+// parseLine reads NAME ROLES QUEUES sha256:HASH [requests=N] [expires=DATE]. Its errors never contain a token.
+func parseLine(line string) (Token, error) {
 	fields := strings.Fields(line)
 	switch {
 	case anyToken.MatchString(line):
-		return token{}, errors.New(`has a token instead of its hash: use the line that "kelpie token new" prints`)
-	case len(fields) != 4 && (len(fields) != 5 || !strings.HasPrefix(fields[4], requestsField)):
-		return token{}, errors.New("must be NAME ROLES QUEUES sha256:HASH, without spaces after commas; requests=N may follow")
+		return Token{}, errors.New(`has a token instead of its hash: use the line that "kelpie token new" prints`)
+	case len(fields) < 4 || slices.ContainsFunc(fields[4:], isUnknownField):
+		return Token{}, errors.New("must be NAME ROLES QUEUES sha256:HASH, without spaces after commas; expires=DATE and requests=N may follow")
 	}
 	digits, ok := strings.CutPrefix(fields[3], "sha256:")
 	hash, err := hex.DecodeString(digits)
 	if !ok || err != nil || len(hash) != sha256.Size {
-		return token{}, errors.New("the hash must be sha256: and 64 hexadecimal digits")
+		return Token{}, errors.New("the hash must be sha256: and 64 hexadecimal digits")
 	}
 	c := &Caller{}
 	if c.Name, err = ParseName(fields[0]); err != nil {
-		return token{}, fmt.Errorf("name %.40q %w", fields[0], err)
+		return Token{}, fmt.Errorf("name %.40q %w", fields[0], err)
 	}
-	if len(fields) == 5 {
-		if c.Requests, err = ParseRequests(strings.TrimPrefix(fields[4], requestsField)); err != nil {
-			return token{}, fmt.Errorf("%.40q: requests %w", fields[4], err)
+	for _, field := range fields[4:] {
+		if err := c.setField(field); err != nil {
+			return Token{}, err
 		}
 	}
 	if c.Roles, err = parseList("role", fields[1], ParseRole); err == nil {
 		c.Queues, err = parseList("queue", fields[2], ParseQueue)
 	}
-	return token{c, hash}, err
+	return Token{c, hex.EncodeToString(hash)}, err
+}
+
+func isUnknownField(field string) bool {
+	return !strings.HasPrefix(field, requestsField) && !strings.HasPrefix(field, expiresField)
+}
+
+// setField reads an optional field.
+func (c *Caller) setField(field string) (err error) {
+	name, value, _ := strings.Cut(field, "=")
+	switch {
+	case name+"=" == requestsField && c.Requests == 0:
+		c.Requests, err = ParseRequests(value)
+	case name+"=" == expiresField && c.Expires.IsZero():
+		c.Expires, err = ParseExpiry(value)
+	default:
+		err = errors.New("must be given only once")
+	}
+	if err != nil {
+		return fmt.Errorf("%.40q: %s %w", field, name, err)
+	}
+	return nil
 }
 
 func parseList[T any](what, list string, parse func(string) (T, error)) (all []T, err error) {

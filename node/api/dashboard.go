@@ -33,9 +33,10 @@ func writeOff(w http.ResponseWriter, r *http.Request) {
 
 // countToken records the result of the check of a token.
 func (m *Metrics) countToken(c *access.Caller, err error) {
+	_, expired := errors.AsType[*access.ExpiredError](err)
 	if err == nil && !c.IsUser {
 		m.lastUsed.WithLabelValues(c.Name).SetToCurrentTime()
-	} else if errors.Is(err, access.ErrUnknownToken) {
+	} else if expired || errors.Is(err, access.ErrUnknownToken) {
 		m.refused.Inc()
 	}
 }
