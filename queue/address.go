@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -146,14 +145,11 @@ func (id identity) apply(o *redis.Options) error {
 		o.TLSConfig.ServerName = id.serverName
 	}
 	if id.ca != "" {
-		pem, err := readText(id.ca)
+		pool, err := readAuthorities(id.ca)
 		if err != nil {
 			return fileFault("ca", err)
 		}
-		o.TLSConfig.RootCAs = x509.NewCertPool()
-		if !o.TLSConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return fileFault("ca", fmt.Errorf("%s holds no certificate in PEM", id.ca))
-		}
+		o.TLSConfig.RootCAs = pool
 	}
 	if id.cert != "" {
 		if _, err := id.certificate(nil); err != nil {
@@ -230,6 +226,7 @@ type failover struct {
 	password  string
 	server    *redis.Options // of the servers
 	id        identity       // for both servers and Sentinels
+	moving    bool           // moving=tls, which "kelpie machines apply --tls" gives to its nodes
 }
 
 const sentinelPort = "26379"
@@ -272,6 +269,10 @@ func parseSentinel(address string) (*failover, error) {
 	f.user, f.password = values.Get("sentinel_username"), values.Get("sentinel_password")
 	values.Del("sentinel_username")
 	values.Del("sentinel_password")
+	if scheme == "rediss+sentinel" && values.Get("moving") == "tls" { // any other is an unknown parameter
+		f.moving = true
+		values.Del("moving")
+	}
 	server := strings.TrimSuffix(scheme, "+sentinel") + "://" + userinfo + f.sentinels[0] + "/" + db
 	if len(values) > 0 {
 		server += "?" + values.Encode()
@@ -306,7 +307,7 @@ func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	for _, t := range tune {
 		t(f.server)
 	}
-	a := sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password}
+	a := sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password, MovingToTLS: f.moving}
 	if c := f.server.TLSConfig; c != nil {
 		a.TLS = fmt.Sprint(f.id, c.InsecureSkipVerify)
 	}

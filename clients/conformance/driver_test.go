@@ -102,6 +102,9 @@ func (s *site) startDriver(mode string, settings, changes object) *driver {
 	if size := settings["heap_mb"]; size != nil {
 		d.cmd.Env = append(d.cmd.Env, fmt.Sprint("NODE_OPTIONS=--max-old-space-size=", size))
 	}
+	if ca := settings["ca_variable"]; ca != nil {
+		d.cmd.Env = append(d.cmd.Env, fmt.Sprint("KELPIE_CA=", ca))
+	}
 	d.start()
 	s.Cleanup(func() {
 		d.kill()

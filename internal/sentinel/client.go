@@ -3,7 +3,6 @@ package sentinel
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
@@ -21,6 +20,7 @@ type Address struct {
 	Sentinels          []string // host:port
 	Username, Password string   // of the Sentinels
 	TLS                string   // describes the settings of TLS; clients with different ones share no connection
+	MovingToTLS        bool     // each port may still be plain: see dialEither
 }
 
 // Handle is the part of a client that knows the Sentinels.
@@ -54,7 +54,7 @@ const clientAddr = "Sentinel"
 func NewClient(a Address, server *redis.Options) *redis.Client {
 	h := &Handle{address: a, server: *server, watch: &watch{address: a}}
 	if server.Dialer == nil && server.OnConnect == nil { // a program's own may lead elsewhere, or log in
-		shared, _ := watches.LoadOrStore(fmt.Sprintf("%q", a), h.watch)
+		shared, _ := watches.LoadOrStore(fmt.Sprintf("%#v", a), h.watch)
 		h.watch = shared.(*watch)
 	}
 	o := *server
@@ -138,6 +138,9 @@ func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) 
 		if err == nil {
 			return h.track(conn, m), nil
 		}
+		if isWrongAuthority(err) {
+			return nil, dialError(fmt.Errorf("the master %s: %w", m.addr, err))
+		}
 		if m.ctx.Err() == nil || ctx.Err() != nil {
 			return nil, dialError(fmt.Errorf("the Sentinels name the master %s: %v", m.addr, err))
 		}
@@ -150,8 +153,10 @@ func (h *Handle) dial(ctx context.Context, addr string) (net.Conn, error) {
 	switch {
 	case h.server.Dialer != nil:
 		return h.server.Dialer(ctx, "tcp", addr)
+	case h.address.MovingToTLS:
+		return h.dialEither(ctx, addr)
 	case h.server.TLSConfig != nil:
-		return (&tls.Dialer{Config: h.server.TLSConfig}).DialContext(ctx, "tcp", addr)
+		return h.dialTLS(ctx, addr)
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }

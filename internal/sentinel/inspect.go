@@ -156,6 +156,8 @@ func troubleOf(err error) health.Symptom {
 		return health.Symptom{Cause: health.Rights, Text: refusesLogin, Advice: "give all servers and Sentinels the same users"}
 	case errors.As(err, new(unknownMasterError)):
 		return symptom(health.Other, "does not know this master")
+	case isWrongAuthority(err):
+		return health.Symptom{Cause: health.Other, Text: "has a certificate that is not from an authority in ca of the Redis address", Advice: "take the current address"}
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return symptom(health.Stopped, "does not run")
 	case errors.As(err, new(net.Error)), errors.Is(err, net.ErrClosed):

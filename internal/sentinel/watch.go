@@ -191,11 +191,16 @@ func (w *watch) whyNoMaster() error {
 			return dialError(refusalError(fmt.Sprintf("Sentinel %s: %v", w.address.Sentinels[i], a.err)))
 		case errors.As(a.err, new(unknownMasterError)):
 			return dialError(a.err)
+		case isWrongAuthority(a.err):
+			return dialError(fmt.Errorf("Sentinel %s: %w", w.address.Sentinels[i], a.err))
 		case a.err == nil:
 			reasons = append(reasons, w.address.Sentinels[i]+": no answer in time")
 		default:
 			reasons = append(reasons, a.err.Error())
 		}
+	}
+	if w.address.TLS == "" && slices.ContainsFunc(w.answers, answer.hungUp) {
+		reasons = append(reasons, "if the Sentinels expect TLS, the address must begin with rediss+sentinel://")
 	}
 	return dialError(errors.New("no Sentinel answers: " + strings.Join(reasons, "; ")))
 }

@@ -1,3 +1,4 @@
+import { authoritiesOf } from "./authorities.js";
 import { type Duration, millis } from "./duration.js";
 import type { Connection } from "./nodes.js";
 
@@ -6,7 +7,10 @@ export interface ConnectionOptions {
   url?: string | readonly string[] | undefined;
   /** Default: KELPIE_TOKEN. */
   token?: string | undefined;
-  /** The certificate of a private CA, as PEM. It replaces the usual authorities. Default: the file KELPIE_CA. */
+  /**
+   * The certificates of private CAs, as PEM or as one word that begins with MII. They replace the usual authorities.
+   * Default: KELPIE_CA, which is such a word or the name of a PEM file.
+   */
   ca?: string | Uint8Array | undefined;
   /** A client certificate as PEM, for a gateway that demands one. It needs `key`. */
   cert?: string | Uint8Array | undefined;
@@ -30,8 +34,7 @@ export function connectionOf(options: ConnectionOptions): Connection {
   }
   const token = (options.token ?? env.KELPIE_TOKEN)?.trim();
   if (token && !/^[!-~]+$/.test(token)) throw new TypeError("token or KELPIE_TOKEN: must be one word such as klp_...");
-  const pem = options.ca ?? (env.KELPIE_CA ? readCa(env.KELPIE_CA) : undefined);
-  const ca = pemOf(pem, "ca: must be the content of a PEM file, and KELPIE_CA its name");
+  const ca = authoritiesOf(options.ca, env.KELPIE_CA);
   const cert = pemOf(options.cert, "cert: must be the content of a PEM file");
   const key = pemOf(options.key, "key: must be the content of a PEM file");
   if (!cert !== !key) throw new TypeError("cert and key: give both");
@@ -88,13 +91,4 @@ function headersOf(given: Readonly<Record<string, string>>, token: string | unde
     headers[name] = value;
   }
   return headers;
-}
-
-function readCa(file: string): Uint8Array {
-  try {
-    return process.getBuiltinModule("node:fs").readFileSync(file);
-  } catch (cause) {
-    const { code, message } = cause as NodeJS.ErrnoException;
-    throw Object.assign(new TypeError(`KELPIE_CA: ${message}`, { cause }), { code });
-  }
 }

@@ -1,6 +1,7 @@
 // Failover. A call goes to the node that answered last, and after a failure to the next one at
 // once. After a round of failures the caller pauses.
 
+import { explain } from "./authorities.js";
 import { sleep } from "./duration.js";
 import { type ApiError, errorOf, OutcomeUnknown, type Problem, QueueFull, Unavailable } from "./errors.js";
 import { type HttpResponse, NotSent, type Route, type Transport } from "./transport.js";
@@ -179,7 +180,7 @@ export class Nodes {
         notSentInDeno.test(cause.message ?? "")
       );
       // The message of a SyntaxError quotes the answer, which can have payloads.
-      tries.failures[node] = error instanceof SyntaxError ? "the answer is cut" : cause.message || String(cause.code);
+      tries.failures[node] = error instanceof SyntaxError ? "the answer is cut" : explain(cause);
       return failed;
     }
     const { status, type } = problem;

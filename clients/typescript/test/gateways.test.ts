@@ -4,10 +4,14 @@ import assert from "node:assert/strict";
 import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { channel } from "node:diagnostics_channel";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createProxy } from "node:http";
 import { createServer } from "node:https";
 import { type AddressInfo, connect, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { rootCertificates } from "node:tls";
 import { defineJob, Kelpie } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
 import { type Exchange, Inbox, serve } from "./fake-node.js";
@@ -122,6 +126,51 @@ test("a client shows its certificate, also through the tunnel of a proxy", async
   await assert.rejects(seenBy(new Kelpie({ ...options, retryFor: 0 })), { name: "Unavailable" });
   const refused = new Kelpie({ ...options, proxy: `http://${proxy}`, retryFor: 0 });
   await assert.rejects(refused.enqueue("a"), { name: "Unavailable" });
+});
+
+const inline = (...all: { cert: string }[]): string =>
+  Buffer.concat(all.map(({ cert }) => new X509Certificate(cert).raw)).toString("base64url");
+
+async function serveTls(t: TestContext, pair: { cert: string; key: string }): Promise<string> {
+  const server = createServer(pair, (_, response) => {
+    response.writeHead(200, { "content-type": "application/json" }).end("{}");
+  });
+  return `https://127.0.0.1:${await listen(t, server)}`;
+}
+
+test("ca and KELPIE_CA take certificates as one word, unless a file has that name", async (t) => {
+  const [ours, before, folder] = [selfSigned(), process.cwd(), mkdtempSync(join(tmpdir(), "kelpie-"))];
+  const options = { url: await serveTls(t, ours), ...patient };
+  process.chdir(folder);
+  t.after(() => {
+    delete process.env.KELPIE_CA;
+    process.chdir(before);
+    rmSync(folder, { recursive: true });
+  });
+  const word = inline({ cert: rootCertificates[0] as string }, ours);
+  for (const ca of [inline(ours), word, `${word}==`, ` ${word}\r`, `"${word}"\r`]) {
+    await seenBy(new Kelpie({ ...options, ca }));
+    process.env.KELPIE_CA = ca;
+    await seenBy(new Kelpie(options));
+  }
+  for (const file of ["MII-ca.pem", "MIIca"]) {
+    writeFileSync(file, ours.cert);
+    process.env.KELPIE_CA = file;
+    await seenBy(new Kelpie(options));
+  }
+  for (const ca of ["MII", word.slice(0, 200), word.slice(0, -8), word.slice(1), `${word}.`]) {
+    process.env.KELPIE_CA = ca;
+    assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: .{0,80} cut or damaged; copy it again$/);
+    assert.throws(() => new Kelpie({ ca }), /^TypeError: ca: .{0,100}$/);
+  }
+});
+
+test("a wrong authority is named", async (t) => {
+  const url = await serveTls(t, selfSigned());
+  const message = /not from an authority in KELPIE_CA .* take the current variables/;
+  for (const options of [{}, { fetch }, { ca: inline(selfSigned()) }]) {
+    await assert.rejects(new Kelpie({ url, retryFor: 0, ...options }).enqueue("a"), { name: "Unavailable", message });
+  }
 });
 
 test("a redirect is not repeated, and its error names the target", async (t) => {

@@ -67,7 +67,8 @@ class App:
         api: The addresses of nodes, as a list or between commas. The default is KELPIE_API, or
             else http://127.0.0.1:9746.
         token: The default is KELPIE_TOKEN.
-        ca_file: The certificate of a private CA, as PEM. The default is KELPIE_CA.
+        ca_file: The certificates of private CAs: a PEM file, or the certificates themselves as
+            one word that begins with MII. The default is KELPIE_CA.
         request_timeout: How long a node may take to answer before the next one is tried.
         retry_for: How long a call is repeated.
         proxy: The URL of an HTTP proxy. True obeys HTTP_PROXY, HTTPS_PROXY and NO_PROXY.

@@ -18,6 +18,7 @@ from functools import cached_property
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
+from ._authorities import explain, trusting
 from ._digits import parse_records
 from ._errors import APIError, DecodeError, TooLarge, refusal
 from ._http import Connection, encode_request
@@ -204,7 +205,7 @@ class Node:
         except OSError as error:
             self.close()  # the other connections are probably broken too
             applied = sent and not _REFUSED_CERTIFICATE.search(str(error))
-            raise NodeFailure(f"{self.address}: {error}", applied=applied) from None
+            raise NodeFailure(f"{self.address}: {explain(error)}", applied=applied) from None
         finally:
             if interrupt:
                 interrupt.watch(None)
@@ -240,11 +241,7 @@ class Node:
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
-    ca_file = settings.ca_file or os.environ.get("KELPIE_CA") or None
-    try:
-        context = ssl.create_default_context(cafile=ca_file)
-    except OSError as error:
-        raise ValueError(f"ca_file {ca_file}: {error}") from None
+    context = trusting(settings.ca_file or os.environ.get("KELPIE_CA") or None)
     if settings.cert_file:
         try:  # without a password, OpenSSL would ask for one at the terminal
             context.load_cert_chain(settings.cert_file, settings.key_file, password="")

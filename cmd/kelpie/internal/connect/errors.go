@@ -3,6 +3,7 @@ package connect
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -185,6 +186,9 @@ func unreachable(address string, err error) error {
 		return cli.Errorf(cli.ExitUnreachable, "raise maxclients in Redis, or end clients that are not needed", "Redis at %s has no free connection (maxclients)", address)
 	case errors.Is(err, queue.ErrBusy):
 		return cli.Errorf(cli.ExitUnreachable, "try again in a moment", "Redis at %s is busy or still loading: %s", address, message)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return cli.Errorf(cli.ExitUnreachable, "take the current address; without ca, only the authorities of the system count",
+			"Redis at %s has a certificate that is not from an authority in ca of the address", address)
 	case errors.Is(err, queue.ErrNoTLS):
 		return cli.Errorf(cli.ExitUnreachable, "rediss:// is for a Redis with TLS; without TLS the address begins with redis://", "Redis at %s does not answer in TLS", address)
 	case errors.Is(err, queue.ErrWantsTLS):

@@ -1,0 +1,52 @@
+package sentinel
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"syscall"
+)
+
+func (h *Handle) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
+	return (&tls.Dialer{Config: h.server.TLSConfig}).DialContext(ctx, "tcp", addr)
+}
+
+// dialEither connects in plain if the port answers a plain PING, and otherwise with TLS. The PING
+// comes first, since a TLS port refuses it at once, while a plain port may leave a handshake
+// unanswered. Anyone on the network can force plain, so this is only for the time of the change.
+func (h *Handle) dialEither(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	isPlain := answersPing(conn)
+	if !stop() {
+		return nil, dialError(ctx.Err())
+	}
+	if isPlain {
+		return conn, nil
+	}
+	_ = conn.Close()
+	return h.dialTLS(ctx, addr)
+}
+
+// answersPing sends no login, so an error such as NOAUTH counts as an answer.
+func answersPing(conn net.Conn) bool {
+	if _, err := io.WriteString(conn, "*1\r\n$4\r\nPING\r\n"); err != nil {
+		return false
+	}
+	line, err := bufio.NewReader(conn).ReadSlice('\n')
+	return err == nil && (line[0] == '+' || line[0] == '-')
+}
+
+func isWrongAuthority(err error) bool { return errors.As(err, new(x509.UnknownAuthorityError)) }
+
+// hungUp reports that a Sentinel closed the connection, as a TLS port does to a plain client.
+func (a answer) hungUp() bool {
+	return errors.Is(a.err, io.EOF) || errors.Is(a.err, syscall.ECONNRESET)
+}
