@@ -4,12 +4,17 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -39,4 +44,38 @@ func TestTheGaugesOfACertificateFollowItsRenewal(t *testing.T) {
 	await(time.Hour)
 	issue(48 * time.Hour)
 	await(48 * time.Hour)
+}
+
+func TestANodeDescribesTheTokensThatNeedAnOperator(t *testing.T) {
+	t.Parallel()
+	dir, expires := t.TempDir(), time.Now().UTC().Add(time.Hour).Truncate(time.Second)
+	secret, line := access.NewToken(access.Caller{Name: "shop", Roles: access.Roles, Queues: []string{"*"}, Expires: expires})
+	h := newTestCluster(t)
+	c := h.config("a")
+	c.HTTP, c.HTTPTokens, c.HTTPPlain = "127.0.0.1:0", filepath.Join(dir, "tokens"), true
+	testkit.Check(t, os.WriteFile(c.HTTPTokens, []byte(line), 0o600))
+	n := testkit.Must(New(c))
+	guard := testkit.Must(n.apiSource(nil)).Guard
+	testkit.Bubble(t, func(t *testing.T) {
+		time.Sleep(time.Until(expires.Add(-time.Hour)))
+		defer n.reportTokens(guard)()
+		described := func() string {
+			time.Sleep(2 * tokenReportInterval)
+			r := httptest.NewRequest(http.MethodGet, "/v1/queues", nil) // from another machine
+			r.Header.Set("Authorization", "Bearer "+secret)
+			if !guard.AdmitsPlain(r) {
+				t.Error("HTTPPlain has no effect")
+			}
+			return string(testkit.Must(json.Marshal(n.describe())))
+		}
+		described()
+		want := `"plain_tokens":["shop"],"expiring_tokens":{"shop":"` + expires.Format(time.RFC3339) + `"}`
+		if first, second := described(), described(); !strings.Contains(first, want) || second != first {
+			t.Errorf("%s\nthen %s\nwant both with %s", first, second, want)
+		}
+		testkit.Check(t, os.WriteFile(c.HTTPTokens, nil, 0o600))
+		if text := described(); strings.Contains(text, "_tokens") {
+			t.Errorf("after the revocation: %s", text)
+		}
+	})
 }

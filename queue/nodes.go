@@ -82,6 +82,14 @@ type NodeInfo struct {
 	// Outboxes are those that the node relays.
 	Outboxes []OutboxInfo `json:"outboxes,omitempty"`
 
+	// PlainTokens has the sorted names of up to 20 valid tokens that have reached the node without TLS
+	// from another address in the last 5 minutes. Only a node with a certificate lists them.
+	PlainTokens []string `json:"plain_tokens,omitempty"`
+
+	// ExpiringTokens has, for up to 20 names, the earliest expiry of the tokens that expire within 14 days,
+	// or that have expired and were still sent in the last 5 minutes.
+	ExpiringTokens map[string]time.Time `json:"expiring_tokens,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

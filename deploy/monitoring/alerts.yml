@@ -434,7 +434,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node at {{ $labels.instance }} keeps getting tokens that it does not know.
-          description: A program uses a revoked token, or the token files of the nodes differ. Compare the files. "kelpie config check" on the host names wrong lines.
+          description: A program uses a revoked or expired token, or the token files of the nodes differ. Compare the files. "kelpie config check" on the host names wrong lines.
 
       - alert: KelpieCertificateExpires
         expr: kelpie_http_certificate_left_seconds < clamp_max(kelpie_http_certificate_lifetime_seconds / 5, 14 * 86400)

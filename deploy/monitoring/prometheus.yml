@@ -16,7 +16,7 @@ scrape_configs:
     # address that Prometheus can reach and others cannot.
     # static_configs:
     #   - targets: [10.0.0.11:9746, 10.0.0.12:9746, 10.0.0.13:9746]
-    # For nodes with http_cert. /metrics needs no token.
+    # /metrics needs no token, and nodes with http_cert serve it in plain HTTP too. To use TLS:
     # scheme: https
     # tls_config:
     #   server_name: kelpie.example.com # a name in the certificate

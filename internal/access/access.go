@@ -43,23 +43,27 @@ var openCaller = &Caller{Name: OpenName, Roles: Roles, Queues: []string{"*"}}
 type Options struct {
 	TokenFile string       // "": there are no tokens
 	Open      bool         // direct requests on loopback need no token
+	Plain     bool         // other machines need no TLS, see AdmitsPlain
 	Warn      func(string) // receives the faults of a changed file, once each; may be nil
 }
 
 // Guard identifies the callers of the API. It is safe for concurrent use.
 type Guard struct {
-	open bool
-	user func(*http.Request) Caller // see ForApplication
+	open  bool
+	plain bool
+	user  func(*http.Request) Caller // see ForApplication
 
 	mu     sync.Mutex
 	file   watchedFile
 	tokens []Token
 	warner warner
+
+	sentPlain, sentExpired lastUses // for Report
 }
 
 // New reads the token file. A missing file and a wrong line are errors; an empty file is not.
 func New(o Options) (*Guard, error) {
-	g := &Guard{open: o.Open, file: watchedFile{path: o.TokenFile}, warner: warner{warn: o.Warn}}
+	g := &Guard{open: o.Open, plain: o.Plain, file: watchedFile{path: o.TokenFile}, warner: warner{warn: o.Warn}}
 	if o.TokenFile == "" {
 		return g, nil
 	}
@@ -126,32 +130,45 @@ func (g *Guard) Identify(r *http.Request) (*Caller, error) {
 		c.Queues, c.IsUser = []string{"*"}, true
 		return &c, nil
 	}
-	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if secret = strings.TrimSpace(secret); !strings.EqualFold(scheme, "Bearer") {
-		secret = ""
-	}
+	secret := bearerOf(r)
 	if g.open && isDirectLoopback(r) && (secret == "" || len(g.current()) == 0) {
 		return openCaller, nil
 	}
 	return g.ByToken(secret)
 }
 
+// bearerOf returns the token in the header of a request, or "".
+func bearerOf(r *http.Request) string {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return strings.TrimSpace(secret)
+}
+
 // ByToken returns the caller that has this token.
 func (g *Guard) ByToken(secret string) (*Caller, error) {
+	t, err := g.find(secret)
+	return t.Caller, err
+}
+
+// find returns a valid token. It records an expired one for Report.
+func (g *Guard) find(secret string) (Token, error) {
 	if secret == "" {
-		return nil, ErrNoToken
+		return Token{}, ErrNoToken
 	}
 	hash := []byte(HashOf(secret))
 	for _, t := range g.current() {
 		if subtle.ConstantTimeCompare([]byte(t.Hash), hash) != 1 {
 			continue
 		}
-		if t.HasExpired(time.Now()) {
-			return nil, &ExpiredError{t.Name, t.Expires}
+		if now := time.Now(); t.HasExpired(now) {
+			g.sentExpired.add(t.Hash, now)
+			return Token{}, &ExpiredError{t.Name, t.Expires}
 		}
-		return t.Caller, nil
+		return t, nil
 	}
-	return nil, ErrUnknownToken
+	return Token{}, ErrUnknownToken
 }
 
 // proxyHeaders show that a proxy passed a request on.

@@ -204,7 +204,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE or machine:NAME:CAUSE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE, token:NAME, plain:NAME or machine:NAME:CAUSE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -260,7 +260,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	}
 	out := *s
 	visible := func(p Problem) bool { // the error of a relay can name any queue
-		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && (p.Queue == "" || v.MayUse(p.Queue))
+		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && !p.Rule.isOfToken() && (p.Queue == "" || v.MayUse(p.Queue))
 	}
 	out.Flows = s.Flows.visibleTo(v)
 	out.Problems, out.Silenced = out.Flows.redescribe(filter(s.Problems, visible)), out.Flows.redescribe(filter(s.Silenced, visible))
@@ -276,6 +276,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)
 		n.Outboxes, n.BreakerModes = nil, nil
+		n.PlainTokens, n.ExpiringTokens = nil, nil
 		n.Breakers = filter(n.Breakers, func(b queue.BreakerInfo) bool { return v.MayUse(b.Queue) })
 		n.NeverCompleted = filter(n.NeverCompleted, func(k queue.NeverCompletedInfo) bool { return v.MayUse(k.Queue) })
 		n.LongJobs = filter(n.LongJobs, func(l queue.LongJobsInfo) bool { return v.MayUse(l.Queue) })

@@ -45,7 +45,7 @@ func eventRoutes() []route {
 		doc: "The events counts and nodes come at the start, and within a second of a change (later if over 30 queues change at once). " +
 			"ended comes for each job that ends, " +
 			"and trouble when Redis fails. Events can be lost; use ?wait= if you must know. " +
-			"A reconnect replays nothing. A stream that falls 20,000 ends behind loses them and gets trouble. A stream ends when its token is removed.",
+			"A reconnect replays nothing. A stream that falls 20,000 ends behind loses them and gets trouble. A stream ends when its token is removed or expires.",
 		params: []param{queuesParam, {
 			in: "query", name: "what", doc: "Some of counts, nodes, ended, between commas. Default: counts,nodes.", check: oneOf("counts", "nodes", "ended"), list: true,
 		}},
@@ -105,8 +105,8 @@ func (s *eventStream) run(m *overview.Monitor) {
 			ok = s.sendEnds()
 		case <-alive:
 			ok = s.stream(mediaEvents, []byte(": alive\n\n"))
-		case <-recheck: // the token may have been revoked
-			ok = s.identify() == nil && s.checkRole() == nil
+		case <-recheck:
+			ok = s.checkToken() == nil
 		case <-ctx.Done():
 			return
 		}

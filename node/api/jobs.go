@@ -176,7 +176,7 @@ func endReason(r queue.Record) string {
 }
 
 // await runs wait until it returns, the time is over, or the server stops. In the last two cases
-// it calls read for the present state.
+// it calls read for the present state. It fails if the token is revoked or expires meanwhile.
 func (c *call) await(limit time.Duration, wait func(context.Context) error, read func() error) error {
 	defer c.waiters.Add(-1)
 	if c.waiters.Add(1) > maxWaiters {
@@ -184,10 +184,15 @@ func (c *call) await(limit time.Duration, wait func(context.Context) error, read
 	}
 	ctx, end := c.untilStop()
 	defer end()
+	ctx, endChecks := c.whileAllowed(ctx)
+	defer endChecks()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(limit, cancel).Stop()
 	if err := wait(ctx); err == nil || ctx.Err() == nil {
+		return err
+	}
+	if err := refusalOf(ctx); err != nil {
 		return err
 	}
 	return read()

@@ -199,8 +199,12 @@ func lease(c *call) error {
 	if err != nil {
 		return err
 	}
-	claims, err := c.source.Workers.Lease(c.ctx, r)
-	switch {
+	ctx, end := c.whileAllowed(c.ctx)
+	defer end()
+	claims, err := c.source.Workers.Lease(ctx, r)
+	switch refusal := refusalOf(ctx); {
+	case refusal != nil && len(claims) == 0:
+		return refusal
 	case errors.Is(err, pull.ErrInterrupted):
 		c.w.Header().Set("Connection", "close") // a load balancer then picks another node
 	case errors.Is(err, pull.ErrDraining):

@@ -62,6 +62,7 @@ func (t problemType) errorf(format string, args ...any) *problem {
 var (
 	unauthorized   = problemType{401, "unauthorized", "No valid token", `Send "Authorization: Bearer klp_...". "kelpie token new" makes a token; its line must be in the token file of every node.`}
 	forbidden      = problemType{403, "forbidden", "Not allowed", "The token lacks a role or a queue. No role contains another one. Change its line in the token file; nodes need no restart."}
+	plainHTTP      = problemType{403, "plain-http", "The request needs TLS", `Use https:// in the address. On three machines, set KELPIE_API and KELPIE_CA as "kelpie machines apply" prints them.`}
 	apiOff         = problemType{404, "api-off", "The API is off", `Make a token with "kelpie token new" and put its line into the file of --http-tokens. Or use --http-open, for this machine only.`}
 	noNode         = problemType{404, "no-node", "This call needs a node", "Send the calls of pull workers to the HTTP address of a node."}
 	notFound       = problemType{404, "not-found", "Not found", `Check the name. A completed job is kept only if it has "await": true or a retention. A queue exists from its first job on.`}
@@ -87,7 +88,7 @@ var (
 
 	problemTypes = []problemType{
 		unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
-		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed, signalExists,
+		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed, signalExists, plainHTTP,
 	}
 )
 

@@ -197,9 +197,13 @@ func (c *call) run() (err error) {
 func (c *call) identify() (err error) {
 	c.caller, err = c.source.Guard.Identify(c.r)
 	c.metrics.countToken(c.caller, err)
-	if errors.Is(err, access.ErrNoRole) {
+	_, expired := errors.AsType[*access.ExpiredError](err)
+	switch {
+	case errors.Is(err, access.ErrNoRole):
 		return forbidden.errorf("%v", err)
-	} else if err != nil {
+	case expired:
+		return unauthorized.errorf(`%v; "kelpie token new" makes a new one`, err)
+	case err != nil:
 		return unauthorized.errorf(`%v; send the header "Authorization: Bearer klp_..." with a token from "kelpie token new"`, err)
 	}
 	return nil
@@ -283,7 +287,7 @@ func NewMetrics() *Metrics {
 			Name: "kelpie_http_requests_total", Help: "Requests to the HTTP API that were answered. Status 499 means that the client left first.",
 		}, []string{"route", "status"}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "kelpie_http_refused_tokens_total", Help: "Requests with a token that is not in the token file.",
+			Name: "kelpie_http_refused_tokens_total", Help: "Requests with a token that has expired or is not in the token file.",
 		}),
 		lastUsed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "kelpie_http_token_last_used_timestamp_seconds", Help: "When this node last accepted the token.",

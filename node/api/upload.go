@@ -51,14 +51,6 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, unreadable(err)
 }
 
-// checkToken checks the caller again: its token may have been changed or revoked during the upload.
-func (u *upload) checkToken() error {
-	if err := u.identify(); err != nil {
-		return err
-	}
-	return u.checkRole()
-}
-
 // answerEarly lets the answer begin before the body has ended. It reports false if a middleware
 // prevents that: the server would then drop the rest of the body.
 func (u *upload) answerEarly() bool {

@@ -77,7 +77,7 @@ func serveEvents(r *request) error {
 		if _, err := io.WriteString(r.w, "data: refresh\n\n"); err != nil || http.NewResponseController(r.w).Flush() != nil {
 			break
 		}
-		if caller, err := r.identify(); err != nil || !caller.Has(access.Read) { // the token was revoked
+		if caller, err := r.identify(); err != nil || !caller.Has(access.Read) { // the token was revoked, or has expired
 			break
 		}
 	}

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"errors"
 	"net"
 	"net/http"
 	"regexp"
@@ -52,18 +53,36 @@ func (r *request) setCookie(name, value string, lasts time.Duration) {
 	})
 }
 
-// identify accepts the cookie, and all that the API accepts.
+// identify is findCaller with metrics.
 func (r *request) identify() (*access.Caller, error) {
+	caller, err := r.findCaller()
+	r.source.Checked(caller, err)
+	return caller, err
+}
+
+// findCaller accepts the cookie, and all that the API accepts.
+func (r *request) findCaller() (*access.Caller, error) {
 	guard := r.source.Guard
 	caller, err := guard.Identify(r.Request)
 	if c, missing := r.Cookie(r.tokenCookie()); missing == nil && guard.HasTokens() {
 		caller, err = guard.ByToken(c.Value)
 	}
-	r.source.Checked(caller, err)
 	return caller, err
 }
 
-func (r *request) askForLogin() error {
+func hasExpired(err error) bool {
+	_, ok := errors.AsType[*access.ExpiredError](err)
+	return ok
+}
+
+func (r *request) forgetToken() {
+	if c, err := r.Cookie(r.tokenCookie()); err == nil {
+		r.setCookie(c.Name, "", deleteCookie)
+	}
+}
+
+// askForLogin answers a request that identify has refused.
+func (r *request) askForLogin(refusal error) error {
 	if r.source.Guard.IsMounted() {
 		return fail(http.StatusForbidden, "The application gives you no role here. Log in to it, or ask for the role read.")
 	}
@@ -74,8 +93,8 @@ func (r *request) askForLogin() error {
 	if r.Method == http.MethodPost {
 		next = r.back()
 	}
-	if c, err := r.Cookie(r.tokenCookie()); err == nil { // its token was revoked
-		r.setCookie(c.Name, "", deleteCookie)
+	if !hasExpired(refusal) { // else the login page needs the cookie, to say so
+		r.forgetToken()
 	}
 	return r.redirect(link("/login", "next", next))
 }
@@ -97,7 +116,16 @@ func (r *request) showLogin(status int, problem string) error {
 	return r.renderStatus(status, "login", "Log in", v)
 }
 
-func loginPage(r *request) error { return r.showLogin(http.StatusOK, "") }
+func loginPage(r *request) error {
+	_, err := r.findCaller()
+	if !hasExpired(err) {
+		return r.showLogin(http.StatusOK, "")
+	}
+	if strings.Contains(r.Header.Get("Accept"), "text/html") { // a person sees this answer, and not only the script
+		r.forgetToken()
+	}
+	return r.showLogin(http.StatusUnauthorized, sentence(err.Error()))
+}
 
 func login(r *request) error {
 	if r.tokenCookie() == "" {

@@ -52,7 +52,7 @@ func (r *request) run(rt route) (err error) {
 		return rt.serve(r)
 	}
 	if r.caller, err = r.identify(); err != nil {
-		return r.askForLogin()
+		return r.askForLogin(err)
 	}
 	if err := cmp.Or(r.need(access.Read), r.need(rt.role)); err != nil {
 		return err

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"io/fs"
 	"os"
@@ -15,22 +16,44 @@ import (
 	"github.com/kelpiehq/kelpie/internal/access"
 )
 
+// Files of "kelpie machines". Each of the certificates has its key in the same file.
+const (
+	machinesFolder   = "/etc/kelpie-redis"
+	nodeCertificate  = "/etc/kelpie/node.pem"
+	redisCertificate = machinesFolder + "/redis.pem"
+)
+
+const adviceRotate = `run "kelpie machines rotate"`
+
+// plainAdvice says how to begin the change to TLS, and how to finish it.
+func (d *doctor) plainAdvice() (begin, finish string) {
+	if _, err := os.Stat(d.root + machinesFolder); err == nil {
+		return `run "kelpie machines apply --tls"`, `when all applications use https, run "kelpie machines apply --tls --finish"`
+	}
+	return "put a proxy with TLS in front, or set http_cert and http_key, with http_plain until all applications use https",
+		"when all applications use https, turn http_plain off and restart the node"
+}
+
 // checkAPI says who may use the HTTP API.
 func (d *doctor) checkAPI(context.Context) (all []finding) {
 	c := d.Config
 	if c.HTTP == "" {
 		return nil
 	}
+	beginTLS, finishTLS := d.plainAdvice()
 	guard, err := access.New(access.Options{TokenFile: c.HTTPTokens})
 	switch {
 	case err != nil:
 		return []finding{bad(cli.ExitConfig, `"kelpie token new" writes the lines of this file`, "%v", err)}
 	case guard.On() && c.HTTPCert == "" && !access.IsLoopback(c.HTTP):
-		all = append(all, warn("put a proxy with TLS in front, or set http_cert and http_key; those end plain HTTP at once, so applications need https:// in KELPIE_API at the same time", "tokens reach %s over plain HTTP, so the network can read them", c.HTTP))
+		all = append(all, warn(beginTLS, "tokens reach %s over plain HTTP, so the network can read them", c.HTTP))
 	case guard.On():
 		all = append(all, fine("on for the tokens in %s", c.HTTPTokens))
 	case !c.HTTPOpen:
 		all = append(all, fine("off: there is no token (--http-tokens)"))
+	}
+	if c.HTTPPlain && c.HTTPCert != "" {
+		all = append(all, warn(finishTLS, "http_plain is on, so %s still accepts tokens over plain HTTP", c.HTTP))
 	}
 	if c.HTTPOpen {
 		all = append(all, warn("on a server, use tokens instead of http_open", "every user and program of this machine has all roles without a token"))
@@ -49,20 +72,50 @@ func (d *doctor) checkCertificate(context.Context) []finding {
 		return []finding{bad(cli.ExitConfig, "http_cert and http_key name a certificate and its key, both as PEM", "%v", err)}
 	}
 	pair, _ := config.GetCertificate(nil) // never fails
-	return slices.Concat([]finding{judgeDates(c.HTTPCert, pair.Leaf, time.Now())},
-		judgeMode(c.HTTPKey, 0o004, "read the key"), d.checkReadable(c.HTTPCert), d.checkReadable(c.HTTPKey))
+	renew := "renew it; the node reads the new files without a restart"
+	if c.HTTPCert == d.root+nodeCertificate {
+		renew = adviceRotate
+	}
+	all := slices.Concat([]finding{judgeDates(c.HTTPCert, renew, pair.Leaf, time.Now())},
+		judgeMode(c.HTTPKey, 0o004, "read the key"), d.checkReadable(c.HTTPCert))
+	if c.HTTPKey != c.HTTPCert {
+		all = append(all, d.checkReadable(c.HTTPKey)...)
+	}
+	return all
 }
 
-// judgeDates warns in the last 14 days of a certificate, or in the last fifth of a short life.
-func judgeDates(path string, c *x509.Certificate, now time.Time) finding {
-	const renew = "renew it; the node reads the new files without a restart"
+// checkRedisCertificate applies on three machines with TLS, if this user may read the file.
+func (d *doctor) checkRedisCertificate(context.Context) []finding {
+	path := d.root + redisCertificate
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil
+	}
+	pair, err := tls.X509KeyPair(text, text)
+	if err != nil {
+		return []finding{bad(cli.ExitConfig, adviceRotate, "%s must have a certificate and its key: %v", path, err)}
+	}
+	return []finding{judgeDates(path, adviceRotate, pair.Leaf, time.Now())}
+}
+
+// warningTime is how long before its end a certificate with this life gets a warning.
+func warningTime(life time.Duration) time.Duration {
+	const day, year = 24 * time.Hour, 8766 * time.Hour
+	if life > 5*year { // nobody renews it by routine
+		return year
+	}
+	return min(14*day, life/5)
+}
+
+// judgeDates gives the advice renew for a certificate that expires soon, or has expired.
+func judgeDates(path, renew string, c *x509.Certificate, now time.Time) finding {
 	end := c.NotAfter.UTC().Format(time.RFC3339)
 	switch left := c.NotAfter.Sub(now); {
 	case now.Before(c.NotBefore):
 		return bad(cli.ExitConfig, "check the clock of this machine", "%s is not valid before %s", path, c.NotBefore.UTC().Format(time.RFC3339))
 	case left < 0:
 		return bad(cli.ExitConfig, renew, "%s expired at %s", path, end)
-	case left < min(14*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/5):
+	case left < warningTime(c.NotAfter.Sub(c.NotBefore)):
 		return warn(renew, "%s expires at %s", path, end)
 	}
 	return fine("%s is valid until %s", path, end)

@@ -64,6 +64,7 @@ func errorFinding(err error) finding {
 type doctor struct {
 	nodecmd.Flags
 	unit string // of systemd
+	root string // before the paths of "kelpie machines"; only tests set it
 
 	client   *queue.Client // nil: Redis is not reachable
 	server   queue.Server
@@ -95,6 +96,7 @@ func (d *doctor) checks() []doctorCheck {
 		{"http", d.checkHTTP},
 		{"api", d.checkAPI},
 		{"certificate", d.checkCertificate},
+		{"certificate", d.checkRedisCertificate},
 		{"time", checkNTP},
 		{"webhooks", func(context.Context) []finding { return judgeProxies(d.environ()) }},
 	}

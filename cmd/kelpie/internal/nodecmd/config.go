@@ -258,8 +258,8 @@ var configSections = []configSection{
 	}},
 	{"Health, metrics and the HTTP API", []sample{
 		{"http", "127.0.0.1:9746"}, {"http-tokens", "/etc/kelpie/tokens"}, {"http-open", ""},
-		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-origins", `["https://app.example.com"]`},
-		{"http-base-path", "/admin/jobs"},
+		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-plain", ""},
+		{"http-origins", `["https://app.example.com"]`}, {"http-base-path", "/admin/jobs"},
 	}},
 	{"Outbox", []sample{{"outbox", "[cred:kelpie.outbox]"}, {"outbox-table", ""}, {"outbox-poll", ""}, {"outbox-replicas", "1"}}},
 	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}}},

@@ -296,7 +296,7 @@ func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 var otherFlags = map[string]string{
 	"Advertise": "gossip-advertise", "DrainTimeout": "drain-timeout", "GossipKeyFile": "gossip-key-file", "GossipKeys": "gossip-key",
 	"HTTPCert": "http-cert", "HTTPKey": "http-key", "HTTPOpen": "http-open", "HTTPOrigins": "http-origins", "HTTPTokens": "http-tokens",
-	"HTTPBasePath": "http-base-path", "KindMax": "kind-max", "Preset": "gossip-preset",
+	"HTTPBasePath": "http-base-path", "HTTPPlain": "http-plain", "KindMax": "kind-max", "Preset": "gossip-preset",
 }
 
 func flagOf(field string) string { return cmp.Or(otherFlags[field], strings.ToLower(field)) }

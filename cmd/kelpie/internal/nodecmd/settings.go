@@ -80,8 +80,9 @@ func (f *Flags) AddHTTPFlags(cmd *cobra.Command) {
 	fs.StringVar(&c.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics, and for the API if --http-tokens or --http-open turns it on (default off)")
 	fs.StringVar(&c.HTTPTokens, "http-tokens", "", "`FILE` with the lines of \"kelpie token new\"; the node rereads it when it changes")
 	fs.BoolVar(&c.HTTPOpen, "http-open", false, "give requests on loopback all roles without a token; not for a node behind a proxy")
-	fs.StringVar(&c.HTTPCert, "http-cert", "", "`FILE` with a certificate chain as PEM, which turns on TLS for all routes; the node rereads it when it changes")
+	fs.StringVar(&c.HTTPCert, "http-cert", "", "`FILE` with a certificate chain as PEM, which turns on TLS; other machines then get only health and metrics in plain HTTP. The node rereads it when it changes")
 	fs.StringVar(&c.HTTPKey, "http-key", "", "`FILE` with the key of --http-cert as PEM; the node rereads it when it changes")
+	fs.BoolVar(&c.HTTPPlain, "http-plain", false, "with --http-cert, still serve the API and the dashboard to other machines in plain HTTP, until all applications use https")
 	AddOriginsFlag(cmd, c)
 	fs.StringVar(&c.HTTPBasePath, "http-base-path", "", "`PATH` of the API and the dashboard behind a proxy, such as /admin/jobs; health and metrics stay at the root")
 }
