@@ -31,7 +31,8 @@ say "a Docker engine, and the image of a host"
 current=$(package 9.0.1 .)
 previous='' client=''
 case " $* " in
-*" -three failovers "* | *" -three production "*)
+*" -three failovers "* | *" -three production "* | *" -three secure "*)
+	case " $* " in *" secure "*) previous=$(released) ;; esac
 	quietly client sh .ci/clients.sh build typescript
 	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
 *" -three keeper "* | *" -three commands "* | *" -three interrupts "*) previous=$(released) ;;

@@ -14,7 +14,7 @@ cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
-deploy     three-commands three-interrupts
+deploy     three-commands three-interrupts three-secure three-cuts
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -224,3 +224,10 @@ part_three-large() { make_as_root test-deploy ARGS="-three large"; }
 part_three-commands() { make_as_root test-deploy ARGS="-three commands"; }
 # apply, restart and restore are killed at each of their steps, and repeated
 part_three-interrupts() { make_as_root test-deploy ARGS="-three interrupts"; }
+# under load, three plain machines of the last release get TLS, new secrets and new addresses
+part_three-secure() {
+	need tcpdump:tcpdump
+	make_as_root test-deploy ARGS="-three secure"
+}
+# those commands are killed at each step, and the power fails
+part_three-cuts() { make_as_root test-deploy ARGS="-three cuts"; }

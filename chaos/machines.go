@@ -28,8 +28,12 @@ func machineStore(ctx context.Context, r *run) (runRedis, error) {
 	if err != nil {
 		return runRedis{}, err
 	}
+	topology := "three machines with confirmed replies"
+	if three.HasTLS() {
+		topology += " and TLS"
+	}
 	return runRedis{
-		url: three.URL, topology: "three machines with confirmed replies", fsync: "always", dirs: []string{three.Dir},
+		url: three.URL, topology: topology, fsync: "always", dirs: []string{three.Dir},
 		machines: three, closers: []func() error{three.Close},
 	}, nil
 }

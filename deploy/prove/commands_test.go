@@ -21,7 +21,7 @@ func (t *three) commands(ctx context.Context) {
 	t.operate(ctx, "mkdir operator; mv bin/kelpie dist/*.deb operator; rm -r deploy dist")
 	t.folder = "operator"
 	t.wrongInput(ctx)
-	t.follow(ctx, "Install on three machines", 1)
+	t.follow(ctx, "Install on three machines", 1, "apply", "apply --plain")
 	t.startLoad(ctx)
 	t.whole(ctx)
 	t.drill(ctx)
@@ -30,11 +30,14 @@ func (t *three) commands(ctx context.Context) {
 	t.changeRelease(ctx, t.previous, "9.0.0")
 	t.holds("the status works with the last release", strings.HasSuffix(t.operate(ctx, "kelpie machines"), "Any one machine may fail now."), "")
 	t.changeRelease(ctx, t.current, "9.0.1")
+	t.follow(ctx, "Move to TLS", 0)
+	t.reconnect(ctx)
+	t.follow(ctx, "Move to TLS", 1)
 	master := t.whole(ctx)[0]
 	said := t.follow(ctx, "Restart or reboot", 0, "--reboot", "--reboot 2>&1")
 	reboots := regexp.MustCompile(`(?m)^(\S+) +reboot$`).FindAllStringSubmatch(said, -1)
 	t.holds("three reboots, and the master is last", len(reboots) == 3 && reboots[2][1] == master.name, fmt.Sprint(len(reboots)))
-	t.none("jobs that the upgrades and reboots made run twice", t.calls.repeated(began))
+	t.none("jobs that the upgrades, TLS and the reboots made run twice", t.calls.repeated(began))
 	t.info("longest pause of work meanwhile", round(t.calls.longestPause(began)))
 
 	t.dailyBackups(ctx)
@@ -208,6 +211,7 @@ func (t *three) report(ctx context.Context) {
 	t.follow(ctx, "Ask for support", 0)
 	text := t.operate(ctx, "tar -xzOf report.tar.gz")
 	t.none(fmt.Sprintf("of %d secrets, in the report", len(secrets)+1), len(slices.DeleteFunc(append(secrets, secret), func(s string) bool { return !strings.Contains(text, s) })))
+	t.none("keys in the report", strings.Count(text, "PRIVATE KEY"))
 	t.none("payloads in the report", strings.Count(text, mark))
 	for line := range strings.Lines(text) {
 		if strings.Contains(line, mark) || strings.Contains(line, secret) {

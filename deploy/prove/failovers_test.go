@@ -110,8 +110,8 @@ func (p *producers) take() (all map[string]outcome) {
 // start starts the producers and workers, with the variables that the installer has printed.
 // They end with ctx.
 func (p *producers) start(ctx context.Context, t *three, said string) {
-	variables := strings.Split(strings.ReplaceAll(said[strings.Index(said, "KELPIE_API="):], `"`, ""), "\n")
-	t.operate(ctx, "mkdir -p node_modules/@kelpiehq/client; tar -xzf '"+t.typeScript+"' --strip-components 1 -C node_modules/@kelpiehq/client")
+	variables := variablesIn(said)
+	t.unpackTypeScript(ctx)
 	check(os.WriteFile(filepath.Join(t.dir, "ticks.py"), []byte(pythonWorker), 0o600))
 	check(os.WriteFile(filepath.Join(t.dir, "ticks.mjs"), []byte(typeScriptWorker), 0o600))
 	for language, cmd := range map[string]*exec.Cmd{
@@ -133,9 +133,13 @@ func (p *producers) start(ctx context.Context, t *three, said string) {
 			_ = cmd.Wait() // it was killed
 		}()
 	}
-	rdb := must(queue.Connect(strings.TrimPrefix(variables[2], "KELPIE_REDIS=")))
+	rdb := must(queue.Connect(variable(variables, "KELPIE_REDIS")))
 	context.AfterFunc(ctx, func() { _ = rdb.Close() })
 	go p.runGo(ctx, must(queue.New(rdb, queue.Options{})))
+}
+
+func (t *three) unpackTypeScript(ctx context.Context) {
+	t.operate(ctx, "mkdir -p node_modules/@kelpiehq/client; tar -xzf '"+t.typeScript+"' --strip-components 1 -C node_modules/@kelpiehq/client")
 }
 
 func (p *producers) runGo(ctx context.Context, client *queue.Client) {

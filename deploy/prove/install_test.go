@@ -60,6 +60,7 @@ func (t *three) beforeInstall(ctx context.Context) {
 // afterInstall checks the result and the output of the installer.
 func (t *three) afterInstall(ctx context.Context, said string) {
 	t.holds("it ends with the doctor and the variables", strings.Contains(said, "2 of 2 replicas, 3 of 3 Sentinels") && strings.Contains(said, "\nKELPIE_TOKEN=klp_"), "")
+	t.holds("it is plain, and says so", strings.Contains(said, "The traffic is not encrypted") && strings.Contains(said, "\nKELPIE_API=http://"), "")
 	for _, h := range t.nodes {
 		got := h.sh(ctx, `ss -Hltun | awk '$5 !~ /:22$|^127.0.0.11:/ { print $5 }' | sort -u | xargs`) // without SSH and Docker's DNS
 		t.holds("it listens only on its address", got == fmt.Sprintf("%s:26379 %[1]s:6379 %[1]s:7946 %[1]s:9746", h.ip), got)
@@ -67,7 +68,7 @@ func (t *three) afterInstall(ctx context.Context, said string) {
 			ps -e -o args | grep -F -f /etc/kelpie-redis/admin.password || :`)
 		t.holds("jobs cannot read the password of admin", got == "", got)
 	}
-	t.refuses(ctx, "a new address", "deploy/install vm1 vm2 db", "give a new machine the address of the old one")
+	t.refuses(ctx, "a new address", "deploy/install vm1 vm2 db", "apply --replace OLD=db")
 	t.refuses(ctx, "a restore over data", "kelpie machines backup some.rdb; "+installThree+" --restore some.rdb", "has data, so nothing was restored")
 }
 

@@ -50,20 +50,30 @@ func (t *three) interrupts(ctx context.Context) {
 var stepLine = regexp.MustCompile(`^vm\d {14}[a-z]`)
 
 // killAtEachStep repeats a command until it ends. Each time it is killed within the first step that it has not shown before.
-func (t *three) killAtEachStep(ctx context.Context, args string, least int) {
+// All hosts that run also lose their power within the first step that matches each of cuts.
+func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts ...string) {
 	seen, began := map[string]bool{}, time.Now()
 	for kills := 0; ; kills++ {
+		isCut := false
 		ended := t.runUntil(ctx, args, func(line string) bool {
 			isNew := stepLine.MatchString(line) && !seen[line] && !strings.Contains(line, "interrupted command") && !strings.Contains(line, "still waiting")
 			seen[line] = true
 			if isNew {
 				pause(ctx, rand.N(600*time.Millisecond))
 			}
+			if isCut = isNew && len(cuts) > 0 && regexp.MustCompile(cuts[0]).MatchString(line); isCut {
+				powerOff(ctx, t.nodes...)
+			}
 			return isNew
 		})
+		if isCut {
+			cuts = cuts[1:]
+			powerOn(ctx, t.nodes...)
+			continue
+		}
 		if ended {
 			what, _, _ := strings.Cut(args, " /")
-			t.add("kills of "+what+", in "+round(time.Since(began)), fmt.Sprint(kills), fmt.Sprint("at least ", least), kills >= least)
+			t.add("kills of "+what+", in "+round(time.Since(began)), fmt.Sprint(kills), fmt.Sprint("at least ", least), kills >= least && len(cuts) == 0)
 			return
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -14,12 +15,13 @@ func (t *three) procedures(ctx context.Context) {
 	t.follow(ctx, "Check the reserve", 0)
 
 	began, old := time.Now(), t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis")
-	t.follow(ctx, "Change a password", 0)
-	t.follow(ctx, "Change a password", 1)
+	t.follow(ctx, "Change all secrets", 0)
+	t.reconnect(ctx)
+	t.follow(ctx, "Change all secrets", 1)
 	hosts := t.whole(ctx)
-	t.refuses(ctx, "the old password after the restarts", `ssh vm1 "kelpie queues --redis '`+old+`'"`, "WRONGPASS")
+	t.refuses(ctx, "the old address after the rotation", `ssh vm1 "kelpie queues --redis '`+old+`'"`, "authority")
 	t.info("longest pause of work", round(t.calls.longestPause(began)))
-	t.none("jobs that the new password or the restarts made run twice", t.calls.repeated(began))
+	t.none("jobs that the rotation made run twice", t.calls.repeated(began))
 
 	powerOff(ctx, hosts[1]) // so that its copy is older
 	t.waitForWork(ctx)
@@ -60,18 +62,14 @@ func (t *three) moveFromOneRedis(ctx context.Context) {
 	t.refuses(ctx, "the nodes of another Redis", installThree, "has a node of another Redis")
 	t.refuses(ctx, "a move from a host without Redis", "kelpie machines apply --yes --move-from vm1", "it has no Redis of the unit")
 	t.follow(ctx, "Move here from one Redis", 0)
-	t.stopLoad()
-	check(t.client.Close())
-	check(t.rdb.Close())
-	t.connect(ctx)
-	t.stopLoad = inBackground(ctx, t.load.run)
+	t.reconnect(ctx)
 	t.whole(ctx)
 	t.eachHasParked(ctx, "100")
 }
 
 func (t *three) backUpAndRestore(ctx context.Context) {
 	check(t.client.Pause(ctx, "parked"))
-	check(t.rdb.ConfigSet(ctx, "repl-diskless-sync-delay", "11").Err()) // so that each Sentinel sees the backup
+	t.masterNow(ctx).sh(ctx, "/usr/share/kelpie/kelpie-redis cli config set repl-diskless-sync-delay 11") // so that each Sentinel sees the backup
 	t.follow(ctx, "Back up", 0)
 	t.follow(ctx, "Check the reserve", 0)
 	for _, err := range t.client.Purge(ctx, "parked") {
@@ -90,4 +88,9 @@ func (t *three) backUpAndRestore(ctx context.Context) {
 	t.eachHasParked(ctx, "100")
 	limit := must(t.client.Store().Server(ctx)).MaxBytes
 	t.holds("maxmemory outlasts a restore and a failover", limit == 4<<30, fmt.Sprint(limit))
+}
+
+func (t *three) masterNow(ctx context.Context) *host {
+	check(t.rdb.Exists(ctx, "kelpie:none").Err())
+	return t.nodes[slices.IndexFunc(t.nodes, func(h *host) bool { return h.ip+":6379" == t.client.Store().Sentinel.Master() })]
 }

@@ -181,7 +181,7 @@ func (t *three) replaceWithNewTokens(ctx context.Context) {
 	for _, name := range []string{"old-web", "web", "worker"} {
 		err := try(func() {
 			app.sh(ctx, `set -a; . /etc/kelpie/%s.env; cd /srv/app
-				KELPIE_API=http://%s:9746 .venv/bin/python -c 'import jobs; jobs.receipt.enqueue("last")'`, name, replaced.ip)
+				KELPIE_API=https://%s:9746 .venv/bin/python -c 'import jobs; jobs.receipt.enqueue("last")'`, name, replaced.ip)
 		})
 		t.holds("a replaced machine accepts the token "+name, err == nil, mark(err == nil, "accepted"))
 	}

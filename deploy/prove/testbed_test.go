@@ -37,17 +37,21 @@ state_dir: /var/lib/kelpie
 type testbed struct {
 	options
 	*table
-	nodes  []*host
-	apps   []*host // of a user's application
-	db     *host
-	dir    string // of the SSH key and the like
-	rdb    redis.UniversalClient
-	client *queue.Client
-	calls  calls
-	load   *load
+	nodes    []*host
+	apps     []*host // of a user's application
+	replaced []*host
+	db       *host
+	dir      string // of the SSH key and the like
+	rdb      redis.UniversalClient
+	client   *queue.Client
+	calls    calls
+	load     *load
 }
 
 var appHosts = []*host{{"app1", "10.231.47.31"}, {"app2", "10.231.47.32"}}
+
+// spareHosts are booted when a machine is replaced.
+var spareHosts = []*host{{"vm4", "10.231.47.14"}, {"vm5", "10.231.47.15"}, {"vm6", "10.231.47.16"}}
 
 // prove runs the scenarios and prints the table. It reports whether all bars were met.
 func prove(ctx context.Context, o options, out io.Writer) bool {
@@ -121,6 +125,8 @@ func (b *testbed) startSSH(ctx context.Context) {
 	var config strings.Builder
 	for _, h := range b.hosts() {
 		b.allowLogin(ctx, h)
+	}
+	for _, h := range append(b.hosts(), spareHosts...) {
 		fmt.Fprintf(&config, "Host %s\n\tHostName %s\n", h.name, h.ip)
 	}
 	fmt.Fprintf(&config, "Host *\n\tUser root\n\tIdentityFile %s\n\tStrictHostKeyChecking no\n\tUserKnownHostsFile /dev/null\n\tLogLevel ERROR\n\tBatchMode yes\n", key)
@@ -154,7 +160,7 @@ func (b *testbed) clear(ctx context.Context) {
 		b.client.Close()
 		b.rdb.Close()
 	}
-	for _, h := range append(b.hosts(), appHosts...) { // another part may have left those
+	for _, h := range slices.Concat(b.hosts(), b.replaced, appHosts, spareHosts) { // another part may have left those
 		_ = exec.CommandContext(ctx, "docker", "rm", "--force", "--volumes", h.container()).Run() // may not be there
 	}
 	_ = exec.CommandContext(ctx, "docker", "network", "rm", network).Run()

@@ -26,10 +26,10 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
 	part := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
-		"commands": t.commands, "interrupts": t.interrupts,
+		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts,
 	}[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands or interrupts", b.three))
+		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands, interrupts, secure or cuts", b.three))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)
@@ -66,12 +66,13 @@ func (t *three) operate(ctx context.Context, script string) string {
 
 // shell returns the arguments with which sh runs a script of the operator.
 func (t *three) shell(script string) []string {
-	return []string{"-ec", `cd "$1/$2"; export PATH=$PWD:$1/bin:$PATH KELPIE_MACHINES=vm1,vm2,vm3; ` + script, "sh", t.dir, t.folder}
+	machines := t.nodes[0].name + "," + t.nodes[1].name + "," + t.nodes[2].name
+	return []string{"-ec", `cd "$1/$2"; export PATH=$PWD:$1/bin:$PATH KELPIE_MACHINES=$3; ` + script, "sh", t.dir, t.folder, machines}
 }
 
 // block returns block n of a language, from 0, below a heading of the manual.
 func block(language, heading string, n int) string {
-	for _, page := range []string{"deploy/README.md", "docs/machines.md", "docs/sick-machines.md", "docs/production.md"} {
+	for _, page := range []string{"deploy/README.md", "docs/machines.md", "docs/sick-machines.md", "docs/production.md", "docs/tls.md"} {
 		_, section, _ := strings.Cut(string(must(os.ReadFile(page))), "# "+heading+"\n")
 		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1)
 		if n < len(blocks) {
@@ -84,7 +85,7 @@ func block(language, heading string, n int) string {
 // follow runs a block of the manual. names are pairs of a word in the manual and what it stands
 // for here.
 func (t *three) follow(ctx context.Context, heading string, n int, names ...string) string {
-	const agrees = `kelpie() { case $2 in apply | restore | remove | drill) command kelpie "$@" --yes ;; *) command kelpie "$@" ;; esac }; `
+	const agrees = `kelpie() { case $2 in apply | restore | remove | drill | rotate) command kelpie "$@" --yes ;; *) command kelpie "$@" ;; esac }; `
 	began := time.Now()
 	out := t.operate(ctx, agrees+strings.NewReplacer(names...).Replace(block("sh", heading, n)))
 	t.info(heading, round(time.Since(began)))
@@ -101,10 +102,9 @@ func (t *three) refuses(ctx context.Context, what, script, why string) {
 	}
 }
 
-// connect logs in as admin, whose password no procedure changes.
+// connect logs in as the nodes do.
 func (t *three) connect(ctx context.Context) {
-	_, rest, _ := strings.Cut(t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis"), "@")
-	t.rdb = must(queue.Connect("redis+sentinel://admin:" + t.nodes[0].sh(ctx, "cat /etc/kelpie-redis/admin.password") + "@" + rest))
+	t.rdb = must(queue.Connect(t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis")))
 	t.client = must(queue.New(t.rdb, queue.Options{}))
 	if t.load == nil {
 		t.load = &load{}
@@ -119,6 +119,25 @@ func (t *three) startLoad(ctx context.Context) {
 	})
 	t.connect(ctx)
 	t.stopLoad = inBackground(ctx, t.load.run)
+}
+
+// reconnect restarts the load with the present address of Redis.
+func (t *three) reconnect(ctx context.Context) {
+	t.stopLoad()
+	check(t.client.Close())
+	check(t.rdb.Close())
+	t.connect(ctx)
+	t.stopLoad = inBackground(ctx, t.load.run)
+}
+
+// variablesIn returns those with which the output of a command ends.
+func variablesIn(said string) []string {
+	return strings.Split(strings.ReplaceAll(said[strings.Index(said, "KELPIE_API="):], `"`, ""), "\n")
+}
+
+func variable(all []string, name string) string {
+	_, value, _ := strings.Cut(all[slices.IndexFunc(all, func(v string) bool { return strings.HasPrefix(v, name+"=") })], "=")
+	return value
 }
 
 // whole waits for the reserve and for work, and returns the hosts with the master first.
@@ -185,10 +204,14 @@ func powerOn(ctx context.Context, hosts ...*host) {
 func (t *three) destroy(ctx context.Context, hosts ...*host) {
 	tryAll(hosts, func(h *host) {
 		docker(ctx, "rm", "--force", "--volumes", h.container())
-		h.boot(ctx, t.image)
-		makeBare(ctx, h)
-		t.allowLogin(ctx, h)
+		t.bootBare(ctx, h)
 	})
+}
+
+func (t *three) bootBare(ctx context.Context, h *host) {
+	h.boot(ctx, t.image)
+	makeBare(ctx, h)
+	t.allowLogin(ctx, h)
 }
 
 // park enqueues jobs that are due tomorrow.

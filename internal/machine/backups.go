@@ -119,9 +119,9 @@ func (h *host) fetchSnapshot(ctx context.Context, source, path string, room int6
 	if room < block {
 		return noRoom
 	}
-	fetch := exec.CommandContext(ctx, "/bin/sh", "-c", `ulimit -c 0 && ulimit -f "$0" && exec "$@"`, fmt.Sprint(room/block),
-		"redis-cli", "-h", source, "--user", "admin", "--rdb", path)
-	fetch.Env = h.loginEnv()
+	as, limited := h.peerLogin(), []string{"-c", `ulimit -c 0 && ulimit -f "$0" && exec "$@"`, fmt.Sprint(room / block), "redis-cli"}
+	fetch := exec.CommandContext(ctx, "/bin/sh", append(limited, as.cliArgs(source, "--rdb", path)...)...)
+	fetch.Env = as.cliEnv()
 	out, err := fetch.CombinedOutput()
 	switch lines := strings.Split(strings.TrimSpace(string(out)), "\n"); {
 	case err == nil:

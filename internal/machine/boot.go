@@ -64,7 +64,7 @@ func (h *host) runServer(ctx context.Context) error {
 	} else if cut {
 		h.say("has cut null bytes or a partial write from the end of its file")
 	}
-	if err := errors.Join(set(h.redisConf(), "masterauth", h.password()), h.releaseInConf(), h.startRaiser(ctx)); err != nil {
+	if err := errors.Join(h.setServerLogin(), h.releaseInConf(), h.startRaiser(ctx)); err != nil {
 		return err
 	}
 	return become(os.Environ(), "redis-server", h.redisConf(), "--replica-priority", "0")
@@ -258,8 +258,10 @@ func (h *host) runSentinel(ctx context.Context) error {
 			return err
 		}
 	}
-	err := errors.Join(set(h.sentinelConf(), "sentinel auth-pass", masterName+" "+h.password()), set(h.sentinelConf(), "sentinel sentinel-pass", h.password()))
-	if err != nil {
+	if err := h.awaitAdmission(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(h.setSentinelLogin(), h.forgetReplaced()); err != nil {
 		return err
 	}
 	return become(os.Environ(), "redis-server", h.sentinelConf(), "--sentinel")

@@ -94,14 +94,8 @@ func become(env []string, program string, args ...string) error {
 }
 
 func (h *host) cli(args []string) error {
-	return become(h.loginEnv(), "redis-cli", append([]string{"-e", "-h", h.self, "--user", "admin"}, args...)...)
-}
-
-// loginEnv gives redis-cli the password. Other users can see arguments.
-func (h *host) loginEnv() []string {
-	const name = "REDISCLI_AUTH="
-	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, name) })
-	return append(env, name+h.password())
+	admin := h.adminLogin()
+	return become(admin.cliEnv(), "redis-cli", append(admin.cliArgs(h.self, "-e"), args...)...)
 }
 
 // kelpie runs another command of this program, and returns what it prints.

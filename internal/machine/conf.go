@@ -35,6 +35,16 @@ func set(path, name, value string) error {
 	return writeFile(path, strings.Join(lines, "\n")+"\n")
 }
 
+// setAll is set for pairs of a name and a value.
+func setAll(path string, pairs ...string) error {
+	for pair := range slices.Chunk(pairs, 2) {
+		if err := set(path, pair[0], pair[1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func shipped(name string) string {
 	text, _ := fs.ReadFile(Files, name) // it is part of the program
 	return string(text)

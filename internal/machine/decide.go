@@ -98,8 +98,16 @@ func (s sight) replicasAreFit() bool {
 	return true
 }
 
-// stopsSentinel reports a Sentinel that would miss the death of the master.
-func (s sight) stopsSentinel() bool { return s.views[s.self].isBlind }
+// stopsSentinel returns why this machine's Sentinel must stop, or "".
+func (s sight) stopsSentinel() string {
+	switch own := s.views[s.self]; {
+	case own.isBlind:
+		return "the clock was set back, and it no longer pings"
+	case own.pid != 0 && s.isShutOut(s.others):
+		return "both other machines refuse this one"
+	}
+	return ""
+}
 
 // brakes reports whether new jobs must be refused, so that the others can still run and be purged.
 // One full disk stops only its own machine.

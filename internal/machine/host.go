@@ -51,14 +51,11 @@ func (h *host) load() error {
 		return fmt.Errorf("cannot read %s/address: run this as root, on one of the three machines", h.etc)
 	case len(h.all) != 3 || len(h.others) != 2:
 		return fmt.Errorf("%s/machines must list three addresses, with %s: run this on one of the three machines", h.etc, h.self)
-	case h.password() == "":
+	case h.adminLogin().password == "":
 		return fmt.Errorf("cannot read %s/admin.password", h.etc)
 	}
 	return nil
 }
-
-// password is read each time, since it may have been changed.
-func (h *host) password() string { return readText(h.etc, "admin.password") }
 
 func (h *host) redisConf() string    { return filepath.Join(h.data, "redis.conf") }
 func (h *host) sentinelConf() string { return filepath.Join(h.data, "sentinel.conf") }

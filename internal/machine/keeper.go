@@ -164,8 +164,8 @@ func (k *keeper) publish(s sight) {
 
 // act carries out the decisions.
 func (k *keeper) act(ctx context.Context, s sight) {
-	if s.stopsSentinel() {
-		k.say("stops the Sentinel: the clock was set back, and it no longer pings")
+	if why := s.stopsSentinel(); why != "" {
+		k.say("stops the Sentinel: %s", why)
 		k.report("stop the Sentinel", stopProcess(ctx, s.views[k.self].pid, k.forgetOwnView))
 	}
 	k.tendBackups(s.facts.Disk) // also for a Redis that waits for room

@@ -13,14 +13,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
-func TestOnlyFreshPostsOfAdminCount(t *testing.T) {
+func TestOnlyFreshPostsOfMachinesCount(t *testing.T) {
 	t.Parallel()
 	var clients string
-	for name, fields := range map[string]string{"fresh": "idle=1 user=admin", "old": "idle=10 user=admin", "future": "idle=-5 user=admin", "forged": "idle=0 user=reader"} {
+	for name, fields := range map[string]string{"fresh": "idle=1 user=admin", "secure": "idle=1 user=peer", "old": "idle=10 user=admin", "future": "idle=-5 user=admin", "forged": "idle=0 user=reader"} {
 		p := post{Facts: health.Facts{Address: "a", Name: name + " and spaces"}}
 		clients += fmt.Sprintf("id=1 name=%s %s\nid=2 name=kelpie/! idle=0 user=admin\n", p.clientName(), fields)
 	}
-	if got := parsePosts(clients); len(got) != 1 || got[0].Name != "fresh and spaces" {
+	if got := parsePosts(clients); len(got) != 2 || min(got[0].Name, got[1].Name) != "fresh and spaces" || max(got[0].Name, got[1].Name) != "secure and spaces" {
 		t.Errorf("got %+v", got)
 	}
 }

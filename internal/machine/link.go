@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -13,12 +14,15 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-const askTimeout = 2 * time.Second
+const (
+	askTimeout       = 2 * time.Second
+	admissionTimeout = 500 * time.Millisecond // a silent machine delays the start of a Sentinel by so much
+)
 
-// link is a connection as the user admin. It dials when it needs to. One goroutine uses it at a time.
+// link is a connection to a Redis or a Sentinel. It dials when it needs to. One goroutine uses it at a time.
 type link struct {
 	network, addr string
-	password      func() string // nil: no login
+	login         func() login // nil: none
 	timeout       time.Duration
 
 	conn   net.Conn
@@ -26,7 +30,7 @@ type link struct {
 }
 
 func (h *host) link(address, port string, timeout time.Duration) *link {
-	return &link{network: "tcp", addr: net.JoinHostPort(address, port), password: h.password, timeout: timeout}
+	return &link{network: "tcp", addr: net.JoinHostPort(address, port), login: func() login { return h.loginAt(address) }, timeout: timeout}
 }
 
 func (l *link) close() {
@@ -58,7 +62,9 @@ func (l *link) send(ctx context.Context, commands [][]any) (replies []*redis.Cmd
 		for _, reply := range replies {
 			_ = pipe.Process(ctx, reply) // it only collects them
 		}
-		_, _ = pipe.Exec(ctx) // the replies have the errors
+		if _, failure := pipe.Exec(ctx); isRefusal(failure) { // the replies have all other errors
+			err = failure
+		}
 	}
 	for _, reply := range replies {
 		switch {
@@ -82,20 +88,30 @@ func (l *link) open(ctx context.Context) error {
 	if l.client != nil {
 		return nil
 	}
-	conn, err := (&net.Dialer{Timeout: l.timeout}).DialContext(ctx, l.network, l.addr)
+	var as login
+	if l.login != nil {
+		as = l.login()
+	}
+	conn, err := l.dial(ctx, as)
 	if err != nil {
 		return err
 	}
 	o := &redis.Options{
 		Addr: l.addr, Dialer: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		Username: as.user, Password: as.password,
 		ReadTimeout: l.timeout, PoolSize: 1, PipelinePoolSize: -1, MaxRetries: -1, Protocol: 2, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
-	if l.password != nil {
-		o.Username, o.Password = "admin", l.password()
-	}
 	l.conn, l.client = conn, redis.NewClient(o)
 	return nil
+}
+
+func (l *link) dial(ctx context.Context, as login) (net.Conn, error) {
+	dialer := &net.Dialer{Timeout: l.timeout}
+	if as.ca == "" {
+		return dialer.DialContext(ctx, l.network, l.addr)
+	}
+	return (&tls.Dialer{NetDialer: dialer, Config: as.tlsConfig()}).DialContext(ctx, l.network, l.addr)
 }
 
 // fields are those of INFO, or of a reply with names and values. They are empty without an answer.

@@ -30,6 +30,12 @@
 // master or further right, and the facts vanish with the keeper. For other programs it writes the
 // facts of all three machines to a file, and into Redis.
 //
+// # Logins
+//
+// A machine with the file "secure" uses TLS, and logs in to the others as the user peer. Without
+// it, all is plain, and the user is admin. A replacement changes both passwords, and so shuts the
+// old machine out: see replaced.go.
+//
 // # Not promised
 //
 // Rule 5 waits 60 s for the replicas. Then a master with readable files serves, unless an answer

@@ -37,13 +37,13 @@ func (p *post) clientName() string {
 	return postPrefix + base64.RawURLEncoding.EncodeToString(text)
 }
 
-// parsePosts reads a CLIENT LIST. Other users than admin cannot post.
+// parsePosts reads a CLIENT LIST. Other users than admin and peer cannot post.
 func parsePosts(clients string) (all []post) {
 	for line := range strings.Lines(clients) {
 		client := splitFields(strings.TrimSpace(line), " ", "=")
 		name, isPost := strings.CutPrefix(client["name"], postPrefix)
 		p := post{idle: client.number("idle")}
-		if !isPost || client["user"] != "admin" || p.idle < 0 || p.idle >= postMaxAge {
+		if !isPost || client["user"] != "admin" && client["user"] != "peer" || p.idle < 0 || p.idle >= postMaxAge {
 			continue
 		}
 		if text, err := base64.RawURLEncoding.DecodeString(name); err == nil && json.Unmarshal(text, &p) == nil {
@@ -60,6 +60,7 @@ type view struct {
 	flags   string // of the master
 	isBlind bool   // its clock was set back, and it has stopped pinging
 	rests   bool   // TILT
+	refuses bool   // the login of this machine
 	pid     int64
 }
 
@@ -143,7 +144,7 @@ func (h *host) askSentinel(ctx context.Context, l *link, mine *post) answer {
 	leadsTo, _ := replies[1].StringSlice()
 	clients, _ := replies[3].Text()
 	if len(master) == 0 || len(leadsTo) == 0 || !slices.Contains(h.all, leadsTo[0]) {
-		return answer{}
+		return answer{view: view{refuses: isRefusal(replies[0].Err())}}
 	}
 	return answer{view{
 		master: leadsTo[0], epoch: master.number("config-epoch"), flags: master["flags"],

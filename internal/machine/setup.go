@@ -195,10 +195,8 @@ func (h *host) restore(ctx context.Context, argument string) error {
 	}
 	for _, address := range h.all {
 		for _, port := range []string{redisPort, sentinelPort} {
-			l := h.link(address, port, askTimeout)
-			err := l.open(ctx)
-			l.close()
-			if err == nil {
+			if conn, err := h.link(address, port, askTimeout).dial(ctx, login{}); err == nil {
+				_ = conn.Close() // nothing was sent
 				return fmt.Errorf("Redis or the Sentinel still runs on %s, and would undo the restore", address)
 			}
 		}
@@ -226,8 +224,9 @@ func (h *host) backup(ctx context.Context) error {
 	}
 	defer os.Remove(snapshot.Name())
 	defer snapshot.Close()
-	fetch := exec.CommandContext(ctx, "redis-cli", "-h", master, "--user", "admin", "--rdb", snapshot.Name())
-	fetch.Env, fetch.Stdout, fetch.Stderr = h.loginEnv(), h.stderr, h.stderr
+	as := h.peerLogin()
+	fetch := exec.CommandContext(ctx, "redis-cli", as.cliArgs(master, "--rdb", snapshot.Name())...)
+	fetch.Env, fetch.Stdout, fetch.Stderr = as.cliEnv(), h.stderr, h.stderr
 	if err := fetch.Run(); err != nil {
 		return fmt.Errorf("redis-cli: %w", err)
 	}

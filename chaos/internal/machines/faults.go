@@ -116,7 +116,7 @@ func (m *Machine) Follows(ctx context.Context) bool {
 }
 
 func (m *Machine) do(ctx context.Context, port string, command ...any) *redis.Cmd {
-	rdb := redis.NewClient(&redis.Options{Addr: m.IP + ":" + port, Username: "admin", Password: m.password, Protocol: 2, MaxRetries: -1})
+	rdb := redis.NewClient(&redis.Options{Addr: m.IP + ":" + port, Username: "admin", Password: m.password, TLSConfig: m.tlsConfig(), Protocol: 2, MaxRetries: -1})
 	defer rdb.Close()
 	return rdb.Do(ctx, command...)
 }

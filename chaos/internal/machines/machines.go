@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,6 +38,7 @@ type Machine struct {
 
 	root, password, url  string
 	kelpie, prefix, shim string
+	authority            string // of TLS, or ""
 }
 
 // Options of three machines.
@@ -53,8 +55,8 @@ type Three struct {
 	URL string // for nodes and producers
 	Dir string // of all their files
 
-	rdb    *redis.Client
-	prefix string
+	rdb               *redis.Client
+	prefix, authority string
 }
 
 // Start starts all servers, and waits until the reserve is whole. The group ends the processes.
@@ -78,8 +80,13 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *T
 		ips = append(ips, h.IP)
 	}
 	t.URL = fmt.Sprintf("redis+sentinel://admin:%s@%s/%s?sentinel_username=reader&sentinel_password=%[1]s", password, strings.Join(ips, ","), masterName)
+	if err := t.useTLS(ctx); err != nil {
+		return nil, err
+	} else if t.HasTLS() {
+		t.URL = strings.Replace(t.URL, "redis", "rediss", 1) + "&ca=" + url.QueryEscape(t.caFile())
+	}
 	for _, h := range hosts[:sentinel.Machines] {
-		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password, url: t.URL, kelpie: o.Kelpie, prefix: o.Prefix, shim: shim}
+		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password, url: t.URL, kelpie: o.Kelpie, prefix: o.Prefix, shim: shim, authority: t.authority}
 		m.Redis = m.unit(g, "redis", UnitRedis, o.Failed)
 		m.Sentinel = m.unit(g, "sentinel", UnitSentinel, o.Failed)
 		m.Keeper = m.unit(g, "keeper", UnitKeeper, o.Failed)
@@ -150,7 +157,7 @@ func (t *Three) WaitWhole(ctx context.Context) (master *Machine, replicas []*Mac
 func (m *Machine) dataDir() string { return filepath.Join(m.root, "var/lib/kelpie-redis") }
 func (m *Machine) runDir() string  { return filepath.Join(m.root, "run/kelpie-redis") }
 
-// install writes what deploy/install would. The first address is that of the first master. The
+// install writes what "kelpie machines apply" would. The first address is that of the first master. The
 // nodes of a run log in as admin, but the keeper finds their prefix in the rights of the user kelpie.
 func (m *Machine) install(ctx context.Context, g *process.Group, ips []string) error {
 	etc := filepath.Join(m.root, "etc/kelpie-redis")
@@ -158,11 +165,15 @@ func (m *Machine) install(ctx context.Context, g *process.Group, ips []string) e
 	if err := errors.Join(err, os.MkdirAll(etc, 0o700), os.MkdirAll(m.runDir(), 0o700)); err != nil {
 		return err
 	}
-	for name, text := range map[string]string{
+	files := map[string]string{
 		"address": m.IP, "machines": strings.Join(ips, "\n"), "admin.password": m.password, "../hostname": m.Name,
 		"users.acl":    fmt.Sprintf("user default off ~* &* +@all\nuser admin on >%s ~* &* +@all\nuser kelpie on >%[1]s ~%s:* &kelpie +@all", m.password, m.prefix),
 		"sentinel.acl": strings.NewReplacer("ANOTHER-PASSWORD", m.password, "SENTINEL-PASSWORD", m.password).Replace(string(users)),
-	} {
+	}
+	if err := m.addTLS(files); err != nil {
+		return err
+	}
+	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(etc, name), []byte(text+"\n"), 0o600); err != nil {
 			return err
 		}

@@ -23,6 +23,7 @@ type Package struct {
 	Path          string
 	Version, Arch string
 	Sum           string // SHA-256, in hex
+	CanTLS        bool   // it is of release 1.7 or later, whatever its builder has called it
 	modified      time.Time
 }
 
@@ -49,7 +50,10 @@ func Read(name string) (Package, error) {
 	if err != nil {
 		return Package{}, err
 	}
-	return Package{name, field(control, "Version"), field(control, "Architecture"), fmt.Sprintf("%x", sum.Sum(nil)), info.ModTime()}, nil
+	return Package{
+		Path: name, Version: field(control, "Version"), Arch: field(control, "Architecture"), Sum: fmt.Sprintf("%x", sum.Sum(nil)),
+		CanTLS: strings.Contains(control, "/kelpie-keeper.service\n"), modified: info.ModTime(),
+	}, nil
 }
 
 // Find returns the whole packages in some folders, the newest first.
@@ -75,7 +79,7 @@ func field(control, name string) string {
 	return value
 }
 
-// readArchive reads all members of an ar archive, and returns the file control.
+// readArchive reads all members of an ar archive, and returns the files control and md5sums.
 func readArchive(in *bufio.Reader) (control string, err error) {
 	const magic, headerSize = "!<arch>\n", 60
 	if begin, _ := in.Peek(len(magic)); string(begin) != magic {
@@ -110,7 +114,7 @@ func readArchive(in *bufio.Reader) (control string, err error) {
 	}
 }
 
-// readTar checks the sum of a compressed archive, and returns its file control, if it has one.
+// readTar checks the sum of a compressed archive, and returns its files control and md5sums, if it has them.
 func readTar(in io.Reader) (control string, err error) {
 	unpacked, err := gzip.NewReader(in)
 	if err != nil {
@@ -124,9 +128,9 @@ func readTar(in io.Reader) (control string, err error) {
 		} else if err != nil {
 			return "", err
 		}
-		if path.Clean(header.Name) == "control" {
+		if name := path.Clean(header.Name); name == "control" || name == "md5sums" {
 			text, _ := io.ReadAll(io.LimitReader(files, 1<<20)) // Next returns the error
-			control = string(text)
+			control += string(text)
 		}
 	}
 }

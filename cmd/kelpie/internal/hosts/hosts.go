@@ -85,6 +85,22 @@ func (o *Operator) Look(ctx context.Context, h *plan.Host) error {
 	return Explain(h.Name, err)
 }
 
+// LookAtOnce is Look for all hosts. It returns those that have answered, and an error for each in the order of all.
+func (o *Operator) LookAtOnce(ctx context.Context, all plan.Hosts) (reached plan.Hosts, failures []error) {
+	all, failures = slices.Clone(all), make([]error, len(all))
+	var looks sync.WaitGroup
+	for i := range all {
+		looks.Go(func() { failures[i] = o.Look(ctx, &all[i]) })
+	}
+	looks.Wait()
+	for i, h := range all {
+		if failures[i] == nil {
+			reached = append(reached, h)
+		}
+	}
+	return reached, failures
+}
+
 // Lock keeps other operators away from some hosts until Unlock, or until this program ends. It
 // takes them in the order of their names, so that one of two operators wins.
 func (o *Operator) Lock(ctx context.Context, who string, names []string) error {
@@ -159,17 +175,23 @@ func parseReserve(output []byte) plan.Reserve {
 	return r
 }
 
-// ParseHosts reads a list of HOST or HOST=ADDRESS.
-func ParseHosts(targets []string) (all plan.Hosts, _ error) {
+// ParseHosts is ParseAny for the hosts of an installation.
+func ParseHosts(targets []string) (plan.Hosts, error) {
+	all, err := ParseAny(targets)
+	if err == nil && len(all) < plan.Servers {
+		return nil, errors.New("needs three hosts, also to replace or add one")
+	}
+	return all, err
+}
+
+// ParseAny reads a list of HOST or HOST=ADDRESS.
+func ParseAny(targets []string) (all plan.Hosts, _ error) {
 	for i, target := range targets {
 		name, address, hasAddress := strings.Cut(target, "=")
 		if ip := net.ParseIP(address); !remote.IsName(name) || hasAddress && (ip == nil || strings.Contains(address, ":")) {
 			return nil, fmt.Errorf("%q: must be HOST, or HOST=ADDRESS with an IPv4 address", target)
 		}
 		all = append(all, plan.Host{Name: name, Chosen: address, IsServer: i < plan.Servers})
-	}
-	if len(all) < plan.Servers {
-		return nil, errors.New("needs three hosts, also to replace or add one")
 	}
 	return all, nil
 }

@@ -19,20 +19,26 @@ import (
 )
 
 const applyHelp = `Install Kelpie on Debian hosts, so that any one of them may fail. The first three each get Redis,
-a Sentinel, a keeper and a node. Further hosts get only a node. It makes all passwords and a first
-token, runs "kelpie doctor", and prints the variables that applications need.
+a Sentinel, a keeper and a node. Further hosts get only a node. It makes all passwords, the
+certificates for TLS and a first token, runs "kelpie doctor", and prints the variables that
+applications need.
 
-Run it again after an interruption, with a further host, or after you have replaced a machine by an
-empty one with the same address. It keeps the data, passwords and settings that exist.
+Run it again to see the variables, after an interruption, with a further host, or after you have
+replaced a machine by an empty one with the same address. It keeps the data, passwords and settings
+that exist. If the new machine has another address, turn the old one off, and add --replace. Then give
+applications the new variables, and correct your list of hosts.
 
 An empty host gets the package that the others run. For the first installation, put the .deb of this
 release into the working folder or beside this program. Only --package upgrades or goes back: host
 by host, each node finishes its jobs and restarts, while Redis keeps running. That stops if a node
 then keeps crashing, or fails every job of a kind that others complete.
 
+An upgrade leaves a plain installation plain. --tls moves it while it works, and prints new variables.
+Go programs need them at once. Other applications may use plain HTTP until you add --finish. Release
+1.6 cannot run with TLS.
+
 The hosts need Debian 12 or later, and a login by ssh as root or with --sudo. Each listens on the
-private IPv4 address that ssh connects to; HOST=ADDRESS chooses another. That address must never
-change. The traffic is not encrypted.
+private IPv4 address that ssh connects to; HOST=ADDRESS chooses another.
 
 The JSON is {` + outcomeHelp + `, variables}.`
 
@@ -40,18 +46,21 @@ const applyExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                                     # install, or fill a replaced machine
   kelpie machines apply --hosts vm1,vm2,vm3,vm4             # add a node
   kelpie machines apply --package kelpie_1.7.1_amd64.deb    # upgrade, or go back
+  kelpie machines apply --replace vm2=vm5                   # vm2 is gone, and vm5 has another address
+  kelpie machines apply --tls                               # move a plain installation to TLS
   kelpie machines apply --sudo --hosts admin@vm1=10.0.0.1,admin@vm2=10.0.0.2,admin@vm3=10.0.0.3`
 
 type applyFlags struct {
 	operation
 	plan.Apply
-	packageFile, moveFrom string
+	packageFile, moveFrom, replace string
+	finishes                       bool
 }
 
 func newApply() *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
-		Use: "apply", Short: "Install or upgrade Kelpie, replace a machine, or add nodes",
+		Use: "apply", Short: "Install or upgrade Kelpie, replace a machine, add nodes, or move to TLS",
 		Long: applyHelp, Example: applyExample, Args: noHostArgs, RunE: f.run(f.apply),
 	}
 	f.addFlags(cmd)
@@ -61,7 +70,11 @@ func newApply() *cobra.Command {
 	flags.Var(cli.ValueFlag(&f.MaxMemoryMB, "SIZE", "", parseMemory), "maxmemory", "let Redis use this much memory, such as 4gb (default: 40 % of a new machine's)")
 	flags.BoolVar(&f.FromLastCopy, "from-last-copy", false, "after the loss of two machines, go on with the data of the third")
 	flags.StringVar(&f.moveFrom, "move-from", "", "take over the jobs and the nodes of the one Redis on this `HOST`, and stop it")
-	cli.CommandLineOnly(cmd, "package", "ignore-failing", "maxmemory", "from-last-copy", "move-from")
+	flags.StringVar(&f.replace, "replace", "", "put an empty host with another address in the place of one of the three: `OLD=NEW`, or OLD=NEW=ADDRESS")
+	flags.BoolVar(&f.TLS, "tls", false, "move a plain installation to TLS; a new one has it anyway")
+	flags.BoolVar(&f.finishes, "finish", false, "with --tls: turn plain HTTP off, once all applications have the new variables")
+	flags.BoolVar(&f.Plain, "plain", false, "give a new installation no TLS")
+	cli.CommandLineOnly(cmd, "package", "ignore-failing", "maxmemory", "from-last-copy", "move-from", "replace", "tls", "finish", "plain")
 	return cmd
 }
 
@@ -121,9 +134,25 @@ type applyJSON struct {
 	Variables map[string]string `json:"variables,omitempty"`
 }
 
+func (f *applyFlags) checkFlags() error {
+	has := f.cmd.Flags().Changed
+	for _, pair := range [][2]string{{"tls", "plain"}, {"tls", "replace"}, {"replace", "move-from"}, {"replace", "from-last-copy"}} {
+		if has(pair[0]) && has(pair[1]) {
+			return cli.Usagef("--%s and --%s cannot be used together", pair[0], pair[1])
+		}
+	}
+	switch {
+	case has("package") && f.packageFile == "":
+		return cli.Usagef("--package: the name of the file is empty")
+	case f.finishes && !f.TLS:
+		return cli.Usagef(`--finish needs --tls; a rotation ends by "kelpie machines rotate --finish"`)
+	}
+	return nil
+}
+
 func (f *applyFlags) apply([]string) (text string, _ any, err error) {
-	if f.cmd.Flags().Changed("package") && f.packageFile == "" {
-		return "", nil, cli.Usagef("--package: the name of the file is empty")
+	if err := f.checkFlags(); err != nil {
+		return "", nil, err
 	}
 	if f.Packages, err = ownPackages(f.packageFile); err != nil {
 		return "", nil, err
@@ -137,12 +166,23 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 		f.MoveFrom = &plan.Host{Name: f.moveFrom}
 		more = append(more, f.MoveFrom)
 	}
+	if f.cmd.Flags().Changed("replace") {
+		if err := f.chooseSuccessor(); err != nil {
+			return "", nil, err
+		}
+	}
 	if err := f.look(more...); err != nil {
 		return "", nil, err
+	}
+	if f.TLS && f.all.MovesToTLS() {
+		return f.moveToTLS()
 	}
 	text, results, err := f.carryOut(f.Plan(f.all))
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
+	}
+	if f.Replace != nil {
+		return f.replacedText(results), applyJSON{f.out, variablesOf(results)}, nil
 	}
 	if f.Upgrades && f.all.IsComplete() && !f.json {
 		return fmt.Sprintf("\nKelpie %s runs on %d machines, and any one may fail.", f.Given.Version, len(f.all)), nil, nil
@@ -175,12 +215,26 @@ func (o *operation) installedText(results []hosts.Done) string {
 		return ""
 	}
 	source, _ := o.all.Named(results[0].Host)
+	variables, traffic := variablesOf(results), "The traffic is encrypted."
+	if !strings.HasPrefix(variables["KELPIE_REDIS"], "rediss") {
+		traffic = `The traffic is not encrypted: "kelpie machines apply --tls" changes that.`
+	}
+	token := `The token has all roles: "kelpie token new" gives a web server and a worker their own.`
+	if variables["KELPIE_TOKEN"] == "" {
+		token = `The first token was revoked: "kelpie token new" makes others.`
+	}
 	return fmt.Sprintf(`
-Kelpie runs on %d machines, and any one may fail.
-For the dashboard, run "ssh -L 9746:%s:9746 %s" and open %s://127.0.0.1:9746/.
-Python and TypeScript need the first two of these variables, and a Go program that enqueues the third.
-They are also in /etc/kelpie-redis/application.env. The token has all roles: docs/production.md
-shows how to give a web server and a worker their own.
+Kelpie runs on %d machines, and any one may fail. %s
+For the dashboard, run "ssh -L 9746:%s:9746 %s" and open http://127.0.0.1:9746/.
+%s
+%s`, len(o.all), traffic, source.Address(), source.Name, token, variablesText(results))
+}
 
-%s`, len(o.all), source.Address(), source.Name, o.all.Scheme(), strings.Join(results[0].Result, "\n"))
+// variablesText ends the output of a command.
+func variablesText(results []hosts.Done) string {
+	return `A Go program that enqueues needs the last of these variables, and Python and TypeScript need the others.
+They are also in /etc/kelpie-redis/application.env. Go programs that run jobs need the address in
+/etc/credstore/kelpie.redis.
+
+` + strings.Join(results[0].Result, "\n")
 }

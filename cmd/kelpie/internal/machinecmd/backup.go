@@ -29,7 +29,7 @@ tokens or settings.
 The JSON is {dry_run, file, host, size}. With --list it is an array of {name, host, size, time}.`
 
 type backupFlags struct {
-	login
+	hosts.Login
 	list, force, dryRun, json bool
 }
 
@@ -40,7 +40,7 @@ func newBackup() *cobra.Command {
 		Long: backupHelp, Example: "  kelpie machines backup kelpie.rdb\n  kelpie machines backup --list",
 		Args: cli.MaxArgs(1), RunE: cli.Run(f.backup), ValidArgsFunction: completeFiles,
 	}
-	f.addFlags(cmd)
+	f.Login.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.list, "list", false, "list the daily backups on the machines")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only show what would be done")
 	cmd.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
@@ -64,7 +64,7 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	if !f.list && !f.force && isFile(file) {
 		return cli.Errorf(cli.ExitFailed, "choose another name, or add --force", "%s: this file exists", file)
 	}
-	o, all, err := f.openOrLocal(cmd)
+	o, all, err := f.OpenOrLocal(cmd)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +21,7 @@ import (
 // showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.
 func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	const hasNoStatus = 4 // the exit code on a host of release 1.6
-	o, all, err := f.open(cmd)
+	o, all, err := f.Login.Open(cmd)
 	if err != nil {
 		return err
 	}
@@ -50,7 +49,7 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	}
 	text := `The machines run release 1.6, which reports only the reserve; "kelpie doctor" on one of them says more.` + "\n" +
 		verdictOn(&sentinel.Reserve{Whole: r.IsWhole, Lacks: r.Lacks})
-	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.IsWhole, append([]string{}, r.Lacks...), []health.Machine{}}, text)
+	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.IsWhole, append([]string{}, r.Lacks...), []health.Machine{}, nil}, text)
 }
 
 // warnOfHosts waits only shortly. The status has named a machine that is off.
@@ -60,21 +59,14 @@ func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all p
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), 8*time.Second)
 	defer cancel()
-	notes := make([][]string, len(all))
-	var looks sync.WaitGroup
+	reached, failures := o.LookAtOnce(ctx, all)
+	notes := reached.Notes()
 	for i, h := range all {
-		looks.Go(func() {
-			if o.Look(ctx, &h) == nil {
-				notes[i] = h.Notes()
-			} else if !h.IsServer {
-				notes[i] = []string{h.Name + ": it does not answer"}
-			}
-		})
-	}
-	looks.Wait()
-	for _, some := range notes {
-		for _, note := range some {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(note))
+		if failures[i] != nil && !h.IsServer {
+			notes = append(notes, h.Name+": it does not answer")
 		}
+	}
+	for _, note := range notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(note))
 	}
 }

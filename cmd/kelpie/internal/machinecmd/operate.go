@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/user"
 	"strings"
 
@@ -17,59 +16,9 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
 )
 
-const hostsVariable = "KELPIE_MACHINES"
-
-// login holds the flags that say how to reach the hosts.
-type login struct {
-	hosts, ssh string
-	sudo       bool
-}
-
-func (l *login) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&l.hosts, "hosts", "", "the three machines and then further nodes, as `HOSTS` such as vm1,vm2,vm3 (default: the variable "+hostsVariable+")")
-	cli.CommandLineOnly(cmd, "hosts")
-	l.addSSHFlags(cmd)
-}
-
-func (l *login) addSSHFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&l.ssh, "ssh", "", "`COMMAND` that reaches a host, such as \"ssh -F FILE\" (default ssh)")
-	cmd.Flags().BoolVar(&l.sudo, "sudo", false, "use sudo on the hosts, if the login is not root")
-}
-
-func (l *login) targets() []string {
-	return strings.FieldsFunc(cmp.Or(l.hosts, os.Getenv(hostsVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n", r) })
-}
-
-// open checks the flags. Nothing is sent yet.
-func (l *login) open(cmd *cobra.Command) (*hosts.Operator, plan.Hosts, error) {
-	if len(l.targets()) == 0 {
-		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, or set "+hostsVariable, "%s: the hosts are missing", cmd.CommandPath())
-	}
-	all, err := hosts.ParseHosts(l.targets())
-	if err != nil {
-		return nil, nil, cli.Usagef("%w", err)
-	}
-	ssh := strings.Fields(cmp.Or(strings.TrimSpace(l.ssh), remote.DefaultSSH))
-	if _, err := exec.LookPath(ssh[0]); err != nil {
-		return nil, nil, cli.Errorf(cli.ExitUsage, "install the client of OpenSSH, or correct --ssh", "the program %s is missing", ssh[0])
-	}
-	return &hosts.Operator{SSH: ssh, Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
-}
-
-// openOrLocal returns this computer as the only host if none is named.
-func (l *login) openOrLocal(cmd *cobra.Command) (*hosts.Operator, plan.Hosts, error) {
-	if len(l.targets()) > 0 {
-		return l.open(cmd)
-	}
-	if _, err := os.Stat("/etc/kelpie-redis"); err != nil || os.Geteuid() != 0 {
-		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, set "+hostsVariable+", or run this as root on one of them", "%s: the hosts are missing", cmd.CommandPath())
-	}
-	return &hosts.Operator{Progress: cmd.ErrOrStderr()}, plan.Hosts{{IsServer: true}}, nil
-}
-
 // operation is a command that changes hosts: it locks them, looks at them, plans, asks, and runs the plan.
 type operation struct {
-	login
+	hosts.Login
 	cli.Confirmation
 	json bool
 
@@ -97,7 +46,7 @@ type stepJSON struct {
 const outcomeHelp = "dry_run, warnings, steps: [{host, what, ms}], error"
 
 func (o *operation) addFlags(cmd *cobra.Command) {
-	o.login.addFlags(cmd)
+	o.Login.AddFlags(cmd)
 	o.Flags(cmd)
 	cmd.Flags().Lookup("yes").Usage = "agree if it has a question; without a terminal it cannot ask"
 	cli.JSONFlag(cmd, &o.json, "one JSON object")
@@ -133,7 +82,7 @@ func unchanged(err error) error {
 // look locks the hosts, and finds their facts. more are hosts outside of the list.
 func (o *operation) look(more ...*plan.Host) (err error) {
 	if o.operator == nil {
-		if o.operator, o.all, err = o.open(o.cmd); err != nil {
+		if o.operator, o.all, err = o.Open(o.cmd); err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ type leftover struct {
 }
 
 func (f *removeFlags) remove(args []string) (_ string, _ any, err error) {
-	if f.operator, f.all, err = f.open(f.cmd); err != nil {
+	if f.operator, f.all, err = f.Open(f.cmd); err != nil {
 		return "", nil, err
 	}
 	name := strings.Join(args, "")

@@ -15,7 +15,7 @@ import (
 
 // writeReport leaves out a host that does not answer, and says so in the archive.
 func (f *machinesFlags) writeReport(cmd *cobra.Command) error {
-	o, all, err := f.openOrLocal(cmd)
+	o, all, err := f.OpenOrLocal(cmd)
 	if err != nil {
 		return err
 	}

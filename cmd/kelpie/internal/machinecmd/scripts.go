@@ -13,13 +13,19 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/rollout"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/secrets"
 	"github.com/kelpiehq/kelpie/internal/machine"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// forScripts returns the hidden commands to which the scripts of deploy forward.
+// forScripts returns the hidden commands that the scripts of deploy and of package hosts call.
 func forScripts() []*cobra.Command {
 	return []*cobra.Command{newInstall(), newWatch(), {
+		Use: "secrets", Short: "Change the secrets in the files of this host", Hidden: true, DisableFlagParsing: true,
+		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
+			return secrets.Host("").Run(args, cmd.InOrStdin(), cmd.OutOrStdout())
+		}),
+	}, {
 		Use: "redis", Short: "Run a command of the script kelpie-redis", Hidden: true, DisableFlagParsing: true,
 		RunE: cli.RunOwnSignals(func(cmd *cobra.Command, args []string) error {
 			if code := machine.Run(cmd.Context(), args, store.Probes, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != cli.ExitOK {
@@ -42,7 +48,7 @@ func newInstall() *cobra.Command {
 		Use: "install", Short: "Do the work of the script deploy/install", Hidden: true,
 		RunE: cli.Run(func(cmd *cobra.Command, args []string) error { return asInstaller(cmd, f.install(cmd, args)) }),
 	}
-	f.addSSHFlags(cmd)
+	f.AddSSHFlags(cmd)
 	cmd.Flags().StringVar(&f.dist, "dist", "", "`FOLDER` with packages")
 	cmd.Flags().StringVar(&f.packageFile, "package", "", "`FILE` for hosts without Kelpie")
 	cmd.Flags().StringVar(&f.backup, "restore", "", "`FILE` with a backup")
@@ -79,8 +85,8 @@ func (f *installFlags) install(cmd *cobra.Command, targets []string) (err error)
 			return cli.Usagef("--%s %s: no such file", flag, file)
 		}
 	}
-	f.cmd, f.hosts, f.Yes, f.warnAs = cmd, strings.Join(targets, ","), true, "install: "
-	var a plan.Apply
+	f.cmd, f.Hosts, f.Yes, f.warnAs = cmd, strings.Join(targets, ","), true, "install: "
+	a := plan.Apply{Plain: true} // its callers expect http://
 	if a.Packages, err = findPackages(f.packageFile, f.dist); err != nil {
 		return err
 	}
@@ -89,7 +95,7 @@ func (f *installFlags) install(cmd *cobra.Command, targets []string) (err error)
 			return err
 		}
 	}
-	if f.operator, f.all, err = f.open(cmd); err != nil {
+	if f.operator, f.all, err = f.Open(cmd); err != nil {
 		return err
 	}
 	defer f.operator.Unlock()

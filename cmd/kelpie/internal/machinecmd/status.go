@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
@@ -32,10 +33,10 @@ The status works while Redis is down, and needs no hosts on one of the machines.
 change the exit code. It does not look at jobs: "kelpie top" on a machine does. The settings of each
 host's node are in its /etc/kelpie/kelpie.yaml, and the manual is in its /usr/share/doc/kelpie.
 
-The JSON is {whole, lacks, machines}. A machine is {name, address, redis, sentinel, node, keeper,
-disk: {size, free, needed, error}, clock_ms, troubles}. A trouble is {cause, level, text, advice,
-command, on}. Its level is blocks (no machine may fail), problem or warning. With --report the JSON is
-{file, hosts, missing}.`
+The JSON is {whole, lacks, machines, plain_tokens}. A machine is {name, address, redis, sentinel, node,
+keeper, disk: {size, free, needed, error}, clock_ms, troubles}. A trouble is {cause, level, text,
+advice, command, on}. Its level is blocks (no machine may fail), problem or warning. plain_tokens are
+those that still arrive in clear at a node with TLS. With --report the JSON is {file, hosts, missing}.`
 
 const machinesExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                     # install
@@ -45,7 +46,7 @@ const machinesExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
 
 type machinesFlags struct {
 	connect.Connection
-	login
+	hosts.Login
 	json   bool
 	report string
 }
@@ -61,12 +62,12 @@ func New() *cobra.Command {
 		Args:    cli.KnownCommand,
 		RunE:    cli.Run(f.show),
 	}
-	f.AddFlags(cmd)
-	f.addFlags(cmd)
+	f.Connection.AddFlags(cmd)
+	f.Login.AddFlags(cmd)
 	cmd.Flags().StringVar(&f.report, "report", "", "write an archive for support to this `FILE`: status, settings, versions and logs, without secrets or payloads")
 	cli.CommandLineOnly(cmd, "report")
 	cli.JSONFlag(cmd, &f.json, "one JSON object")
-	cmd.AddCommand(newApply(), newRestart(), newBackup(), newRestore(), newDrill(), newRemove())
+	cmd.AddCommand(newApply(), newRestart(), newRotate(), newBackup(), newRestore(), newDrill(), newRemove())
 	cmd.AddCommand(forScripts()...)
 	return cmd
 }
@@ -75,13 +76,15 @@ type machinesJSON struct {
 	Whole    bool             `json:"whole"`
 	Lacks    []string         `json:"lacks"`
 	Machines []health.Machine `json:"machines"`
+
+	PlainTokens []string `json:"plain_tokens,omitempty"`
 }
 
 func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 	switch flags := cmd.Flags(); {
 	case flags.Changed("report"):
 		return f.writeReport(cmd)
-	case flags.Changed("hosts"), len(f.targets()) > 0 && !flags.Changed("redis"):
+	case flags.Changed("hosts"), len(f.Targets()) > 0 && !flags.Changed("redis"):
 		return f.showBySSH(cmd)
 	}
 	c, closeAll, err := f.OpenUnchecked(connect.Read)
@@ -93,15 +96,20 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 		return cli.Errorf(cli.ExitConfig, `add --hosts vm1,vm2,vm3, or run this as root on one of them; "kelpie doctor" checks any other Redis`,
 			"the Redis at %s is not one of three machines", f.Address())
 	}
-	r := inspectWithNodes(cmd.Context(), c)
+	r, plain := inspectWithNodes(cmd.Context(), c)
 	if err := context.Cause(cmd.Context()); err != nil {
 		return err
 	}
-	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...)}, machinesText(r))
+	text := machinesText(r)
+	if len(plain) > 0 {
+		text = cli.OneLine("These tokens still arrive in clear: "+strings.Join(plain, ", ")) + ". Their programs need https:// and KELPIE_CA.\n\n" + text
+	}
+	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain}, text)
 }
 
-// inspectWithNodes leaves the state of the nodes unknown if no master answers soon.
-func inspectWithNodes(ctx context.Context, c *queue.Client) *sentinel.Reserve {
+// inspectWithNodes leaves the state of the nodes unknown if no master answers soon. It also returns
+// the names of the tokens that arrive in clear.
+func inspectWithNodes(ctx context.Context, c *queue.Client) (_ *sentinel.Reserve, plain []string) {
 	const patience = 2 * time.Second
 	inspected := make(chan *sentinel.Reserve, 1)
 	go func() { inspected <- c.Store().Reserve(ctx) }()
@@ -109,9 +117,13 @@ func inspectWithNodes(ctx context.Context, c *queue.Client) *sentinel.Reserve {
 	defer cancel()
 	nodes, err := overview.ReadNodes(limited, c)
 	if err != nil {
-		return <-inspected
+		return <-inspected, nil
 	}
-	return overview.WithNodes(<-inspected, nodes)
+	for _, n := range nodes {
+		plain = append(plain, n.PlainTokens...)
+	}
+	slices.Sort(plain)
+	return overview.WithNodes(<-inspected, nodes), slices.Compact(plain)
 }
 
 func machinesText(r *sentinel.Reserve) string {

@@ -16,6 +16,8 @@ type Apply struct {
 	FromLastCopy  bool  // a replica with the only copy becomes the master
 	Restore       *Restore
 	MoveFrom      *Host // of the old Redis
+	Replace       *Replace
+	Plain, TLS    bool // what a new installation must be; without either it gets TLS if its package can
 }
 
 // application is the state of Apply.Plan.
@@ -26,21 +28,29 @@ type application struct {
 	source            Host  // of passwords and settings
 	withData          Hosts // of the servers, when Redis starts
 	hasNewMaster      bool  // from a backup or from the old Redis
+	lacksTLS          bool  // a host has, or gets, a package of 1.6
+	replacing         *change
 	limitMB, chosenMB int64 // for maxmemory, by the disks and by the operator
 }
 
 // Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
 func (a Apply) Plan(all Hosts) (Plan, error) {
-	s := &application{Apply: a, all: all, servers: all.Servers()}
+	s := &application{Apply: a, all: all}
+	if a.Replace != nil {
+		if err := s.prepareReplacement(); err != nil {
+			return Plan{}, err
+		}
+	}
+	s.servers = s.all.Servers()
 	s.withData = s.servers.where(Host.hasCopy)
 	s.source = slices.Concat(s.servers.where(func(h Host) bool { return h.IsConfigured }), s.servers.where(func(h Host) bool { return h.Installed != "" }), s.servers)[0]
-	if err := cmp.Or(a.checkFit(all), all.checkAddresses()); err != nil {
+	if err := cmp.Or(a.checkFit(all), s.all.checkAddresses()); err != nil {
 		return Plan{}, err
 	}
 	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
-	parts := []func() error{s.check, s.installPackages, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
+	parts := []func() error{s.check, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
 	if len(s.withData) == Servers && s.source.IsConfigured {
-		parts = []func() error{s.check, s.upgrade, s.installPackages, s.replaceData, s.startRedis, s.startNodes, s.finish}
+		parts = []func() error{s.check, s.upgrade, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
 	}
 	for _, part := range parts {
 		if err := part(); err != nil {
@@ -63,6 +73,9 @@ func (s *application) check() (err error) {
 	if err == nil && !s.hasNewMaster {
 		err = s.checkCopies()
 	}
+	if err == nil && s.Upgrades {
+		err = s.all.checkGoingBack(*s.Given)
+	}
 	if err != nil {
 		return err
 	}
@@ -79,7 +92,7 @@ func (s *application) check() (err error) {
 		}
 	}
 	for _, h := range s.all.where(func(h Host) bool { return h.Installed == "" && !isPrivate(h.Address()) }) {
-		s.plan.warn("%s is no private address, and the traffic of %s is not encrypted: close its ports to all but your own machines", h.Address(), h.Name)
+		s.plan.warn("%s is no private address: close the ports of %s to all but your own machines", h.Address(), h.Name)
 	}
 	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.source.Installed == "" && !s.hasNewMaster)
 	return err
@@ -132,12 +145,14 @@ func (s *application) installPackages() error {
 		// A node that comes from another Redis gets the package of the operator before it starts again.
 		isOutdated := s.Upgrades && !h.IsConfigured && s.differs(h)
 		if h.Version == "" && !(s.Upgrades && h.IsConfigured) || isOutdated {
-			step, err := s.install(&s.plan, h, s.all)
+			step, canTLS, err := s.install(&s.plan, h, s.all)
 			if err != nil {
 				return err
 			}
 			s.plan.add(step)
+			h.CanTLS = canTLS
 		}
+		s.lacksTLS = s.lacksTLS || !h.CanTLS
 		if h.IsServer && !h.HasRedis {
 			s.plan.add(h.step("install Redis", "install_redis"))
 		}
@@ -147,6 +162,29 @@ func (s *application) installPackages() error {
 	}
 	for _, h := range s.servers[1:] {
 		s.compareRedis(h, "eq", s.servers[0], "use the same release of Debian on all three")
+	}
+	return nil
+}
+
+// isSecure reports that the installation has TLS, or gets it as a new one.
+func (s *application) isSecure() bool {
+	if s.source.Installed != "" {
+		return s.source.IsSecure
+	}
+	return !s.Plain && !s.lacksTLS
+}
+
+func (s *application) checkTLS() error {
+	switch isNew := s.source.Installed == ""; {
+	case isNew && s.lacksTLS && s.TLS:
+		return errors.New("a host has or gets release 1.6, which cannot run with TLS: add --package with the .deb of this release")
+	case isNew && s.lacksTLS && !s.Plain:
+		s.plan.warn(`release 1.6 cannot run with TLS, so the traffic is not encrypted; after an upgrade, "kelpie machines apply --tls" changes that`)
+	case s.isSecure() && s.Plain:
+		s.plan.warn("the machines use TLS, and nothing turns it off")
+	}
+	if open := s.all.openChange(); open != "" {
+		s.plan.warn("%s", open)
 	}
 	return nil
 }
@@ -178,15 +216,19 @@ func (s *application) replaceData() error {
 func (s *application) configure() {
 	machines := strings.Join(s.all.machines(), " ")
 	if address := s.source.Address(); !s.source.IsConfigured {
-		what := "make the passwords and a token, and configure " + address
+		what, mode := "make the passwords and a token, and configure "+address, "plain"
+		if s.isSecure() {
+			what, mode = "make the passwords, the certificates and a token, and configure "+address, "tls"
+		}
 		if s.source.Installed != "" {
 			what = "keep the passwords, and configure " + address
 		}
-		s.plan.add(s.source.step(what, "configure_first", machines, address, fmt.Sprint(s.limitMB)))
+		s.plan.add(s.source.step(what, "configure_first", machines, address, fmt.Sprint(s.limitMB), mode))
 	}
 	for _, h := range s.all.where(func(h Host) bool { return !h.IsConfigured && h.Name != s.source.Name }) {
 		what := fmt.Sprintf("copy the passwords and settings of %s, and configure %s", s.source.Name, h.Address())
-		s.plan.add(h.step(what, "copy_settings", machines, h.Address(), h.role()).reading(s.source.output("print_settings", h.role())))
+		settings := s.source.output(append([]string{"print_settings", h.role(), h.Address()}, s.servers.disputedTokens(s.source)...)...)
+		s.plan.add(h.step(what, "copy_settings", machines, h.Address(), h.role()).reading(settings))
 	}
 }
 
@@ -217,6 +259,7 @@ func (s *application) startRedis() error {
 	if isComplete {
 		limit(s.servers)
 	}
+	s.forgetOld()
 	s.plan.add(s.source.AwaitReserve())
 	if !isComplete {
 		limit(s.servers)
@@ -241,7 +284,12 @@ func (s *application) finish() error {
 	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for
 		check = check.printing(Shown).quiet()
 	}
-	s.plan.add(check, s.source.step("read the variables", "print_variables", s.all.Scheme()).as(Wait).printing(Result).quiet())
+	scheme := s.all.Scheme()
+	if !s.source.IsConfigured && s.isSecure() {
+		scheme = "https"
+	}
+	s.plan.add(check, s.source.printVariables(scheme))
+	s.endReplacement()
 	if s.Upgrades && s.all.IsComplete() {
 		s.plan.add(s.all.nameOtherNodes())
 	}
@@ -252,6 +300,10 @@ func (s *application) finish() error {
 		s.plan.add(h.step("end the move", "end_move").quiet())
 	}
 	return nil
+}
+
+func (h Host) printVariables(scheme string) Step {
+	return h.step("read the variables", "print_variables", scheme).as(Wait).printing(Result).quiet()
 }
 
 // Scheme returns that of the nodes' HTTP.

@@ -16,25 +16,28 @@ func isPrivate(address string) bool {
 
 // checkAddresses refuses hosts that are not those of one installation.
 func (all Hosts) checkAddresses() error {
-	const cannotChange = "An address cannot change, since all applications and Sentinels name it: "
+	if open := all.where(func(h Host) bool { return h.Replacing != "" }); len(open) > 0 {
+		return fmt.Errorf("%s: %s", open[0].Name, openReplacement)
+	}
 	for i, h := range all {
 		switch address := h.Address(); {
 		case h.Chosen == "" && h.Installed == "" && !isPrivate(address):
-			return fmt.Errorf("%s: %q is no private IPv4 address, and the traffic is not encrypted. Choose one of its private network: %[1]s=ADDRESS", h.Name, address)
+			return fmt.Errorf("%s: %q is no private IPv4 address. Choose one of its private network: %[1]s=ADDRESS", h.Name, address)
 		case slices.ContainsFunc(all[:i], func(other Host) bool { return other.Address() == address }):
 			return fmt.Errorf("%s: another host has the address %s too", h.Name, address)
 		case h.Installed != "" && (address != h.Installed || !slices.Contains(h.Addresses, address)):
-			return fmt.Errorf("%s: it was installed with the address %s, and has %s. %sgive it the old one, and name no other",
-				h.Name, h.Installed, strings.Join(h.Addresses, ", "), cannotChange)
+			return fmt.Errorf("%s: it was installed with the address %s, and has %s. Give it the old one, and name no other. "+
+				`Or turn it off, and let "kelpie machines apply --replace OLD=NEW" put an empty machine in its place`,
+				h.Name, h.Installed, strings.Join(h.Addresses, ", "))
 		case !slices.Contains(h.Addresses, address):
 			return fmt.Errorf("%s: %s is not its address; it has: %s", h.Name, address, strings.Join(h.Addresses, " "))
 		}
 	}
 	for _, known := range all.where(func(h Host) bool { return h.Installed != "" }) {
 		if strangers := all.Servers().where(func(h Host) bool { return !slices.Contains(known.Machines, h.Address()) }); len(strangers) > 0 {
-			return fmt.Errorf("%s: its address is %s, but %s knows the three machines as %s. Name those first. %s"+
-				"give a new machine the address of the old one. If you cannot, restore a backup on three new machines",
-				strangers[0].Name, strangers[0].Address(), known.Name, strings.Join(known.Machines, ", "), cannotChange)
+			return fmt.Errorf("%s: its address is %s, but %s knows the three machines as %s. Name those first. "+
+				`If it shall replace one of them, run "kelpie machines apply --replace OLD=%[1]s"`,
+				strangers[0].Name, strangers[0].Address(), known.Name, strings.Join(known.Machines, ", "))
 		}
 	}
 	return nil
@@ -118,14 +121,26 @@ func (p *Plan) checkSizes(servers Hosts, chosenMB int64, isNew bool) (limitMB in
 	return limitMB, nil
 }
 
-// Notes returns what the status of the three machines does not show about a host.
-func (h Host) Notes() (notes []string) {
+// Notes returns what the status of the three machines does not show about some hosts.
+func (all Hosts) Notes() (notes []string) {
+	for _, h := range all {
+		notes = append(notes, h.notes()...)
+	}
+	if open := all.openChange(); open != "" {
+		notes = append(notes, open)
+	}
+	return append(notes, all.tokenNotes()...)
+}
+
+func (h Host) notes() (notes []string) {
 	note := func(text string) { notes = append(notes, h.Name+": "+text) }
 	switch {
 	case h.IsMoving:
 		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)
 	case h.Restore != "":
 		note(`a restore has not ended; repeat "kelpie machines restore"`)
+	case h.Replacing != "":
+		note(openReplacement)
 	case h.IsUnproven:
 		note(`an upgrade has not ended; repeat "kelpie machines apply --package", or go back`)
 	case !h.IsConfigured || h.Version == "":

@@ -4,11 +4,14 @@ package plan
 
 import (
 	"cmp"
+	"encoding/base64"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
 )
 
 // Host is one host of a command.
@@ -30,14 +33,22 @@ type Facts struct {
 
 	Version  string // of its package of Kelpie; "" without one that can run Redis
 	Kept     string // SHA-256 of the copy of that package, if it has one
+	CanTLS   bool   // it is of release 1.7 or later
 	HasRedis bool
 
 	Installed    string   // its address in the installation, or ""
 	Machines     []string // the addresses of the three, sorted
 	IsConfigured bool     // its node has the address of Redis; a purge of the package ends that
 	HTTP         string   // address of its node
-	HasTLS       bool
+	HasTLS       bool     // its node has a certificate
 	Nodes        []Node
+	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
+
+	IsSecure, HasPeer bool           // its Redis uses TLS; it has the user peer
+	Tokens            []access.Token // of its first token file
+	OtherTokens       []access.Token
+	PlainTokens       []string // names of those that arrive in clear, during a move to TLS
+	Clients           []Client // of its Redis
 
 	HasData, IsReplica bool
 	IsMaster           bool // its Redis says so now
@@ -57,7 +68,14 @@ type Facts struct {
 	IsMoving   bool   // nor has a move
 	Restore    string // "checked ID" or "placed ID", if the restore of a backup has come so far
 	Restarted  string // restart or reboot, if such a command has done this host and has not ended
+
+	Change    string   // the id of a move to TLS or of a rotation that is not finished
+	Replacing string   // "ID OLD NEW", with both addresses, until a replacement has ended
+	Done      []string // "ID STAGE" for each stage of those that this host has passed
 }
+
+// Client is a program that is connected to Redis.
+type Client struct{ Address, User string }
 
 // Node is a unit of a node that runs, or is enabled.
 type Node struct {
@@ -75,15 +93,16 @@ type Backup struct {
 
 // ReadFacts parses the output of look. It passes over other lines, such as a greeting of the login.
 func (h *Host) ReadFacts(output string) error {
-	f, isWhole := &h.Facts, false
+	f, isWhole, tokens := &h.Facts, false, &h.Tokens
 	texts := map[string]*string{
 		"connection": &f.Connection, "arch": &f.Arch, "version": &f.Version, "kept": &f.Kept, "address": &f.Installed,
-		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore,
+		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore, "change": &f.Change, "replacing": &f.Replacing,
 	}
 	flags := map[string]*bool{
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
 		"data": &f.HasData, "master": &f.IsMaster, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
 		"other-node": &f.HasOtherNode, "unmovable": &f.IsUnmovable, "unproven": &f.IsUnproven, "moving": &f.IsMoving, "looked": &isWhole,
+		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer,
 	}
 	numbers := map[string]*int64{
 		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,
@@ -104,6 +123,18 @@ func (h *Host) ReadFacts(output string) error {
 			f.Machines = slices.Sorted(slices.Values(words))
 		case name == "node" && len(words) == 4:
 			f.Nodes = append(f.Nodes, Node{words[0], words[1], words[2], words[3]})
+		case name == "done":
+			f.Done = append(f.Done, value)
+		case name == "own-address":
+			f.OwnAddress = append(f.OwnAddress, value)
+		case name == "plain-tokens":
+			f.PlainTokens = words
+		case name == "client" && len(words) == 2:
+			f.Clients = append(f.Clients, Client{words[0], words[1]})
+		case name == "tokens":
+			text, _ := base64.StdEncoding.DecodeString(value)
+			valid, _ := access.ParseTokens(text) // a node skips wrong lines too
+			*tokens, tokens = append(*tokens, valid...), &f.OtherTokens
 		case name == "backup" && len(words) == 3:
 			f.Backups = append(f.Backups, Backup{words[0], h.Name, number(words[1]), time.Unix(number(words[2]), 0).UTC()})
 		}

@@ -11,7 +11,7 @@ import (
 
 var (
 	older   = deb.Package{Path: "old.deb", Version: "1.6.0", Arch: "amd64", Sum: "old"}
-	current = deb.Package{Path: "new.deb", Version: "1.7.0", Arch: "amd64", Sum: "new"}
+	current = deb.Package{Path: "new.deb", Version: "1.7.0", Arch: "amd64", Sum: "new", CanTLS: true}
 	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.7.0"}
 )
 
@@ -29,7 +29,7 @@ func installed(n int) Host {
 	h := bare(n)
 	h.Version, h.Kept, h.Installed, h.Machines = current.Version, current.Sum, h.Connection, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	h.IsConfigured, h.HTTP, h.Nodes = true, h.Connection+":9746", []Node{{"kelpie", "kelpie.yaml", h.Name, "running"}}
-	h.IsMaster = n == 1
+	h.IsMaster, h.CanTLS = n == 1, true
 	h.HasRedis, h.HasData, h.IsReplica = h.IsServer, h.IsServer, h.IsServer && n > 1
 	return h
 }
@@ -109,8 +109,10 @@ func upgradeOf(n int, file string) string {
 func TestThePlanOfApply(t *testing.T) {
 	t.Parallel()
 	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
-	runsOld := each(func(h *Host) { h.Version, h.Kept = older.Version, "" })
-	ofOneRedis := each(func(h *Host) { h.Version, h.HasOtherNode, h.Nodes = current.Version, true, installed(1).Nodes })
+	runsOld := each(func(h *Host) { h.Version, h.Kept, h.CanTLS = older.Version, "", false })
+	ofOneRedis := each(func(h *Host) {
+		h.Version, h.CanTLS, h.HasOtherNode, h.Nodes = current.Version, true, true, installed(1).Nodes
+	})
 	oldRedis := func(state string) *Host { return &Host{Name: "db", Facts: Facts{OldRedis: state}} }
 	for name, tt := range map[string]struct {
 		hosts Hosts
@@ -119,7 +121,7 @@ func TestThePlanOfApply(t *testing.T) {
 	}{
 		"an installation": {hosts("bbb"), Apply{Packages: nearby}, wanted{steps: "1:install_kelpie<new.deb 1:install_redis 2:install_kelpie<new.deb 2:install_redis " +
 			"3:install_kelpie<new.deb 3:install_redis 1:configure_first 2:copy_settings<vm1 3:copy_settings<vm1 1:init_redis " + newReplicas}},
-		"the script takes the newest package": {hosts("bbb"), Apply{Packages: Packages{Nearby: nearby.Nearby}}, wanted{steps: "1:install_kelpie<old.deb ..."}},
+		"the script takes the newest package": {hosts("bbb"), Apply{Packages: Packages{Nearby: nearby.Nearby}, Plain: true}, wanted{steps: "1:install_kelpie<old.deb ..."}},
 		"a repeat":                            {hosts("iii"), Apply{Packages: nearby}, wanted{steps: runAll}},
 		"a further node":                      {hosts("iiib"), Apply{}, wanted{steps: "4:install_kelpie<vm1 4:copy_settings<vm1 " + runAll + " 4:run_nodes"}},
 		"a new master asks the Sentinels": {hosts("bii"), Apply{}, wanted{
@@ -259,7 +261,7 @@ func TestNotesNameWhatIsUnfinished(t *testing.T) {
 	} {
 		h := installed(4)
 		change(&h)
-		if got := strings.Join(h.Notes(), "\n"); !strings.HasPrefix(got, want) || want == "" && got != "" {
+		if got := strings.Join(h.notes(), "\n"); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

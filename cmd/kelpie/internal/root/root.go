@@ -22,6 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/tokencmd"
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -64,7 +65,7 @@ func New() *cobra.Command {
 	})
 	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), flowcmd.New(),
 		outboxcmd.New(), clusterctl.NewAudit())
-	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), machinecmd.New(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
+	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), machinecmd.New(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), tokencmd.New(), doctor.NewDoctor(),
 		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())

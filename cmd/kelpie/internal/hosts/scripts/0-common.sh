@@ -1,6 +1,6 @@
 # The files of this folder are sent to a host as one script, followed by the call of one function.
-# It runs as root, with "set -eu". Each function can be repeated after an interruption, and works
-# with the package of release 1.6 too.
+# It runs as root, with "set -eu". Each function can be repeated after an interruption. It works with
+# the package of release 1.6 too, unless its file says otherwise.
 # shellcheck shell=sh disable=SC2034 # the other files use the variables
 umask 077
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C

@@ -62,7 +62,7 @@ make_passwords() {
 		s/>SENTINEL-PASSWORD/>$reader/
 	END
 	for users in users.acl sentinel.acl; do sed -f "$ETC/fill.sed" "$SHARE/$users" >"$ETC/$users"; done
-	rm -f "$ETC/fill.sed" "$ETC/maxmemory-mb"
+	rm -f "$ETC/fill.sed" "$ETC/maxmemory-mb" "$ETC/secure" "$ETC/peer.password" "$ETC/next.json" "$ETC"/*.pem
 	echo "$admin" >"$ETC/admin.password"
 	[ "$1" = 0 ] || echo "$1" >"$ETC/maxmemory-mb"
 	rest="$(sed 's/$/:26379/' "$ETC/machines" | paste -s -d ,)/kelpie-confirmed?sentinel_username=reader&sentinel_password=$reader"
@@ -81,7 +81,8 @@ make_first_token() {
 	echo "s/^KELPIE_TOKEN=.*/KELPIE_TOKEN=$token/" | sed -i -f - "$ETC/application.env"
 }
 
-# configure_first MACHINES ADDRESS LIMIT. A purge of the package leaves the passwords, but no tokens.
+# configure_first MACHINES ADDRESS LIMIT tls|plain. A purge of the package leaves the passwords and the
+# authorities, but no tokens, and no certificate of the node.
 configure_first() {
 	begin_settings "$1"
 	if [ ! -e "$ETC/address" ]; then
@@ -89,17 +90,26 @@ configure_first() {
 	elif [ ! -s /etc/kelpie/tokens ]; then
 		make_first_token
 	fi
+	[ "$4" = plain ] || secrets install "$2"
 	finish_settings "$2" server
 }
 
-# print_settings ROLE writes an archive for copy_settings.
+# print_settings ROLE ADDRESS HASH... writes an archive for copy_settings, with certificates for that
+# address, and without those tokens.
 print_settings() {
-	cd /
-	if [ "$1" = node ]; then
-		tar -cz etc/kelpie etc/credstore/kelpie.*
-	else
-		tar -cz --exclude 'etc/kelpie-redis/address*' --exclude 'etc/kelpie-redis/chosen-*' etc/kelpie etc/credstore/kelpie.* etc/kelpie-redis
-	fi
+	role=$1 address=$2 folder=$STATE/settings
+	shift 2
+	rm -rf "$folder"
+	trap 'rm -rf "$folder"' EXIT
+	mkdir -p "$folder/etc/credstore"
+	cd "$folder" || exit
+	cp -a /etc/kelpie etc
+	cp -a /etc/credstore/kelpie.* etc/credstore
+	[ "$role" = node ] || cp -a "$ETC" etc
+	rm -f etc/kelpie-redis/address* etc/kelpie-redis/chosen-*
+	for hash; do sed -i "/sha256:$hash/Id" etc/kelpie/tokens; done
+	[ ! -e "$ETC/authority-http.pem" ] || secrets reissue "$address" "$folder"
+	tar -cz etc/*
 }
 
 # copy_settings MACHINES ADDRESS ROLE. A host keeps the files in /etc/kelpie that it has, and its
@@ -111,7 +121,12 @@ copy_settings() {
 	cd "$STATE/copy" || exit
 	tar -xpzf "$INPUT"
 	sed -i -E '/^(name|gossip_advertise):/d' etc/kelpie/kelpie.yaml
-	dpkg --verify kelpie | grep -q "$YAML" || mv etc/kelpie/kelpie.yaml "$YAML"
+	if ! dpkg --verify kelpie | grep -q "$YAML"; then
+		mv etc/kelpie/kelpie.yaml "$YAML"
+	elif [ -e etc/kelpie/node.pem ] && ! has_certificate; then
+		{ echo && grep -E '^http_(cert|key|plain):' etc/kelpie/kelpie.yaml || :; } >>"$YAML"
+	fi
+	[ ! -e etc/kelpie/node.pem ] || mv etc/kelpie/node.pem etc/kelpie/http-ca.pem /etc/kelpie
 	# It gets all tokens of the source, where two may share a name. It keeps its own with other names and hashes.
 	awk 'FILENAME == ARGV[1] { print; names[$1]; hashes[$4]; next } !($1 in names || $4 in hashes)' etc/kelpie/tokens /etc/kelpie/tokens >tokens
 	install -m 640 -g kelpie tokens /etc/kelpie/tokens
@@ -189,5 +204,11 @@ check_installation() {
 	kelpie doctor || fail '"kelpie doctor" has found an error'
 }
 
-# print_variables SCHEME
-print_variables() { sed "/^KELPIE_API=/s,http://,$1://,g" "$ETC/application.env"; }
+# print_variables SCHEME leaves out our authority beside a certificate of the operator, and a token that was revoked.
+print_variables() {
+	edits="/^KELPIE_API=/s,http://,$1://,g"
+	grep -q '^http_cert:.*/etc/kelpie/node\.pem' "$YAML" || edits="$edits; /^KELPIE_CA=/d"
+	hash=$(sed -n 's/^KELPIE_TOKEN=//p' "$ETC/application.env" | tr -d '\n' | sha256sum | cut -d ' ' -f 1)
+	token_files | xargs -r -d '\n' grep -Fq "$hash" || edits="$edits; s/^KELPIE_TOKEN=.*/KELPIE_TOKEN=/"
+	sed "$edits" "$ETC/application.env"
+}

@@ -23,6 +23,8 @@ has_other_redis() {
 
 has_node() { [ -e /etc/credstore/kelpie.redis ] || grep -q '^redis:' "$YAML" || systemctl is-active kelpie; }
 
+has_certificate() { grep -Eq '^http_cert: *[^ "#]|^http_cert: *"[^"]' "$YAML"; }
+
 has_data() { [ -s "$DATA/appendonlydir/appendonly.aof.manifest" ] || listens 6379; }
 
 has_former_data() { find "$DATA" -maxdepth 2 -name 'kept-*' -o -name '*.rdb' -path '*/backups/*' | grep .; }
@@ -38,6 +40,8 @@ look() {
 	look_at_nodes
 	look_at_data
 	look_at_old_redis
+	look_at_secrets
+	look_at_tokens
 	echo looked
 }
 
@@ -48,6 +52,7 @@ look_at_packages() {
 	is_installed kelpie && [ -e "$KELPIE_REDIS_SCRIPT" ] || return 0
 	version=$(dpkg-query -W -f '${Version}' kelpie)
 	echo "version $version"
+	if_true can-tls has_unit kelpie-keeper.service
 	if [ "$(dpkg-deb --field "$STATE/kelpie.deb" Version 2>/dev/null)" = "$version" ]; then
 		echo "kept $(sha256sum <"$STATE/kelpie.deb" | cut -d ' ' -f 1)"
 	fi
@@ -66,7 +71,7 @@ look_at_settings() {
 		fi
 	fi
 	echo "http $(setting "$YAML" http)"
-	if_true tls grep -Eq '^http_cert: *[^ "#]|^http_cert: *"[^"]' "$YAML"
+	if_true tls has_certificate
 }
 
 look_at_nodes() {
@@ -81,6 +86,7 @@ look_at_nodes() {
 		! systemctl --quiet is-active "$unit" || state=running
 		case $(readlink "/proc/$(systemctl show --property MainPID --value "$unit")/exe") in *' (deleted)') state=outdated ;; esac
 		echo "node $unit $config ${chosen:-$name} $state"
+		grep -q '^redis:.*kelpie\.redis' "$config" 2>/dev/null || echo "own-address ${chosen:-$name}"
 	done
 	# The note of a restart counts for an hour, and only while packages and settings stay the same.
 	if [ -n "$(find "$STATE/restarted" -mmin -60 2>/dev/null)" ] &&
@@ -117,4 +123,17 @@ look_at_old_redis() {
 	elif cd / && [ -n "$(setpriv --reuid redis --regid redis --clear-groups find "/proc/$(systemctl show --property MainPID --value redis-server)/fd" -lname '*.aof' 2>/dev/null)" ]; then
 		echo "old-redis running"
 	fi
+}
+
+look_at_secrets() {
+	if_true secure test -e "$ETC/secure"
+	if_true peer test -e "$ETC/peer.password"
+	change=$(sed -n 's/^{"id":"\([^"]*\)".*/\1/p' "$ETC/next.json" 2>/dev/null || :)
+	echo "change $change"
+	echo "replacing $(cat "$ETC/replacing" 2>/dev/null)"
+	sed 's/^/done /' "$ETC/done" 2>/dev/null || :
+	timeout 3 "$KELPIE_REDIS_SCRIPT" cli client list 2>/dev/null | sed -n 's/^id=[0-9]* addr=\([0-9.]*\):.* user=\([^ ]*\).*/client \1 \2/p' | sort -u
+	case $change in tls-*)
+		echo "plain-tokens $(kelpie machines --json 2>/dev/null | sed -n 's/.*"plain_tokens":\[\([^]]*\)\].*/\1/p' | tr '",' '  ')" ;;
+	esac
 }

@@ -29,7 +29,7 @@ print_report() {
 	collect versions.txt sh -c 'kelpie version; dpkg-query -W kelpie redis-server systemd; uname -a; grep PRETTY_NAME /etc/os-release'
 	collect system.txt sh -c 'date; uptime; grep -E "^(Mem|Swap)" /proc/meminfo; df -h; timedatectl; ls -lR /var/lib/kelpie-redis'
 	collect units.txt systemctl list-units --all --no-pager 'kelpie*' 'redis*'
-	collect tokens.txt awk '!/^ *(#|$)/ { print $1, $2, $3 }' /etc/kelpie/tokens
+	collect tokens.txt awk '!/^ *(#|$)/ { print $1, $2, $3, $5, $6 }' /etc/kelpie/tokens
 	journal node.log kelpie 'kelpie@*'
 	if [ -e "$ETC/admin.password" ]; then
 		collect redis-info.txt "$KELPIE_REDIS_SCRIPT" cli info &
@@ -39,7 +39,7 @@ print_report() {
 		journal sentinel.log kelpie-sentinel
 		journal keeper.log kelpie-keeper kelpie-backup
 	fi
-	for file in "$ETC/admin.password" /etc/credstore/kelpie.*; do [ ! -f "$file" ] || { cat "$file" && echo; }; done >secrets
+	for file in "$ETC"/*.password /etc/credstore/kelpie.*; do [ ! -f "$file" ] || { cat "$file" && echo; }; done >secrets
 	wait
 	tar -c -- *
 }

@@ -1,0 +1,77 @@
+package hosts
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+)
+
+const hostsVariable = "KELPIE_MACHINES"
+
+// Login holds the flags that say how to reach the hosts.
+type Login struct {
+	Hosts string
+	ssh   string
+	sudo  bool
+}
+
+// AddFlags adds --hosts, and those of AddSSHFlags.
+func (l *Login) AddFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&l.Hosts, "hosts", "", "the three machines and then further nodes, as `HOSTS` such as vm1,vm2,vm3 (default: the variable "+hostsVariable+")")
+	cli.CommandLineOnly(cmd, "hosts")
+	l.AddSSHFlags(cmd)
+}
+
+// AddSSHFlags adds --ssh and --sudo.
+func (l *Login) AddSSHFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&l.ssh, "ssh", "", "`COMMAND` that reaches a host, such as \"ssh -F FILE\" (default ssh)")
+	cmd.Flags().BoolVar(&l.sudo, "sudo", false, "use sudo on the hosts, if the login is not root")
+}
+
+// Targets returns the hosts as the operator has named them.
+func (l *Login) Targets() []string {
+	return strings.FieldsFunc(cmp.Or(l.Hosts, os.Getenv(hostsVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n", r) })
+}
+
+// Open checks the flags. Nothing is sent yet.
+func (l *Login) Open(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
+	return l.open(cmd, ParseHosts)
+}
+
+// OpenAny is Open for any number of hosts.
+func (l *Login) OpenAny(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
+	return l.open(cmd, ParseAny)
+}
+
+func (l *Login) open(cmd *cobra.Command, parse func([]string) (plan.Hosts, error)) (*Operator, plan.Hosts, error) {
+	if len(l.Targets()) == 0 {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, or set "+hostsVariable, "%s: the hosts are missing", cmd.CommandPath())
+	}
+	all, err := parse(l.Targets())
+	if err != nil {
+		return nil, nil, cli.Usagef("%w", err)
+	}
+	ssh := strings.Fields(cmp.Or(strings.TrimSpace(l.ssh), remote.DefaultSSH))
+	if _, err := exec.LookPath(ssh[0]); err != nil {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "install the client of OpenSSH, or correct --ssh", "the program %s is missing", ssh[0])
+	}
+	return &Operator{SSH: ssh, Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
+}
+
+// OpenOrLocal returns this computer as the only host if none is named.
+func (l *Login) OpenOrLocal(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
+	if len(l.Targets()) > 0 {
+		return l.Open(cmd)
+	}
+	if _, err := os.Stat("/etc/kelpie-redis"); err != nil || os.Geteuid() != 0 {
+		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, set "+hostsVariable+", or run this as root on one of them", "%s: the hosts are missing", cmd.CommandPath())
+	}
+	return &Operator{Progress: cmd.ErrOrStderr()}, plan.Hosts{{IsServer: true}}, nil
+}

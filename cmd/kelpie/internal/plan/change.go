@@ -1,0 +1,229 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Fresh has the random values of one run. A repeat keeps the id that the hosts have.
+type Fresh struct {
+	ID          string
+	Admin, Peer string // passwords
+}
+
+// change is a move to TLS, a rotation or a replacement. It has stages, of which each host notes those that
+// it has passed. Hosts that are one stage apart work together.
+type change struct {
+	*Plan
+	fresh        Fresh
+	id           string
+	all, servers Hosts
+}
+
+// The kinds of changes, which begin their ids.
+const (
+	moveToTLS = "tls"
+	rotation  = "rotate"
+)
+
+// The stages of which other commands must know.
+const (
+	handedOver = "handed-over" // applications can take the new variables
+	finishing  = "finishing"
+)
+
+func kindOf(id string) string {
+	kind, _, _ := strings.Cut(id, "-")
+	return kind
+}
+
+func (h Host) hasPassed(id, stage string) bool { return slices.Contains(h.Done, id+" "+stage) }
+
+func (all Hosts) havePassed(id, stage string) bool {
+	return slices.ContainsFunc(all, func(h Host) bool { return h.hasPassed(id, stage) })
+}
+
+// changeID returns that of the move to TLS or of the rotation that is not finished, or "".
+func (all Hosts) changeID() string {
+	for _, h := range all {
+		if h.Change != "" {
+			return h.Change
+		}
+	}
+	return ""
+}
+
+var (
+	changeNames    = map[string]string{moveToTLS: "the move to TLS", rotation: "a rotation"}
+	changeCommands = map[string]string{moveToTLS: "kelpie machines apply --tls", rotation: "kelpie machines rotate"}
+)
+
+// openChange says how to go on with such a change, if there is one.
+func (all Hosts) openChange() string {
+	id := all.changeID()
+	name, command := changeNames[kindOf(id)], changeCommands[kindOf(id)]
+	switch {
+	case id == "":
+		return ""
+	case all.havePassed(id, finishing):
+		return fmt.Sprintf(`%s was interrupted; repeat "%s --finish"`, name, command)
+	case all.havePassed(id, handedOver):
+		return fmt.Sprintf(`%s is not finished; when all applications have the new variables, run "%s --finish"`, name, command)
+	}
+	return fmt.Sprintf(`%s was interrupted; repeat "%s"`, name, command)
+}
+
+// checkUpgraded refuses hosts whose programs do not know the steps of a change.
+func (all Hosts) checkUpgraded() error {
+	for _, h := range all {
+		if !h.CanTLS {
+			return fmt.Errorf(`%s: it runs release 1.6; upgrade first, by "kelpie machines apply --package FILE"`, h.Name)
+		}
+	}
+	return nil
+}
+
+// newChange continues the open change of a kind, or begins one.
+func newChange(all Hosts, kind string, finishes bool, fresh Fresh) (*change, error) {
+	c := &change{Plan: new(Plan), fresh: fresh, id: all.changeID(), all: all, servers: all.Servers()}
+	if err := all.CheckInstalled(); err != nil {
+		return nil, err
+	}
+	if err := all.checkUpgraded(); err != nil {
+		return nil, err
+	}
+	switch {
+	case c.id == "" && finishes:
+		return nil, fmt.Errorf(`there is nothing to finish; "%s" comes first`, changeCommands[kind])
+	case c.id == "":
+		c.id = kind + "-" + fresh.ID
+	case kindOf(c.id) != kind, finishes && !all.havePassed(c.id, handedOver), !finishes && all.havePassed(c.id, finishing):
+		return nil, fmt.Errorf("%s", all.openChange())
+	}
+	for _, h := range all {
+		for _, name := range h.OwnAddress {
+			c.warn("node %s does not take its address of Redis from /etc/credstore/kelpie.redis, so change that yourself", name)
+		}
+	}
+	return c, nil
+}
+
+// isBegun reports that an earlier run has changed something.
+func (c *change) isBegun() bool { return c.all.changeID() != "" }
+
+// source returns a machine with the new secrets.
+func (c *change) source() Host {
+	return slices.Concat(c.servers.where(func(h Host) bool { return h.Change == c.id }), c.servers)[0]
+}
+
+// stage adds steps that a host has not passed yet.
+func (c *change) stage(h Host, name string, steps ...Step) {
+	if !h.hasPassed(c.id, name) {
+		c.add(steps...)
+		c.add(c.mark(h, name))
+	}
+}
+
+// jointStage adds steps of several machines, which a repeat takes from their beginning.
+func (c *change) jointStage(name string, steps ...Step) {
+	if !c.servers.havePassed(c.id, name) {
+		c.add(steps...)
+		for _, h := range c.servers {
+			c.add(c.mark(h, name))
+		}
+	}
+}
+
+func (c *change) mark(h Host, stage string) Step {
+	return h.step("note the progress", "mark_done", c.id, stage).quiet()
+}
+
+// each returns one step for each of some hosts.
+func (all Hosts) each(what string, call ...string) (steps []Step) {
+	for _, h := range all {
+		steps = append(steps, h.step(what, call...))
+	}
+	return steps
+}
+
+// awaitWhole waits long only after an interruption, which may have been a power cut.
+func (c *change) awaitWhole() Step {
+	if c.isBegun() {
+		return c.source().AwaitReserve()
+	}
+	return c.source().step("make sure that any one machine may fail").as(AwaitOthers)
+}
+
+// shareSecrets makes the new secrets on one machine, and lets all three accept them.
+func (c *change) shareSecrets(what string) {
+	source := c.source()
+	if !c.isBegun() {
+		c.add(source.step("make "+what, "secrets", "begin", kindOf(c.id), c.id))
+	}
+	for _, h := range c.servers.where(func(h Host) bool { return h.Change != c.id && h.Name != source.Name }) {
+		c.add(h.step("copy them from "+source.Name, "put_change").reading(source.output("print_change")))
+	}
+	for _, h := range c.servers {
+		c.stage(h, "accepts", h.step("accept "+what, "accept_secrets"))
+	}
+}
+
+// changeOwnPasswords changes those of admin and peer, which no application has. Each run has new ones,
+// so that no machine that has left knows them.
+func (c *change) changeOwnPasswords() {
+	c.jointStage("own-passwords", slices.Concat(
+		c.servers.each("accept new passwords between the machines", "allow_own", c.fresh.Admin, c.fresh.Peer),
+		c.servers.each("log in with them", "use_own", c.fresh.Admin, c.fresh.Peer),
+		c.servers.each("refuse the old passwords between the machines", "refuse_others", c.fresh.Admin, c.fresh.Peer),
+	)...)
+}
+
+// restartNodes returns the steps that restart the nodes of a host, without interrupting a job.
+func (h Host) restartNodes() []Step {
+	if len(h.Nodes) == 0 {
+		return nil
+	}
+	var p Plan
+	drains, undo := h.drains("drain")
+	p.add(h.configChecks()...)
+	p.addWithUndo(undo, drains...)
+	p.add(h.step("restart the node", append([]string{"restart_units"}, h.units()...)...))
+	return append(p.Steps, h.AwaitNodes()...)
+}
+
+// setNodes gives the nodes their files for the begin or the finish, host by host.
+func (c *change) setNodes(what, phase string) {
+	for _, h := range c.all {
+		set := h.step(what, "set_node", kindOf(c.id), phase).reading(c.source().output("secrets", "for-node", h.Address()))
+		c.stage(h, "node-"+phase, append([]Step{set}, h.restartNodes()...)...)
+	}
+}
+
+func (c *change) end(scheme string) {
+	c.add(c.source().printVariables(scheme))
+	for _, h := range c.servers {
+		c.add(h.step("end the change", "end_change").quiet())
+	}
+}
+
+// programs names those that use Redis themselves, and are connected now. It returns "" if there is none.
+func (all Hosts) programs() string {
+	var names []string
+	for _, server := range all {
+		for _, c := range server.Clients {
+			isOurs := c.User != "enqueue" && slices.ContainsFunc(all, func(h Host) bool { return h.Address() == c.Address })
+			if name := c.Address + " as " + c.User; !isOurs && c.User != "default" && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+func (all Hosts) describePrograms() string {
+	if names := all.programs(); names != "" {
+		return "These are connected now: " + names + "."
+	}
+	return "None is connected now."
+}

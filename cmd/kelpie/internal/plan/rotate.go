@@ -1,0 +1,61 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+)
+
+// Rotate returns the plan that adds new secrets to the present ones, or that finishes by dropping the old.
+func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
+	if finishes && all.changeID() == "" && all.hasRotated() {
+		p := Plan{Warnings: []string{"the last rotation is finished already"}}
+		p.add(all[0].printVariables(all.Scheme()))
+		return p, all.CheckInstalled()
+	}
+	c, err := newChange(all, rotation, finishes, fresh)
+	if err != nil {
+		return Plan{}, err
+	}
+	c.add(c.awaitWhole())
+	if finishes {
+		c.finishRotation()
+		return *c.Plan, nil
+	}
+	if all.havePassed(c.id, handedOver) {
+		c.warn("this continues the rotation that is not finished, and makes no further secrets")
+	}
+	c.shareSecrets("the new secrets")
+	c.changeOwnPasswords()
+	c.add(c.source().AwaitReserve().quiet())
+	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
+		c.stage(h, "trusts", h.step("trust the new authority too, and restart the Sentinel", "reload_tls"), h.AwaitReserve())
+	}
+	c.jointStage("gossip", c.servers.each("change the key of the gossip, if it is the master", "set_gossip_key")...)
+	c.setNodes("give the node the new secrets", "begin")
+	c.jointStage(handedOver)
+	c.add(c.source().printVariables(all.Scheme()), all.nameOtherNodes())
+	return *c.Plan, nil
+}
+
+func (all Hosts) hasRotated() bool {
+	return slices.ContainsFunc(all, func(h Host) bool {
+		return slices.ContainsFunc(h.Done, func(done string) bool { return kindOf(done) == rotation && strings.HasSuffix(done, " "+finishing) })
+	})
+}
+
+// finishRotation gives all three their new certificates before any stops trusting the old ones.
+func (c *change) finishRotation() {
+	if !c.all.havePassed(c.id, finishing) {
+		c.Question = `This ends the old passwords, the old first token and the old authorities. Each program that does not have the variables ` +
+			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. Finish the rotation?`
+	}
+	c.jointStage(finishing)
+	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
+		c.stage(h, "signs", h.step("take a new certificate, and restart the Sentinel", "sign_anew"), h.AwaitReserve())
+	}
+	for _, h := range c.servers {
+		c.stage(h, "refuses", h.step("refuse the old secrets", "drop_secrets"), h.AwaitReserve())
+	}
+	c.setNodes("take the old secrets from the node", "finish")
+	c.end(c.all.Scheme())
+}

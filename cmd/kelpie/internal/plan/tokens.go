@@ -1,0 +1,49 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+)
+
+// TokenID tells tokens with one name apart.
+func TokenID(t access.Token) string { return t.Hash[:8] }
+
+// AllTokens returns those of all token files of a host.
+func (h Host) AllTokens() []access.Token { return slices.Concat(h.Tokens, h.OtherTokens) }
+
+// KnowsExpiry reports that no node of release 1.6 runs on a host, or would.
+func (h Host) KnowsExpiry() bool { return h.CanTLS && !h.hasNode("outdated") }
+
+// lacking returns the configured hosts whose nodes do not accept a token.
+func (all Hosts) lacking(t access.Token) Hosts {
+	return all.where(func(h Host) bool {
+		return h.IsConfigured && !slices.ContainsFunc(h.Tokens, func(own access.Token) bool { return own.Hash == t.Hash })
+	})
+}
+
+// disputedTokens returns the hashes of the tokens of a host that another lacks. They may have been
+// revoked while that host was away, so a new host does not get them.
+func (all Hosts) disputedTokens(of Host) (hashes []string) {
+	for _, t := range of.Tokens {
+		if len(all.lacking(t)) > 0 {
+			hashes = append(hashes, t.Hash)
+		}
+	}
+	return hashes
+}
+
+func (all Hosts) tokenNotes() (notes []string) {
+	for _, h := range all {
+		for _, t := range h.Tokens {
+			others := all.lacking(t)
+			note := fmt.Sprintf(`the token %s is missing on %s. Revoke it everywhere by "kelpie token revoke %s", after you have made a new one if it is in use`,
+				t.Name, others.names(), TokenID(t))
+			if len(others) > 0 && !slices.Contains(notes, note) {
+				notes = append(notes, note)
+			}
+		}
+	}
+	return notes
+}

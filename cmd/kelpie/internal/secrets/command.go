@@ -1,0 +1,52 @@
+package secrets
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// Run runs a command of the scripts. Secrets come by in and go by out, since other users can see arguments.
+func (h Host) Run(args []string, in io.Reader, out io.Writer) error {
+	arg := func(n int) string { return strings.Join(args[min(n, len(args)):min(n+1, len(args))], "") }
+	switch arg(0) {
+	case "install":
+		return h.Install(arg(1))
+	case "reissue":
+		return h.Reissue(arg(1), Host(arg(2)))
+	case "begin":
+		return h.Begin(arg(1), arg(2))
+	case "accept":
+		return h.Accept(arg(1))
+	case "sign":
+		return h.Sign(arg(1))
+	case "drop":
+		return h.Drop()
+	case "set-machines":
+		return h.SetMachines(args[1:])
+	case "allow", "allow-only":
+		var admin, peer string
+		if _, err := fmt.Fscan(in, &admin, &peer); err != nil {
+			return fmt.Errorf("the passwords of admin and peer: %w", err)
+		}
+		return h.Allow(map[string]string{"admin": admin, "peer": peer}, arg(0) == "allow-only")
+	case "gossip-key":
+		key, err := h.GossipKey()
+		fmt.Fprint(out, key)
+		return err
+	case "for-node":
+		n, err := h.ForNode(arg(1))
+		if err != nil {
+			return err
+		}
+		return json.NewEncoder(out).Encode(n)
+	case "set-node":
+		var n Node
+		if err := json.NewDecoder(in).Decode(&n); err != nil {
+			return fmt.Errorf("the secrets of the node: %w", err)
+		}
+		return h.SetNode(n, arg(1), arg(2) == "finish")
+	}
+	return fmt.Errorf("%q is unknown here: use the program kelpie of the release that the hosts run", arg(0))
+}

@@ -1,0 +1,202 @@
+// Package secrets changes the passwords, certificates and addresses in the files of one host. It runs
+// there as root, for the scripts of package hosts, which then make Redis and the nodes read the files.
+// Each function can be repeated after an interruption.
+//
+// Redis and HTTP have an authority each. Jobs can read the key of their node, and Redis checks no
+// names, so with one authority a job could pose as the master.
+package secrets
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/machine"
+)
+
+// Host is the root folder of a machine or of a further node. It is "" outside of tests.
+type Host string
+
+// The kinds of changes.
+const (
+	TLS    = "tls"
+	Rotate = "rotate"
+)
+
+// authority names the files of one on each of the three machines.
+type authority struct {
+	purpose string
+	signer  file // with its key
+	trusted file // the certificates of those that count now
+}
+
+var (
+	forRedis    = authority{"Redis", inRedis("authority-redis.pem", ""), inRedis("ca.pem", "redis")}
+	forHTTP     = authority{"HTTP", inRedis("authority-http.pem", ""), inRedis("http-ca.pem", "")}
+	authorities = []authority{forRedis, forHTTP}
+)
+
+// change has the new secrets of a move to TLS or of a rotation, until that is finished.
+type change struct {
+	ID          string            `json:"id"`                    // look.sh expects it first
+	Passwords   map[string]string `json:"passwords"`             // by user
+	Authorities map[string]string `json:"authorities,omitempty"` // by purpose
+	Token       string            `json:"token,omitempty"`
+	TokenLine   string            `json:"token_line,omitempty"`
+	GossipKey   string            `json:"gossip_key,omitempty"`
+}
+
+// NewPassword needs no quotes in any file or address.
+func NewPassword() string {
+	var random [24]byte
+	rand.Read(random[:]) // never fails (crypto/rand)
+	return hex.EncodeToString(random[:])
+}
+
+// Begin makes the secrets of a change.
+func (h Host) Begin(kind, id string) error {
+	c := change{ID: id, Passwords: map[string]string{"peer": NewPassword()}, Authorities: map[string]string{}}
+	if kind == Rotate {
+		c.Passwords = map[string]string{"kelpie": NewPassword(), "enqueue": NewPassword(), "reader": NewPassword()}
+		c.GossipKey = NewPassword()[:32]
+		if first := h.firstTokens(); len(first) > 0 { // one that was revoked does not come back
+			c.Token, c.TokenLine = access.NewToken(*first[len(first)-1].Caller)
+		}
+	}
+	for _, a := range authorities {
+		if kind == TLS || h.has(a.signer) {
+			var err error
+			if c.Authorities[a.purpose], err = certs.NewAuthority(a.purpose); err != nil {
+				return err
+			}
+		}
+	}
+	text, _ := json.Marshal(c) // it has only strings
+	return h.write(changeFile, string(text)+"\n")
+}
+
+func (h Host) change() (c change, _ error) {
+	if err := json.Unmarshal([]byte(h.read(changeFile)), &c); err != nil {
+		return c, fmt.Errorf("%s: %w", changeFile.path, err)
+	}
+	return c, nil
+}
+
+// Accept adds the new passwords and authorities to the present ones. A move to TLS also adds the
+// user peer, and the first certificate.
+func (h Host) Accept(address string) error {
+	c, err := h.change()
+	if err != nil {
+		return err
+	}
+	for _, a := range authorities {
+		if next := c.Authorities[a.purpose]; next != "" {
+			err = errors.Join(err, h.write(a.trusted, certs.Public(h.read(a.trusted)+next)))
+		}
+	}
+	if peer := c.Passwords["peer"]; peer != "" {
+		return errors.Join(err, h.Sign(address), h.write(peerPassword, peer+"\n"),
+			h.edit(redisUsers, withUser("peer", peer, machine.PeerInRedis)), h.edit(sentinelUsers, withUser("peer", peer, machine.PeerInSentinel)))
+	}
+	return errors.Join(err, h.Allow(c.Passwords, false))
+}
+
+// Sign makes the new authorities the ones that sign, and gives Redis a certificate.
+func (h Host) Sign(address string) error {
+	c, err := h.change()
+	for _, a := range authorities {
+		if err == nil {
+			err = h.write(a.signer, c.Authorities[a.purpose])
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return h.issue(forRedis, address, h, redisCertificate)
+}
+
+// Drop leaves only the new passwords and authorities.
+func (h Host) Drop() error {
+	c, err := h.change()
+	if err != nil {
+		return err
+	}
+	for _, a := range authorities {
+		if next := c.Authorities[a.purpose]; next != "" {
+			err = errors.Join(err, h.write(a.trusted, certs.Public(next)))
+		}
+	}
+	return errors.Join(err, h.Allow(c.Passwords, true))
+}
+
+// Allow gives users of Redis and of the Sentinel a further password, or leaves them only that one.
+func (h Host) Allow(passwords map[string]string, only bool) error {
+	return errors.Join(h.edit(redisUsers, withPasswords(passwords, only)), h.edit(sentinelUsers, withPasswords(passwords, only)))
+}
+
+func (h Host) issue(a authority, address string, to Host, f file) error {
+	certificate, err := certs.Issue(h.read(a.signer), address)
+	if err != nil {
+		return err
+	}
+	return to.write(f, certificate)
+}
+
+// Reissue replaces the certificates in a copy of this machine's files by those for another address.
+func (h Host) Reissue(address string, copied Host) (err error) {
+	for f, a := range map[file]authority{redisCertificate: forRedis, nodeCertificate: forHTTP} {
+		if copied.has(f) {
+			err = errors.Join(err, h.issue(a, address, copied, f))
+		}
+	}
+	return err
+}
+
+// Install turns TLS on before anything runs. After a purge of the package it keeps the authorities.
+func (h Host) Install(address string) error {
+	isNew := !h.has(secureFile)
+	if isNew {
+		if err := errors.Join(h.Begin(TLS, "install"), h.Accept(address), h.remove(changeFile)); err != nil {
+			return err
+		}
+	}
+	n, err := h.ForNode(address)
+	if err != nil {
+		return err
+	}
+	return errors.Join(h.SetNode(n, TLS, false), h.SetNode(n, TLS, true), h.write(secureFile, ""))
+}
+
+// GossipKey returns the new key of a rotation.
+func (h Host) GossipKey() (string, error) {
+	c, err := h.change()
+	return c.GossipKey, err
+}
+
+// withUser returns an edit that adds a user to an ACL file, or replaces it.
+func withUser(user, password, rights string) func(string) string {
+	return withLine("user "+user+" ", fmt.Sprintf("user %s on >%s %s", user, password, rights))
+}
+
+// withPasswords returns an edit of an ACL file that leaves all rights, and all other users, as they are.
+func withPasswords(passwords map[string]string, only bool) func(string) string {
+	return byLine(func(line string) string {
+		words := strings.Fields(line)
+		if len(words) < 2 || words[0] != "user" || passwords[words[1]] == "" {
+			return line
+		}
+		var kept []string
+		added := ">" + passwords[words[1]]
+		for _, word := range words {
+			if isPassword := word[0] == '>' || word[0] == '#'; word != added && !(isPassword && only) {
+				kept = append(kept, word)
+			}
+		}
+		return strings.Join(append(kept, added), " ")
+	})
+}

@@ -1,0 +1,135 @@
+package tokencmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/plaintext"
+)
+
+const revokeHelp = `Delete a token from all nodes, which refuse it from their next request on. Give its name, its id
+from "kelpie token list", or the token itself. If several tokens have the name, it asks first.
+
+If a host does not answer, the others revoke the token, and the exit code is 1. Repeat the command
+when that host is back. The exit code is 66 if there is no such token.
+
+The JSON is a list of the revoked tokens, as that of "kelpie token list".`
+
+type revokeFlags struct {
+	place
+	cli.Confirmation
+}
+
+func newRevoke() *cobra.Command {
+	var f revokeFlags
+	cmd := &cobra.Command{
+		Use: "revoke NAME|ID", Short: "Revoke a token", Long: revokeHelp, Example: "  kelpie token revoke shop --hosts vm1,vm2,vm3\n  kelpie token revoke 3fa85f64",
+		Args: cli.ExactArgs(1, "the name or the id of a token"), RunE: cli.Run(f.run),
+	}
+	f.addFlags(cmd, "change this token `FILE`, and no hosts", "a JSON array")
+	f.Flags(cmd)
+	cmd.Flags().Lookup("yes").Usage = "revoke all tokens with that name, without a question"
+	return cmd
+}
+
+func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
+	const repeat = "its nodes may still accept the token; repeat the command when it is back"
+	r, err := f.reach(cmd)
+	if err != nil {
+		return err
+	}
+	which := strings.TrimSpace(args[0])
+	due := slices.DeleteFunc(r.tokens(), func(t listed) bool { return t.Name != which && t.ID != which && t.hash != access.HashOf(which) })
+	if len(due) == 0 && r.failures != nil {
+		return r.failed("the other hosts have no such token; " + repeat)
+	} else if len(due) == 0 {
+		return cli.Errorf(cli.ExitNotFound, `it may be revoked already; "kelpie token list" shows the tokens`, "there is no such token on %s", r.names())
+	}
+	if err := f.confirm(cmd, due); err != nil {
+		return err
+	}
+	did := "Would revoke"
+	if !f.DryRun {
+		did = "Revoked"
+		r.revoke(cmd.Context(), cli.Map(due, func(t listed) string { return t.hash }))
+	}
+	if len(r.hosts) == 0 {
+		return r.failures
+	}
+	lines := cli.Map(due, func(t listed) string {
+		return fmt.Sprintf("%s the token %s (id %s) on %s.", did, t.Name, t.ID, r.names())
+	})
+	if err := cli.NewOutput(cmd, f.json).Result(due, strings.Join(lines, "\n")); err != nil {
+		return err
+	}
+	return r.failed(repeat)
+}
+
+func (f *revokeFlags) confirm(cmd *cobra.Command, due []listed) error {
+	if len(due) == 1 || f.DryRun {
+		return nil
+	}
+	several := fmt.Sprintf("%d tokens have the name %s, with the ids %s", len(due), due[0].Name, strings.Join(cli.Map(due, func(t listed) string { return t.ID }), ", "))
+	if f.Check(cmd, nil) != nil {
+		return cli.Errorf(cli.ExitUsage, "name one by its id, or add --yes to revoke all", "%s", several)
+	}
+	return f.Ask(cmd, several+". Revoke all?")
+}
+
+// revoke reads the files again afterwards, as a node would.
+func (r *reached) revoke(ctx context.Context, hashes []string) {
+	if r.operator == nil {
+		r.keep(func(h plan.Host) error { return deleteLines(h.Name, hashes) })
+		return
+	}
+	r.change(ctx, append([]string{"delete_tokens"}, hashes...)...)
+	r.keep(func(h plan.Host) error {
+		now := plan.Host{Name: h.Name}
+		err := r.operator.Look(ctx, &now)
+		if err == nil && slices.ContainsFunc(now.AllTokens(), func(t access.Token) bool { return slices.Contains(hashes, t.Hash) }) {
+			return fmt.Errorf("%s: its token file still has the token; if that is UTF-16, save it as UTF-8", h.Name)
+		}
+		return err
+	})
+}
+
+// deleteLines writes into the file itself, which so keeps its owner, and stays the same for a container.
+func deleteLines(path string, hashes []string) error {
+	raw, err := os.ReadFile(path)
+	if err == nil {
+		raw, err = plaintext.Decode(raw)
+	}
+	if err == nil {
+		lines := strings.SplitAfter(strings.NewReplacer("\r\n", "\r\n", "\r", "\n").Replace(string(raw)), "\n")
+		lines = slices.DeleteFunc(lines, func(line string) bool {
+			return slices.ContainsFunc(hashes, func(hash string) bool { return strings.Contains(strings.ToLower(line), "sha256:"+hash) })
+		})
+		err = overwrite(path, strings.Join(lines, ""))
+	}
+	if err != nil {
+		return cli.WithCode(cli.ExitConfig, fmt.Errorf("token file %s: %w", path, cli.FileError(err)))
+	}
+	return nil
+}
+
+// overwrite never leaves the file empty, not even for a moment.
+func overwrite(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	if err == nil {
+		err = f.Truncate(int64(len(text)))
+	}
+	return errors.Join(err, f.Sync(), f.Close())
+}
