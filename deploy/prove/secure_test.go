@@ -169,7 +169,7 @@ func (t *three) retire(ctx context.Context, i int) (old *host) {
 func (t *three) replace(ctx context.Context, a *apps, i int) {
 	hosts := "kelpie() { command kelpie \"$@\" --hosts " + t.nodes[0].name + "," + t.nodes[1].name + "," + t.nodes[2].name + "; }; "
 	disputed := t.newToken(ctx, "--name disputed")
-	t.operate(ctx, "kelpie token revoke disputed --hosts "+t.nodes[(i+2)%3].name)
+	t.refuses(ctx, "a revocation on one host says so", "kelpie token revoke disputed --hosts "+t.nodes[(i+2)%3].name, "none of the hosts that you have named")
 	old := t.retire(ctx, i)
 	began := time.Now()
 	t.waitForWork(ctx)

@@ -3,6 +3,7 @@ package machinecmd
 import (
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -55,18 +56,22 @@ func (f *applyFlags) chooseSuccessor() (err error) {
 		return cli.Usagef("--replace: %w", err)
 	}
 	named, _ := f.all.Named(successor[0].Name)
-	f.Replace, f.Upgrades = &plan.Replace{New: named.Name, Fresh: fresh()}, false
+	f.Replace = &plan.Replace{New: named.Name, Fresh: fresh()}
 	return nil
 }
 
 func (f *applyFlags) replacedText(results []hosts.Done) string {
 	list := cli.Map(f.all, func(h plan.Host) string { return strings.TrimSuffix(h.Name+"="+h.Chosen, "=") })
+	remedy := `run "kelpie machines rotate"`
+	if slices.ContainsFunc(f.all, func(h plan.Host) bool { return h.Change != "" }) {
+		remedy = `finish the open change, whose secrets it has too, and then ` + remedy
+	}
 	return fmt.Sprintf(`
 %s is one of the three machines now, and any one may fail. Your list of hosts is:
   export KELPIE_MACHINES=%s
 Give applications the new addresses. Until then, Go programs stop if one of the other two fails.
-The disk of the old machine has secrets that still work: wipe it, or run "kelpie machines rotate".
-%s`, f.Replace.New, strings.Join(list, ","), variablesText(results))
+The disk of the old machine has secrets that still work: wipe it, or %s.
+%s`, f.Replace.New, strings.Join(list, ","), remedy, variablesText(results))
 }
 
 const rotateHelp = `Change all secrets that "kelpie machines" has made, while Kelpie works: the passwords of Redis, the
@@ -74,7 +79,8 @@ certificates and their authorities, the key of the gossip, and the first token.
 
 The first run adds new ones beside the old, and prints the variables. Give them to all applications:
 with TLS, those that have a token of their own need the new KELPIE_CA too. Then --finish ends the old
-ones. Each run restarts the nodes in turn, after their jobs have finished.
+ones. Only the passwords of admin and peer, which no application needs, end with the first run. Each
+run restarts the nodes in turn, after their jobs have finished.
 
 It leaves alone your own tokens, users of Redis, certificate of HTTP and secret of webhooks. "kelpie
 token" makes and revokes tokens.

@@ -29,17 +29,15 @@ type application struct {
 	withData          Hosts // of the servers, when Redis starts
 	hasNewMaster      bool  // from a backup or from the old Redis
 	lacksTLS          bool  // a host has, or gets, a package of 1.6
-	replacing         *change
+	replacing         *replacement
 	limitMB, chosenMB int64 // for maxmemory, by the disks and by the operator
 }
 
 // Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
 func (a Apply) Plan(all Hosts) (Plan, error) {
 	s := &application{Apply: a, all: all}
-	if a.Replace != nil {
-		if err := s.prepareReplacement(); err != nil {
-			return Plan{}, err
-		}
+	if err := s.prepareReplacement(); err != nil {
+		return Plan{}, err
 	}
 	s.servers = s.all.Servers()
 	s.withData = s.servers.where(Host.hasCopy)
@@ -48,8 +46,9 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 		return Plan{}, err
 	}
 	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
+	// So does one whose replacement needs the new release.
 	parts := []func() error{s.check, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
-	if len(s.withData) == Servers && s.source.IsConfigured {
+	if len(s.withData) == Servers && s.source.IsConfigured || a.Replace != nil {
 		parts = []func() error{s.check, s.upgrade, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
 	}
 	for _, part := range parts {
@@ -186,6 +185,9 @@ func (s *application) checkTLS() error {
 	if open := s.all.openChange(); open != "" {
 		s.plan.warn("%s", open)
 	}
+	if move := (change{Plan: &s.plan, id: s.all.changeID(), servers: s.servers.where(Host.hasCopy)}); move.isSwitching() {
+		move.switchRedis() // a machine may have died within it, and half plain ones cannot fill its successor
+	}
 	return nil
 }
 
@@ -289,9 +291,8 @@ func (s *application) finish() error {
 		scheme = "https"
 	}
 	s.plan.add(check, s.source.printVariables(scheme))
-	s.endReplacement()
 	if s.Upgrades && s.all.IsComplete() {
-		s.plan.add(s.all.nameOtherNodes())
+		s.plan.add(s.all.NameOtherNodes())
 	}
 	if s.Restore != nil || first.Restore != "" {
 		s.plan.add(first.step("end the restore", "end_restore").quiet())

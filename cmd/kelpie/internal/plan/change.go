@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,8 +30,9 @@ const (
 
 // The stages of which other commands must know.
 const (
-	handedOver = "handed-over" // applications can take the new variables
-	finishing  = "finishing"
+	handedOver   = "handed-over" // applications can take the new variables
+	finishing    = "finishing"
+	ownPasswords = "own-passwords"
 )
 
 func kindOf(id string) string {
@@ -172,7 +174,7 @@ func (c *change) shareSecrets(what string) {
 // changeOwnPasswords changes those of admin and peer, which no application has. Each run has new ones,
 // so that no machine that has left knows them.
 func (c *change) changeOwnPasswords() {
-	c.jointStage("own-passwords", slices.Concat(
+	c.jointStage(ownPasswords, slices.Concat(
 		c.servers.each("accept new passwords between the machines", "allow_own", c.fresh.Admin, c.fresh.Peer),
 		c.servers.each("log in with them", "use_own", c.fresh.Admin, c.fresh.Peer),
 		c.servers.each("refuse the old passwords between the machines", "refuse_others", c.fresh.Admin, c.fresh.Peer),
@@ -222,8 +224,5 @@ func (all Hosts) programs() string {
 }
 
 func (all Hosts) describePrograms() string {
-	if names := all.programs(); names != "" {
-		return "These are connected now: " + names + "."
-	}
-	return "None is connected now."
+	return "Connected now, apart from nodes on the hosts themselves: " + cmp.Or(all.programs(), "none") + "."
 }

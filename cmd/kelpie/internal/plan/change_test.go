@@ -45,22 +45,24 @@ func TestThePlansOfChanges(t *testing.T) {
 		finishes bool
 		wanted
 	}{
-		"a move": {MoveToTLS, hosts("iiii", program), false, wanted{question: "connected now: 10.0.0.2 as enqueue, 10.0.0.9 as kelpie.", steps: "1:others 1:secrets " +
+		"a move": {MoveToTLS, hosts("iiii", program), false, wanted{question: "themselves: 10.0.0.2 as enqueue, 10.0.0.9 as kelpie.", steps: "1:others 1:secrets " +
 			"2:put_change<vm1 3:put_change<vm1 1:accept_secrets ... 4:set_node<vm1" + restartOf(4) + "1:reserve " + switches + " 1:reserve 1:close_connections ..."}},
 		"half switched, it needs no master": {MoveToTLS, hosts("iii", passed("tls-a", "accepts node-begin switching")), false, wanted{steps: switches + " 1:reserve ..."}},
 		"of the last release":               {MoveToTLS, hosts("iii", func(h Hosts) { h[1].CanTLS = false }), false, wanted{refusal: "vm2: it runs release 1.6"}},
 		"a finish that comes too early":     {MoveToTLS, hosts("iii", passed("tls-a", "accepts")), true, wanted{refusal: `repeat "kelpie machines apply --tls"`}},
 		"or without a move":                 {MoveToTLS, hosts("iii"), true, wanted{refusal: "nothing to finish"}},
-		"tokens in clear": {MoveToTLS, hosts("iii", passed("tls-a", handedOver), each(func(h *Host) { h.PlainTokens = []string{"web"} })), true,
+		"tokens in clear": {MoveToTLS, hosts("iii", passed("tls-a", "node-begin "+handedOver), each(func(h *Host) { h.PlainTokens = []string{"web"} })), true,
 			wanted{question: "will be refused: web. ", steps: "1:reserve 1:set_node<vm1" + restartOf(1) + "... 3:log_out"}},
 		"a node with its own address": {Rotate, hosts("iii", func(h Hosts) { h[1].OwnAddress = []string{"vm2-b"} }), false, wanted{steps: "...", warning: "node vm2-b does not take"}},
 
 		"a rotation": {Rotate, hosts("iii", secure), false, wanted{steps: "... 3:accept_secrets 1:allow_own 2:allow_own 3:allow_own 1:use_own 2:use_own 3:use_own " +
 			"1:refuse_others 2:refuse_others 3:refuse_others 1:reload_tls 1:reserve 2:reload_tls 2:reserve ... 3:set_node<vm1" + strings.TrimSuffix(restartOf(3), " ")}},
-		"a plain one restarts no Sentinel": {Rotate, hosts("iii"), false, wanted{steps: "... 3:refuse_others 1:set_gossip_key ..."}},
+		"a plain one restarts no Sentinel": {Rotate, hosts("iii"), false, wanted{steps: "... 3:refuse_others 1:set_node<vm1 ..."}},
 		"a repeat keeps the secrets":       {Rotate, hosts("iii", func(h Hosts) { h[1].Change = "rotate-a" }), false, wanted{steps: "2:reserve 1:put_change<vm2 3:put_change<vm2 ..."}},
-		"all sign before any drops": {Rotate, hosts("iii", secure, passed("rotate-a", handedOver)), true,
-			wanted{question: "Finish the rotation?", steps: "1:reserve 1:sign_anew 1:reserve 2:sign_anew 2:reserve 3:sign_anew 3:reserve 1:drop_secrets 1:reserve ..."}},
+		"all sign before any drops": {Rotate, hosts("iii", secure, passed("rotate-a", "node-begin "+handedOver)), true,
+			wanted{question: "Finish the rotation?", steps: "1:reserve 1:sign_anew 1:reserve 2:sign_anew 2:reserve 3:sign_anew 3:reserve 1:drop_secrets ... 3:drop_secrets 3:reserve 1:set_gossip_key ..."}},
+		"a host that the first run has missed": {Rotate, hosts("iiii", func(h Hosts) { passed("rotate-a", "node-begin "+handedOver)(h[:3]) }), true,
+			wanted{question: "Finish", steps: "1:reserve 4:set_node<vm1" + restartOf(4) + "1:drop_secrets ..."}},
 		"no begin after a finish has begun": {Rotate, hosts("iii", passed("rotate-a", handedOver+" "+finishing)), false, wanted{refusal: "rotate --finish"}},
 		"one change at a time":              {Rotate, hosts("iii", passed("tls-a", handedOver)), false, wanted{refusal: "the move to TLS is not finished"}},
 		"a finish is repeated":              {Rotate, hosts("iii", each(func(h *Host) { h.Done = []string{"rotate-a finishing"} })), true, wanted{warning: "finished already"}},
@@ -106,7 +108,19 @@ func TestApplyWithTLSAndNewAddresses(t *testing.T) {
 		"Go programs are named":   {hosts("iii", successor, func(h Hosts) { h[1].Clients = []Client{{"10.0.0.7", "enqueue"}} }), replace, wanted{steps: "...", warning: "10.0.0.7 as enqueue"}},
 		"the address is the same": {hosts("bii"), Apply{Replace: &Replace{New: "vm1"}}, wanted{steps: "1:install_kelpie<vm2 1:install_redis 1:copy_settings<vm2 ..."}},
 		"a half switched Redis is healed first": {hosts("iii", passed("tls-a", "switching"), successor), replace,
-			wanted{steps: "... 2:check_gone 2:stop_units 3:stop_units 2:switch_to_tls ...", warning: "the move to TLS was interrupted"}},
+			wanted{steps: "... 2:stop_units 3:stop_units 2:switch_to_tls ... 2:check_gone ...", warning: "the move to TLS was interrupted"}},
+		"also before a refill": {hosts("iib", func(h Hosts) { passed("tls-a", "switching")(h[:2]) }), Apply{},
+			wanted{steps: "... 2:switch_to_tls ... 3:copy_settings<vm1 ...", warning: "the move to TLS was interrupted"}},
+		"the last release": {hosts("iii", each(func(h *Host) { h.CanTLS = false }), successor), replace, wanted{refusal: "Add --package FILE"}},
+		"is upgraded at first": {hosts("iii", each(func(h *Host) { h.Version, h.CanTLS = older.Version, false }), successor), Apply{Replace: replace.Replace, Packages: given(current)},
+			wanted{steps: upgradeOf(2, "new.deb") + upgradeOf(3, "new.deb") + "9:install_kelpie<new.deb 9:install_redis 2:check_gone ..."}},
+		"a second loss": {hosts("iii", successor, begun(), func(h Hosts) { h[2] = bare(3) }), Apply{FromLastCopy: true},
+			wanted{question: "only copy", steps: "... 2:set_machines 2:restart_without_waiting 9:copy_settings<vm2 3:copy_settings<vm2 2:make_master ... 2:reserve ..."}},
+		"a further node that was left out": {hosts("iiii", func(h Hosts) {
+			h[0].Name, h[0].Facts = "vm9", installed(1).Facts
+			h[0].Installed, h[0].Addresses = "10.0.0.9", []string{"10.0.0.9"}
+			each(func(m *Host) { m.Machines = h.machines() })(h[:3])
+		}), replace, wanted{steps: "4:set_machines" + restartOf(4) + "9:run_redis 2:run_redis 3:run_redis 9:reserve ..."}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -11,49 +11,80 @@ import (
 type Replace struct {
 	New string // its name, which the hosts have in the place of the old one
 	Fresh
-
-	old, address string // of the old machine, and of the new one
 }
 
 const openReplacement = `a replacement has not ended; repeat "kelpie machines apply --replace"`
 
+// replacement is the state of one in Apply.Plan.
+type replacement struct {
+	change              // its servers are the machines that stay
+	old, address string // of the old machine, and of the new one
+	onlyLists    bool   // the passwords stay: it has ended but for a further node, or cannot end as planned
+}
+
 // prepareReplacement gives s.all the addresses that the hosts will know.
-func (s *application) prepareReplacement() error {
-	r := *s.Replace
-	s.Replace = &r
-	successor, _ := s.all.Named(r.New)
-	others := s.all.Servers().where(func(h Host) bool { return h.Name != r.New })
-	r.address = successor.Address()
-	if err := s.checkSuccessor(successor, others); err != nil {
+func (s *application) prepareReplacement() (err error) {
+	r := &replacement{change: change{Plan: &s.plan}}
+	if s.Replace != nil {
+		err = s.findReplacement(r)
+	} else {
+		s.findStrandedReplacement(r)
+	}
+	if r.old == "" || err != nil { // the address is the same, or the replacement has ended
 		return err
 	}
-	c := &change{Plan: &s.plan, fresh: r.Fresh, id: "replace-" + r.ID, servers: others}
-	c.all = s.all.where(func(h Host) bool { return h.IsConfigured && h.Name != r.New })
-	for _, h := range others {
-		for _, address := range slices.DeleteFunc(slices.Clone(h.Machines), func(a string) bool { return slices.Contains(s.all.machines(), a) }) {
-			r.old = address
+	r.all = s.all.where(func(h Host) bool { return h.IsConfigured && h.Address() != r.address })
+	r.servers = r.all.Servers().where(Host.hasCopy)
+	s.replacing, s.all = r, slices.Clone(s.all)
+	for i := range s.all {
+		s.all[i].Machines, s.all[i].Replacing = s.all.machines(), ""
+	}
+	if old := r.all.where(func(h Host) bool { return !h.CanTLS }); len(old) > 0 && !(s.Upgrades && s.Given.CanTLS) {
+		return fmt.Errorf("%s: it runs release 1.6, which cannot change an address. Add --package FILE, which upgrades it first", old[0].Name)
+	}
+	return nil
+}
+
+func (s *application) findReplacement(r *replacement) error {
+	successor, _ := s.all.Named(s.Replace.New)
+	r.id, r.fresh, r.address = "replace-"+s.Replace.ID, s.Replace.Fresh, successor.Address()
+	r.onlyLists = successor.IsConfigured
+	for _, h := range s.all {
+		for _, address := range h.Machines {
+			if !slices.Contains(s.all.machines(), address) {
+				r.old = address
+			}
 		}
 	}
 	for _, h := range s.all {
 		if note := strings.Fields(h.Replacing); len(note) == 3 && note[2] == r.address {
-			c.id, r.old = note[0], note[1]
+			r.id, r.old, r.onlyLists = note[0], note[1], false
 		}
 	}
-	if r.old == "" { // the address is the same, or the replacement has ended
-		return nil
+	return s.checkSuccessor(successor, s.all.Servers().where(func(h Host) bool { return h.Name != successor.Name }))
+}
+
+// findStrandedReplacement lets a restore or a refill go on after a second loss.
+func (s *application) findStrandedReplacement(r *replacement) {
+	for _, h := range s.all {
+		note := strings.Fields(h.Replacing)
+		if len(note) != 3 {
+			continue
+		}
+		lost := s.all.Servers().where(func(m Host) bool { return !m.hasCopy() && m.Address() != note[2] })
+		strangers := s.all.Servers().where(func(m Host) bool { return !slices.Contains(slices.Concat(h.Machines, note), m.Address()) })
+		if (s.Restore != nil || len(lost) > 0) && len(strangers) == 0 && slices.Contains(s.all.machines(), note[2]) {
+			r.id, r.old, r.address, r.onlyLists = note[0], note[1], note[2], true
+		}
 	}
-	s.replacing, s.all = c, slices.Clone(s.all)
-	for i := range s.all {
-		s.all[i].Machines, s.all[i].Replacing = s.all.machines(), ""
-	}
-	return c.all.checkUpgraded()
 }
 
 func (s *application) checkSuccessor(successor Host, others Hosts) error {
 	for _, h := range others {
 		switch {
 		case !h.IsConfigured || !h.hasCopy() || !slices.Contains(h.Machines, others[0].Address()) || !slices.Contains(h.Machines, others[1].Address()):
-			return fmt.Errorf("%s: it is none of the three machines, or has no data. A replacement needs both other machines", h.Name)
+			return fmt.Errorf("%s: it is none of the three machines, or has no data. A replacement needs both other machines. "+
+				"If one was lost during a replacement, name the new machine among the hosts, and leave out --replace", h.Name)
 		case successor.Installed != "" && !slices.Contains(successor.Machines, successor.Installed):
 			return fmt.Errorf(`%s: it is a further node; "kelpie machines remove %[1]s" makes it empty`, successor.Name)
 		case (successor.Installed != "" || successor.HasFormerData) && !slices.Contains(h.Machines, successor.Address()):
@@ -66,56 +97,65 @@ func (s *application) checkSuccessor(successor Host, others Hosts) error {
 // shutOutOld changes the passwords first. With the old ones, the old machine could come back as a third
 // replica, and two confirmations would prove too little.
 func (s *application) shutOutOld() error {
-	c, r := s.replacing, s.Replace
-	if c == nil {
+	r := s.replacing
+	if r == nil {
 		return nil
 	}
-	first, isBegun := c.servers[0], len(c.all.where(func(h Host) bool { return h.Replacing != "" })) > 0
-	if programs := c.all.programs(); programs != "" {
-		c.warn("these programs use Redis, and work only while both other machines do until they have the new address: %s", programs)
+	if !r.onlyLists {
+		r.beginReplacement()
 	}
-	if !c.servers.havePassed(c.id, "own-passwords") {
-		c.add(first.step("make sure that "+r.old+" is off", "check_gone", r.old).as(Wait))
-	}
-	if move := (change{Plan: c.Plan, id: c.servers.changeID(), servers: c.servers}); move.isSwitching() {
-		move.switchRedis() // the old machine has died within it
-	}
-	if isBegun {
-		c.add(first.step("wait for a master", "await_master").as(Wait))
-	} else {
-		c.add(Step{Host: first.Name, What: "make sure that both other machines are well", Action: AwaitOthers, Address: r.old})
-	}
-	for _, h := range c.servers {
-		c.add(h.step("begin the replacement", "begin_replacement", c.id, r.old, r.address).quiet())
-	}
-	c.changeOwnPasswords()
-	c.add(first.step("wait for a master", "await_master").as(Wait).quiet())
-	for _, h := range c.all {
+	for _, h := range r.all {
 		set := h.step(fmt.Sprintf("put %s in the place of %s", r.address, r.old), append([]string{"set_machines"}, s.all.machines()...)...)
-		c.stage(h, "addresses", append([]Step{set}, h.restartNodes()...)...)
+		switch {
+		case s.Replace == nil: // no master may serve
+			r.stage(h, "addresses", set, h.step("restart the node", append([]string{"restart_without_waiting"}, h.units()...)...))
+		case !r.onlyLists || slices.Contains(h.Machines, r.old):
+			r.stage(h, "addresses", append([]Step{set}, h.restartNodes()...)...)
+		}
 	}
 	return nil
 }
 
-// forgetOld restarts both other Sentinels in turn. Each then drops the old machine: see package machine.
-func (s *application) forgetOld() {
-	c, r := s.replacing, s.Replace
-	if c == nil {
-		return
+func (r *replacement) beginReplacement() {
+	first := r.servers[0]
+	if programs := r.all.programs(); programs != "" {
+		r.warn("these programs use Redis, and work only while both other machines do until they have the new address: %s", programs)
 	}
-	for _, h := range c.servers {
-		c.add(h.step("wait until the Sentinel knows "+r.address, "await_known", r.address).as(Wait))
+	if !r.servers.havePassed(r.id, ownPasswords) {
+		r.add(first.step("make sure that "+r.old+" is off", "check_gone", r.old).as(Wait))
 	}
-	for i, h := range c.servers {
-		c.stage(h, "forgot",
-			h.step("restart the Sentinel, so that it forgets "+r.old, "restart_units", "kelpie-sentinel"),
-			h.step("wait until the Sentinel knows the others", "await_known", r.address, c.servers[1-i].Address()).as(Wait).quiet())
+	awaitMaster := first.step("wait for a master", "await_master").as(Wait)
+	if slices.ContainsFunc(r.all, func(h Host) bool { return h.Replacing != "" }) {
+		r.add(awaitMaster)
+	} else {
+		r.add(Step{Host: first.Name, What: "make sure that both other machines are well", Action: AwaitOthers, Address: r.old})
 	}
+	for _, h := range r.servers {
+		r.add(h.step("begin the replacement", "begin_replacement", r.id, r.old, r.address).quiet())
+	}
+	r.changeOwnPasswords()
+	r.add(awaitMaster.quiet())
 }
 
-func (s *application) endReplacement() {
-	for _, h := range s.servers.where(func(Host) bool { return s.replacing != nil }) {
-		s.plan.add(h.step("end the replacement", "end_replacement").quiet())
+// forgetOld restarts both other Sentinels in turn. Each then drops the old machine: see package machine.
+func (s *application) forgetOld() {
+	r := s.replacing
+	if r == nil {
+		return
+	}
+	due := r.servers.where(func(Host) bool { return !r.onlyLists || s.Replace == nil })
+	awaitOthers := func(h Host) Step {
+		others := slices.DeleteFunc(s.all.machines(), func(address string) bool { return address == h.Address() })
+		return h.step("wait until the Sentinel knows "+r.address, append([]string{"await_known"}, others...)...).as(Wait)
+	}
+	for _, h := range due {
+		r.add(awaitOthers(h))
+	}
+	for _, h := range due {
+		r.stage(h, "forgot", h.step("restart the Sentinel, so that it forgets "+r.old, "restart_units", "kelpie-sentinel"), awaitOthers(h).quiet())
+	}
+	for _, h := range s.servers {
+		r.add(h.step("end the replacement", "end_replacement").quiet())
 	}
 }
 

@@ -55,7 +55,7 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 		r.addHost(&p, h, all.Servers())
 	}
 	if r.Only == "" {
-		p.add(all.nameOtherNodes())
+		p.add(all.NameOtherNodes())
 		for _, h := range all {
 			p.add(h.step("end the "+r.how(), "end_restart").quiet())
 		}

@@ -22,7 +22,7 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		return *c.Plan, nil
 	}
 	if all.havePassed(c.id, handedOver) {
-		c.warn("this continues the rotation that is not finished, and makes no further secrets")
+		c.warn("this continues the rotation that is not finished, and makes no further secrets. If a machine or its secrets were lost since it began, finish it, and rotate once more")
 	}
 	c.shareSecrets("the new secrets")
 	c.changeOwnPasswords()
@@ -30,10 +30,9 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
 		c.stage(h, "trusts", h.step("trust the new authority too, and restart the Sentinel", "reload_tls"), h.AwaitReserve())
 	}
-	c.jointStage("gossip", c.servers.each("change the key of the gossip, if it is the master", "set_gossip_key")...)
 	c.setNodes("give the node the new secrets", "begin")
 	c.jointStage(handedOver)
-	c.add(c.source().printVariables(all.Scheme()), all.nameOtherNodes())
+	c.add(c.source().printVariables(all.Scheme()), all.NameOtherNodes())
 	return *c.Plan, nil
 }
 
@@ -50,12 +49,16 @@ func (c *change) finishRotation() {
 			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. Finish the rotation?`
 	}
 	c.jointStage(finishing)
+	c.setNodes("give the node the new secrets", "begin") // on hosts that the first run has not named
 	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
 		c.stage(h, "signs", h.step("take a new certificate, and restart the Sentinel", "sign_anew"), h.AwaitReserve())
 	}
 	for _, h := range c.servers {
 		c.stage(h, "refuses", h.step("refuse the old secrets", "drop_secrets"), h.AwaitReserve())
 	}
+	c.jointStage("gossip", append( // only now: the old password of the nodes could read it
+		c.servers.each("change the key of the gossip, if it is the master", "set_gossip_key"),
+		c.source().step("find the new key of the gossip", "await_gossip_key").as(Wait).quiet())...)
 	c.setNodes("take the old secrets from the node", "finish")
 	c.end(c.all.Scheme())
 }

@@ -115,8 +115,8 @@ func (h Host) configChecks() (steps []Step) {
 	return steps
 }
 
-// nameOtherNodes returns the step that warns of live nodes on none of the hosts.
-func (all Hosts) nameOtherNodes() Step {
+// NameOtherNodes returns the step that warns of live nodes on none of the hosts.
+func (all Hosts) NameOtherNodes() Step {
 	call := []string{"name_other_nodes"}
 	for _, h := range all {
 		for _, n := range h.Nodes {

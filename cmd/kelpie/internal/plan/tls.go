@@ -47,8 +47,11 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	for _, h := range c.servers {
 		c.stage(h, "reconnected", h.step("close the plain connections of the hosts", addresses...), h.AwaitReserve())
 	}
+	for _, h := range all { // Go programs copy that address
+		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", "secrets", "end-move").quiet())
+	}
 	c.jointStage(handedOver)
-	c.add(c.source().printVariables("https"))
+	c.add(c.source().printVariables("https"), all.NameOtherNodes())
 	return *c.Plan, nil
 }
 
@@ -75,6 +78,7 @@ func (c *change) finishTLS() {
 	}
 	c.add(c.awaitWhole())
 	c.jointStage(finishing)
+	c.setNodes("let the node speak TLS too", "begin") // on hosts that the first run has not named
 	c.setNodes("let the node speak only TLS", "finish")
 	for _, h := range c.servers {
 		c.stage(h, "closed", h.step("close the last plain connections", "log_out", "kelpie", "enqueue"))

@@ -16,6 +16,18 @@ func (h Host) AllTokens() []access.Token { return slices.Concat(h.Tokens, h.Othe
 // KnowsExpiry reports that no node of release 1.6 runs on a host, or would.
 func (h Host) KnowsExpiry() bool { return h.CanTLS && !h.hasNode("outdated") }
 
+// CheckNamed fails if one of the three machines that a host knows is none of the hosts.
+func (all Hosts) CheckNamed() error {
+	for _, h := range all {
+		for _, address := range h.Machines {
+			if !slices.ContainsFunc(all, func(other Host) bool { return other.Installed == address }) {
+				return fmt.Errorf("%s: it is one of the three machines, but none of the hosts that you have named", address)
+			}
+		}
+	}
+	return nil
+}
+
 // lacking returns the configured hosts whose nodes do not accept a token.
 func (all Hosts) lacking(t access.Token) Hosts {
 	return all.where(func(h Host) bool {

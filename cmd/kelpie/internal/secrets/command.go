@@ -23,6 +23,8 @@ func (h Host) Run(args []string, in io.Reader, out io.Writer) error {
 		return h.Sign(arg(1))
 	case "drop":
 		return h.Drop()
+	case "end-move":
+		return h.editAddresses(func(a *address, _ bool) { a.options.Del("moving") })
 	case "set-machines":
 		return h.SetMachines(args[1:])
 	case "allow", "allow-only":

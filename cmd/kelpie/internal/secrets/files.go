@@ -18,6 +18,7 @@ func inRedis(name, group string) file { return file{"/etc/kelpie-redis/" + name,
 
 var (
 	changeFile       = inRedis("next.json", "")
+	stagesFile       = inRedis("done", "") // see mark_done in the scripts
 	variablesFile    = inRedis("application.env", "")
 	secureFile       = inRedis("secure", "redis")
 	machinesFile     = inRedis("machines", "")

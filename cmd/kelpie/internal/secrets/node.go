@@ -21,6 +21,7 @@ type Node struct {
 	HTTPCAs          string
 	Certificate      string
 	Token, TokenLine string
+	OldTokens        []string
 }
 
 // ForNode returns what the nodes on an address need now.
@@ -31,7 +32,10 @@ func (h Host) ForNode(address string) (n Node, err error) {
 			return n, err
 		}
 		delete(c.Passwords, "peer")
-		n.Passwords, n.Token, n.TokenLine = c.Passwords, c.Token, c.TokenLine
+		n.Passwords, n.Token, n.TokenLine, n.OldTokens = c.Passwords, c.Token, c.TokenLine, c.OldTokens
+		if hadIt := strings.Contains(h.read(stagesFile), c.ID+" node-begin\n"); hadIt && !strings.Contains(h.read(nodeTokens), access.HashOf(c.Token)) {
+			n.TokenLine = "" // it was revoked
+		}
 	}
 	if h.has(forHTTP.signer) {
 		n.RedisCAs, n.HTTPCAs = h.read(forRedis.trusted), h.read(forHTTP.trusted)
@@ -51,7 +55,7 @@ func (h Host) SetNode(n Node, kind string, finishes bool) (err error) {
 			err = h.edit(config, withOurCertificate(finishes))
 		}
 	}
-	if err == nil && n.TokenLine != "" {
+	if err == nil && n.Token != "" {
 		err = h.setFirstToken(n, finishes)
 	}
 	if err != nil {
@@ -124,16 +128,18 @@ func (h Host) firstTokens() []access.Token {
 
 // setFirstToken adds the new token beside the old one, or deletes the old one. It brings back none that was revoked.
 func (h Host) setFirstToken(n Node, finishes bool) error {
-	hash := access.HashOf(n.Token)
-	if !finishes && len(h.firstTokens()) > 0 {
-		return h.edit(nodeTokens, withLine(n.TokenLine, n.TokenLine))
+	switch {
+	case finishes:
+		return h.edit(nodeTokens, byLine(func(line string) string {
+			if slices.ContainsFunc(n.OldTokens, func(hash string) bool { return strings.Contains(strings.ToLower(line), hash) }) {
+				return ""
+			}
+			return line
+		}))
+	case n.TokenLine == "" || len(h.firstTokens()) == 0:
+		return nil
 	}
-	return h.edit(nodeTokens, byLine(func(line string) string {
-		if words := strings.Fields(line); len(words) > 0 && words[0] == firstToken && !strings.Contains(line, hash) {
-			return ""
-		}
-		return line
-	}))
+	return h.edit(nodeTokens, withLine(n.TokenLine, n.TokenLine))
 }
 
 func (h Host) withVariables(n Node) func(string) string {

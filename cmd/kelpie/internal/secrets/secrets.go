@@ -48,6 +48,7 @@ type change struct {
 	Authorities map[string]string `json:"authorities,omitempty"` // by purpose
 	Token       string            `json:"token,omitempty"`
 	TokenLine   string            `json:"token_line,omitempty"`
+	OldTokens   []string          `json:"old_tokens,omitempty"` // hashes
 	GossipKey   string            `json:"gossip_key,omitempty"`
 }
 
@@ -64,8 +65,9 @@ func (h Host) Begin(kind, id string) error {
 	if kind == Rotate {
 		c.Passwords = map[string]string{"kelpie": NewPassword(), "enqueue": NewPassword(), "reader": NewPassword()}
 		c.GossipKey = NewPassword()[:32]
-		if first := h.firstTokens(); len(first) > 0 { // one that was revoked does not come back
-			c.Token, c.TokenLine = access.NewToken(*first[len(first)-1].Caller)
+		for _, old := range h.firstTokens() { // one that was revoked does not come back
+			c.Token, c.TokenLine = access.NewToken(*old.Caller)
+			c.OldTokens = append(c.OldTokens, old.Hash)
 		}
 	}
 	for _, a := range authorities {

@@ -133,6 +133,20 @@ func TestARotationBringsNoRevokedTokenBack(t *testing.T) {
 	}
 }
 
+func TestARotationRespectsWhatTheOperatorDoesMeanwhile(t *testing.T) {
+	t.Parallel()
+	h, late := newHost(t), newHost(t)
+	testkit.Check(t, h.Begin(Rotate, "a"))
+	testkit.Check(t, h.node(Rotate, false)())
+	testkit.Check(t, h.write(stagesFile, "a node-begin\n"))
+	own := "first-token work * sha256:" + access.HashOf("own")
+	testkit.Check(t, h.edit(nodeTokens, withLine(testkit.Must(h.change()).TokenLine, own)))
+	testkit.Check(t, late.SetNode(testkit.Must(h.ForNode("10.0.0.4")), Rotate, false))
+	late.matches(t, nodeTokens, `first-token .*\nweb .*`)
+	testkit.Check(t, h.node(Rotate, true)())
+	h.matches(t, nodeTokens, `web .*\nfirst-token work .*\n`)
+}
+
 func TestTheCertificateOfAnOperatorStays(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)

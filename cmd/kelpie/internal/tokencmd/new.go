@@ -162,7 +162,8 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	if !f.json {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Save the token now: it is shown only once. Its id is %s, and the nodes of %s accept it.\n", made.ID, r.names())
 	}
-	return r.failed("its nodes refuse the token; when it is back, add this line to its token file: " + made.Line)
+	r.warnOfOtherNodes(cmd.Context())
+	return r.failed("its nodes refuse the token until you add this line to its token file: " + made.Line)
 }
 
 // appendToken adds a line to a valid token file, and keeps its owner and mode.

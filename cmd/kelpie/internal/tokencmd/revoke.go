@@ -42,7 +42,7 @@ func newRevoke() *cobra.Command {
 }
 
 func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
-	const repeat = "its nodes may still accept the token; repeat the command when it is back"
+	const repeat = "its nodes may still accept the token; repeat the command when all hosts can take part"
 	r, err := f.reach(cmd)
 	if err != nil {
 		return err
@@ -71,6 +71,7 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	if err := cli.NewOutput(cmd, f.json).Result(due, strings.Join(lines, "\n")); err != nil {
 		return err
 	}
+	r.warnOfOtherNodes(cmd.Context())
 	return r.failed(repeat)
 }
 

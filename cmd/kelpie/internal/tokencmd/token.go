@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -83,7 +84,19 @@ func (p *place) reach(cmd *cobra.Command) (*reached, error) {
 	if len(found) == 0 {
 		return nil, cli.WithHint("nothing was changed", r.failures)
 	}
+	if r.failures == nil {
+		r.failures = found.CheckNamed()
+	}
 	return r, nil
+}
+
+// warnOfOtherNodes names the nodes of three machines that have missed a change, if Redis answers soon.
+func (r *reached) warnOfOtherNodes(ctx context.Context) {
+	if r.failures == nil && len(r.hosts[0].Machines) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		_, _ = r.operator.Run(ctx, r.hosts.NameOtherNodes())
+	}
 }
 
 func (p *place) readFile(cmd *cobra.Command) (*reached, error) {

@@ -46,7 +46,8 @@ load_users() {
 # log_out USER... closes their connections, which outlast a password.
 log_out() {
 	for port in 6379 26379; do
-		for user; do cli -p $port client kill user "$user" || :; done # one of the two may not have the user
+		users=$(cli -p $port acl users)
+		for user; do ! echo "$users" | grep -Fqx "$user" || cli -p $port client kill user "$user"; done
 	done
 }
 
@@ -105,12 +106,18 @@ put_password() {
 	sync -f "$ETC"
 }
 
+gossip_key_name() { echo "$(setting "$YAML" prefix):{cluster}:gossip"; }
+
 # set_gossip_key works only on the master. Nodes take the key within a minute.
 set_gossip_key() {
 	cli info replication | grep -q '^role:master' || return 0
 	key=$(secrets gossip-key)
-	printf %s "$key" | cli -x set "$(setting "$YAML" prefix):{cluster}:gossip"
+	printf %s "$key" | cli -x set "$(gossip_key_name)"
 }
+
+has_gossip_key() { [ "$(cli get "$(gossip_key_name)")" = "$(secrets gossip-key)" ]; }
+
+await_gossip_key() { await 10 "the master has changed meanwhile" has_gossip_key; }
 
 # set_node KIND begin|finish
 set_node() {
@@ -120,6 +127,8 @@ set_node() {
 }
 
 restart_units() { systemctl restart "$@"; }
+
+restart_without_waiting() { [ $# = 0 ] || systemctl --no-block restart "$@"; }
 
 plain_cli() { REDISCLI_AUTH=$(cat "$ETC/admin.password") timeout 20 redis-cli -e -h "$(cat "$ETC/address")" --user admin "$@"; }
 
