@@ -47,10 +47,11 @@ func TestThePlansOfChanges(t *testing.T) {
 	}{
 		"a move": {MoveToTLS, hosts("iiii", program), false, wanted{question: "themselves: 10.0.0.2 as enqueue, 10.0.0.9 as kelpie.", steps: "1:others 1:secrets " +
 			"2:put_change<vm1 3:put_change<vm1 1:accept_secrets ... 4:set_node<vm1" + restartOf(4) + "1:reserve " + switches + " 1:reserve 1:close_connections ..."}},
-		"half switched, it needs no master": {MoveToTLS, hosts("iii", passed("tls-a", "accepts node-begin switching")), false, wanted{steps: switches + " 1:reserve ..."}},
-		"of the last release":               {MoveToTLS, hosts("iii", func(h Hosts) { h[1].CanTLS = false }), false, wanted{refusal: "vm2: it runs release 1.6"}},
-		"a finish that comes too early":     {MoveToTLS, hosts("iii", passed("tls-a", "accepts")), true, wanted{refusal: `repeat "kelpie machines apply --tls"`}},
-		"or without a move":                 {MoveToTLS, hosts("iii"), true, wanted{refusal: "nothing to finish"}},
+		"half switched, it needs no master":            {MoveToTLS, hosts("iii", passed("tls-a", "accepts node-begin switching")), false, wanted{steps: switches + " 1:reserve ..."}},
+		"nor a reserve while the user peer is missing": {MoveToTLS, hosts("iii", passed("tls-a", "")), false, wanted{question: "Move", steps: "1:accept_secrets ..."}},
+		"of the last release":                          {MoveToTLS, hosts("iii", func(h Hosts) { h[1].CanTLS = false }), false, wanted{refusal: "vm2: it runs release 1.6"}},
+		"a finish that comes too early":                {MoveToTLS, hosts("iii", passed("tls-a", "accepts")), true, wanted{refusal: `repeat "kelpie machines apply --tls"`}},
+		"or without a move":                            {MoveToTLS, hosts("iii"), true, wanted{refusal: "nothing to finish"}},
 		"tokens in clear": {MoveToTLS, hosts("iii", passed("tls-a", "node-begin "+handedOver), each(func(h *Host) { h.PlainTokens = []string{"web"} })), true,
 			wanted{question: "will be refused: web. ", steps: "1:reserve 1:set_node<vm1" + restartOf(1) + "... 3:log_out"}},
 		"a node with its own address": {Rotate, hosts("iii", func(h Hosts) { h[1].OwnAddress = []string{"vm2-b"} }), false, wanted{steps: "...", warning: "node vm2-b does not take"}},

@@ -25,6 +25,8 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	if !c.servers.havePassed(c.id, "switching") {
 		c.Question = "This restarts the nodes in turn, and moves Redis to TLS. There is no way back to release 1.6. " +
 			"Go programs that use Redis then need the new KELPIE_REDIS at once, since they cannot connect again. " + all.describePrograms() + " Move to TLS?"
+	}
+	if !c.isBegun() {
 		c.add(c.awaitWhole())
 		for _, h := range c.servers {
 			c.add(h.step("use TLS", "check_tls").as(Wait).quiet())
@@ -34,6 +36,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.switchRedis()
 	}
 	c.shareSecrets("the certificates and the user peer")
+	c.add(c.source().AwaitReserve().quiet()) // it is not whole while only some have that user
 	c.setNodes("let the node speak TLS too", "begin")
 	if !c.isSwitching() {
 		c.jointStage("switching", c.source().AwaitReserve()) // the jobs may have taken long
