@@ -182,12 +182,12 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 		return text, f.result(err), err
 	}
 	if f.Replace != nil {
-		return f.replacedText(results), applyJSON{f.out, variablesOf(results)}, nil
+		return f.withVariables(f.replacedText(results), results)
 	}
 	if f.Upgrades && f.all.IsComplete() && !f.json {
 		return fmt.Sprintf("\nKelpie %s runs on %d machines, and any one may fail.", f.Given.Version, len(f.all)), nil, nil
 	}
-	return f.installedText(results), applyJSON{f.out, variablesOf(results)}, nil
+	return f.withVariables(f.installedText(results), results)
 }
 
 // result is the JSON of a dry run. After an error, run makes it.
@@ -219,22 +219,20 @@ func (o *operation) installedText(results []hosts.Done) string {
 	if !strings.HasPrefix(variables["KELPIE_REDIS"], "rediss") {
 		traffic = `The traffic is not encrypted: "kelpie machines apply --tls" changes that.`
 	}
-	token := `The token has all roles: "kelpie token new" gives a web server and a worker their own.`
-	if variables["KELPIE_TOKEN"] == "" {
-		token = `The first token was revoked: "kelpie token new" makes others.`
-	}
 	return fmt.Sprintf(`
 Kelpie runs on %d machines, and any one may fail. %s
 For the dashboard, run "ssh -L 9746:%s:9746 %s" and open http://127.0.0.1:9746/.
-%s
-%s`, len(o.all), traffic, source.Address(), source.Name, token, variablesText(results))
+%s`, len(o.all), traffic, source.Address(), source.Name, variablesText(results))
 }
 
 // variablesText ends the output of a command.
 func variablesText(results []hosts.Done) string {
+	token := `The token has all roles: "kelpie token new" gives a web server and a worker their own.`
+	if variablesOf(results)["KELPIE_TOKEN"] == "" {
+		token = `The first token was revoked: "kelpie token new" makes others.`
+	}
 	return `A Go program that enqueues needs the last of these variables, and Python and TypeScript need the others.
 They are also in /etc/kelpie-redis/application.env. Go programs that run jobs need the address in
 /etc/credstore/kelpie.redis.
-
-` + strings.Join(results[0].Result, "\n")
+` + token + "\n\n" + strings.Join(results[0].Result, "\n")
 }

@@ -105,7 +105,7 @@ func (o *operation) look(more ...*plan.Host) (err error) {
 
 func explainLogin(err error) error {
 	if remote.IsLost(err) {
-		return cli.WithHint("all hosts must answer; nothing was changed", err)
+		return cli.WithHint(`all hosts must answer, and nothing was changed; if one is gone for good, see "kelpie machines apply --help"`, err)
 	}
 	return unchanged(err)
 }

@@ -24,7 +24,16 @@ func (o *operation) change(p plan.Plan, planErr error, done string) (string, any
 	if err != nil || o.DryRun {
 		return text, o.result(err), err
 	}
-	return "\n" + done + "\n" + variablesText(results), applyJSON{o.out, variablesOf(results)}, nil
+	return o.withVariables("\n"+done+"\n"+variablesText(results), results)
+}
+
+// withVariables prints the text before the variables as a message, so that the result is a file of variables.
+func (o *operation) withVariables(text string, results []hosts.Done) (string, any, error) {
+	variables := strings.Join(results[0].Result, "\n")
+	if !o.json {
+		fmt.Fprint(o.cmd.ErrOrStderr(), strings.TrimSuffix(text, variables))
+	}
+	return variables, applyJSON{o.out, variablesOf(results)}, nil
 }
 
 func (f *applyFlags) moveToTLS() (string, any, error) {
@@ -56,7 +65,7 @@ func (f *applyFlags) chooseSuccessor() (err error) {
 		return cli.Usagef("--replace: %w", err)
 	}
 	named, _ := f.all.Named(successor[0].Name)
-	f.Replace = &plan.Replace{New: named.Name, Fresh: fresh()}
+	f.Replace = &plan.Replace{Old: old, New: named.Name, Fresh: fresh()}
 	return nil
 }
 
@@ -100,8 +109,9 @@ func newRotate() *cobra.Command {
 			done := `The new secrets work beside the old. When all applications have these variables, run
 "kelpie machines rotate --finish". Those with a token of their own keep it, and take the rest.`
 			if finishes {
-				done = `Only the new secrets work now. Applications need no change. If the old keys were stolen, give them
-these variables too, so that they stop trusting the old authorities.`
+				done = `The old secrets have ended. Your own tokens have not changed: "kelpie token list" shows them.
+The variables of the first run stay valid. If the old keys were stolen, give applications these instead,
+so that they stop trusting the old authorities.`
 			}
 			p, err := plan.Rotate(o.all, finishes, fresh())
 			return o.change(p, err, done)

@@ -156,6 +156,9 @@ func (s *application) installPackages() error {
 			s.plan.add(h.step("install Redis", "install_redis"))
 		}
 	}
+	if s.lacksTLS { // release 1.6 does not read the limit of the disks
+		s.chosenMB = cmp.Or(s.chosenMB, s.limitMB)
+	}
 	if len(s.withData) == Servers { // their versions differ during an upgrade of Debian
 		return nil
 	}
@@ -182,6 +185,7 @@ func (s *application) checkTLS() error {
 	case s.isSecure() && s.Plain:
 		s.plan.warn("the machines use TLS, and nothing turns it off")
 	}
+	s.plan.Warnings = append(s.plan.Warnings, s.all.missedRotation()...)
 	if open := s.all.openChange(); open != "" {
 		s.plan.warn("%s", open)
 	}
@@ -281,6 +285,9 @@ func (s *application) finish() error {
 	first, moves := s.servers[0], s.MoveFrom != nil || s.all.isMoving()
 	if moves {
 		s.plan.add(first.step("let the moved queues run", "resume_restored"))
+	}
+	if s.Replace != nil {
+		s.plan.add(s.source.step("forget the old node", "forget_lost_node", s.Replace.Old[strings.LastIndex(s.Replace.Old, "@")+1:]).quiet())
 	}
 	check := s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait)
 	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -223,6 +222,31 @@ func (all Hosts) programs() string {
 	return strings.Join(names, ", ")
 }
 
-func (all Hosts) describePrograms() string {
-	return "Connected now, apart from nodes on the hosts themselves: " + cmp.Or(all.programs(), "none") + "."
+// otherNodes names the live nodes that a change does not reach, and says what follows. It returns "" if there is none.
+func (all Hosts) otherNodes(consequence string) string {
+	var names []string
+	for _, h := range all {
+		names = append(names, h.LiveNodes...)
+	}
+	for _, h := range all {
+		for _, n := range h.Nodes {
+			names = slices.DeleteFunc(names, func(name string) bool { return name == n.Name })
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("These nodes run on other hosts or in your own programs, and %s: %s. Add further nodes to the hosts. ", consequence, strings.Join(names, ", "))
+}
+
+// missedRotation returns a note for each host whose nodes have a password that has ended.
+func (all Hosts) missedRotation() (notes []string) {
+	current := all.Servers().where(func(h Host) bool { return h.IsConfigured })
+	for _, h := range all.where(func(h Host) bool { return !h.IsServer && h.IsConfigured && len(current) > 0 && all.changeID() == "" }) {
+		if h.Login != current[0].Login {
+			notes = append(notes, fmt.Sprintf(`%s: its password for Redis is not that of the three machines. If it has missed a rotation, `+
+				`run "kelpie machines remove %[1]s", and add it again`, h.Name))
+		}
+	}
+	return notes
 }

@@ -37,6 +37,7 @@ func TestThePlansOfChanges(t *testing.T) {
 	t.Parallel()
 	const switches = "1:stop_units 2:stop_units 3:stop_units 1:switch_to_tls 2:switch_to_tls 3:switch_to_tls 1:start_units 2:start_units 3:start_units"
 	program := func(h Hosts) {
+		h[0].LiveNodes = []string{"vm1", "shop", "vm4"}
 		h[0].Clients = []Client{{"10.0.0.2", "kelpie"}, {"10.0.0.2", "enqueue"}, {"10.0.0.9", "kelpie"}}
 	}
 	for name, tt := range map[string]struct {
@@ -45,7 +46,7 @@ func TestThePlansOfChanges(t *testing.T) {
 		finishes bool
 		wanted
 	}{
-		"a move": {MoveToTLS, hosts("iiii", program), false, wanted{question: "themselves: 10.0.0.2 as enqueue, 10.0.0.9 as kelpie.", steps: "1:others 1:secrets " +
+		"a move": {MoveToTLS, hosts("iiii", program), false, wanted{question: "now: 10.0.0.2 as enqueue, 10.0.0.9 as kelpie. These nodes run on other hosts or in your own programs, and need that address too: shop.", steps: "1:others 1:secrets " +
 			"2:put_change<vm1 3:put_change<vm1 1:accept_secrets ... 4:set_node<vm1" + restartOf(4) + "1:reserve " + switches + " 1:reserve 1:close_connections ..."}},
 		"half switched, it needs no master":            {MoveToTLS, hosts("iii", passed("tls-a", "accepts node-begin switching")), false, wanted{steps: switches + " 1:reserve ..."}},
 		"nor a reserve while the user peer is missing": {MoveToTLS, hosts("iii", passed("tls-a", "")), false, wanted{question: "Move", steps: "1:accept_secrets ..."}},
@@ -97,6 +98,10 @@ func TestApplyWithTLSAndNewAddresses(t *testing.T) {
 		"no way back from TLS":          {hosts("iii", secure), Apply{Packages: given(older)}, wanted{refusal: "cannot run with TLS and the user peer"}},
 		"nor for one new host":          {hosts("iiib", secure), Apply{Packages: Packages{Given: &older}}, wanted{refusal: "cannot run with TLS"}},
 		"nor with a token that expires": {hosts("iii", expiring), Apply{Packages: given(older)}, wanted{refusal: "has the token web"}},
+
+		"a node that has missed a rotation": {hosts("iiii", func(h Hosts) { h[3].Login = "old" }), Apply{}, wanted{steps: "...", warning: "vm4: its password for Redis"}},
+		"the last release gets the limit of a small disk": {hosts("bbb", func(h Hosts) { h[1].FreeMB = 3024 }), Apply{Packages: given(older), Plain: true},
+			wanted{steps: "... 1:set_maxmemory 2:set_maxmemory 3:set_maxmemory ...", warning: "450 MB on all three"}},
 
 		"a new address": {hosts("iiii", successor), replace, wanted{steps: "9:install_kelpie<vm2 9:install_redis 2:check_gone 2:others 2:allow_own 3:allow_own 2:use_own 3:use_own " +
 			"2:refuse_others 3:refuse_others 2:set_machines" + restartOf(2) + "3:set_machines" + restartOf(3) + "4:set_machines" + restartOf(4) + "9:copy_settings<vm2 " +
@@ -155,7 +160,7 @@ func TestATokenThatOneMachineLacksIsNamedAndNotCopied(t *testing.T) {
 	if !slices.ContainsFunc(p.Steps, func(s Step) bool { return slices.Equal(s.Input.Call, want) }) {
 		t.Errorf("steps %+v", p.Steps)
 	}
-	if notes := all[:2].Notes(); len(notes) != 1 || !strings.HasPrefix(notes[0], "the token revoked is missing on vm2.") {
+	if notes := all[:2].Notes(); len(notes) != 1 || !strings.HasPrefix(notes[0], "the token revoked works only on vm1.") {
 		t.Errorf("notes %q", notes)
 	}
 }

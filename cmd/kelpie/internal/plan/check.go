@@ -129,7 +129,7 @@ func (all Hosts) Notes() (notes []string) {
 	if open := all.openChange(); open != "" {
 		notes = append(notes, open)
 	}
-	return append(notes, all.tokenNotes()...)
+	return slices.Concat(notes, all.missedRotation(), all.tokenNotes())
 }
 
 func (h Host) notes() (notes []string) {
@@ -142,7 +142,7 @@ func (h Host) notes() (notes []string) {
 	case h.Replacing != "":
 		note(openReplacement)
 	case h.IsUnproven:
-		note(`an upgrade has not ended; repeat "kelpie machines apply --package", or go back`)
+		note(`an upgrade has not ended; repeat your "kelpie machines apply" with --package, or go back`)
 	case !h.IsConfigured || h.Version == "":
 		note(`it is not installed; "kelpie machines apply" does that`)
 	}

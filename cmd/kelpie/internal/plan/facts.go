@@ -48,6 +48,8 @@ type Facts struct {
 	Tokens            []access.Token // of its first token file
 	OtherTokens       []access.Token
 	PlainTokens       []string // names of those that arrive in clear, during a move to TLS
+	Login             string   // a digest of the password of its nodes
+	LiveNodes         []string // names, if it is the master
 	Clients           []Client // of its Redis
 
 	HasData, IsReplica bool
@@ -97,6 +99,7 @@ func (h *Host) ReadFacts(output string) error {
 	texts := map[string]*string{
 		"connection": &f.Connection, "arch": &f.Arch, "version": &f.Version, "kept": &f.Kept, "address": &f.Installed,
 		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore, "change": &f.Change, "replacing": &f.Replacing,
+		"login": &f.Login,
 	}
 	flags := map[string]*bool{
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
@@ -108,6 +111,7 @@ func (h *Host) ReadFacts(output string) error {
 		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,
 		"maxmemory": &f.MaxMemoryMB, "disk-limit": &f.DiskLimitMB, "chosen-limit": &f.ChosenLimitMB,
 	}
+	lists := map[string]*[]string{"done": &f.Done, "own-address": &f.OwnAddress, "live-node": &f.LiveNodes}
 	for line := range strings.Lines(output) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch words := strings.Fields(value); {
@@ -123,10 +127,8 @@ func (h *Host) ReadFacts(output string) error {
 			f.Machines = slices.Sorted(slices.Values(words))
 		case name == "node" && len(words) == 4:
 			f.Nodes = append(f.Nodes, Node{words[0], words[1], words[2], words[3]})
-		case name == "done":
-			f.Done = append(f.Done, value)
-		case name == "own-address":
-			f.OwnAddress = append(f.OwnAddress, value)
+		case lists[name] != nil:
+			*lists[name] = append(*lists[name], value)
 		case name == "plain-tokens":
 			f.PlainTokens = words
 		case name == "client" && len(words) == 2:

@@ -9,7 +9,7 @@ import (
 
 // Replace puts an empty machine with a new address in the place of one that is gone.
 type Replace struct {
-	New string // its name, which the hosts have in the place of the old one
+	Old, New string // their names; the hosts have New in the place of Old
 	Fresh
 }
 

@@ -24,6 +24,9 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	if all.havePassed(c.id, handedOver) {
 		c.warn("this continues the rotation that is not finished, and makes no further secrets. If a machine or its secrets were lost since it began, finish it, and rotate once more")
 	}
+	if others := all.otherNodes("get no new secrets"); others != "" {
+		c.warn("%s", strings.TrimSpace(others))
+	}
 	c.shareSecrets("the new secrets")
 	c.changeOwnPasswords()
 	c.add(c.source().AwaitReserve().quiet())
@@ -32,7 +35,7 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	}
 	c.setNodes("give the node the new secrets", "begin")
 	c.jointStage(handedOver)
-	c.add(c.source().printVariables(all.Scheme()), all.NameOtherNodes())
+	c.add(c.source().printVariables(all.Scheme()))
 	return *c.Plan, nil
 }
 
@@ -46,7 +49,8 @@ func (all Hosts) hasRotated() bool {
 func (c *change) finishRotation() {
 	if !c.all.havePassed(c.id, finishing) {
 		c.Question = `This ends the old passwords, the old first token and the old authorities. Each program that does not have the variables ` +
-			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. Finish the rotation?`
+			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. ` +
+			c.all.otherNodes("stop unless they have the new address") + "Finish the rotation?"
 	}
 	c.jointStage(finishing)
 	c.setNodes("give the node the new secrets", "begin") // on hosts that the first run has not named

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -24,7 +25,8 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	}
 	if !c.servers.havePassed(c.id, "switching") {
 		c.Question = "This restarts the nodes in turn, and moves Redis to TLS. There is no way back to release 1.6. " +
-			"Go programs that use Redis then need the new KELPIE_REDIS at once, since they cannot connect again. " + all.describePrograms() + " Move to TLS?"
+			"Go programs that use Redis then need the new KELPIE_REDIS at once, since they cannot connect again. " +
+			"Connected now: " + cmp.Or(all.programs(), "none") + ". " + all.otherNodes("need that address too") + "Move to TLS?"
 	}
 	if !c.isBegun() {
 		c.add(c.awaitWhole())
@@ -54,7 +56,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", "secrets", "end-move").quiet())
 	}
 	c.jointStage(handedOver)
-	c.add(c.source().printVariables("https"), all.NameOtherNodes())
+	c.add(c.source().printVariables("https"))
 	return *c.Plan, nil
 }
 

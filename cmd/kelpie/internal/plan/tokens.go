@@ -46,15 +46,23 @@ func (all Hosts) disputedTokens(of Host) (hashes []string) {
 	return hashes
 }
 
+// tokenNotes takes a token that most hosts have for one that the others have missed, and else for a revoked one.
 func (all Hosts) tokenNotes() (notes []string) {
+	var seen []string
 	for _, h := range all {
 		for _, t := range h.Tokens {
 			others := all.lacking(t)
-			note := fmt.Sprintf(`the token %s is missing on %s. Revoke it everywhere by "kelpie token revoke %s", after you have made a new one if it is in use`,
-				t.Name, others.names(), TokenID(t))
-			if len(others) > 0 && !slices.Contains(notes, note) {
-				notes = append(notes, note)
+			if len(others) == 0 || slices.Contains(seen, t.Hash) {
+				continue
 			}
+			seen = append(seen, t.Hash)
+			having := all.where(func(h Host) bool { return h.IsConfigured && len(Hosts{h}.lacking(t)) == 0 })
+			note := fmt.Sprintf(`the token %s works only on %s. If it was revoked, finish that by "kelpie token revoke %s"`, t.Name, having.names(), TokenID(t))
+			if len(having) > len(others) {
+				note = fmt.Sprintf(`the token %s is missing on %s. If it is new, add it by "ssh %s grep :%s %s | ssh %s tee -a %[5]s"; or else run "kelpie token revoke %[4]s"`,
+					t.Name, others.names(), h.Name, TokenID(t), "/etc/kelpie/tokens", others[0].Name)
+			}
+			notes = append(notes, note)
 		}
 	}
 	return notes

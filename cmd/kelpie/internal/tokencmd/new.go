@@ -163,7 +163,7 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Save the token now: it is shown only once. Its id is %s, and the nodes of %s accept it.\n", made.ID, r.names())
 	}
 	r.warnOfOtherNodes(cmd.Context())
-	return r.failed("its nodes refuse the token until you add this line to its token file: " + made.Line)
+	return r.failed("its nodes refuse the token until you add this line to its token file, usually /etc/kelpie/tokens: " + made.Line)
 }
 
 // appendToken adds a line to a valid token file, and keeps its owner and mode.

@@ -1,6 +1,7 @@
 package tokencmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,8 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 		return r.failures
 	}
 	lines := cli.Map(due, func(t listed) string {
-		return fmt.Sprintf("%s the token %s (id %s) on %s.", did, t.Name, t.ID, r.names())
+		on := slices.DeleteFunc(slices.Clone(t.Hosts), func(name string) bool { _, isDone := r.hosts.Named(name); return !isDone })
+		return fmt.Sprintf("%s the token %s (id %s) on %s.", did, t.Name, t.ID, cmp.Or(strings.Join(on, ", "), "no host"))
 	})
 	if err := cli.NewOutput(cmd, f.json).Result(due, strings.Join(lines, "\n")); err != nil {
 		return err

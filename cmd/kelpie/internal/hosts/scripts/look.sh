@@ -125,6 +125,7 @@ look_at_old_redis() {
 	fi
 }
 
+# look_at_secrets needs $info of look_at_data.
 look_at_secrets() {
 	if_true secure test -e "$ETC/secure"
 	if_true peer test -e "$ETC/peer.password"
@@ -133,6 +134,8 @@ look_at_secrets() {
 	echo "replacing $(cat "$ETC/replacing" 2>/dev/null)"
 	sed 's/^/done /' "$ETC/done" 2>/dev/null || :
 	timeout 3 "$KELPIE_REDIS_SCRIPT" cli client list 2>/dev/null | sed -n 's/^id=[0-9]* addr=\([0-9.]*\):.* user=\([^ ]*\).*/client \1 \2/p' | sort -u
+	echo "login $(sed 's/@.*//; s/.*://' /etc/credstore/kelpie.redis 2>/dev/null | sha256sum | cut -c -12)"
+	! echo "$info" | grep -qx role:master || timeout 3 kelpie nodes --json 2>/dev/null | node_names | sed 's/^/live-node /'
 	case $change in tls-*)
 		echo "plain-tokens $(kelpie machines --json 2>/dev/null | sed -n 's/.*"plain_tokens":\[\([^]]*\)\].*/\1/p' | tr '",' '  ')" ;;
 	esac

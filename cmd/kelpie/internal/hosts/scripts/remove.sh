@@ -2,7 +2,7 @@
 # shellcheck shell=sh
 
 # try_drain UNIT CONFIG NODE goes on if Redis is gone.
-try_drain() { drain "$@" || :; }
+try_drain() { drain "$@" 2>/dev/null || echo "warning: node $3 could not finish its jobs, so it is just stopped" >&2; }
 
 # The programs of jobs can write only to the folder of the node, which a purge deletes.
 keep_files_of_jobs() {

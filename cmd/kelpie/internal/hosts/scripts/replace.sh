@@ -43,3 +43,6 @@ await_known() {
 		await 1800 "its Sentinel does not reach $address; \"journalctl -u kelpie-redis -u kelpie-sentinel\" there says why" knows "$address"
 	done
 }
+
+# forget_lost_node NAME ends the advice to start it again. There may be no such problem.
+forget_lost_node() { kelpie silence "lost:$1" || :; }

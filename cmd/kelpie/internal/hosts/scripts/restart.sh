@@ -7,6 +7,10 @@ check_config() { kelpie config check "$1"; }
 drain() {
 	export KELPIE_CONFIG="$2"
 	systemctl --quiet is-active "$1" || return 0
+	if ! kelpie health >/dev/null 2>&1; then
+		nodes=$(kelpie nodes --json) || return
+		echo "$nodes" | node_names | grep -Fqx "$3" || return 0
+	fi
 	kelpie nodes drain "$3" --wait --timeout auto --json >/dev/null || { [ $? = 66 ] && ! kelpie health >/dev/null 2>&1; }
 }
 
@@ -72,8 +76,10 @@ note_restart() {
 
 end_restart() { rm -f "$STATE/restarted"; }
 
+node_names() { sed -n 's/^{"name":"\([^"]*\)".*/\1/p' | sort -u; }
+
 # name_other_nodes NODE...
 name_other_nodes() {
-	others=$(kelpie nodes --json | sed -n 's/^{"name":"\([^"]*\)".*/\1/p' | grep -Fvx "$(printf '%s\n' "$@")" | sort -u | paste -s -d ' ' -)
-	[ -z "$others" ] || echo "warning: these nodes are no units of the hosts that you have named, so they were left alone: $others" >&2
+	others=$(kelpie nodes --json | node_names | grep -Fvx "$(printf '%s\n' "$@")" | paste -s -d ' ' -)
+	[ -z "$others" ] || echo "warning: these nodes were left alone, since they run on other hosts or in your own programs: $others" >&2
 }
