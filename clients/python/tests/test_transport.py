@@ -27,6 +27,9 @@ def problem(status: int, name: str, **more: Any) -> Reply:
     return status, "application/problem+json", {"type": f"/problems/{name}", "detail": name, **more}
 
 
+REFUSED = problem(401, "unauthorized")
+
+
 @dataclass
 class Server:
     address: str = ""
@@ -88,7 +91,9 @@ def test_an_enqueue_tries_each_node_with_one_key(server: Server) -> None:
         ([DROP, problem(503, "unavailable")], kelpie.OutcomeUnknown),
         ([problem(504, "outcome-unknown")], kelpie.OutcomeUnknown),
         ([(308, "text/html", "use https")], kelpie.Unavailable),
-        ([problem(401, "unauthorized")], kelpie.Unauthorized),
+        ([REFUSED], kelpie.Unauthorized),
+        ([REFUSED, problem(429, "queue-full")], kelpie.QueueFull),
+        ([problem(504, "outcome-unknown"), REFUSED], kelpie.OutcomeUnknown),
         ([problem(503, "draining"), problem(409, "job-exists")], kelpie.JobExists),
         ([(413, "text/html", "nginx")], kelpie.TooLarge),
     ],
@@ -98,6 +103,31 @@ def test_the_error_says_what_is_known(
 ) -> None:
     with pytest.raises(error):
         server.app(*replies).enqueue("a", id="x")
+
+
+def test_a_refused_token_is_tried_at_the_other_nodes(server: Server) -> None:
+    app = server.app(REFUSED, REFUSED, STORED)
+    assert app.enqueue("a").id == "1"
+    assert (server.distinct("path"), server.distinct("key")) == (3, 1)
+    server.replies.append(STORED)
+    app.enqueue("a")
+    assert server.calls[-1]["path"] == server.calls[-2]["path"]
+
+
+def test_a_wrong_token_fails_after_one_round_and_names_the_nodes(server: Server) -> None:
+    nodes = [f"{server.address}/node{n}" for n in range(3)]
+    app = kelpie.App(nodes, request_timeout=120, retry_for=120)
+    server.replies += [REFUSED, DROP, REFUSED]
+    with pytest.raises(kelpie.Unauthorized, match="may have been applied") as raised:
+        app.enqueue("a")
+    first, _, last = (server.address + call["path"].partition("/v1")[0] for call in server.calls)
+    assert f"refused by {first}, {last}: " in str(raised.value)
+    assert raised.value.detail == "unauthorized"
+
+    server.replies += [REFUSED] * 3
+    with pytest.raises(kelpie.Unauthorized) as raised:
+        LeaseAPI(Transport(app._settings), 3600).settle([b"{}"])
+    assert all(node in str(raised.value) for node in nodes)
 
 
 def test_a_repeated_batch_asks_again_for_jobs_with_an_id(server: Server) -> None:

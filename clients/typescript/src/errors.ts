@@ -81,9 +81,9 @@ const byType: Record<string, typeof ApiError> = {
 const byStatus: Record<number, typeof ApiError> = { 401: Unauthorized, 403: Forbidden, 413: TooLarge, 422: BadInput };
 
 /** @internal */
-export function errorOf(problem: Problem): ApiError {
+export function errorOf(problem: Problem, message?: string): ApiError {
   const Class = byType[problem.type] ?? byStatus[problem.status] ?? ApiError;
-  return new Class(problem);
+  return new Class(problem, message);
 }
 
 /** No node has taken the call. Nothing was changed. */

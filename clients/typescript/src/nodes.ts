@@ -28,7 +28,7 @@ export interface Call<T> {
   read: (text: string, contentType: string) => T;
   /** A repeat could apply the call twice. */
   unsafe?: boolean;
-  /** Ask the other nodes before a refusal of the token counts: they may have a newer token file. */
+  /** A 401 or 403 counts only if all nodes give it. A worker must outlast a node that is down. */
   askAll?: boolean;
 }
 
@@ -73,6 +73,8 @@ export const failed = Symbol("failed");
 const lastChance = 500; // milliseconds for a request that would end after the deadline
 const longestRetryAfter = 30_000;
 const wrongAddress = ["/problems/api-off", "/problems/no-node"];
+/** A node gives these answers only after it has accepted the token. */
+const tokenAccepted = /^\/problems\/(unavailable|outcome-unknown|queue-full|too-many-requests)$/;
 const notSent =
   /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|VERIFY/;
 const notSentInDeno = /client error \(Connect\)/; // its errors have no code
@@ -120,27 +122,33 @@ export class Nodes {
     throw new OutcomeUnknown(`the call may have taken effect: ${tries.describe()}`, call.headers?.["idempotency-key"]);
   }
 
-  /** Asks each node at most once. It throws an ApiError for a refusal. */
+  /** Asks each node at most once. It throws an ApiError for a refusal, but a 401 only if no node accepts the token. */
   async round<T>(call: Call<T>, tries: Tries): Promise<T | typeof failed> {
     const { urls } = this.#connection;
     const first = this.#current;
-    const refusals: ApiError[] = [];
+    const refusals = new Map<string, ApiError>();
+    let isAccepted = false; // a node knows the token
     tries.retryAfter = 0;
     tries.redirects = 0;
     for (let i = 0; i < urls.length && !call.signal?.aborted; i++) {
       tries.node = urls[(first + i) % urls.length] as string;
       try {
+        const earlier = tries.problem;
         const answer = await this.#ask(call, tries);
         if (answer !== failed) return answer;
+        isAccepted ||= tries.problem !== earlier && tokenAccepted.test(tries.problem?.type ?? "");
       } catch (error) {
         const refusal = error as ApiError;
-        if (!call.askAll || (refusal.status !== 401 && refusal.status !== 403)) throw refusal;
+        if (refusal.status !== 401 && !(call.askAll && refusal.status === 403)) throw refusal;
         tries.failures[tries.node] = refusal.detail;
-        if (refusals.push(refusal) === urls.length) throw refusal;
+        refusals.set(tries.node, refusal);
+        if (refusals.size === urls.length) throw tokenRefused(refusals, tries);
       }
       if (!call.signal?.aborted) this.leave(tries.node);
-      if ((call.unsafe && tries.uncertain) || performance.now() >= tries.deadline) break;
+      if (call.unsafe && tries.uncertain) return failed;
+      if (refusals.size === 0 && performance.now() >= tries.deadline) break;
     }
+    if (refusals.size > 0 && !isAccepted && !call.askAll && !call.signal?.aborted) throw tokenRefused(refusals, tries);
     return failed;
   }
 
@@ -195,6 +203,14 @@ export class Nodes {
     tries.failures[node] = problem.detail;
     return failed;
   }
+}
+
+/** Returns the last refusal. The message of a 401 names the nodes, and its detail stays the node's. */
+function tokenRefused(refusals: Map<string, ApiError>, { uncertain }: Tries): ApiError {
+  const last = [...refusals.values()].pop() as ApiError;
+  if (last.status !== 401) return last;
+  const doubt = uncertain ? "; another try may have taken effect" : "";
+  return errorOf(last, `the token was refused by ${[...refusals.keys()].join(", ")}: ${last.detail}${doubt}`);
 }
 
 /** The calls for leases answer 409 with their usual body. Nodes never answer with HTML or plain text. */

@@ -105,10 +105,34 @@ test("job-exists is success only after a lost answer", async (t) => {
   await assert.rejects(kelpie.enqueue(resize, cat, { id: "a" }), { name: "JobExists", message: /option unique/ });
 });
 
+test("a refused token is tried at the other nodes", async (t) => {
+  const { kelpie, calls } = await setUp(t);
+  const refuse = (call: Exchange): void => call.refuse(401, "unauthorized");
+  const host = (call?: Exchange): string => `http://${call?.request.headers.host}`;
+  const seen = answer(calls, refuse, stored, stored);
+  await kelpie.enqueue(resize, cat);
+  await kelpie.enqueue(resize, cat);
+  const [bad, good, next] = (await seen).map(host);
+  assert.notEqual(bad, good);
+  assert.equal(next, good);
+
+  // A busy node has accepted the token, so the call goes on.
+  void answer(calls, (call) => call.refuse(429, "queue-full"), refuse, stored);
+  await kelpie.enqueue(resize, cat);
+
+  void answer(calls, refuse, refuse);
+  const message = `the token was refused by ${good}, ${bad}: it is unauthorized`;
+  const refusal = { name: "Unauthorized", status: 401, detail: "it is unauthorized" };
+  await assert.rejects(kelpie.enqueue(resize, cat), { ...refusal, message });
+
+  // A node that is down causes no second round.
+  void answer(calls, refuse, drop);
+  await assert.rejects(kelpie.enqueue(resize, cat), { ...refusal, message: /may have taken effect/ });
+});
+
 test("refusals have a type and their detail", async (t) => {
   const { kelpie, calls } = await setUp(t);
   for (const [status, name] of Object.entries({
-    401: "Unauthorized",
     403: "Forbidden",
     413: "TooLarge",
     422: "BadInput",

@@ -176,7 +176,7 @@ test("it asks for no second suspect", async (t) => {
 test("it ends if the node refuses its poll", async (t) => {
   const site = await Site.start(t);
   (await site.polls.take()).refuse(401, "unauthorized");
-  await assert.rejects(site.running, { name: "Unauthorized" });
+  await assert.rejects(site.running, { name: "Unauthorized", message: /refused by http:/ });
 });
 
 test("wrong options are named together", () => {

@@ -27,6 +27,7 @@ from ._errors import (
     OutcomeUnknown,
     QueueFull,
     TooLarge,
+    Unauthorized,
     Unavailable,
 )
 from ._request import Request, duration_text, text_of
@@ -41,6 +42,7 @@ from ._transport import (
     NodeFailure,
     Settings,
     Transport,
+    token_refused,
 )
 
 T = TypeVar("T")
@@ -400,6 +402,7 @@ class Client:
         """
         body, timeout = encode(request), _LAST_TRY if is_last_try else self._timeout
         refusal: APIError | None = None
+        refusals: dict[str, Unauthorized] = {}
         failures: list[NodeFailure] = []
         for node in self.transport.round():
             try:
@@ -410,7 +413,10 @@ class Client:
                 return record
             except (BadInput, TooLarge):
                 raise
-            except APIError as error:  # another node may know the token
+            except Unauthorized as error:  # another node may know the token
+                refusals[node.address] = error
+                refusal = token_refused(refusals)
+            except APIError as error:
                 refusal = error
             except NodeFailure as failure:
                 failures.append(failure)

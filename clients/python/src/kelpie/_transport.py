@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 from ._authorities import explain, trusting
 from ._digits import parse_records
-from ._errors import APIError, DecodeError, TooLarge, refusal
+from ._errors import APIError, DecodeError, TooLarge, Unauthorized, refusal
 from ._http import Connection, encode_request
 from ._proxy import proxy_for
 
@@ -30,6 +30,8 @@ MAX_BODY = 2 << 20
 BATCH_JOBS = 1000
 BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
 REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")
+# A node gives these answers only after it has accepted the token.
+_TOKEN_ACCEPTED = (*REDIS_AWAY, "/problems/queue-full", "/problems/too-many-requests")
 _MAX_IDLE = 32  # connections to one node
 # In TLS 1.3 a client hears of it only after it has sent its request.
 _REFUSED_CERTIFICATE = re.compile(r"_ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
@@ -335,20 +337,32 @@ class Transport:
     ) -> T:
         """Repeat `send` until a node answers. After the deadline, raise the last NodeFailure.
 
-        Each node is tried at least once. `failures` collects what went wrong.
+        Each node is tried at least once. `failures` collects what went wrong. Raise
+        Unauthorized after a round in which a node has refused the token and none has accepted it.
         """
         stopped = interrupt.event if interrupt else None
         while True:
             began = time.monotonic()
+            refusals: dict[str, Unauthorized] = {}
+            accepted: NodeFailure | None = None  # from a node that knows the token
             for node in self.round():
                 try:
                     return send(node)
+                except Unauthorized as error:  # another node may know the token
+                    refusals[node.address] = error
                 except NodeFailure as failure:
                     failures.append(failure)
+                    if failure.problem in _TOKEN_ACCEPTED:
+                        accepted = failure
                     late = len(failures) >= len(self.nodes) and time.monotonic() >= deadline
-                    if late or self.all_redirect(failures) or (stopped and stopped.is_set()):
+                    is_over = not refusals and (late or self.all_redirect(failures))
+                    if is_over or (stopped and stopped.is_set()):
                         self._current += 1
                         raise
+            if refusals and not accepted:
+                raise token_refused(refusals, failures)
+            if refusals and accepted and time.monotonic() >= deadline:
+                raise accepted
             next_round = min(began + pause_after(failures[-len(self.nodes) :]), deadline)
             (stopped or threading.Event()).wait(next_round - time.monotonic())
 
@@ -359,6 +373,18 @@ class Transport:
     def close(self) -> None:
         for node in vars(self).get("nodes", ()):
             node.close()
+
+
+def token_refused(
+    refusals: Mapping[str, Unauthorized], failures: Sequence[NodeFailure] = ()
+) -> Unauthorized:
+    """Return the last refusal, with a text that names the nodes. Its detail stays the node's."""
+    *_, error = refusals.values()
+    text = f"the token was refused by {', '.join(refusals)}: {error.detail}"
+    if unknown := [failure for failure in failures if failure.applied]:
+        text += f"; another try may have been applied: {unknown[-1]}"
+    error.args = (text,)
+    return error
 
 
 def pause_after(failures: Sequence[NodeFailure | APIError]) -> float:

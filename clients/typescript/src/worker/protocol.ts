@@ -117,7 +117,7 @@ export type FromThread =
   | { type: "stop"; lease: string; reason: StopReason | "timeout" }
   | { type: "info" | "warning"; text: string }
   /** The worker cannot go on. */
-  | { type: "refused"; problem: Problem }
+  | { type: "refused"; problem: Problem; text: string }
   | { type: "failed"; text: string }
   | { type: "finished" }
   | { type: "ping" };

@@ -209,7 +209,7 @@ export class Session {
         this.#settings.logger.warn(message.text);
         break;
       case "refused":
-        this.#fail(errorOf(message.problem), false);
+        this.#fail(errorOf(message.problem, message.text), false);
         break;
       case "failed":
         this.#fail(new KelpieError(message.text), false);

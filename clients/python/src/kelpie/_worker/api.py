@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from .._codec import encode
 from .._digits import parse_records
-from .._errors import APIError, DecodeError
+from .._errors import APIError, DecodeError, Unauthorized
 from .._transport import (
     MAX_BODY,
     REDIS_AWAY,
@@ -23,6 +23,7 @@ from .._transport import (
     NodeFailure,
     Transport,
     pause_after,
+    token_refused,
 )
 from .ledger import MAX_BATCH
 
@@ -133,12 +134,16 @@ class LeaseAPI:
 
     def _try_each(self, send: Callable[[Node], T]) -> T:
         failures: list[NodeFailure | APIError] = []
+        refusals: dict[str, Unauthorized] = {}
         began = time.monotonic()
         for node in self._transport.round():
             self._calls[threading.get_ident()] = time.monotonic()
             try:
                 result = send(node)
-            except APIError as error:  # another node may know the token
+            except Unauthorized as error:  # another node may know the token
+                refusals[node.address] = error
+                failures.append(token_refused({node.address: error}))
+            except APIError as error:
                 failures.append(error)
             except NodeFailure as failure:
                 failures.append(failure)
@@ -151,7 +156,8 @@ class LeaseAPI:
                     log.info("%s answers", node.address)
                 return result
         if all(isinstance(failure, APIError) for failure in failures):
-            raise failures[-1]
+            last = failures[-1]
+            raise token_refused(refusals) if isinstance(last, Unauthorized) else last
         self.trouble = "no node is available"
         if time.monotonic() - self._warned_at > _WARN_EVERY:
             self._warned_at = time.monotonic()

@@ -71,8 +71,8 @@ export class Leases {
   }
 
   /** Makes the worker drain and end. */
-  refuse({ status, type, detail }: ApiError): void {
-    this.send({ type: "refused", problem: { status, type, detail } });
+  refuse({ status, type, detail, message }: ApiError): void {
+    this.send({ type: "refused", problem: { status, type, detail }, text: message });
   }
 }
 
