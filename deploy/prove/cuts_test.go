@@ -11,6 +11,7 @@ import (
 // steps. All machines lose their power at three steps of each of the first three.
 func (t *three) cuts(ctx context.Context) {
 	t.operate(ctx, installThree)
+	t.load = &load{isLight: true}
 	t.startLoad(ctx)
 	t.park(ctx, 100)
 	t.whole(ctx)

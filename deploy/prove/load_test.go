@@ -28,8 +28,9 @@ const (
 // load is the producer. It chooses the ids, so that it can enqueue a job again if the
 // answer was lost, without making two of it.
 type load struct {
-	client *queue.Client
-	made   int // jobs so far
+	client  *queue.Client
+	made    int  // jobs so far
+	isLight bool // a fifth of the jobs, each a fifth as long: for tests that restart nodes very often
 
 	mu       sync.Mutex
 	accepted []string
@@ -48,9 +49,13 @@ func (l *load) run(ctx context.Context) {
 		}
 		batch := again
 		if len(again) == 0 {
-			for range rate / int(time.Second/batchEvery) {
+			part := 1
+			if l.isLight {
+				part = 5
+			}
+			for range rate / int(time.Second/batchEvery) / part {
 				l.made++
-				batch = append(batch, job(fmt.Sprintf("p%d", l.made), shortest+rand.N(longest-shortest)))
+				batch = append(batch, job(fmt.Sprintf("p%d", l.made), (shortest+rand.N(longest-shortest))/time.Duration(part)))
 			}
 		}
 		again = l.enqueue(ctx, batch)
