@@ -14,7 +14,7 @@ env:
 jobs:
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
