@@ -93,7 +93,7 @@ func (s *application) check() (err error) {
 	for _, h := range s.all.where(func(h Host) bool { return h.Installed == "" && !isPrivate(h.Address()) }) {
 		s.plan.warn("%s is no private address: close the ports of %s to all but your own machines", h.Address(), h.Name)
 	}
-	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.source.Installed == "" && !s.hasNewMaster)
+	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.setsMaxMemory, s.source.Installed == "" && !s.hasNewMaster)
 	return err
 }
 

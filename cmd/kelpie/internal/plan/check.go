@@ -89,14 +89,15 @@ func (h Host) maxMemory() int64 {
 }
 
 // checkSizes warns of small disks. Only a new installation gets a lower maxmemory, which it returns.
-func (p *Plan) checkSizes(servers Hosts, chosenMB int64, isNew bool) (limitMB int64, _ error) {
+// gets reports the hosts that get chosenMB now.
+func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, isNew bool) (limitMB int64, _ error) {
 	var smallest Host
 	for _, h := range servers {
 		if !h.HasTimeService {
 			p.warn("%s runs no time service, so its clock will drift: apt-get install systemd-timesyncd", h.Name)
 		}
 		disk, memory := h.FreeMB+h.UsedMB, h.maxMemory()
-		if chosenMB > 0 {
+		if gets(h) {
 			memory = chosenMB
 		}
 		if chosenMB > h.MemoryMB/2 {
