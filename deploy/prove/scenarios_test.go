@@ -302,7 +302,9 @@ func (b *testbed) cable(ctx context.Context) {
 		})
 	})
 	b.holds("its late results are refused", err == nil, fmt.Sprint(stale))
-	// TCP tells the receiver late that these were broken off. They must not count in the next scenario.
+	// TCP delivers requests late that were written during the cut, and tells the receiver late that
+	// others were broken off. They must not count in the next scenario.
+	await(ctx, "end of the connections from the cut", time.Minute, 200*time.Millisecond, func() bool { return h.sh(ctx, "ss -Htn state fin-wait-1 dst "+outside) == "" })
 	await(ctx, "end of the calls from before the cut", time.Minute, 100*time.Millisecond, func() bool { return len(b.calls.open(h.ip, cut)) == 0 })
 }
 
