@@ -39,6 +39,6 @@ func (t *three) overhear(ctx context.Context, what string, do func()) (heard []s
 	check(dump.Wait())
 	packets := must(os.ReadFile(file))
 	wanted = slices.Compact(slices.Sorted(slices.Values(append(wanted, t.secrets(ctx)...))))
-	t.info("capture of "+what, fmt.Sprintf("%d MB, %d words sought; %s", len(packets)>>20, len(wanted), strings.Join(counts, ", ")))
+	t.info("capture of "+what, fmt.Sprintf("%d MB, searched for %d secrets and marks; %s", len(packets)>>20, len(wanted), strings.Join(counts, ", ")))
 	return slices.DeleteFunc(wanted, func(word string) bool { return !bytes.Contains(packets, []byte(word)) })
 }

@@ -108,11 +108,12 @@ put_password() {
 
 gossip_key_name() { echo "$(setting "$YAML" prefix):{cluster}:gossip"; }
 
-# set_gossip_key works only on the master. Nodes take the key within a minute.
+# set_gossip_key works only on the master, also if that is full. Nodes take the key within a minute.
 set_gossip_key() {
 	cli info replication | grep -q '^role:master' || return 0
 	key=$(secrets gossip-key)
-	printf %s "$key" | cli -x set "$(gossip_key_name)"
+	printf %s "$key" | cli -x eval '#!lua flags=allow-oom
+		return redis.call("SET", KEYS[1], ARGV[1])' 1 "$(gossip_key_name)"
 }
 
 has_gossip_key() { [ "$(cli get "$(gossip_key_name)")" = "$(secrets gossip-key)" ]; }
