@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 )
@@ -131,6 +132,20 @@ func (l *sender) ask(ctx context.Context, s *store.Script) (age int64, err error
 		return 0, err
 	}
 	return l.c.store.ServerTime(ctx, l.queue)
+}
+
+// limitedRoundTrip is roundTrip within maxRoundTrips. Small confirmed calls share one connection, so
+// they do not count.
+func (l *sender) limitedRoundTrip(ctx context.Context, f *batch, replicas int, again bool) (store.Reply, error) {
+	bytes := 0
+	for _, m := range f.commands {
+		bytes += m.bytes
+	}
+	if !l.c.store.Sentinel.Confirms() || replicas > 0 || bytes > sentinel.MaxSharedCall/2 {
+		l.c.acquire()
+		defer l.c.release()
+	}
+	return l.roundTrip(ctx, f, replicas, again)
 }
 
 // roundTrip sends a batch once. If it returns a reply and an error, too few replicas have

@@ -66,7 +66,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
 	return &Client{
 		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
-		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
+		direct: obeysDeadlines(rdb) && !s.Sentinel.Confirms(), ends: endReader{poll: pollEnds},
 	}, nil
 }
 

@@ -3,13 +3,13 @@ package queue
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -170,11 +170,7 @@ func (l *sender) run() {
 	batches.Put(f)
 }
 
-// gatherFor is short beside a confirmed round trip, which waits for two disks.
-const gatherFor = 100 * time.Microsecond
-
-// deliverAndGather gives the callers a moment to come back with their next jobs. Otherwise two
-// halves of them would take turns, and each half would wait for the disks alone.
+// deliverAndGather lets the callers of a confirmed batch share the next one too.
 func (l *sender) deliverAndGather(f *batch, outcomes string, err error) {
 	waiting := func() int {
 		l.mu.Lock()
@@ -183,9 +179,7 @@ func (l *sender) deliverAndGather(f *batch, outcomes string, err error) {
 	}
 	all := waiting() + len(f.commands)
 	l.deliver(f, outcomes, err)
-	for began := time.Now(); waiting() < all && time.Since(began) < gatherFor; {
-		runtime.Gosched() // a timer would take a millisecond
-	}
+	sentinel.Gather(all, waiting)
 }
 
 // growStack enlarges the stack of a new goroutine in one step, while that is cheap. Otherwise
@@ -271,9 +265,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 	}
 	until, back := l.patienceEnd(f), false
 	for try := 0; ; try++ {
-		l.c.acquire()
-		r, err := l.roundTrip(ctx, f, replicas, unknown)
-		l.c.release()
+		r, err := l.limitedRoundTrip(ctx, f, replicas, unknown)
 		if r != nil {
 			l.c.store.ClockOf(l.queue).Saw(r.Int(1))
 			if r.Status() == "OLD" && l.c.store.Cluster != nil && !unknown && f.commands[0].rows == nil && time.Now().Before(until) { // its age was by the clock of another master

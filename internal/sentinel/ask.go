@@ -97,6 +97,7 @@ func (l *link) ask(ctx context.Context, name string) answer {
 	if a.err != nil {
 		return a
 	}
+	a.took = time.Since(a.asked)
 	a.leadsTo = net.JoinHostPort(leadsTo.Val()[0], leadsTo.Val()[1])
 	a.master, a.flags, a.epoch = addrOf(master.Val()), master.Val()["flags"], number(master.Val()["config-epoch"])
 	for _, peer := range peers.Val() {

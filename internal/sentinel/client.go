@@ -64,7 +64,7 @@ func NewClient(a Address, server *redis.Options) *redis.Client {
 	}
 	o.OnConnect = h.checkRights
 	rdb := redis.NewClient(&o)
-	rdb.AddHook(confirmer{h, rdb})
+	rdb.AddHook(newConfirmer(h, rdb))
 	return rdb
 }
 

@@ -19,8 +19,7 @@ const (
 	waitForOneMS  = 1500
 	waitForBothMS = 100
 
-	skipSecondFor = 5 * time.Second
-	judgeTimeout  = time.Second
+	judgeTimeout = time.Second
 )
 
 // LostError says why a reply was not confirmed. The command may have been applied.
@@ -37,6 +36,7 @@ type mark int
 const (
 	unconfirmed mark = iota // the caller needs no confirmation
 	confirming              // the pipeline has its WAITs already
+	alone                   // the call shares no pipeline
 )
 
 // Unconfirmed marks calls that need no confirmation, because nothing is decided by their replies.
@@ -65,7 +65,14 @@ func (h *Handle) Observe(o Observer) { h.observer.Store(&o) }
 // confirmer is the first hook of a client.
 type confirmer struct {
 	*Handle
-	rdb *redis.Client
+	rdb    *redis.Client
+	shared *sharer
+}
+
+func newConfirmer(h *Handle, rdb *redis.Client) confirmer {
+	c := confirmer{h, rdb, new(sharer)}
+	c.shared.send = func(ctx context.Context, cmds []redis.Cmder) { c.confirm(ctx, cmds, c.sendPipeline) }
+	return c
 }
 
 func (c confirmer) observed(ctx context.Context, cmd redis.Cmder, call func() error) error {
@@ -83,7 +90,7 @@ func (c confirmer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 			if !touchesData(cmd) || ctx.Value(unconfirmed) != nil {
 				return next(ctx, cmd)
 			}
-			return c.confirm(ctx, []redis.Cmder{cmd}, c.sendPipeline)
+			return c.call(ctx, []redis.Cmder{cmd}, c.sendPipeline)
 		})
 	}
 }
@@ -104,14 +111,24 @@ func (c confirmer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 			if !slices.ContainsFunc(cmds, touchesData) || cmds[0].Name() == "multi" || ctx.Value(unconfirmed) != nil {
 				return next(ctx, cmds)
 			}
-			return c.confirm(ctx, cmds, next)
+			return c.call(ctx, cmds, next)
 		})
 	}
 }
 
+// call confirms the commands of one caller: in a shared pipeline if it may, or else with send.
+func (c confirmer) call(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	if bytes, mayShare := sharedSize(ctx, cmds); mayShare {
+		c.shared.do(ctx, cmds, bytes)
+	} else {
+		c.confirm(ctx, cmds, send)
+	}
+	return firstError(cmds)
+}
+
 // confirm sends commands, and turns their replies into errors unless they are confirmed. A command
 // that Redis has refused keeps its error.
-func (h *Handle) confirm(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+func (h *Handle) confirm(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) {
 	w := h.watch
 	w.hold(h)
 	defer w.release()
@@ -124,47 +141,77 @@ func (h *Handle) confirm(ctx context.Context, cmds []redis.Cmder, send redis.Pro
 			cmd.SetErr(err)
 		}
 	}
-	return firstError(cmds)
 }
 
 // sendAndWait returns a LostError unless the replies are confirmed.
 func (w *watch) sendAndWait(ctx context.Context, m *master, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-	all := append(make([]redis.Cmder, 0, len(cmds)+3), cmds...)
+	all := append(make([]redis.Cmder, 0, len(cmds)+5), cmds...)
 	all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))
-	waitsForSecond := w.waitsForSecond()
-	if waitsForSecond { // first, so that Redis usually blocks only once
-		all = append(all, redis.NewIntCmd(ctx, "wait", 2, waitForBothMS))
-	}
-	replicas := redis.NewIntCmd(ctx, "wait", 1, waitForOneMS) // it counts all that have answered
-	all = append(all, replicas)
+	published := all[len(cmds):]
+	plan := w.second.plan(time.Now(), func() bool { return w.wouldConfirm(m) })
+	waits := newWaits(ctx, plan)
+	all = append(all, waits.cmds...)
 	markUnsent(all, send(ctx, all))
-	if err := firstError(all[len(cmds):]); err != nil {
+	if err := cmp.Or(firstError(published), waits.err()); err != nil {
 		return LostError(err.Error()) // not wrapped: a refusal of WAIT does not mean that nothing was stored
 	}
-	switch {
-	case replicas.Val() >= 2:
-		w.skipSecondUntil.Store(nil)
+	if lag, ok := waits.lag(); ok {
+		w.second.measured(time.Now(), lag, w.answerTime())
+	}
+	switch replicas := waits.replicas(); {
+	case replicas >= 2:
+		w.second.answered()
 		return nil
-	case replicas.Val() == 0:
+	case replicas == 0:
 		return LostError("no replica of the master " + m.addr + " answers")
-	case waitsForSecond:
-		w.skipSecondUntil.Store(new(time.Now().Add(skipSecondFor)))
+	case plan != skipSecond:
+		w.second.missed(time.Now())
 	}
 	ctx, cancel := context.WithTimeout(ctx, judgeTimeout)
 	defer cancel()
-	switch w.judge(ctx, m) {
-	case stands:
+	v := w.judge(ctx, m)
+	if v == stands {
 		return nil
-	case doubtful:
+	}
+	w.second.sentinelsFailed()
+	if v == doubtful {
 		return LostError("the Sentinels may be replacing the master " + m.addr)
 	}
 	return LostError("a replica and a Sentinel do not answer")
 }
 
-// waitsForSecond lets only one call in 5 s wait for a replica that is behind. That only saves time.
-func (w *watch) waitsForSecond() bool {
-	until := w.skipSecondUntil.Load()
-	return until == nil || time.Now().After(*until) && w.skipSecondUntil.CompareAndSwap(until, new(time.Now().Add(skipSecondFor)))
+// waits are the commands at the end of a pipeline that wait for the replicas.
+type waits struct {
+	cmds          []redis.Cmder
+	one, both     *redis.IntCmd  // each counts all replicas that have answered
+	before, after *redis.TimeCmd // the master's clock around the wait for both, if that is measured
+}
+
+func newWaits(ctx context.Context, p plan) waits {
+	w := waits{one: redis.NewIntCmd(ctx, "wait", 1, waitForOneMS), both: redis.NewIntCmd(ctx, "wait", 2, waitForBothMS)}
+	switch p {
+	case waitForSecond:
+		w.cmds = []redis.Cmder{w.both, w.one} // in this order Redis usually blocks only once
+	case measureSecond:
+		w.before, w.after = redis.NewTimeCmd(ctx, "time"), redis.NewTimeCmd(ctx, "time")
+		w.cmds = []redis.Cmder{w.one, w.before, w.both, w.after}
+	case skipSecond:
+		w.cmds = []redis.Cmder{w.one}
+	}
+	return w
+}
+
+// err leaves out TIME, to which the user may have no right.
+func (w waits) err() error { return cmp.Or(w.both.Err(), w.one.Err()) }
+
+func (w waits) replicas() int64 { return max(w.one.Val(), w.both.Val()) }
+
+// lag returns how much later than the first replica the second has answered, if that was measured.
+func (w waits) lag() (_ time.Duration, ok bool) {
+	if w.before == nil || w.before.Err() != nil || w.after.Err() != nil || w.one.Val() == 0 {
+		return 0, false
+	}
+	return w.after.Val().Sub(w.before.Val()), true
 }
 
 // checkRights refuses a new connection whose user cannot confirm. Otherwise each of its writes

@@ -28,6 +28,9 @@
 //
 // Simpler rules lose writes: chaos/model/failover.pml has four of them.
 //
+// Two things make it quick. Concurrent calls of a client share one pipeline (share.go). And WAIT 2
+// is left out while the second replica is missing, or slower than the Sentinels (second.go).
+//
 // # Not promised
 //
 // This is no consensus. A confirmed write can be lost if failures overlap, or if an operator sends

@@ -14,7 +14,8 @@ func Confirms(master string) bool { return strings.HasSuffix(master, "-confirmed
 
 // answer is what one Sentinel has said, or why it has not.
 type answer struct {
-	asked time.Time // before the question was sent; zero until the first one has ended
+	asked time.Time     // before the question was sent; zero until the first one has ended
+	took  time.Duration // zero after an error
 	err   error
 
 	leadsTo string   // the server for clients; in a failover it changes before master does

@@ -116,6 +116,7 @@ func TestOneMachineMayBeSilentButNotTwo(t *testing.T) {
 	s.replicas[1].Pause()
 	rdb := c.Store().Redis
 	together(map[string]func() error{
+		"a write":        func() error { return rdb.Incr(ctx, "n").Err() },
 		"an enqueue":     func() error { return enqueue(ctx, c, "third") },
 		"a signal":       func() error { return c.Signal(ctx, "default", "first", "go", nil) },
 		"a read":         func() error { return rdb.HLen(ctx, "kelpie:{default}:jobs").Err() },
@@ -127,6 +128,41 @@ func TestOneMachineMayBeSilentButNotTwo(t *testing.T) {
 		}
 	})
 	s.waitForReserve(c, "Replica "+s.replicas[1].Addr()+" does not answer.")
+}
+
+// count returns how often the master has run a command.
+func (s *servers) count(command string) int {
+	stats := s.admin(s.master.Addr()).InfoMap(s.t.Context(), "commandstats").Item("Commandstats", "cmdstat_"+command)
+	calls, _, _ := strings.Cut(strings.TrimPrefix(stats, "calls="), ",")
+	n, _ := strconv.Atoi(calls) // 0 if it has never run
+	return n
+}
+
+func TestConcurrentCallsShareConfirmationsButNoErrors(t *testing.T) {
+	s, ctx := start(t, confirmed), t.Context()
+	c := s.client(s.URL(), time.Minute)
+	rdb := c.Store().Redis
+	testkit.Check(t, rdb.HSet(ctx, "hash", "f", 1).Err())
+	const callers, rounds = 100, 20
+	before := s.count("publish")
+	var all sync.WaitGroup
+	for i := range callers {
+		all.Go(func() {
+			for round := range int64(rounds) {
+				if i == 0 {
+					if err := rdb.Incr(ctx, "hash").Err(); err == nil || queue.IsUnknown(err) {
+						t.Errorf("a key of the wrong type: %v", err)
+					}
+				} else if n, err := rdb.Incr(ctx, fmt.Sprint("n", i)).Result(); n != round+1 || err != nil {
+					t.Errorf("call %d of caller %d: %d, %v", round, i, n, err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	if n := s.count("publish") - before; n > callers*rounds/5 {
+		t.Errorf("%d calls had %d confirmations", callers*rounds, n)
+	}
 }
 
 func TestCallsWaitForTheNextMaster(t *testing.T) {

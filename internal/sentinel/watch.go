@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -21,9 +20,7 @@ const (
 // holds it, so they end when the last client is closed.
 type watch struct {
 	address Address
-
-	// Until this time, calls do not wait for the second replica. nil while it keeps up.
-	skipSecondUntil atomic.Pointer[time.Time]
+	second  secondReplica
 
 	mu      sync.Mutex
 	holders int
@@ -223,4 +220,21 @@ func (w *watch) judge(ctx context.Context, m *master) verdict {
 		return v != undecided
 	})
 	return v
+}
+
+// wouldConfirm reports that the last answers of the Sentinels would confirm a reply of m.
+func (w *watch) wouldConfirm(m *master) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return verdictOf(w.answers, m.addr, time.Now().Add(-2*askEvery)) == stands
+}
+
+// answerTime returns how long the slowest Sentinel took for its last answer.
+func (w *watch) answerTime() (slowest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, a := range w.answers {
+		slowest = max(slowest, a.took)
+	}
+	return slowest
 }

@@ -49,6 +49,9 @@ func NewRunner() *Runner {
 // Connect gives the runner its parts. Call it once, before anything that needs Redis.
 func (r *Runner) Connect(env Env) {
 	*r.env = env
+	if env.Redis.Data.Store().Sentinel.Confirms() {
+		r.leases.calls = make(chan struct{}, sharedLeaseCalls)
+	}
 	r.defined = newDefinitions(env.Defined)
 }
 
