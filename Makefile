@@ -76,7 +76,7 @@ fmt: need-go ## format the Go files
 bench: need-go ## the benchmarks, each beside its reference (ARGS="-benchtime 5s")
 	@sh .ci/test.sh -run '^$$' -bench . $(ARGS) ./...
 
-bench-peers: need-go ## asynq and River beside Kelpie, and the ratios, 55 minutes (ARGS="-quick" or "-runs 5 drain enqueue")
+bench-peers: need-go ## other queues beside Kelpie, and the ratios, 75 minutes (ARGS="-quick", "-runs 5 drain enqueue" or "network")
 	@sh .ci/peers.sh $(ARGS)
 
 bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)

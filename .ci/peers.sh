@@ -1,7 +1,8 @@
 #!/bin/sh
 # make bench-peers: finds or installs a redis-server, builds chaos/bench/peers and runs it.
+# If the first argument is "network", it runs chaos/bench/network instead. Without arguments it runs both.
 #
-# PostgreSQL is used if it is there, and not installed. NO_INSTALL=1 installs
+# PostgreSQL, NATS and RabbitMQ are used if they are there, and not installed. NO_INSTALL=1 installs
 # nothing.
 set -u
 cd "$(dirname "$0")/.." || exit 1
@@ -13,5 +14,17 @@ export PATH
 # The outcome must not hang on the caller's settings.
 for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$name"; done
 
-(cd chaos/bench && CGO_ENABLED=0 go build -o ../../bin/peers ./peers) || exit 1
-exec bin/peers "$@"
+build() { (cd chaos/bench && CGO_ENABLED=0 go build -o "../../bin/$1" "./$1") || exit 1; }
+
+if [ $# -eq 0 ]; then
+	build peers
+	bin/peers || exit
+	set -- network
+fi
+program=peers
+if [ "$1" = network ]; then
+	program=network
+	shift
+fi
+build "$program"
+exec "bin/$program" "$@"

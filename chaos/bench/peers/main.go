@@ -152,6 +152,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		for _, c := range comparisons {
 			fmt.Fprintf(out, "%-16s %s\n", c.name, c.title)
 		}
+		fmt.Fprintf(out, "%-16s %s\n", "network", `three machines with delays, beside NATS and RabbitMQ; see make bench-peers ARGS="network -h"`)
 		return nil
 	}
 	g, err := process.Open(process.Options{Name: "kelpie-peers"})

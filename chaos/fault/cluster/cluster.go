@@ -20,7 +20,8 @@
 //
 // With Spec.Netns each node has its own network namespace on a bridge (Linux, root, the
 // program ip). The proxies for Redis listen on Host, this machine's address there. Then
-// a node can also be cut off from everything, see Node.Unplug.
+// a node can also be cut off from everything, see Node.Unplug. With Settings.RoundTrip
+// each packet between two namespaces is delayed.
 //
 // # Clocks
 //

@@ -11,7 +11,9 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/internal/wire"
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
@@ -23,6 +25,8 @@ import (
 //
 // The bridge has a namespace of its own, because this machine's firewall could block
 // packets between the nodes, as Docker's does.
+//
+// With a round trip, kb<id> and each eth0 are TUN devices, and a wire replaces the bridge.
 type namespaces struct {
 	group    *process.Group
 	nodes    int
@@ -30,10 +34,12 @@ type namespaces struct {
 	ip       string       // the program
 	net      netip.Prefix // of all, a /24
 	cleanups []func() error
+
+	roundTrip time.Duration
 }
 
 func newNamespaces(s Spec) network {
-	return &namespaces{group: s.Group, nodes: s.Settings.Nodes, id: fmt.Sprintf("%06x", rand.IntN(1<<24))}
+	return &namespaces{group: s.Group, nodes: s.Settings.Nodes, id: fmt.Sprintf("%06x", rand.IntN(1<<24)), roundTrip: s.Settings.RoundTrip}
 }
 
 // hostLink is this machine's end of its cable to the bridge.
@@ -72,14 +78,21 @@ func (n *namespaces) open(ctx context.Context) (err error) {
 	if n.net, err = freeNetwork(); err != nil {
 		return err
 	}
+	if err := n.cleanup("link", n.hostLink()); err != nil {
+		return err
+	}
+	if n.roundTrip > 0 {
+		return n.openWire(ctx)
+	}
+	return n.openBridge(ctx)
+}
+
+func (n *namespaces) openBridge(ctx context.Context) error {
 	hub, hostLink := n.hub(), n.hostLink()
 	if err := n.cleanup("netns", hub); err != nil {
 		return err
 	}
-	if err := n.cleanup("link", hostLink); err != nil {
-		return err
-	}
-	err = n.runAll(ctx, [][]string{
+	err := n.runAll(ctx, [][]string{
 		{"netns", "add", hub},
 		{"-n", hub, "link", "add", "br0", "type", "bridge"},
 		{"-n", hub, "link", "set", "br0", "up"},
@@ -115,6 +128,39 @@ func (n *namespaces) add(ctx context.Context, node int) error {
 	})
 }
 
+// openWire makes the namespaces of the nodes, and the wire between them and this machine.
+func (n *namespaces) openWire(ctx context.Context) error {
+	commands := tunCommands(nil, n.hostLink(), n.host())
+	ends := []wire.End{{Namespace: "/proc/self/ns/net", Device: n.hostLink()}}
+	for node := range n.nodes {
+		space := n.space(node)
+		if err := n.cleanup("netns", space); err != nil {
+			return err
+		}
+		commands = append(commands, []string{"netns", "add", space}, []string{"-n", space, "link", "set", "lo", "up"})
+		commands = append(commands, tunCommands([]string{"-n", space}, "eth0", n.peer(node))...)
+		ends = append(ends, wire.End{Namespace: "/var/run/netns/" + space, Device: "eth0"})
+	}
+	if err := n.runAll(ctx, commands); err != nil {
+		return err
+	}
+	child, err := wire.Start(ctx, n.group, n.roundTrip, ends)
+	if err != nil {
+		return err
+	}
+	n.cleanups = append(n.cleanups, func() error { child.Kill(); return nil })
+	return nil
+}
+
+// tunCommands make a TUN device. Its packets are large, so that the wire needs little CPU.
+func tunCommands(options []string, device, address string) [][]string {
+	return [][]string{
+		slices.Concat(options, []string{"tuntap", "add", "dev", device, "mode", "tun"}),
+		slices.Concat(options, []string{"addr", "add", address + "/24", "dev", device}),
+		slices.Concat(options, []string{"link", "set", device, "mtu", "65000", "txqueuelen", "10000", "up"}),
+	}
+}
+
 // removeScript removes, with the program $1, the object of kind $2 and name $3. It
 // succeeds if that does not exist.
 const removeScript = `"$1" "$2" del "$3" 2>/dev/null; ` +
@@ -129,11 +175,14 @@ func (n *namespaces) cleanup(kind, name string) error {
 	return err
 }
 
-// plug sets the bridge's end of a node's cable up or down.
+// plug sets the bridge's end of a node's cable up or down. On a wire it sets the node's end.
 func (n *namespaces) plug(node int, in bool) error {
 	state := "down"
 	if in {
 		state = "up"
+	}
+	if n.roundTrip > 0 {
+		return n.runAll(context.Background(), [][]string{{"-n", n.space(node), "link", "set", "eth0", state}})
 	}
 	return n.runAll(context.Background(), [][]string{{"-n", n.hub(), "link", "set", n.cable(node), state}})
 }

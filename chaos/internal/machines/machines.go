@@ -39,14 +39,17 @@ type Machine struct {
 	root, password, url  string
 	kelpie, prefix, shim string
 	authority            string // of TLS, or ""
+	sync                 time.Duration
 }
 
 // Options of three machines.
 type Options struct {
-	Kelpie string      // path of the binary under test
-	Prefix string      // of the nodes
-	Sick   bool        // faults can make disks and clocks sick
-	Failed func(error) // gets the error of a unit that ends by itself
+	Kelpie string        // path of the binary under test
+	Prefix string        // of the nodes
+	Sick   bool          // faults can make disks and clocks sick
+	Sync   time.Duration // of a healthy disk, in whole milliseconds; 0: as fast as this machine's
+	Plain  bool          // no TLS
+	Failed func(error)   // gets the error of a unit that ends by itself
 }
 
 // Three are the machines of a run.
@@ -70,7 +73,7 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *T
 		}
 	}
 	t, password, shim := &Three{Dir: filepath.Join(g.Dir(), "machines"), prefix: o.Prefix}, rand.Text(), ""
-	if o.Sick {
+	if o.Sick || o.Sync > 0 {
 		if shim, err = buildShim(ctx, t.Dir); err != nil {
 			return nil, err
 		}
@@ -80,13 +83,16 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *T
 		ips = append(ips, h.IP)
 	}
 	t.URL = fmt.Sprintf("redis+sentinel://admin:%s@%s/%s?sentinel_username=reader&sentinel_password=%[1]s", password, strings.Join(ips, ","), masterName)
-	if err := t.useTLS(ctx); err != nil {
-		return nil, err
-	} else if t.HasTLS() {
+	if !o.Plain {
+		if err := t.useTLS(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if t.HasTLS() {
 		t.URL = strings.Replace(t.URL, "redis", "rediss", 1) + "&ca=" + url.QueryEscape(t.caFile())
 	}
 	for _, h := range hosts[:sentinel.Machines] {
-		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password, url: t.URL, kelpie: o.Kelpie, prefix: o.Prefix, shim: shim, authority: t.authority}
+		m := &Machine{Host: h, root: filepath.Join(t.Dir, h.Name), password: password, url: t.URL, kelpie: o.Kelpie, prefix: o.Prefix, shim: shim, authority: t.authority, sync: o.Sync}
 		m.Redis = m.unit(g, "redis", UnitRedis, o.Failed)
 		m.Sentinel = m.unit(g, "sentinel", UnitSentinel, o.Failed)
 		m.Keeper = m.unit(g, "keeper", UnitKeeper, o.Failed)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/internal/cc"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
@@ -44,24 +45,42 @@ func command(ctx context.Context, program string, args ...string) error {
 }
 
 func buildShim(ctx context.Context, dir string) (path string, _ error) {
-	source, path := filepath.Join(dir, "sick.c"), filepath.Join(dir, "sick.so")
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(source, shimSource, 0o600)); err != nil {
-		return "", err
+	path = filepath.Join(dir, "sick.so")
+	return path, cc.Build(ctx, path, shimSource, "-shared", "-fPIC")
+}
+
+func shimEnv(shim, knobFile string) []string {
+	return []string{"LD_PRELOAD=" + shim, "SICK_KNOBS=" + knobFile}
+}
+
+func writeKnobs(path string, sync time.Duration) error {
+	all := make([]byte, 8*knobs)
+	binary.NativeEndian.PutUint64(all[8*syncDelayMS:], uint64(sync.Milliseconds()))
+	return os.WriteFile(path, all, 0o600)
+}
+
+// SlowSyncs returns environment variables that delay each sync of another server than those of the
+// machines. They have no effect on a program that bypasses the C library. dir gets two small files.
+func SlowSyncs(ctx context.Context, dir string, by time.Duration) (env []string, _ error) {
+	shim, err := buildShim(ctx, dir)
+	if err != nil {
+		return nil, err
 	}
-	return path, command(ctx, "cc", "-O2", "-shared", "-fPIC", "-o", path, source)
+	knobFile := filepath.Join(dir, "sick.knobs")
+	return shimEnv(shim, knobFile), writeKnobs(knobFile, by)
+}
+
+// MountDisk makes a folder with a disk in memory, on which a sync takes no time. The group removes the disk.
+func MountDisk(ctx context.Context, g *process.Group, dir string) error {
+	if _, err := g.AddCleanup("sh", "-c", `! mountpoint -q "$1" || umount "$1"`, "sh", dir); err != nil {
+		return err
+	}
+	return errors.Join(os.MkdirAll(dir, 0o700), command(ctx, "mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", diskSize), "tmpfs", dir))
 }
 
 // prepareSickness gives the machine a disk of its own, and the knobs of the shim.
 func (m *Machine) prepareSickness(ctx context.Context, g *process.Group) error {
-	if _, err := g.AddCleanup("sh", "-c", `! mountpoint -q "$1" || umount "$1"`, "sh", m.disk()); err != nil {
-		return err
-	}
-	return errors.Join(
-		os.MkdirAll(m.disk(), 0o700),
-		command(ctx, "mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", diskSize), "tmpfs", m.disk()),
-		os.WriteFile(m.knobFile(UnitRedis), make([]byte, 8*knobs), 0o600),
-		os.WriteFile(m.knobFile(UnitSentinel), make([]byte, 8*knobs), 0o600),
-	)
+	return errors.Join(MountDisk(ctx, g, m.disk()), writeKnobs(m.knobFile(UnitRedis), m.sync), writeKnobs(m.knobFile(UnitSentinel), m.sync))
 }
 
 func (m *Machine) disk() string                { return filepath.Join(m.root, "var/lib") }
@@ -71,7 +90,7 @@ func (m *Machine) sickEnv(unit string) []string {
 	if m.shim == "" || unit == UnitKeeper {
 		return nil
 	}
-	return []string{"LD_PRELOAD=" + m.shim, "SICK_KNOBS=" + m.knobFile(unit)}
+	return shimEnv(m.shim, m.knobFile(unit))
 }
 
 func (m *Machine) turn(knob int, to int64, units ...string) (all error) {
@@ -86,9 +105,9 @@ func (m *Machine) turn(knob int, to int64, units ...string) (all error) {
 	return all
 }
 
-// SlowDisk delays each sync of Redis and the Sentinel.
+// SlowDisk delays each sync of Redis and the Sentinel, at least by Options.Sync.
 func (m *Machine) SlowDisk(by time.Duration) error {
-	return m.turn(syncDelayMS, by.Milliseconds(), UnitRedis, UnitSentinel)
+	return m.turn(syncDelayMS, max(by, m.sync).Milliseconds(), UnitRedis, UnitSentinel)
 }
 
 // ShiftClock sets how far the clock of some units is ahead.
