@@ -153,8 +153,8 @@ func (s sight) missingSettings() (pairs []any) {
 	if s.config["shutdown-timeout"] == "10" {
 		pairs = append(pairs, "shutdown-timeout", 1)
 	}
-	if text := s.config["latency-monitor-threshold"]; text == "0" || number(text) > slowish.Milliseconds() {
-		pairs = append(pairs, "latency-monitor-threshold", slowish.Milliseconds())
+	if text := s.config["latency-monitor-threshold"]; text == "0" || number(text) > noted.Milliseconds() {
+		pairs = append(pairs, "latency-monitor-threshold", noted.Milliseconds())
 	}
 	return pairs
 }

@@ -181,8 +181,8 @@ func TestWhenTheKeeperRewrites(t *testing.T) {
 func TestTheKeeperLeavesSettingsThatWork(t *testing.T) {
 	t.Parallel()
 	for want, config := range map[string][3]string{
-		"[repl-diskless-sync-delay 1 shutdown-timeout 1 latency-monitor-threshold 50]": {"0", "10", "0"},
-		"[latency-monitor-threshold 50]":                                               {"5", "3", "500"},
+		"[repl-diskless-sync-delay 1 shutdown-timeout 1 latency-monitor-threshold 10]": {"0", "10", "0"},
+		"[latency-monitor-threshold 10]":                                               {"5", "3", "500"},
 		"[]":                                                                           {"1", "1", "10"},
 	} {
 		s := sight{config: fields{"repl-diskless-sync-delay": config[0], "shutdown-timeout": config[1], "latency-monitor-threshold": config[2]}}

@@ -11,7 +11,8 @@ import (
 
 const (
 	slow    = 100 * time.Millisecond // a sync or an answer
-	slowish = 50 * time.Millisecond  // the latency-monitor-threshold
+	slowish = 50 * time.Millisecond
+	noted   = 10 * time.Millisecond // the latency-monitor-threshold
 	window  = health.Window * time.Second
 
 	excuseAfter = 10 * time.Second // of a load, a rewrite or a copy
@@ -32,6 +33,16 @@ func slowSeconds(spans []span, least, now time.Duration) int {
 		}
 	}
 	return len(touched)
+}
+
+// usualMS returns a length that spans have reached in most seconds of the window, or 0.
+func usualMS(spans []span, now time.Duration) (ms int) {
+	for _, s := range spans {
+		if n := int(s.took.Milliseconds()); n > ms && now-s.end < window && slowSeconds(spans, s.took, now) >= health.Slow {
+			ms = n
+		}
+	}
+	return ms
 }
 
 // addAnswer notes an answer that has just arrived, and forgets those before the window.
@@ -87,8 +98,8 @@ func (m *paceMeter) add(s paceSample) health.Pace {
 	}
 	p := health.Pace{
 		SlowSyncs: slowSeconds(s.syncs, slow, s.redisNow), SlowishSyncs: slowSeconds(s.syncs, slowish, s.redisNow),
-		SlowAnswers: slowSeconds(answers, slow, s.at),
-		Excused:     m.wasBusyWithin(excuseAfter, s.at),
+		SyncMS: usualMS(s.syncs, s.redisNow), SlowAnswers: slowSeconds(answers, slow, s.at),
+		Excused: m.wasBusyWithin(excuseAfter, s.at),
 	}
 	if first := m.samples[0]; s.at > first.at {
 		p.CPU = int(100 * (s.cpu - first.cpu) / (s.at - first.at))

@@ -26,6 +26,21 @@ func TestSlowSeconds(t *testing.T) {
 	}
 }
 
+func TestTheUsualSyncIgnoresRareSlowOnes(t *testing.T) {
+	t.Parallel()
+	const now, ms = 100 * time.Second, time.Millisecond
+	spans := []span{{now - 1500*ms, 400 * ms}}
+	for second := range time.Duration(health.Slow) {
+		if got := usualMS(spans, now); got != 0 {
+			t.Errorf("after %d slow seconds: %d ms, want 0", second, got)
+		}
+		spans = append(spans, span{now - second*time.Second - 500*ms, (90 + second) * ms})
+	}
+	if got := usualMS(spans, now); got != 90 {
+		t.Errorf("%d ms, want 90", got)
+	}
+}
+
 // paceAfter samples a Redis that answers slowly, once a second.
 func paceAfter(seconds int, cpuPercent time.Duration, movesAllData func(second int) bool) (p health.Pace) {
 	var m paceMeter

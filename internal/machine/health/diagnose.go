@@ -218,6 +218,13 @@ func (d diagnosis) pace() Trouble {
 	return t
 }
 
+// isSlowReplica reports a replica whose disk is far slower than both others, but no problem yet.
+func (d diagnosis) isSlowReplica() bool {
+	const leastMS, factor = 20, 3
+	isAlike := func(m Seen) bool { return m.Gone || m.Redis.IsDown() || factor*m.Pace.SyncMS > d.Pace.SyncMS }
+	return !d.IsMaster && !d.Pace.Excused && d.Pace.SyncMS >= leastMS && d.pace().Cause == "" && !slices.ContainsFunc(d.others, isAlike)
+}
+
 // adviseSwitch advises a restart of a slow master if both replicas would do better.
 func (d diagnosis) adviseSwitch(advice, command string) (string, string) {
 	for _, m := range d.others {
@@ -327,6 +334,10 @@ func (d diagnosis) warnings() (all []Trouble) {
 	if t, ok := slowness[d.GaveWay]; ok && d.pace().Cause != t.Cause {
 		t.Level, t.Text = Warning, "it gave way as the master within the last hour, when the keeper found that "+t.Text
 		all = append(all, t)
+	}
+	if d.isSlowReplica() {
+		text := fmt.Sprintf("it is a slow replica: its disk syncs in %d ms, so calls do not wait for it", d.Pace.SyncMS)
+		all = append(all, trouble(SlowDisk, Warning, text, slowness[SlowDisk].Advice, kernelLog))
 	}
 	for _, name := range d.Kept {
 		if keptName.MatchString(name) {

@@ -69,6 +69,7 @@ func (d Disk) IsShort() bool { return d.Free < d.Needed }
 type Pace struct {
 	SlowSyncs    int  `json:"slow_syncs,omitempty"`    // seconds with a write or sync of 100 ms or more
 	SlowishSyncs int  `json:"slowish_syncs,omitempty"` // the same for 50 ms
+	SyncMS       int  `json:"sync_ms,omitempty"`       // that a sync has taken in most seconds; 0 below 10 ms
 	SlowAnswers  int  `json:"slow_answers,omitempty"`  // seconds with an answer that took 100 ms or more
 	CPU          int  `json:"cpu,omitempty"`           // percent of the window that it ran
 	CPUWait      int  `json:"cpu_wait,omitempty"`      // percent that it waited for a CPU
