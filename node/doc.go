@@ -48,6 +48,12 @@
 // A kind at its limit does not block other kinds: the request passes over its jobs, and Redis
 // remembers where they are. The node looks for new jobs behind them every 100 ms.
 //
+// # Jobs taken ahead
+//
+// If a call to Redis takes long beside a handler, the node claims the work for 2.5 calls before
+// slots are free. Such a job goes back after 250 ms, and spends no attempt by that. Jobs that could
+// suffer from the wait are never taken ahead. Config.NoAhead turns it off. See docs/node-rules.md.
+//
 // # Circuit breakers
 //
 // A node or pull worker leaves work to those that do better. If none does, it works on. It compares

@@ -81,7 +81,7 @@ func (r *harmRun) configOf(name string) Config {
 	c.Gossip, c.DrainTimeout, c.Log = gossipOff, time.Millisecond, c.Log.Level(zerolog.WarnLevel)
 	c.Heartbeat = time.Second // the test takes less time
 	if r.isPlain {
-		c.Breaker = map[string]BreakerMode{"*": BreakerOff}
+		c.Breaker, c.NoAhead = map[string]BreakerMode{"*": BreakerOff}, true
 	}
 	return c
 }
@@ -177,8 +177,12 @@ func (r *harmRun) nodeOf(p *takerProcess) *Node {
 	if p.state == prefersElse {
 		c.Queues, c.Strict = []Queue{{Name: firstQueue}, {Name: queue.DefaultQueue}}, true
 	}
+	if r.isFar {
+		far(&c)
+	}
 	p.kill = func() { host.die(); end() }
 	n := testkit.Must(New(c))
+	r.sleeper.handle(n)
 	Handle(n, stepsKind, r.handlerOf(p))
 	Handle(n, longKind, r.handlerOf(p))
 	return n

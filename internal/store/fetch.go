@@ -94,7 +94,7 @@ type Fetch struct {
 	// and AtRisk only some jobs of a kind.
 	Kinds map[string]int
 
-	// Ahead asks for further jobs, which will wait for a slot of a pull worker. They follow the
+	// Ahead asks for further jobs, which will wait for a slot. They follow the
 	// first Want claims. ahead_rules in lua/exchange/claim.lua says which jobs may wait. A grouped
 	// queue gives none.
 	Ahead    int

@@ -26,6 +26,30 @@ func (s *Session) WaitForJobs(ctx context.Context, on *Store, queues []string, w
 	return on.waitFor(ctx, "wake", queues, wait, s.waitKey())
 }
 
+// WaitForAllJobs is WaitForJobs, but also takes the tokens that the other queues have by then. It is
+// not for a cluster.
+func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (woken []string, _ error) {
+	keys := make([]string, len(queues), len(queues)+1)
+	for i, q := range queues {
+		keys[i] = on.Keys.Of(q, "wake")
+	}
+	pipe, others := on.Redis.Pipeline(), make([]*redis.IntCmd, len(keys))
+	first := pipe.BLPop(ctx, max(wait, time.Second), append(keys, s.waitKey())...)
+	for i, key := range keys {
+		others[i] = pipe.Del(ctx, key)
+	}
+	SendPipeline(ctx, pipe)
+	for i, key := range keys {
+		if others[i].Val() > 0 || len(first.Val()) > 0 && first.Val()[0] == key {
+			woken = append(woken, queues[i])
+		}
+	}
+	if IsNil(first.Err()) {
+		return woken, nil
+	}
+	return woken, Wrap("wait for wake", "", "", first.Err())
+}
+
 // EndWait ends the present WaitForJobs of the session, or else its next one. Closing the connection
 // would do that too, but could lose a token.
 func (s *Session) EndWait(ctx context.Context) error {

@@ -35,6 +35,8 @@
 //  5. executor.finish frees the slot and queues the result for the next request (step 2).
 //  6. fetcher.recordResults counts and logs whether Redis accepted the result.
 //
+// Where Redis is far and handlers are short, a request also claims jobs that wait for a slot (ahead.go).
+//
 // # Pull workers
 //
 // Runner.Leases answers their calls. A poll waits at the puller of its queue, whose fetcher claims

@@ -67,6 +67,7 @@ type fetcher struct {
 
 	// only the loop uses these
 	schedule       pacing.Schedule
+	ahead          ahead
 	inFlight       int  // requests, apart from a long poll
 	polling        bool // a long poll is in flight
 	mustReconcile  bool // the outcome of a request is unknown: claim nothing until claims were compared
@@ -85,7 +86,7 @@ func (s *Session) newFetcher(q *slots.Queue) *fetcher {
 		breakers: env.Breakers, metrics: env.Metrics, losses: env.Losses, limiter: env.Limiter, stalls: s.stalls,
 		session: s, born: s.born, store: s.store, wake: s.wake, rtt: &s.rtt, fleet: s.fleet, pulls: &s.pulls,
 		queue: q.Name, slots: q, jobs: s.newExecutor(q, log), watchdog: loopWatchdog{born: s.born}, log: log,
-		replies: make(chan *request, pacing.MaxInFlight+1), schedule: pacing.New(), resent: map[*store.Result]bool{},
+		replies: make(chan *request, pacing.MaxInFlight+1), schedule: pacing.New(), ahead: newAhead(env), resent: map[*store.Result]bool{},
 	}
 }
 
@@ -119,11 +120,17 @@ func (f *fetcher) wait(ctx context.Context) (reply *request, more bool) {
 		if ctx.Err() != nil {
 			ended = nil // requests end with ctx: only their replies are awaited
 		} else {
+			aheadEnds := f.startAhead()
 			now, state := time.Now(), f.state()
-			if wait = min(f.schedule.NextAttempt(now, state), f.puller.Load().due(now)); wait <= 0 && len(f.replies) == 0 {
+			if f.schedule.PollsEagerly(state) {
+				f.poll(ctx, now, state)
+				state.Polling = f.polling
+			}
+			own := max(f.schedule.NextAttempt(now, state), f.ahead.lingerFor(now))
+			if wait = min(own, f.puller.Load().due(now)); wait <= 0 && len(f.replies) == 0 {
 				return nil, true
 			}
-			wait = min(wait, f.poll(ctx, now, state))
+			wait = min(wait, aheadEnds, f.poll(ctx, now, state))
 		}
 		if reply = f.waitForEvent(wait, ended); reply != nil {
 			return reply, true
@@ -168,17 +175,24 @@ func (f *fetcher) state() pacing.State {
 	running := f.jobs.attempts.len() // before the results: a job that ends now counts twice, not never
 	phase := f.session.Phase()
 	return pacing.State{
-		Gone: phase == PhaseGone, HandsBack: phase == PhaseHandBack, MayClaim: f.session.mayClaim(), Remote: f.rtt.isRemote(), OneQueue: f.session.hasOneQueue() && f.hasHandlers(),
+		Gone: phase == PhaseGone, HandsBack: phase == PhaseHandBack, MayClaim: f.session.mayClaim(), Remote: f.mayPipeline(), CallsCost: f.callsCost(), OneQueue: f.session.hasOneQueue() && f.hasHandlers(),
 		InFlight: f.inFlight, Polling: f.polling, Results: f.jobs.pending(), Urgent: f.jobs.urgent.Load(), Running: running, Woken: f.woken.Load(),
 		MustCheck: f.mustReconcile || f.reconcileDue.Load() || f.checkDue.Load(), Limit: f.slots.Limit(),
 		Available: func() (int, bool, int) { return f.pool.Available(f.slots) },
 	}
 }
 
+// mayPipeline reports that a second request in flight would keep handlers busier. Jobs taken ahead do
+// that better, and a confirmed request would only wait for the syncs of the other one.
+func (f *fetcher) mayPipeline() bool {
+	return f.rtt.isRemote() && !(f.ahead.gotSome && f.ahead.hasMore) && !f.redis.Confirms()
+}
+
 // hasHandlers is false for a queue that only pull workers ask for.
 func (f *fetcher) hasHandlers() bool { return f.slots.Limit() > 0 }
 
-// send sends a request. Unless it is pipelined, it also applies the reply.
+// send sends a request. It also applies the reply, unless the request is pipelined or the loop has
+// jobs to start meanwhile.
 func (f *fetcher) send(ctx context.Context, r *request) {
 	f.contacted = true
 	f.inFlight++
@@ -188,10 +202,11 @@ func (f *fetcher) send(ctx context.Context, r *request) {
 		defer cancel()
 		sent := time.Now()
 		if r.reply, r.err = f.store.Fetch(ctx, f.queue, r.exchange); r.err == nil {
-			f.rtt.observe(time.Since(sent))
+			r.took = time.Since(sent)
+			f.rtt.observe(r.took)
 		}
 	}
-	if !r.pipelined {
+	if !r.pipelined && len(f.ahead.jobs) == 0 && !(f.polling && f.callsCost()) {
 		call()
 		f.applyReply(ctx, r)
 		return
@@ -200,14 +215,16 @@ func (f *fetcher) send(ctx context.Context, r *request) {
 }
 
 // poll leaves a request with Redis that waits there for a job, if no job is known and a
-// slot is free. It asks for one job only: if this machine freezes, Redis can give it no
-// more. It returns how long to wait until the next try.
+// slot is free. It returns how long to wait until the next try.
 func (f *fetcher) poll(ctx context.Context, now time.Time, state pacing.State) time.Duration {
 	if wait := f.schedule.NextPoll(now, state); wait > 0 {
 		return wait
 	}
+	if len(f.ahead.jobs) > 0 {
+		return pacing.NoRequest
+	}
 	portion := f.portion(0)
-	reserved := f.pool.ReserveIdle(f.slots)
+	reserved := f.pool.ReserveIdle(f.slots, f.schedule.PollSize(state))
 	if reserved.Slots == 0 {
 		return longestWait
 	}

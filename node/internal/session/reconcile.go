@@ -91,6 +91,7 @@ func (f *fetcher) reconcileIfDue(ctx context.Context, r *request) {
 func (f *fetcher) reconcile(ctx context.Context) {
 	call, cancel := context.WithTimeout(ctx, 2*f.session.callLimit())
 	defer cancel()
+	f.returnAhead()
 	before := f.jobs.attempts.all() // a pull worker may settle its job during the call
 	held, err := f.store.Held(call, f.queue)
 	if err != nil {

@@ -18,25 +18,15 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	} else {
 		f.inFlight--
 	}
+	if r.offer == nil {
+		f.ahead.asked -= r.exchange.Ahead
+	}
 	if r.err != nil {
 		f.applyFailure(r)
 		return
 	}
-	reply, now := r.reply, time.Now()
-	f.schedule.Succeeded(now, r.isPoll, f.share(), reply)
-	f.answeredAt.Store(int64(now.Sub(f.born)))
-	f.failing.Store(false)
-	f.redis.Answered("exchange in queue " + f.queue)
-	if len(r.exchange.Settle)+len(reply.Claims)+f.jobs.attempts.len() > 0 {
-		f.used.Store(true)
-	}
-	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
-	f.metrics.Exchanged(len(r.exchange.Settle), len(reply.Claims))
-	f.losses.Exchanged(len(r.exchange.Settle) + len(reply.Claims))
-	if r.offer == nil && f.hasHandlers() {
-		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed) && !r.leavesJobs(f.node)
-		f.stalls.record(f.queue, waits && !f.session.Draining(), len(reply.Claims), now)
-	}
+	reply := r.reply
+	f.noteReply(r, time.Now())
 	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)
 	switch {
 	case r.exchange.Bye, reply.Gone && f.goodbyeUnknown:
@@ -45,6 +35,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	case reply.Gone:
 		f.session.lose("the queue says that this session is gone")
 	}
+	f.dropStopped(reply)
 	for _, id := range reply.Cancel {
 		if f.jobs.attempts.cancelJob(id, queue.ErrCancelled) {
 			f.log.Info().Str("job", id).Msg("cancelled, its handler is told to end")
@@ -67,6 +58,28 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	}
 }
 
+// noteReply tells a reply to all that measure the queue.
+func (f *fetcher) noteReply(r *request, now time.Time) {
+	reply := r.reply
+	if !r.isPoll {
+		f.jobs.times.Called(r.took)
+	}
+	f.schedule.Succeeded(now, r.isPoll, f.share(), reply)
+	f.answeredAt.Store(int64(now.Sub(f.born)))
+	f.failing.Store(false)
+	f.redis.Answered("exchange in queue " + f.queue)
+	if len(r.exchange.Settle)+len(reply.Claims)+f.jobs.attempts.len() > 0 {
+		f.used.Store(true)
+	}
+	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
+	f.metrics.Exchanged(len(r.exchange.Settle), len(reply.Claims))
+	f.losses.Exchanged(len(r.exchange.Settle) + len(reply.Claims))
+	if r.offer == nil && f.hasHandlers() {
+		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed) && !r.leavesJobs(f.node)
+		f.stalls.record(f.queue, waits && !f.session.Draining(), len(reply.Claims), now)
+	}
+}
+
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
 	if r.exchange.Want > 0 && f.breakers.InUse() {
@@ -78,19 +91,16 @@ func (f *fetcher) startJobs(r *request) {
 		return
 	}
 	reply, now := r.reply, time.Now()
-	f.pool.CommitSuspects(r.exchange.Suspects, reply.Claims)
-	kinds := make([]string, 0, len(reply.Claims))
-	var unstarted []*queue.Claim
-	f.jobs.foreign.backlog = reply.Backlog
-	for _, c := range reply.Claims {
-		kinds = append(kinds, c.Kind)
-		if f.jobs.start(c, now, reply.At) {
-			unstarted = append(unstarted, c)
-		}
+	claims := f.keepAhead(r, now)
+	f.pool.CommitSuspects(r.exchange.Suspects, claims)
+	kinds := make([]string, len(claims))
+	for i, c := range claims {
+		kinds[i] = c.Kind
 	}
-	for _, c := range slices.Backward(unstarted) { // each goes before the one that was returned last
-		f.jobs.add(store.Unstarted(c))
-		f.jobs.releaseSlot(c)
+	f.jobs.foreign.backlog = reply.Backlog
+	if unstarted := f.startClaims(claims, now, reply.At); len(unstarted) > 0 {
+		f.returnAhead() // they would overtake these
+		f.returnUnstarted(unstarted)
 	}
 	f.restsUntil.Store(0)
 	if f.schedule.Replied(now, r.exchange.Want > 0, reply, func() int { return f.session.restingQueues(now) }) {
@@ -105,6 +115,24 @@ func (f *fetcher) startJobs(r *request) {
 	}
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
 	f.pool.Commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
+}
+
+// startClaims starts jobs that have slots. It returns those that must go back.
+func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstarted []*queue.Claim) {
+	for _, c := range claims {
+		if f.jobs.start(c, now, at) {
+			unstarted = append(unstarted, c)
+		}
+	}
+	return unstarted
+}
+
+// returnUnstarted hands jobs back in their order, and frees their slots.
+func (f *fetcher) returnUnstarted(claims []*queue.Claim) {
+	for _, c := range slices.Backward(claims) { // each goes before the one that was returned last
+		f.jobs.add(store.Unstarted(c))
+		f.jobs.releaseSlot(c)
+	}
 }
 
 // isResting reports that the queue had jobs and gave none a short time ago.
@@ -131,6 +159,7 @@ func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack, at 
 
 // applyFailure plans another try.
 func (f *fetcher) applyFailure(r *request) {
+	f.returnAhead()
 	if r.offer != nil {
 		r.offer.Fail(r.err)
 		r.exchange.Suspects = store.Room{} // it was not of the pool

@@ -49,7 +49,7 @@ func NewRunner() *Runner {
 // Connect gives the runner its parts. Call it once, before anything that needs Redis.
 func (r *Runner) Connect(env Env) {
 	*r.env = env
-	if env.Redis.Data.Store().Sentinel.Confirms() {
+	if env.Redis.Confirms() {
 		r.leases.calls = make(chan struct{}, sharedLeaseCalls)
 	}
 	r.defined = newDefinitions(env.Defined)

@@ -32,6 +32,7 @@ type watcher struct {
 	redis   *conns.Set
 	store   *store.Session
 	wake    *conns.Waiter
+	rtt     *rttTracker
 	fleet   *fleet.View
 	pulls   *pulls
 	born    time.Time // of the session
@@ -40,6 +41,7 @@ type watcher struct {
 	freed    chan struct{} // that of the pool, or nil if own is 0
 	looked   time.Time     // for a backlog
 	failures int           // of waits in a row
+	gotToken bool          // in the last wait
 
 	lookFailed bool // the next look does not wait for a turn
 }
@@ -56,7 +58,7 @@ type tokenWait struct {
 
 // watchQueues runs the watcher until ctx ends.
 func (s *Session) watchQueues(ctx context.Context, watchdog *loopWatchdog) {
-	w := &watcher{session: s, pool: s.env.Pool, redis: s.env.Redis, store: s.store, wake: s.wake, fleet: s.fleet, pulls: &s.pulls, born: s.born}
+	w := &watcher{session: s, pool: s.env.Pool, redis: s.env.Redis, store: s.store, wake: s.wake, rtt: &s.rtt, fleet: s.fleet, pulls: &s.pulls, born: s.born}
 	if len(s.fetchers) > 1 {
 		w.own, w.freed = len(s.fetchers), w.pool.Freed
 	}
@@ -82,7 +84,7 @@ func (s *Session) watchQueues(ctx context.Context, watchdog *loopWatchdog) {
 // awaitReplies waits for the pending requests of handlers. A queue that is empty after them is part
 // of the next wait for tokens. Otherwise its next job could wait for a second.
 func (w *watcher) awaitReplies(ctx context.Context) {
-	if w.own == 0 {
+	if w.own == 0 || w.takesAll() {
 		return
 	}
 	began := time.Now()
@@ -91,12 +93,16 @@ func (w *watcher) awaitReplies(ctx context.Context) {
 	})
 }
 
+// takesAll reports that the watcher takes the tokens of all queues in one call, and waits for no
+// reply. Where Redis is far, one token for each request would be too few.
+func (w *watcher) takesAll() bool { return w.rtt.isRemote() && !w.redis.IsCluster() }
+
 // forHandlers returns the queues to watch for the node's own handlers.
 func (w *watcher) forHandlers(turn int) []string {
 	if w.own == 0 || !w.session.mayClaim() {
 		return nil
 	}
-	return w.pool.Watchable(turn)
+	return w.pool.Watchable(turn, w.takesAll())
 }
 
 func (w *watcher) idlePullers() (idle []*puller) {
@@ -156,12 +162,7 @@ func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
 	done, length := make(chan struct{}), w.lengthOf(wait)
 	go func() {
 		defer close(done)
-		name, err := w.store.WaitForJobs(call, w.wake.Store(), wait.queues, length)
-		if name != "" {
-			wait.woken = w.wakeFetcher(name, wait)
-		} else if call.Err() == nil {
-			wait.err = err
-		}
+		w.takeTokens(call, wait, length)
 	}()
 	freed := w.freed
 	if len(wait.own) > 0 {
@@ -174,6 +175,26 @@ func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
 		}
 	}
 	<-done // the session closes the connection when ctx ends
+}
+
+// takeTokens makes the call of a wait, and wakes the fetchers. An idle node waits for one token only,
+// which needs one command.
+func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.Duration) {
+	var names []string
+	var err error
+	if w.takesAll() && w.gotToken && len(wait.queues) > 1 {
+		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), w.wake.Store(), wait.queues, length)
+	} else if name, failure := w.store.WaitForJobs(ctx, w.wake.Store(), wait.queues, length); name != "" {
+		names = []string{name}
+	} else {
+		err = failure
+	}
+	for _, name := range names {
+		wait.woken = w.wakeFetcher(name, wait)
+	}
+	if w.gotToken = len(names) > 0; !w.gotToken && ctx.Err() == nil {
+		wait.err = err
+	}
 }
 
 // lengthOf returns how long a wait may last. It is short if it leaves out queues of handlers, since
@@ -211,7 +232,7 @@ func (w *watcher) afterWait(ctx context.Context, wait *tokenWait) {
 	}
 	w.failures = 0
 	w.redis.Answered("wait for jobs")
-	if wait.woken != nil {
+	if wait.woken != nil && !w.takesAll() {
 		waits.While(ctx, w.pulls.changed, pullReplyWait, func() bool { return wait.woken.polls.Asking(time.Now()) })
 	}
 }

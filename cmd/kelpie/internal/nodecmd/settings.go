@@ -53,6 +53,7 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 		"maximum concurrent jobs of a kind, over all queues: email.send=5; repeatable (default: all workers)")
 	fs.Var(cli.PairsFlag(&f.breakers, "MODES", "", parseBreaker), "breaker",
 		"how many nodes may pause a kind whose jobs all fail there: half, all or off, such as charge=all; * stands for all other kinds; repeatable (default: *=half)")
+	fs.BoolVar(&c.NoAhead, "no-ahead", false, "claim a job only when a worker is free, also if short jobs then wait for a far Redis")
 	fs.Var(cli.ListFlag(&f.webhook.Allow, "NETWORKS", "", parseNetwork), "webhook-allow",
 		"networks that webhooks may reach although they are not public, such as 10.0.0.0/8; repeatable")
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
