@@ -15,7 +15,15 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
+
+// LookEvery is how long a busy node may take to notice a change of the token file. A look for each
+// request would be a twentieth of its work. A quiet node looks each time, until it has used spareLooks.
+const LookEvery = 100 * time.Millisecond
+
+const spareLooks = 1000
 
 // Errors of Identify and ByToken.
 var (
@@ -53,6 +61,9 @@ type Guard struct {
 	plain bool
 	user  func(*http.Request) Caller // see ForApplication
 
+	looks           *rate.Limiter // at the file
+	looksForUnknown *rate.Limiter // further ones, so that a new token counts at once
+
 	mu     sync.Mutex
 	file   watchedFile
 	tokens []Token
@@ -67,6 +78,8 @@ func New(o Options) (*Guard, error) {
 	if o.TokenFile == "" {
 		return g, nil
 	}
+	g.looks = rate.NewLimiter(rate.Every(LookEvery), spareLooks)
+	g.looksForUnknown = rate.NewLimiter(rate.Every(LookEvery), spareLooks)
 	_, err := g.file.refresh()
 	if err == nil {
 		g.tokens, err = ParseTokens(g.file.text)
@@ -84,14 +97,20 @@ func ForApplication(user func(*http.Request) Caller) *Guard { return &Guard{user
 // IsMounted reports whether the Guard is from ForApplication.
 func (g *Guard) IsMounted() bool { return g.user != nil }
 
-// current returns the tokens that are in the file now. It skips wrong lines instead of keeping
+// current returns the tokens that are in the file, or were there less than LookEvery ago.
+func (g *Guard) current() []Token { return g.tokensWithin(g.looks) }
+
+// tokensWithin looks at the file if the limit allows it. It skips wrong lines instead of keeping
 // the old tokens, so that a typing error cannot keep a revoked token valid.
-func (g *Guard) current() []Token {
+func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	if g.file.path == "" {
 		return nil
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !limit.Allow() {
+		return g.tokens
+	}
 	changed, err := g.file.refresh()
 	if !changed {
 		return g.tokens
@@ -158,7 +177,15 @@ func (g *Guard) find(secret string) (Token, error) {
 		return Token{}, ErrNoToken
 	}
 	hash := []byte(HashOf(secret))
-	for _, t := range g.current() {
+	t, err := g.findIn(g.current(), hash)
+	if err == ErrUnknownToken {
+		return g.findIn(g.tokensWithin(g.looksForUnknown), hash)
+	}
+	return t, err
+}
+
+func (g *Guard) findIn(tokens []Token, hash []byte) (Token, error) {
+	for _, t := range tokens {
 		if subtle.ConstantTimeCompare([]byte(t.Hash), hash) != 1 {
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/text/encoding/unicode"
 
@@ -107,6 +108,35 @@ func TestAChangeOfTheFileAppliesToTheNextRequest(t *testing.T) {
 	want("deleted", false, false, 3)
 	check(t, os.Rename(newFile(t, oldLine), path))
 	want("replaced", true, false, 3)
+}
+
+func TestABusyNodeLooksAtTheFileTenTimesASecond(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
+		old, oldLine := NewToken(shop)
+		next, nextLine := NewToken(shop)
+		path := newFile(t, oldLine)
+		g := testkit.Must(New(Options{TokenFile: path}))
+		want := func(step, secret string, valid bool) {
+			t.Helper()
+			if _, err := g.ByToken(secret); (err == nil) != valid {
+				t.Fatalf("%s: %v", step, err)
+			}
+		}
+		for range spareLooks {
+			want("at first", old, true)
+		}
+		write(t, path, oldLine+"\n"+nextLine)
+		want("a new token counts at once", next, true)
+		write(t, path, nextLine)
+		want("a known token causes no look", old, true)
+		<-time.After(LookEvery)
+		want("a revoked token fails soon", old, false)
+		for range spareLooks {
+			want("it stays revoked", old, false)
+		}
+		write(t, path, oldLine)
+		want("the looks for unknown tokens have a limit", old, false)
+	})
 }
 
 func TestOpenIsOnlyForDirectRequestsOnLoopback(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -62,6 +63,7 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	if !f.DryRun {
 		did = "Revoked"
 		r.revoke(cmd.Context(), cli.Map(due, func(t listed) string { return t.hash }))
+		time.Sleep(access.LookEvery) // then busy nodes refuse it too
 	}
 	if len(r.hosts) == 0 {
 		return r.failures
