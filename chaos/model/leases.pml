@@ -8,7 +8,7 @@
  * Checked: a worker that was never silent keeps its job; only the current attempt settles; the job ends.
  *
  * Protections, each switched off by -D<NAME>=0 to see what it is good for:
- *   FIRST   Redis has the terms of a lease before the worker gets the job
+ *   FIRST   Redis has the terms of a lease before the worker gets the job: from the claim, or from a later call
  *   REFUSE  Redis refuses the terms when the session is marked gone: the sweeper may have read them already
  *   LEAVE   a node that stops or loses its session does not hand the job back
  *   SPARE   the sweeper does not reclaim a job that has terms
@@ -115,6 +115,8 @@ inline leave(s) {                    /* a job that no worker has got goes back i
 #define NODE(s) \
   :: d_step { !off[s] && !gone[s] && waiting && !claimed[s] && !silent -> printf("* %d claims\n", s); \
        waiting = 0; fence++; holder = s; claimed[s] = fence; watched[s] = fence } \
+  :: d_step { !off[s] && !gone[s] && waiting && !claimed[s] && !silent -> printf("* %d claims with the terms\n", s); \
+       waiting = 0; fence++; holder = s; claimed[s] = fence; watched[s] = fence; terms = 1; stored[s] = 1 } \
   :: d_step { claimed[s] && !stored[s] && ACTIVE(claimed[s]) && !(REFUSE && gone[s]) -> printf("* %d stores the terms\n", s); terms = 1; stored[s] = 1 } \
   :: d_step { claimed[s] && !stored[s] && (!ACTIVE(claimed[s]) || REFUSE && gone[s]) -> printf("* the terms of %d are refused\n", s); \
        takeback(claimed[s]); claimed[s] = 0 } \

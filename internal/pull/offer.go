@@ -17,6 +17,8 @@ type Offer struct {
 	Ahead    int      // further jobs, which will wait in the workers
 	NotAhead []string // kinds that must not wait
 
+	Terms *store.ClaimTerms // nil unless all polls want durable leases
+
 	Suspects store.Room // one at most
 	Taker    string     // the worker that gets it
 
@@ -49,6 +51,7 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 	}
 	o.askAhead(most)
 	o.chooseTaker()
+	o.planTerms()
 	if o.Kinds = o.group.kindMax; o.group.kinds[0] != store.AnyKind {
 		o.Kinds = map[string]int{store.AnyKind: 0}
 		for _, kind := range o.group.kinds {
@@ -93,7 +96,7 @@ func (o *Offer) askAhead(most int) {
 // calls start for each before the worker gets it, and returns those for which no poll is left.
 // A suspect goes to the poll of Taker, which gets nothing else. All free slots are filled before
 // a poll gets a job ahead.
-func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start func(*store.Claim, Request)) (left []*store.Claim) {
+func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start func(*store.Claim, Grant)) (left []*store.Claim) {
 	b := o.queue.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -105,7 +108,8 @@ func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start fu
 	free = slices.DeleteFunc(free, func(p *poll) bool { return p.slots() == 0 })
 	for _, c := range claims {
 		var p *poll
-		switch mayWait := c.Fence-reply.Claims[0].Fence >= int64(o.Want); {
+		index := int(c.Fence - reply.Claims[0].Fence)
+		switch mayWait := index >= o.Want; {
 		case mayWait && len(free) == 0 && len(left) == 0 && len(ahead) > 0:
 			if p, ahead = ahead[0], ahead[1:]; len(p.claims)+1 < p.Max {
 				ahead = append(ahead, p)
@@ -120,7 +124,7 @@ func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start fu
 				free = append(free, p)
 			}
 		}
-		start(c, p.Request)
+		start(c, o.grant(index, p))
 		p.claims = append(p.claims, c)
 	}
 	o.answer(reply)

@@ -41,7 +41,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 			if tt.secondGone {
 				<-time.After(2*time.Second + lastLookTimeout)
 			}
-			left := o.Deliver(reply, reply.Claims, func(*store.Claim, Request) {})
+			left := o.Deliver(reply, reply.Claims, func(*store.Claim, Grant) {})
 			synctest.Wait()
 			if got := fmt.Sprint(got, len(left)); got != tt.want || o.Want != 3 || o.Ahead != 3 {
 				t.Errorf("%s: %s after a request for %d and %d, want %s", name, got, o.Want, o.Ahead, tt.want)
@@ -68,7 +68,7 @@ func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
 			for range jobs {
 				reply.Claims = append(reply.Claims, &store.Claim{})
 			}
-			o.Deliver(reply, reply.Claims, func(*store.Claim, Request) {})
+			o.Deliver(reply, reply.Claims, func(*store.Claim, Grant) {})
 			return o.Ahead
 		}
 		got := []int{
@@ -81,4 +81,49 @@ func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
 			t.Errorf("asked ahead for %v jobs, want %v", got, want)
 		}
 	})
+}
+
+func TestTermsArePlannedForThePollThatGetsTheClaim(t *testing.T) {
+	durable := func(slots, ahead int) Request { return Request{Max: slots + ahead, Ahead: ahead, Durable: true} }
+	for name, tt := range map[string]struct {
+		polls     []Request
+		skipFirst bool // the first claim cannot run
+		want      int  // claims whose terms are right
+	}{
+		"one poll":                            {[]Request{durable(2, 98)}, false, 100},
+		"polls of different sizes":            {[]Request{durable(1, 7), durable(4, 0), durable(2, 3)}, false, 17},
+		"more polls than a request names":     {slices.Repeat([]Request{durable(2, 0)}, 30), false, store.MaxLessees},
+		"one poll is not durable":             {[]Request{durable(2, 0), {Max: 2}}, false, 0},
+		"the claims go to other polls":        {[]Request{durable(2, 0), durable(2, 0)}, true, 0},
+		"a single poll gets the other claims": {[]Request{durable(4, 0)}, true, 3},
+	} {
+		testkit.Bubble(t, func(t *testing.T) {
+			var b Board
+			defer b.SetClosed(true)
+			q := b.NewQueue("q", func() {})
+			for i, r := range tt.polls {
+				r.Worker, r.Wait = fmt.Sprint("w", i), time.Minute
+				go func() { _, _ = b.Poll(t.Context(), r, []*Queue{q}) }()
+				synctest.Wait()
+			}
+			o, reply := q.Offer(time.Now(), 500), &store.FetchReply{}
+			for fence := range int64(o.Want + o.Ahead) {
+				reply.Claims = append(reply.Claims, &store.Claim{Info: store.Info{Fence: fence}})
+			}
+			claims, got := reply.Claims, 0
+			if tt.skipFirst {
+				claims = claims[1:]
+			}
+			o.Deliver(reply, claims, func(c *store.Claim, g Grant) {
+				if g.HasTerms && o.Terms.Lessees[o.Terms.Order[c.Fence]].Worker == g.Worker {
+					got++
+				} else if g.HasTerms {
+					t.Errorf("%s: claim %d goes to %s with the terms of another worker", name, c.Fence, g.Worker)
+				}
+			})
+			if got != tt.want {
+				t.Errorf("%s: %d claims have their terms, want %d", name, got, tt.want)
+			}
+		})
+	}
 }

@@ -17,11 +17,46 @@ type LeaseTerms struct {
 	Deadline time.Time     // the timeout of the attempt, by Redis's clock
 }
 
+// ClaimTerms let a Fetch store the LeaseTerms of its claims, which saves a Report.
+type ClaimTerms struct {
+	Lessees []Lessee      // at most MaxLessees
+	Order   []int         // for each of the first claims, the index of its lessee; further claims get no terms
+	Late    time.Duration // a deadline is so long after the timeout of its job
+}
+
+// Lessee is a pull worker that asks for durable leases.
+type Lessee struct {
+	Worker  string
+	Silence time.Duration
+}
+
+// MaxLessees bounds the size of a request for many idle workers. The script names each by a letter.
+const MaxLessees = 26
+
+// encode returns the end of the mode in lua/exchange/start.lua. t may be nil.
+func (t *ClaimTerms) encode() string {
+	if t == nil {
+		return ""
+	}
+	text := fmt.Appendf(nil, "\n%d %d ", Millis(DefaultTimeout), Millis(t.Late))
+	for _, i := range t.Order {
+		text = append(text, 'A'+byte(i))
+	}
+	for _, l := range t.Lessees {
+		text = append(append(text, ' '), l.encode()...)
+	}
+	return string(text)
+}
+
+func (l Lessee) encode() string {
+	return fmt.Sprintf(";%s;%d", url.QueryEscape(l.Worker), Millis(l.Silence))
+}
+
 // holder encodes the worker and the terms of a report, or returns "".
 func (r Report) holder() string {
 	switch {
 	case r.Terms != nil:
-		return fmt.Sprintf(";%s;%d;%d", url.QueryEscape(r.Worker), Millis(r.Terms.Silence), r.Terms.Deadline.UnixMilli())
+		return fmt.Sprintf("%s;%d", Lessee{r.Worker, r.Terms.Silence}.encode(), r.Terms.Deadline.UnixMilli())
 	case r.Worker != "":
 		return ";" + url.QueryEscape(r.Worker)
 	}

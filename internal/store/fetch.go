@@ -99,6 +99,8 @@ type Fetch struct {
 	// queue gives none.
 	Ahead    int
 	NotAhead []string // kinds that must not wait
+
+	Terms *ClaimTerms // of durable leases; may be nil
 }
 
 // FetchReply is the reply to a Fetch.
@@ -151,6 +153,9 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 // exchange completes the command with the number n, and sends it.
 func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (Reply, error) {
 	optional := s.c.optionalKeys(queue)
+	if x.Terms != nil {
+		optional = max(optional, outputKeys)
+	}
 	for _, one := range x.Settle {
 		one.hold = HoldOf(one.claim)
 		optional = max(optional, one.optionalKeys())
@@ -169,6 +174,9 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	t.recycle(command)
 	return r, err
 }
+
+// outputKeys is how many of the optional keys of the exchange script output and terms need.
+const outputKeys = 5
 
 // groupKeys is how many of the optional keys of the exchange script groups need: all but adds.
 var groupKeys = len(ExchangeScript.Optional) - 1
@@ -196,7 +204,7 @@ func (s *Result) optionalKeys() int {
 	case s.hold > 0 || s.unstarted:
 		return groupKeys
 	case s.hasExtra():
-		return 5
+		return outputKeys
 	case s.claim.header.Retention > 0 || s.Verb == OutcomeDead || s.Verb == OutcomeLastStall:
 		return 2 // the job may be kept, with its last attempt
 	case s.claim.header.Unique != "":
@@ -248,12 +256,12 @@ func (s *Result) act() any {
 	return letter + " " + strconv.FormatInt(delay, 10) + " " + class + " " + s.tries
 }
 
-// mode is Bye and Ahead as the script takes them.
+// mode is Bye, Ahead and Terms as the script takes them.
 func (x Fetch) mode() string {
-	if x.Ahead <= 0 || x.Bye {
+	if x.Ahead <= 0 && x.Terms == nil || x.Bye {
 		return Flag(x.Bye)
 	}
-	return "a" + strconv.Itoa(x.Ahead) + " " + strings.Join(x.NotAhead, " ") + " "
+	return "a" + strconv.Itoa(max(x.Ahead, 0)) + " " + strings.Join(x.NotAhead, " ") + " " + x.Terms.encode()
 }
 
 // bounds is Kinds as the script takes it.

@@ -5,7 +5,6 @@
 //  2. Another copy asks for a job, so it has a free slot. Its reply gets the same job with a lower
 //     fence. This is the stale attempt, as a frozen worker has it after its job was taken away.
 //  3. Both replies go on together. Other jobs that they had return to the queue unstarted.
-//  4. The nodes of pull workers store their leases first. Those two replies go on together too.
 //
 // Only one reply is held at a time, so copies cannot wait for each other. Redis knows nothing of
 // the stale attempt. So it costs no attempt, and limits, rates and unique keys do not prevent it.
@@ -240,7 +239,7 @@ func (p *Pairer) addStale(ctx context.Context, x, held *exchange) (store.Reply, 
 	p.misses[c.Kind] = 0
 	p.stale[job] = &staleAttempt{
 		kind: c.Kind, copy: x.Copy, beside: held.Copy, token: claims[0].Token(), valid: c.Token(),
-		began: time.Now(), ends: time.Now().Add(Longest), leased: make(chan struct{}),
+		began: time.Now(), ends: time.Now().Add(Longest),
 	}
 	p.mu.Unlock()
 	err = p.keep(ctx, x, 0)

@@ -54,7 +54,6 @@ func (p *Pairer) Edit(ctx context.Context, r Request, raw []byte) (_ []byte, err
 		reply, err = p.editExchange(ctx, r, reply)
 	case r.Name == store.ReportScript.Name:
 		p.editReport(r, reply)
-		p.awaitBothLeases(r)
 	case r.Name == store.SaveScript.Name && len(r.Values) == 2: // a read has only id and token
 		reply, err = p.editLoad(ctx, r, reply)
 	case r.Name == "hmget":

@@ -4,15 +4,14 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const (
-	// hideFor is how long replies hide that an attempt is stale. A node asks Redis before it gives
-	// a job to a pull worker, so the attempt would not even start.
+	// hideFor is how long replies hide that an attempt is stale. Otherwise the first heartbeat or
+	// check of its node would end it.
 	hideFor = 10 * time.Second
 	// Longest is when a stale attempt counts as ended, if its copy has not said so.
 	Longest = 30 * time.Second
@@ -21,7 +20,7 @@ const (
 // replyVerdicts is their place in the replies of the scripts report and save.
 const replyVerdicts = 2
 
-// A report has so many values for each job. The last one names the worker: see lua/report.lua.
+// A report has so many values for each job: see lua/report.lua.
 const valuesPerJob = 6
 
 // staleAttempt is the attempt of a job that Redis does not know.
@@ -31,9 +30,6 @@ type staleAttempt struct {
 	token, valid string // its own token, and that of the attempt beside it
 	began, ends  time.Time
 	spoiled      bool // its copy gave it back, or one of the two copies ended first
-
-	leases int           // that the two nodes have stored
-	leased chan struct{} // closed at the second one
 }
 
 func (a *staleAttempt) runs() bool { return time.Now().Before(a.ends) }
@@ -43,14 +39,6 @@ func (a *staleAttempt) involves(number int) bool { return a.copy == number || a.
 // seemsValidTo reports whether replies hide from a copy that the attempt is stale.
 func (a *staleAttempt) seemsValidTo(number int) bool {
 	return a.copy == number && a.runs() && time.Since(a.began) < hideFor
-}
-
-// countLease notes that one of the two nodes has stored its lease, or will store none.
-func (a *staleAttempt) countLease() {
-	a.leases++
-	if a.leases == 2 {
-		close(a.leased)
-	}
 }
 
 // running returns the stale attempt with this token, or nil. The caller holds the lock.
@@ -76,27 +64,6 @@ func (p *Pairer) editReport(r Request, reply store.Reply) {
 		default:
 			a.ends = time.Now()
 		}
-	}
-}
-
-// awaitBothLeases blocks if a report stores the first of the two durable leases of a pair.
-func (p *Pairer) awaitBothLeases(r Request) {
-	hasTerms := len(r.Values) == valuesPerJob && strings.Count(r.Values[valuesPerJob-1], ";") > 1
-	if !hasTerms {
-		return
-	}
-	id, token := r.Values[0], r.Values[1]
-	p.mu.Lock()
-	a := p.stale[Job{r.Queue, id}]
-	if a == nil || token != a.token && token != a.valid {
-		p.mu.Unlock()
-		return
-	}
-	a.countLease()
-	p.mu.Unlock()
-	select {
-	case <-a.leased:
-	case <-time.After(holdFor):
 	}
 }
 
@@ -157,7 +124,6 @@ func (p *Pairer) End(job Job, token string, returned bool) {
 	if a := p.running(job, token); a != nil {
 		a.ends = time.Now()
 		a.spoiled = a.spoiled || returned
-		a.countLease()
 	}
 }
 

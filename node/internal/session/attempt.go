@@ -35,6 +35,7 @@ type attempt struct {
 	extraTime       func() time.Duration // see puller.extraTime; nil unless the job is leased
 	settling        atomic.Int32         // calls that carry its worker's result to Redis now
 	kinds           []string             // that it asked for
+	claimHasTerms   bool                 // its claim has stored the terms of its worker
 	hasTerms        atomic.Bool          // Redis has its terms: the lease then outlives the session
 	claimedAt       time.Time            // of a leased job, by Redis's clock
 	endSeen         time.Time            // when the monitor first saw that the context had ended; only it uses this

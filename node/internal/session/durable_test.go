@@ -1,8 +1,16 @@
 package session
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
@@ -131,4 +139,88 @@ func TestANewSweeperTakesOverDurableLeasesOnAFullRedis(t *testing.T) {
 	server.Config("maxmemory", "1")
 	h.EndSession("gone-1")
 	h.gateway("a").awaitTakeover(t, claim)
+}
+
+func TestAClaimStoresTheTermsThatAReportWould(t *testing.T) {
+	t.Parallel()
+	for name, group := range map[string]string{"a plain queue": "", "a grouped queue": "tenant"} {
+		t.Run(name, func(t *testing.T) {
+			h, ctx := newSpace(t), t.Context()
+			s := h.client.Store()
+			for _, timeout := range []time.Duration{0, time.Minute, 0, 0} {
+				h.enqueue("t5", "a t7", queue.JobOptions{Timeout: timeout, Group: group}) // they look like timeouts
+			}
+			terms := &store.ClaimTerms{Lessees: []store.Lessee{{Worker: "a b;\n", Silence: time.Second}, {Worker: "c", Silence: time.Hour}}, Order: []int{0, 0, 1}, Late: pull.LateStart}
+			reply := testkit.Must(testkit.Must(s.Session("a-1")).Fetch(ctx, "default", store.Fetch{Want: 4, Terms: terms}))
+			stored := func(c *queue.Claim) string { return h.rdb.HGet(ctx, s.Keys.Of("default", "progress"), c.ID).Val() }
+			if len(reply.Claims) != 4 || stored(reply.Claims[3]) != "" {
+				t.Fatalf("%d claims, want 4 and the last one without terms", len(reply.Claims))
+			}
+			for i, c := range reply.Claims[:3] {
+				byClaim, l := stored(c), terms.Lessees[terms.Order[i]]
+				own := &store.LeaseTerms{Silence: l.Silence, Deadline: reply.At.Add(c.Timeout + pull.LateStart)}
+				testkit.Must(s.Report(ctx, "default", []store.Report{{ID: c.ID, Token: c.Token(), Worker: l.Worker, Terms: own}}))
+				_, byReport, _ := strings.Cut(stored(c), ";")
+				if want := fmt.Sprintf("%s %d;%s", c.Token(), reply.At.UnixMilli(), byReport); byClaim != want {
+					t.Errorf("claim %d has stored %q, want %q", i, byClaim, want)
+				}
+			}
+		})
+	}
+}
+
+// reportCounter counts the calls of the script report.
+type reportCounter struct{ calls atomic.Int64 }
+
+func (*reportCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*reportCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (c *reportCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if slices.Contains(cmd.Args(), any(store.ReportScript.Lua.Hash())) {
+			c.calls.Add(1)
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestADurableLeaseNeedsNoCallAfterItsClaim(t *testing.T) {
+	t.Parallel()
+	h, reports := newSpace(t), &reportCounter{}
+	r := h.runner("a", 0, nil)
+	r.env.Redis.Data.Store().Redis.AddHook(reports)
+	n := h.start(r)
+	c := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
+	if worker := h.job(c.ID).Worker; worker != "w1" || reports.calls.Load() != 0 {
+		t.Errorf("the job has the worker %q after %d reports, want w1 and none", worker, reports.calls.Load())
+	}
+	if n.Beat(t, c); reports.calls.Load() != 1 {
+		t.Errorf("a heartbeat counts as %d reports", reports.calls.Load())
+	}
+}
+
+func TestDurableLeasesOfManyPollsHaveTheirOwnWorkers(t *testing.T) {
+	t.Parallel()
+	h := newSpace(t)
+	n := h.gateway("a")
+	const workers = store.MaxLessees + 4 // the last ones need a report
+	var polls sync.WaitGroup
+	defer polls.Wait()
+	for i := range workers {
+		polls.Go(func() {
+			name := fmt.Sprint("w", i)
+			c := n.Lease(t, func(r *pull.Request) { r.Worker, r.Durable = name, true })[0]
+			last, _, err := h.client.Store().LastReports(t.Context(), c.Queue, []string{c.ID})
+			if r := last[c.ID]; r.Worker != name || r.Terms == nil {
+				t.Errorf("the lease of %s is stored as %+v: %v", name, r, err)
+			}
+		})
+	}
+	eventually(t, patience, "all polls are open", func() bool { return n.Current().pulls.board.Len() == workers })
+	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "thumb"}}, workers)) {
+		testkit.Check(t, r.Err)
+	}
 }

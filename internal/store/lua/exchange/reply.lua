@@ -1,5 +1,6 @@
--- reply counts what was done, wakes others if work is left, and returns the answer.
+-- reply counts what was done, stores the terms of the claims, wakes others if work is left, and returns the answer.
 local function reply(queue, verdicts, got)
+  if store_terms then store_terms(got) end
   local entry, before_counters = queue.entry, #queue.fields - #counters
   local set = {}
   local function put(field, value) set[#set + 1] = field; set[#set + 1] = int(value) end

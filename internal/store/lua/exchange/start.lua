@@ -6,7 +6,9 @@
 --       for a grouped queue, or a result with a hold: 24 groups HASH  25 turns ZSET  26 timers ZSET  27 slots HASH  28 unsorted SET
 --       for jobs of flows that have inputs or add jobs: 29 adds HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll;
---       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds)
+--       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds.
+--       For durable leases a newline follows, and '<default timeout ms> <ms beyond the timeout> <order> ;<worker>;<lease ms> ...'.
+--       order has a letter for each of the first claims: A for the first worker, and so on. This needs the keys for output)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 kind_limits (' <kind>=<n> ...': at most n claims of that kind; '' none;
 --       with ' *=0' no claims of other kinds, and with ' <kind>![<taker>]=0' none of its jobs at risk: see bookmarks.lua)
@@ -62,6 +64,7 @@ local VERDICT_STALE = 'S' -- refused: another attempt has the job, or it has end
 
 local session, turn, wanted = ARGV[ARG_SESSION], tonumber(ARGV[ARG_TURN]), math.min(tonumber(ARGV[ARG_WANTED]), 1000)
 local poll, asks_ahead = ARGV[ARG_MODE] == MODE_POLL, #ARGV[ARG_MODE] > 1
+local terms = results and match(ARGV[ARG_MODE], '\n(.*)')
 local holder = call('HGET', holders, session)
 local gone = holder and string.sub(holder, 1, 4) == 'gone' -- the session was declared dead
 if poll and not holder then return {'STALE', int(ms), '1'} end
