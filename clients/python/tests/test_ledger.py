@@ -196,6 +196,20 @@ def test_a_worker_asks_ahead_for_20_ms_of_work(
     assert (ledger.await_room(ahead=True), ledger.await_room()) == (room, Room(2, 0))
 
 
+@pytest.mark.parametrize(
+    ("poll_time", "mean_time", "ahead"),
+    [(0.001, 0.05, 0), (0.008, 0.009, 7), (0.008, 0.05, 1), (0.5, 0.009, 11), (0.5, 0.08, 0)],
+)
+def test_slow_polls_let_a_worker_ask_further_ahead(
+    poll_time: float, mean_time: float, ahead: int
+) -> None:
+    ledger = Ledger(2, 1)
+    Child(ledger, mean_time)
+    for _ in range(100):
+        ledger.reach.note_poll(poll_time)
+    assert ledger.await_room(ahead=True) == Room(2, ahead)
+
+
 def test_a_job_ahead_waits_in_its_child_for_100_ms() -> None:
     ledger = Ledger(1, 1)
     child = Child(ledger)

@@ -25,7 +25,7 @@ const drain = (lane: Lane): unknown[] => [1, 2, 3].map(() => lane.nextTicket()?.
 
 test("a lane goes on asking ahead while its jobs start", () => {
   const [lane, tickets] = askAhead();
-  lane.receive(tickets);
+  lane.receive(tickets, 1);
   assert.deepEqual(drain(lane), ["a", "b", "c"]);
   assert.equal(lane.nextPoll(true, false)?.ahead, 2);
 });
@@ -33,14 +33,14 @@ test("a lane goes on asking ahead while its jobs start", () => {
 test("a lane stops asking ahead if jobs were given back before it received them", () => {
   const [lane, tickets] = askAhead();
   giveBack(tickets.slice(1));
-  lane.receive(tickets);
+  lane.receive(tickets, 1);
   assert.deepEqual(drain(lane), ["a", undefined, undefined]);
   assert.equal(lane.nextPoll(true, false)?.ahead, 0);
 });
 
 test("a lane stops asking ahead if jobs were given back while they waited", () => {
   const [lane, tickets] = askAhead();
-  lane.receive(tickets);
+  lane.receive(tickets, 1);
   giveBack(tickets.slice(1));
   assert.deepEqual(drain(lane), ["a", undefined, undefined]);
   assert.equal(lane.nextPoll(true, false)?.ahead, 0);
@@ -58,4 +58,29 @@ test("a slow handler halves the limit once, even if it holds up two answers", ()
   ahead.missed(1);
   runQuickJobs();
   assert.ok(ahead.wanted(1) < 60);
+});
+
+for (const [name, pollMs, jobMs, want] of [
+  ["with a near node it holds 20 ms of work", 1, 9, 22],
+  ["with a near node it holds no job of 50 ms", 1, 50, 0],
+  ["with slow polls it holds the work of four", 8, 9, 35],
+  ["with slow polls it holds jobs of 50 ms too", 8, 50, 6],
+  ["it holds at most 50 ms of work", 500, 9, 55],
+  ["it never holds long jobs", 500, 80, 0],
+] as const) {
+  test(`a lane of ten slots: ${name}`, () => {
+    const ahead = new Ahead();
+    for (let i = 0; i < 100; i++) {
+      ahead.ran(jobMs);
+      ahead.polled(pollMs);
+    }
+    assert.equal(ahead.wanted(10), want);
+  });
+}
+
+test("polls that have waited for jobs do not make a near node seem far", () => {
+  const ahead = new Ahead();
+  for (let i = 0; i < 100; i++) ahead.ran(50);
+  for (const ms of [1, 2000, 2000, 2000]) ahead.polled(ms);
+  assert.equal(ahead.wanted(10), 0);
 });

@@ -31,9 +31,11 @@ export class Lane {
     public concurrency: number,
   ) {}
 
-  /** Ends the open poll. */
-  receive(tickets: Ticket[]): void {
-    this.#hasBacklog = tickets.length > (this.poll?.max ?? 0);
+  /** Ends the open poll, which took so many milliseconds. */
+  receive(tickets: Ticket[], took: number): void {
+    const { max = 0, ahead = 0 } = this.poll ?? {};
+    if (tickets.length === max + ahead) this.ahead.polled(took);
+    this.#hasBacklog = tickets.length > max;
     this.poll = undefined;
     this.waiting.push(...tickets);
     if (!tickets.every(isHere)) this.dropGivenBack();

@@ -112,7 +112,7 @@ export type ToThread =
 
 export type FromThread =
   /** The body of the answer: text passes between threads faster than objects. */
-  | { type: "jobs"; lane: number; text: string; cells: Cells | undefined }
+  | { type: "jobs"; lane: number; text: string; cells: Cells | undefined; took: number }
   | { type: "givenBack" }
   | { type: "stop"; lease: string; reason: StopReason | "timeout" }
   | { type: "info" | "warning"; text: string }

@@ -188,7 +188,8 @@ export class Session {
       case "jobs": {
         const lane = this.#lanes[message.lane] as Lane;
         const jobs = parseJson(message.text) as LeasedJob[];
-        lane.receive(jobs.map((job, i) => ({ job, cell: new Cell(message.cells as Cells, i) })));
+        const tickets = jobs.map((job, i) => ({ job, cell: new Cell(message.cells as Cells, i) }));
+        lane.receive(tickets, message.took);
         this.#advance(lane);
         break;
       }

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from .._attempt import COMPLETED, RELEASED
 from .._job import MAX_LOG_LINES
 from . import endings
+from .ahead import Reach
 from .failing import Comparison
 from .lease import START_WITHIN, Lease
 from .protocol import MAX_AHEAD, Message
@@ -52,6 +53,7 @@ class Ledger:
         self._suspects: set[Lease] = set()
         self._draining = False
         self._closed = False
+        self.reach = Reach()  # only the thread of the polls uses it
         self.was_ready = False  # a child has been ready
         self.has_error_hooks = False
 
@@ -90,7 +92,7 @@ class Ledger:
                 free = min(max(self._free(usable) - waiting, 0), MAX_BATCH)
                 wanted = 0
                 if ahead and not waiting and not self._suspects:
-                    wanted = min(sum(slots.wanted_ahead() for slots in usable), MAX_AHEAD)
+                    wanted = min(sum(slots.wanted_ahead(self.reach) for slots in usable), MAX_AHEAD)
                 missing = max(wanted - sum(slots.held_ahead() for slots in usable), 0)
                 is_low = only_ahead and missing > 0 and missing >= wanted / 2
                 unsettled = len(self._leases) - self._count_sent() - len(self._waiting)

@@ -108,12 +108,15 @@ class Loops:
         stopped, ahead, only_ahead, asked_free_at = self._interrupt.event, False, False, 0.0
         while (room := self._ledger.await_room(ahead, only_ahead)) and not stopped.is_set():
             was_empty = self._burst and self._ledger.is_empty()
+            began = time.monotonic()
             try:
                 polled = self._poll(room)
             except NoNode as failure:
                 stopped.wait(failure.pause)
                 continue
             jobs, now = polled.jobs, time.monotonic()
+            if len(jobs) == room.free + room.ahead:
+                self._ledger.reach.note_poll(now - began)
             self._has_backlog = len(jobs) >= max(room.free, 1)
             for job in jobs:
                 self._definitions.check(job)

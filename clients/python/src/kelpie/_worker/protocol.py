@@ -46,7 +46,7 @@ Outcomes: TypeAlias = list[tuple[int, bytes | None]]
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 """The number is how long a handler takes on average."""
 
-AHEAD_TIME = 0.02  # seconds of work that a child holds beyond its slots
+AHEAD_TIME = 0.02  # seconds of work that a child holds beyond its slots, if polls are quick
 MAX_AHEAD = 200
 UNKNOWN_TIME = 0.1  # of a handler; so about a dozen short jobs must end before a worker asks ahead
 

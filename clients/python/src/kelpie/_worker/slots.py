@@ -7,8 +7,9 @@ import math
 from dataclasses import dataclass
 from typing import Protocol
 
+from .ahead import Reach
 from .lease import Lease
-from .protocol import AHEAD_TIME, MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
+from .protocol import MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
 
 log = logging.getLogger("kelpie")
 
@@ -72,10 +73,8 @@ class Slots:
     def held_ahead(self) -> int:
         return max(len(self.leases) - self._concurrency, 0)
 
-    def wanted_ahead(self) -> int:
-        if self.mean_time > AHEAD_TIME:
-            return 0
-        wanted = self._concurrency * AHEAD_TIME / max(self.mean_time, 1e-6)
+    def wanted_ahead(self, reach: Reach) -> int:
+        wanted = reach.jobs(self._concurrency, self.mean_time)
         return int(min(wanted, MAX_AHEAD, self.held_ahead() + self.jobs_left - self.free()))
 
     def add(self, lease: Lease) -> None:

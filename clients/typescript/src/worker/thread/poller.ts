@@ -41,6 +41,7 @@ export class Poller {
     const body = (node: string): string => this.#body(poll, wait(node));
     const read = (text: string) => ({ text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) });
     let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
+    let took = 0;
     this.#open.add(tries);
     try {
       if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
@@ -48,14 +49,15 @@ export class Poller {
       const call = { path: "/v1/lease", body, wait, signal: this.#hangUp.signal, read };
       const began = performance.now();
       const answer = await this.#leases.post(call, tries);
+      took = performance.now() - began;
       this.#answeredBy = answer === failed ? "" : tries.node;
-      if (answer === failed) await tries.pause(closed, performance.now() - began);
+      if (answer === failed) await tries.pause(closed, took);
       else jobs = answer;
     } catch (error) {
       if (!closed.aborted) this.#leases.refuse(error as ApiError);
     }
     this.#open.delete(tries);
-    this.#leases.send({ type: "jobs", lane, ...jobs });
+    this.#leases.send({ type: "jobs", lane, took, ...jobs });
   }
 
   /** Waits until no poll is open. */
