@@ -124,27 +124,38 @@ func LeaseOf(c *store.Claim) Lease { return Lease{c.Queue, c.ID, c.Token(), c.Sp
 
 const leasePrefix = "klq_"
 
+// usualLease is more than the bytes of most leases. A buffer of this size stays on the stack.
+const usualLease = 256
+
 // String returns the text that the worker gets.
-func (l Lease) String() string {
-	plain := l.Queue + " " + l.Token + " " + l.ID
+func (l Lease) String() string { return string(l.AppendTo(nil)) }
+
+// AppendTo appends that text, which needs no escapes in JSON.
+func (l Lease) AppendTo(out []byte) []byte {
+	plain := append(make([]byte, 0, usualLease), l.Queue...)
+	plain = append(append(plain, ' '), l.Token...)
+	plain = append(append(plain, ' '), l.ID...)
 	if l.Span != "" {
-		plain += " " + l.Span
+		plain = append(append(plain, ' '), l.Span...)
 	}
-	return leasePrefix + base64.RawURLEncoding.EncodeToString([]byte(plain))
+	return base64.RawURLEncoding.AppendEncode(append(out, leasePrefix...), plain)
 }
 
 // ParseLease reads what String wrote.
 func ParseLease(text string) (Lease, error) {
 	code, ok := strings.CutPrefix(text, leasePrefix)
-	plain, err := base64.RawURLEncoding.DecodeString(code)
-	f := strings.Split(string(plain), " ")
-	span := ""
-	if len(f) == 5 && f[4] != "" && tracing.Traceparent(tracing.WithParent(context.Background(), f[4])) == f[4] {
-		f, span = f[:4], f[4]
-	}
-	if !ok || err != nil || len(f) != 4 || store.ParseInt(f[1]) <= 0 || f[3] == "" ||
-		store.CheckName("queue", f[0]) != nil || store.CheckName("session", f[2]) != nil {
+	plain, err := base64.RawURLEncoding.AppendDecode(make([]byte, 0, usualLease), []byte(code))
+	name, fromToken, _ := strings.Cut(string(plain), " ")
+	fence, rest, _ := strings.Cut(fromToken, " ")
+	session, rest, _ := strings.Cut(rest, " ")
+	id, span, hasSpan := strings.Cut(rest, " ")
+	if !ok || err != nil || store.ParseInt(fence) <= 0 || id == "" || hasSpan && !isSpan(span) ||
+		store.CheckName("queue", name) != nil || store.CheckName("session", session) != nil {
 		return Lease{}, errors.New("this is no lease: send the field lease of the job unchanged")
 	}
-	return Lease{Queue: f[0], Token: f[1] + " " + f[2], ID: f[3], Span: span}, nil
+	return Lease{Queue: name, Token: fromToken[:len(fence)+1+len(session)], ID: id, Span: span}, nil
+}
+
+func isSpan(text string) bool {
+	return text != "" && tracing.Traceparent(tracing.WithParent(context.Background(), text)) == text
 }

@@ -2,6 +2,7 @@ package pull
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -36,7 +37,7 @@ func (o *Offer) chooseTaker() {
 type crashed struct{ open, begun int }
 
 // Track notes that a worker holds a job until end is called. end reports whether the job has seen
-// a crash, and shared the worker with another such job at any time.
+// a crash, and shared the worker with another such job at any time. Further calls repeat that answer.
 func (b *Board) Track(worker string, c *store.Claim) (end func() (shared bool)) {
 	if c.Stalls() == 0 {
 		return func() bool { return false }
@@ -48,7 +49,7 @@ func (b *Board) Track(worker string, c *store.Claim) (end func() (shared bool)) 
 	}
 	first := crashed{b.crashed[worker].open + 1, b.crashed[worker].begun + 1}
 	b.crashed[worker] = first
-	return func() bool {
+	return sync.OnceValue(func() bool {
 		b.crashedMu.Lock()
 		defer b.crashedMu.Unlock()
 		last := b.crashed[worker]
@@ -56,5 +57,5 @@ func (b *Board) Track(worker string, c *store.Claim) (end func() (shared bool)) 
 			delete(b.crashed, worker)
 		}
 		return first.open > 1 || last.begun > first.begun
-	}
+	})
 }

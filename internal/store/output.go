@@ -48,7 +48,6 @@ type output struct {
 	logged   int           // counts all lines
 	changes  int           // counts the calls of Progress and Log
 	sent     Report        // the last one that Redis has answered
-	reported bool          // Redis may have progress of this attempt
 	hold     time.Duration // of the job's group
 
 	added      []AddedJob // to the job's flow
@@ -71,11 +70,23 @@ func (i *Info) change(f func(*output)) {
 	f(o)
 }
 
+// noOutput is that of all attempts that have none. It never changes.
+var noOutput output
+
+// inspect is change for an f that changes nothing. It makes no output.
+func (c *Claim) inspect(f func(*output)) {
+	if c.output.Load() == nil {
+		f(&noOutput)
+		return
+	}
+	c.change(f)
+}
+
 // Progress reports how far the attempt has come, as a fraction from 0 to 1 and a text. It
 // returns at once: the node sends the latest report once a second.
 func (i *Info) Progress(fraction float64, text string) {
 	p := &Progress{percent(fraction * 100), cut(text, MaxLogLine)}
-	i.change(func(o *output) { o.progress, o.changes, o.reported = p, o.changes+1, true })
+	i.change(func(o *output) { o.progress, o.changes = p, o.changes+1 })
 }
 
 // Log adds a line to the log of the job, which keeps the last 20 lines. It returns at once.
@@ -83,7 +94,7 @@ func (i *Info) Log(line string) {
 	line = cut(line, MaxLogLine)
 	i.change(func(o *output) {
 		o.log = append(last(o.log, MaxLogLines-1), line)
-		o.logged, o.changes, o.reported = o.logged+1, o.changes+1, true
+		o.logged, o.changes = o.logged+1, o.changes+1
 	})
 }
 
@@ -126,7 +137,10 @@ func (i *Info) KeepsResult() bool {
 
 // MarkReported makes the end of this attempt delete its progress. Call it if somebody else may
 // have sent a Report with its token.
-func (c *Claim) MarkReported() { c.change(func(o *output) { o.reported = true }) }
+func (c *Claim) MarkReported() { c.reported.Store(true) }
+
+// mayHaveProgress reports whether Redis may have progress of the attempt with this output.
+func (c *Claim) mayHaveProgress(o *output) bool { return c.reported.Load() || o.changes > 0 }
 
 // OutputOf returns the result, the last progress and the log that the handler of c has given.
 func OutputOf(c *Claim) (result []byte, p *Progress, log []string) {
@@ -136,11 +150,11 @@ func OutputOf(c *Claim) (result []byte, p *Progress, log []string) {
 
 // outputSize returns about how many bytes of output a Result has for Redis, or 0 if it has none.
 func (s *Result) outputSize() (n int) {
-	if s.claim.output.Load() == nil {
+	if s.claim.output.Load() == nil && !s.claim.reported.Load() {
 		return 0
 	}
-	s.claim.change(func(o *output) {
-		if n = len(s.value(o)); o.reported {
+	s.claim.inspect(func(o *output) {
+		if n = len(s.value(o)); s.claim.mayHaveProgress(o) {
 			n += 1 + len(o.unsent())*MaxLogLine
 		}
 		if o.used {
@@ -172,8 +186,8 @@ func (s *Result) extra() (text string) {
 	if s.claim.header.Await {
 		text = "e"
 	}
-	s.claim.change(func(o *output) {
-		if o.reported {
+	s.claim.inspect(func(o *output) {
+		if s.claim.mayHaveProgress(o) {
 			text += "p"
 		}
 		adds := ""

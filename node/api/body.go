@@ -35,19 +35,23 @@ func (c *call) readJSON() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return text, c.checkJSON(text)
+}
+
+func (c *call) checkJSON(text []byte) error {
 	if i := plaintext.Invalid(text); i >= 0 {
-		return nil, badField("body", "byte %d of the body is not UTF-8", i+1)
+		return badField("body", "byte %d of the body is not UTF-8", i+1)
 	}
 	if !json.Valid(text) {
 		if err := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)); err != nil {
-			return nil, badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
+			return badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
 		}
-		return nil, unreadable(json.Unmarshal(text, new(json.RawMessage))) // something follows the value
+		return unreadable(json.Unmarshal(text, new(json.RawMessage))) // something follows the value
 	}
 	if string(text) == "null" {
-		return nil, badField("body", "the body must be JSON such as %s, not null", c.route.example)
+		return badField("body", "the body must be JSON such as %s, not null", c.route.example)
 	}
-	return text, nil
+	return nil
 }
 
 // unmarshal is decode for the text from readJSON.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
@@ -223,6 +224,29 @@ func (c *call) reply(status int, v any) error {
 		return err
 	}
 	return c.send(status, mediaJSON, b)
+}
+
+// listBuffers has the memory of the lists that were sent, unless that was over maxListBuffer.
+var listBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+const maxListBuffer = 256 << 10
+
+// replyList answers with a JSON array. It is for the frequent calls of workers.
+func (c *call) replyList(status, length int, appendElement func(out []byte, i int) []byte) error {
+	buffer := listBuffers.Get().(*[]byte)
+	out := append((*buffer)[:0], '[')
+	for i := range length {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		out = appendElement(out, i)
+	}
+	out = append(out, "]\n"...)
+	if cap(out) <= maxListBuffer {
+		*buffer = out
+		defer listBuffers.Put(buffer)
+	}
+	return c.send(status, mediaJSON, out)
 }
 
 // send answers with a whole body. It always returns nil, for the handler to return.

@@ -1,21 +1,20 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,43 +36,6 @@ type leaseRequest struct {
 	Durable  bool  `json:"durable,omitempty" doc:"The jobs stay with the worker if this node stops or dies, as long as it sends heartbeats to any node."`
 
 	Once []string `json:"once,omitempty" doc:"The kinds that the worker defines with one attempt. Their jobs with the default of 3 attempts get one."`
-}
-
-type leasedJob struct {
-	ID            string            `json:"id"`
-	Queue         string            `json:"queue"`
-	Kind          string            `json:"kind"`
-	Attempt       int               `json:"attempt"`
-	MaxAttempts   int               `json:"max_attempts"`
-	Options       leasedOptions     `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
-	DueAt         time.Time         `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
-	Deadline      time.Time         `json:"deadline" doc:"The timeout of an attempt that starts at once. The node waits 2 s longer for the result. Heartbeats do not extend it."`
-	Lease         string            `json:"lease" doc:"Names this attempt at any node."`
-	Fence         int64             `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
-	Suspect       bool              `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
-	Traceparent   string            `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
-	Meta          map[string]string `json:"meta,omitempty" doc:"The metadata of the job."`
-	Payload       json.RawMessage   `json:"payload,omitempty" doc:"The payload, if it is JSON."`
-	PayloadBase64 []byte            `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
-	view.Grouping
-	leasedStep
-}
-
-// leasedOptions lets a worker compare a job with its definition. Durations are in ms, such as "1500ms".
-type leasedOptions struct {
-	Timeout string `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
-	view.Backoff
-}
-
-func optionsOf(c *queue.Claim) (o leasedOptions) {
-	ms := func(d time.Duration) string { return fmt.Sprint(d.Milliseconds(), "ms") }
-	if c.Timeout != queue.DefaultTimeout {
-		o.Timeout = ms(c.Timeout)
-	}
-	if b := c.Backoff(); b != (queue.Backoff{}) {
-		o.Backoff = view.Backoff{Growth: view.BackoffOf(b).Growth, Base: ms(b.Base), Max: ms(b.Max)}
-	}
-	return o
 }
 
 type leaseHeartbeat struct {
@@ -219,47 +181,8 @@ func lease(c *call) error {
 		c.w.Header().Set("Kelpie-Waiting", strconv.Itoa(r.Waiting.Jobs))
 		c.w.Header().Set("Kelpie-Held-By", r.Waiting.HeldBy)
 	}
-	return c.send(http.StatusOK, mediaJSON, encodeLeased(claims))
-}
-
-// encodeLeased writes a list of leasedJob. It keeps the bytes of each payload, which an encoder would compact.
-func encodeLeased(claims []*queue.Claim) []byte {
-	const usualSize = 384 // of a job without its payload
-	size := 0
-	for _, c := range claims {
-		size += usualSize + len(c.Payload)
-	}
-	var job leasedJob
-	out := bytes.NewBuffer(append(make([]byte, 0, size), '['))
-	encoder, now := json.NewEncoder(out), time.Now()
-	for i, c := range claims {
-		if i > 0 {
-			out.WriteByte(',')
-		}
-		isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
-		if job = leasedJobOf(c, now); !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
-			job.PayloadBase64 = append([]byte{}, c.Payload...)
-		}
-		_ = encoder.Encode(&job) // plain fields
-		out.Truncate(out.Len() - len("}\n"))
-		if isJSON {
-			out.WriteString(`,"payload":`)
-			out.Write(c.Payload)
-		}
-		out.WriteByte('}')
-	}
-	return append(out.Bytes(), "]\n"...)
-}
-
-// leasedJobOf leaves out the payload.
-func leasedJobOf(c *queue.Claim, now time.Time) leasedJob {
-	mark := store.MarkOf(c)
-	return leasedJob{
-		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
-		DueAt: c.DueAt, Deadline: now.Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
-		Options: optionsOf(c), Suspect: c.IsSuspect(), Meta: c.Meta.Map(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
-		leasedStep: leasedStep{mark.Flow, mark.Step, mark.Inputs, mark.AddsTo},
-	}
+	now := time.Now()
+	return c.replyList(http.StatusOK, len(claims), func(out []byte, i int) []byte { return appendLeased(out, claims[i], now) })
 }
 
 // parseLease reads the lease of a call that has only one.
@@ -272,9 +195,8 @@ func (c *call) parseLease(text string) (pull.Lease, error) {
 }
 
 // readLeases decodes the entries of a call, and returns the lease of each.
-func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
-	body, err := c.readJSON()
-	if err != nil {
+func readLeases[T any](c *call, body []byte, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
+	if err := c.checkJSON(body); err != nil {
 		return nil, err
 	}
 	if n := input.Length(body); n > maxLeases {
@@ -298,8 +220,12 @@ func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pul
 }
 
 func heartbeat(c *call) error {
+	body, err := c.readBody()
+	if err != nil {
+		return err
+	}
 	var in []leaseHeartbeat
-	leases, err := readLeases(c, &in, func(h leaseHeartbeat) string { return h.Lease })
+	leases, err := readLeases(c, body, &in, func(h leaseHeartbeat) string { return h.Lease })
 	if err != nil {
 		return err
 	}
@@ -308,14 +234,50 @@ func heartbeat(c *call) error {
 		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*store.Progress)(h.Progress), Log: h.Log, IsLeaving: isLeaving}
 	}
 	acks, err := c.source.Workers.Heartbeat(c.ctx, beats)
-	return c.replyStatuses(leases, acks, err)
+	return c.replyStatuses(func(i int) pull.Lease { return leases[i] }, acks, err)
 }
 
 func settle(c *call) error {
-	var in []leaseSettlement
-	leases, err := readLeases(c, &in, func(s leaseSettlement) string { return s.Lease })
+	body, err := c.readBody()
 	if err != nil {
 		return err
+	}
+	all := c.plainCompletions(string(body))
+	if all == nil {
+		if all, err = c.readSettlements(body); err != nil {
+			return err
+		}
+	}
+	acks, err := c.source.Workers.Settle(c.ctx, all)
+	return c.replyStatuses(func(i int) pull.Lease { return all[i].Lease }, acks, err)
+}
+
+// plainCompletions reads the usual body of the clients: only completions, without a result and
+// without white space. It returns nil for any other body, and for one that must be refused.
+func (c *call) plainCompletions(body string) []pull.Settlement {
+	const before, after = `{"lease":"`, `","outcome":"completed"}`
+	list, hasStart := strings.CutPrefix(body, "["+before)
+	list, hasEnd := strings.CutSuffix(list, after+"]")
+	count := strings.Count(list, after) + 1
+	if !hasStart || !hasEnd || count > maxLeases || strings.Contains(list, "\n") || strings.Contains(list, "\r") { // base64 skips line ends
+		return nil
+	}
+	all := make([]pull.Settlement, 0, count)
+	for text := range strings.SplitSeq(list, after+","+before) {
+		l, err := pull.ParseLease(text)
+		if err != nil || c.hidden(l.Queue) {
+			return nil
+		}
+		all = append(all, pull.Settlement{Lease: l})
+	}
+	return all
+}
+
+func (c *call) readSettlements(body []byte) ([]pull.Settlement, error) {
+	var in []leaseSettlement
+	leases, err := readLeases(c, body, &in, func(s leaseSettlement) string { return s.Lease })
+	if err != nil {
+		return nil, err
 	}
 	var wrong faults
 	all := make([]pull.Settlement, len(in))
@@ -323,11 +285,7 @@ func settle(c *call) error {
 		all[i] = s.parse(&wrong, "body["+strconv.Itoa(i)+"]")
 		all[i].Lease = leases[i]
 	}
-	if err := wrong.err(); err != nil {
-		return err
-	}
-	acks, err := c.source.Workers.Settle(c.ctx, all)
-	return c.replyStatuses(leases, acks, err)
+	return all, wrong.err()
 }
 
 // parse translates the outcome. It ignores fields that do not belong to it: a refusal would run
@@ -369,18 +327,18 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 
 var leaseStatuses = map[store.Ack]string{store.AckSettled: "ok", store.AckCancelled: "cancelled", store.AckStale: "lost"}
 
-func (c *call) replyStatuses(leases []pull.Lease, acks []store.Ack, err error) error {
+// replyStatuses answers with a list of leaseStatus.
+func (c *call) replyStatuses(leaseAt func(int) pull.Lease, acks []store.Ack, err error) error {
 	if err != nil {
 		return problemOf(err, false) // whatever Redis did, the worker repeats the call
 	}
-	out, lost := make([]leaseStatus, len(acks)), 0
-	for i, ack := range acks {
-		if out[i] = (leaseStatus{leases[i].String(), leaseStatuses[ack]}); ack == store.AckStale {
-			lost++
-		}
+	status := http.StatusOK
+	if len(acks) > 0 && !slices.ContainsFunc(acks, func(ack store.Ack) bool { return ack != store.AckStale }) {
+		status = http.StatusConflict
 	}
-	if lost > 0 && lost == len(acks) {
-		return c.reply(http.StatusConflict, out)
-	}
-	return c.reply(http.StatusOK, out)
+	return c.replyList(status, len(acks), func(out []byte, i int) []byte {
+		out = leaseAt(i).AppendTo(append(out, `{"lease":"`...))
+		out = appendString(append(out, `","status":`...), leaseStatuses[acks[i]])
+		return append(out, '}')
+	})
 }

@@ -40,7 +40,7 @@ type attempt struct {
 	claimedAt       time.Time            // of a leased job, by Redis's clock
 	endSeen         time.Time            // when the monitor first saw that the context had ended; only it uses this
 
-	endLease atomic.Pointer[func(cause error)] // see watchLease
+	watch *leaseWatch // nil unless the job is leased
 
 	// of attempts, under its lock
 	timer      *time.Timer // of the timeout; nil while that is far

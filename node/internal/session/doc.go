@@ -12,6 +12,7 @@
 //	fetcher.go      one for each queue: sends results and claims jobs, in one request
 //	workers.go      start on demand, and run one handler after another
 //	puller.go       one for each queue that pull workers ask for
+//	leasewatch.go   the open leases of this node, and when each is watched
 //	durable.go      watches the durable leases that this node has taken over
 //	watcher.go      waits for wake tokens and looks for backlogs, where no long poll does
 //	heartbeat.go    sends heartbeats. On a Redis Cluster, markMasters keeps the markers of package dataloss

@@ -15,6 +15,9 @@ import (
 
 func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]store.Ack, error) {
 	answers, byQueue := make(map[pull.Lease]store.Ack, len(all)), map[string][]pull.Settlement{}
+	if len(all) > 0 { // most calls have one queue
+		byQueue[all[0].Queue] = make([]pull.Settlement, 0, len(all))
+	}
 	for _, one := range all {
 		if _, twice := answers[one.Lease]; twice {
 			continue
@@ -25,6 +28,9 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 	}
 	var first error
 	for _, some := range byQueue {
+		if len(some) == 0 {
+			continue
+		}
 		err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) })
 		if first = cmp.Or(first, err); affectsAllQueues(l.env.Redis.Data.Store(), err) || first != nil && ctx.Err() != nil {
 			break

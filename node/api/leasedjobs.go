@@ -1,0 +1,122 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// leasedJob describes what appendLeased writes. Reflection for these fields would be a tenth of a
+// node's work for a job. Add an optional field to leasedExtras.
+type leasedJob struct {
+	ID          string        `json:"id"`
+	Queue       string        `json:"queue"`
+	Kind        string        `json:"kind"`
+	Attempt     int           `json:"attempt"`
+	MaxAttempts int           `json:"max_attempts"`
+	Options     leasedOptions `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
+	DueAt       time.Time     `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
+	Deadline    time.Time     `json:"deadline" doc:"The timeout of an attempt that starts at once. The node waits 2 s longer for the result. Heartbeats do not extend it."`
+	Lease       string        `json:"lease" doc:"Names this attempt at any node."`
+	Fence       int64         `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
+	leasedExtras
+}
+
+// leasedExtras has the fields that most jobs lack, and the payload.
+type leasedExtras struct {
+	Suspect       bool              `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
+	Traceparent   string            `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
+	Meta          map[string]string `json:"meta,omitempty" doc:"The metadata of the job."`
+	Payload       json.RawMessage   `json:"payload,omitempty" doc:"The payload, if it is JSON."`
+	PayloadBase64 []byte            `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
+	view.Grouping
+	leasedStep
+}
+
+// leasedOptions lets a worker compare a job with its definition. Durations are in ms, such as "1500ms".
+type leasedOptions struct {
+	Timeout string `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
+	view.Backoff
+}
+
+func optionsOf(c *queue.Claim) (o leasedOptions) {
+	ms := func(d time.Duration) string { return fmt.Sprint(d.Milliseconds(), "ms") }
+	if c.Timeout != queue.DefaultTimeout {
+		o.Timeout = ms(c.Timeout)
+	}
+	if b := c.Backoff(); b != (queue.Backoff{}) {
+		o.Backoff = view.Backoff{Growth: view.BackoffOf(b).Growth, Base: ms(b.Base), Max: ms(b.Max)}
+	}
+	return o
+}
+
+// appendLeased keeps the bytes of the payload, which an encoder would compact.
+func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
+	out = appendString(append(out, `{"id":`...), c.ID)
+	out = appendString(append(out, `,"queue":`...), c.Queue)
+	out = appendString(append(out, `,"kind":`...), c.Kind)
+	out = strconv.AppendInt(append(out, `,"attempt":`...), int64(c.Attempt), 10)
+	out = strconv.AppendInt(append(out, `,"max_attempts":`...), int64(c.MaxAttempts), 10)
+	out = append(out, `,"options":{`...)
+	if options := optionsOf(c); options != (leasedOptions{}) {
+		out = appendFields(out, options)
+	}
+	out = c.DueAt.AppendFormat(append(out, `},"due_at":"`...), time.RFC3339Nano)
+	out = now.Add(c.Timeout).UTC().Truncate(time.Millisecond).AppendFormat(append(out, `","deadline":"`...), time.RFC3339Nano)
+	out = pull.LeaseOf(c).AppendTo(append(out, `","lease":"`...))
+	out = strconv.AppendInt(append(out, `","fence":`...), c.Fence, 10)
+
+	extras := extrasOf(c)
+	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
+	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
+		extras.PayloadBase64 = append([]byte{}, c.Payload...)
+	}
+	if !reflect.ValueOf(&extras).Elem().IsZero() {
+		out = appendFields(append(out, ','), extras)
+	}
+	if isJSON {
+		out = append(append(out, `,"payload":`...), c.Payload...)
+	}
+	return append(out, '}')
+}
+
+// extrasOf leaves out the payload.
+func extrasOf(c *queue.Claim) leasedExtras {
+	mark := store.MarkOf(c)
+	extras := leasedExtras{
+		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
+		leasedStep: leasedStep{Flow: mark.Flow, Step: mark.Step, Inputs: mark.Inputs},
+	}
+	if meta := c.Meta.Map(); len(meta) > 0 { // an empty one is not zero, but has no JSON
+		extras.Meta = meta
+	}
+	if len(mark.AddsTo) > 0 {
+		extras.AddsTo = mark.AddsTo
+	}
+	return extras
+}
+
+// appendFields appends the JSON of a struct without its braces.
+func appendFields(out []byte, v any) []byte {
+	text, _ := json.Marshal(v) // plain fields
+	return append(out, text[1:len(text)-1]...)
+}
+
+func appendString(out []byte, s string) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
+			text, _ := json.Marshal(s) // cannot fail for a string
+			return append(out, text...)
+		}
+	}
+	return append(append(append(out, '"'), s...), '"')
+}
