@@ -35,15 +35,22 @@
 //  4. Save with flowsave.lua, if the revision is still the same.
 //  5. Enqueue the missing jobs, or cancel the open ones.
 //
+// The jobs of a step that starts in 3 usually count as missing at once (start.go). So a step of a chain
+// needs one pass and four calls, of which two write. Passes of different flows run side by side
+// (dispatcher.go).
+//
 // Any step may fail or be repeated, and two sweepers may work at once. These rules make that safe:
 //
 //   - A save comes before each enqueue, also if nothing has changed. It proves that the record
 //     was current after the look.
-//   - Each call of step 5 has the time of the look as its age. Redis refuses it 5 minutes later.
+//   - Each call of step 5 has as its age a time of its queue from before the save, usually that of the
+//     look. Redis refuses it 5 minutes later.
 //   - Jobs stay in their queues until the flow is deleted, at least 10 minutes after its end. So a
 //     late or repeated enqueue finds the id taken.
 //   - A cancel reserves the id of each missing job, and the flow ends only after a complete scan.
 //   - The streams of ends are only hints. The scan finds every end.
+//   - Behind Sentinels only those hints and the search for due flows go unconfirmed. A look can change
+//     jobs, so it must not rest on a record that a failover can undo.
 //   - A completion is recorded for ever, in one save with its result and the jobs that it added.
 //
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.

@@ -86,11 +86,7 @@ func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
 		return 0, nil
 	}
 	ends, err := e.store.ReadEnds(ctx, e.positions, wait)
-	for _, end := range ends {
-		if uid, _, ok := store.FlowOfJob(end.ID); ok {
-			e.add(uid, end.ID)
-		}
-	}
+	e.addEnds(ends)
 	return len(ends), err
 }
 
@@ -118,6 +114,30 @@ func (e *endReader) add(uid string, ids ...string) {
 	if e.addLocked(uid, ids); !e.waits(uid) {
 		notify(e.wake)
 	}
+}
+
+// addEnds adds all hints at once, so that a pass does not start with only the first of them.
+func (e *endReader) addEnds(ends []store.End) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, end := range ends {
+		uid, _, ok := store.FlowOfJob(end.ID)
+		if !ok {
+			continue
+		}
+		e.addLocked(uid, []string{end.ID})
+		if !e.waits(uid) {
+			notify(e.wake)
+		}
+	}
+}
+
+// hurry is add for a flow that must not wait for a page of hints.
+func (e *endReader) hurry(uid string, ids []string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.collecting, uid)
+	e.addLocked(uid, ids)
 }
 
 // collect delays the next turn of a flow until it has a page of hints or is due, at most by collectFor.
@@ -160,8 +180,8 @@ func (e *endReader) postpone(uid string, ids []string) {
 	}
 }
 
-// take returns a page of hints for each of the next flows, and the due flows with or without hints.
-func (e *endReader) take(flows int, due []string) map[string][]string {
+// next returns the flow whose turn it is, apart from the keys of busy.
+func (e *endReader) next(busy map[string]bool) (uid string, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.postponed) > 0 && time.Now().After(e.resumeAt) {
@@ -170,26 +190,31 @@ func (e *endReader) take(flows int, due []string) map[string][]string {
 		}
 		clear(e.postponed)
 	}
-	turn := map[string][]string{}
-	for _, uid := range due {
-		turn[uid] = nil
+	for _, uid := range e.order {
+		if _, isBusy := busy[uid]; !isBusy && !e.waits(uid) {
+			return uid, true
+		}
 	}
-	for left := len(e.order); left > 0 && flows > 0; left-- {
-		uid := e.order[0]
-		if e.waits(uid) && !slices.Contains(due, uid) {
-			e.order = append(e.order[1:], uid)
-			continue
-		}
-		flows--
-		ids := e.hints[uid]
-		n := min(len(ids), rules.PageJobs)
-		turn[uid], e.order, e.count = ids[:n:n], e.order[1:], e.count-len(ids)
-		if delete(e.hints, uid); n < len(ids) {
-			e.addLocked(uid, ids[n:])
-		}
+	return "", false
+}
+
+// take ends the turn of a flow, and returns a page of its hints. With more it gets another turn.
+func (e *endReader) take(uid string) []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	ids, known := e.hints[uid]
+	if !known {
+		return nil
+	}
+	at, n := slices.Index(e.order, uid), min(len(ids), rules.PageJobs)
+	e.order = slices.Delete(e.order, at, at+1)
+	e.count -= len(ids)
+	delete(e.hints, uid)
+	if n < len(ids) {
+		e.addLocked(uid, ids[n:])
 	}
 	notify(e.taken)
-	return turn
+	return ids[:n:n]
 }
 
 func (e *endReader) isFull() bool {

@@ -17,8 +17,11 @@ func TestALargeFlowCollectsHintsAndDelaysNoOther(t *testing.T) {
 		expect := func(when string, want map[string]int, due ...string) {
 			t.Helper()
 			got := map[string]int{}
-			for uid, ids := range e.take(1, due) {
-				got[uid] = len(ids)
+			if uid, ok := e.next(nil); ok {
+				due = append(due, uid)
+			}
+			for _, uid := range due {
+				got[uid] = len(e.take(uid))
 			}
 			if !maps.Equal(got, want) {
 				t.Errorf("%s: hints by flow %v, want %v", when, got, want)

@@ -110,6 +110,9 @@ func (b *bench) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipe
 
 // process lets the call of a task wait for its turn, and decides its fate. Other calls just run.
 func (b *bench) process(ctx context.Context, cmds []redis.Cmder) error {
+	if b.onCall != nil {
+		b.onCall(cmds)
+	}
 	t, _ := ctx.Value(taskKey{}).(*task)
 	key, _ := cmds[0].Args()[min(1, len(cmds[0].Args())-1)].(string)
 	if t == nil || strings.Contains(key, "{"+store.SharedName+"}") {

@@ -100,8 +100,9 @@ type world struct {
 	rollback bool // some jobs are stored as a node without flows has completed them
 
 	history
-	met   map[string]int
-	trace func(...any)
+	met    map[string]int
+	trace  func(...any)
+	onCall func([]redis.Cmder) // may be nil
 }
 
 type modelStep struct {

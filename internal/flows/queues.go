@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/flows/rules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -15,9 +16,28 @@ import (
 // sender makes the calls of passes to queues, one at a time. Redis refuses a call that arrives
 // after a later one of the same sender.
 type sender struct {
-	store *store.Store
-	id    string
-	turn  int64
+	store  *store.Store
+	queues *registry
+	id     string
+	turn   int64
+}
+
+// registry remembers when the senders have registered each queue, by the clock of that queue.
+type registry struct{ times sync.Map }
+
+// registeredForMS is how long enqueues rely on that. It is short, since a failover can lose it.
+const registeredForMS = 1000
+
+// ensure registers a queue, unless that has just been done.
+func (r *registry) ensure(ctx context.Context, s *store.Store, queue string, now int64) error {
+	if at, ok := r.times.Load(queue); ok && max(now-at.(int64), at.(int64)-now) < registeredForMS {
+		return nil
+	}
+	err := s.AddQueues(ctx, queue)
+	if err == nil {
+		r.times.Store(queue, now)
+	}
+	return err
 }
 
 // maxError is how many bytes of a job's error the record keeps.
@@ -97,8 +117,9 @@ func (s *sender) call(ctx context.Context, script *store.Script, queue string, a
 	return reply, store.Wrap(script.Name, queue, "", err)
 }
 
-// enqueue stores the jobs that the queue does not have. It creates a queue that was removed.
-func (s *sender) enqueue(ctx context.Context, script *store.Script, r *record, queue string, age int64, jobs []rules.Job) error {
+// enqueue stores the jobs that the queue does not have, and returns the ids of the others. It creates a
+// queue that was removed.
+func (s *sender) enqueue(ctx context.Context, script *store.Script, r *record, queue string, age int64, jobs []rules.Job) (existing []string, err error) {
 	args, last := make([]any, 0, 2+2*len(jobs)), -1
 	for i := range jobs {
 		if at := jobs[i].Number.Step(); at != last {
@@ -108,17 +129,31 @@ func (s *sender) enqueue(ctx context.Context, script *store.Script, r *record, q
 		}
 		args = append(args, r.jobID(&jobs[i]), jobs[i].Data)
 	}
-	if err := s.store.AddQueues(ctx, queue); err != nil {
-		return err
+	if err := s.queues.ensure(ctx, s.store, queue, age); err != nil {
+		return nil, err
 	}
 	reply, err := s.call(ctx, script, queue, age, args)
 	if reply.Status() == "RETIRED" {
-		if _, err = s.store.Run(ctx, store.RestoreScript, queue, s.id); err == nil {
-			_, err = s.call(ctx, script, queue, age, args)
-		}
-		err = cmp.Or(err, s.store.AddQueues(ctx, queue))
+		reply, err = s.callRestored(ctx, script, queue, age, args)
 	}
-	return store.Wrap("enqueue", queue, "", err)
+	for i, outcome := range reply.Str(2) {
+		if outcome == 'E' || outcome == 'C' {
+			existing = append(existing, r.jobID(&jobs[i]))
+		}
+	}
+	return existing, store.Wrap("enqueue", queue, "", err)
+}
+
+// callRestored is call for a removed queue. It registers the queue before it clears the mark, and again
+// afterwards: the removal may still be under way.
+func (s *sender) callRestored(ctx context.Context, script *store.Script, queue string, age int64, args []any) (reply store.Reply, err error) {
+	if err := s.store.AddQueues(ctx, queue); err != nil {
+		return nil, err
+	}
+	if _, err = s.store.Run(ctx, store.RestoreScript, queue, s.id); err == nil {
+		reply, err = s.call(ctx, script, queue, age, args)
+	}
+	return reply, cmp.Or(err, s.store.AddQueues(ctx, queue))
 }
 
 // cancel cancels jobs in any state.

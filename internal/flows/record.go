@@ -71,20 +71,29 @@ func (r *record) readJobs(ctx context.Context, numbers []rules.Number) (jobs []r
 	values, current := reply.List(3), reply.Str(2) == r.Revision
 	jobs = make([]rules.Job, 0, len(values)/2)
 	for i := range len(values) / 2 {
-		head, data, _ := strings.Cut(values.Str(2*i), "\n")
-		if head == "" && current {
+		j, ok := parseJob(numbers[i], values.Str(2*i), values.Str(2*i+1))
+		if !ok && current {
 			return nil, false, r.damaged()
-		} else if head == "" {
+		} else if !ok {
 			break
-		}
-		round, text, _ := strings.Cut(values.Str(2*i+1), " ")
-		j := rules.Job{Number: numbers[i], Hash: head[1:], Completed: head[0] == 'c', Data: data, Error: text}
-		if text != "" {
-			j.Round = store.ParseInt(round)
 		}
 		jobs = append(jobs, j)
 	}
 	return jobs, current, nil
+}
+
+// parseJob reads the values of a job in entries and errors. It returns false if there is no such job.
+func parseJob(n rules.Number, entry, failure string) (rules.Job, bool) {
+	head, data, _ := strings.Cut(entry, "\n")
+	if head == "" {
+		return rules.Job{}, false
+	}
+	round, text, _ := strings.Cut(failure, " ")
+	j := rules.Job{Number: n, Hash: head[1:], Completed: head[0] == 'c', Data: data, Error: text}
+	if text != "" {
+		j.Round = store.ParseInt(round)
+	}
+	return j, true
 }
 
 func encodeEntry(j *rules.Job) string {

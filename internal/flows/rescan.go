@@ -32,7 +32,7 @@ func (r *Runner) rescanFlow(ctx context.Context, uid string) bool {
 		r.report(err)
 		return false
 	}
-	notify(r.wake)
+	notify(r.poked)
 	return !p.replans
 }
 

@@ -42,7 +42,8 @@ func delayedStep(name string, jobs int, delay time.Duration, after ...string) mo
 // pass lets time go by, and returns how many passes the flow has asked for meanwhile.
 func (q *quiet) pass(d time.Duration) (passes int) {
 	for end := q.now + d.Milliseconds(); ; passes++ {
-		hints, hinted := q.runner.ends.take(1, nil)[q.uid]
+		_, hinted := q.runner.ends.next(nil)
+		hints := q.runner.ends.take(q.uid)
 		due := int64(must(q.redis.ZScore(background, q.store.Keys.Flow("", "due"), q.uid).Result()))
 		if !hinted && (due > end || due == 0) {
 			q.wait(end - q.now)
