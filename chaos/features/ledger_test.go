@@ -144,6 +144,8 @@ func (w *world) apply(q string, m store.LogMove) {
 		if j.moved = true; !j.started && m.To == queue.Delayed {
 			j.place = 0
 		}
+	case m.What == "defer": // a job of an undo step loses its place
+		j.place = 0
 	case m.What == "revive" && j.flow != nil:
 		w.obey(!j.flow.cancelled, "order: %v is retried, and its flow is cancelled", j)
 		j.flow.retried = true

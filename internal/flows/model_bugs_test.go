@@ -33,7 +33,7 @@ var bugs = []bug{
 		{"flowlook", "then return 'R' end", "then return 'C', '', '' end"}}},
 	{name: "jobs are kept 10 minutes", effect: "twice", seed: 7, edits: []edit{
 		{"enqueue", "    text = ARGV[i + 1]\n", "    text = string.gsub(ARGV[i + 1], ' r%d+', ' r600000')\n"}}},
-	{name: "jobs are deleted once recorded", effect: "twice", seed: 5, edits: []edit{{"flowsave", eachWrite, `
+	{name: "jobs are deleted once recorded", effect: "twice", seed: 9, edits: []edit{{"flowsave", eachWrite, `
   for _, queue in ipairs(verb == 'C' and {'a', 'b'} or {}) do
     local name = floor(number / 2^20) .. ':' .. (member == number and number % 2^20 or member)
     if call('ZREM', 'kelpie:{' .. queue .. '}:completed', 'flow:' .. uid .. ':' .. name) == 1 then
@@ -41,14 +41,14 @@ var bugs = []bug{
     end
   end
 ` + eachWrite}}},
-	{name: "the revision is not compared", effect: "wrong counts", seed: 51, edits: []edit{
+	{name: "the revision is not compared", effect: "wrong counts", seed: 75, edits: []edit{
 		{"flowsave", "(revision or '') ~= ARGV[2]", "(not revision) ~= (ARGV[2] == '') or old_state == 'removed' and revision ~= ARGV[2]"}}},
-	{name: "the revision is a counter", effect: "wrong counts", seed: 605, edits: []edit{
+	{name: "the revision is a counter", effect: "wrong counts", seed: 621, edits: []edit{
 		{"flowsave", "'revision', ARGV[3]", "'revision', (tonumber(revision) or 0) + 1"},
 		{"flowmark", "'revision', token, act, token, 'mark'", "'revision', (tonumber(call('HGET', record, 'revision')) or 0) + 1, act, token, 'mark'"}}},
 	{name: "an enqueue needs no save", effect: "twice", seed: 255, edits: []edit{
 		{"flowsave", comparison, strings.Replace(comparison, "'CHANGED'", "ARGV[7] == '' and 'OK' or 'CHANGED'", 1)}}},
-	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 237, edits: []edit{
+	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 525, edits: []edit{
 		{"flowsave", eachWrite, "  if verb == 'A' then member, value = 'n' .. number, 'on' .. number .. match(value, '\\n.*') end\n" + eachWrite}}},
 	{name: "the added jobs of a stale attempt are accepted", effect: "the attempt that added it", seed: 77, edits: []edit{{"exchange", "local us = ", `
 for i = 8, #ARGV - 2, 3 do
@@ -65,7 +65,7 @@ local us = `}}},
 		{"flowlook", "in ipairs(missing) do", "in ipairs({}) do"}}},
 	{name: "calls have no age", effect: "after the cancel", seed: 134, edits: []edit{
 		{"enqueue", "ms - age_ms > 300000", "false"}}},
-	{name: "a failed job of this round is deleted", effect: "again", seed: 3, edits: []edit{
+	{name: "a failed job of this round is deleted", effect: "again", seed: 55, edits: []edit{
 		{"flowlook", "or 0) < round or", "or 0) <= round or"}}},
 }
 

@@ -34,10 +34,10 @@ func TestRandomFlowsNeverRetryWorkWithItsUndo(t *testing.T) {
 }
 
 var undoBugs = []bug{
-	{name: "a retry does not know undo steps", effect: "runs again", seed: 1, read: noUndoSteps},
-	{name: "revived jobs are not noted", effect: "runs again", seed: 1, edits: []edit{
+	{name: "a retry does not know undo steps", effect: "runs again", seed: 97, read: noUndoSteps},
+	{name: "revived jobs are not noted", effect: "runs again", seed: 97, edits: []edit{
 		{"flowmark", "if retried then call('HSET', record, 'retried', retried) end", ""}}},
-	{name: "a deferral starts no round", effect: "current round", seed: 1, edits: []edit{
+	{name: "a deferral starts no round", effect: "current round", seed: 301, edits: []edit{
 		{"flowsave", "if ARGV[9] ~= '0' then", "if false then"}}},
 }
 
