@@ -47,6 +47,8 @@
 //   - idle: total_reads_processed, less the reading itself.
 //   - limit: PING and a script without any of Kelpie, which shows what is possible.
 //
+// Before the measures, single reads and writes show what a call waits for, see Delays.
+//
 // The cost of a run is that of the whole Redis between two readings, so other users
 // of it count too. On a cluster it is the sum over the masters.
 //
@@ -183,6 +185,9 @@ func (b *bench) run(ctx context.Context) (_ *Report, err error) {
 		err = errors.Join(err, b.sweep(ctx))
 		r.Took, r.Machine.Stolen = time.Since(start).Seconds(), readProcessors().stolenSince(cores)
 	}()
+	if b.other == nil && !r.Server.Embedded {
+		r.Delays = b.measureDelays(ctx)
+	}
 	for i, name := range b.o.Measures {
 		b.progress.measure(name, i, len(b.o.Measures), b.o.Runs)
 		found, err := b.measure(ctx, name)
@@ -294,23 +299,8 @@ func (r *round) count(jobs int) int {
 	return jobs
 }
 
-// queues names the queues of a measure. On a cluster it skips names, so that the masters
-// get equal numbers of queues.
-func (r *round) queues() (names []string) {
-	has := map[string]int{}
-	for i := 0; len(names) < r.o.Queues; i++ {
-		name := fmt.Sprint("q", i)
-		if r.masters > 1 && i < 100*r.o.Queues { // a master may have hardly any slots
-			master := r.ops.Store().Cluster.MasterOf(name)
-			if has[master] > len(names)/r.masters {
-				continue
-			}
-			has[master]++
-		}
-		names = append(names, name)
-	}
-	return names
-}
+// queues names the queues of a measure.
+func (r *round) queues() []string { return spreadQueues(r.ops.Store(), r.o.Queues, r.masters) }
 
 // concurrently calls do in n goroutines and returns the first error, which ends the
 // others.

@@ -21,7 +21,8 @@ type Report struct {
 	Kelpie   string    `json:"kelpie"` // version
 	Machine  Machine   `json:"machine"`
 	Server   Server    `json:"server"`
-	Options  Options   `json:"options"` // with the defaults filled in
+	Delays   *Delays   `json:"delays,omitempty"` // nil if they could not be measured
+	Options  Options   `json:"options"`          // with the defaults filled in
 	Measures []Measure `json:"measures"`
 }
 

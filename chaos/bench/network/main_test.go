@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/measure"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -46,6 +48,36 @@ func TestEachKindOfTrialIsMeasuredWithTheDelays(t *testing.T) {
 		if r.Runs[0].Systems[kelpieName][name][rate] <= 0 {
 			t.Errorf("%s was not measured", name)
 		}
+	}
+}
+
+// A busy machine may shift time between the parts of a call, so the test demands only their sums.
+func TestKelpieBenchFindsTheDelaysOfThreeMachines(t *testing.T) {
+	testkit.Slow(t)
+	if why := cannotRun(); why != "" {
+		testkit.NotApplicable(t, why)
+	}
+	const roundTripMS, syncMS = 3, 20
+	b := &bench{options: options{roundTrip: roundTripMS * ms}, progress: io.Discard}
+	if err := b.prepare(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var r *measure.Report
+	err := b.withHosts(t.Context(), syncMS*ms, func(h *hosts) error {
+		three, err := machines.Start(t.Context(), h.group, h.servers, machines.Options{Kelpie: b.kelpie, Prefix: kelpieName, Sync: h.sync, Failed: func(err error) { t.Error(err) }})
+		if err != nil {
+			return err
+		}
+		defer three.Close()
+		r, err = measure.Run(t.Context(), measure.Options{Redis: three.URL, Measures: []string{"enqueue-bulk"}, Jobs: 5, Runs: 1})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const write = 0.9 * (roundTripMS + syncMS)
+	if d := r.Delays; d == nil || d.RoundTrip < 0.9*roundTripMS || d.RoundTrip+d.Sync < write || d.Call < 2*write {
+		t.Errorf("it has found %+v", d)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/report/page"
@@ -61,15 +62,34 @@ func about(r *measure.Report) []page.Fact {
 	if s := r.Machine.Stolen; s >= 0.01 {
 		where += fmt.Sprintf("; %.0f%% of the cores' time went to other virtual machines meanwhile: the longest times are theirs", 100*s)
 	}
-	return []page.Fact{
-		{Name: "redis", Value: server(r.Server)},
-		{Name: "keeps", Value: what + ": " + means},
+	redis := []page.Fact{{Name: "redis", Value: server(r.Server)}, {Name: "keeps", Value: what + ": " + means}}
+	return slices.Concat(redis, delays(r.Delays), []page.Fact{
 		{Name: "maxmemory", Value: maxMemory(r.Server)},
 		{Name: "machine", Value: where},
 		{Name: "sizes", Value: sizes(r.Options)},
 		{Name: "kelpie", Value: page.Clean(r.Kelpie, 100)},
 		{Name: "took", Value: duration(r.Took) + " from " + r.At.UTC().Format("2006-01-02 15:04:05") + " UTC on"},
+	})
+}
+
+// delays says what a call waits for, and what follows from that.
+func delays(d *measure.Delays) []page.Fact {
+	if d == nil {
+		return nil
 	}
+	call := fmt.Sprintf("%s ms: round trip %s, sync %s", page.Decimal(d.Call, 2), page.Decimal(d.RoundTrip, 2), page.Decimal(d.Sync, 2))
+	if d.Replicas > 0 {
+		call += ", replicas " + page.Decimal(d.Replicas, 2)
+	}
+	facts := []page.Fact{
+		{Name: "a call", Value: call},
+		{Name: "at best", Value: fmt.Sprintf("an enqueue takes %s ms, and its job starts after %s ms; one caller or one strict group does %s jobs a second",
+			page.Decimal(d.Call, 2), page.Decimal(d.Start, 2), figure(d.OneByOne))},
+	}
+	for _, text := range d.Advice {
+		facts = append(facts, page.Fact{Name: "advice", Value: text})
+	}
+	return facts
 }
 
 // problems says what is wrong with the whole.

@@ -20,7 +20,8 @@ import (
 
 const benchHelp = `Measure how fast Kelpie is on a Redis: jobs per second, the time until a handler starts,
 bytes per job, recovery after a kill -9, and the limit of Redis itself. Without names
-everything is measured; "kelpie bench --list" explains the measures.
+everything is measured; "kelpie bench --list" explains the measures. Each report also says how
+long a round trip and a sync take on this Redis, and what follows from them.
 
 Without --redis the bench starts a redis-server or valkey-server of the PATH, with an AOF that
 is synced every second, or else a Redis inside this process, whose figures mean nothing. With
@@ -35,8 +36,8 @@ with the minimum and maximum; times have percentiles. Every run checks that each
 was delivered exactly once.
 
 Only --redis and --json have an environment variable, so that a command line repeats a bench.
-The JSON is one object: {at, took_s, kelpie, machine, server, options, measures}; docs/bench.md
-explains it, and how to read the figures.
+The JSON is one object: {at, took_s, kelpie, machine, server, delays, options, measures};
+docs/bench.md explains it, and how to read the figures.
 
 Exit code 1: a job was lost or delivered twice. Ctrl-C prints the measures until then; exit
 130.`
