@@ -7,7 +7,7 @@ gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
-chaos      crash-loop machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
+chaos      crash-loop delayed-kills machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
@@ -119,16 +119,18 @@ part_harness() {
 part_features() { go_test ./chaos/features; }
 # two planted bugs, drawn by the seed; make chaos-selftest tries all
 part_planted-bugs() { need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6-dev; rm -rf .cache/selftest; make_as_root chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
-# on_machines SCENARIO runs it on Redis 8 with even seeds.
+# on_machines SCENARIO [FLAGS] runs it as root, on Redis 8 with even seeds.
 on_machines() {
 	need ip:iproute2 iptables:iptables cc:gcc
 	need_packages libc6-dev
 	[ $((seed % 2)) = 1 ] || PATH=$(sh .ci/engines.sh | grep redis-8):$PATH
 	rm -rf ".cache/chaos/$1"
-	make_as_root chaos ARGS="--scenario $1 --seed $seed --report .cache/chaos/$1"
+	make_as_root chaos ARGS="--scenario $1 --seed $seed --report .cache/chaos/$1 ${*:2}"
 }
-# three machines that die; this and the next five run on Redis 8 with even seeds
-part_machine-loss() { on_machines machine-loss; }
+# kills with a network and a slow disk; this and the next six run on Redis 8 with even seeds
+part_delayed-kills() { on_machines kills --delays; }
+# three machines that die, with the same delays
+part_machine-loss() { on_machines machine-loss --delays; }
 # three machines that fall sick
 part_machine-sickness() { on_machines machine-sickness; }
 # three disks that fill together
@@ -187,8 +189,8 @@ part_clients-django() { need_postgres; clients django; }
 part_django-example() { need_postgres; clients django-example; }
 # the NestJS example, through faults
 part_nestjs-example() { need_postgres; clients nestjs; }
-# the tests of the benchmark beside asynq and River
-part_benchmarks() { need_postgres; make bench-check; }
+# the tests of the benchmark beside other queues
+part_benchmarks() { need_postgres; need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6-dev; make bench-check; }
 # the mover from asynq
 part_mover() { make mover-check; }
 

@@ -24,7 +24,9 @@ func machineStore(ctx context.Context, r *run) (runRedis, error) {
 		kind, _ := fault.Find(f.Kind)
 		return slices.Contains(kind.Needs, machines.NeedsSick)
 	})
-	three, err := machines.Start(ctx, r.group, r.cluster.Hosts(), machines.Options{Kelpie: r.Kelpie, Prefix: r.prefix, Sick: sick, Failed: r.fail})
+	three, err := machines.Start(ctx, r.group, r.cluster.Hosts(), machines.Options{
+		Kelpie: r.Kelpie, Prefix: r.prefix, Sick: sick, Sync: r.plan.Settings.Sync, Failed: r.fail,
+	})
 	if err != nil {
 		return runRedis{}, err
 	}

@@ -155,7 +155,7 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 		return nil, err
 	}
 	o.Dir, o.Draw.Foreign = dir, o.Redis != ""
-	o.Netns = o.Netns || o.Scenario.Server.Machines
+	o.Netns = o.Netns || o.Scenario.Server.Machines || o.Draw.Delays
 	for _, program := range []*string{&o.Kelpie, &o.OldKelpie} {
 		if strings.Contains(*program, "/") { // the nodes start in another folder
 			if *program, err = filepath.Abs(*program); err != nil {

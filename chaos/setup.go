@@ -153,6 +153,9 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.Netns {
 		r.plan.Settings.Topology += "; a network namespace for each node"
 	}
+	if s := &r.plan.Settings; s.RoundTrip > 0 {
+		s.Topology += fmt.Sprintf("; %v a round trip, %v a sync", s.RoundTrip, s.Sync)
+	}
 	r.logf("redis: %s, %s, %s; prefix %s", r.plan.Redis, r.plan.Durable, r.plan.Settings.Topology, r.prefix)
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -59,6 +60,13 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 			st.dirs = append(st.dirs, server.Dir())
 		}
 		return st, nil
+	}
+	if sync := r.plan.Settings.Sync; sync > 0 {
+		env, err := machines.SlowSyncs(ctx, r.group.Dir(), sync)
+		o.Env, o.Fsync, o.Dir = env, "always", filepath.Join(r.group.Dir(), "redis-disk")
+		if err := errors.Join(err, machines.MountDisk(ctx, r.group, o.Dir)); err != nil {
+			return runRedis{}, err
+		}
 	}
 	s, err := redisserver.Start(ctx, r.group, o)
 	if err != nil {

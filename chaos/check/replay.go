@@ -131,10 +131,8 @@ func (j *judge) at(s history.Step) int64 {
 }
 
 func (j *judge) replay() *replay {
-	settings := j.h.Run.Settings
-	slots := (settings.Workers + settings.PullAhead) * max(1, settings.PullWorkers) // all pull workers may ask one node
 	r := &replay{
-		space: life.New(slots), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
+		space: life.New(mostClaims(j.h.Run.Settings)), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},
 		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, ready: map[key]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
 		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},

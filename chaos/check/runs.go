@@ -225,6 +225,7 @@ func (j *judge) checkDuplicates() {
 		}
 	}
 	j.v.Measures[MeasureDuplicates] = float64(len(all))
+	j.measureRepeats(all)
 	slices.SortStableFunc(all, func(a, b Duplicate) int { return min(len(a.Cause), 1) - min(len(b.Cause), 1) })
 	j.v.Duplicates = all[:min(len(all), MostDuplicates)]
 }

@@ -152,7 +152,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Attempts, "no job was tried when its attempts were spent, each ended attempt was counted correctly, and a node's death cost an attempt only for the job that caused it"},
 	{FinalState, "a job that had ended never moved again, unless an operator retried or removed it"},
 	{Early, "no job started before its due time by Redis's clock"},
-	{Slots, "no session ever held or ran more jobs than it has workers"},
+	{Slots, "no process ran more handlers than it has workers, and no call claimed more jobs than may run or wait there"},
 	{Epoch, "epochs only rose, and no queue accepted an older one than it had seen"},
 	{Turns, "the sequence numbers of each sender only rose"},
 	{Gone, "no session claimed anything after it was marked gone"},
@@ -176,7 +176,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
 	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
 	{Announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
-	{Ahead, "no pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
+	{Ahead, "no node or pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
@@ -242,6 +242,8 @@ const (
 	FreezesAhead = "freezes with jobs ahead"
 	LimitsAhead  = "limits set with jobs ahead" // also rates
 
+	takenAhead = "jobs taken ahead" // by nodes, in a run with delays
+
 	// Of groups.
 	GroupsFull    = "groups at their limit" // starts that took the last slot of a group
 	RatesUsed     = "rates used up"         // starts that took the last token of a group or a queue
@@ -279,7 +281,7 @@ var Coverages = []string{
 	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
 	FullStarts, FullElections, relayedRows,
-	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead,
+	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead, takenAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,

@@ -23,6 +23,10 @@ type Settings struct {
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
 	Sync      time.Duration `json:"sync,omitempty"`
 
+	// At each of these times after Begin, so many further short jobs are enqueued at once.
+	Bursts    []time.Duration `json:"bursts,omitempty"`
+	BurstJobs int             `json:"burst_jobs,omitempty"`
+
 	// With PullWorkers the nodes run no handlers. So many processes lease the jobs over HTTP,
 	// each up to Workers at a time.
 	PullWorkers int           `json:"pull_workers,omitempty"`

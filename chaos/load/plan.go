@@ -88,6 +88,9 @@ func Plan(seed uint64, s history.Settings) []Item {
 	for i := range s.Jobs {
 		p.job(i)
 	}
+	for _, at := range s.Bursts {
+		p.burst(at)
+	}
 	for _, g := range p.open {
 		g.close()
 	}

@@ -102,6 +102,8 @@ func figures(v *check.Verdict) page.Table {
 var meanings = []page.Fact{
 	{Name: check.MeasureLost, Value: "accepted jobs that are missing"},
 	{Name: check.MeasureDuplicates, Value: "duplicate runs"},
+	{Name: "repeats_per_kill", Value: "jobs that a kill repeats, mean"},
+	{Name: "repeats_per_kill_max", Value: "jobs that a kill repeats, max"},
 	{Name: check.Throughput, Value: "settled jobs a second"},
 	{Name: check.RecoveryP50, Value: "recovery after a kill, p50"},
 	{Name: check.RecoveryP95, Value: "recovery after a kill, p95"},

@@ -65,6 +65,8 @@ type Options struct {
 	// Foreign says that the Redis belongs to the user: faults of Redis itself are
 	// left out.
 	Foreign bool
+	// Delays gives the network and the disks the delays of real machines, and adds bursts of short jobs.
+	Delays bool
 }
 
 // All returns the scenarios in the order of a list for people.
@@ -89,6 +91,9 @@ func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
 	if o.Foreign && (s.Server.Sentinel || s.Server.ClocksApart != 0) {
 		return run, nil, fmt.Errorf("scenario %s needs Redis servers of its own", s.Name)
 	}
+	if err := s.checkDelays(o); err != nil {
+		return run, nil, err
+	}
 	settings := s.with(o)
 	hash := fnv.New64a() // so that scenarios with one seed differ
 	_, _ = hash.Write([]byte(cmp.Or(s.oldName, s.Name)))
@@ -102,6 +107,9 @@ func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
 		return run, p.left, fmt.Errorf("scenario %s breaks Redis itself (%s): it needs a server of its own", s.Name, strings.Join(p.left, ", "))
 	}
 	p.finish()
+	if o.Delays {
+		p.addDelays()
+	}
 	return history.Run{
 		Seed: o.Seed, Scenario: s.Name, Cases: s.Cases, Settings: p.settings,
 		Plan: p.faults, Needs: p.needs, Bars: s.Bars, Loss: s.Loss,

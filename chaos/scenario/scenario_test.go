@@ -160,3 +160,25 @@ func TestStrikesOnRedisAreKnown(t *testing.T) {
 		}
 	}
 }
+
+func TestWithDelaysABurstComesBeforeEachKill(t *testing.T) {
+	t.Parallel()
+	s, _ := Find("kills")
+	plain, delayed := plan(t, s, Options{Seed: 1}), plan(t, s, Options{Seed: 1, Delays: true})
+	bursts := delayed.Settings.Bursts
+	if !reflect.DeepEqual(plain.Plan, delayed.Plan) || len(bursts) != len(plain.Plan) || delayed.Settings.RoundTrip == 0 {
+		t.Fatalf("%d bursts for %d faults, and a round trip of %v", len(bursts), len(plain.Plan), delayed.Settings.RoundTrip)
+	}
+	jobsAt := map[time.Duration]int{}
+	for _, it := range load.Plan(1, delayed.Settings) {
+		jobsAt[it.At]++
+	}
+	for _, f := range delayed.Plan {
+		if got := jobsAt[f.At-burstLead]; got < delayed.Settings.BurstJobs || got == 0 {
+			t.Errorf("%d jobs come before fault %d, want %d", got, f.N, delayed.Settings.BurstJobs)
+		}
+	}
+	if _, _, err := s.Plan(Options{Delays: true, Foreign: true}); err == nil {
+		t.Error("the user's own Redis gets delays")
+	}
+}

@@ -72,6 +72,7 @@ type chaosFlags struct {
 	old      string
 	oldNodes *int
 	netns    bool
+	delays   bool
 	asJSON   bool
 }
 
@@ -111,6 +112,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	fs.StringVar(&f.old, "old-kelpie", "", "`FILE` of another release's binary, which some nodes run until the last fault")
 	fs.Var(cli.IntFlag(&f.oldNodes, cli.Between(1, 49)), "old-nodes", "number of nodes that run --old-kelpie (default half of them)")
 	fs.BoolVar(&f.netns, "netns", false, "give each node a network namespace of its own (Linux, root)")
+	fs.BoolVar(&f.delays, "delays", false, "add 1 ms to each round trip, 2 ms to each sync, and bursts of short jobs (Linux, root, a C compiler)")
 	cli.JSONFlag(cmd, &f.asJSON, "report.json")
 	return cmd, f
 }
@@ -150,7 +152,7 @@ func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 		Scenario: f.scenario, Redis: string(f.redis), Dir: f.dir, Kelpie: f.kelpie, Skewed: f.skewed, Netns: f.netns,
 		Version: cli.Build().Version, Commit: cli.Build().Commit, OldKelpie: f.old, OldNodes: orZero(f.oldNodes),
 		Draw: scenario.Options{
-			Seed: f.seed, Duration: f.duration, Foreign: f.redis != "",
+			Seed: f.seed, Duration: f.duration, Foreign: f.redis != "", Delays: f.delays,
 			Nodes: orZero(f.nodes), Workers: orZero(f.workers), Jobs: orZero(f.jobs),
 		},
 	}

@@ -1,0 +1,79 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// mostClaims returns how many jobs one call may claim.
+func mostClaims(s history.Settings) int {
+	claims := (s.Workers + s.PullAhead) * max(1, s.PullWorkers) // all pull workers may ask one node
+	if s.Workers > 0 && (s.PullWorkers == 0 || s.PullQueue != "") {
+		claims += max(200, 4*s.Workers) // that a node may take ahead
+	}
+	return claims
+}
+
+// checkTakenAhead checks the jobs that waited in a node for a slot. A job that has a slot keeps it free
+// until its start. So it had none if other handlers filled all slots between its claim and its start.
+func (j *judge) checkTakenAhead() {
+	if j.h.Run.Settings.RoundTrip == 0 {
+		return
+	}
+	filled := j.timesOfFullSlots()
+	for _, r := range j.runs.all {
+		a := r.claim
+		if r.Worker != "" || a == nil || a.lost {
+			continue
+		}
+		times := filled[process{r.Node, r.PID}]
+		i, _ := slices.BinarySearch(times, j.at(history.Step{US: a.us, T: r.T}))
+		if i < len(times) && times[i] < r.T {
+			j.events[takenAhead]++
+			j.checkMayWait(a, r.Node, false)
+		}
+	}
+}
+
+// timesOfFullSlots returns when a handler started in the last free slot of each node's process.
+func (j *judge) timesOfFullSlots() map[process][]int64 {
+	running, times := map[process]int{}, map[process][]int64{}
+	for _, m := range j.h.Marks {
+		p := process{m.Node, m.PID}
+		switch {
+		case m.Worker != "":
+		case m.E == "end":
+			running[p]--
+		case m.E == "start":
+			running[p]++
+			if running[p] == j.h.Run.Settings.Workers {
+				times[p] = append(times[p], m.T)
+			}
+		}
+	}
+	for _, list := range times {
+		slices.Sort(list)
+	}
+	return times
+}
+
+// measureRepeats counts the jobs that ran again because of each fault that killed a process.
+func (j *judge) measureRepeats(all []Duplicate) {
+	byFault := map[int]int{}
+	for _, d := range all {
+		byFault[d.Fault]++
+	}
+	kills, sum, most := 0, 0, 0
+	for _, f := range j.faults.all {
+		if slices.ContainsFunc(f.hits, func(h history.FaultEvent) bool { return h.Signal == "KILL" }) {
+			kills++
+			sum += byFault[f.n]
+			most = max(most, byFault[f.n])
+		}
+	}
+	if kills > 0 {
+		j.v.Measures["repeats_per_kill"] = float64(sum) / float64(kills)
+		j.v.Measures["repeats_per_kill_max"] = float64(most)
+	}
+}

@@ -1,0 +1,30 @@
+package load
+
+import (
+	"slices"
+	"time"
+)
+
+// The jobs of a burst.
+const (
+	shortestInBurst, longestInBurst = 2 * time.Millisecond, 14 * time.Millisecond
+
+	onceInBurst = 10 // share with one attempt
+)
+
+// burst draws short jobs for the queues that the nodes serve themselves.
+func (p *planner) burst(at time.Duration) {
+	queues := slices.DeleteFunc(slices.Clone(p.s.Queues), func(q string) bool { return q == p.s.PullQueue })
+	for i := range p.s.BurstJobs {
+		d := &draft{Item: Item{
+			Producer: i%p.w.Producers + 1, At: at, Verb: Enqueue, By: ByLibrary,
+			Queue: queues[p.rand.IntN(len(queues))], Max: most, Backoff: shortBackoff,
+		}}
+		d.Task.Run = p.between(shortestInBurst, longestInBurst)
+		if p.share(onceInBurst) {
+			d.Max = 1
+		}
+		p.join(d, "burst "+at.String(), func() int { return togetherGroup })
+		p.items = append(p.items, d)
+	}
+}
