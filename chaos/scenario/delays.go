@@ -6,6 +6,9 @@ const (
 	// The delays of ordinary virtual machines in one region.
 	roundTrip, syncTime = ms, 2 * ms
 
+	// Handlers of the usual length would keep nodes from taking jobs ahead.
+	usualLongest, shortLongest = 150 * ms, 30 * ms
+
 	mostBursts    = 16
 	burstLead     = 400 * ms // before its fault
 	jobsPerWorker = 60       // of a burst; they keep all workers busy for half a second or more
@@ -26,6 +29,9 @@ func (p *planner) addDelays() {
 	s.RoundTrip, s.Sync = roundTrip, syncTime
 	if s.PullWorkers > 0 && s.PullQueue == "" { // the nodes run no handlers
 		return
+	}
+	if s.Work.Longest == usualLongest {
+		s.Work.Longest = shortLongest
 	}
 	s.BurstJobs = s.Nodes * s.Workers * jobsPerWorker
 	step := (len(p.faults) + mostBursts - 1) / mostBursts

@@ -139,7 +139,7 @@ func cluster(nodes, jobs int, d time.Duration, options ...option) history.Settin
 		Nodes: nodes, Workers: 10, Queues: []string{"orders", "mail"}, Jobs: jobs, Duration: d,
 		Heartbeat: 500 * ms, Silence: 2 * sec, Lease: 15 * sec, Drain: 5 * sec, Settle: time.Minute,
 		Work: history.Work{
-			Producers: 2, Shortest: 5 * ms, Longest: 150 * ms, Delayed: 150, Later: 5 * sec,
+			Producers: 2, Shortest: 5 * ms, Longest: usualLongest, Delayed: 150, Later: 5 * sec,
 			Failing: 60, Panicking: 10, Snoozing: 10, Dropping: 5, Doomed: 2, IgnoringContext: 10, Parents: 5, Overrun: 2,
 			Chosen: 100, CLI: 20, Batched: 200, Impatient: 5, Moved: 20, Revived: 2,
 			Cancelled: 20, Removed: 10, Once: 50,
