@@ -33,6 +33,11 @@ func machineBugs() []Bug {
 		Scenario: "machine-failovers", Invariants: undone,
 		Edits: []Edit{{"internal/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))`, ""}},
 	}, {
+		Name: "machine-shared-unconfirmed", Says: "only a call that is alone in its pipeline waits for the replicas",
+		Scenario: "machine-loss", Invariants: undone,
+		Edits: []Edit{{"internal/sentinel/confirm.go", "{ c.confirm(ctx, cmds, c.sendPipeline) }",
+			"{\nif len(cmds) > 1 {\nmarkUnsent(cmds, c.sendPipeline(ctx, cmds))\nreturn\n}\nc.confirm(ctx, cmds, c.sendPipeline)\n}"}},
+	}, {
 		Name: "machine-no-priority", Says: "a Redis that has just started may be elected",
 		Scenario: "machine-boots", Invariants: undone,
 		Edits: []Edit{{bootRules, `, "--replica-priority", "0"`, ""}},
