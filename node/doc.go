@@ -31,9 +31,10 @@
 // its claims in Redis with the jobs that it runs, and returns those that it does not run: the
 // reply with them was lost.
 //
-// An idle node with one queue uses a long poll: a request for one job that waits in Redis for at
-// most a second. So a new job arrives after one trip. If the machine freezes at that moment, this
-// job waits until the session is marked dead. An idle node with several queues blocks on their
+// An idle node with one queue uses a long poll: a request that waits in Redis for at most a second.
+// So a new job arrives after one trip. It asks for one job, or for a few while short jobs stream in
+// from a far Redis. If the machine freezes at that moment, they wait until the session is marked
+// dead. An idle node with several queues blocks on their
 // wake lists. A wake-up may get lost, so once a second the node also asks how many jobs wait.
 // More than three nodes of a queue take turns at such precautions, and spread a small burst.
 //

@@ -207,6 +207,35 @@ func TestJobsTakenAheadGoBackWhenWorkMustStop(t *testing.T) {
 	}
 }
 
+func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
+	inFleet(t, 2, func(t *testing.T, f *testFleet) {
+		var s sleeper
+		f.enqueueSleeps(1500, shortJob, queue.JobOptions{})
+		n := f.addSleeper(&s, far, func(c *Config) { c.Strict = true })
+		testkit.Check(t, f.client.Store().Redis.FlushAll(t.Context()).Err())
+		pass(5 * time.Second)
+		f.enqueueSleeps(1, 0, queue.JobOptions{Queue: f.queues[1].Name})
+		pass(time.Second)
+		if later := s.find(func(j sleepStart) bool { return j.Queue != "default" }); len(later) != 1 || n.pool.Active() != 0 {
+			t.Errorf("the later queue has started %d jobs, and the pool has %d", len(later), n.pool.Active())
+		}
+	})
+}
+
+func TestAFarFleetHasNoErrorAfterABurst(t *testing.T) {
+	inFleet(t, 2, func(t *testing.T, f *testFleet) {
+		f.add(12, far)
+		pass(10 * time.Second) // the nodes count each other
+		f.startsWithin(time.Second, f.enqueue("work", "{}"))
+		for range 120 {
+			pass(50 * time.Millisecond)
+			if i := slices.IndexFunc(f.all, func(n *started) bool { return n.redis.IsFailing("wait for jobs") }); i >= 0 {
+				t.Fatalf("the wait of node %d has failed", i)
+			}
+		}
+	})
+}
+
 func TestAFarNodeOfManyQueuesStartsEachJobWithinAFewCalls(t *testing.T) {
 	t.Parallel()
 	for name, backlog := range map[string]int{"idle": 0, "beside a backlog": 5000} {

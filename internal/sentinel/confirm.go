@@ -67,11 +67,16 @@ type confirmer struct {
 	*Handle
 	rdb    *redis.Client
 	shared *sharer
+
+	sharedLanes, largeLanes lanes
 }
 
 func newConfirmer(h *Handle, rdb *redis.Client) confirmer {
-	c := confirmer{h, rdb, new(sharer)}
-	c.shared.send = func(ctx context.Context, cmds []redis.Cmder) { c.confirm(ctx, cmds, c.sendPipeline) }
+	pool := rdb.Options().PoolSize
+	c := confirmer{h, rdb, new(sharer), newLanes(pool / 4), newLanes(pool / 2)}
+	c.shared.send = func(ctx context.Context, cmds []redis.Cmder) {
+		c.sharedLanes.run(ctx, cmds, func() { c.confirm(ctx, cmds, c.sendPipeline) })
+	}
 	return c
 }
 
@@ -118,9 +123,12 @@ func (c confirmer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 
 // call confirms the commands of one caller: in a shared pipeline if it may, or else with send.
 func (c confirmer) call(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-	if bytes, mayShare := sharedSize(ctx, cmds); mayShare {
+	switch bytes, mayShare := sharedSize(ctx, cmds); {
+	case mayShare:
 		c.shared.do(ctx, cmds, bytes)
-	} else {
+	case bytes > MaxSharedCall:
+		c.largeLanes.run(ctx, cmds, func() { c.confirm(ctx, cmds, send) })
+	default:
 		c.confirm(ctx, cmds, send)
 	}
 	return firstError(cmds)

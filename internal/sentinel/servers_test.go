@@ -165,6 +165,24 @@ func TestConcurrentCallsShareConfirmationsButNoErrors(t *testing.T) {
 	}
 }
 
+func TestLargeCallsLeaveAConnectionToHeartbeats(t *testing.T) {
+	s, ctx := start(t, confirmed), t.Context()
+	rdb := testkit.Must(queue.Connect(s.URL(), func(o *redis.Options) { o.PoolSize = 8 }))
+	t.Cleanup(func() { _ = rdb.Close() })
+	var all sync.WaitGroup
+	for i := range 40 {
+		all.Go(func() {
+			if err := rdb.Set(ctx, fmt.Sprint("k", i), make([]byte, sentinel.MaxSharedCall), 0).Err(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+	if n := rdb.PoolStats().TotalConns; n > 4 {
+		t.Errorf("large calls have used %d of 8 connections", n)
+	}
+}
+
 func TestCallsWaitForTheNextMaster(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
 	c := s.client(s.URL(), time.Minute)

@@ -52,7 +52,7 @@ type pipeline struct {
 	done chan struct{} // closed when the commands have their replies
 }
 
-// sharedSize returns the bytes of a call, and whether it may share a pipeline.
+// sharedSize returns whether a call may share a pipeline, and its bytes if only they decide that.
 func sharedSize(ctx context.Context, cmds []redis.Cmder) (bytes int, mayShare bool) {
 	if ctx.Err() != nil || ctx.Value(alone) != nil || ctx.Value(confirming) != nil { // the last is a call of a hook
 		return 0, false

@@ -123,6 +123,7 @@ func TestASilentPortFailsTheDialOfAMovingClient(t *testing.T) {
 }
 
 func TestAWrongAuthorityAndAMissingTLSAreNamed(t *testing.T) {
+	_, _ = x509.SystemCertPool() // on a busy machine, reading it would use up the time of a dial
 	s := newSite(t)
 	other := "ca=" + certs.Inline(testkit.Must(certs.NewAuthority("other")))
 	wantRefusal := func(url, who string) {

@@ -27,7 +27,7 @@ func (s *Session) WaitForJobs(ctx context.Context, on *Store, queues []string, w
 }
 
 // WaitForAllJobs is WaitForJobs, but also takes the tokens that the other queues have by then. It is
-// not for a cluster.
+// not for a cluster, and wait must be shorter than the read time-out of the client on.
 func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (woken []string, _ error) {
 	keys := make([]string, len(queues), len(queues)+1)
 	for i, q := range queues {

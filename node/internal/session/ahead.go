@@ -21,8 +21,9 @@ type ahead struct {
 	asked    int       // by the requests in flight
 	lingers  time.Time // no request before, unless all jobs have started
 
-	hasMore bool // the last reply had a backlog that may give jobs ahead
-	gotSome bool // the last request that asked ahead has got such jobs
+	mustReturn bool // the jobs go back as soon as no further ones are on their way
+	hasMore    bool // the last reply had a backlog that may give jobs ahead
+	gotSome    bool // the last request that asked ahead has got such jobs
 }
 
 // arrival is the time of a reply, by this node's clock and by that of Redis.
@@ -82,11 +83,11 @@ func (f *fetcher) keepAhead(r *request, now time.Time) (forSlots []*queue.Claim)
 	return reply.Claims[:slots]
 }
 
-// dropStopped returns the waiting jobs if a reply shows a pause, or the cancel of one of them.
+// dropStopped lets the waiting jobs go back if a reply shows a pause, or the cancel of one of them.
 func (f *fetcher) dropStopped(reply *store.FetchReply) {
 	isCancelled := func(c *queue.Claim) bool { return slices.Contains(reply.Cancel, c.ID) }
-	if reply.Paused || len(reply.Cancel) > 0 && slices.ContainsFunc(f.ahead.jobs, isCancelled) {
-		f.returnAhead()
+	if len(f.ahead.jobs) > 0 && (reply.Paused || len(reply.Cancel) > 0 && slices.ContainsFunc(f.ahead.jobs, isCancelled)) {
+		f.ahead.mustReturn = true
 	}
 }
 
@@ -101,7 +102,7 @@ func (f *fetcher) startAhead() time.Duration {
 	if waited >= pacing.LongestAhead {
 		f.jobs.times.ForgetHandlers()
 	}
-	if waited >= pacing.LongestAhead || !f.session.mayClaim() {
+	if a.mustReturn || waited >= pacing.LongestAhead || !f.session.mayClaim() {
 		f.returnAhead()
 		return pacing.NoRequest
 	}
@@ -116,16 +117,21 @@ func (f *fetcher) startAhead() time.Duration {
 	return pacing.LongestAhead - waited
 }
 
-// returnAhead hands all waiting jobs back, in their order. That spends no attempt.
+// returnAhead hands all waiting jobs back, in their order. That spends no attempt. If a request for
+// further ones is in flight, they go back together with those.
 func (f *fetcher) returnAhead() {
-	if len(f.ahead.jobs) == 0 {
+	a := &f.ahead
+	if len(a.jobs) == 0 {
 		return
 	}
-	for _, c := range slices.Backward(f.ahead.jobs) { // each goes before the one that was returned last
+	f.pool.SetAhead(f.slots, false)
+	if a.mustReturn = a.asked > 0; a.mustReturn {
+		return
+	}
+	for _, c := range slices.Backward(a.jobs) { // each goes before the one that was returned last
 		f.jobs.add(store.Unstarted(c))
 	}
-	f.ahead.jobs, f.ahead.arrivals = nil, nil
-	f.pool.SetAhead(f.slots, false)
+	a.jobs, a.arrivals = nil, nil
 }
 
 // lingerFor returns how long the next request must wait for the waiting jobs to start.

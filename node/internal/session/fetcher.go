@@ -72,6 +72,7 @@ type fetcher struct {
 	polling        bool // a long poll is in flight
 	mustReconcile  bool // the outcome of a request is unknown: claim nothing until claims were compared
 	replyLost      bool // the same of a request for jobs: there may be claims that this node does not know
+	failures       int  // of requests so far
 	unreleased     []slots.Reservation
 	resent         map[*store.Result]bool // results that may have counted already
 	contacted      bool                   // Redis may know this session: it needs a goodbye
@@ -95,6 +96,7 @@ func (s *Session) newFetcher(q *slots.Queue) *fetcher {
 // once.
 func (f *fetcher) run(ctx context.Context) {
 	defer f.releaseReservations()
+	defer f.returnAhead() // the pool outlives this session
 	for {
 		reply, more := f.wait(ctx)
 		if !more {

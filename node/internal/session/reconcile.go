@@ -78,7 +78,7 @@ func (s *Session) waitAndRestore(ctx context.Context, w *loopWatchdog, d time.Du
 // One that failed may still arrive, unless r was sent after it.
 func (f *fetcher) reconcileIfDue(ctx context.Context, r *request) {
 	switch {
-	case f.mustReconcile && !r.barrier:
+	case f.mustReconcile && (!r.barrier || r.failures != f.failures):
 	case f.session.Phase() != PhaseGone && (f.mustReconcile || f.reconcileDue.Load()):
 		f.reconcile(ctx)
 	case f.checkDue.Swap(false):

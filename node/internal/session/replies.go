@@ -196,6 +196,7 @@ func (f *fetcher) takeBack(r *request) {
 		}
 	}
 	f.jobs.putBack(r.exchange.Settle)
+	f.failures++
 	f.mustReconcile = true // also after a definite failure: the connection may have broken
 	f.replyLost = f.replyLost || unknown && r.exchange.Want+r.exchange.Ahead > 0
 	f.goodbyeUnknown = f.goodbyeUnknown || r.exchange.Bye && unknown

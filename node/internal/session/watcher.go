@@ -183,7 +183,7 @@ func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.D
 	var names []string
 	var err error
 	if w.takesAll() && w.gotToken && len(wait.queues) > 1 {
-		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), w.wake.Store(), wait.queues, length)
+		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), w.wake.Store(), wait.queues, min(length, longestWait))
 	} else if name, failure := w.store.WaitForJobs(ctx, w.wake.Store(), wait.queues, length); name != "" {
 		names = []string{name}
 	} else {

@@ -41,7 +41,7 @@ func (p *Pool) LimitedKinds() (kinds []string) {
 func (p *Pool) AwaitAhead(s *Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.awaitsAhead = !p.strict
+	s.awaitsAhead = true
 	p.offer()
 }
 

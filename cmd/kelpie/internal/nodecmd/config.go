@@ -248,6 +248,7 @@ var configSections = []configSection{
 	{"Where the jobs are", []sample{{"redis", ""}, {"prefix", ""}}},
 	{"Which jobs this node runs", []sample{
 		{"queues", "[mail=3, web]"}, {"strict", ""}, {"workers", ""}, {"queue-max", "{mail: 8}"}, {"kind-max", "{webhook: 5}"}, {"breaker", `{"*": half}`},
+		{"no-ahead", ""},
 	}},
 	{"Webhooks and programs", []sample{
 		{"webhook-allow", "[10.0.0.0/8]"}, {"webhook-secret", "[file:/etc/kelpie/webhook.secret]"}, {"webhook-hold", "[api.shop.example]"},
