@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -138,7 +139,7 @@ func (w *world) beat() {
 	}
 	testkit.Must(w.client.Store().Heartbeat(ctx, store.Heartbeat{Session: w.session.ID(), Info: testkit.Must(json.Marshal(info))}))
 	w.withRoom(func() {
-		w.ok(w.redis.Set(ctx, w.client.Store().SweeperKey(), strings.Repeat("x", store.LockTokenLength)+w.session.ID(), 0).Err())
+		w.ok(w.redis.Set(ctx, w.client.Store().SweeperKey(), strings.Repeat("x", store.LockTokenLength)+w.session.ID(), view.LockTTL).Err())
 	})
 }
 
