@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -222,5 +223,17 @@ func TestDurableLeasesOfManyPollsHaveTheirOwnWorkers(t *testing.T) {
 	eventually(t, patience, "all polls are open", func() bool { return n.Current().pulls.board.Len() == workers })
 	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "thumb"}}, workers)) {
 		testkit.Check(t, r.Err)
+	}
+}
+
+func TestALeaseLeavesNoOutputForAJobThatKeepsOnlyItsID(t *testing.T) {
+	t.Parallel()
+	h := newSpace(t)
+	n := h.gateway("a")
+	testkit.Must(h.client.Enqueue(t.Context(), queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{ID: "order-7"}}))
+	ack := n.Settle(t, n.Lease(t, testpull.DurablePoll("", time.Hour))[0], nil)
+	keys := h.client.Store().Keys
+	if left := h.rdb.Exists(t.Context(), keys.Of("default", "progress"), keys.Of("default", "lines")).Val(); ack != store.AckSettled || left > 0 {
+		t.Errorf("the answer is %c, and %d keys of output are left", ack, left)
 	}
 }

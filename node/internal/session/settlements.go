@@ -22,7 +22,8 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 		if _, twice := answers[one.Lease]; twice {
 			continue
 		}
-		if answers[one.Lease] = l.answers.get(one.Lease); answers[one.Lease] == 0 {
+		ack := l.earlierAnswer(one.Lease)
+		if answers[one.Lease] = ack; ack == 0 {
 			byQueue[one.Queue] = append(byQueue[one.Queue], one)
 		}
 	}
@@ -44,6 +45,15 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 		acks[i] = answers[one.Lease]
 	}
 	return acks, nil
+}
+
+// earlierAnswer returns 0 unless a settlement is a repeat. Most are for open leases of this node,
+// which are found faster than an answer.
+func (l *leaseService) earlierAnswer(lease pull.Lease) store.Ack {
+	if a := l.current.Load().attemptOf(lease); a != nil && a.cause() == nil && a.settling.Load() == 0 {
+		return 0
+	}
+	return l.answers.get(lease)
 }
 
 // settle sends settlements of one queue, and adds what Redis said to answers.

@@ -44,6 +44,7 @@ local function open()
     entry = entry,
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
     settled = results and {}, -- the attempts with output that settle has ended: {id, token, state, time, output}
+    reported = results and {}, -- the ids whose progress output deletes
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
     holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started

@@ -2,7 +2,7 @@
 -- It deletes the saved values of those that have ended, unless they are dead.
 -- Stale attempts are not in queue.settled.
 local function output(queue)
-  local reported, unkept, ended = {}, {}, queue.saves and {}
+  local reported, unkept, ended = queue.reported, {}, queue.saves and {}
   local last_extra, flags, enqueued, total, text, start, has_progress, adds_jobs
   for i = 1, #queue.settled do
     local job = queue.settled[i]

@@ -92,7 +92,13 @@ end
 
 -- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has
 -- ended and is kept. An expired job has not run, and a header without output only reserves the id.
+-- So does one whose attempt has only a lease to delete, which is the usual job of a pull worker.
+local ONLY_PROGRESS = 'p 0 0\t'
 local function keep_attempt(queue, id, token, state, time, output)
+  if output == ONLY_PROGRESS and outcome.class_ == CLASS_HEADER_ONLY and state == 'completed' and time and not queue.saves then
+    queue.reported[#queue.reported + 1] = id
+    return
+  end
   if output then append(queue.settled, {id, token, state, time, output}) end
   if state == 'dead' or time and state ~= 'delayed' and outcome.verb ~= VERB_EXPIRE and (outcome.class_ ~= CLASS_HEADER_ONLY or output) then
     local list = queue.last_attempts

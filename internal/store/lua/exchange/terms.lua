@@ -2,13 +2,14 @@
 -- Calls without terms do not create this function.
 local BYTE_BEFORE_A = 64
 local store_terms = terms and function(got)
+  -- Define here: timeout_of
   local default_ms, late_ms, order, rest = match(terms, '^(%d+) (%d+) (%S+)(.*)$')
   local workers, writes = {}, {}
   for worker in string.gmatch(rest, '%S+') do workers[#workers + 1] = worker end
   local last_worker, last_timeout, behind_fence
   for i = 1, math.min(got.count, #order) do
     local worker = workers[string.byte(order, i) - BYTE_BEFORE_A]
-    local timeout = match(match(got.jobs[2 * i], HEADER_OPTIONS) or '', READ_TIMEOUT) or default_ms
+    local timeout = timeout_of(got.jobs[2 * i]) or default_ms
     if worker ~= last_worker or timeout ~= last_timeout then
       last_worker, last_timeout = worker, timeout
       behind_fence = ' ' .. session .. ' ' .. int(ms) .. worker .. ';' .. int(ms + timeout + late_ms) .. ' '
