@@ -84,3 +84,57 @@ test("polls that have waited for jobs do not make a near node seem far", () => {
   for (const ms of [1, 2000, 2000, 2000]) ahead.polled(ms);
   assert.equal(ahead.wanted(10), 0);
 });
+
+function answerOf(count: number): Ticket[] {
+  const cells = newCells(count);
+  return Array.from({ length: count }, (_, i) => ({ job: leased(`${i}`) as LeasedJob, cell: new Cell(cells, i) }));
+}
+
+/** Returns a lane with very short jobs, whose last poll has got so many. They have all ended. */
+function afterAnswer(concurrency: number, count: number): Lane {
+  const lane = new Lane(["q"], concurrency);
+  for (let i = 0; i < 100; i++) lane.ahead.ran(0);
+  lane.nextPoll(true, false);
+  lane.receive(answerOf(count), 1);
+  assert.equal(lane.nextPoll(true, false)?.max, 0);
+  assert.equal(lane.nextPoll(true, false), undefined, "with a second poll it would hold over 200 jobs ahead");
+  lane.waiting = [];
+  return lane;
+}
+
+test("a lane with very short jobs has two polls open, and no third", () => {
+  const lane = afterAnswer(10, 100);
+  assert.deepEqual(lane.nextPoll(true, false), { queues: ["q"], max: 0, ahead: 100, suspects: true });
+  assert.equal(lane.nextPoll(true, false), undefined);
+});
+
+test("after an empty answer a lane waits for its other poll, and then asks for its slots", () => {
+  const lane = afterAnswer(10, 100);
+  lane.nextPoll(true, false);
+  lane.receive([], 1);
+  assert.equal(lane.nextPoll(true, false), undefined);
+  lane.receive([], 1);
+  assert.equal(lane.nextPoll(true, false)?.max, 10);
+});
+
+test("a lane has one poll open if it has one slot, a small backlog or a suspect", () => {
+  assert.equal(afterAnswer(1, 100).nextPoll(true, false), undefined);
+  assert.equal(afterAnswer(10, 99).nextPoll(true, false), undefined);
+  assert.equal(afterAnswer(10, 100).nextPoll(true, true), undefined);
+});
+
+test("a lane whose slots fill a poll asks ahead now and then, if its queue gives nothing ahead", () => {
+  const lane = new Lane(["q"], 100);
+  for (let i = 0; i < 100; i++) lane.ahead.ran(0);
+  let tries = 0;
+  for (let i = 0; i < 32; i++) {
+    assert.equal(lane.nextPoll(true, false)?.max, 100);
+    lane.receive(answerOf(100), 1);
+    if (lane.nextPoll(true, false)?.ahead === 100) {
+      tries++;
+      lane.receive([], 1);
+    }
+    lane.waiting = [];
+  }
+  assert.equal(tries, 2);
+});

@@ -12,7 +12,13 @@ function isHere({ cell }: Ticket): boolean {
   return cell.state !== State.givenBack;
 }
 
-/** Queues that share slots and one poll, and their jobs that have not started. */
+/**
+ * If the free slots fill a poll, its answer does not show whether the queue gives jobs ahead. After so
+ * many such answers a lane tries it. More tries would slow down a queue that gives none.
+ */
+const tryAheadEvery = 16;
+
+/** Queues that share slots and polls, and their jobs that have not started. */
 export class Lane {
   readonly ahead = new Ahead();
   /** Slots with a handler. */
@@ -23,20 +29,23 @@ export class Lane {
   starting = 0;
   waiting: Ticket[] = [];
   parked: Ticket[] = [];
-  poll: Poll | undefined;
+  /** The open ones. If there are two, they are equal: see #secondPoll. */
+  readonly polls: Poll[] = [];
   #hasBacklog = false; // the last answer had jobs to wait
+  #wasFull = false; // it had as many jobs as a poll can get
+  #fullForSlots = 0; // counts such answers that had no room for a job ahead
 
   constructor(
     readonly queues: readonly string[],
     public concurrency: number,
   ) {}
 
-  /** Ends the open poll, which took so many milliseconds. */
+  /** Ends an open poll, which took so many milliseconds. */
   receive(tickets: Ticket[], took: number): void {
-    const { max = 0, ahead = 0 } = this.poll ?? {};
+    const { max = 0, ahead = 0 } = this.polls.pop() ?? {};
     if (tickets.length === max + ahead) this.ahead.polled(took);
-    this.#hasBacklog = tickets.length > max;
-    this.poll = undefined;
+    this.#wasFull = tickets.length === maxLeases;
+    this.#hasBacklog = tickets.length > max || (this.#wasFull && ++this.#fullForSlots % tryAheadEvery === 0);
     this.waiting.push(...tickets);
     if (!tickets.every(isHere)) this.dropGivenBack();
   }
@@ -61,14 +70,29 @@ export class Lane {
 
   /** Returns the poll to send now, if any. */
   nextPoll(mayAskAhead: boolean, runsSuspect: boolean): Poll | undefined {
-    if (this.poll) return undefined;
     const free = this.concurrency - this.taken - this.waiting.length;
-    const max = Math.min(Math.max(free, 0), maxLeases);
     const wanted = mayAskAhead && !runsSuspect ? this.ahead.wanted(this.concurrency) : 0;
+    const poll = this.polls.length > 0 ? this.#secondPoll(free, wanted) : this.#firstPoll(free, wanted, runsSuspect);
+    if (poll) this.polls.push(poll);
+    return poll;
+  }
+
+  #firstPoll(free: number, wanted: number, runsSuspect: boolean): Poll | undefined {
+    const max = Math.min(Math.max(free, 0), maxLeases);
     const ahead = Math.max(Math.min(wanted + Math.min(free, 0), maxLeases - max), 0);
     if (max === 0 && !(this.#hasBacklog && ahead > 0 && ahead >= Math.min(wanted / 2, maxLeases))) return undefined;
     const suspects = !runsSuspect && !this.waiting.some(({ job }) => job.suspect);
-    this.poll = { queues: this.queues, max, ahead: suspects ? ahead : 0, suspects };
-    return this.poll;
+    return { queues: this.queues, max, ahead: suspects ? ahead : 0, suspects };
+  }
+
+  /**
+   * If one full poll after the other is too slow, a second one lets Redis, the node and the worker work
+   * at the same time. Both ask only ahead, so neither waits for jobs or brings a suspect. Their answers
+   * may overtake each other, and a single slot must keep the order of its queue.
+   */
+  #secondPoll(free: number, wanted: number): Poll | undefined {
+    const [first, second] = this.polls;
+    if (second || first?.ahead !== maxLeases || !this.#wasFull || this.concurrency === 1) return undefined;
+    return wanted > 0 && wanted + free >= 2 * maxLeases ? first : undefined;
   }
 }

@@ -175,7 +175,7 @@ export class Session {
   }
 
   #isPolling(): boolean {
-    return this.#lanes.some(({ poll }) => poll);
+    return this.#lanes.some(({ polls }) => polls.length > 0);
   }
 
   #fail(error: Error, force: boolean): void {

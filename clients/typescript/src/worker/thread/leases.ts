@@ -9,6 +9,7 @@ export interface Lease extends Terms {
   readonly text: string;
   readonly id: string;
   readonly kind: string;
+  readonly fence: number;
   readonly cell: Cell;
   readonly timeout: number;
   /** Until when it may wait for its start. */

@@ -89,7 +89,8 @@ export class Watch {
   }
 
   #giveBack(back: [Lease, string][]): void {
-    for (const [lease, outcome] of back.reverse()) this.#settler.add(lease, outcome); // each goes before the last
+    back.reverse().sort(([a], [b]) => b.fence - a.fence); // each goes before the last
+    for (const [lease, outcome] of back) this.#settler.add(lease, outcome);
     this.#settler.send();
     this.#leases.send({ type: "givenBack" });
   }
@@ -112,6 +113,7 @@ function leaseOf(job: LeasedJob, cell: Cell, now: number, patience: number): Lea
     text: job.lease,
     id: job.id,
     kind: job.kind,
+    fence: job.fence,
     cell,
     maxAttempts: job.max_attempts,
     timeout: timeoutOf(job),
