@@ -13,8 +13,7 @@ import (
 // Redis. ahead_rules in claim.lua says which jobs may wait, and pacing.Times how many. Only the
 // fetcher's loop uses it.
 type ahead struct {
-	isOff bool
-	once  []string // kinds whose definitions allow one attempt
+	once []string // kinds whose definitions allow one attempt
 
 	jobs     []*queue.Claim
 	arrivals []arrival // of each of jobs
@@ -30,7 +29,7 @@ type ahead struct {
 type arrival struct{ here, inRedis time.Time }
 
 func newAhead(env *Env) ahead {
-	a := ahead{isOff: env.NoAhead}
+	var a ahead
 	for kind, o := range env.Defined {
 		if o.MaxAttempts == 1 {
 			a.once = append(a.once, kind)
@@ -41,7 +40,7 @@ func newAhead(env *Env) ahead {
 
 // callsCost reports that handlers are so short, and Redis so far, that the node should avoid waiting for it.
 func (f *fetcher) callsCost() bool {
-	return !f.ahead.isOff && f.rtt.isRemote() && f.jobs.times.AreShort()
+	return f.pool.AllowsAhead() && f.rtt.isRemote() && f.jobs.times.AreShort()
 }
 
 // missingAhead returns how many jobs the next request should take ahead.

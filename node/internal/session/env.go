@@ -29,7 +29,6 @@ type Env struct {
 	Handlers     map[string]queue.Handler    // by kind
 	Defined      map[string]queue.JobOptions // of the kinds whose definitions have options for their attempts
 	Values       context.Context             // for handlers; it never ends
-	NoAhead      bool                        // claim no job before its slot is free
 	OwnKindsOnly bool                        // claim only the kinds of Handlers, as "kelpie dev" does
 
 	Log      zerolog.Logger

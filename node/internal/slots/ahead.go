@@ -8,6 +8,9 @@ type Share struct {
 	Workers int     // of the node
 }
 
+// AllowsAhead reports whether jobs may be claimed before their slots are free.
+func (p *Pool) AllowsAhead() bool { return !p.noAhead }
+
 // ShareOf returns the share of a queue, for the decision how many jobs it takes ahead.
 func (p *Pool) ShareOf(s *Queue) Share {
 	p.mu.Lock()
