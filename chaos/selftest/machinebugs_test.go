@@ -74,7 +74,7 @@ func keeperBugs(undone []string) []Bug {
 		bug("starved", "a master without CPU stays", "slow-masters", sick,
 			Edit{keeperRules, "p.CPU < idleCPU", "p.CPU < 0"}),
 		bug("blind", "a Sentinel whose clock was set back runs on", "repairs", sick,
-			Edit{keeperRules, "return s.views[s.self].isBlind", "return false"}),
+			Edit{keeperRules, "case own.isBlind:", "case false:"}),
 		bug("replaced", "a full master stays one after it was replaced", "repairs", sick,
 			Edit{keeperRules, "case s.replacedFor > replacedAfter:", "case s.replacedFor < 0:"}),
 		bug("no-file", "a replica goes on without a file of its data", "repairs", sick,
