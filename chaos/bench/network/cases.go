@@ -45,6 +45,8 @@ var cases = []benchCase{
 	{name: "once", title: "100 workers, jobs with 10 steps of Once", trial: "once", workers: 100, backlog: 8000, warmUp: 600 * ms, window: 3000 * ms},
 	{name: "flows", title: "50 flows, each a chain of 10 steps", trial: "flows", workers: 100, callers: 50, warmUp: 1500 * ms, window: 4000 * ms},
 	{name: "slow-replica", title: "one caller enqueues, a replica syncs in 90 ms", trial: "enqueue", callers: 1, slowReplica: 90 * ms, warmUp: 1000 * ms, window: 2000 * ms},
+	// Two syncs of 90 ms in a row pass the time-out of a confirmation, and the replica then counts as down. Two of 40 ms do not.
+	{name: "slow-replica-40", title: "the same with 40 ms", trial: "enqueue", callers: 1, slowReplica: 40 * ms, warmUp: 1000 * ms, window: 2000 * ms},
 }
 
 // selectCases returns the named cases and callCase, or all without names.
