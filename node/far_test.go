@@ -207,6 +207,26 @@ func TestJobsTakenAheadGoBackWhenWorkMustStop(t *testing.T) {
 	}
 }
 
+func TestAnOpenBreakerLetsOtherKindsBeTakenAhead(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		var s sleeper
+		c := f.config("a")
+		c.Gossip, c.Breaker, c.Log = gossipOff, map[string]BreakerMode{"*": BreakerAll}, c.Log.Level(zerolog.ErrorLevel)
+		far(&c)
+		n := f.start(c, func(n *Node) {
+			s.handle(n)
+			Handle(n, raw, func(context.Context, *queue.Job[[]byte]) error { return errDiskFull })
+		})
+		f.enqueueRaw(300, "", queue.JobOptions{})
+		n.awaitOpen(t, "", true)
+		f.enqueueSleeps(1500, shortJob, queue.JobOptions{})
+		pass(time.Second)
+		if all, ahead := s.since(time.Time{}), s.find(sleepStart.wasAhead); len(ahead) < len(all)/2 || len(all) == 0 {
+			t.Errorf("%d of %d jobs were taken ahead", len(ahead), len(all))
+		}
+	})
+}
+
 func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		var s sleeper

@@ -46,7 +46,7 @@ func (f *fetcher) callsCost() bool {
 // missingAhead returns how many jobs the next request should take ahead.
 func (f *fetcher) missingAhead() int {
 	a := &f.ahead
-	if !a.hasMore || !f.callsCost() || f.breakers.Limits("").Kinds[f.queue] != nil {
+	if !a.hasMore || !f.callsCost() {
 		return 0
 	}
 	share := f.pool.ShareOf(f.slots)
@@ -57,6 +57,11 @@ func (f *fetcher) missingAhead() int {
 func (f *fetcher) askAhead(r *request, jobs int) {
 	if r.exchange.Ahead = min(jobs, maxClaims-r.exchange.Want); r.exchange.Ahead > 0 {
 		r.exchange.NotAhead = append(f.pool.LimitedKinds(), f.ahead.once...)
+		for kind, most := range r.exchange.Kinds {
+			if most > 0 { // such as the probe of an open breaker
+				r.exchange.NotAhead = append(r.exchange.NotAhead, kind)
+			}
+		}
 		f.ahead.asked += r.exchange.Ahead
 		if r.exchange.Want == 0 {
 			f.pool.AwaitAhead(f.slots)
