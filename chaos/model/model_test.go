@@ -36,8 +36,8 @@ var places = map[string]map[string][][2]string{
 		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 	},
 	"failover": {
-		"ASK":   {{"internal/sentinel/confirm.go", "case replicas.Val() >= 2:"}},
-		"EACH":  {{"internal/sentinel/confirm.go", "switch w.judge(ctx, m) {"}},
+		"ASK":   {{"internal/sentinel/confirm.go", "case replicas >= 2:"}},
+		"EACH":  {{"internal/sentinel/confirm.go", "v := w.judge(ctx, m)"}},
 		"AFTER": {{"internal/sentinel/rule.go", "!a.asked.After(replied)"}},
 		"ALL":   {{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
 	},
