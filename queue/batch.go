@@ -47,8 +47,12 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 func (c *Client) acquire() { c.slots <- struct{}{} }
 func (c *Client) release() { <-c.slots }
 
-// tryAcquire is acquire without waiting.
+// tryAcquire is acquire without waiting, for a direct try. That has too little time to share a
+// confirmation, so it must be the only call.
 func (c *Client) tryAcquire() bool {
+	if c.store.Sentinel.Confirms() && len(c.slots)+int(c.sharing.Load()) > 0 {
+		return false
+	}
 	select {
 	case c.slots <- struct{}{}:
 		return true
@@ -144,6 +148,9 @@ func (l *sender) limitedRoundTrip(ctx context.Context, f *batch, replicas int, a
 	if !l.c.store.Sentinel.Confirms() || replicas > 0 || bytes > sentinel.MaxSharedCall/2 {
 		l.c.acquire()
 		defer l.c.release()
+	} else {
+		l.c.sharing.Add(1)
+		defer l.c.sharing.Add(-1)
 	}
 	return l.roundTrip(ctx, f, replicas, again)
 }

@@ -31,6 +31,7 @@ type Client struct {
 	id      string        // as a sender
 	senders sync.Map      // queue -> *sender
 	slots   chan struct{} // one value for each round trip in flight
+	sharing atomic.Int32  // further ones, which share a connection
 	running sync.WaitGroup
 	gate    sync.RWMutex // held while running grows, and while closed closes
 	closed  chan struct{}
@@ -66,7 +67,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
 	return &Client{
 		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
-		direct: obeysDeadlines(rdb) && !s.Sentinel.Confirms(), ends: endReader{poll: pollEnds},
+		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
 	}, nil
 }
 

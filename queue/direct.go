@@ -11,7 +11,7 @@ import (
 
 // A lone caller makes the first try of its job on its own goroutine. That saves two hand-offs
 // between goroutines. Concurrent callers leave the sending to one goroutine, which makes larger
-// batches. So do all callers where replies are confirmed: a call with so little time shares no pipeline.
+// batches.
 const (
 	// go-redis does not end a read when a context is cancelled. So a caller waits only so
 	// long, and then leaves the repeats to a goroutine.
