@@ -22,7 +22,7 @@ func TestCrashBetweenClaimAndStart(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
 	p := startProxy(t, h.url)
-	n1 := h.spawn(order{Name: "n1", Redis: p.url(), Queues: twoQueues(), Workers: 200, Lease: 4 * time.Second})
+	n1 := h.spawn(order{Name: "n1", Redis: p.url(), Queues: twoQueues(), Workers: 400, Lease: 4 * time.Second}) // a first claim may ask for only an eighth
 	h.do(work{})
 	eventually(t, patience, "a job ran, so Redis knows the scripts", func() bool { return h.completed() == 1 })
 	p.holdClaims(func() <-chan struct{} {
