@@ -227,6 +227,41 @@ func TestAnOpenBreakerLetsOtherKindsBeTakenAhead(t *testing.T) {
 	})
 }
 
+func TestATrickleInAStrictQueueLeavesIdleWorkersToTheNext(t *testing.T) {
+	inFleet(t, 2, func(t *testing.T, f *testFleet) {
+		var s sleeper
+		later := f.queues[1].Name
+		f.enqueueSleeps(2000, 50*time.Millisecond, queue.JobOptions{Queue: later})
+		f.addSleeper(&s, far, func(c *Config) { c.Strict, c.Workers = true, 20 })
+		began := time.Now()
+		for range 100 {
+			f.enqueueSleeps(1, shortJob, queue.JobOptions{})
+			pass(10 * time.Millisecond)
+		}
+		all := s.since(began)
+		first := slices.DeleteFunc(slices.Clone(all), func(j sleepStart) bool { return j.Queue == later })
+		isLate := func(j sleepStart) bool { return j.at.Sub(j.EnqueuedAt) > 50*time.Millisecond+4*farCall }
+		if len(first) < 95 || len(all)-len(first) < 280 || slices.ContainsFunc(first, isLate) { // 380 would need no call
+			t.Errorf("in a second the first queue started %d jobs, some late: %v; the next started %d", len(first), slices.ContainsFunc(first, isLate), len(all)-len(first))
+		}
+		t.Log(len(first), len(all)-len(first))
+	})
+}
+
+func TestLongJobsGetNoShareOfAQueueThatWaitsForJobsAhead(t *testing.T) {
+	inFleet(t, 2, func(t *testing.T, f *testFleet) {
+		var s sleeper
+		f.queues[0].Weight = 3
+		f.enqueueSleeps(12_000, time.Millisecond, queue.JobOptions{})
+		f.addSleeper(&s, far, func(c *Config) { c.Workers, c.DrainTimeout = 8, time.Millisecond })
+		f.enqueueSleeps(20, time.Hour, queue.JobOptions{Queue: f.queues[1].Name})
+		pass(200 * time.Millisecond)
+		if long := s.find(func(j sleepStart) bool { return j.Queue != "default" }); len(long) != 2 || f.queue("default").Waiting == 0 {
+			t.Errorf("%d long jobs run beside a backlog, want 2", len(long))
+		}
+	})
+}
+
 func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		var s sleeper

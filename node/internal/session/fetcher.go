@@ -7,6 +7,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/breaker"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
@@ -202,6 +203,9 @@ func (f *fetcher) send(ctx context.Context, r *request) {
 	call := func() {
 		ctx, cancel := context.WithTimeout(ctx, f.session.callLimit())
 		defer cancel()
+		if f.session.hasOneQueue() && f.hasHandlers() && f.redis.Confirms() { // it would only wait for the calls of the sweeper
+			ctx = sentinel.Alone(ctx)
+		}
 		sent := time.Now()
 		if r.reply, r.err = f.store.Fetch(ctx, f.queue, r.exchange); r.err == nil {
 			r.took = time.Since(sent)

@@ -40,7 +40,7 @@ func (p *Pool) LimitedKinds() (kinds []string) {
 }
 
 // AwaitAhead notes that a queue has asked only for jobs ahead. Until its Commit it could not use a
-// slot, so none is kept for it. In strict order later queues wait all the same.
+// slot, so the jobs that others have taken ahead may borrow its share, except in strict order.
 func (p *Pool) AwaitAhead(s *Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,8 +74,8 @@ func (p *Pool) setAheadLocked(s *Queue, hasAhead bool) {
 func (p *Pool) StartAhead(s *Queue, jobs []*queue.Claim) (started int, mustReturn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d := p.demand()
-	if p.shut() || p.strict && d.first < s.at {
+	d := p.demandFor(true)
+	if p.shut() {
 		return 0, true
 	}
 	for room := min(p.room(s, d), len(jobs)); started < room; started++ {
