@@ -324,7 +324,7 @@ func (w *world) checkDeleted() {
 	w.workOff()
 	w.wait(rules.MinRetention.Milliseconds())
 	w.trim()
-	must(0, w.sweepers[0].runner.dropCopies(background)) // a long line of added jobs has large results
+	must(0, NewRunner(w.client, nil).dropCopies(background)) // a long line of added jobs has large results
 	for _, key := range must(w.redis.Keys(background, w.store.Keys.Of(store.FlowsName, "*")).Result()) {
 		if !strings.HasSuffix(key, ":meta") && !strings.HasSuffix(key, ":poke") {
 			w.fail("the key %s is left", key)
