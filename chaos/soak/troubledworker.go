@@ -80,7 +80,7 @@ func (w *troubledWorker) run(ctx context.Context, j troubledJob) string {
 	case w.name == sickWorker && time.Now().Minute()%2 == 0:
 		return `"failed","error":"no space left on device"`
 	case w.name == sickWorker:
-		return `"crashed","error":"out of memory"`
+		return `"crashed","error":"` + sickCrash + `"`
 	case string(j.Payload) == badJob:
 		return `"failed","error":"401"`
 	case string(j.Payload) == longJob:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,6 +22,7 @@ const (
 	troubledQueue = "soak-troubles"
 	troubledKind  = "order"
 	sickWorker    = "sick"
+	sickCrash     = "out of memory"
 
 	troubleEvery = 250 * time.Millisecond
 	largestPile  = 5000 // it is reached within the warm-up
@@ -154,6 +156,7 @@ func (t *troubles) look(ctx context.Context) {
 			case b.Kind != troubledKind || !b.CompletedElsewhere:
 			case strings.HasPrefix(b.Worker, sickWorker):
 				t.locked(func() { t.result.SickNamed++ })
+			case b.Worker == string(blame.Newcomers) && strings.Contains(b.Error, sickCrash): // it names no worker, and has the sick one's crashes
 			default:
 				t.harm("the healthy worker %s was named as failing", b.Worker)
 			}
