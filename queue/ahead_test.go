@@ -15,6 +15,10 @@ import (
 
 func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 	third := func(o JobOptions) func(*space) { return func(s *space) { o.ID = "x"; s.add(o) } }
+	sameKind := func(o JobOptions) func(*space) {
+		o.Queue, o.ID = q, "x"
+		return func(s *space) { s.ok(s.c.EnqueueMany(s.ctx, []Request{{Kind: "a", JobOptions: o}})[0].Err) }
+	}
 	history := func(tries string) func(*space) {
 		return func(s *space) { s.adds("x"); s.ok(s.rdb.HSet(s.ctx, s.key("tries"), "x", tries).Err()) }
 	}
@@ -31,6 +35,10 @@ func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 		"a crash":                             {history("0 1 0 1"), "a1 a2"},
 		"an expiry":                           {third(JobOptions{Expires: time.Hour}), "a1 a2"},
 		"a short timeout":                     {third(JobOptions{Timeout: 9 * time.Second}), "a1 a2"},
+		"a job of the same kind":              {sameKind(JobOptions{}), "a1 a2 x a3 a4"},
+		"an expiry of the same kind":          {sameKind(JobOptions{Expires: time.Hour}), "a1 a2"},
+		"a timeout of the same kind":          {sameKind(JobOptions{Timeout: time.Second}), "a1 a2"},
+		"one attempt of the same kind":        {sameKind(JobOptions{MaxAttempts: 1}), "a1 a2"},
 		"a kind that must not wait":           {func(s *space) { s.stores("once1") }, "a1 a2"},
 		"a limit":                             {func(s *space) { s.ok(s.c.Limit(s.ctx, q, 100)) }, "a1"},
 		"a rate":                              {func(s *space) { s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100, Per: time.Second, Burst: 100})) }, "a1"},

@@ -20,8 +20,8 @@
 // # Writing a script
 //
 //   - A script gets a variable for each key of its header, and the functions that it uses from
-//     prelude.lua, header.lua, transitions.lua, lanes.lua, values.lua and notes.lua. Each call pays
-//     for creating them, unless a block asks for them with "-- Define here:".
+//     prelude.lua, header.lua, transitions.lua, plan.lua, lanes.lua, values.lua and notes.lua.
+//     Each call pays for creating them, unless a block asks for them with "-- Define here:".
 //   - Give letters and numbers a name, outside of any block: local VERB_DEAD = 'D'. A name in
 //     capitals with an underscore is replaced by its value when the script is loaded.
 //   - Lua allows 200 local variables in a function. A test keeps 30 of them free in the exchange.

@@ -1,5 +1,7 @@
 -- The steps of an exchange after open, in their order.
-local verdicts, stopped_ids = settle(queue)
+local verdicts, stopped_ids
+if settle_alike then verdicts, stopped_ids = settle_alike(queue) end
+if not verdicts then verdicts, stopped_ids = settle(queue) end
 if results then output(queue) end
 if lines then keep_attempts(queue.last_attempts) end
 promote(queue)

@@ -29,6 +29,7 @@ end
 --
 -- complete ends the job of result j as the node says, so it mostly reads no body. A job that was removed
 -- meanwhile does not come back.
+local BODIES_AT_ONCE = 16
 local result_bodies, bodies_from, bodies_to = nil, 0, 0
 local function complete(queue, j, announced)
   local id, keep_ms, header = ids[j], outcome.delay_ms, nil
@@ -36,7 +37,7 @@ local function complete(queue, j, announced)
     if j > bodies_to then -- the following results with the same act need their bodies too
       local act = ARGV[RESULT_SIZE * j + RESULT_ACT]
       bodies_from, bodies_to = j, j
-      while bodies_to < j + 15 and ARGV[RESULT_SIZE * (bodies_to + 1) + RESULT_ACT] == act do bodies_to = bodies_to + 1 end
+      while bodies_to < j + BODIES_AT_ONCE - 1 and ARGV[RESULT_SIZE * (bodies_to + 1) + RESULT_ACT] == act do bodies_to = bodies_to + 1 end
       result_bodies = call('HMGET', jobs, unpack(ids, j, bodies_to))
     end
     local body = result_bodies[j - bodies_from + 1]
@@ -196,3 +197,40 @@ local function settle(queue)
   return settled == #ids and counts.cancelled == 0 and string.rep(VERDICT_SETTLED, settled) or table.concat(verdicts), stopped
 end
 
+
+-- settle_alike is settle for the usual call of a pull worker, and cheaper: all results count, and complete
+-- jobs that only reserve their ids. In any other case it returns nothing, and has changed nothing.
+-- Calls of a session do not create this function.
+local settle_alike = session == NO_SESSION and results and function(queue)
+  local count, act = #ids, ARGV[RESULT_SIZE + RESULT_ACT]
+  if count == 0 or queue.marks > 0 or queue.listening or queue.saves then return end
+  local unique_field, output, hold_ms = read_act(act)
+  if unique_field or hold_ms or output ~= ONLY_PROGRESS or outcome.record then return end
+  if outcome.verb ~= VERB_COMPLETE or outcome.class_ ~= CLASS_HEADER_ONLY or outcome.delay_ms == 0 then return end
+  local args, seen = ARGV, {}
+  for j = 1, count do
+    local id = ids[j]
+    if args[RESULT_SIZE * j + RESULT_ACT] ~= act or args[RESULT_SIZE * j + RESULT_TOKEN] ~= held[j] or seen[id] then return end
+    seen[id] = true
+  end
+  local kept_until, find, sub = ms + outcome.delay_ms, string.find, string.sub
+  local headers = {}
+  for before = 0, count - 1, BODIES_AT_ONCE do
+    local bodies = call('HMGET', jobs, unpack(ids, before + 1, math.min(before + BODIES_AT_ONCE, count)))
+    for i = 1, #bodies do
+      local body, id, at = bodies[i], ids[before + i], 2 * (before + i)
+      if not body then return end
+      headers[at - 1] = id
+      headers[at] = sub(body, 1, (find(body, '\n', 1, true)))
+    end
+  end
+  if queue.entry then
+    for j = 1, count do note_settled(queue.entry, j, held[j], false, 'completed', kept_until) end
+  end
+  counts.completed, queue.running, queue.reported = count, queue.running - count, ids
+  -- Define here: finish_headers
+  finish_headers(ids, headers, kept_until, queue.tried)
+  deactivate(ids, {})
+  write_results({})
+  return string.rep(VERDICT_SETTLED, count), ids
+end
