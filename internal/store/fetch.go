@@ -216,6 +216,9 @@ func (s *Result) optionalKeys() int {
 // args appends the result as arguments of the exchange script. Pointers avoid a copy of the
 // strings.
 func (s *Result) args(to []any) []any {
+	if s.isUsualLease() {
+		return append(to, &s.claim.ID, &s.claim.token, endsUsualLease)
+	}
 	act := s.act()
 	if key := s.claim.header.Unique; key != "" {
 		act = "#" + key.hash() + act.(string)

@@ -161,7 +161,7 @@ func (c *call) readBody() ([]byte, error) {
 	var text []byte
 	var err error
 	if c.r.ContentLength <= most {
-		text, err = io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, most))
+		text, err = readAll(http.MaxBytesReader(c.w, c.r.Body, most), c.r.ContentLength)
 	}
 	if _, over := errors.AsType[*http.MaxBytesError](err); over || c.r.ContentLength > most {
 		return nil, tooLarge.errorf("the body is over the limit of %d bytes; a payload may have %d, and a list can be sent in several calls", most, queue.DefaultMaxPayload)
@@ -176,6 +176,19 @@ func (c *call) readBody() ([]byte, error) {
 		text = []byte(cmp.Or(c.route.emptyBody, "{}"))
 	}
 	return text, nil
+}
+
+// trustedLength is the most memory that a caller gets by only announcing a body.
+const trustedLength = 32 << 10
+
+// readAll is io.ReadAll with one allocation for a short body of known length.
+func readAll(r io.Reader, length int64) ([]byte, error) {
+	if length < bytes.MinRead || length > trustedLength {
+		return io.ReadAll(r)
+	}
+	buffer := bytes.NewBuffer(make([]byte, 0, length+bytes.MinRead))
+	_, err := buffer.ReadFrom(r)
+	return buffer.Bytes(), err
 }
 
 // unreadable is the problem of a body that cannot be read. Callers do not repeat a bad request,

@@ -50,8 +50,11 @@ func (w *leaseWatch) run() {
 }
 
 // endLease ends an attempt if this session has it. s may be nil.
-func (s *Session) endLease(l pull.Lease, cause error) {
-	switch a := s.attemptOf(l); {
+func (s *Session) endLease(l pull.Lease, cause error) { s.attemptOf(l).endLease(cause) }
+
+// endLease ends a leased attempt. a may be nil.
+func (a *attempt) endLease(cause error) {
+	switch {
 	case a == nil:
 	case a.watch.isSet.Load():
 		a.watch.timer.Stop()

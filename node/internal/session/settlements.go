@@ -3,9 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
-	"hash/maphash"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/pull"
@@ -13,26 +11,31 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// settlement is a pull.Settlement on its way to Redis.
+type settlement struct {
+	*pull.Settlement
+	hash    leaseHash
+	attempt *attempt  // nil unless this node has the lease
+	ack     store.Ack // 0 until it is known
+}
+
 func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]store.Ack, error) {
-	answers, byQueue := make(map[pull.Lease]store.Ack, len(all)), map[string][]pull.Settlement{}
-	if len(all) > 0 { // most calls have one queue
-		byQueue[all[0].Queue] = make([]pull.Settlement, 0, len(all))
-	}
-	for _, one := range all {
-		if _, twice := answers[one.Lease]; twice {
+	entries, firstOf := make([]settlement, len(all)), make([]*settlement, len(all)) // a call may name a lease twice
+	byLease, byQueue := make(map[leaseHash]*settlement, len(all)), map[string][]*settlement{}
+	for i := range all {
+		one, hash := &entries[i], hashOf(all[i].Lease)
+		if firstOf[i] = byLease[hash]; firstOf[i] != nil {
 			continue
 		}
-		ack := l.earlierAnswer(one.Lease)
-		if answers[one.Lease] = ack; ack == 0 {
+		*one = settlement{Settlement: &all[i], hash: hash, attempt: l.current.Load().attemptOf(all[i].Lease)}
+		firstOf[i], byLease[hash] = one, one
+		if one.ack = l.earlierAnswer(one); one.ack == 0 {
 			byQueue[one.Queue] = append(byQueue[one.Queue], one)
 		}
 	}
 	var first error
 	for _, some := range byQueue {
-		if len(some) == 0 {
-			continue
-		}
-		err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) })
+		err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some) })
 		if first = cmp.Or(first, err); affectsAllQueues(l.env.Redis.Data.Store(), err) || first != nil && ctx.Err() != nil {
 			break
 		}
@@ -41,62 +44,63 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 		return nil, first
 	}
 	acks := make([]store.Ack, len(all))
-	for i, one := range all {
-		acks[i] = answers[one.Lease]
+	for i, one := range firstOf {
+		acks[i] = one.ack
 	}
 	return acks, nil
 }
 
 // earlierAnswer returns 0 unless a settlement is a repeat. Most are for open leases of this node,
 // which are found faster than an answer.
-func (l *leaseService) earlierAnswer(lease pull.Lease) store.Ack {
-	if a := l.current.Load().attemptOf(lease); a != nil && a.cause() == nil && a.settling.Load() == 0 {
+func (l *leaseService) earlierAnswer(one *settlement) store.Ack {
+	if a := one.attempt; a != nil && a.cause() == nil && a.settling.Load() == 0 {
 		return 0
 	}
-	return l.answers.get(lease)
+	return l.answers.get(one.hash)
 }
 
-// settle sends settlements of one queue, and adds what Redis said to answers.
-func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.Settlement, answers map[pull.Lease]store.Ack) error {
+// settle sends settlements of one queue, and gives each its ack.
+func (l *leaseService) settle(ctx context.Context, s *store.Store, some []*settlement) error {
 	env, name := l.env, some[0].Queue
-	slices.SortStableFunc(some, func(a, b pull.Settlement) int { return cmp.Compare(returnRank(a), returnRank(b)) })
-	claims, err := l.claimsOf(ctx, s, some)
+	slices.SortStableFunc(some, func(a, b *settlement) int { return cmp.Compare(returnRank(a), returnRank(b)) })
+	claims, err := claimsOf(ctx, s, some)
 	if err != nil {
 		return err
 	}
 	l.findWorkers(ctx, s, some, claims)
+	addSettling(some, 1)
+	defer addSettling(some, -1)
 	results := make([]*store.Result, len(some))
 	back := l.current.Load().sinceOutage(name)
 	for i, c := range claims {
-		a := l.current.Load().attemptOf(some[i].Lease)
-		if a != nil {
-			a.settling.Add(1)
-			defer a.settling.Add(-1)
-		}
+		one, a := some[i], some[i].attempt
 		outdated := a != nil && store.NeedsRefresh(c) // the claims of other nodes were read just now
 		c.SetClock(s)
-		hasTimedOut := some[i].Err != nil && isTimeout(ageOf(c, a), c.Timeout, back)
-		if one := some[i]; one.Interrupted || one.Waits || hasTimedOut || outdated && !one.Release {
+		hasTimedOut := one.Err != nil && isTimeout(ageOf(c, a), c.Timeout, back)
+		if one.Interrupted || one.Waits || hasTimedOut || outdated && !one.Release {
 			if err := store.Refresh(ctx, c); err != nil {
 				return err
 			}
 		}
-		results[i] = resultOf(env.Name, c, some[i], a, back)
+		results[i] = resultOf(env.Name, c, *one.Settlement, a, back)
 	}
 	acks, err := s.SettleResumed(ctx, name, results)
 	env.Losses.NoteChange()
+	for i, ack := range acks {
+		some[i].ack = ack
+	}
+	l.answers.put(some[:len(acks)])
 	log := env.Log.With().Str("queue", name).Logger()
 	now, _ := env.Redis.Data.Store().ClockOf(name).Recent() // from this reply
 	for i, ack := range acks {
-		if answers[some[i].Lease] = ack; ack != store.AckStale {
-			l.answers.put(some[i].Lease, ack)
+		if ack != store.AckStale {
 			traceSettlement(some[i].Lease, results[i])
 		}
 		if ack == store.AckSettled { // a worker may repeat its call
 			env.OnError.Report(results[i])
-			l.countResult(results[i])
+			l.countResult(results[i], now)
 		}
-		l.current.Load().endLease(some[i].Lease, errSettled)
+		some[i].attempt.endLease(errSettled)
 		env.Metrics.PulledMeters(claims[i]).Settled(results[i], ack, time.UnixMilli(now))
 		logResult(&log, results[i], ack)
 	}
@@ -108,17 +112,25 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	return err
 }
 
-// countResult tells the breakers the result of a lease from any node, if its worker is known. Redis has just accepted it.
-func (l *leaseService) countResult(result *store.Result) {
+func addSettling(some []*settlement, n int32) {
+	for _, one := range some {
+		if one.attempt != nil {
+			one.attempt.settling.Add(n)
+		}
+	}
+}
+
+// countResult tells the breakers the result of a lease from any node, if its worker is known. Redis has accepted it
+// at now, in ms of its clock.
+func (l *leaseService) countResult(result *store.Result, now int64) {
 	if c := result.Claim(); store.WorkerOf(c) != "" {
-		now, _ := l.env.Redis.Data.Store().ClockOf(c.Queue).Recent()
 		l.env.Breakers.Count(result, time.Now().Add(-time.Duration(now-store.StartOf(c))*time.Millisecond))
 	}
 }
 
 // findWorkers reads the names of the workers of leases from other nodes, where a result needs one: for
 // a failure, and for a completion that may end a row of failures. After an error they stay unknown.
-func (l *leaseService) findWorkers(ctx context.Context, s *store.Store, some []pull.Settlement, claims []*queue.Claim) {
+func (l *leaseService) findWorkers(ctx context.Context, s *store.Store, some []*settlement, claims []*queue.Claim) {
 	var ids []string
 	for i, c := range claims {
 		if store.WorkerOf(c) == "" && (some[i].Err != nil || some[i].Crash != nil || l.env.Breakers.Watches(c.Kind)) {
@@ -138,7 +150,7 @@ func (l *leaseService) findWorkers(ctx context.Context, s *store.Store, some []p
 
 // returnRank sorts the settlements whose jobs return to the head of their queue: the last claim
 // first, since each job goes before the one that was returned last. So the jobs keep their order.
-func returnRank(s pull.Settlement) int64 {
+func returnRank(s *settlement) int64 {
 	if !s.Release && s.Crash == nil {
 		return 0
 	}
@@ -194,12 +206,12 @@ func setOutput(c *queue.Claim, s pull.Settlement) error {
 
 // claimsOf returns the claims of settlements of one queue. It asks Redis only for those that
 // this node has not leased.
-func (l *leaseService) claimsOf(ctx context.Context, s *store.Store, some []pull.Settlement) ([]*queue.Claim, error) {
-	session, claims := l.current.Load(), make([]*queue.Claim, len(some))
+func claimsOf(ctx context.Context, s *store.Store, some []*settlement) ([]*queue.Claim, error) {
+	claims := make([]*queue.Claim, len(some))
 	var ids, tokens []string
 	for i, one := range some {
-		if a := session.attemptOf(one.Lease); a != nil {
-			claims[i] = store.Resumed(a.claim)
+		if one.attempt != nil {
+			claims[i] = store.Resumed(one.attempt.claim)
 		} else {
 			ids, tokens = append(ids, one.ID), append(tokens, one.Token)
 		}
@@ -216,36 +228,11 @@ func (l *leaseService) claimsOf(ctx context.Context, s *store.Store, some []pull
 	return claims, nil
 }
 
-// answerCache keeps the answers to settlements for at least a minute, so that a repeat gets the
-// same one. At more than 100,000 settlements a minute it keeps the last 100,000.
-type answerCache struct {
-	mu       sync.Mutex
-	new, old map[leaseHash]store.Ack
-	since    time.Time
-}
-
-// leaseHash stands for a lease. It is smaller, and has no pointers that the garbage collector must follow.
-type leaseHash [2]uint64
-
-var leaseSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
-
-func hashOf(l pull.Lease) leaseHash {
-	return leaseHash{maphash.Comparable(leaseSeeds[0], l), maphash.Comparable(leaseSeeds[1], l)}
-}
-
-// get returns 0 for an unknown lease.
-func (c *answerCache) get(l pull.Lease) store.Ack {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h := hashOf(l)
-	return max(c.new[h], c.old[h])
-}
-
-func (c *answerCache) put(l pull.Lease, ack store.Ack) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.since) > time.Minute || len(c.new) >= 100_000 {
-		c.old, c.new, c.since = c.new, map[leaseHash]store.Ack{}, time.Now()
+// claimOfLease is claimsOf for one lease.
+func (l *leaseService) claimOfLease(ctx context.Context, s *store.Store, lease pull.Lease) (*queue.Claim, error) {
+	claims, err := claimsOf(ctx, s, []*settlement{{Settlement: &pull.Settlement{Lease: lease}, attempt: l.current.Load().attemptOf(lease)}})
+	if err != nil {
+		return nil, err
 	}
-	c.new[hashOf(l)] = ack
+	return claims[0], nil
 }
