@@ -148,7 +148,9 @@ func (w *world) disturbed(act func()) {
 	if !w.calm {
 		w.interrupt, w.callsLeft = true, oneOf(w, 0, 0, 0, 0, 1+w.random.IntN(8))
 	}
-	act()
+	if act(); w.t.Failed() {
+		w.t.FailNow()
+	}
 	w.interrupt, w.callsLeft, w.cut = false, 0, false
 	w.follow()
 }
@@ -179,9 +181,16 @@ type refusal struct{}
 func (refusal) Error() string { return "ERR the model has ended this call" }
 func (refusal) RedisError()   {}
 
+func (w *world) fetchAll() {
+	w.pass(oneOf(w, 0, time.Second)) // a fetch checks its blocked groups once a second
+	for _, q := range queues {
+		w.fetch(q)
+	}
+}
+
 func (h hook) process(cmds []redis.Cmder, send func() error) error {
 	if h.interruptible && h.interrupt {
-		if h.callsLeft--; h.callsLeft == 0 || h.cut {
+		if h.callsLeft--; h.callsLeft == 0 || h.cut || h.t.Failed() {
 			h.cut = true
 			for _, cmd := range cmds {
 				cmd.SetErr(refusal{})
@@ -189,10 +198,9 @@ func (h hook) process(cmds []redis.Cmder, send func() error) error {
 			return refusal{}
 		}
 		if h.chance(40) {
-			h.pass(oneOf(h.world, 0, time.Second)) // a fetch checks its blocked groups once a second
-			for _, q := range queues {
-				h.fetch(q)
-			}
+			var workers sync.WaitGroup // a finding ends its goroutine, and an action waits for this one
+			workers.Go(h.fetchAll)
+			workers.Wait()
 		}
 	}
 	for _, cmd := range cmds {
