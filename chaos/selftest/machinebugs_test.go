@@ -72,7 +72,7 @@ func keeperBugs(undone []string) []Bug {
 		bug("slow-disk", "a master with a slow disk stays", "slow-masters", sick,
 			Edit{keeperRules, "p.Sickness() == health.SlowDisk || ", ""}),
 		bug("starved", "a master without CPU stays", "slow-masters", sick,
-			Edit{keeperRules, "p.CPU < idleCPU", "p.CPU < 0"}),
+			Edit{keeperRules, " seenLate &&", " false && seenLate &&"}),
 		bug("blind", "a Sentinel whose clock was set back runs on", "repairs", sick,
 			Edit{keeperRules, "case own.isBlind:", "case false:"}),
 		bug("replaced", "a full master stays one after it was replaced", "repairs", sick,
