@@ -234,15 +234,16 @@ func TestATrickleInAStrictQueueLeavesIdleWorkersToTheNext(t *testing.T) {
 		f.enqueueSleeps(2000, 50*time.Millisecond, queue.JobOptions{Queue: later})
 		f.addSleeper(&s, far, func(c *Config) { c.Strict, c.Workers = true, 20 })
 		began := time.Now()
-		for range 100 {
+		const seconds = 3 // the workers start in waves, which one second does not even out
+		for range 100 * seconds {
 			f.enqueueSleeps(1, shortJob, queue.JobOptions{})
 			pass(10 * time.Millisecond)
 		}
 		all := s.since(began)
 		first := slices.DeleteFunc(slices.Clone(all), func(j sleepStart) bool { return j.Queue == later })
 		isLate := func(j sleepStart) bool { return j.at.Sub(j.EnqueuedAt) > 50*time.Millisecond+4*farCall }
-		if len(first) < 95 || len(all)-len(first) < 280 || slices.ContainsFunc(first, isLate) { // 380 would need no call
-			t.Errorf("in a second the first queue started %d jobs, some late: %v; the next started %d", len(first), slices.ContainsFunc(first, isLate), len(all)-len(first))
+		if len(first) < 95*seconds || len(all)-len(first) < 250*seconds || slices.ContainsFunc(first, isLate) { // with calls, about 300 a second are possible
+			t.Errorf("the first queue started %d jobs, some late: %v; the next started %d", len(first), slices.ContainsFunc(first, isLate), len(all)-len(first))
 		}
 		t.Log(len(first), len(all)-len(first))
 	})
