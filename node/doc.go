@@ -17,7 +17,8 @@
 // batches. Results that finish together are sent in one request.
 //
 // One kind of result can wait. A node with one queue, no backlog and free slots reports completed
-// jobs at most every 10 ms. If it dies meanwhile, they run again. This does not apply to a queue
+// jobs at most every 10 ms, or every 50 ms if they are short and Redis is far.
+// If it dies meanwhile, they run again. This does not apply to a queue
 // with a limit, a job's last attempt, or a job that is unique, is kept after its end or has seen
 // a crash.
 //

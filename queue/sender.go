@@ -161,7 +161,7 @@ func (l *sender) run() {
 		outcomes, err := l.decide(f)
 		lone = first && len(f.commands) == 1 && err == nil && time.Since(began) < nearRedis
 		if len(f.commands) > 1 && l.c.store.Sentinel.Confirms() {
-			l.deliverAndGather(f, outcomes, err)
+			l.deliverAndAwaitNext(f, outcomes, err)
 		} else {
 			l.deliver(f, outcomes, err)
 		}
@@ -170,8 +170,8 @@ func (l *sender) run() {
 	batches.Put(f)
 }
 
-// deliverAndGather lets the callers of a confirmed batch share the next one too.
-func (l *sender) deliverAndGather(f *batch, outcomes string, err error) {
+// deliverAndAwaitNext lets the callers of a confirmed batch share the next one too.
+func (l *sender) deliverAndAwaitNext(f *batch, outcomes string, err error) {
 	waiting := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -179,7 +179,7 @@ func (l *sender) deliverAndGather(f *batch, outcomes string, err error) {
 	}
 	all := waiting() + len(f.commands)
 	l.deliver(f, outcomes, err)
-	sentinel.Gather(all, waiting)
+	sentinel.AwaitCallers(all, waiting)
 }
 
 // growStack enlarges the stack of a new goroutine in one step, while that is cheap. Otherwise

@@ -173,7 +173,7 @@ func (s *sharer) finish(p *pipeline) {
 		return
 	}
 	go func() {
-		Gather(expected, s.waiting)
+		AwaitCallers(expected, s.waiting)
 		handOver()
 	}()
 }
@@ -187,10 +187,10 @@ func (s *sharer) waiting() int {
 	return s.next.calls
 }
 
-// Gather gives callers that have just got their replies a moment to come back with their next calls.
-// Otherwise two halves of them would take turns, and each half would wait for the disks alone. It
-// returns when the expected number waits, or when no more arrive.
-func Gather(expected int, waiting func() int) {
+// AwaitCallers gives callers that have just got their replies a moment to come back with their next
+// calls. Otherwise two halves of them would take turns, and each half would wait for the disks alone.
+// It returns when the expected number waits, or when no more arrive.
+func AwaitCallers(expected int, waiting func() int) {
 	const longestGap, longest = 100 * time.Microsecond, time.Millisecond // short beside a confirmed call
 	const mostYields = 10_000                                            // the clock of a test may stand still
 	began := time.Now()
