@@ -14,15 +14,15 @@ import (
 func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 	t.Parallel()
 	pages := strings.ReplaceAll(Read(t, "docs/figures.md").Text+Read(t, "docs/figures-peers.md").Text, "**", "")
-	// figure returns the range that stands in place of # in a pattern.
+	// figure returns the number or range that stands in place of # in a pattern.
 	figure := func(pattern string) string {
-		m := regexp.MustCompile(strings.Replace(pattern, "#", `([\d.]+ to [\d.]+)`, 1)).FindStringSubmatch(pages)
+		m := regexp.MustCompile(strings.Replace(pattern, "#", `([\d.]+(?: to [\d.]+)?)`, 1)).FindStringSubmatch(pages)
 		if m == nil {
 			t.Fatalf("the pages of figures have nothing like %q", pattern)
 		}
 		return m[1]
 	}
-	lastCell := func(row string) string { return figure(row + ` \|.* # \|\n`) }
+	lastCell := func(row string) string { return figure(row + ` \|.*\| # \|\n`) }
 	asynq := func(measure string) string { return lastCell("`" + measure + "`") }
 	_, slowestRecovery, _ := strings.Cut(figure("ran again within # s"), " to ")
 

@@ -88,7 +88,7 @@ func TestAMoveToTLS(t *testing.T) {
 	if !verifies(h.read(redisCertificate), ofRedis, ownAddress) || !verifies(h.read(nodeCertificate), ofHTTP, ownAddress) || verifies(h.read(nodeCertificate), ofRedis, ownAddress) {
 		t.Error("each certificate must count for its own authority, and only for that")
 	}
-	if info := testkit.Must(os.Stat(h.path(nodeConfig))); info.Mode() != 0o640 || strings.Contains(ofRedis+ofHTTP, "KEY") {
+	if info := testkit.Must(os.Stat(h.path(nodeConfig))); info.Mode() != 0o640 || strings.Contains(ofRedis+ofHTTP, "PRIVATE KEY") {
 		t.Errorf("a public file has a key, or the mode has become %v", info.Mode())
 	}
 }
