@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -23,8 +24,11 @@ type bulk struct {
 	act       func(ctx context.Context, from State, ids []string) (string, error)
 }
 
-// formerStates are the states of the jobs that cancel.lua and remove.lua have ended, by outcome.
+// formerStates are the states of the jobs that a script has changed, by its outcome.
 var formerStates = map[byte]State{'W': Waiting, 'D': Delayed, 'A': Active, 'X': Dead, 'C': Completed, 'K': Cancelled}
+
+// bulkRefusals are the outcomes that leave a job as it is, by operation.
+var bulkRefusals = map[string]map[byte]error{"retry": retryRefusals, "edit": editRefusals, "reschedule": rescheduleRefusals}
 
 // send acts on the jobs that are in one of the states. Of large jobs it looks only at the first ones.
 func (b bulk) send(ctx context.Context, states []State, ids []string) (step store.Ended, refused []Result, err error) {
@@ -40,9 +44,9 @@ func (b bulk) send(ctx context.Context, states []State, ids []string) (step stor
 	step.Looked = int64(len(outcomes))
 	for i, outcome := range []byte(outcomes) {
 		former, done := formerStates[outcome]
-		var refusal error
+		refusal := bulkRefusals[b.op][outcome]
 		if b.op == "retry" {
-			former, done, refusal = Dead, outcome == 'O', retryRefusals[outcome]
+			former, done = Dead, outcome == 'O'
 		}
 		switch {
 		case done:
@@ -81,13 +85,14 @@ type bulkRun struct {
 
 	progress Progress
 	taken    int64           // jobs that count towards the limit: done or set aside
-	handled  map[string]bool // jobs that it must skip if it meets them again: told to stop, or named as left
+	handled  map[string]bool // jobs that it must skip if it meets them again: told to stop, refused, or named as left
+	moved    seenIDs         // the same for the many jobs that a reschedule has put further on
 	willScan bool            // the scan is still to come
 }
 
 func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 	return func(yield func(Progress, error) bool) {
-		r := bulkRun{bulk: b, client: c, yield: yield, states: b.filter.statesOf(b.state), handled: map[string]bool{}}
+		r := bulkRun{bulk: b, client: c, yield: yield, states: b.filter.statesOf(b.state), handled: map[string]bool{}, moved: seenIDs{}}
 		r.from = r.states
 		scope := &r.filter.scope
 		err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed)
@@ -103,9 +108,24 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		if ownsStrict {
 			scope.Strict = store.NewSetAside(r.states...)
 		}
+		r.adaptScope()
 		if r.run(ctx) && ownsStrict {
 			finishSetAside(ctx, scope.Strict, r.progress, yield)
 		}
+	}
+}
+
+// adaptScope prepares the scope for the operations that end no job.
+func (r *bulkRun) adaptScope() {
+	scope := &r.filter.scope
+	aside := cmp.Or(scope.Strict, store.NewSetAside())
+	switch r.op {
+	case "edit": // it leaves no gap in a group
+		aside.Takes = func(Order, State) bool { return false }
+		scope.Start = new(scope.Start.WithReturned())
+	case "reschedule":
+		aside.Takes = func(o Order, s State) bool { return o != "" && s == Delayed }
+		aside.Sort = (*store.Store).InDueOrder
 	}
 }
 
@@ -182,7 +202,7 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 		switch {
 		case r.filter.room(r.taken+int64(len(ids))) == 0:
 			return ids
-		case r.handled[id] || strict && scope.Strict.Groups[id] != "": // a job may be listed twice
+		case r.handled[id] || r.moved.has(id) || strict && scope.Strict.Groups[id] != "": // a job may be listed twice
 		case !scope.Only.Has(r.queue, r.states, id):
 			r.progress.add(store.Ended{Looked: 1}, nil)
 		case !slices.Contains(r.from, part.state):
@@ -231,7 +251,12 @@ func (r *bulkRun) record(step store.Ended, refused []Result) {
 		r.filter.scope.Only.Delete(r.queue, r.states, id)
 		if step.States[i] == Active {
 			r.handled[id] = true
+		} else if r.op == "reschedule" {
+			r.moved.add(id)
 		}
+	}
+	for _, result := range refused {
+		r.handled[result.ID] = true
 	}
 	for _, id := range step.Left {
 		r.filter.scope.Only.Delete(r.queue, r.states, id)

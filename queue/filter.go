@@ -20,6 +20,7 @@ type Filter struct {
 	Reasons      []string  // of the last error, as Failure.Reason has it
 	Error        string    // part of the last error's text; case does not matter
 	Cause        string    // of the last error: a code that DeadGroups returned
+	HasFailed    *bool     // whether the job has an error. Among delayed jobs that tells retries from planned ones
 	Since, Until time.Time // from and before: when the job ended (dead, completed, cancelled), is due (delayed) or was enqueued (waiting, active)
 	Payload      string    // part of the payload, also if JSON has escaped it; at most 256 bytes. See Client.Search
 	Meta         Meta      // the job has all these pairs
@@ -52,14 +53,15 @@ func (f *Filter) statesOf(s State) []State {
 
 // lasting returns the filter without the fields whose verdict changes when a job runs or moves.
 func (f Filter) lasting() Filter {
-	f.Reasons, f.Error, f.Cause = nil, "", ""
+	f.Reasons, f.Error, f.Cause, f.HasFailed = nil, "", "", nil
 	f.Since, f.Until = time.Time{}, time.Time{}
 	return f
 }
 
 // reads reports whether the filter needs the record of each job.
 func (f *Filter) reads() bool {
-	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero() || f.searches()
+	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || f.HasFailed != nil ||
+		!f.Since.IsZero() || !f.Until.IsZero() || f.searches()
 }
 
 // check returns an error for the first invalid field.
@@ -108,6 +110,7 @@ func (f *Filter) fitsSearched(r *Record) bool {
 		(f.Group == "" || f.Group == cmp.Or(r.Group, NoGroup)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || containsFold(last.Error, f.Error) || containsFold(store.Unescape(last.Error), f.Error)) &&
+		(f.HasFailed == nil || *f.HasFailed == (len(r.Errors) > 0)) &&
 		hasPairs(r.Meta, f.Meta) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&
 		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))

@@ -300,7 +300,9 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 			return Record{}, store.Wrap("read", queue, id, errNowhere)
 		}
 		r, h := newRecord(queue, id, []byte(body.Val()), tried.Val())
-		if h.Removed {
+		if h.MovedTo != "" {
+			return Record{}, store.Wrap("read", queue, id, &store.MovedError{Queue: h.MovedTo})
+		} else if h.Removed {
 			return Record{}, store.Wrap("read", queue, id, errRemoved)
 		}
 		r.place(where.State, where.Score, where.Token, h)

@@ -5,47 +5,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
-
-// Reschedule changes when a waiting or delayed job is due: at the time at, or if that is
-// zero, after delay by Redis's clock. It returns the new due time.
-//
-// ErrNoJob: there is no such job. ErrWrongState: the job is active or has ended.
-// ErrUnknown: as for Enqueue.
-func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Duration, at time.Time) (time.Time, error) {
-	o := JobOptions{Queue: queue, ID: id, Delay: delay, At: at}
-	if err := o.check(); err != nil {
-		return time.Time{}, err
-	}
-	if err := CheckID(id); err != nil {
-		return time.Time{}, err
-	}
-	if err := c.requireJobs(ctx, o.Queue); err != nil {
-		return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
-	}
-	when := ""
-	if !at.IsZero() {
-		when = fmt.Sprint(store.UnixMillis(at))
-	}
-	m := &command{script: store.RescheduleScript, args: []any{id, store.Millis(o.Delay), when}}
-	outcome, err := c.sender(o.Queue).do(ctx, m)
-	if err == nil && outcome != "" {
-		switch outcome[0] {
-		case 'O':
-			return time.UnixMilli(store.ParseInt(outcome[1:])).UTC(), nil
-		case 'A':
-			err = fmt.Errorf("%w: the job is active", ErrWrongState)
-		case 'E':
-			err = fmt.Errorf("%w: the job has ended", ErrWrongState)
-		default:
-			err = ErrNoJob
-		}
-	}
-	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
-}
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns
 // Cancelled. For an active job Cancel returns Active: the context of its handler ends

@@ -96,6 +96,9 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 		err = c.requireUnserved(ctx, queue)
 	}
 	if err == nil {
+		err = c.requireNoTransfer(ctx, queue)
+	}
+	if err == nil {
 		err = c.retire(ctx, queue)
 	}
 	return store.Wrap("remove queue", queue, "", err)

@@ -135,6 +135,11 @@ func (s seenIDs) add(id string) bool {
 	return len(s) > before
 }
 
+func (s seenIDs) has(id string) bool {
+	_, found := s[maphash.String(seenSeed, id)]
+	return found
+}
+
 // filterPages applies the search and filterPage to each page.
 func (c *Client) filterPages(ctx context.Context, queue string, s State, f Filter, start store.Snapshot, pages iter.Seq2[idPage, error]) iter.Seq2[filtered, error] {
 	return func(yield func(filtered, error) bool) {
@@ -168,7 +173,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 		if time.UnixMicro(one.record.Fence).After(time.UnixMilli(b.Millis)) {
 			out.started[one.id] = true
 		}
-		if setsAside && one.record.Order == OrderStrict && s != Completed && s != Cancelled {
+		if setsAside && f.scope.Strict.Takes(one.record.Order, s) {
 			if out.strict == nil {
 				out.strict = map[string]string{}
 			}

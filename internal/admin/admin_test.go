@@ -55,7 +55,7 @@ func wantLog(t *testing.T, o admin.Operator, want ...store.Act) {
 // A field without a row would be accepted by the API and then ignored: an action would take all jobs.
 func TestEachFieldOfASelectionHasARowAndReachesTheFilter(t *testing.T) {
 	t.Parallel()
-	samples := map[string]string{"kind": "a, b", "group": "t1", "reason": "panic", "error": "a, b", "cause": "ABCD2345", "since": "90m", "until": "2027-01-31T08:30:00Z"}
+	samples := map[string]string{"kind": "a, b", "group": "t1", "reason": "panic", "error": "a, b", "cause": "ABCD2345", "failed": "yes", "since": "90m", "until": "2027-01-31T08:30:00Z"}
 	for field := range reflect.TypeFor[admin.Selection]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		s := admin.Select(func(other string) string { return map[string]string{name: samples[name]}[other] })
@@ -68,7 +68,7 @@ func TestEachFieldOfASelectionHasARowAndReachesTheFilter(t *testing.T) {
 			t.Errorf("%s needs a sample here, a row in Fields, and a place in Filter: %+v has the faults %v and gives %+v", name, s, s.Faults(), f)
 		}
 	}
-	const want = `kind a or b, group t1, reason panic, error "a, b", cause abcd2345, since 90m ago, until 2027-01-31T08:30:00Z`
+	const want = `kind a or b, group t1, reason panic, error "a, b", cause abcd2345, failed yes, since 90m ago, until 2027-01-31T08:30:00Z`
 	if got := admin.Select(func(name string) string { return samples[name] }).Words(); got != want {
 		t.Errorf("words: %s\nwant   %s", got, want)
 	}

@@ -19,12 +19,14 @@ type JobAction struct {
 	Name   string        // in the audit log
 	States []queue.State // from which it takes jobs
 	Words  string        // its options, such as "over 2h0m0s, priority 1"
-	Over   time.Duration // for which a retry spreads the due times
+	Over   time.Duration // for which a retry or a reschedule spreads the due times
 
 	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
 	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
 
-	retry queue.RetryOptions
+	retry  queue.RetryOptions
+	due    *store.DueTime // of a reschedule
+	target string         // the queue to which an edit moves jobs
 }
 
 // The actions on jobs. ForceRemove also takes active jobs from their handlers.
@@ -96,7 +98,7 @@ func (o Operator) Batch(a JobAction) *Batch {
 	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: store.NewUndoJobs()}
 }
 
-// Expect says how many jobs the batch will get. A retry needs that to spread their due times.
+// Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
 func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, jobs) }
 
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
@@ -117,6 +119,32 @@ func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error
 func (b *Batch) Record(ctx context.Context) {
 	b.operator.record(ctx, b.entries...)
 	b.entries = nil
+}
+
+// RescheduleWith makes jobs due after delay, or at a time that is not zero. over spreads them from then on.
+// With three zeros they run now.
+func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAction {
+	words := "now"
+	if !at.IsZero() {
+		words = "due " + view.Time(at).String()
+	} else if delay > 0 {
+		words = "due in " + delay.String()
+	}
+	if over > 0 {
+		words += ", over " + over.String()
+	}
+	return JobAction{
+		Name: store.ActReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
+		due: &store.DueTime{Delay: delay, At: at, Over: over},
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			before, _ := c.Job(ctx, q, id) // Reschedule has the error
+			_, err := c.Reschedule(ctx, q, id, delay, at)
+			return before.State, err
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.EditAll(ctx, q, s, f, queue.Edit{}) // the scope of f has the due time
+		},
+	}
 }
 
 // Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.

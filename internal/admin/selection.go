@@ -22,6 +22,7 @@ type Selection struct {
 	Reason string `json:"reason,omitempty" doc:"Only jobs whose last error has one of these reasons, between commas."`
 	Error  string `json:"error,omitempty" doc:"Only jobs whose last error contains this text, ignoring case."`
 	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
+	Failed string `json:"failed,omitempty" doc:"yes: only jobs with an error, such as delayed jobs that wait for a retry. no: only the others."`
 	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
 	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
 
@@ -63,6 +64,10 @@ var Fields = []Field{{
 	Check: func(v string) error {
 		return rule(queue.CheckCause(strings.ToLower(v)) == nil, `must be a code of 8 letters and digits from "kelpie dead summary"`)
 	},
+}, {
+	Name: "failed", Arg: "yes|no", Help: "yes: only jobs with an error, such as delayed jobs that wait for a retry; no: only the others",
+	In:    func(s *Selection) *string { return &s.Failed },
+	Check: func(v string) error { return rule(v == "yes" || v == "no", "must be yes or no") },
 }, {
 	Name: "since", Arg: "TIME", Help: "only jobs from this TIME on, such as 2027-01-31T08:30:00Z or 90m (ago). " +
 		"The time of a job is its end if it has ended, its due time if it is delayed, else its enqueue time",
@@ -152,7 +157,7 @@ func (s Selection) Filter(now time.Time, ahead store.Ahead) queue.Filter {
 	return queue.Filter{
 		Kinds: split(s.Kind), Group: s.Group, Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause),
 		Since: when(s.Since), Until: when(s.Until), Shift: ahead.Shift(IsAge(s.Since), IsAge(s.Until)),
-		Payload: s.Payload, Meta: s.meta(),
+		HasFailed: map[string]*bool{"yes": new(true), "no": new(false)}[s.Failed], Payload: s.Payload, Meta: s.meta(),
 	}
 }
 

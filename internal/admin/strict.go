@@ -18,6 +18,9 @@ func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
 		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)
 		return err
 	}
+	if b.action.Name != store.ActCancel && b.action.Name != store.ActRemove {
+		return nil
+	}
 	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
 	for i, h := range headers {
 		if h.Order == store.OrderStrict {

@@ -147,6 +147,8 @@ func (all fieldValues) read(object []byte, in Scope) (_ fieldValues, faults Fiel
 		case len(faults) == maxFieldErrors && rank < 0: // do not list the names for each of many unknown fields
 		case slices.ContainsFunc(all, func(f fieldValue) bool { return f.rank == rank }):
 			faults.add(name, "duplicate field %q", name)
+		case name == "state": // the output of "kelpie jobs show"
+			faults.add(name, `unknown field "state": to run a stored job again, use "kelpie jobs copy"`)
 		case rank < 0:
 			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), strings.Join(FieldNames(in), ", "))
 		case string(raw) == "null" && name != "payload":

@@ -57,6 +57,8 @@
 // completed or cancelled until 10 minutes after the end or the removal, and cannot be enqueued
 // again before.
 //
+// An edit changes a job in its place. A transfer takes it to another queue: see transfer.go.
+//
 // Bulk operations walk one place behind the last id that they have seen, in steps bounded by
 // count and bytes. After a stop or a lost reply the next call continues with what is left.
 //
@@ -117,6 +119,6 @@
 //   - A job that was rescheduled out of fifo and is due again runs before the jobs in fifo.
 //     Reschedule leaves a waiting job where it is if the new time is not later than now.
 //   - The log shows a job that revive delays as two moves, revive and reschedule.
-//   - A full Redis refuses new jobs, flows and schedules, signals, and revive and reschedule. Other scripts
+//   - A full Redis refuses new jobs, flows and schedules, signals, revive, reschedule, edit and arrive. Other scripts
 //     begin their writes with an opener, and other writes go through Store.Force: see full.go.
 package store

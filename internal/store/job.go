@@ -66,6 +66,7 @@ type Header struct {
 	Priority    int
 	Enqueued    int64 // ms
 	Due         int64 // ms, 0 if none was given
+	Number      int64 // the order among delayed jobs with the same due time
 	ChosenID    bool
 	Timeout     time.Duration
 	Retention   time.Duration
@@ -82,8 +83,9 @@ type Header struct {
 	Saved       bool      // its entry in saved counts
 	OnlyDefault bool      // it has the retention of its queue, and none of its own
 	Await       bool
-	HeaderOnly  bool // the retention does not keep the payload
-	Removed     bool // this is no job, but the reserved id of one
+	HeaderOnly  bool   // the retention does not keep the payload
+	Removed     bool   // this is no job, but the reserved id of one
+	MovedTo     string // with Removed: the job has gone to this queue
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -155,6 +157,8 @@ func (h *Header) option(o string) (err error) {
 		h.OnlyDefault = value == "0"
 	case 'm':
 		h.Meta = Meta{value}
+	case 'n':
+		h.Number = ParseInt(value)
 	case 'p':
 		h.Traceparent = value
 	case 't':
@@ -167,6 +171,8 @@ func (h *Header) option(o string) (err error) {
 		h.Expires, err = parseMillis(value)
 	case 'v':
 		h.Saved = true
+	case 'w':
+		h.MovedTo = value
 	case 'z':
 		h.Removed = true
 	case 'u':

@@ -82,6 +82,10 @@ var logForms = map[string]logForm{
 	"wake":       {"id", Delayed, Waiting},                         // its signal has come
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
+	"edit":       {fields: "id from to"},               // by an operator; a job that had no handler may wait at once
+	"leave":      {"id from until", "", Cancelled},     // for another queue; its id stays reserved
+	"arrive":     {fields: "id from to due max spent"}, // from another queue, or back; from is set if its id was reserved
+	"depart":     {"id to until", Cancelled, ""},       // it has arrived in the other queue; a chosen id stays reserved in "to"
 	"cancel":     {"id from until", "", Cancelled},
 	"expire":     {"id from until", "", Cancelled}, // a flow has found that its job is too late to start
 	"defer":      {"id from until", "", Cancelled}, // a job of an undo step waits until its work has run again

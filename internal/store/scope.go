@@ -1,5 +1,7 @@
 package store
 
+import "time"
+
 // Scope binds a listing, a count or a bulk operation to the plan of an operator. The zero value binds nothing.
 type Scope struct {
 	States []State   // narrows queue.Unfinished to some of UnfinishedStates
@@ -17,4 +19,11 @@ type Scope struct {
 	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with
 	Strict *SetAside // shared by the operations on one queue; the caller finishes it
 	Undo   *UndoJobs // shared by the retries in all queues; the caller finishes it
+	Due    *DueTime  // makes queue.Client.EditAll a reschedule
+}
+
+// DueTime is when rescheduled jobs are due: at At, or if that is zero, after Delay. Over spreads them from then on.
+type DueTime struct {
+	Delay, Over time.Duration
+	At          time.Time
 }

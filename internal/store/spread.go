@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Spread gives the jobs of a retry evenly spaced due times, over many calls of revive.lua. A nil
-// one lets them wait at once. It is for one goroutine.
+// Spread gives the jobs of a retry or a reschedule evenly spaced due times, over many calls of a script.
+// With a nil one they are all due at the same time. It is for one goroutine.
 type Spread struct {
 	step, offset int64            // µs: between two jobs, and from the start to the next job
 	starts       map[string]int64 // ms, by queue: each master has its own clock
@@ -21,7 +21,7 @@ func NewSpread(over time.Duration, jobs int64) *Spread {
 	return &Spread{step: max(over.Microseconds()/max(jobs, 1), 1), starts: map[string]int64{}}
 }
 
-// Args returns the arguments of revive.lua for the next jobs of a queue.
+// Args returns the arguments of revive.lua and reschedule.lua for the next jobs of a queue.
 func (s *Spread) Args(queue string) []any {
 	if s == nil {
 		return []any{0, 0, 0}
@@ -31,16 +31,16 @@ func (s *Spread) Args(queue string) []any {
 
 // Advance notes how far a call has come, and returns the letters of its outcomes.
 func (s *Spread) Advance(queue, outcomes string) string {
-	letters, rest, _ := strings.Cut(outcomes, " ")
-	if start, offset, ok := strings.Cut(rest, " "); ok {
-		s.starts[queue], s.offset = ParseInt(start), ParseInt(offset)
+	parts := strings.Split(outcomes, " ")
+	if s != nil && len(parts) >= 3 {
+		s.starts[queue], s.offset = ParseInt(parts[1]), ParseInt(parts[2])
 	}
-	return letters
+	return parts[0]
 }
 
 type spreadKey struct{}
 
-// WithSpread makes several retries by id share s.
+// WithSpread makes several calls by id share s.
 func WithSpread(ctx context.Context, s *Spread) context.Context {
 	return context.WithValue(ctx, spreadKey{}, s)
 }

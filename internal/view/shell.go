@@ -1,6 +1,10 @@
 package view
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
 
 // ShellQuote quotes a text for a shell if it is necessary.
 func ShellQuote(s string) string {
@@ -16,4 +20,9 @@ func LastArgument(text string) string {
 		return "-- " + ShellQuote(text)
 	}
 	return ShellQuote(text)
+}
+
+// FinishMoveCommand returns the command line that finishes a transfer, and all others between its two queues.
+func FinishMoveCommand(t store.Transfer) string {
+	return "kelpie jobs edit -q " + t.Source + " --set-queue " + t.Target + " " + LastArgument(t.Jobs[0].ID)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/admin"
@@ -26,10 +27,29 @@ type newDueTime struct {
 	At    string `json:"at,omitempty" doc:"The job is due at this time."`
 }
 
-type selection struct {
+// manyJobs is what the body of each action on many jobs has.
+type manyJobs struct {
 	admin.Selection
 	Expect  *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
 	Counted string `json:"counted,omitempty" doc:"With expect: the field counted of the count. The call then changes no other jobs."`
+}
+
+func (m manyJobs) jobs() manyJobs { return m }
+
+// bulkBody is the body of an action on many jobs.
+type bulkBody interface {
+	jobs() manyJobs
+	withOptions(*call, admin.JobAction) (admin.JobAction, error)
+}
+
+type dueSelection struct {
+	manyJobs
+	newDueTime
+	Over string `json:"over,omitempty" doc:"Spreads the due times evenly over this duration, such as 10m. Without delay and at it begins now."`
+}
+
+type selection struct {
+	manyJobs
 
 	Over     string `json:"over,omitempty" doc:"Only for a retry: spreads the due times evenly over this duration, such as 2h."`
 	Priority *int   `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Only for a retry: replaces the priority of the jobs. Below 5, new jobs go first."`
@@ -52,7 +72,8 @@ type jobCount struct {
 type actionProgress struct {
 	Action   string   `json:"action"`
 	Done     int64    `json:"done"`
-	Failed   int      `json:"failed" doc:"Dead jobs that have expired or would before they are due, whose unique key another job has, or whose flow was cancelled or removed."`
+	Failed   int      `json:"failed" doc:"Jobs that refuse the action, such as a dead job that has expired."`
+	Refusal  string   `json:"refusal,omitempty" doc:"Why the first of them has."`
 	Left     int      `json:"left,omitempty" doc:"Jobs that have moved to a state that the call does not cover."`
 	LeftIDs  []string `json:"left_ids,omitempty" doc:"In the last line: the first 1,000 of them."`
 	Complete bool     `json:"complete" doc:"If the last line has false, repeat the call."`
@@ -81,7 +102,8 @@ func actionRoutes() []route {
 		params: []param{{in: "query", name: "force", doc: "true also removes an active job. Its result is then refused.", values: []string{"true", "false"}}},
 		roles:  operate, answers: answers{204: nil}, serve: removeJob,
 	},
-		bulkRoute("Retry", admin.Retry), bulkRoute("Cancel", admin.Cancel), bulkRoute("Remove", admin.Remove),
+		bulkRoute[selection]("Retry", admin.Retry), bulkRoute[selection]("Cancel", admin.Cancel), bulkRoute[selection]("Remove", admin.Remove),
+		rescheduleManyRoute(),
 	}
 }
 
@@ -92,7 +114,7 @@ func (c *call) jobProblemIn(name, id string, err error) error {
 	p := problemOf(err, true)
 	switch p.Status {
 	case http.StatusNotFound:
-		return noJob(id)
+		return whyNoJob(id, err)
 	case http.StatusConflict:
 		r, _ := c.readJob(name, id) // the state is optional
 		p.ID, p.State = id, r.State
@@ -132,16 +154,37 @@ func retryJob(c *call) error {
 	return c.reply(http.StatusOK, jobState{id, c.queue(), queue.Waiting})
 }
 
+func (in newDueTime) parse(all *faults) (time.Duration, time.Time) {
+	delay, at := parseField(all, "delay", in.Delay, input.Duration), parseField(all, "at", in.At, input.Time)
+	if (in.Delay == "") == (in.At == "") {
+		all.add("body", "delay and at: give one of them")
+	}
+	return delay, at
+}
+
+func rescheduleManyRoute() route {
+	rt := bulkRoute[dueSelection]("Reschedule", admin.RescheduleWith(0, time.Time{}, 0))
+	rt.example = `{"failed":"yes","delay":"0s","expect":30}`
+	return rt
+}
+
+func (in dueSelection) withOptions(*call, admin.JobAction) (admin.JobAction, error) {
+	if in.Over != "" && in.newDueTime == (newDueTime{}) {
+		in.Delay = "0s"
+	}
+	var all faults
+	delay, at := in.parse(&all)
+	over := parseField(&all, "over", in.Over, input.Duration)
+	return admin.RescheduleWith(delay, at, over), all.err()
+}
+
 func rescheduleJob(c *call) error {
 	var in newDueTime
 	if err := c.decode(&in); err != nil {
 		return err
 	}
 	var all faults
-	delay, at := parseField(&all, "delay", in.Delay, input.Duration), parseField(&all, "at", in.At, input.Time)
-	if (in.Delay == "") == (in.At == "") {
-		all.add("body", "delay and at: give one of them")
-	}
+	delay, at := in.parse(&all)
 	if all != nil {
 		return all.err()
 	}
@@ -165,7 +208,7 @@ func removeJob(c *call) error {
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }
 
-func bulkRoute(verb string, a admin.JobAction) route {
+func bulkRoute[B bulkBody](verb string, a admin.JobAction) route {
 	states, doc := a.States, join(a.States, ", ")
 	if covered := statesOf(a, queue.Unfinished); len(covered) > 0 {
 		states = append(slices.Clone(states), queue.Unfinished)
@@ -179,14 +222,14 @@ func bulkRoute(verb string, a admin.JobAction) route {
 			"An empty payload or meta gets 422, and any other empty field is no filter. " +
 			"If an empty group is the whole filter, a cancel or removal in a queue with groups gets 422.",
 		params: []param{{in: "path", name: "state", doc: doc, values: texts(states)}},
-		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
+		roles:  needs(access.Operate), body: *new(B), example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
-		serve:   func(c *call) error { return actOnMany(c, a) },
+		serve:   func(c *call) error { return actOnMany[B](c, a) },
 	}
 }
 
 // withOptions gives a retry the options of the body, which other actions refuse.
-func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
+func (s selection) withOptions(_ *call, a admin.JobAction) (admin.JobAction, error) {
 	var all faults
 	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority, FromStart: s.FromStart}
 	switch {
@@ -204,17 +247,18 @@ func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
 	return a, nil
 }
 
-func actOnMany(c *call, a admin.JobAction) error {
-	var in selection
+func actOnMany[B bulkBody](c *call, a admin.JobAction) error {
+	var body B
 	text, err := c.readJSON()
 	if err == nil {
-		err = c.unmarshal(text, &in)
+		err = c.unmarshal(text, &body)
 	}
+	in := body.jobs()
 	if err == nil {
 		err = c.checkBodySearch(text, in.Selection)
 	}
 	if err == nil {
-		a, err = in.withOptions(a)
+		a, err = body.withOptions(c, a)
 	}
 	if err != nil {
 		return err
@@ -235,7 +279,7 @@ func actOnMany(c *call, a admin.JobAction) error {
 // checkEmptyGroup looks for "group":"" in the body of an action. That is no filter, and some callers
 // send every field. But if it is the only one, it is probably a variable without a value. Then it must
 // not end the jobs of all groups.
-func (c *call) checkEmptyGroup(body []byte, in selection, a admin.JobAction) (warning string, err error) {
+func (c *call) checkEmptyGroup(body []byte, in manyJobs, a admin.JobAction) (warning string, err error) {
 	var sent map[string]*json.RawMessage
 	if _ = json.Unmarshal(body, &sent); sent["group"] == nil || in.Group != "" { // it was read before
 		return "", nil
@@ -255,7 +299,7 @@ func (c *call) checkEmptyGroup(body []byte, in selection, a admin.JobAction) (wa
 
 // words has the fields as the caller wrote them, for the audit log. The text of an error has no
 // quotes, so it comes last.
-func (s selection) words() string {
+func (s manyJobs) words() string {
 	var parts, last []string
 	for _, f := range admin.Fields {
 		if text := *f.In(&s.Selection); text != "" && f.Name == "error" {

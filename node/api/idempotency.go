@@ -96,7 +96,8 @@ func (o *outcome) compare(first store.Header) {
 	switch {
 	case first.Kind == "":
 		o.refuse(unavailable.errorf("the Idempotency-Key has just expired; a repeat stores the job again"))
-	case first.Removed:
+	case first.Digest != "" && first.Digest == o.keyed.Digest && (!first.Removed || first.MovedTo != ""): // also after an edit
+	case first.Removed && first.MovedTo == "":
 		o.refuse(wrongState.errorf("the job is not stored: the job under its Idempotency-Key was removed; send it with a new key"))
 	case first.Kind != o.kind:
 		o.refuse(usedKey("a job of another kind"))

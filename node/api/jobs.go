@@ -107,12 +107,23 @@ func (c *call) findJob() (queue.Record, error) {
 		}
 		names = slices.DeleteFunc(homes[0], c.hidden)
 	}
+	var missing error
 	for _, name := range names {
-		if r, err := c.readJob(name, id); !errors.Is(err, queue.ErrNoJob) {
+		r, err := c.readJob(name, id)
+		if !errors.Is(err, queue.ErrNoJob) {
 			return r, err
 		}
+		missing = errors.Join(missing, err)
 	}
-	return queue.Record{}, noJob(id)
+	return queue.Record{}, whyNoJob(id, missing)
+}
+
+// whyNoJob is noJob, unless err says that the job has moved. The caller may not know of the new queue.
+func whyNoJob(id string, err error) error {
+	if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved {
+		return notFound.errorf("no such job: %s was moved to another queue; /v1/jobs/{id} finds it", id)
+	}
+	return noJob(id)
 }
 
 // readJob does not find a job of which only the reserved id is left: a job that an older
@@ -209,7 +220,7 @@ func (c *call) awaitEnd(r queue.Record, limit time.Duration) (queue.Record, erro
 		return err
 	})
 	if errors.Is(err, queue.ErrNoJob) {
-		err = noJob(id)
+		err = whyNoJob(id, err)
 	}
 	return r, err
 }

@@ -24,7 +24,7 @@ func statesOf(a admin.JobAction, s queue.State) []queue.State {
 }
 
 // countOrApply counts the jobs of a plan, and carries it out if the caller expects that number.
-func (c *call) countOrApply(plan admin.Plan, in selection, count jobCount) error {
+func (c *call) countOrApply(plan admin.Plan, in manyJobs, count jobCount) error {
 	if in.Searches() || in.Expect != nil || count.State == queue.Unfinished {
 		plan.Counted = store.NewIDSet(countedLimit)
 	}
@@ -92,6 +92,9 @@ func (c *call) apply(plan admin.Plan, count jobCount) error {
 	}
 	for step, err := range c.operator().Apply(c.ctx, plan) {
 		line.Done, line.Failed = line.Done+int64(len(step.IDs)), line.Failed+len(step.Failed)
+		if line.Refusal == "" && len(step.Failed) > 0 {
+			line.Refusal = step.Failed[0].Err.Error()
+		}
 		line.Left += len(step.Left)
 		left = append(left, step.Left[:min(len(step.Left), leftLimit-len(left))]...)
 		if err == nil && c.stopping.Err() != nil {

@@ -23,7 +23,7 @@ import (
 type route struct {
 	pattern          string // of http.ServeMux
 	id, summary, doc string
-	roles            []access.Role // the caller needs one of them; none: it needs no token
+	roles            []access.Role // the caller needs one of them; without these and orAll it needs no token
 	orAll            []access.Role // these together are enough too
 	params           []param       // beside the wildcards that pathParams describes
 	body             any           // a value of the type of the request; nil: it has none
@@ -54,6 +54,7 @@ func allRoutes() []route {
 		enqueueRoutes(),
 		jobRoutes(),
 		actionRoutes(),
+		editRoutes(),
 		queueRoutes(),
 		groupRoutes(),
 		nodeRoutes(),
@@ -160,7 +161,7 @@ func noRoute(c *call) error {
 
 // run checks a request and serves it.
 func (c *call) run() (err error) {
-	if c.route.roles == nil {
+	if c.route.roles == nil && c.route.orAll == nil {
 		if !c.source.Guard.HasTokens() { // an open API shows nothing to other machines
 			if err := c.identify(); err != nil {
 				return err
@@ -211,7 +212,7 @@ func (c *call) identify() (err error) {
 
 // checkNode refuses the calls of workers if there is no node, whose session would hold their jobs.
 func (c *call) checkNode() error {
-	if c.source.Workers == nil && c.route.roles[0] == access.Work {
+	if c.source.Workers == nil && c.route.isForWorkers() {
 		return noNode.errorf("this API is mounted in an application and leases no jobs. %s", noNode.advice)
 	}
 	return nil
@@ -220,7 +221,7 @@ func (c *call) checkNode() error {
 // limitRate limits tokens. It leaves out the calls of workers: a refused heartbeat or result would
 // run a job twice.
 func (c *call) limitRate() error {
-	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.roles[0] == access.Work {
+	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.isForWorkers() {
 		return nil
 	}
 	key := limiterKey{c.caller.Name, cmp.Or(c.caller.Requests, access.DefaultRequests)}
@@ -243,9 +244,13 @@ func (c *call) checkRole() error {
 	return nil
 }
 
+func (rt *route) isForWorkers() bool { return len(rt.roles) > 0 && rt.roles[0] == access.Work }
+
 func (rt *route) rolesText() string {
 	if rt.orAll == nil {
 		return join(rt.roles, " or ")
+	} else if rt.roles == nil {
+		return join(rt.orAll, " together with ")
 	}
 	return join(rt.roles, " or ") + ", or both " + join(rt.orAll, " and ")
 }

@@ -38,6 +38,7 @@ func auditPage(r *request) error {
 
 var pastTense = map[string]string{
 	"retry": "retried", "cancel": "cancelled", "remove": "removed", "reschedule": "rescheduled", "pause": "paused", "resume": "resumed",
+	"edit": "edited", "copy": "copied", "enqueue": "enqueued",
 	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
@@ -49,7 +50,7 @@ func actText(a store.Act) string {
 	}
 	object := strings.TrimSpace(noun + " " + a.Target)
 	switch a.What {
-	case store.ActRetry, store.ActCancel, store.ActRemove, store.ActReschedule, store.ActSignal:
+	case store.ActRetry, store.ActCancel, store.ActRemove, store.ActReschedule, store.ActSignal, store.ActEdit, store.ActCopy, store.ActEnqueue:
 		if object = plural(a.Count, "job"); a.Target != "" && a.Count <= 1 {
 			object = "job " + a.Target
 		}

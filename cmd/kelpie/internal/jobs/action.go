@@ -32,12 +32,13 @@ type actionFlags struct {
 	ids     bool
 	json    bool
 
-	checkMore func() error // further rules of this action; may be nil
+	checkMore  func() error                      // further rules of this action; may be nil
+	afterwards func(context.Context, *actionRun) // follows a run that has changed jobs; may be nil
 }
 
 const actionHelp = `Give the ids of the jobs, as arguments or in a --file, one a line. Or select jobs by
---kind, --group, --reason, --error, --cause, --since, --until, --payload and --meta; a job
-must match all that are given. Or give --all. Without --queue all queues are searched.
+--kind, --group, --reason, --error, --cause, --failed, --since, --until, --payload and --meta; a
+job must match all that are given. Or give --all. Without --queue all queues are searched.
 
 With a filter or a file the jobs are counted first, and you are asked to confirm. Without
 a terminal --yes is needed. --dry-run only counts. The work is done in batches. After
@@ -101,6 +102,11 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
 	ctx, resumed := store.WithResumedFlows(cmd.Context())
 	defer r.warnOfFlows(ctx, resumed)
+	defer func() {
+		if a.afterwards != nil && !a.confirm.DryRun && r.done.sum() > 0 {
+			a.afterwards(ctx, &r)
+		}
+	}()
 	if byID {
 		return (&actionByID{actionRun: r, changes: r.operator.Batch(a.action)}).run(ctx, args)
 	}

@@ -209,7 +209,11 @@ func (m *bulkAction) sayLeft() {
 			"Run the command again to see what is left")
 	}
 	if gone := m.total - m.done.sum() - m.failed - m.left; gone > 0 && !m.confirm.Yes {
-		m.say("left out " + cli.CountJobs(gone, "counted") + ": ended, removed, replaced or retried since the question")
+		why := "ended, removed, replaced or retried since the question"
+		if m.action.Name == store.ActEdit {
+			why = "they have the new values already, or have ended since the question"
+		}
+		m.say("left out " + cli.CountJobs(gone, "counted") + ": " + why)
 	}
 }
 

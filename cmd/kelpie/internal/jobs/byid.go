@@ -104,7 +104,7 @@ func (n *actionByID) changeSetAside(ctx context.Context) error {
 	return nil
 }
 
-// readFile changes the jobs of a file of ids. A retry that spreads its jobs needs their number
+// readFile changes the jobs of a file of ids. An action that spreads its jobs needs their number
 // first, so for that it only returns the ids.
 func (n *actionByID) readFile(ctx context.Context) (ids []string, _ error) {
 	src, err := cli.Interruptible(ctx, "nothing was done", func() (cli.Input, error) { return cli.OpenInput(n.cmd, n.file) })

@@ -17,13 +17,14 @@ import (
 func NewJobs() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "jobs",
-		Short: "List jobs, show, await, signal, reschedule, cancel, remove or retry them",
+		Short: "List jobs, show, await, signal, edit, copy, reschedule, cancel, remove or retry them",
 		Example: `  kelpie jobs list --queue mail --state delayed
   kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
+  kelpie jobs edit --queue mail --kind email.send --set-kind mail.send
   kelpie jobs reschedule 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f --delay 10m
   kelpie jobs cancel 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs remove --queue mail --state dead --since 24h --dry-run`,
-	}, newList(), newShow(), newWait(), newSignal(), newReschedule(), newCancel(), newRemove(),
+	}, newList(), newShow(), newWait(), newSignal(), newEdit(), newCopy(), newReschedule(), newCancel(), newRemove(),
 		newRetry("kelpie jobs retry", "Move dead jobs back to waiting with new attempts (same as dead retry)"))
 }
 
@@ -149,38 +150,6 @@ advice} says it for people: since when, whether the job is stuck (docs/stuck.md)
 		RunE: j.Run(connect.Read, checkIDs, j.show),
 	}
 	j.flags(cmd)
-	return cmd
-}
-
-func newReschedule() *cobra.Command {
-	var j jobFlags
-	delay, at := cli.DurationFlag(&j.delay, ""), cli.TimeFlag(&j.at)
-	check := func(cmd *cobra.Command, ids []string) error {
-		if !delay.Given && !at.Given {
-			return cli.Usagef("the new due time is missing: give --delay or --at")
-		}
-		return checkIDs(cmd, ids)
-	}
-	cmd := &cobra.Command{
-		Use:   "reschedule ID (--delay DURATION | --at TIME)",
-		Short: "Change when a waiting or delayed job is due",
-		Long: `Change the due time of a waiting or delayed job, by the clock of Redis, and print it. If
-that time has passed the job is due at once, and stderr says so. A job that is active or
-has ended cannot be rescheduled (exit 1).
-
-The deadline of a wait for a signal stays. A job that runs earlier finds no signal and
-waits again, so the command warns. "kelpie jobs signal" ends the wait.
-
-The JSON is one object: id, queue, due_at, and that warning.`,
-		Example: `  kelpie jobs reschedule order-17 --delay 10m
-  kelpie jobs reschedule order-17 --at 2027-01-31T08:30:00.250Z`,
-		Args: cli.ExactArgs(1, "the id of a job"),
-		RunE: j.Run(connect.Write, check, j.reschedule),
-	}
-	j.flags(cmd)
-	cmd.Flags().Var(delay, "delay", "due that long from now, such as 90s or 1h30m; 0 is at once")
-	cmd.Flags().Var(at, "at", "due at that time, such as 2027-01-31T08:30:00.250Z")
-	cli.Exclusive(cmd, "delay", "at")
 	return cmd
 }
 

@@ -218,8 +218,6 @@ type jobFlags struct {
 	connect.Connection
 	queue string
 	json  bool
-	delay time.Duration // of reschedule
-	at    time.Time
 }
 
 func (j *jobFlags) flags(cmd *cobra.Command) {
@@ -270,6 +268,9 @@ func findJob(ctx context.Context, c *queue.Client, name, id string) (r queue.Rec
 	} else {
 		r, err = c.Job(ctx, name, id)
 	}
+	if moved, ok := errors.AsType[*store.MovedError](err); ok {
+		return r, cli.NotFoundf(`if it is not there either, "kelpie top" names an unfinished move`, "job %s was moved to queue %s", id, moved.Queue)
+	}
 	if errors.Is(err, queue.ErrNoJob) {
 		return r, unknownJob(name, id)
 	}
@@ -283,27 +284,4 @@ func unknownJob(name, id string) error {
 	}
 	return cli.NotFoundf("it has completed, was removed or never existed; with --retention a completed job is kept for that long",
 		"no such job %s: %s", where, id)
-}
-
-func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string) error {
-	id := args[0]
-	r, err := findJob(cmd.Context(), c, j.queue, id)
-	if err != nil {
-		return j.Explain(err)
-	}
-	due, err := connect.Operator(cmd, c).Reschedule(cmd.Context(), r.Queue, id, j.delay, j.at)
-	if errors.Is(err, queue.ErrNoJob) {
-		return unknownJob(r.Queue, id)
-	}
-	if err != nil {
-		return j.Explain(err)
-	}
-	if ago := time.Since(j.at); !j.at.IsZero() && ago > maxClockSkew && !oneStream(cmd) {
-		warnOfPast(cmd.ErrOrStderr(), ago)
-	}
-	v := view.Due{ID: id, Queue: r.Queue, DueAt: cli.JSONTime(due), Warning: view.WaitWarning(r)}
-	if v.Warning != "" && !j.json {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(v.Warning))
-	}
-	return cli.NewOutput(cmd, j.json).Result(v, v.DueAt.String())
 }

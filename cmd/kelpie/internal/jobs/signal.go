@@ -67,7 +67,7 @@ func (s *signalFlags) check(cmd *cobra.Command, args []string) (err error) {
 	}
 	text := []byte(append(args[2:], "true")[0])
 	if string(text) == "-" {
-		if text, err = cli.Interruptible(cmd.Context(), "nothing was sent", func() ([]byte, error) { return readPayload(cmd, "-") }); err != nil {
+		if text, err = cli.Interruptible(cmd.Context(), "nothing was sent", func() ([]byte, error) { return readPayload(cmd, "the value", "-") }); err != nil {
 			return err
 		}
 		if len(text) > queue.DefaultMaxPayload { // the rest was not read

@@ -1,0 +1,35 @@
+package store
+
+import (
+	"context"
+	"crypto/sha1"
+	"fmt"
+)
+
+// EditVersion returns a text that changes when a job is edited, dies, or is retried. edit.lua has the same rule.
+func EditVersion(h Header, s State, payload []byte) string {
+	sum := sha1.New()
+	fmt.Fprint(sum, FormatVersion, " ", h.Kind, " ", h.MaxAttempts, " ", h.Priority, " ", h.Enqueued)
+	if s == Dead {
+		fmt.Fprint(sum, " dead")
+	}
+	fmt.Fprint(sum, "\n")
+	sum.Write(payload)
+	return fmt.Sprintf("%x", sum.Sum(nil))
+}
+
+// ErrChanged refuses an edit for another version of a job.
+var ErrChanged = fmt.Errorf("%w: the job has changed meanwhile", ErrWrongState)
+
+type versionKey struct{}
+
+// WithVersion makes an edit refuse a job that has another EditVersion.
+func WithVersion(ctx context.Context, version string) context.Context {
+	return context.WithValue(ctx, versionKey{}, version)
+}
+
+// VersionOf returns the version that WithVersion has set, or "".
+func VersionOf(ctx context.Context) string {
+	version, _ := ctx.Value(versionKey{}).(string)
+	return version
+}

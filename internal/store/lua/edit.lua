@@ -1,0 +1,162 @@
+-- edit: gives waiting, delayed or dead jobs another kind, priority or payload, or begins their transfer to another queue
+-- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
+--       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 wake LIST  14 log LIST  15 groups HASH
+--       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind  6 priority
+--       7 payload (behind a '=')  8 version (see EditVersion)  9 target (a queue)  10 token (of the transfer)
+--       then per job: id. Each of 5 to 10 may be ''
+-- REPLY OK ms outcomes, one letter per id: W D X edited, it was waiting, delayed or dead; w d x it had these values already;
+--       R it is active; E it has ended; M it is elsewhere than asked; N no such job; V it has another version; B its body
+--       cannot be read; F U G the edit would break a promise of its flow, unique key or order; L later (too many bytes for one
+--       step) | STALE ms | OLD ms
+-- AGAIN the outcomes of the first time
+-- WHY   Finds the job and changes it in one step, so no claim comes in between. A job keeps its place unless its priority
+--       changes. The first write adds data: if Redis is full it refuses this one, and nothing has changed.
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
+if refusal then return refusal end
+local from, new_kind, new_priority, new_payload, version, target, token = unpack(ARGV, 4, 10)
+local paused, limit, logged, fence = unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'fence'))
+local running = call('HLEN', active)
+check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('LLEN', fifo, wake)
+check_keys('SCARD', gaps)
+local entry = opened(logged)
+
+-- find returns the state of a job that can be edited, its place, and its score there.
+local function find(id, body)
+  for _, one in ipairs({{'waiting', waiting}, {'delayed', delayed}, {'dead', dead}}) do
+    local score = call('ZSCORE', one[2], id)
+    if score then return one[1], one[2], tonumber(score) end
+  end
+  if lined(id, body) and not has_ended(id) then return 'waiting', fifo end
+end
+
+local function payload_of(body) return string.sub(body, #match(body, HEADER_LINE) + 2) end
+
+local function version_of(body, state)
+  return redis.sha1hex(match(body, HEADER_FIXED) .. (state == 'dead' and ' dead\n' or '\n') .. payload_of(body))
+end
+
+local function edited(body)
+  if new_kind ~= '' then body = with_kind(body, new_kind) end
+  if new_priority ~= '' then body = with_priority(body, new_priority) end
+  if new_payload ~= '' then body = match(body, HEADER_LINE) .. '\n' .. string.sub(new_payload, 2) end
+  return body
+end
+
+-- broken_promise returns the outcome that refuses an edit, or nothing. A flow enqueues its jobs again from its own
+-- record. A unique key belongs to a kind and a queue. A new priority would let an ordered job overtake, or be overtaken.
+local function broken_promise(id, body, new_body, state)
+  local moves, renames = target ~= '', match(body, HEADER_KIND) ~= match(new_body, HEADER_KIND)
+  if string.find(options(body), OPT_FLOW, 1, true) and (moves or renames or payload_of(body) ~= payload_of(new_body)) then return 'F' end
+  if unique_of(body) and (moves or renames) then return 'U' end
+  local name, order = group_of(body)
+  if not order then return end
+  local is_in_line = state ~= 'dead' and match(call('HGET', groups, name) or '', ' %a (%S+)$') ~= id
+  if moves or is_in_line and class(body) ~= class(new_body) then return 'G' end
+end
+
+-- add_bookmark lets claims find a job under its new kind: see exchange/bookmarks.lua.
+local RANGE_SIZE = 140737488355328
+local bookmarks = {} -- by field, as far as this call has read them
+local function add_bookmark(score)
+  local key, field, generation = meta, 'passed ' .. floor(score / RANGE_SIZE), ''
+  if score >= lanes_start then
+    key, generation = groups, '%d+ '
+    field = fmt('passed %d %d', floor((score - lanes_start) / lane_size), floor(score % lane_size / lane_part))
+  end
+  local text = bookmarks[field] or call('HGET', key, field) or ''
+  bookmarks[field] = text
+  local low, high = match(text, '^' .. generation .. '(%d+) (%d+)')
+  if not low or score < tonumber(low) or score >= tonumber(high) then return end
+  local label = ' ' .. new_kind .. '='
+  local at, stop = string.find(text, label, 1, true)
+  if at then
+    local old, rest = match(text, '^(%d+)(.*)$', stop + 1)
+    if tonumber(old) <= score then return end
+    text = string.sub(text, 1, at - 1) .. rest
+  end
+  bookmarks[field] = text .. label .. int(score)
+  plan(new_place, 'HSET', key, field, bookmarks[field])
+end
+
+-- served_now returns the value of tries of a job that was delayed because nobody had a handler for it, and
+-- that need not wait for that any more. expedite.lua has the same rule.
+local function served_now(id, body, new_body, state)
+  if state ~= 'delayed' or target == '' and match(body, HEADER_KIND) == match(new_body, HEADER_KIND) then return end
+  local record = call('HGET', tries, id) or ''
+  if not match(record, '^%d+ %d+ [1-9]') or tonumber(match(options(body), READ_DUE) or 0) > ms then return end
+  return (string.gsub(record, '^(%d+ %d+) %d+', '%1 0'))
+end
+
+local new_bodies, new_tries = {}, {}
+local readmitted, classes = {}, {} -- jobs that go to the end of their class
+
+local function change(id, body, new_body, state, place, score)
+  local record, is_reranked = served_now(id, body, new_body, state), class(body) ~= class(new_body)
+  append(new_bodies, id, new_body)
+  if record then append(new_tries, id, record) end
+  if record or is_reranked and state == 'waiting' then
+    withdraw(id, place)
+    append(readmitted, id)
+    append(classes, class(new_body))
+  elseif is_reranked and state == 'delayed' then
+    postpone(id, floor(score), class(new_body))
+  elseif place == waiting and new_kind ~= '' then
+    add_bookmark(score)
+  end
+  if entry then note(entry, 'edit', id, state, record and 'waiting' or state) end
+end
+
+local leaving, count = {}, 0 -- the new fields of transfers, and the number of their jobs
+local function send_off(id, body, new_body, state, place, score)
+  local record = served_now(id, body, new_body, state)
+  count = count + 1
+  append(leaving, id, table.concat({token, count, target, int(ms), record and 'waiting' or state, int(floor(score or 0)), fence or '0'}, ' '))
+  append(leaving, id .. ' old', body)
+  append(leaving, id .. ' body', new_body)
+  append(leaving, id .. ' tries', record or call('HGET', tries, id) or '')
+  append(leaving, id .. ' saved', has_values(body) and call('HGET', saved, id) or '')
+  append(leaving, id .. ' lines', call('HGET', lines, id) or '')
+  leave_queue(id, body, place, target)
+  if entry then note(entry, 'leave', id, state, FOR_EVER) end
+end
+
+local letters = {waiting = 'W', delayed = 'D', dead = 'X'}
+local seen, bytes = {}, 0
+local function edit(id)
+  if bytes >= most then return 'L' end
+  local body = not seen[id] and call('HGET', jobs, id)
+  if not body then return 'N' end
+  seen[id], bytes = true, bytes + #body
+  if call('HEXISTS', active, id) == 1 then return from == '' and 'R' or 'M' end
+  local state, place, score = find(id, body)
+  if not state then return string.find(options(body), OPT_REMOVED, 1, true) and 'N' or 'E' end
+  if from ~= '' and not string.find(from, state, 1, true) then return 'M' end
+  if not match(body, HEADER_FIXED) or not string.find(body, '\n', 1, true) then return 'B' end
+  if version ~= '' and version ~= version_of(body, state) then return 'V' end
+  local new_body = edited(body)
+  if new_body == body and target == '' then return string.lower(letters[state]) end
+  local broken = broken_promise(id, body, new_body, state)
+  if broken then return broken end
+  local apply = target == '' and change or send_off
+  apply(id, body, new_body, state, place, score)
+  return letters[state]
+end
+
+local outcomes = {}
+for i = 11, #ARGV do outcomes[#outcomes + 1] = edit(ARGV[i]) end
+local all = table.concat(outcomes)
+
+many('HSET', jobs, new_bodies)
+many('HSET', transfers, leaving)
+write_moves() -- the old and the new place can be the same key
+admit(readmitted, classes)
+write_moves()
+many('HSET', tries, new_tries)
+if count > 0 then call('HSET', meta, 'transfers', '1') end
+call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
+ring(paused, limit, running)
+tell(entry, 'edit', ARGV[1], ARGV[2])
+return {'OK', int(ms), all}

@@ -1,0 +1,64 @@
+package api_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+func TestAnEditNeedsBothRolesAndBothQueues(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.addOrder("mail", "j", "private")
+	for _, path := range []string{"jobs/j/edit", "jobs/j/copy", "waiting/edit"} {
+		call := "POST /v1/queues/mail/" + path
+		for _, token := range []string{"operate", "payload", "read", "enqueue"} {
+			c.as(token).do(call, `{"set_kind":"b"}`).want(403, "lacks the role")
+		}
+		c.as("mail").do(call, `{"set_queue":"web"}`).want(403, "queue web")
+		c.do(call, `{"set_queue":""}`).want(422, "body.set_queue")
+	}
+	c.do("GET /v1/queues/mail/jobs/j", "").want(200, `"kind":"a"`)
+}
+
+func TestAJobIsEditedAndCopied(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.addOrder("mial", "j", "private")
+	const payload = `{"id": 9007199254740993, "text":"<b>secret"}`
+	c.do("POST /v1/queues/mial/jobs/j/edit", `{}`).want(422, "empty")
+	c.do("POST /v1/queues/mial/jobs/j/edit", `{"set_queue":"mail","set_payload":`+payload+`}`).want(200, `"queue":"mail","state":"waiting"`)
+	c.do("GET /v1/queues/mial/jobs/j", "").want(404, "moved")
+	copied := c.do("POST /v1/queues/mail/jobs/j/copy", `{"set_priority":9}`).want(201).field("id")
+	c.do("GET /v1/jobs/"+copied, "").want(200, payload, `"priority":9`, "acme")
+	c.do("POST /v1/queues/mail/unfinished/edit", `{"kind":"a","set_kind":"b"}`).want(200, `"jobs":2`)
+	c.do("POST /v1/queues/mail/unfinished/edit", `{"kind":"a","set_kind":"b","expect":2}`).want(200, `"done":2`)
+	c.do("POST /v1/queues/mail/waiting/edit", `{"set_payload":1}`).want(422)
+	log := must(c.jobs.Store().Acts(t.Context(), store.MaxActs))
+	if len(log) != 3 || log[2].Detail != "new payload, new queue mail" || !strings.HasPrefix(log[1].Detail, "as "+copied) {
+		t.Errorf("the audit log has %+v", log)
+	}
+}
+
+func TestARepeatedEnqueueFindsItsEditedJob(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const job = `{"kind":"old","payload":1,"idempotency_key":"k"}`
+	id := c.do("POST /v1/queues/mail/jobs", job).want(201).field("id")
+	for _, edit := range []string{`{"set_kind":"new"}`, `{"set_queue":"web"}`} {
+		c.do("POST /v1/queues/mail/jobs/"+id+"/edit", edit).want(200)
+		c.do("POST /v1/queues/mail/jobs", job).want(200, id)
+	}
+}
+
+func TestDelayedJobsRunNow(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/jobs?queue=mail", strings.Repeat(`{"kind":"a","delay":"4h"}`+"\n", 3)).want(200)
+	const call = "POST /v1/queues/mail/delayed/reschedule"
+	c.do(call, `{"expect":3}`).want(422, "delay and at")
+	c.do(call, `{"failed":"yes","delay":"0s"}`).want(200, `"jobs":0`)
+	c.do(call, `{"failed":"no","delay":"0s","expect":3}`).want(200, `"done":3`)
+	c.do("GET /v1/queues/mail/jobs?state=delayed", "").want(200, `"jobs":[]`)
+}

@@ -1,0 +1,170 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Edit is a change of a stored job. A field with its zero value changes nothing.
+type Edit struct {
+	Payload  []byte // nil keeps the payload, and an empty slice empties it
+	Kind     string
+	Priority *int   // 0 to 9; write queue.Priority(3)
+	Queue    string // moves the job there, and creates that queue if necessary
+}
+
+// check returns an error for the first invalid field.
+func (e Edit) check(maxPayload int) error {
+	if e.Payload == nil && e.Kind == "" && e.Priority == nil && e.Queue == "" {
+		return fmt.Errorf("the edit is empty: give a payload, a kind, a priority or a queue%w", store.BadInput)
+	}
+	r := Request{Kind: cmp.Or(e.Kind, "unchanged"), Payload: e.Payload, JobOptions: JobOptions{Queue: e.Queue, Priority: e.Priority}}
+	return r.validate(maxPayload)
+}
+
+// editRefusals are the outcomes of edit.lua and of a transfer that leave a job as it is.
+var editRefusals = map[byte]error{
+	'V': store.ErrChanged,
+	'B': fmt.Errorf("%w: the stored job cannot be read", ErrWrongState),
+	'F': fmt.Errorf("%w: the job belongs to a flow, which would enqueue it again as it was; only its priority can change", ErrWrongState),
+	'U': fmt.Errorf("%w: the job has a unique key, which belongs to its kind and queue; copy the job, and remove it", ErrWrongState),
+	'G': fmt.Errorf("%w: the job is in an ordered group, whose order a new queue or priority would break", ErrWrongState),
+	'I': fmt.Errorf("%w in the new queue", ErrExists),
+}
+
+// Edit changes a waiting, delayed or dead job, and returns the state that it had. The job keeps its id, state,
+// options, metadata, errors and saved values. So a dead job also needs Retry.
+//
+// A waiting job keeps its place, unless its priority or its queue changes: then it goes to the end. A job that
+// was delayed for lack of a handler waits at once. The capacity of the new queue does not refuse a job.
+// A caller who awaits the job in its old queue gets ErrNoJob.
+//
+// A move to another queue takes several steps. If they are interrupted, the job runs in neither queue. The
+// next call that moves a job between these queues finishes the move.
+//
+// ErrNoJob: there is no such job. ErrExists: the new queue has a job with this id. ErrUnknown: repeat the
+// call. ErrWrongState: the job is active, completed or cancelled, or the edit would break a promise:
+//
+//   - The job of a flow can only get another priority.
+//   - A unique job keeps its kind and queue.
+//   - An ordered job keeps its queue. It also keeps its priority, unless it is dead or the head of its group.
+func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, error) {
+	if err := e.check(c.opts.MaxPayload); err != nil {
+		return "", err
+	}
+	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) {
+		run := c.newEditor(ctx, queue, e)
+		finished, err := run.finishEarlier(ctx)
+		if e.Queue == queue {
+			err = run.finishArrival(ctx, id)
+		}
+		if i := slices.Index(finished.IDs, id); i >= 0 {
+			return letterOf(finished.States[i]), nil
+		} else if err != nil {
+			return "", err
+		}
+		return run.send(ctx, "", ids)
+	})
+	switch outcome {
+	case "":
+	case "W", "D", "X", "w", "d", "x":
+		return formerStates[strings.ToUpper(outcome)[0]], nil
+	case "R":
+		err = fmt.Errorf("%w: the job is active", ErrWrongState)
+	case "E":
+		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
+	default:
+		err = cmp.Or(editRefusals[outcome[0]], ErrNoJob)
+	}
+	return "", store.Wrap("edit", queue, id, err)
+}
+
+// EditAll changes the waiting, delayed or dead jobs that match a filter, each as Edit does. It works in steps like
+// CancelAll, and the jobs keep their order. It skips those that have the new values already. Unfinished stands
+// for Waiting and Delayed. It cannot set a payload.
+func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e Edit) iter.Seq2[Progress, error] {
+	if f.scope.States == nil {
+		f.scope.States = []State{Waiting, Delayed}
+	}
+	if f.scope.Due != nil {
+		return c.rescheduleAll(ctx, queue, s, f, *f.scope.Due)
+	}
+	return func(yield func(Progress, error) bool) {
+		allowed := []State{Waiting, Delayed, Dead}
+		err := cmp.Or(e.check(c.opts.MaxPayload), c.checkBulk(ctx, queue, s, f, allowed))
+		if e.Payload != nil {
+			err = fmt.Errorf("a payload is set for one job only%w", store.BadInput)
+		}
+		var run *editor
+		var finished store.Ended
+		if err == nil {
+			run = c.newEditor(ctx, queue, e)
+			finished, err = run.finishEarlier(ctx)
+		}
+		var before Progress
+		before.add(finished, nil)
+		if (err != nil || before.Done > 0) && !yield(before, store.Wrap("edit", queue, "", err)) || err != nil {
+			return
+		}
+		for p, err := range c.bulk(ctx, bulk{"edit", queue, s, f, allowed, run.send}) {
+			p.Looked, p.Done = p.Looked+before.Looked, p.Done+before.Done
+			if !yield(p, err) {
+				return
+			}
+		}
+	}
+}
+
+// editor makes one edit of the jobs of one queue.
+type editor struct {
+	client   *Client
+	queue    string
+	edit     Edit           // its Queue is "" unless the jobs move
+	replicas map[string]int // by queue: how many each step of a transfer waits for
+}
+
+func (c *Client) newEditor(ctx context.Context, queue string, e Edit) *editor {
+	run := &editor{client: c, queue: queue, edit: e, replicas: map[string]int{}}
+	if e.Queue == queue {
+		run.edit.Queue = ""
+	}
+	if run.edit.Queue != "" && !c.store.Sentinel.Confirms() {
+		for _, name := range []string{queue, e.Queue} {
+			if c.store.HasReplica(ctx, name) {
+				run.replicas[name] = 1
+			}
+		}
+	}
+	return run
+}
+
+// send edits some jobs, and returns a letter for each.
+func (r *editor) send(ctx context.Context, from State, ids []string) (string, error) {
+	if r.edit.Queue != "" {
+		return r.move(ctx, from, ids)
+	}
+	return r.client.sender(r.queue).do(ctx, r.command(ctx, from, "", ids))
+}
+
+// command returns the call of edit.lua. token is that of a transfer, or "".
+func (r *editor) command(ctx context.Context, from State, token string, ids []string) *command {
+	priority, payload := "", ""
+	if r.edit.Priority != nil {
+		priority = strconv.Itoa(*r.edit.Priority)
+	}
+	if r.edit.Payload != nil {
+		payload = "=" + string(r.edit.Payload)
+	}
+	args := []any{string(from), r.edit.Kind, priority, payload, store.VersionOf(ctx), r.edit.Queue, token}
+	return &command{script: store.EditScript, args: append(args, anys(ids)...), bytes: len(payload)}
+}
+
+// letterOf returns the outcome of edit.lua for a job that it has changed.
+func letterOf(s State) string { return map[State]string{Waiting: "W", Delayed: "D", Dead: "X"}[s] }

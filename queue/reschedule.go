@@ -1,0 +1,84 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Reschedule changes when a waiting or delayed job is due: at the time at, or if that is
+// zero, after delay by Redis's clock. It returns the new due time.
+//
+// ErrNoJob: there is no such job. ErrWrongState: the job is active or has ended.
+// ErrUnknown: as for Enqueue.
+func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Duration, at time.Time) (time.Time, error) {
+	o := JobOptions{Queue: queue, ID: id, Delay: delay, At: at}
+	if err := o.check(); err != nil {
+		return time.Time{}, err
+	}
+	if err := CheckID(id); err != nil {
+		return time.Time{}, err
+	}
+	if err := c.requireJobs(ctx, o.Queue); err != nil {
+		return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
+	}
+	outcome, due, err := c.reschedule(ctx, o, store.SpreadOf(ctx), "", []string{id})
+	switch outcome {
+	case "":
+	case "W", "D":
+		return due, nil
+	case "R":
+		err = fmt.Errorf("%w: the job is active", ErrWrongState)
+	case "E":
+		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
+	default:
+		err = ErrNoJob
+	}
+	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
+}
+
+// reschedule sends one command for the queue and the due time of o. It returns a letter for each id, and
+// the due time of the last job.
+func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *store.Spread, from State, ids []string) (string, time.Time, error) {
+	at := ""
+	if !o.At.IsZero() {
+		at = fmt.Sprint(store.UnixMillis(o.At))
+	}
+	args := slices.Concat([]any{string(from), store.Millis(o.Delay), at}, spread.Args(o.Queue), anys(ids))
+	outcomes, err := c.sender(o.Queue).do(ctx, &command{script: store.RescheduleScript, args: args})
+	due := store.ParseInt(outcomes[strings.LastIndexByte(outcomes, ' ')+1:])
+	return spread.Advance(o.Queue, outcomes), time.UnixMilli(due).UTC(), err
+}
+
+// rescheduleRefusals are the outcomes of reschedule.lua that leave a job of a bulk operation as it is.
+var rescheduleRefusals = map[byte]error{
+	'G': fmt.Errorf("%w: the job waits in an ordered group, and others would overtake it; pause the group instead", ErrWrongState),
+}
+
+// rescheduleAll gives the jobs that match a filter a new due time, in steps like CancelAll. They keep their order.
+func (c *Client) rescheduleAll(ctx context.Context, queue string, s State, f Filter, due store.DueTime) iter.Seq2[Progress, error] {
+	return func(yield func(Progress, error) bool) {
+		o := JobOptions{Queue: queue, Delay: due.Delay, At: due.At}
+		var jobs int64
+		err := store.Wrap("reschedule", queue, "", cmp.Or(o.check(), RetryOptions{Over: due.Over}.check()))
+		if err == nil && due.Over > 0 {
+			jobs, err = c.Count(ctx, queue, s, f)
+		}
+		if err != nil {
+			yield(Progress{}, err)
+			return
+		}
+		spread := store.NewSpread(due.Over, jobs)
+		act := func(ctx context.Context, from State, ids []string) (string, error) {
+			outcomes, _, err := c.reschedule(ctx, o, spread, from, ids)
+			return outcomes, err
+		}
+		c.bulk(ctx, bulk{"reschedule", queue, s, f, []State{Waiting, Delayed}, act})(yield)
+	}
+}
