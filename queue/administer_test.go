@@ -90,7 +90,7 @@ func TestAClientCommandIsAppliedOnceHoweverOftenItComes(t *testing.T) {
 		moved := s.tap.last(t, "reschedule")
 		s.settle(n, s.one(n).Settle("n", Discard(errBroke)))
 		s.pass(time.Second)
-		if r := s.tap.again(t, s.rdb, moved); r.Status() != "OK" || r.Str(2) != fmt.Sprint("O", noon.Add(time.Minute).UnixMilli()) {
+		if r := s.tap.again(t, s.rdb, moved); r.Status() != "OK" || r.Str(2) != fmt.Sprintf("W %d 0 %[1]d", noon.Add(time.Minute).UnixMilli()) {
 			t.Errorf("reschedule again: %v", r)
 		}
 		if d := s.record("j").DueAt.Sub(noon); d != time.Minute {

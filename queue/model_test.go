@@ -254,20 +254,23 @@ func (m *model) reschedule(sender string, turn, age int64, id string, delay int6
 	case j == nil:
 		out = "N"
 	case j.place == Active:
-		out = "A"
+		out = "R"
 	case j.place != Waiting && j.place != Delayed:
 		out = "E"
 	case delay > 0:
+		out = letterOf(j.place)
 		m.leave(id)
 		j.to(Delayed, m.ms()+delay)
-		j.due, out = j.score, fmt.Sprint("O", j.score)
+		j.due = j.score
 	default:
+		out = letterOf(j.place)
 		if j.place == Delayed {
 			j.urgent = false
 			m.toWaiting(id)
 		}
-		j.due, out = m.ms(), fmt.Sprint("O", m.ms())
+		j.due = m.ms()
 	}
+	out = fmt.Sprintf("%s %d 0 %[2]d", out, m.ms()+delay)
 	m.senders[sender] = modelSender{turn, m.ms(), out}
 	return word, out
 }

@@ -24,7 +24,7 @@ func TestAFullRedisTakesNothingNewAndGoesOn(t *testing.T) {
 	s.calls(epoch, lock, got)["enqueue"]() // the script is known before the memory ends
 	server.Config("maxmemory", "1")
 	calls := s.calls(epoch, lock, got)
-	for _, name := range []string{"enqueue", "revive", "reschedule"} {
+	for _, name := range []string{"enqueue", "revive", "reschedule", "edit", "arrive"} {
 		before := s.snapshot()
 		for range 2 {
 			if err := s.again(name, calls[name]); !errors.Is(err, ErrFull) || IsUnknown(err) {

@@ -47,6 +47,19 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.Reschedule(s.ctx, q, "waits", time.Second, time.Time{})
 			return err
 		},
+		"edit": func() error {
+			_, err := s.c.Edit(s.ctx, q, "waits", Edit{Priority: Priority(7)})
+			return err
+		},
+		"arrive": func() error {
+			args := []any{s.now.UnixMilli(), "token", 0, "moved", "waiting", 0, "1 k 3 5 1\n", "", "", ""}
+			_, err := s.c.sender(q).do(s.ctx, &command{script: store.ArriveScript, args: args})
+			return store.Wrap("arrive", q, "", err)
+		},
+		"depart": func() error {
+			_, err := s.c.sender(q).do(s.ctx, &command{script: store.DepartScript, args: []any{"token", "O", "moved"}})
+			return store.Wrap("depart", q, "", err)
+		},
 		"cancel": func() error {
 			_, err := s.c.cancel(s.ctx, q, "", []string{"waits2", got[4].ID})
 			return store.Wrap("cancel", q, "", err)

@@ -95,7 +95,7 @@ func actionRoutes() []route {
 		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,
 	}, {
 		pattern: "POST" + job + "/reschedule", id: "rescheduleJob", summary: "Change when a waiting or delayed job is due",
-		roles: operate, orAll: needs(access.Enqueue, access.Cancel), // such a caller could replace the job anyway
+		roles: operate, orAll: [][]access.Role{{access.Enqueue, access.Cancel}}, // such a caller could replace the job anyway
 		body: newDueTime{}, example: `{"delay":"10m"}`, answers: answers{200: view.Due{}}, serve: rescheduleJob,
 	}, {
 		pattern: "DELETE" + job, id: "removeJob", summary: "Remove a job",

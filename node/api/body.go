@@ -62,7 +62,8 @@ func (c *call) unmarshal(text []byte, v any) error {
 	}
 	err := json.Unmarshal(text, v)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return badField("body."+e.Field, "%s: %.100s is not of the type %s", e.Field, e.Value, e.Type.Kind())
+		field := strings.TrimPrefix(e.Field, "manyJobs.") // encoding/json also names an embedded struct
+		return badField("body."+field, "%s: %.100s is not of the type %s", field, e.Value, e.Type.Kind())
 	} else if err != nil {
 		return unreadable(err)
 	}

@@ -36,7 +36,7 @@ type jobCopy struct {
 
 func editRoutes() []route {
 	const job = "POST /v1/queues/{queue}/jobs/{id}"
-	both := needs(access.Operate, access.Payload)
+	both := [][]access.Role{{access.Operate, access.Payload}}
 	many := bulkRoute[editSelection]("Edit", admin.EditWith(queue.Edit{}))
 	many.roles, many.orAll, many.example = nil, both, `{"kind":"email.send","set_kind":"mail.send","expect":4210}`
 	return []route{{
@@ -48,8 +48,9 @@ func editRoutes() []route {
 	}, {
 		pattern: job + "/copy", id: "copyJob", summary: "Enqueue a copy of a stored job",
 		doc: "The copy has the options, the metadata and the unique key of the job. It is due at once, and belongs to no flow. " +
-			"The token also needs the role enqueue or operate. 409: the payload is deleted, or another job holds the unique key.",
-		roles: needs(access.Payload), body: jobEdit{}, emptyBody: "{}", example: `{"set_priority":9}`, answers: answers{201: jobCopy{}}, serve: copyJob,
+			"409: the payload is deleted, or another job holds the unique key.",
+		orAll: [][]access.Role{both[0], {access.Enqueue, access.Payload}},
+		body:  jobEdit{}, emptyBody: "{}", example: `{"set_priority":9}`, answers: answers{201: jobCopy{}}, serve: copyJob,
 	}, many}
 }
 
@@ -108,9 +109,6 @@ func editJob(c *call) error {
 }
 
 func copyJob(c *call) error {
-	if !c.caller.Has(access.Enqueue) && !c.caller.Has(access.Operate) {
-		return forbidden.errorf("%s lacks the role enqueue or operate", c.caller.Label())
-	}
 	e, err := c.readEdit()
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ func TestAnEditNeedsBothRolesAndBothQueues(t *testing.T) {
 	for _, path := range []string{"jobs/j/edit", "jobs/j/copy", "waiting/edit"} {
 		call := "POST /v1/queues/mail/" + path
 		for _, token := range []string{"operate", "payload", "read", "enqueue"} {
-			c.as(token).do(call, `{"set_kind":"b"}`).want(403, "lacks the role")
+			c.as(token).do(call, `{"set_kind":"b"}`).want(403, "it needs operate and payload")
 		}
 		c.as("mail").do(call, `{"set_queue":"web"}`).want(403, "queue web")
 		c.do(call, `{"set_queue":""}`).want(422, "body.set_queue")

@@ -56,7 +56,8 @@ func (c client) prepare(s *sample, pattern string) {
 			s.body = `{"expect":1,"error":"` + s.id + `"}`
 		}
 	case strings.Contains(pattern, "{state}"):
-		s.body = `{"expect":1,"kind":"` + s.id + `"}`
+		change := map[string]string{"editJobs": `,"set_priority":1`, "rescheduleJobs": `,"delay":"2h"`}[s.id]
+		s.body = `{"expect":1,"kind":"` + s.id + `"` + change + `}`
 		fallthrough
 	case strings.Contains(pattern, "{id}"):
 		c.do("POST /v1/jobs", `{"delay":"1h","id":"`+s.id+`","kind":"`+s.id+`"}`).want(200)
@@ -111,7 +112,8 @@ func (c client) works(s sample) {
 
 // needsMemory are the operations that a full Redis refuses. All others work, so that an
 // operator can look and make room.
-var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "signalJob", "startFlow"}
+var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "signalJob", "startFlow",
+	"editJob", "editJobs", "copyJob", "rescheduleJobs"}
 
 var failures = map[string]struct {
 	cause func(client)
@@ -203,9 +205,13 @@ func missingRights(c client, s sample) {
 	stranger.token += "x"
 	c.problem(c.as("").do(s.call, s.body), 401, "unauthorized", "no token", "kelpie token new")
 	c.problem(stranger.do(s.call, s.body), 401, "unauthorized", "not in the token file")
+	lack, allowed := "lacks the role "+s.roles[0], s.roles[0]
+	if strings.Contains(allowed, "+") {
+		lack, allowed = "it needs "+strings.ReplaceAll(allowed, "+", " and "), "all"
+	}
 	for _, role := range access.Roles {
 		if !slices.Contains(s.roles, string(role)) {
-			c.problem(c.as(string(role)).do(s.call, s.body), 403, "forbidden", "lacks the role "+s.roles[0])
+			c.problem(c.as(string(role)).do(s.call, s.body), 403, "forbidden", lack)
 		}
 	}
 	if strings.Contains(s.call, "/queues/") || strings.Contains(s.call, "/nodes/") || s.roles[0] == "work" || s.id == "startFlow" {
@@ -214,7 +220,7 @@ func missingRights(c client, s sample) {
 	if strings.Contains(s.call, "/flows/") {
 		c.problem(c.as("mail").do(s.call, s.body), 404, "not-found", "no such flow")
 	}
-	c.as(s.roles[0]).works(s)
+	c.as(allowed).works(s)
 }
 
 func TestAnEnqueueWithoutAReplyIsUnknown(t *testing.T) {

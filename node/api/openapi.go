@@ -87,8 +87,8 @@ func (rt *route) operation(all schemas) operation {
 	for _, role := range rt.roles {
 		op.Security = append(op.Security, map[string][]string{"token": {string(role)}})
 	}
-	if rt.orAll != nil {
-		op.Security = append(op.Security, map[string][]string{"token": strings.Fields(join(rt.orAll, " "))})
+	for _, set := range rt.orAll {
+		op.Security = append(op.Security, map[string][]string{"token": texts(set)})
 	}
 	for _, p := range rt.allParams() {
 		schema := &jsonschema.Schema{Type: "string", Enum: enumOf(p.values)}

@@ -23,13 +23,13 @@ import (
 type route struct {
 	pattern          string // of http.ServeMux
 	id, summary, doc string
-	roles            []access.Role // the caller needs one of them; without these and orAll it needs no token
-	orAll            []access.Role // these together are enough too
-	params           []param       // beside the wildcards that pathParams describes
-	body             any           // a value of the type of the request; nil: it has none
-	example          string        // of a body
-	emptyBody        string        // what an empty body stands for, if the route allows one; default {}
-	maxBody          int64         // bytes; default input.MaxLine
+	roles            []access.Role   // the caller needs one of them; without these and orAll it needs no token
+	orAll            [][]access.Role // each of these sets is enough too
+	params           []param         // beside the wildcards that pathParams describes
+	body             any             // a value of the type of the request; nil: it has none
+	example          string          // of a body
+	emptyBody        string          // what an empty body stands for, if the route allows one; default {}
+	maxBody          int64           // bytes; default input.MaxLine
 	answers          answers
 	serve            func(*call) error // an error becomes a problem, so it must not follow a write
 }
@@ -237,8 +237,13 @@ func (c *call) limitRate() error {
 }
 
 func (c *call) checkRole() error {
-	hasAll := c.route.orAll != nil && !slices.ContainsFunc(c.route.orAll, func(r access.Role) bool { return !c.caller.Has(r) })
-	if !hasAll && !slices.ContainsFunc(c.route.roles, c.caller.Has) {
+	hasAll := func(set []access.Role) bool {
+		return !slices.ContainsFunc(set, func(r access.Role) bool { return !c.caller.Has(r) })
+	}
+	if !slices.ContainsFunc(c.route.orAll, hasAll) && !slices.ContainsFunc(c.route.roles, c.caller.Has) {
+		if c.route.roles == nil {
+			return forbidden.errorf("%s lacks a role: it needs %s", c.caller.Label(), c.route.rolesText())
+		}
 		return forbidden.errorf("%s lacks the role %s", c.caller.Label(), c.route.rolesText())
 	}
 	return nil
@@ -247,12 +252,14 @@ func (c *call) checkRole() error {
 func (rt *route) isForWorkers() bool { return len(rt.roles) > 0 && rt.roles[0] == access.Work }
 
 func (rt *route) rolesText() string {
-	if rt.orAll == nil {
+	sets := view.Map(rt.orAll, func(set []access.Role) string { return join(set, " and ") })
+	switch {
+	case rt.orAll == nil:
 		return join(rt.roles, " or ")
-	} else if rt.roles == nil {
-		return join(rt.orAll, " together with ")
+	case rt.roles == nil:
+		return strings.Join(sets, ", or ")
 	}
-	return join(rt.roles, " or ") + ", or both " + join(rt.orAll, " and ")
+	return join(rt.roles, " or ") + ", or both " + strings.Join(sets, ", or both ")
 }
 
 func (c *call) mayUse(queue string) error {

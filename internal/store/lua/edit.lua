@@ -14,7 +14,8 @@
 --       changes. The first write adds data: if Redis is full it refuses this one, and nothing has changed.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local from, new_kind, new_priority, new_payload, version, target, token = unpack(ARGV, 4, 10)
+local from, new_kind, new_priority, new_payload = ARGV[4], ARGV[5], ARGV[6], ARGV[7]
+local version, target, token = ARGV[8], ARGV[9], ARGV[10]
 local paused, limit, logged, fence = unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'fence'))
 local running = call('HLEN', active)
 check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers)
@@ -24,10 +25,11 @@ check_keys('SCARD', gaps)
 local entry = opened(logged)
 
 -- find returns the state of a job that can be edited, its place, and its score there.
+local sets, states = {waiting, delayed, dead}, {'waiting', 'delayed', 'dead'}
 local function find(id, body)
-  for _, one in ipairs({{'waiting', waiting}, {'delayed', delayed}, {'dead', dead}}) do
-    local score = call('ZSCORE', one[2], id)
-    if score then return one[1], one[2], tonumber(score) end
+  for j = 1, #sets do
+    local score = call('ZSCORE', sets[j], id)
+    if score then return states[j], sets[j], tonumber(score) end
   end
   if lined(id, body) and not has_ended(id) then return 'waiting', fifo end
 end
@@ -60,13 +62,14 @@ end
 -- add_bookmark lets claims find a job under its new kind: see exchange/bookmarks.lua.
 local RANGE_SIZE = 140737488355328
 local bookmarks = {} -- by field, as far as this call has read them
+local new_bookmarks = {[meta] = {}, [groups] = {}} -- (field value ...)
 local function add_bookmark(score)
-  local key, field, generation = meta, 'passed ' .. floor(score / RANGE_SIZE), ''
+  local hash, field, generation = meta, 'passed ' .. floor(score / RANGE_SIZE), ''
   if score >= lanes_start then
-    key, generation = groups, '%d+ '
+    hash, generation = groups, '%d+ '
     field = fmt('passed %d %d', floor((score - lanes_start) / lane_size), floor(score % lane_size / lane_part))
   end
-  local text = bookmarks[field] or call('HGET', key, field) or ''
+  local text = bookmarks[field] or call('HGET', hash, field) or ''
   bookmarks[field] = text
   local low, high = match(text, '^' .. generation .. '(%d+) (%d+)')
   if not low or score < tonumber(low) or score >= tonumber(high) then return end
@@ -78,7 +81,7 @@ local function add_bookmark(score)
     text = string.sub(text, 1, at - 1) .. rest
   end
   bookmarks[field] = text .. label .. int(score)
-  plan(new_place, 'HSET', key, field, bookmarks[field])
+  append(new_bookmarks[hash], field, bookmarks[field])
 end
 
 -- served_now returns the value of tries of a job that was delayed because nobody had a handler for it, and
@@ -151,6 +154,8 @@ local all = table.concat(outcomes)
 
 many('HSET', jobs, new_bodies)
 many('HSET', transfers, leaving)
+many('HSET', meta, new_bookmarks[meta])
+many('HSET', groups, new_bookmarks[groups])
 write_moves() -- the old and the new place can be the same key
 admit(readmitted, classes)
 write_moves()
