@@ -86,8 +86,8 @@ func (c *chains) complete(f *Flow) {
 	})
 }
 
-func isReadOf(f *Flow, cmds []redis.Cmder) bool {
-	return cmds[0].Name() == "hmget" && strings.Contains(cmds[0].String(), f.UID())
+func isReadOf(uid string, cmds []redis.Cmder) bool {
+	return cmds[0].Name() == "hmget" && strings.Contains(cmds[0].String(), uid)
 }
 
 func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
@@ -98,8 +98,9 @@ func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 		others = append(others, c.start(3))
 	}
 	var passes atomic.Int64
+	uid := blocked.UID() // complete changes the handle
 	c.run(func(ctx context.Context, cmds []redis.Cmder) {
-		if isReadOf(blocked, cmds) {
+		if isReadOf(uid, cmds) {
 			passes.Add(1)
 			select {
 			case <-release:
@@ -128,7 +129,7 @@ func TestFlowsThatAlwaysFailHoldUpNoOther(t *testing.T) {
 	healthy := c.start(3)
 	var passes atomic.Int64
 	c.run(func(_ context.Context, cmds []redis.Cmder) {
-		if isReadOf(damaged, cmds) {
+		if isReadOf(damaged.UID(), cmds) {
 			passes.Add(1)
 		}
 	})

@@ -91,7 +91,9 @@ func TestAllLinesAreSavedInOrderBeforeTheResult(t *testing.T) {
 func TestALastLineThatIsSavedAfterTheResultIsFound(t *testing.T) {
 	late := testkit.Must(testkit.Apply(".", testkit.Edit{File: "report.go", Old: "\t<-f.done\n", New: ""}))
 	testkit.Slow(t)
-	out, err := exec.CommandContext(t.Context(), testkit.BuildTests(t, late), "-test.run=^TestAllLinesAreSavedInOrderBeforeTheResult$").CombinedOutput()
+	// The bug is a race, which the reader of the lines can win.
+	args := []string{"-test.run=^TestAllLinesAreSavedInOrderBeforeTheResult$", "-test.count=20", "-test.failfast"}
+	out, err := exec.CommandContext(t.Context(), testkit.BuildTests(t, late), args...).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), `want delayed {"a":20`) {
 		t.Errorf("the bug is not found: %v\n%s", err, out)
 	}
