@@ -209,7 +209,7 @@ func TestARetriedJobPassesTheDeadJobThatHadPassedIt(t *testing.T) {
 	later := delayedStep("s2", 1, time.Hour)
 	q := newRerun(t, stepAfter("s0", 1, Completed), strict(stepAfter("s1", 2, Ended, "s0")), later, strict(stepAfter("s3", 1, Ended, "s2")))
 	q.wantRun(failing("s1.0"), "s0.0 s1.0", "")
-	q.onJob(store.RescheduleScript, "flow:u:2:0", 0, "")
+	q.onJob(store.RescheduleScript, "", 0, "", 0, 0, 0, "flow:u:2:0")
 	q.wantRun(failing("s3.0"), "s2.0 s3.0", "")
 	must(0, q.flow.Retry(background))
 	q.wantRun(failing("s3.0"), "s3.0 s1.0 s1.1", "")

@@ -120,12 +120,12 @@ func TestASleepingFlowNoticesWhatOperatorsDo(t *testing.T) {
 	}{
 		"cancel":   {func(q *quiet) { q.onJob(store.CancelScript, "", id) }, failed},
 		"remove":   {func(q *quiet) { q.onJob(store.RemoveScript, "", "0", id) }, failed},
-		"run now":  {func(q *quiet) { q.onJob(store.RescheduleScript, id, 0, ""); complete(q) }, advanced},
+		"run now":  {func(q *quiet) { q.onJob(store.RescheduleScript, "", 0, "", 0, 0, 0, id); complete(q) }, advanced},
 		"the flow": {func(q *quiet) { must(0, q.flow.Cancel(background)) }, "cancelled, failed 0+1/1, skipped 0+0/1"},
 		"reschedule": {func(q *quiet) {
-			q.onJob(store.RescheduleScript, id, time.Hour.Milliseconds(), "")
+			q.onJob(store.RescheduleScript, "", time.Hour.Milliseconds(), "", 0, 0, 0, id)
 			q.pass(time.Hour)
-			q.onJob(store.RescheduleScript, id, 0, "") // in place of the promotion
+			q.onJob(store.RescheduleScript, "", 0, "", 0, 0, 0, id) // in place of the promotion
 			complete(q)
 		}, advanced},
 	} {
