@@ -118,6 +118,24 @@ func TestAJobReturnsUnchangedIfItsIDIsTakenMeanwhile(t *testing.T) {
 	})
 }
 
+// The id of a removed job stays in completed if the job had completed.
+func TestAMovedJobOutlivesTheReservedIDThatItReplaces(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		s.add(JobOptions{ID: "a", Retention: time.Hour})
+		s.settle(n, s.one(n).Settle("n", nil))
+		_, err := s.c.Remove(s.ctx, q, "a", false)
+		s.ok(err)
+		s.add(JobOptions{ID: "a", Queue: otherQueue})
+		_, err = s.c.Edit(s.ctx, otherQueue, "a", Edit{Queue: q})
+		s.ok(err)
+		s.pass(time.Hour)
+		s.trim(s.epoch("n-0"))
+		s.wantState("a", Waiting)
+		s.conserved()
+	})
+}
+
 func TestAMovedJobKeepsItsIDTakenAndCanComeBack(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.adds("a")

@@ -1,7 +1,7 @@
 -- arrive: jobs of another queue -> waiting, delayed or dead; the second step of a transfer
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 cancelled ZSET  10 senders HASH  11 meta HASH  12 wake LIST  13 poke LIST  14 log LIST  15 lines HASH  16 saved HASH
---       17 transfers HASH  18 relayed ZSET
+--       17 transfers HASH  18 relayed ZSET  19 completed ZSET
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 read_ms (a time of this queue before the jobs were read)  5 token
 --       6 fence (of their old queue)  then 7 per job: id  state  time  body  tries  saved  lines
 -- REPLY OK ms outcomes, one letter per job: O it has arrived, now or earlier; I its id is taken here | STALE ms | OLD ms |
@@ -17,7 +17,7 @@ local paused, limit, logged, retired, fence = unpack(call('HMGET', meta, 'paused
 if retired then return {'RETIRED', int(ms)} end
 local running, poked = call('HLEN', active), call('LLEN', poke)
 check_keys('HLEN', jobs, tries, lines, saved, transfers)
-check_keys('ZCARD', waiting, delayed, dead, cancelled, relayed)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, relayed)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
@@ -32,9 +32,10 @@ local function receive(id, job)
   local outcome = is_taken and 'I' or 'O'
   append(receipts, FOR_EVER, outcome .. ' ' .. token .. ' ' .. id)
   if is_taken then return outcome end
-  enter_queue(id, job)
+  local reserved_in = other and (call('ZSCORE', completed, id) and completed or cancelled)
+  enter_queue(id, job, reserved_in)
   has_delayed = has_delayed or job.state == 'delayed'
-  if entry then note_arrival(entry, id, other, job) end
+  if entry then note_arrival(entry, id, reserved_in == completed and 'completed' or reserved_in and 'cancelled', job) end
   return outcome
 end
 

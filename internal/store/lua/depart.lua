@@ -30,9 +30,9 @@ for i = 6, #ARGV do
       if entry then note(entry, 'depart', id, reserved_until and 'cancelled' or '-', reserved_until or '-') end
     else
       local job = {state = state, time = time, body = body, tries = its_tries, saved = its_values, lines = its_lines}
-      enter_queue(id, job)
+      enter_queue(id, job, cancelled)
       has_delayed = has_delayed or state == 'delayed'
-      if entry then note_arrival(entry, id, true, job) end
+      if entry then note_arrival(entry, id, 'cancelled', job) end
     end
   end
 end

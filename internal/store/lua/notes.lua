@@ -16,8 +16,8 @@ local function note_interrupted(queue, id, record)
   plan(new_place, 'HSET', meta, 'interrupted', queue.interrupted)
 end
 
--- note_arrival adds the job of enter_queue to an entry of the log. was_reserved says that it replaces a reserved id.
-local function note_arrival(entry, id, was_reserved, job)
+-- note_arrival adds the job of enter_queue to an entry of the log. reserved_as is the state of a reserved id that it replaces.
+local function note_arrival(entry, id, reserved_as, job)
   local due = job.state == 'delayed' and job.time or '-'
-  note(entry, 'arrive', id, was_reserved and 'cancelled' or '-', job.state, due, match(job.body, HEADER_MAX_ATTEMPTS), attempts(job.tries))
+  note(entry, 'arrive', id, reserved_as or '-', job.state, due, match(job.body, HEADER_MAX_ATTEMPTS), attempts(job.tries))
 end
