@@ -58,18 +58,22 @@ func TestClaimsWithBookmarksFollowTheModel(t *testing.T) {
 func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
-	for name, bug := range map[string][2]string{
-		"released jobs are jumped over":         {"    if range.at >= range.low then\n", "    if true then\n"},
-		"a bookmark moves over unread jobs":     {"if score >= from then score", "if true then score"},
-		"a lane's front is not cut back":        {"if edge and is_front then", "if false then"},
-		"a lane's back is not cut back":         {"if edge and not is_front then", "if false then"},
-		"a job at risk hides its kind":          {"then return label, kind end", "then return kind, kind end"},
-		"many released jobs stop the walk":      {"#range.found > 0 and has_read_much", "false"},
-		"the reply does not ask for more calls": {"got.more or queue.standby", "queue.standby"},
+	const x = "exchange"
+	for name, bug := range map[string]scriptEdit{
+		"released jobs are jumped over":         {x, "    if range.at >= range.low then\n", "    if true then\n"},
+		"a bookmark moves over unread jobs":     {x, "if score >= from then score", "if true then score"},
+		"a lane's front is not cut back":        {x, "if edge and is_front then", "if false then"},
+		"a lane's back is not cut back":         {x, "if edge and not is_front then", "if false then"},
+		"a job at risk hides its kind":          {x, "then return label, kind end", "then return kind, kind end"},
+		"many released jobs stop the walk":      {x, "#range.found > 0 and has_read_much", "false"},
+		"the reply does not ask for more calls": {x, "got.more or queue.standby", "queue.standby"},
+		"a new kind gets no bookmark":           {"edit", "place == waiting and new_kind ~= ''", "false"},
+		"a new kind gets none in a lane":        {"edit", "if score >= lanes_start then", "if false then"},
+		"a later bookmark of the kind stays":    {"edit", "tonumber(old) <= score", "true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range 100 {
-				if broken := runBookmarkModel(t, seed, scriptEdit{"exchange", bug[0], bug[1]}); broken != "" {
+				if broken := runBookmarkModel(t, seed, bug); broken != "" {
 					t.Log(broken)
 					return
 				}
@@ -84,6 +88,7 @@ type lineJob struct {
 	id, kind string
 	priority int
 	isAtRisk bool
+	hasGap   bool   // it may have left a gap in fifo, and would then return before the others there
 	claim    *Claim // while it is active
 }
 
@@ -113,7 +118,7 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 		s.ok(s.c.CreateQueue(s.ctx, q))
 		s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100_000}))
 	}
-	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.end, m.claimSome, m.claimSome, m.claimSome}
+	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.rename, m.requeue, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {
 		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.6 works too
 			m.claimSome()
@@ -156,6 +161,39 @@ func (m *bookmarkModel) cancel() {
 		m.ok(err)
 		m.line = slices.Delete(m.line, at, at+1)
 	}
+}
+
+// rename gives a job another kind. It keeps its place.
+func (m *bookmarkModel) rename() {
+	if len(m.line) > 0 {
+		j := m.line[m.random.IntN(len(m.line))]
+		j.kind = string("abc"[m.random.IntN(3)])
+		_, err := m.c.Edit(m.ctx, q, j.id, Edit{Kind: j.kind})
+		m.ok(err)
+	}
+}
+
+// requeue gives a job another priority, or moves it to another queue and back. It goes to the end.
+func (m *bookmarkModel) requeue() {
+	if len(m.line) == 0 {
+		return
+	}
+	at := m.random.IntN(len(m.line))
+	j, priority, home := m.line[at], []int{5, 8, 1}[m.random.IntN(3)], q
+	j.hasGap = j.hasGap || j.priority == DefaultPriority
+	if j.hasGap && priority == DefaultPriority {
+		return
+	}
+	if priority == j.priority || m.random.IntN(2) == 0 {
+		home = otherQueue
+		_, err := m.c.Edit(m.ctx, q, j.id, Edit{Queue: home})
+		m.ok(err)
+	}
+	j.kind, j.priority = m.anyKind(), priority
+	_, err := m.c.Edit(m.ctx, home, j.id, Edit{Kind: j.kind, Priority: &priority, Queue: q})
+	m.ok(err)
+	m.line = append(slices.Delete(m.line, at, at+1), j)
+	m.sortLine()
 }
 
 // end completes all active jobs, or releases them.

@@ -75,13 +75,32 @@ func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 	}
 }
 
+// TestAMissingLineOfAnEditIsFound does the same to the scripts that edit and move jobs.
+func TestAMissingLineOfAnEditIsFound(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	for name, bug := range map[string]scriptEdit{
+		"the new place of a new priority": {"edit", "record or is_reranked and state == 'waiting'", "record"},
+		"the unique key":                  {"edit", "unique_of(body) and (moves or renames)", "unique_of(body) and renames"},
+		"the receipts":                    {"arrive", "ipairs({'O', 'I'})", "ipairs({})"},
+		"the age of a read":               {"arrive", "ms - ARGV[4] > 300000", "false"},
+		"the id that is on its way out":   {"arrive", " or call('HEXISTS', transfers, id) == 1", ""},
+		"the token of the transfer":       {"depart", "its_token == token", "its_token"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			checkFails(t, editScripts(t, []scriptEdit{bug}))
+		})
+	}
+}
+
 // TestAMissingLineOfTheLogIsFound cuts one kind of move out of the log at a time
 // and shows that the replay then fails.
 func TestAMissingLineOfTheLogIsFound(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
 	for _, line := range []string{"enqueue store", "exchange promote", "exchange claim", "exchange bye", "reclaim gone", "trim forget",
-		"reschedule reschedule", "condemn condemn", "cancel cancel", "remove remove"} {
+		"reschedule reschedule", "condemn condemn", "cancel cancel", "remove remove", "edit leave", "depart depart"} {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			script, move, _ := strings.Cut(line, " ")
@@ -120,6 +139,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 		"first job without a lane stops the inbox":      {{x, "elseif stuck and not searching then", "elseif false then"}},
 		"used rate lost to free a lane for the inbox":   {{x, "if g.lane then give_up_lane(g) end", "if g.lane then return end"}},
 		"left jobs overtaken beside another sorter":     {{x, "if member == 1 then", "if false then"}},
+		"an edit lets an ordered job overtake":          {{"edit", "moves or is_in_line and", "moves or false and"}},
 		"throttled jobs count as oldest":                {{"oldest", ">= lanes_start", "< 0"}},
 		"purge skips lanes":                             {{"remove", "from ~= '' and not", "from ~= '' and place == waiting and score >= 10 * 2^49 or from ~= '' and not"}},
 		"a stale result holds":                          {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},

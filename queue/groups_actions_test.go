@@ -16,8 +16,8 @@ func (m *groupModel) actions() (all []func()) {
 		share int
 		do    func()
 	}{
-		{13, m.enqueue}, {4, m.enqueueUnique}, {1, m.fire}, {49, m.work}, {6, m.promoteDue}, {4, m.kill}, {4, m.revive}, {2, m.cancel},
-		{2, m.remove}, {2, m.reschedule}, {1, m.clean}, {5, m.configureGroup}, {2, m.configureQueue}, {3, m.compare}, {2, m.loseKey},
+		{13, m.enqueue}, {4, m.enqueueUnique}, {1, m.fire}, {45, m.work}, {6, m.promoteDue}, {4, m.kill}, {4, m.revive}, {2, m.cancel},
+		{2, m.remove}, {2, m.reschedule}, {4, m.edit}, {1, m.clean}, {5, m.configureGroup}, {2, m.configureQueue}, {3, m.compare}, {2, m.loseKey},
 	} {
 		all = append(all, slices.Repeat([]func(){a.do}, a.share)...)
 	}
@@ -66,6 +66,7 @@ func (m *groupModel) enqueueUnique() {
 	m.sortInbox()
 	r, j := m.request()
 	r.Unique, r.OnDuplicate = oneOf(m, "x", "y"), oneOf(m, DuplicateReplace, DuplicateUpdate, DuplicateRefuse)
+	j.isUnique = true
 	switch result := m.c.EnqueueMany(m.ctx, []Request{r})[0]; {
 	case result.Replaced: // it keeps its group and its order
 		if old := m.job(result.ID); old.priority != j.priority {
@@ -183,6 +184,50 @@ func (m *groupModel) reschedule() {
 		_, err := m.c.Reschedule(m.ctx, q, id, oneOf(m, 0, 500*time.Millisecond), time.Time{})
 		return err
 	}, Waiting, Delayed)
+}
+
+// edit gives a job a kind and a priority, sometimes on a way to another queue and back.
+func (m *groupModel) edit() {
+	m.sortInbox()
+	jobs := m.in(nil, Waiting, Delayed, Dead)
+	if len(jobs) == 0 {
+		return
+	}
+	j := oneOf(m, jobs...)
+	e := Edit{Kind: oneOf(m, "a", "b"), Priority: Priority(oneOf(m, j.priority, j.priority, 5, 8, 1)), Queue: oneOf(m, "", "", otherQueue)}
+	moves, isReranked := e.Queue != "", *e.Priority != j.priority
+	breaksKey := j.isUnique && (moves || e.Kind != j.kind)
+	breaksOrder := j.order != "" && (moves || isReranked && j.state != Dead && j.group.head != j)
+	_, err := m.c.Edit(m.ctx, q, j.id, e)
+	isRefused := errors.Is(err, ErrWrongState)
+	headIsUnknown := m.mode == modeMixed && j.order != "" && !moves && !breaksKey
+	obey(isRefused == (breaksKey || breaksOrder) || headIsUnknown, "edit: %v gets %v", j, err)
+	if isRefused {
+		return
+	}
+	m.ok(err)
+	j.kind, j.priority, m.thinned = e.Kind, *e.Priority, true
+	if moves {
+		m.follow(nil)
+		m.bringBack(j)
+		return
+	}
+	state, class := j.state, j.class
+	m.follow(func(*groupedJob, store.LogMove) {
+		if isReranked {
+			j.state, j.group.turn = Delayed, 0 // it loses its place
+		}
+	})
+	if !isReranked && j.state == state {
+		j.class = class // a postponed suspect stays one
+	}
+}
+
+// bringBack moves a job from the other queue into this one.
+func (m *groupModel) bringBack(j *groupedJob) {
+	_, err := m.c.Edit(m.ctx, otherQueue, j.id, Edit{Queue: q})
+	m.stored(j, j.id, err)
+	m.follow(nil)
 }
 
 // clean deletes all jobs of a state, as an operator or as the sweeper.

@@ -162,7 +162,7 @@ func (m *groupModel) follow(visit func(*groupedJob, store.LogMove)) {
 	m.logRead += int64(len(entries))
 	for _, e := range entries {
 		for _, move := range e.Moves {
-			if move.From == "" && move.To == "" {
+			if move.From == "" && move.To == "" || move.What == "depart" {
 				continue
 			}
 			j := m.job(move.ID)

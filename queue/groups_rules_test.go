@@ -42,6 +42,7 @@ type groupedJob struct {
 	group    *ruledGroup
 	order    Order
 	priority int
+	isUnique bool
 
 	state    State
 	class    int   // a postponed suspect returns with class 0

@@ -155,7 +155,7 @@ func (r *replay) apply(t *rapid.T, e store.LogEntry, m store.LogMove) {
 func (r *replay) move(m store.LogMove) {
 	delete(r.token, m.ID)
 	switch m.What {
-	case "settle", "reclaim", "spentout", "revive":
+	case "settle", "reclaim", "spentout", "revive", "arrive":
 		r.spent[m.ID] = m.Spent
 	case "store":
 		delete(r.spent, m.ID)

@@ -5,6 +5,8 @@ import (
 
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,6 +25,9 @@ type machine struct {
 	epochs []int64
 	sent   []sent
 	replay *replay // of the log; nil while none is kept
+
+	other     *model // of otherQueue
+	finishers []*finisher
 }
 
 // sent is a command that may be copied, and what the model has for it.
@@ -34,8 +39,9 @@ type sent struct {
 // newMachine empties the space and starts anew with another client.
 func newMachine(s *space) *machine {
 	s.reset()
+	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(otherQueue, queueKeys)...).Err())
 	s.tap.keep, s.tap.copies = true, nil
-	a := &machine{s: s, m: newModel(noon.UnixMicro()), nodes: map[string]*store.Session{}}
+	a := &machine{s: s, m: newModel(noon.UnixMicro()), other: newModel(noon.UnixMicro()), nodes: map[string]*store.Session{}}
 	for _, name := range []string{"a-1", "b-1", "c-1", "a-2"} {
 		a.nodes[name], a.names = s.session(name), append(a.names, name)
 	}
@@ -76,7 +82,11 @@ func (a *machine) run(t *rapid.T) {
 	if rapid.Bool().Draw(t, "log") {
 		a.log(t)
 	}
-	t.Repeat(a.actions())
+	actions := a.actions()
+	if rapid.Bool().Draw(t, "edits") { // they would make rare moves of the others rarer in each run
+		maps.Copy(actions, a.editActions())
+	}
+	t.Repeat(actions)
 }
 
 // did compares the reply of the last command with the model's and keeps both.
@@ -145,10 +155,12 @@ func (a *machine) command() (turn, age int64) {
 	return c.args[1].(int64), c.args[2].(int64)
 }
 
-func (a *machine) enqueue(t *rapid.T) {
+func (a *machine) enqueue(t *rapid.T) { a.enqueueIn(t, q) }
+
+func (a *machine) enqueueIn(t *rapid.T, queue string) {
 	requests := make([]Request, rapid.IntRange(1, 4).Draw(t, "n"))
 	for i := range requests {
-		o := JobOptions{Queue: q, Priority: Priority(pick(t, "priority", 5, 9, 0)), MaxAttempts: rapid.IntRange(1, 4).Draw(t, "max"),
+		o := JobOptions{Queue: queue, Priority: Priority(pick(t, "priority", 5, 9, 0)), MaxAttempts: rapid.IntRange(1, 4).Draw(t, "max"),
 			Delay: pick(t, "delay", 0, 0, 0, time.Millisecond, 40*time.Millisecond, time.Second), Retention: pick(t, "retention", 0, 0, 5*time.Second)}
 		if rapid.IntRange(0, 3).Draw(t, "chosen") > 0 {
 			o.ID = a.id(t)
@@ -162,7 +174,7 @@ func (a *machine) enqueue(t *rapid.T) {
 		requests[i] = Request{Kind: "k", Payload: []byte("x"), JobOptions: o}
 	}
 	var items []modelItem
-	a.s.c.sender(q).keysChecked = false // so that no job takes the short path, which the model does not know
+	a.s.c.sender(queue).keysChecked = false // so that no job takes the short path, which the model does not know
 	for i, r := range a.s.c.EnqueueMany(a.s.ctx, requests) {
 		o := requests[i].JobOptions
 		items = append(items, modelItem{id: r.ID, class: 9 - *o.Priority, max: o.MaxAttempts, chosen: o.ID != "",
@@ -170,7 +182,7 @@ func (a *machine) enqueue(t *rapid.T) {
 	}
 	client := a.s.c.id
 	turn, age := a.command()
-	a.did(t, "enqueue", func() string { return join(a.m.enqueue(client, turn, age, items)) })
+	a.did(t, "enqueue", func() string { return join(a.modelOf(queue).enqueue(client, turn, age, items)) })
 }
 
 func join(word, outcomes string) string {
@@ -390,18 +402,9 @@ func (a *machine) compare(t *rapid.T) {
 			t.Fatalf("fence %d after %d", a.claims[i].Fence, a.claims[i-1].Fence)
 		}
 	}
-	got, err := readState(context.Background(), a.s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := a.m.state()
-	for _, k := range stateParts {
-		if got[k] != want[k] {
-			t.Fatalf("%s\nin Redis %s\nmodel    %s", k, got[k], want[k])
-		}
-	}
-	if w := got["tokens"]; strings.Contains(w, "2") || a.m.rings() && !strings.HasPrefix(w, "1") {
-		t.Fatalf("wake and poke tokens: %s, waiting: %s", w, got["waiting"])
+	a.compareQueue(t, q, slices.Concat(queueParts, sharedParts))
+	if len(a.other.senders) > 0 {
+		a.compareQueue(t, otherQueue, queueParts)
 	}
 	if a.replay != nil {
 		a.replay.follow(t, a.s)
@@ -410,6 +413,23 @@ func (a *machine) compare(t *rapid.T) {
 		if j.spent > j.max {
 			t.Fatalf("%s has spent %d of %d attempts", id, j.spent, j.max)
 		}
+	}
+}
+
+func (a *machine) compareQueue(t *rapid.T, queue string, parts []string) {
+	got, err := readState(context.Background(), a.s, queue)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := a.modelOf(queue)
+	want := m.state()
+	for _, k := range parts {
+		if got[k] != want[k] {
+			t.Fatalf("%s of %s\nin Redis %s\nmodel    %s", k, queue, got[k], want[k])
+		}
+	}
+	if w := got["tokens"]; strings.Contains(w, "2") || m.rings() && !strings.HasPrefix(w, "1") {
+		t.Fatalf("wake and poke tokens of %s: %s, waiting: %s", queue, w, got["waiting"])
 	}
 }
 

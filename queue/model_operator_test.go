@@ -95,7 +95,7 @@ func (m *model) remove(id string) string {
 	m.count["removed"]++
 	if left := ended + store.KeepIDFor.Milliseconds(); j.chosen && left > m.ms() {
 		home := map[bool]State{true: Completed, false: Cancelled}[j.place == Completed]
-		*j = modelJob{class: j.class, max: j.max, chosen: true, header: true}
+		*j = modelJob{class: j.class, max: j.max, chosen: true, header: true, isRemoved: true}
 		j.to(home, left)
 	} else {
 		delete(m.jobs, id)

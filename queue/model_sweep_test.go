@@ -129,6 +129,7 @@ func (m *model) dropDead() (n int) {
 		if until := j.score + store.KeepIDFor.Milliseconds(); j.chosen && until > m.ms() {
 			j.to(Cancelled, until)
 			j.header, j.tried, j.retention = true, false, 0
+			j.isRemoved = true
 		} else {
 			delete(m.jobs, dead[n])
 		}

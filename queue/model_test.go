@@ -25,6 +25,9 @@ type model struct {
 	owners  map[string]string // the job that took each unique key last
 	ends    []string          // what was announced: "id=state"
 
+	transfers map[string]modelTransfer // by id
+	receipts  map[string]string        // the outcomes of arrivals, by token and id
+
 	raised                       int64 // last epoch of the space
 	epoch, fence, sequence, head int64
 	line                         modelLine
@@ -41,10 +44,13 @@ type modelSender struct {
 
 type modelJob struct {
 	place                State
+	kind, payload        string
 	class, max           int
 	chosen               bool
 	retention            int64 // ms
 	header               bool  // the payload is gone
+	isRemoved, hasMoved  bool  // only its id is reserved; because it has left for the other queue
+	hasDue               bool  // its header has the due time
 	await                bool
 	headerOnly           bool   // its retention does not keep the payload
 	key                  string // unique
@@ -81,7 +87,7 @@ func (j *modelJob) stands() int {
 func newModel(us int64) *model {
 	return &model{us: us, jobs: map[string]*modelJob{}, holders: map[string]int64{}, missed: map[string]int64{}, gone: map[string]int64{},
 		senders: map[string]modelSender{}, beats: map[string]int64{}, doomed: map[string]int64{}, count: map[string]int64{},
-		owners: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
+		owners: map[string]string{}, transfers: map[string]modelTransfer{}, receipts: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
 }
 
 func (m *model) ms() int64 { return m.us / 1000 }
@@ -218,7 +224,7 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 			continue
 		}
 		if j := m.jobs[i.id]; j != nil {
-			out += map[bool]string{true: "C", false: "E"}[j.place == Cancelled]
+			out += map[bool]string{true: "C", false: "E"}[j.place == Cancelled && !j.hasMoved]
 			continue
 		}
 		if m.capacity > 0 && len(m.byScore(Waiting))+len(m.byScore(Delayed))+len(m.byScore(Active)) >= m.capacity {
@@ -227,7 +233,7 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 			continue
 		}
 		out += "O"
-		j := &modelJob{class: i.class, max: i.max, chosen: i.chosen, retention: i.retention, await: i.await, key: i.key}
+		j := &modelJob{kind: "k", payload: "x", hasDue: i.delay > 0, class: i.class, max: i.max, chosen: i.chosen, retention: i.retention, await: i.await, key: i.key}
 		if i.await && i.retention == 0 {
 			j.retention, j.headerOnly = AwaitRetention.Milliseconds(), true
 		}
@@ -261,14 +267,14 @@ func (m *model) reschedule(sender string, turn, age int64, id string, delay int6
 		out = letterOf(j.place)
 		m.leave(id)
 		j.to(Delayed, m.ms()+delay)
-		j.due = j.score
+		j.due, j.hasDue = j.score, true
 	default:
 		out = letterOf(j.place)
 		if j.place == Delayed {
 			j.urgent = false
 			m.toWaiting(id)
 		}
-		j.due = m.ms()
+		j.due, j.hasDue = m.ms(), true
 	}
 	out = fmt.Sprintf("%s %d 0 %[2]d", out, m.ms()+delay)
 	m.senders[sender] = modelSender{turn, m.ms(), out}

@@ -13,8 +13,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// stateParts are what the model and Redis must agree on after every action.
-var stateParts = []string{"waiting", "delayed", "active", "dead", "completed", "cancelled", "bodies", "tries", "cancels", "holders", "senders", "sessions", "condemned", "held", "gaps", "unique", "ends", "meta"}
+// The model and Redis must agree on these parts after every action.
+var (
+	queueParts  = []string{"waiting", "delayed", "active", "dead", "completed", "cancelled", "bodies", "transfers", "tries", "cancels", "holders", "senders", "held", "gaps", "unique", "ends", "meta"}
+	sharedParts = []string{"sessions", "condemned"}
+)
 
 var metaFields = []string{"enqueued", "completed", "failed", "retried", "stalled", "dead", "cancelled", "stale", "claimed", "promoted", "revived", "removed", "expired", "refused"}
 
@@ -32,14 +35,9 @@ func (m *model) state() map[string]string {
 		}
 		out[string(p)] = strings.Join(list, " ")
 	}
-	var active, bodies, tried, marked []string
+	var active, tried, marked []string
 	for _, id := range slices.Sorted(maps.Keys(m.jobs)) {
 		j := m.jobs[id]
-		kept := "whole"
-		if j.header {
-			kept = "header"
-		}
-		bodies = append(bodies, id+"="+kept)
 		if j.place == Active {
 			active = append(active, id+"="+j.token)
 		}
@@ -50,10 +48,11 @@ func (m *model) state() map[string]string {
 			tried = append(tried, fmt.Sprintf("%s=%d %d %s %d", id, j.spent, j.stalls, cmp.Or(j.unserved, "0"), j.count))
 		}
 	}
-	out["active"], out["bodies"], out["tries"], out["cancels"] = strings.Join(active, " "), strings.Join(bodies, " "), strings.Join(tried, ", "), strings.Join(marked, " ")
+	out["active"], out["bodies"], out["tries"], out["cancels"] = strings.Join(active, " "), m.contentText(), strings.Join(tried, ", "), strings.Join(marked, " ")
 	out["holders"], out["senders"], out["sessions"], out["condemned"] = m.holding(), m.sending(), text2(m.beats), strings.Join(slices.Sorted(maps.Keys(m.doomed)), " ")
 	out["held"] = fmt.Sprint(m.paused, " ", m.limit)
 	out["gaps"] = m.gapText()
+	out["transfers"] = fmt.Sprint(len(m.transfers) > 0, slices.Sorted(maps.Keys(m.transfers)))
 	out["unique"] = strings.Join(slices.Sorted(maps.Values(m.owners)), " ")
 	out["ends"] = strings.Join(slices.Sorted(slices.Values(m.ends)), " ")
 	out["meta"] = fmt.Sprint("sequence ", m.sequence, " lined ", m.line.lined, " head ", m.head, " fence ", m.fence, " epoch ", m.epoch)
@@ -95,22 +94,23 @@ func text2(m map[string]int64) string {
 }
 
 // readState is Redis as the same text, read in one round trip.
-func readState(ctx context.Context, s *space) (map[string]string, error) {
+func readState(ctx context.Context, s *space, queue string) (map[string]string, error) {
+	key := func(what string) string { return s.c.store.Keys.Of(queue, what) }
 	pipe := s.rdb.Pipeline()
 	sets := map[string]*redis.ZSliceCmd{}
 	for _, p := range store.SortedSets[1:] {
-		sets[p] = pipe.ZRangeWithScores(ctx, s.key(p), 0, -1)
+		sets[p] = pipe.ZRangeWithScores(ctx, key(p), 0, -1)
 	}
 	for _, p := range []string{"sessions", "condemned"} {
 		sets[p] = pipe.ZRangeWithScores(ctx, s.c.store.Keys.Shared(p), 0, -1)
 	}
 	hashes := map[string]*redis.MapStringStringCmd{}
-	for _, h := range []string{"jobs", "tries", "active", "holders", "senders", "unique", "meta"} {
-		hashes[h] = pipe.HGetAll(ctx, s.key(h))
+	for _, h := range []string{"jobs", "tries", "active", "holders", "senders", "unique", "meta", "transfers"} {
+		hashes[h] = pipe.HGetAll(ctx, key(h))
 	}
-	marks, gaps := pipe.SMembers(ctx, s.key("cancels")), pipe.SMembers(ctx, s.key("gaps"))
-	wake, poke := pipe.LLen(ctx, s.key("wake")), pipe.LLen(ctx, s.key("poke"))
-	ends := pipe.XRange(ctx, s.key("ends"), "-", "+")
+	marks, gaps := pipe.SMembers(ctx, key("cancels")), pipe.SMembers(ctx, key("gaps"))
+	wake, poke := pipe.LLen(ctx, key("wake")), pipe.LLen(ctx, key("poke"))
+	ends := pipe.XRange(ctx, key("ends"), "-", "+")
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 	for p, z := range sets {
 		out[p] = setText(p, z.Val())
 	}
-	waits, err := membersOf(ctx, s.rdb, s.key, "waiting")
+	waits, err := membersOf(ctx, s.rdb, key, "waiting")
 	if err != nil {
 		return nil, err
 	}
@@ -128,12 +128,7 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 	out["holders"] = hashText(hashes["holders"].Val(), " ", func(v string) string { return v })
 	out["senders"] = hashText(hashes["senders"].Val(), ", ", func(v string) string { return v })
 	out["tries"] = hashText(hashes["tries"].Val(), ", ", func(v string) string { line, _, _ := strings.Cut(v, "\n"); return line })
-	out["bodies"] = hashText(hashes["jobs"].Val(), " ", func(v string) string {
-		if strings.HasSuffix(v, "\n") {
-			return "header"
-		}
-		return "whole"
-	})
+	out["bodies"] = hashText(hashes["jobs"].Val(), " ", contentOf)
 	out["cancels"] = strings.Join(slices.Sorted(slices.Values(marks.Val())), " ")
 	out["unique"] = strings.Join(slices.Sorted(maps.Values(hashes["unique"].Val())), " ")
 	out["ends"] = endsText(ends.Val())
@@ -143,6 +138,11 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 	}
 	out["meta"] = strings.TrimSpace(out["meta"])
 	out["held"] = fmt.Sprint(meta["paused"] != "", " ", cmp.Or(meta["limit"], "0"))
+	leaving := map[string]bool{}
+	for field := range hashes["transfers"].Val() {
+		leaving[strings.Fields(field)[0]] = true
+	}
+	out["transfers"] = fmt.Sprint(meta["transfers"] != "", slices.Sorted(maps.Keys(leaving)))
 	return out, nil
 }
 

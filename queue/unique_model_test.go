@@ -155,6 +155,24 @@ func (m *keyModel) remove(t *rapid.T) {
 	j.state = ""
 }
 
+// edit changes payload and priority, also in a full queue. The job keeps its key, its kind and its queue.
+func (m *keyModel) edit(t *rapid.T) {
+	j := m.some(t, Waiting, Active, Dead)
+	e := Edit{
+		Payload: fmt.Append(nil, "edited ", rapid.Int().Draw(t, "payload")), Priority: Priority(pick(t, "priority", 5, 9)),
+		Kind: pick(t, "kind", "", j.Kind, "renamed"), Queue: pick(t, "queue", "", q, otherQueue),
+	}
+	var want error
+	if j.state == Active || e.Kind == "renamed" || e.Queue == otherQueue {
+		want = ErrWrongState
+	} else {
+		j.Payload, j.Priority = e.Payload, e.Priority
+	}
+	if _, err := m.c.Edit(m.ctx, q, j.ID, e); !errors.Is(err, want) {
+		t.Fatalf("edit: %v, want %v", err, want)
+	}
+}
+
 func (m *keyModel) sweep(*rapid.T) {
 	m.pass(time.Second)
 	m.promote(m.epoch)
@@ -186,7 +204,7 @@ func runKeyModel(t *testing.T, rt *rapid.T, edit map[string]func(string) string)
 	defer s.rdb.Close()
 	m := &keyModel{space: s, plain: rapid.Bool().Draw(rt, "plain"), node: s.session("n-1"), epoch: s.epoch("n-0"), owner: map[string]*keyedJob{}, until: map[string]time.Time{}}
 	rt.Repeat(map[string]func(*rapid.T){
-		"": m.compare, "enqueue": m.enqueue, "enqueue2": m.enqueue, "limit": m.limit, "fetch": m.fetch, "end": m.end, "kill": m.kill, "retry": m.retry, "remove": m.remove, "sweep": m.sweep,
+		"": m.compare, "enqueue": m.enqueue, "enqueue2": m.enqueue, "limit": m.limit, "fetch": m.fetch, "end": m.end, "kill": m.kill, "retry": m.retry, "remove": m.remove, "edit": m.edit, "sweep": m.sweep,
 	})
 	s.conserved()
 	for _, j := range m.jobs {

@@ -58,6 +58,7 @@ type flowRun struct {
 type ledger struct {
 	jobs    []*job // by number
 	byID    map[string]*job
+	moving  map[string]*job   // by the queue that they have left, and their id
 	groups  map[string][]*job // by queue and group
 	flows   []*flowRun
 	logRead map[string]int64
@@ -72,7 +73,7 @@ type ledger struct {
 
 func newLedger() ledger {
 	return ledger{
-		byID: map[string]*job{}, groups: map[string][]*job{}, logRead: map[string]int64{},
+		byID: map[string]*job{}, moving: map[string]*job{}, groups: map[string][]*job{}, logRead: map[string]int64{},
 		movedAt: map[string]time.Time{}, paused: map[string]time.Time{}, dropped: map[string]bool{},
 	}
 }
@@ -101,7 +102,12 @@ func (w *world) follow() {
 		w.logRead[q] += int64(len(entries))
 		for _, e := range entries {
 			for _, m := range e.Moves {
-				if m.From != "" || m.To != "" {
+				switch {
+				case m.What == "leave":
+					w.leave(q, m)
+				case m.What == "arrive":
+					w.arrive(q, e.Script, m)
+				case m.What != "depart" && (m.From != "" || m.To != ""):
 					w.apply(q, m)
 				}
 			}
@@ -140,6 +146,7 @@ func (w *world) apply(q string, m store.LogMove) {
 	case m.What == "claim":
 		w.checkStart(j)
 		j.started, w.movedAt[j.groupKey()] = true, w.time()
+	case m.What == "edit": // the job neither ends nor loses its place in an order
 	case m.What == "reschedule":
 		if j.moved = true; !j.started && m.To == queue.Delayed {
 			j.place = 0

@@ -58,6 +58,7 @@ func (w *world) moves() (all []func()) {
 	add(3, func() { w.mendRows(50); w.relayRows() })
 	add(8, w.changeJob)
 	add(5, w.changeMany)
+	add(8, w.edit)
 	add(12, w.changeFlow)
 	add(3, w.changeLimits)
 	add(3, func() { w.pause(oneOf(w, queues...), oneOf(w, groups...), w.chance(30)) })
@@ -160,6 +161,7 @@ func (w *world) mendAll() {
 		w.obey(round < 30, "stall: %s stays, although all causes are mended", w.leftOver())
 		w.pass(oneOf(w, time.Minute, 11*time.Hour))
 		w.mendRows(100)
+		w.finishMoves()
 		w.relayRows()
 		w.run(2000)
 		for _, q := range queues {
@@ -187,7 +189,7 @@ func (w *world) blocks(j *job) bool {
 // leftOver names some work that has not ended.
 func (w *world) leftOver() string {
 	for _, j := range w.jobs {
-		if j.open() || j.state == queue.Dead || j.row > 0 {
+		if j.open() || j.state == queue.Dead || j.row > 0 || w.moving[j.Queue+j.id] == j {
 			return j.String()
 		}
 	}

@@ -198,10 +198,11 @@ func (h hook) process(cmds []redis.Cmder, send func() error) error {
 			return refusal{}
 		}
 		if h.chance(40) {
-			var workers sync.WaitGroup // a finding ends its goroutine, and an action waits for this one
-			workers.Go(h.fetchAll)
-			workers.Wait()
+			apart(h.fetchAll)
 		}
+	}
+	if args := cmds[0].Args(); len(args) > 1 && args[1] == store.ArriveScript.Lua.Hash() {
+		apart(h.follow) // the ledger must see a job leave before it arrives
 	}
 	for _, cmd := range cmds {
 		if args := cmd.Args(); cmd.Name() == "evalsha" && h.hashes[args[1].(string)] != "" {
@@ -219,6 +220,13 @@ func (h hook) process(cmds []redis.Cmder, send func() error) error {
 		}
 	}
 	return err
+}
+
+// apart calls do on a goroutine of its own. A finding ends that one, and an action waits for the caller's.
+func apart(do func()) {
+	var done sync.WaitGroup
+	done.Go(do)
+	done.Wait()
 }
 
 func oneOf[T any](w *world, from ...T) T { return from[w.random.IntN(len(from))] }

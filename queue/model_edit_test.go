@@ -1,0 +1,185 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// forEver is the score of an id that stays reserved until its job has arrived in the other queue.
+const forEver = 253402300799999
+
+// modelTransfer is a job that has left its queue, and whose transfer is not finished.
+type modelTransfer struct {
+	id, token   string
+	fence       int64 // of its old queue
+	old, edited modelJob
+}
+
+func (j modelJob) with(e Edit) modelJob {
+	j.kind = cmp.Or(e.Kind, j.kind)
+	if e.Payload != nil {
+		j.payload = string(e.Payload)
+	}
+	if e.Priority != nil {
+		j.class = 9 - *e.Priority
+	}
+	return j
+}
+
+// content is what an edit can change.
+func (j modelJob) content() string { return fmt.Sprint(j.kind, "/", 9-j.class, "/", j.payload) }
+
+// lacksHandler reports that only the lack of a handler delays a job.
+func (m *model) lacksHandler(j *modelJob) bool {
+	return j.place == Delayed && j.tried && j.unserved[0] != '0' && (!j.hasDue || j.due <= m.ms())
+}
+
+// edit changes jobs. With a token they leave for the other queue.
+func (m *model) edit(sender string, turn, age int64, from State, e Edit, token string, ids []string) (string, string) {
+	word, out, fresh := m.turnOf(sender, turn, age)
+	if !fresh {
+		return word, out
+	}
+	for i, id := range ids {
+		switch j := m.jobs[id]; {
+		case j == nil || j.isRemoved || slices.Contains(ids[:i], id):
+			out += "N"
+		case j.place == Completed || j.place == Cancelled:
+			out += "E"
+		case from != "" && from != j.place:
+			out += "M"
+		case j.place == Active:
+			out += "R"
+		case token == "" && j.with(e).content() == j.content():
+			out += strings.ToLower(letterOf(j.place))
+		case j.key != "" && (token != "" || j.with(e).kind != j.kind):
+			out += "U"
+		case token == "":
+			out += letterOf(j.place)
+			m.change(id, e)
+		default:
+			out += letterOf(j.place)
+			m.sendOff(id, e, token)
+		}
+	}
+	m.senders[sender] = modelSender{turn, m.ms(), out}
+	return word, out
+}
+
+// change edits a job within its queue.
+func (m *model) change(id string, e Edit) {
+	j := m.jobs[id]
+	old := *j
+	*j = old.with(e)
+	isServed, isReranked := j.kind != old.kind && m.lacksHandler(j), j.class != old.class
+	if isServed {
+		j.unserved = "0"
+	}
+	if isServed || isReranked {
+		j.urgent = false
+	}
+	if isServed || isReranked && j.place == Waiting {
+		m.leave(id)
+		m.toWaiting(id)
+	}
+}
+
+// sendOff begins the transfer of a job.
+func (m *model) sendOff(id string, e Edit, token string) {
+	m.announce(id, removed)
+	m.leave(id)
+	j := m.jobs[id]
+	if m.lacksHandler(j) {
+		j.place, j.unserved = Waiting, "0"
+	}
+	m.transfers[id] = modelTransfer{id, token, m.fence, *j, j.with(e)}
+	*j = modelJob{place: Cancelled, score: forEver, chosen: true, header: true, isRemoved: true, hasMoved: true}
+}
+
+// enter stores a job of a transfer.
+func (m *model) enter(id string, j modelJob) {
+	j.urgent = false
+	m.jobs[id] = &j
+	if j.place == Waiting {
+		m.toWaiting(id)
+	}
+}
+
+// arrive stores the jobs of a transfer that a caller has read at readAt (ms). The model never forgets a receipt.
+func (m *model) arrive(sender string, turn, age, readAt int64, jobs []modelTransfer) (string, string) {
+	word, out, fresh := m.turnOf(sender, turn, age)
+	if !fresh {
+		return word, out
+	}
+	if m.ms()-readAt > 300_000 {
+		return "OLD", ""
+	}
+	for _, job := range jobs {
+		receipt := job.token + " " + job.id
+		_, isLeaving := m.transfers[job.id]
+		switch other := m.jobs[job.id]; {
+		case m.receipts[receipt] != "":
+		case other != nil && !other.isRemoved || isLeaving:
+			m.receipts[receipt] = "I"
+		default:
+			m.receipts[receipt] = "O"
+			m.enter(job.id, job.edited)
+		}
+		out += m.receipts[receipt]
+		m.fence = max(m.fence, job.fence)
+	}
+	m.senders[sender] = modelSender{turn, m.ms(), out}
+	return word, out
+}
+
+// depart ends the transfer of jobs, with the outcomes of their arrival.
+func (m *model) depart(sender string, turn, age int64, token, outcomes string, ids []string) (string, string) {
+	word, out, fresh := m.turnOf(sender, turn, age)
+	if !fresh {
+		return word, out
+	}
+	for i, id := range ids {
+		job := m.transfers[id]
+		switch {
+		case job.token != token:
+			continue
+		case outcomes[i] != 'O':
+			m.enter(id, job.old)
+		case job.old.chosen || job.old.await:
+			m.jobs[id].score = m.ms() + store.KeepIDFor.Milliseconds()
+		default:
+			delete(m.jobs, id)
+		}
+		delete(m.transfers, id)
+	}
+	m.senders[sender] = modelSender{turn, m.ms(), "O"}
+	return word, "O"
+}
+
+// contentText lists the content of the jobs that still have their payload.
+func (m *model) contentText() string {
+	var list []string
+	for _, id := range slices.Sorted(maps.Keys(m.jobs)) {
+		if j := m.jobs[id]; j.header {
+			list = append(list, id+"=")
+		} else {
+			list = append(list, id+"="+j.content())
+		}
+	}
+	return strings.Join(list, " ")
+}
+
+// contentOf is modelJob.content for a body.
+func contentOf(body string) string {
+	header, payload, _ := strings.Cut(body, "\n")
+	if payload == "" {
+		return ""
+	}
+	fields := strings.Fields(header)
+	return fields[1] + "/" + fields[3] + "/" + payload
+}
