@@ -5,12 +5,12 @@
 suites='
 gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
-chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
+chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
 chaos      crash-loop delayed-kills machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
-cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
+cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large

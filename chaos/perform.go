@@ -154,6 +154,9 @@ func (r *run) runFaults(ctx context.Context) error {
 	}
 	start(func() error { return r.operateFlows(ctx) })
 	start(func() error { return r.provoke(ctx) })
+	if r.plan.Settings.Work.Edited {
+		start(func() error { return r.operateEdits(ctx) })
+	}
 	if r.soak != nil {
 		start(func() error { return r.soak.Run(ctx, r.plan.Settings.Duration) })
 	}

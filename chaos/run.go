@@ -17,7 +17,7 @@
 //     front of it for each node, and one for producers and operator. Turn on the log of
 //     transitions before anything can change.
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
-//  5. Set the schedules. Start pull workers, producers, operator, flows and faults, each at its time.
+//  5. Set the schedules. Start pull workers, producers, operator, flows, edits and faults, each at its time.
 //     Provoke the situations that the scenario needs.
 //  6. Repair everything, and stop old nodes and schedules. Wait until all jobs have ended
 //     and the keys of unique jobs and groups are gone, at most Settings.Settle each.

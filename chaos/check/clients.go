@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -30,10 +31,11 @@ func (c *call) String() string { return fmt.Sprintf("%s/%d", c.Client, c.N) }
 
 // calls are all calls, in the order of their start.
 type calls struct {
-	all  []*call
-	byOp map[string]*call
-	made map[key][]*call // enqueues that may have made a job of that id
-	acts []*call         // on all jobs of a queue, that may have changed something
+	all   []*call
+	byOp  map[string]*call
+	made  map[key][]*call // enqueues that may have made a job of that id
+	acts  []*call         // on all jobs of a queue, that may have changed something
+	edits []*call
 }
 
 // bulk reports whether a bulk operation on the queue may have made a move of this kind at
@@ -67,6 +69,8 @@ func readCalls(h *history.History, f *faults) *calls {
 		}
 		switch {
 		case !one.could() || one.Schedule != "":
+		case one.Verb == edits.Verb:
+			c.edits = append(c.edits, one)
 		case one.ID == "" && one.Verb != "enqueue":
 			c.acts = append(c.acts, one)
 		case one.ID != "" && one.Verb == "enqueue":

@@ -399,7 +399,8 @@ var broken = map[string]struct {
 	"a node that gains a goroutine every minute": {Growth, func(w *world) {
 		w.soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[history.NodeGoroutines] += minute })
 	}},
-	"a job that waits beside free workers": {healthy, func(w *world) { w.waitInSoak(func() {}) }},
+	"a job that runs with the priority from before its edit": {edited, func(w *world) { startMove(w).take("leave, arrive, depart, run unedited") }},
+	"a job that waits beside free workers":                   {healthy, func(w *world) { w.waitInSoak(func() {}) }},
 	"a sick master that stays": {sickRule, func(w *world) {
 		hit := w.strike("machine-slow-disk", "", "", time.Second)
 		w.h.FaultEvents = append(w.h.FaultEvents, history.FaultEvent{T: hit.T, N: hit.N, Kind: hit.Kind, Phase: machines.Wrong, Note: "not within 30s"})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -42,6 +43,8 @@ type stored struct {
 	us   int64 // of the last one
 	seen bool  // also if Redis lost it
 	bare bool  // a script found it without a body
+
+	hasArrived bool // from another queue
 }
 
 // token identifies a claim: job, fence and session. If Redis was set back, it may
@@ -219,7 +222,9 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.holds[s.Queue] = append(r.holds[s.Queue], hold{t, s.US, m.What, m.Max})
 	case history.TakeKey, history.Duplicate:
 		r.useKey(m, k)
-	case history.Rewrite, history.Expedite, history.Wake:
+	case edits.Arrive:
+		r.of(k).hasArrived = true
+	case history.Rewrite, history.Expedite, history.Wake, edits.Leave:
 		delete(r.promoted, k)
 	case history.Fire:
 		if m.ID != history.NoJob {

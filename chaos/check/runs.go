@@ -137,12 +137,13 @@ func (j *judge) checkPayload(r *run) {
 	case c == nil:
 		j.violated(Phantom, "%s ran for call %q, which nobody made", r.key(), r.Op)
 		return
-	case c.Sum != "" && r.Sum != "" && c.Sum != r.Sum:
+	case c.Sum != "" && r.Sum != "" && c.Sum != r.Sum && !j.calls.setsPayload(r.ID, r.Sum):
 		j.violated(Payload, "%s arrived on %s with checksum %s, but call %s sent %s", r.key(), r.Node, r.Sum, c, c.Sum)
 	}
+	here := j.log.stored[r.key()]
 	switch other := j.runs.maker[r.key()]; {
 	case c.Graph != nil && c.could(): // checkFlows compares its jobs
-	case c.Queue != r.Queue || c.ID != "" && c.ID != r.ID:
+	case c.Queue != r.Queue && (here == nil || !here.hasArrived) || c.ID != "" && c.ID != r.ID:
 		j.violated(Phantom, "%s ran for call %s, which made %s", r.key(), c, c.key())
 	case !c.could():
 		j.violated(Phantom, "%s ran for call %s, which had failed: %s", r.key(), c, c.err)
@@ -162,7 +163,7 @@ func (j *judge) matchCalls() {
 		if j.runs.maker[k] == nil {
 			j.runs.maker[k] = c
 		}
-		if first, twice := made[c]; twice && first != k && c.Schedule == "" {
+		if first, twice := made[c]; twice && first.id != k.id && c.Schedule == "" {
 			j.violated(Phantom, "call %s made two jobs: %s and %s", c, first, k)
 		}
 		made[c] = k
@@ -177,7 +178,7 @@ func (j *judge) checkStoredPayloads() {
 	for name, q := range j.h.Final.Queues {
 		for id, sum := range q.Sums {
 			made := j.calls.made[key{name, id}]
-			if len(made) == 0 {
+			if len(made) == 0 || j.calls.setsPayload(id, sum) {
 				continue
 			}
 			j.checked(Payload, 1)

@@ -1,6 +1,9 @@
 package check
 
-import "github.com/kelpiehq/kelpie/chaos/internal/chance"
+import (
+	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+)
 
 // Verdicts of the run and of each invariant. Unknown means that the history does not
 // show it: too little happened, or the set-up was broken.
@@ -158,7 +161,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Gone, "no session claimed anything after it was marked gone"},
 	{Condemned, "every session that was declared dead had been killed, stopped, cut off or replaced, so no Redis outage marked a node dead or spent an attempt"},
 	{Graceful, "graceful stops spent no attempt of a job that may run again"},
-	{Payload, "every payload arrived at its handler as it was enqueued"},
+	{Payload, "every payload arrived at its handler as it was enqueued or edited"},
 	{Counters, "the counters of each queue are equal to what its log shows"},
 	{Settled, "after the last fault all jobs ended within the time limit"},
 	{Duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
@@ -179,6 +182,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Ahead, "no node or pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
+	{edited, "every job that left its queue arrived once, none was in two queues, and each ran with the values of its last edit"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
 	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, and no healthy one was blamed or stopped"},
 	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
@@ -285,6 +289,7 @@ var Coverages = []string{
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
+	edits.MovedJobs, edits.KilledBeforeArrival, edits.KilledAfterArrival, edits.EditedRuns, edits.EditedPayloads, edits.MovedOnlyAttempts,
 	chance.CancelOfMissingJob, chance.RemovalBeforeStep, chance.EndDuringLostLooks, chance.CancelOnDeadNode, chance.LateResult,
 }
 

@@ -85,13 +85,13 @@ type Op struct {
 	Phase    string `json:"phase"` // invoke, ok, fail, unknown
 	Client   string `json:"client"`
 	N        int    `json:"n"`    // number of the call of this client, the same in both lines
-	Verb     string `json:"verb"` // enqueue, reschedule, revive, cancel, remove; of a whole queue, so without an id: pause, resume, limit, revive, cancel, purge
+	Verb     string `json:"verb"` // enqueue, reschedule, revive, cancel, remove, edit; of a whole queue, so without an id: pause, resume, limit, revive, cancel, purge, edit
 	By       string `json:"by"`   // library, cli, handler
 	Queue    string `json:"queue"`
 	ID       string `json:"id,omitempty"` // invoke: if the caller chose it; end: as the call returned it, also with an error
 	Chosen   bool   `json:"chosen,omitempty"`
 	Delay    int64  `json:"delay,omitempty"` // ms
-	Due      int64  `json:"due,omitempty"`   // ms by Redis's clock, as reschedule returned it
+	Due      int64  `json:"due,omitempty"`   // ms by Redis's clock, as reschedule returned it; edit: when it began
 	Priority int    `json:"priority,omitempty"`
 	Max      int    `json:"max,omitempty"`   // attempts; of limit: active jobs; capacity: open jobs
 	State    string `json:"state,omitempty"` // as the call returned it: of cancel cancelled or active, of remove the state before
@@ -104,6 +104,8 @@ type Op struct {
 	Group       string `json:"group,omitempty"`        // enqueue: of the job
 	Order       string `json:"order,omitempty"`        // enqueue: strict or skip-dead
 	Graph       *Graph `json:"graph,omitempty"`        // the first line of StartFlow
+	Kind        string `json:"kind,omitempty"`         // edit: the new kind
+	Target      string `json:"target,omitempty"`       // edit: the new queue
 }
 
 // Values in an Op with a unique key. If the key refused the job, Error is Duplicate and ID is
@@ -136,6 +138,8 @@ type Mark struct {
 	Sum     string `json:"sum,omitempty"`     // start: of the payload as it arrived; "bad: ..." if it does not match
 	Outcome string `json:"outcome,omitempty"` // end: ok, fail, panic, snooze, discard, cut (its context ended)
 	Cause   string `json:"cause,omitempty"`   // end: why its context ended, if it did: shutdown, session lost, timeout, cancelled, or the text
+
+	Priority int `json:"priority,omitempty"` // start: of the job
 
 	Hold time.Duration `json:"hold,omitempty"` // start: the handler holds its group so long, ns
 	Flow *FlowRun      `json:"flow,omitempty"`
@@ -206,6 +210,9 @@ const NoJob = "-"
 //	expedite    expedite
 //	revive      revive, key
 //	reschedule  reschedule
+//	edit        edit, leave
+//	arrive      arrive
+//	depart      depart, arrive
 //	cancel      cancel, mark
 //	remove      remove
 //	purge       remove

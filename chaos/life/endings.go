@@ -148,6 +148,8 @@ func (q *Queue) stalled(m history.Move, j Job) {
 		q.violated(Attempts, m.ID, "stall %d cost nothing, with %d attempts allowed", j.Stalls+1, j.Max)
 	case costs == 0:
 		j.Free++
+	case j.hasMoved:
+		j.Free = 0
 	case costs != j.Free+1:
 		q.violated(Attempts, m.ID, "a stall left %d attempts spent after %d, and %d stalls that had cost nothing", m.Spent, j.Spent, j.Free)
 	case !last && !q.blind:
@@ -165,7 +167,7 @@ func (q *Queue) stalled(m history.Move, j Job) {
 	case j.Stalls == 1, j.Stalls == 2:
 		want = Waiting
 	}
-	if m.To != want && j.Max > 0 {
+	if m.To != want && j.Max > 0 && (want == Dead || !j.hasMoved) {
 		q.violated(Place, m.ID, "its stall %d, attempt %d of %d, put it into %s", j.Stalls, j.Spent, j.Max, m.To)
 	}
 	switch m.To {

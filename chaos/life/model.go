@@ -18,8 +18,8 @@
 // # Not checked
 //
 // The log does not have the order within a priority, and who may run which kind. A pause or
-// a limit is known from its own entry on. Package check compares the log with bodies and
-// with what clients were told.
+// a limit is known from its own entry on, and the stalls of a moved job from its arrival on.
+// Package check compares the log with bodies, with other logs and with what clients were told.
 package life
 
 import (
@@ -150,6 +150,9 @@ type Job struct {
 	Replaced bool   // it ran when a newer job took its unique key
 	Key      string // hash of its unique key
 	Beside   string // the running job from which it took the key
+
+	isLeaving bool // its id is reserved, and its move to another queue is unfinished
+	hasMoved  bool // it has come from another queue, so Stalls and Free may be too low
 }
 
 // Over reports whether the job has ended.

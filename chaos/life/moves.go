@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
 )
 
 // moves are the moves with a method of their own.
@@ -18,6 +19,8 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Release: (*Queue).release, history.Fire: (*Queue).tick,
 	history.Full: (*Queue).full, history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
 	history.SaveValue: (*Queue).save, history.Wake: (*Queue).wake,
+	history.Expedite: (*Queue).expedite,
+	edits.Edit:       (*Queue).edit, edits.Leave: (*Queue).leave, edits.Arrive: (*Queue).arrive, edits.Depart: (*Queue).depart,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
@@ -45,12 +48,6 @@ func (q *Queue) move(m history.Move) {
 		q.counts.limit = m.Max
 	case history.Capacity:
 		q.counts.capacity = m.Max
-	case history.Expedite:
-		j := q.from(m, Delayed)
-		if !j.Unserved && !q.blind {
-			q.violated(Early, m.ID, "its delay was ended, but it did not wait for a handler")
-		}
-		q.wait(m, j, Waiting, 0)
 	case history.Retire:
 		q.retire()
 	default:
@@ -184,7 +181,7 @@ func (q *Queue) claim(m history.Move) {
 func (q *Queue) skipped(m history.Move) {
 	j := q.from(m, Waiting)
 	if m.What == history.Later {
-		if j.Stalls < 2 && !q.blind {
+		if j.Stalls < 2 && !q.blind && !j.hasMoved {
 			q.violated(Place, m.ID, "it was postponed with %d stalls", j.Stalls)
 		}
 		q.wait(m, j, Delayed, m.Due)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
 )
 
 var (
@@ -34,6 +35,14 @@ func TestWhatAnOperatorAsksForIsHeldAgainstWhatHappens(t *testing.T) {
 		return asked("flowlook", history.Move{What: history.Redo, ID: "x", From: from})
 	}
 	reserved := asked("flowlook", history.Move{What: history.Reserve, ID: "x", Until: us/1000 + 600_000})
+	left := asked("edit", history.Move{What: edits.Leave, ID: "x", From: Waiting, To: Cancelled, Until: 1 << 47})
+	departed := asked("depart", history.Move{What: edits.Depart, ID: "x", From: Cancelled})
+	arrived := func(script, from string) history.Step {
+		return asked(script, history.Move{What: edits.Arrive, ID: "x", From: from, To: Waiting, Max: 2})
+	}
+	edited := func(from, to string) history.Step {
+		return asked("edit", history.Move{What: edits.Edit, ID: "x", From: from, To: to})
+	}
 	one := asked("pause", history.Move{What: history.Limit, Max: 1})
 	for name, c := range map[string]struct {
 		steps []history.Step
@@ -67,6 +76,16 @@ func TestWhatAnOperatorAsksForIsHeldAgainstWhatHappens(t *testing.T) {
 		"a reserved id refuses its job":               {[]history.Step{reserved, step("enqueue", history.Move{What: history.Exists, ID: "x"})}, nil},
 		"a reserved id is stored":                     {[]history.Step{reserved, stored}, []string{Final}},
 		"the id of a waiting job is reserved":         {[]history.Step{stored, reserved}, []string{Place}},
+		"an edited job runs":                          {[]history.Step{stored, edited(Waiting, Waiting), taken}, nil},
+		"an active job is edited":                     {[]history.Step{stored, taken, edited(Active, Active)}, []string{Place}},
+		"an edit ends a planned delay":                {[]history.Step{late, edited(Delayed, Waiting)}, []string{Early}},
+		"a job leaves, comes back later and runs":     {[]history.Step{stored, left, departed, arrived("arrive", Nowhere), taken}, nil},
+		"a refused job returns and runs":              {[]history.Step{stored, left, arrived("depart", Cancelled), taken}, nil},
+		"a job runs while it moves":                   {[]history.Step{stored, left, taken}, []string{Final}},
+		"an active job leaves":                        {[]history.Step{stored, taken, left}, []string{Place}},
+		"a job arrives twice":                         {[]history.Step{arrived("arrive", Nowhere), arrived("arrive", Nowhere)}, []string{Place}},
+		"a job arrives under an id that moves":        {[]history.Step{stored, left, arrived("arrive", Cancelled)}, []string{Place}},
+		"a move ends that has not begun":              {[]history.Step{stored, departed}, []string{Place}},
 		"a queue is removed with a job in it":         {[]history.Step{stored, retired}, []string{Place}},
 		"a queue is removed whose jobs have all gone": {[]history.Step{stored, removed(Waiting, Nowhere, 0), retired}, nil},
 	} {

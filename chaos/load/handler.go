@@ -64,7 +64,7 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 	m.Op = task.Op
 	start, end := m, m
 	start.T, start.E, start.Sum = history.Now(), "start", history.Sum(job.In)
-	start.Hold = task.Hold
+	start.Hold, start.Priority = task.Hold, job.Priority
 	if job.Flow != "" {
 		start.Flow, end.Flow = &history.FlowRun{FlowJob: task.Flow}, &history.FlowRun{FlowJob: task.Flow}
 	}

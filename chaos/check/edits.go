@@ -1,0 +1,184 @@
+package check
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+)
+
+// edited is the rule for edits and moves. It is made for runs in which Redis loses no writes, no
+// id is in two queues, and no dead job is retried.
+const edited = "edits"
+
+// jobEvent is a move of a job, with its step.
+type jobEvent struct {
+	history.Move
+	step history.Step
+}
+
+// journey follows one job from queue to queue. It needs no common clock for that: where the job leaves
+// one log, it must be the next to arrive in another.
+type journey struct {
+	*judge
+	id       string
+	ahead    map[string][]jobEvent      // by queue: the events that are still to come
+	killed   map[string]map[string]bool // the clients that were killed, by where; all jobs share it
+	hasMoved bool
+
+	// What the last edits have set.
+	last      *call
+	kind, sum string
+}
+
+// checkEdits follows each job that was edited or moved.
+func (j *judge) checkEdits() {
+	if !j.h.Run.Settings.Work.Edited {
+		return
+	}
+	byID := map[string]map[string][]jobEvent{}
+	for _, s := range j.h.Steps {
+		for _, m := range s.Moves {
+			if slices.Contains([]string{history.Claim, edits.Edit, edits.Leave, edits.Arrive, edits.Depart}, m.What) {
+				if byID[m.ID] == nil {
+					byID[m.ID] = map[string][]jobEvent{}
+				}
+				byID[m.ID][s.Queue] = append(byID[m.ID][s.Queue], jobEvent{m, s})
+			}
+		}
+	}
+	killed := map[string]map[string]bool{edits.KilledBeforeArrival: {}, edits.KilledAfterArrival: {}}
+	for _, k := range sorted(j.log.stored) {
+		if j.log.stored[k].seen {
+			y := &journey{judge: j, id: k.id, ahead: byID[k.id], killed: killed}
+			y.follow(k.queue)
+		}
+	}
+	for event, clients := range killed {
+		j.events[event] = len(clients)
+	}
+}
+
+// next returns the next event of the job in a queue, or one without a move.
+func (y *journey) next(queue string) (e jobEvent) {
+	if list := y.ahead[queue]; len(list) > 0 {
+		e, y.ahead[queue] = list[0], list[1:]
+	}
+	return e
+}
+
+// follow begins in the queue that has stored the job.
+func (y *journey) follow(queue string) {
+	for e := y.next(queue); e.What != ""; e = y.next(queue) {
+		y.checked(edited, 1)
+		switch e.What {
+		case history.Claim:
+			y.checkRun(e)
+		case edits.Edit:
+			y.apply(e)
+		case edits.Leave:
+			if y.apply(e); !y.move(e) {
+				return
+			}
+			queue = y.last.Target
+		default:
+			y.violated(edited, "%s/%s: %s, although the job was in that queue", queue, y.id, e.What)
+		}
+	}
+	for _, other := range y.h.Run.Settings.Queues {
+		if e := y.next(other); e.What != "" {
+			y.violated(edited, "%s is in two queues: %s in %s, while it was in %s", y.id, e.What, other, queue)
+		}
+	}
+	y.checkEnd(key{queue, y.id})
+}
+
+// apply takes over the values of the command that has made a step: the last one that began before it.
+func (y *journey) apply(e jobEvent) {
+	for _, c := range slices.Backward(y.calls.edits) {
+		if c.Queue == e.step.Queue && c.Due <= e.step.US/1000 && (c.ID == "" || c.ID == y.id) {
+			y.last, y.kind, y.sum = c, cmp.Or(c.Kind, y.kind), cmp.Or(c.Sum, y.sum)
+			return
+		}
+	}
+	y.violated(edited, "%s/%s was edited, and no command had asked for it", e.step.Queue, y.id)
+	y.last = &call{}
+}
+
+// move checks the other two steps of a move. It returns false if the job is lost.
+func (y *journey) move(left jobEvent) bool {
+	k := key{left.step.Queue, y.id}
+	arrived, departed := y.next(y.last.Target), y.next(k.queue)
+	switch {
+	case arrived.What != edits.Arrive && y.h.Final == nil:
+		return false
+	case arrived.What != edits.Arrive:
+		y.lost(k)
+		y.violated(Lost, "%s left its queue for call %s, and never arrived in %s", k, y.last, y.last.Target)
+		return false
+	case y.later(y.onOneClock(left.step).US, y.onOneClock(arrived.step).US):
+		y.violated(edited, "%s is in two queues: it arrived in %s before it had left", k, y.last.Target)
+	case departed.What == edits.Arrive:
+		y.violated(edited, "%s is in two queues: it arrived in %s, and also returned", k, y.last.Target)
+	case departed.What != edits.Depart && y.h.Final != nil:
+		y.violated(edited, "the move of %s was never finished", k)
+	}
+	y.hasMoved = true
+	y.events[edits.MovedJobs]++
+	if left.step.Who != arrived.step.Who {
+		y.killed[edits.KilledBeforeArrival][left.step.Who] = true
+	}
+	if arrived.step.Who != departed.step.Who {
+		y.killed[edits.KilledAfterArrival][arrived.step.Who] = true
+	}
+	return true
+}
+
+// checkRun compares the run of a claim with the last edits. A claim may have no run.
+func (y *journey) checkRun(claim jobEvent) {
+	k := key{claim.step.Queue, y.id}
+	for _, r := range y.runs.byJob[k] {
+		if r.Fence != claim.Fence || y.last == nil {
+			continue
+		}
+		y.events[edits.EditedRuns]++
+		if y.sum != "" {
+			y.events[edits.EditedPayloads]++
+		}
+		switch {
+		case y.kind == edits.UnknownKind:
+			y.violated(edited, "%s ran on %s, although its new kind has no handler", k, r.Node)
+		case r.Priority != y.last.Priority:
+			y.violated(edited, "%s ran with priority %d, but call %s had set %d", k, r.Priority, y.last, y.last.Priority)
+		case y.sum != "" && r.Sum != y.sum:
+			y.violated(edited, "%s ran with checksum %s, but an edit had set %s", k, r.Sum, y.sum)
+		}
+	}
+}
+
+// checkEnd checks that a moved job has ended in its last queue, and started at most once if it has one attempt.
+func (y *journey) checkEnd(k key) {
+	if !y.hasMoved {
+		return
+	}
+	if now := y.log.space.Queue(k.queue).Job(k.id); y.h.Final != nil && y.h.Final.Settled && !now.Over() && now.Place != "" {
+		y.lost(k)
+		y.violated(Lost, "%s was moved there and never ended: in the log it is %s, but at the end no job was left", k, now.Place)
+	}
+	var starts []*run
+	for _, queue := range y.h.Run.Settings.Queues {
+		starts = append(starts, y.runs.byJob[key{queue, k.id}]...)
+	}
+	if slices.ContainsFunc(starts, func(r *run) bool { return r.claim != nil && r.claim.max == 1 }) {
+		y.events[edits.MovedOnlyAttempts]++
+		if len(starts) > 1 {
+			y.violated(Once, "%s has one attempt, and started in %s and again in %s", k.id, starts[0].Queue, starts[1].Queue)
+		}
+	}
+}
+
+// setsPayload reports whether an edit may have given a job the payload with this checksum.
+func (c *calls) setsPayload(id, sum string) bool {
+	return slices.ContainsFunc(c.edits, func(e *call) bool { return e.ID == id && e.Sum == sum })
+}

@@ -1,0 +1,207 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/load"
+	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/precisetimer"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// editor runs "kelpie jobs edit", one command at a time. It kills most commands, and then repeats them.
+// Each command sets a priority, so that the judge can tell from each run of a job whether it was edited.
+type editor struct {
+	*run
+	rand  *rand.Rand
+	calls *history.Writer
+	n     int // of the last call in the history
+}
+
+// edit is a command, with its first line in the history.
+type edit struct {
+	history.Op
+	args []string // that select the jobs, and set a payload
+}
+
+// killPoint reports whether the moment has come to kill a command.
+type killPoint func(context.Context, edit) bool
+
+// operateEdits edits jobs until the run's duration is over. Then it gives each job its handler back.
+func (r *run) operateEdits(ctx context.Context) error {
+	calls, err := history.Append(filepath.Join(r.Dir, history.ClientFile))
+	if err != nil {
+		return err
+	}
+	defer calls.Close()
+	o := &editor{run: r, rand: rand.New(rand.NewPCG(r.plan.Seed, 0)), calls: calls}
+	for err == nil && time.Since(r.begin) < r.plan.Settings.Duration {
+		err = o.round(ctx)
+	}
+	for _, q := range r.plan.Settings.Queues {
+		if err == nil {
+			err = o.restoreKinds(ctx, q)
+		}
+	}
+	return err
+}
+
+// round takes the handler from the jobs of a queue and gives it back. It moves all jobs of a queue,
+// and corrects one payload.
+func (o *editor) round(ctx context.Context) error {
+	queues := o.plan.Settings.Queues
+	at := o.rand.Perm(len(queues))
+	source, target := queues[at[0]], queues[at[1]]
+	maybeTarget := func() string { return []string{"", target}[o.rand.IntN(2)] }
+	for _, e := range []edit{
+		{history.Op{Queue: source, Kind: edits.UnknownKind}, []string{"--all"}},
+		{history.Op{Queue: source, Kind: load.Kind.Name(), Target: maybeTarget()}, []string{"--kind", edits.UnknownKind}},
+		{history.Op{Queue: target, Target: source}, []string{"--all"}},
+	} {
+		if err := o.killAndRepeat(ctx, e); err != nil {
+			return err
+		}
+	}
+	return o.editPayload(ctx, history.Op{Queue: source, Target: maybeTarget()})
+}
+
+// editPayload pads the payload of the job that is due last, if there is one.
+func (o *editor) editPayload(ctx context.Context, op history.Op) error {
+	ids, err := o.rdb.ZRange(ctx, o.space.Store().Key(op.Queue, "delayed"), -1, -1).Result()
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	job, _ := o.space.Job(ctx, op.Queue, ids[0])
+	task, err := load.Verify(job.Payload)
+	if err != nil {
+		return nil // it has ended meanwhile
+	}
+	task.Pad = fmt.Sprint("edit ", o.n)
+	op.ID, op.Sum = job.ID, history.Sum(task.Seal())
+	return o.killAndRepeat(ctx, edit{op, []string{job.ID, "--set-payload", string(task.Seal())}})
+}
+
+// restoreKinds repeats its command while jobs are left. It cannot edit those that a node has just claimed.
+func (o *editor) restoreKinds(ctx context.Context, q string) error {
+	for end := time.Now().Add(o.plan.Settings.Settle); time.Now().Before(end); {
+		left, err := o.space.Count(ctx, q, queue.Unfinished, queue.Filter{Kinds: []string{edits.UnknownKind}})
+		if err != nil || left == 0 {
+			return err
+		}
+		if err := o.command(ctx, edit{history.Op{Queue: q, Kind: load.Kind.Name()}, []string{"--kind", edits.UnknownKind}}, nil); err != nil {
+			return err
+		}
+	}
+	return nil // the judge finds the jobs
+}
+
+// killAndRepeat kills a command at some points, and then lets it run to its end. Jobs that have
+// arrived can run and end in the pauses.
+func (o *editor) killAndRepeat(ctx context.Context, e edit) error {
+	e.Priority = o.rand.IntN(10)
+	points := []killPoint{o.hasEdited}
+	if e.Target != "" {
+		points = [][]killPoint{{o.hasLeft}, {o.hasArrived}, {o.hasLeft, o.hasArrived}}[o.rand.IntN(3)]
+	}
+	for _, point := range append(points, nil) {
+		if err := o.command(ctx, e, point); err != nil {
+			return err
+		}
+		if err := history.Sleep(ctx, time.Duration(o.rand.IntN(200))*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasEdited reports that the last entry of the log is a step of the command.
+func (o *editor) hasEdited(ctx context.Context, e edit) bool {
+	last, _ := o.space.Store().ReadLog(ctx, e.Queue, max(o.rdb.LLen(ctx, o.space.Store().Key(e.Queue, "log")).Val()-1, 0), 1)
+	return len(last) > 0 && last[0].Script == edits.Edit && last[0].At.UnixMilli() >= e.Due
+}
+
+// hasLeft reports that jobs are on their way out of the queue of a command.
+func (o *editor) hasLeft(ctx context.Context, e edit) bool {
+	return o.rdb.HExists(ctx, o.space.Store().Key(e.Queue, "meta"), "transfers").Val()
+}
+
+// hasArrived reports that the new queue has such jobs too.
+func (o *editor) hasArrived(ctx context.Context, e edit) bool {
+	all, _ := o.space.Store().Transfers(ctx, e.Queue)
+	if len(all) == 0 {
+		return false
+	}
+	receipt := all[0].Receipts([]string{all[0].Jobs[0].ID}, "O")[0]
+	return o.rdb.ZScore(ctx, o.space.Store().Key(e.Target, "relayed"), receipt).Err() == nil
+}
+
+// command runs a command between its two lines in the history. point may be nil.
+func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
+	now, err := o.space.Store().NowOf(ctx, e.Queue)
+	if err != nil {
+		return err
+	}
+	o.n++
+	e.T, e.Phase, e.Client, e.N, e.Verb, e.By = history.Now(), history.Invoke, "editor", o.n, edits.Verb, load.ByCLI
+	e.Due = now.UnixMilli() + 1 // after the last step of the command before, and a program needs longer to start
+	if err := o.calls.Write(e.Op); err != nil {
+		return err
+	}
+	child, err := o.group.Start(process.Command{
+		Name: e.Client, Program: o.Kelpie, Args: e.commandLine(), Env: []string{"KELPIE_REDIS=" + o.store.url, "KELPIE_PREFIX=" + o.prefix},
+	})
+	if err != nil {
+		return err
+	}
+	defer child.Kill()
+	isKilled := point != nil && killAt(ctx, child, func() bool { return point(ctx, e) })
+	select {
+	case <-child.Ended():
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	e.T, e.Phase = history.Now(), history.OK
+	if err := child.Err(); err != nil {
+		e.Phase, e.Error = history.Unknown, err.Error()
+		if !isKilled && e.ID == "" { // a single job may have started
+			return fmt.Errorf("kelpie jobs edit: %w: %s", err, child.LogTail(3))
+		}
+	}
+	return o.calls.Write(e.Op)
+}
+
+func (e edit) commandLine() []string {
+	args := append([]string{"jobs", "edit", "--queue", e.Queue, "--set-priority", strconv.Itoa(e.Priority)}, e.args...)
+	if e.ID == "" {
+		args = append(args, "--yes")
+	}
+	if e.Kind != "" {
+		args = append(args, "--set-kind", e.Kind)
+	}
+	if e.Target != "" {
+		args = append(args, "--set-queue", e.Target)
+	}
+	return args
+}
+
+// killAt kills a process once isDue says so, and reports whether it did. The steps of a move follow each other
+// faster than a watcher can react. So the process runs in short slices, and is frozen while isDue asks Redis.
+func killAt(ctx context.Context, child *process.Child, isDue func() bool) bool {
+	for !child.HasEnded() && ctx.Err() == nil {
+		child.Pause()
+		if isDue() {
+			child.Kill()
+			return true
+		}
+		child.Resume()
+		precisetimer.Sleep(200 * time.Microsecond)
+	}
+	return false
+}

@@ -1,0 +1,35 @@
+package scenario
+
+import (
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+)
+
+// editScenarios test "kelpie jobs edit".
+var editScenarios = []Scenario{
+	{
+		Name: "edits", Says: "jobs are edited and moved, while nodes and the editing command are killed: no job is lost or in two queues, and each runs with its new values",
+		Cases: []string{"C006"}, Settings: cluster(3, 2_000, 20*sec, edited), Bars: bars(),
+		plan: killsInTurn, needs: editNeeds,
+	},
+	{
+		Name: "cluster-edits", Says: "jobs are edited and moved between the masters of a Redis Cluster, while nodes and the editing command are killed: the same must hold",
+		Settings: cluster(3, 2_000, 20*sec, sharded, edited), Server: Server{Cluster: true}, Bars: bars(),
+		plan: killsInTurn, needs: editNeeds,
+	},
+}
+
+// edited keeps many jobs delayed or waiting, so that each command finds some. Producers only
+// enqueue: they would look for a job in its old queue.
+func edited(s *history.Settings) {
+	s.Workers, s.Settle = 4, 25*sec
+	s.Work = history.Work{
+		Edited: true, Producers: 2, Shortest: 20 * ms, Longest: 100 * ms, Delayed: 600, Later: 4 * sec,
+		Failing: 150, Doomed: 10, Once: 400, Chosen: 300, Batched: 200,
+	}
+}
+
+var editNeeds = needs{
+	"kills mid-job": 1, "sweeper kills": 1, edits.KilledBeforeArrival: 2, edits.KilledAfterArrival: 2,
+	edits.MovedJobs: 100, edits.EditedRuns: 100, edits.EditedPayloads: 1, edits.MovedOnlyAttempts: 20,
+}
