@@ -42,4 +42,7 @@ type LongJobsInfo struct {
 	Jobs       int       `json:"jobs"`
 	Since      time.Time `json:"since"`                 // the start of the oldest, by Redis's clock
 	HoldsLimit bool      `json:"holds_limit,omitempty"` // its long jobs hold all places of the queue's limit
+
+	// HoldsGroups says that the waiting jobs of the queue are in the groups of its long jobs, and wait for these.
+	HoldsGroups bool `json:"holds_groups,omitempty"`
 }

@@ -39,6 +39,9 @@ type NodeInfo struct {
 	// Leased is the part of Active that pull workers run.
 	Leased int `json:"leased,omitempty"`
 
+	// PullWorkers lists up to 1,000 live pull workers: those that poll this node, and those whose leases it watches.
+	PullWorkers []PullWorkersInfo `json:"pull_workers,omitempty"`
+
 	// MinorFormat is the newest minor version of the data that the node knows. It is 0 in release 1.0.
 	MinorFormat int `json:"minor_format,omitempty"`
 

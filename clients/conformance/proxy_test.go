@@ -54,6 +54,7 @@ type call struct {
 	ended  bool
 
 	leaving string // Kelpie-Leaving
+	slots   string // Kelpie-Slots
 }
 
 // exchange is a call that the proxy is handling.
@@ -103,7 +104,7 @@ func (p *proxy) serve(node int, w http.ResponseWriter, r *http.Request) {
 	x := &exchange{proxy: p, w: w, r: r}
 	p.mu.Lock()
 	x.call = call{node: node, route: route, key: r.Header.Get("Idempotency-Key"), body: string(body), at: time.Now()}
-	x.leaving = r.Header.Get("Kelpie-Leaving")
+	x.leaving, x.slots = r.Header.Get("Kelpie-Leaving"), r.Header.Get("Kelpie-Slots")
 	x.index, x.changed = len(p.log), p.changed
 	p.log = append(p.log, x.call)
 	handler := p.handler

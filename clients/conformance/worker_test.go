@@ -574,6 +574,18 @@ func TestRow18AWorkerWithManyKindsLeavesOtherKindsAlone(t *testing.T) {
 	})
 }
 
+func TestRow18PollsSayHowManySlotsTheWorkerHas(t *testing.T) {
+	each(t, func(s *site) {
+		s.worker(object{"concurrency": 3})
+		s.wantWorking()
+		for _, c := range s.proxy.all(routePoll) {
+			if c.slots != "3" {
+				s.Errorf("a poll has Kelpie-Slots %q, want 3", c.slots)
+			}
+		}
+	})
+}
+
 func TestRow19AFieldOfALaterReleaseIsIgnored(t *testing.T) {
 	testkit.Slow(t)
 	each(t, func(s *site) {

@@ -24,19 +24,26 @@ func (r Runs) IsOverdue(silent Millis) bool {
 	return r.LastEnd != 0 && silent > max(OverdueFactor*r.Longest, MinOverdue)
 }
 
+// StandsStill reports that no attempt has completed for longer than the takers need to report one.
+func (r Runs) StandsStill(now Millis) bool { return now-r.LastEnd > MinOverdue+confirmAfter }
+
 // Hang has the overdue attempts of one taker, kind and queue.
 type Hang struct {
-	Starts     []Millis // sorted
-	HoldsLimit bool     // the taker's overdue attempts hold all places of the queue's limit
-	GoodStart  Millis   // the newest start of an attempt that this taker has completed
+	Starts      []Millis // sorted
+	HoldsLimit  bool     // the taker's overdue attempts hold all places of the queue's limit
+	HoldsGroups bool     // they hold the groups of the queue's waiting jobs, and the kind stands still
+	GoodStart   Millis   // the newest start of an attempt that this taker has completed
 
 	since Millis // all of the evidence has held since then
 }
 
+// HoldsQueue reports that nothing is left for the others, so that they cannot overtake the taker.
+func (h *Hang) HoldsQueue() bool { return h.HoldsLimit || h.HoldsGroups }
+
 // IsNamed reports that the taker seems to hang while another one does not. Call it every few seconds.
 func (h *Hang) IsNamed(now Millis, r *Row, v Verdict, runs Runs) bool {
 	isOvertaken := len(h.Starts) >= HangFrom && r.length() >= v.Threshold && runs.NewestStart > h.Starts[HangFrom-1]
-	stopsOthers := len(h.Starts) > 0 && h.HoldsLimit && runs.NewestStart > h.GoodStart && runs.LastEnd > h.Starts[0]-minute
+	stopsOthers := len(h.Starts) > 0 && h.HoldsQueue() && runs.NewestStart > h.GoodStart && runs.LastEnd > h.Starts[0]-minute
 	if v.Good == 0 || !isOvertaken && !stopsOthers {
 		h.since = 0
 		return false

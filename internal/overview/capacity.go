@@ -30,6 +30,9 @@ func (s *Snapshot) full(q *Queue) *Problem {
 	if 2*q.Delayed > q.open() { // workers would not help
 		p.Detail += " Of these jobs " + digits(q.Delayed) + " are delayed."
 		p.Advice = "remove delayed jobs, slow its producers down, or raise the capacity: kelpie queues limit " + q.Name + " --capacity N"
+		if q.Totals.Retried > 0 {
+			p.Advice += "; to run the retries now: kelpie jobs reschedule -q " + q.Name + " --failed yes --delay 0"
+		}
 	} else if q.Paused {
 		p.Detail += " It is paused."
 		p.Advice = "kelpie queues resume " + q.Name

@@ -73,7 +73,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
 		r.readSweeper(ctx, live, lock.Val(), lockTTL.Val()),
 	)
-	r.live = live
+	r.live, s.Workers = live, view.PullWorkers(live)
 	s.Served, s.Nodes = stuck.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
 	for _, n := range r.lost {
 		s.Nodes = slices.DeleteFunc(s.Nodes, func(o Node) bool { return o.Session == n.Session }) // it died between the two reads

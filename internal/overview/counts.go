@@ -29,6 +29,11 @@ type queueState struct {
 	groupsFor    groupVersion // at the last read of its groups
 	groupsAt     time.Time
 	leftAt       time.Time
+	unservedAt   time.Time
+	unservedFor  []string // the kinds that were counted then
+	hasMoves     bool     // jobs are on their way to another queue
+	movesAt      time.Time
+	deadEdits    string // changes when dead jobs get another kind
 	search       stuck.Search
 	searchedAt   time.Time // by Redis's clock
 	searchedFor  string    // its version then
@@ -113,7 +118,9 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 	for i, q := range queues[:len(replies)] {
 		reply := replies.List(i)
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
-		q.oldestKind, q.youngDrops = reply.Str(10), parseYoungDrops(parseHash(reply.List(1)))
+		meta := parseHash(reply.List(1))
+		q.oldestKind, q.youngDrops = reply.Str(10), parseYoungDrops(meta)
+		q.hasMoves, q.deadEdits = meta["transfers"] != "", meta["dead_edits"]
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 		if q.Waiting > 0 && q.Throttled == 0 && q.oldestKind == "" {
 			r.readHiddenAge(ctx, q)

@@ -34,6 +34,7 @@ type deadIndex struct {
 	readFor [2]int64          // deadVersion when the index was last complete
 	partial bool
 	readAt  time.Time
+	edits   string // deadEdits of the queue when the index began
 
 	groups    []DeadGroup
 	groupedAt time.Time
@@ -53,7 +54,8 @@ type deadJob struct {
 
 type cause struct {
 	code, kind, text, example string
-	hasSaved, hasStalled      bool // one of its jobs
+	newest                    string // the id of its last job
+	hasSaved, hasStalled      bool   // one of its jobs
 	hasFlowJob                bool
 }
 
@@ -77,8 +79,12 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 	for _, q := range r.queues {
 		switch {
 		case q.Away:
-		case q.Dead == 0 && q.dead.causes != nil:
-			q.dead, q.OtherDead, r.dead = deadIndex{}, 0, nil
+		case q.Dead == 0 && (q.dead.causes != nil || q.dead.partial):
+			q.dead, r.dead = deadIndex{}, nil
+			q.OtherDead, q.otherInHour = 0, 0
+		case q.Dead > 0 && q.dead.edits != q.deadEdits: // the kind is a part of the cause
+			q.dead = deadIndex{edits: q.deadEdits, partial: true, groups: q.dead.groups}
+			behind = append(behind, q)
 		case q.Dead > 0 && (q.dead.partial || q.dead.readFor != q.deadVersion()):
 			behind = append(behind, q)
 		case q.Dead > 0 && time.Since(q.dead.groupedAt) > regroupPeriod: // the last hour moves
@@ -158,6 +164,7 @@ func (d *deadIndex) apply(r store.Reply) {
 			}
 		}
 		d.jobs, d.lastID = append(d.jobs, deadJob{key, c}), list.Str(i)
+		c.newest = d.lastID
 	}
 	d.partial = len(d.jobs) < size
 }
@@ -220,7 +227,7 @@ func (r *reader) group(q *queueState) {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
 			groups = append(groups, DeadGroup{
 				DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at},
-				Example:   c.example, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob,
+				Example:   c.example, Newest: c.newest, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob,
 			})
 		}
 		g := &groups[i]
@@ -234,9 +241,11 @@ func (r *reader) group(q *queueState) {
 		}
 	}
 	slices.SortFunc(groups, func(a, b DeadGroup) int { return largestFirst(&a, &b) })
-	d.groups, d.groupedAt, q.OtherDead, r.dead = slices.Clone(first(groups, maxGroups)), time.Now(), 0, nil
+	d.groups, d.groupedAt, r.dead = slices.Clone(first(groups, maxGroups)), time.Now(), nil
+	q.OtherDead, q.otherInHour = 0, 0
 	for _, g := range groups[len(d.groups):] {
 		q.OtherDead += g.Jobs
+		q.otherInHour += g.LastHour
 	}
 }
 

@@ -174,6 +174,8 @@ func (s *Snapshot) longJobs(some []symptom) Problem {
 		p.Jobs += int64(y.long.Jobs)
 		if y.long.HoldsLimit {
 			limit = " They fill the limit of queue " + y.queue + ", so no other job starts there."
+		} else if y.long.HoldsGroups {
+			limit = " The waiting jobs of queue " + y.queue + " are in their groups, so no other job starts there."
 		}
 	}
 	p.Detail = fmt.Sprintf("It has %s, and the oldest has run for %s.%s", count(p.Jobs, "long job"), span(max(s.At.Sub(oldest.long.Since), 0)), limit)

@@ -73,7 +73,7 @@ var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
 	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
 	(*reader).readStuckFlows, (*reader).readServer, (*reader).readSizes,
-	(*reader).readOutboxes, (*reader).readLeft,
+	(*reader).readOutboxes, (*reader).readLeft, (*reader).readUnserved, (*reader).readMoves,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.
@@ -185,8 +185,9 @@ func (r *reader) snapshot(err error) *Snapshot {
 		q := state.Queue
 		if q.Away {
 			q.QueueInfo, q.OtherDead, s.Away = store.QueueInfo{Name: q.Name}, 0, append(s.Away, q.Name)
+			q.otherInHour = 0
 		}
-		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.unservedKinds(q.Name, state.oldestKind)
+		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), q.openJobs.Having(s.doubtfulKinds(&q))
 		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		q.CountingGroups = q.groupVersion() != groupVersion{} && state.groupsAt.IsZero()
 		q.CountingStuck = q.open() > 0 && !state.search.Done()

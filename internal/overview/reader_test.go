@@ -209,7 +209,8 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 		check(s.SetSchedule(s.ctx, queue.Schedule{Name: name, Cron: "@daily", Job: queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: name}}}))
 		check(s.Store().Record(s.ctx, store.Act{What: store.ActPause, Queue: name}))
 	}
-	info := `{"queues":{"mail":1,"secret":1},"kinds":["secret"],"queue_max":{"secret":1},"kind_max":{"secret":1},"pulled":{"secret":["a"]},"unserved":{"secret":["b"]}}`
+	info := `{"queues":{"mail":1,"secret":1},"kinds":["secret"],"queue_max":{"secret":1},"kind_max":{"secret":1},"pulled":{"secret":["a"]},"unserved":{"secret":["b"]},` +
+		`"pull_workers":[{"queues":["mail","secret"],"kinds":["secret"],"workers":[{"name":"both"}]},{"queues":["secret"],"workers":[{"name":"secret"}]}]}`
 	now := must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)})).At
 	check(s.Store().Fold(s.ctx, []string{"mail", "secret"}, now.Add(2*time.Minute)))
 	all := s.snapshot()
@@ -230,7 +231,7 @@ func BenchmarkMostDeadGroups(b *testing.B) {
 	for i := range 1000 {
 		q := &queueState{dead: deadIndex{causes: map[string]*cause{}}}
 		for j := range maxGroups {
-			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), false, false, false}})
+			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), "id", false, false, false}})
 		}
 		r.queues = append(r.queues, q)
 		r.group(q)

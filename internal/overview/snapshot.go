@@ -26,7 +26,8 @@ type Snapshot struct {
 	Dead   []DeadGroup // largest first; at most 200 of each queue
 	Away   []string    // sorted queues whose master is away; their counts, dead jobs and schedules are missing
 
-	Nodes   []Node // live and lost ones, by name
+	Nodes   []Node            // live and lost ones, by name
+	Workers []view.PullWorker // live ones, by name
 	Served  stuck.Served
 	Sweeper view.Sweeper
 	Deaths  []store.Death // newest first
@@ -55,11 +56,13 @@ type Queue struct {
 	Counting bool     // the counts are not known yet
 	Broken   bool     // a key has the wrong type, or it is Away, so there are no counts
 	Nodes    int      // that serve it
-	Unserved []string // kinds without a handler on these nodes
+	Unserved []string // kinds with open jobs that nobody takes, those with the most jobs first
 	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
 
 	oldestKind string // of the oldest waiting job
 	left       leftJobs
+	openJobs   store.KindCounts // of the kinds that nobody may take
+	moves      []store.Transfer // unfinished for long, the oldest first
 
 	Master string        // its address, on a Redis Cluster
 	Away   bool          // the master does not serve it now
@@ -70,6 +73,7 @@ type Queue struct {
 
 	CountingDead bool  // its groups in Snapshot.Dead are not complete
 	OtherDead    int64 // dead jobs beyond its 200 largest groups
+	otherInHour  int64 // those of them that died within the last hour
 	youngDrops   youngDrops
 
 	CountingGroups bool // its blocked and paused groups are not read yet
@@ -94,6 +98,7 @@ type DeadGroup struct {
 	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
 	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
 	Undoes       bool      // its jobs may undo failed work, so the retry to advise is that of their flows
+	Newest       string    // the id of the job that died last
 
 	crashes  []crash // oldest first
 	hasSaved bool    // one of its jobs has saved a value
@@ -166,6 +171,7 @@ const (
 	RuleOutbox      Rule = "outbox"
 	RuleFailing     Rule = "failing"
 	RuleLong        Rule = "long"
+	RuleMove        Rule = "move"
 	RuleUnserved    Rule = "unserved"
 	RuleFull        Rule = "full"
 	RuleSchedule    Rule = "schedule"
@@ -200,6 +206,12 @@ const (
 	ActionSchedule Action = "schedule" // open Schedule
 	ActionJob      Action = "job"      // open Job of Queue
 	ActionFlow     Action = "flow"     // open Flow, or without it the failed flows
+	ActionDead     Action = "dead"     // open the dead jobs of Queue
+
+	ActionSetKind    Action = "set-kind"    // of the jobs of Queue with one of Kinds
+	ActionSetQueue   Action = "set-queue"   // of all jobs of Queue
+	ActionSetPayload Action = "set-payload" // of Job, which is one of the dead jobs of Queue and Cause
+	ActionFinishMove Action = "finish-move" // edit Job of Queue, with Target as its new queue
 )
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
@@ -215,8 +227,11 @@ type Problem struct {
 	Jobs   int64  `json:"jobs"` // that the action affects
 
 	Schedule string `json:"-"` // for ActionSchedule
-	Job      string `json:"-"` // for ActionJob
+	Job      string `json:"-"` // for ActionJob, ActionSetPayload and ActionFinishMove
 	Flow     string `json:"-"` // for ActionFlow
+	Target   string `json:"-"` // for ActionFinishMove
+
+	Kinds []string `json:"-"` // for ActionSetKind: up to 5, those with the most jobs first
 
 	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
 }
@@ -273,9 +288,10 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
 	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })
 	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
+	out.Workers = view.VisibleWorkers(s.Workers, v.MayUse)
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)
-		n.Outboxes, n.BreakerModes = nil, nil
+		n.Outboxes, n.BreakerModes, n.PullWorkers = nil, nil, nil
 		n.PlainTokens, n.ExpiringTokens = nil, nil
 		n.Breakers = filter(n.Breakers, func(b queue.BreakerInfo) bool { return v.MayUse(b.Queue) })
 		n.NeverCompleted = filter(n.NeverCompleted, func(k queue.NeverCompletedInfo) bool { return v.MayUse(k.Queue) })
@@ -295,6 +311,10 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 				out.explainStuck(&problems[i], out.Queue(p.Queue))
 			case RuleMemory: // it can name another queue
 				out.explainMemory(&problems[i])
+			case RuleMove:
+				if !v.MayUse(p.Target) {
+					hideTarget(&problems[i])
+				}
 			}
 		}
 	}

@@ -39,12 +39,13 @@ func (r *reader) readStuck(ctx context.Context) (bool, error) {
 	return true, err
 }
 
-// searchAgain has the stuck jobs checked at once, since an operator has acted.
+// searchAgain has the stuck jobs, unserved kinds and moves checked at once, since an operator has acted.
 func (r *reader) searchAgain() {
 	if r.known.Flows.stuck != nil {
 		r.flowSearch.at = time.Time{}
 	}
 	for _, q := range r.queues {
+		q.unservedAt, q.movesAt = time.Time{}, time.Time{}
 		if q.stuck != nil {
 			q.searchedAt = time.Time{}
 		}

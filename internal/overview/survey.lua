@@ -25,7 +25,7 @@ end
 -- version returns a text that changes with nearly every change of the counts.
 function read.version(meta)
   local m = call('HMGET', meta, 'paused', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'refused', 'lined',
-    'throttled', 'lanes', 'dropped', ALL_SETTINGS)
+    'throttled', 'lanes', 'dropped', 'transfers', 'dead_edits', ALL_SETTINGS)
   for i = 1, #m do m[i] = m[i] or '' end
   return table.concat(m, ' ')
 end

@@ -158,16 +158,6 @@ func (s *Snapshot) isPulled(queue string) bool {
 	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Pulled[queue] != nil })
 }
 
-// unservedKinds returns Queue.Unserved. Pull workers never claim a kind that they do not know, so
-// no node reports it. But such a job soon is the oldest one.
-func (s *Snapshot) unservedKinds(queue, oldest string) []string {
-	kinds := s.Served.UnservedKinds(queue)
-	if i, found := slices.BinarySearch(kinds, oldest); !found && oldest != "" && !s.Served.Kind(queue, oldest) && s.isPulled(queue) {
-		return slices.Insert(kinds, i, oldest)
-	}
-	return kinds
-}
-
 func (c capacity) explain(active int64) (why, advice string) {
 	workers, limit := count(c.workers, "worker"), ""
 	if c.allowed < c.workers {

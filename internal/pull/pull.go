@@ -79,6 +79,9 @@ type Request struct {
 	Silence time.Duration // after which the worker counts as crashed
 	Worker  string        // the polls with one name are those of one worker
 
+	Slots   int    // how many jobs the worker can run at a time, or 0. Only operators read it
+	Address string // of the caller, without the port
+
 	KindMax map[string]map[string]int // by queue: the limits of its circuit breakers, as store.Fetch takes them
 
 	NoSuspects bool // only jobs that have seen fewer than two crashes

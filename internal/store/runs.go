@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +45,28 @@ func (c *Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, 
 		runs.Longest = int64(top[0].Score)
 	}
 	return runs, int(ParseInt(places.Val())), Wrap("read completions", queue, "", err)
+}
+
+// HoldGroups reports whether some running attempts keep the waiting jobs of a queue from starting,
+// by the order or the limit of their groups. groups has the group of each attempt. Nine in ten of
+// the jobs are enough, since new ones are not yet sorted into their groups.
+func (c *Store) HoldGroups(ctx context.Context, queue string, groups []string) (bool, error) {
+	attempts := map[string]int64{}
+	for _, name := range groups {
+		attempts[name]++
+	}
+	queues, err := c.Describe(ctx, queue)
+	if err != nil || queues[0].Waiting == 0 || queues[0].Paused {
+		return false, err
+	}
+	infos, err := c.Groups(ctx, queue, slices.Collect(maps.Keys(attempts))...)
+	var held int64
+	for _, g := range infos {
+		if (g.State == GroupInOrder || g.State == GroupAtLimit) && g.Active <= attempts[g.Name] {
+			held += g.Waiting
+		}
+	}
+	return 10*held >= 9*queues[0].Waiting, err
 }
 
 // SignsOfLife returns a text for each of some attempts of one queue. It changes with each save and

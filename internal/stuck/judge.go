@@ -173,7 +173,8 @@ func (s *scene) snoozes(j *job) finding {
 }
 
 func (s *scene) noHandler(j *job) finding {
-	advice := "start a node or a pull worker with a handler for the kind " + j.Kind + "; to give the job up: " + s.command("cancel", j.id)
+	advice := "start a node or a pull worker with a handler for the kind " + j.Kind +
+		"; to correct the kind: " + s.command("edit --set-kind NEW", j.id) + "; to give the job up: " + s.command("cancel", j.id)
 	if s.served.Queue(s.Name) && s.served.Kind(s.Name, j.Kind) {
 		return finding{NoHandler, "a handler for its kind: it has only met nodes without one", advice, j.advanced(), After}
 	}

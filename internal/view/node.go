@@ -31,6 +31,9 @@ type Node struct {
 	Gossip         []string `json:"gossip"`
 	Lost           bool     `json:"lost"`
 
+	PulledQueues []string     `json:"pulled_queues,omitempty" doc:"The queues that pull workers have asked it for in the last minute."`
+	PullWorkers  []PullWorker `json:"pull_workers,omitempty" doc:"The live pull workers that have called this node last. Events leave them out."`
+
 	Breakers []Breaker  `json:"breakers,omitempty" doc:"The kinds of which the node, or one of its pull workers, has failed many jobs in a row."`
 	LongJobs []LongJobs `json:"long_jobs,omitempty" doc:"The kinds whose jobs run far longer there than on other nodes or workers."`
 
@@ -41,12 +44,18 @@ type Node struct {
 func NodeOf(n queue.NodeInfo) Node {
 	return Node{
 		Name: n.Name, Session: n.Session, Version: n.Version,
-		Queues: append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
-		Kinds:  append([]string{}, n.Kinds...),
-		Active: n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
+		Queues:       append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
+		Kinds:        append([]string{}, n.Kinds...),
+		PulledQueues: slices.Sorted(maps.Keys(n.Pulled)),
+		Active:       n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...), Breakers: Map(n.Breakers, breakerOf),
 		LongJobs: Map(n.LongJobs, longJobsOf), NeverCompleted: Map(n.NeverCompleted, neverCompletedOf),
 	}
+}
+
+// QueuesOf returns the sorted queues that a node serves itself, or for pull workers.
+func QueuesOf(n queue.NodeInfo) []string {
+	return union(slices.Sorted(maps.Keys(n.Queues)), slices.Sorted(maps.Keys(n.Pulled)))
 }
 
 // LockTTL is the expiry of a node's lock. A key that lasts much longer is not such a lock.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 type QueueFacts struct {
 	queue.QueueInfo
 	Nodes    int      // number of nodes that serve it
-	Unserved []string // kinds without a handler on these nodes
+	Unserved []string // kinds with open jobs and without a handler on these nodes
 	Bytes    *int64   // nil: Redis refuses to say it
 	Kinds    []Kind   // only with --kinds
 }
@@ -34,7 +35,7 @@ func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInf
 	}
 	shown := make([]QueueFacts, len(infos))
 	for i, q := range infos {
-		shown[i] = QueueFacts{QueueInfo: q, Nodes: served.NodesOf(q.Name), Unserved: served.UnservedKinds(q.Name)}
+		shown[i] = QueueFacts{QueueInfo: q, Nodes: served.NodesOf(q.Name), Unserved: unservedKinds(ctx, c, q.Name, served)}
 		if bytes != nil {
 			shown[i].Bytes = &bytes[i]
 		}
@@ -45,6 +46,19 @@ func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInf
 		}
 	}
 	return shown, served, nil
+}
+
+// unservedKinds leaves out the kinds that nodes remember although their jobs are gone. After an error it keeps all.
+func unservedKinds(ctx context.Context, c *queue.Client, name string, served queue.Served) []string {
+	kinds := served.UnservedKinds(name)
+	if len(kinds) == 0 {
+		return nil
+	}
+	counts, err := c.Store().CountKinds(ctx, name, kinds, store.KindCounts{})
+	if err != nil {
+		return kinds
+	}
+	return slices.DeleteFunc(kinds, func(kind string) bool { return counts.Jobs[kind] == 0 && !counts.IsPartial })
 }
 
 // Queue is the JSON of a queue.

@@ -37,16 +37,17 @@ func neverCompletedOf(k queue.NeverCompletedInfo) NeverCompleted { return NeverC
 
 // LongJobs is the JSON of jobs that seem to hang.
 type LongJobs struct {
-	Kind       string `json:"kind"`
-	Queue      string `json:"queue"`
-	Jobs       int    `json:"jobs"`
-	Since      Time   `json:"since" doc:"The start of the oldest."`
-	HoldsLimit bool   `json:"holds_limit" doc:"The long jobs of this node or worker fill the limit of the queue."`
-	Worker     string `json:"worker,omitempty" doc:"The pull worker that runs them. Without it the node does."`
+	Kind        string `json:"kind"`
+	Queue       string `json:"queue"`
+	Jobs        int    `json:"jobs"`
+	Since       Time   `json:"since" doc:"The start of the oldest."`
+	HoldsLimit  bool   `json:"holds_limit" doc:"The long jobs of this node or worker fill the limit of the queue."`
+	HoldsGroups bool   `json:"holds_groups,omitempty" doc:"The waiting jobs of the queue are in the groups of these jobs, and wait for them."`
+	Worker      string `json:"worker,omitempty" doc:"The pull worker that runs them. Without it the node does."`
 }
 
 func longJobsOf(l queue.LongJobsInfo) LongJobs {
-	return LongJobs{l.Kind, l.Queue, l.Jobs, Time(l.Since), l.HoldsLimit, l.Worker}
+	return LongJobs{l.Kind, l.Queue, l.Jobs, Time(l.Since), l.HoldsLimit, l.HoldsGroups, l.Worker}
 }
 
 // Taker names a pull worker for people, or without one the node.

@@ -76,11 +76,16 @@ func TestATokenSeesFailingKindsOnlyInItsQueues(t *testing.T) {
 		Breakers:       []queue.BreakerInfo{{Kind: "hidden-a", Queue: "hidden"}, {Kind: "mail-a", Queue: "mail"}},
 		LongJobs:       []queue.LongJobsInfo{{Kind: "hidden-b", Queue: "hidden"}, {Kind: "mail-b", Queue: "mail"}},
 		NeverCompleted: []queue.NeverCompletedInfo{{Kind: "hidden-c", Queue: "hidden"}, {Kind: "mail-c", Queue: "mail"}},
+		Pulled:         map[string][]string{"hidden": {"a"}},
+		PullWorkers: []queue.PullWorkersInfo{
+			{Queues: []string{"hidden"}, Workers: []queue.PullWorkerInfo{{Name: "hidden-d"}}},
+			{Queues: []string{"hidden", "mail"}, Kinds: []string{"hidden-e"}, Workers: []queue.PullWorkerInfo{{Name: "mail-d"}}},
+		},
 	}))
 	must(c.jobs.Store().Heartbeat(t.Context(), store.Heartbeat{Session: "n2-a", Info: info}))
 	c.until("GET /v1/nodes", `"n2"`)
-	c.as("mail").do("GET /v1/nodes", "").want(200, "mail-a", "mail-b", "mail-c").without("hidden")
-	c.do("GET /v1/nodes", "").want(200, "hidden-a", "hidden-b", "hidden-c")
+	c.as("mail").do("GET /v1/nodes", "").want(200, "mail-a", "mail-b", "mail-c", "mail-d").without("hidden")
+	c.do("GET /v1/nodes", "").want(200, "hidden-a", "hidden-b", "hidden-c", "hidden-d", "hidden-e")
 }
 
 func TestRolesHidePayloadsAndSessions(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,6 +21,7 @@ import (
 
 const (
 	maxLeases    = 100 // in one call
+	maxSlots     = 1_000_000
 	defaultLease = 30 * time.Second
 )
 
@@ -93,7 +95,8 @@ func leaseRoutes() []route {
 		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
 		doc: "Answers [] if no job comes in time. If jobs wait all the same, the header Kelpie-Waiting has their number, and Kelpie-Held-By the cause: " +
 			"the first that applies of rate (of the queue or a group, or a hold), limit (of the queue), groups (their limit, order or pause), pause (of the queue) " +
-			"and kinds (this worker has not named them, or its circuit breaker is open). Settle each job, and send heartbeats until then. A poll creates its queues.",
+			"and kinds (this worker has not named them, or its circuit breaker is open). Settle each job, and send heartbeats until then. A poll creates its queues. " +
+			"The header Kelpie-Slots may say how many jobs the worker can run at a time; the list of workers shows it.",
 		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
 	}, {
 		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
@@ -152,6 +155,10 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 		NoSuspects: in.Suspects != nil && !*in.Suspects,
 		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
 		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
+	}
+	r.Address, _, _ = net.SplitHostPort(c.r.RemoteAddr)
+	if slots, err := strconv.Atoi(c.r.Header.Get("Kelpie-Slots")); err == nil && slots > 0 && slots <= maxSlots { // a wrong one must not stop the work
+		r.Slots = slots
 	}
 	return r, wrong.err()
 }

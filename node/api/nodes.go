@@ -51,7 +51,7 @@ func readNodes(ctx context.Context, c *queue.Client) (nodeList, error) {
 		return nodeList{}, err
 	}
 	lost, err := c.LostNodes(ctx)
-	return nodeList{view.Map(live, view.NodeOf), view.Map(lost, func(n queue.LostNode) view.Node {
+	return nodeList{view.WithWorkers(view.Map(live, view.NodeOf), view.PullWorkers(live)), view.Map(lost, func(n queue.LostNode) view.Node {
 		v := view.NodeOf(queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge})
 		v.Lost = true
 		return v
@@ -64,6 +64,8 @@ func (c *call) visibleNodes(l nodeList) nodeList {
 		if n.Session = c.session(n.Session); slices.ContainsFunc(n.Queues, c.hidden) {
 			n.Queues, n.Kinds = slices.DeleteFunc(slices.Clone(n.Queues), c.hidden), []string{}
 		}
+		n.PulledQueues = slices.DeleteFunc(slices.Clone(n.PulledQueues), c.hidden)
+		n.PullWorkers = view.VisibleWorkers(n.PullWorkers, func(name string) bool { return !c.hidden(name) })
 		n.Breakers = slices.DeleteFunc(slices.Clone(n.Breakers), func(b view.Breaker) bool { return c.hidden(b.Queue) })
 		n.LongJobs = slices.DeleteFunc(slices.Clone(n.LongJobs), func(l view.LongJobs) bool { return c.hidden(l.Queue) })
 		n.NeverCompleted = slices.DeleteFunc(slices.Clone(n.NeverCompleted), func(k view.NeverCompleted) bool { return c.hidden(k.Queue) })

@@ -3,10 +3,8 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +35,35 @@ func countNodes(nodes []overview.Node) (c nodeCounts) {
 	return c
 }
 
+// nodesText counts the nodes and the pull workers. Beside these, it leaves out own slots that are all idle.
+func nodesText(s *overview.Snapshot) string {
+	nodes := countNodes(s.Nodes)
+	running := plural(nodes.running, "node is", "nodes are") + " running"
+	switch {
+	case len(s.Workers) == 0:
+		return fmt.Sprintf("%s, with %s of %s busy.", running, number(nodes.busy), plural(nodes.workers, "worker"))
+	case nodes.busy > 0:
+		running += fmt.Sprintf(" with %s of %s busy", number(nodes.busy), plural(nodes.workers, "slot"))
+	}
+	return running + ", and " + view.WorkersText(s.Workers) + "."
+}
+
+// workerList is the first pull workers, and the number of all.
+type workerList struct {
+	First []view.PullWorker
+	All   int
+}
+
+// listWorkers returns nil if there are none.
+func listWorkers(all []view.PullWorker) *workerList {
+	if len(all) == 0 {
+		return nil
+	}
+	return &workerList{firstOf(all, 100), len(all)}
+}
+
 type nodesView struct {
+	Workers        *workerList
 	Headline, Lead string
 	Page           listPage[nodeRow]
 	Pictures       []clusterPicture
@@ -55,17 +81,16 @@ func (n nodeRow) Troubles() []string { return view.NodeTroubles(n.NodeInfo) }
 
 func nodesPage(r *request) error {
 	s := r.snapshot()
-	v := nodesView{Headline: "Nodes", Lead: "The nodes are still being counted.", Recoveries: firstOf(s.Deaths, 10)}
+	v := nodesView{Headline: "Nodes", Lead: "The nodes are still being counted.", Recoveries: firstOf(s.Deaths, 10), Workers: listWorkers(s.Workers)}
 	if !s.Counting.Nodes {
 		v.Headline, v.Lead = nodesHeadline(s.Nodes), nodesLead(s, r.zone)
 	}
 	v.Page = paginate(r, view.Map(s.Nodes, func(n overview.Node) nodeRow {
-		if len(n.Queues)+len(n.Pulled) > 6 {
-			return nodeRow{n, plural(max(len(n.Queues), len(n.Pulled)), "queue")}
+		names := view.QueuesOf(n.NodeInfo)
+		if len(names) > 6 {
+			return nodeRow{n, plural(len(names), "queue")}
 		}
-		names := slices.AppendSeq(slices.Collect(maps.Keys(n.Queues)), maps.Keys(n.Pulled))
-		slices.Sort(names)
-		return nodeRow{n, strings.Join(slices.Compact(names), ", ")}
+		return nodeRow{n, strings.Join(names, ", ")}
 	}))
 	v.Pictures = clusterPictures(v.Page.Rows)
 	if len(s.Deaths) > 0 {
@@ -85,6 +110,9 @@ func nodesHeadline(nodes []overview.Node) string {
 }
 
 func nodesLead(s *overview.Snapshot, z zone) (text string) {
+	if len(s.Workers) > 0 {
+		text = "The cluster has " + view.WorkersText(s.Workers) + ". "
+	}
 	for _, n := range firstOf(where(s.Nodes, func(n overview.Node) bool { return n.State == overview.Suspected }), 3) {
 		text += fmt.Sprintf("%s is suspected: it has sent no heartbeat for %s. ", n.Name, duration(n.HeartbeatAge))
 	}

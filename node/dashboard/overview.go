@@ -64,8 +64,7 @@ func overviewLead(s *overview.Snapshot) string {
 	} else if s.Counting.Nodes {
 		return "Kelpie is counting the jobs and nodes. The numbers appear in a moment."
 	}
-	nodes := countNodes(s.Nodes)
-	text := fmt.Sprintf("%s running, with %s of %s busy.", plural(nodes.running, "node is", "nodes are"), number(nodes.busy), plural(nodes.workers, "worker"))
+	text := nodesText(s)
 	if all := len(s.Queues); all > 0 && !s.Counting.Queues {
 		text = troubleText(len(where(s.Queues, hasTrouble)), all) + " " + text
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -112,8 +111,7 @@ type queueView struct {
 	Problems    []overview.Problem
 	History     historyView
 	Servers     []overview.Node
-	Workers     []store.Worker // the first of its pull workers
-	AllWorkers  int
+	Workers     *workerList
 	Kinds       []kindRow
 	AllKinds    int
 	KindsKnown  bool
@@ -143,21 +141,8 @@ func queuePage(r *request) error {
 	if v.Limits, v.Overrides = queueLimits(q.QueueInfo), overridesText(q.QueueInfo); q.Grouped {
 		v.Groups = r.groups(q)
 	}
-	if slices.ContainsFunc(v.Servers, func(n overview.Node) bool { return n.Pulled[name] != nil }) {
-		workers := r.pullWorkers(name)
-		v.Workers, v.AllWorkers = firstOf(workers, 100), len(workers)
-	}
+	v.Workers = listWorkers(where(s.Workers, func(w view.PullWorker) bool { return slices.Contains(w.Queues, name) }))
 	return r.render("queue", name, v)
-}
-
-// pullWorkers returns none if Redis is slow or fails. A refresh of the page then brings them.
-func (r *request) pullWorkers(name string) []store.Worker {
-	ctx, cancel := context.WithTimeout(r.ctx, partWait)
-	defer cancel()
-	workers, _ := overview.Cached(ctx, r.monitor, "workers "+name, func(ctx context.Context, c *queue.Client) ([]store.Worker, error) {
-		return c.Store().Workers(ctx, name)
-	})
-	return workers
 }
 
 // queueLead says how jobs flow, and why they wait unless a problem says so.

@@ -218,10 +218,13 @@ func TestPagesNameThePullWorkers(t *testing.T) {
 	redistest.Eventually(t, "the worker has the job", func() bool {
 		poll := must(http.NewRequest("POST", c.url+"/v1/lease", strings.NewReader(`{"queues":["thumbs"],"lease":"1h","worker":"web-1:4711"}`)))
 		poll.Header.Set("Authorization", "Bearer "+c.token)
+		poll.Header.Set("Kelpie-Slots", "3")
 		check(t, must(c.http.Do(poll)).Body.Close())
 		return must(c.jobs.Job(t.Context(), "thumbs", id)).Worker != ""
 	})
 	c.until("/queues/thumbs", "Pull workers", "web-1:4711", "1 leased")
+	c.until("/nodes", "web-1:4711 web-1 1 of 3", "ago thumbs all")
+	c.until("/", "1 node is running, and 1 pull worker with 1 of 3 slots busy.")
 	c.until("/jobs?state=active", "on web-1:4711")
 	c.until("/queues/thumbs/jobs/"+id, "active on web-1:4711")
 }

@@ -95,6 +95,7 @@ end
 
 local new_bodies, new_tries = {}, {}
 local readmitted, classes = {}, {} -- jobs that go to the end of their class
+local renames_dead = false -- the overview groups dead jobs by kind, and must then read them again
 
 local function change(id, body, new_body, state, place, score)
   local record, is_reranked = served_now(id, body, new_body, state), class(body) ~= class(new_body)
@@ -109,6 +110,7 @@ local function change(id, body, new_body, state, place, score)
   elseif place == waiting and new_kind ~= '' then
     add_bookmark(score)
   end
+  if state == 'dead' and new_kind ~= '' then renames_dead = true end
   if entry then note(entry, 'edit', id, state, record and 'waiting' or state) end
 end
 
@@ -161,6 +163,7 @@ admit(readmitted, classes)
 write_moves()
 many('HSET', tries, new_tries)
 if count > 0 then call('HSET', meta, 'transfers', '1') end
+if renames_dead then call('HINCRBY', meta, 'dead_edits', 1) end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 ring(paused, limit, running)
 tell(entry, 'edit', ARGV[1], ARGV[2])

@@ -31,6 +31,7 @@ type hang struct {
 	blame.Hang
 	isNamed bool // written under mu, like Hang
 
+	groups []string // of the overdue attempts
 	runs   blame.Runs
 	limit  int // of the queue
 	readAt time.Time
@@ -53,6 +54,7 @@ func (s *Set) findHangs(ctx context.Context) {
 			s.warn(ctx, err)
 		}
 	}
+	holdsGroups := s.findGroupHolders(ctx, hangs)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countOverdue(starts)
@@ -63,12 +65,42 @@ func (s *Set) findHangs(ctx context.Context) {
 			held += len(starts[hangKey{sibling, key.queue}])
 		}
 		h.Starts, h.GoodStart, h.HoldsLimit = starts[key], b.goodStart, h.limit > 0 && held >= h.limit
+		h.HoldsGroups = len(h.groups) > 0 && holdsGroups[holder{b.taker, key.queue}]
 		var v blame.Verdict
-		if b.overdue >= blame.HangFrom || h.HoldsLimit {
+		if b.overdue >= blame.HangFrom || h.HoldsQueue() {
 			v = s.need(b, key.queue).Verdict
 		}
 		h.isNamed = h.IsNamed(s.now(), &b.row, v, h.runs)
 	}
+}
+
+// holder is a taker in one queue.
+type holder struct {
+	taker *taker
+	queue string
+}
+
+// findGroupHolders returns the takers whose overdue attempts hold the groups of a queue's waiting jobs.
+// While other groups go on, one long job is no sign of a hang, and costs no call.
+func (s *Set) findGroupHolders(ctx context.Context, hangs map[hangKey]*hang) map[holder]bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	s.mu.Lock()
+	groups, now := map[holder][]string{}, s.now()
+	for key, h := range hangs {
+		if who := (holder{key.breaker.taker, key.queue}); len(h.groups) > 0 && h.runs.StandsStill(now) {
+			groups[who] = append(groups[who], h.groups...)
+		}
+	}
+	s.mu.Unlock()
+	holds := map[holder]bool{}
+	for who, names := range groups {
+		var err error
+		if holds[who], err = s.env.Store.HoldGroups(ctx, who.queue, names); err != nil {
+			s.warn(ctx, err)
+		}
+	}
+	return holds
 }
 
 // countOverdue writes the numbers of overdue attempts to the rows. The caller holds mu.
@@ -109,6 +141,7 @@ func (s *Set) longAttempts() map[hangKey][]Attempt {
 func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Attempt) (starts []blame.Millis, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	h.groups = nil
 	isOverdue := func(a Attempt) bool {
 		return h.runs.IsOverdue(time.Since(cmp.Or(h.signs[a.Claim].at, a.Began)).Milliseconds())
 	}
@@ -127,6 +160,9 @@ func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Atte
 	for i, a := range attempts {
 		if isOverdue(a) && (i < signSample || len(starts) >= signSample) {
 			starts = append(starts, store.StartOf(a.Claim))
+			if a.Claim.Group != "" {
+				h.groups = append(h.groups, a.Claim.Group)
+			}
 		}
 	}
 	return starts, nil

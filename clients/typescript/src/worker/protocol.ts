@@ -94,8 +94,8 @@ export interface Report {
 export type Outcome = string;
 
 export type ToThread =
-  /** Each poll gets one "jobs", perhaps an empty one. */
-  | { type: "poll"; lane: number; poll: Poll }
+  /** Each poll gets one "jobs", perhaps an empty one. slots is the concurrency of all lanes. */
+  | { type: "poll"; lane: number; poll: Poll; slots: number }
   /** Cells say that jobs have completed. A poll implies it. */
   | { type: "collect" }
   | { type: "settle"; lease: string; outcome: Outcome }

@@ -262,7 +262,8 @@ export class Session {
     for (const [at, lane] of this.#lanes.entries()) {
       const poll = this.#isTaking() && lane.nextPoll(this.#settings.ahead, this.#slots.hasSuspect);
       if (!poll) continue;
-      this.#link.send({ type: "poll", lane: at, poll });
+      const slots = this.#lanes.reduce((sum, { concurrency }) => sum + concurrency, 0);
+      this.#link.send({ type: "poll", lane: at, poll, slots });
       this.#collectDue = false;
     }
     // While jobs wait, more will end in a moment.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -30,7 +29,7 @@ func nodeRow(n queue.NodeInfo) []string {
 		role = append(role, "draining")
 	}
 	role = append(role, view.NodeTroubles(n)...)
-	for _, name := range slices.Sorted(maps.Keys(n.Queues)) { // in the form of --queues: a=3,b
+	for _, name := range view.QueuesOf(n) { // in the form of --queues: a=3,b
 		if w := n.Queues[name]; w > 1 {
 			name += "=" + strconv.Itoa(w)
 		}
@@ -66,11 +65,15 @@ func NewNodes() *cobra.Command {
 	var asJSON, lost bool
 	cmd := &cobra.Command{
 		Use:   "nodes [NODE...]",
-		Short: "List live nodes, wait for nodes, drain nodes",
+		Short: "List live nodes and pull workers, wait for nodes, drain nodes",
 		Long: `List all nodes of the namespace, or only some. A node that was killed stays in the list
 until the others have declared it dead, after about 2 seconds; its heartbeat is old then. A
 last line on stderr names the nodes that were declared dead within the last day and have
 not come back. --lost puts them into the list.
+
+A second table has the live pull workers of these nodes, such as those of Python and
+TypeScript. BUSY has only their jobs if they do not say how many slots they have. The QUEUES of a
+node include those that pull workers ask it for.
 
 --wait-for N waits until N nodes take jobs, including the nodes that you name, and one
 of them is the sweeper. A node counts only after a new heartbeat, and not while it drains.
@@ -80,9 +83,11 @@ The JSON is an array of {name, session, version, queues (names), kinds (that it 
 handlers for), active, workers, draining, sweeper, epoch (of its term, 0 if it is not
 the sweeper), heartbeat_age_ms, gossip (members that it knows, itself included, 50 at
 most), lost (true only with --lost)}. leased is the part of active that pull workers run,
-if there is any. breakers is there if the node or one of its pull workers has failed many jobs
+if there is any, and pulled_queues has their queues. pull_workers has each worker at the node that
+it has called last: {name, host, queues, kinds, more_kinds, busy, slots, last_call_age_ms}.
+breakers is there if the node or one of its pull workers has failed many jobs
 of a kind in a row: {kind, queue, error, since, failed_at, crashed, open, completed_elsewhere, worker}.
-long_jobs is there if jobs seem to hang: {kind, queue, jobs, since, holds_limit, worker}.
+long_jobs is there if jobs seem to hang: {kind, queue, jobs, since, holds_limit, holds_groups, worker}.
 never_completed is there if a kind has just failed and has not completed since the node or worker
 started, unless it fails everywhere: {kind, queue, others_do_better, worker}.
 
@@ -95,6 +100,7 @@ To list a node that has the name of a command write "kelpie nodes -- drain".`,
   kelpie nodes vm1 --wait-for 3 --timeout 2m       # three, and vm1 is one of them
   kelpie nodes drain vm1 --wait
   kelpie nodes --json | jq -r '.[] | select(.sweeper).name'
+  kelpie nodes --json | jq -r '.[].pull_workers[]?.name'
   kelpie nodes --json | jq -r '.[] | select(.kinds | index("webhook")).name'`,
 		Args: cobra.ArbitraryArgs,
 		RunE: s.Run(connect.Read, w.check, func(cmd *cobra.Command, c *queue.Client, args []string) error {
@@ -133,8 +139,9 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 		}
 	}
 	l := out.Listing(nodeColumns...)
-	for _, n := range infos {
-		_ = l.Add(view.NodeOf(n), nodeRow(n)...) // End returns the error
+	workers := view.PullWorkers(infos)
+	for i, v := range view.WithWorkers(cli.Map(infos, view.NodeOf), workers) {
+		_ = l.Add(v, nodeRow(infos[i])...) // End returns the error
 	}
 	var lostTexts []string
 	for _, n := range lost {
@@ -146,7 +153,7 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 			_ = l.Add(v, row...)
 		}
 	}
-	err = l.End(cmd.ErrOrStderr(), `no nodes: "kelpie node" starts one`)
+	err = cmp.Or(l.End(cmd.ErrOrStderr(), `no nodes: "kelpie node" starts one`), printWorkers(out, workers))
 	if len(lost) > 0 && !withLost && !out.JSON {
 		fmt.Fprintln(cmd.ErrOrStderr(), "lost within the last day: "+cli.FirstOf(lostTexts))
 	}

@@ -102,7 +102,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	return out.Result(topJSON{
 		view.Time(s.At), s.Headline(), s.Counting.Any() || s.Flows.Unchecked,
 		append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
-		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters, s.Away, s.Reserve,
+		cli.Map(s.Queues, (*overview.Queue).View), view.WithWorkers(cli.Map(s.Nodes, overview.Node.View), s.Workers), s.Masters, s.Away, s.Reserve,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 
@@ -145,21 +145,7 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	if more := len(s.Problems) - problems; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more; --json lists all", more))
 	}
-	names, busy, workers := map[overview.NodeState][]string{}, 0, 0
-	for _, n := range s.Nodes {
-		names[n.State], busy, workers = append(names[n.State], n.Name), busy+n.Busy(), workers+n.Workers
-	}
-	sweeper := s.Sweeper.Node
-	if sweeper == "" || s.Sweeper.Trouble != "" {
-		sweeper = "none"
-	}
-	nodes := fmt.Sprintf("%d running, %d of %d workers busy, sweeper: %s", len(names[overview.Running]), busy, workers, sweeper)
-	for _, state := range []overview.NodeState{overview.Draining, overview.Suspected, overview.Dead} {
-		if names[state] != nil {
-			nodes += fmt.Sprintf("; %s: %s", state, cli.FirstOf(names[state]))
-		}
-	}
-	lines = append(append(lines, ""), wrap("Nodes:", nodes, width)...)
+	lines = append(append(lines, ""), nodeLines(s, width)...)
 	if s.Reserve != nil && s.Reserve.Machines != nil {
 		lines = append(lines, wrap("Redis:", overview.DescribeMachines(s.Reserve.Machines), width)...)
 	} else if s.Reserve != nil {
@@ -167,6 +153,36 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	}
 	if s.Masters != nil {
 		lines = append(lines, wrap("Masters:", strings.Join(cli.Map(s.Masters, masterText), ", "), width)...)
+	}
+	return lines
+}
+
+// nodeLines counts the nodes and the pull workers. Beside these, it leaves out own slots that are all idle.
+func nodeLines(s *overview.Snapshot, width int) []string {
+	names, busy, slots := map[overview.NodeState][]string{}, 0, 0
+	for _, n := range s.Nodes {
+		names[n.State] = append(names[n.State], n.Name)
+		busy, slots = busy+n.Busy(), slots+n.Workers
+	}
+	nodes := fmt.Sprintf("%d running, ", len(names[overview.Running]))
+	if len(s.Workers) == 0 {
+		nodes += fmt.Sprintf("%d of %d workers busy, ", busy, slots)
+	} else if busy > 0 {
+		nodes += fmt.Sprintf("%d of their own %d slots busy, ", busy, slots)
+	}
+	sweeper := s.Sweeper.Node
+	if sweeper == "" || s.Sweeper.Trouble != "" {
+		sweeper = "none"
+	}
+	nodes += "sweeper: " + sweeper
+	for _, state := range []overview.NodeState{overview.Draining, overview.Suspected, overview.Dead} {
+		if names[state] != nil {
+			nodes += fmt.Sprintf("; %s: %s", state, cli.FirstOf(names[state]))
+		}
+	}
+	lines := wrap("Nodes:", nodes, width)
+	if len(s.Workers) > 0 {
+		lines = append(lines, wrap("Workers:", view.WorkersText(s.Workers), width)...)
 	}
 	return lines
 }

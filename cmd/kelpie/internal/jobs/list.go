@@ -170,11 +170,15 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 			continue
 		}
 		retry := retryCommand(g, f)
+		advice := retry
+		if view.IsBadPayload(g.Error) {
+			advice = `correct the handler, or each payload with "kelpie jobs edit"; then ` + retry
+		}
 		group := struct {
 			view.DeadGroup
 			Retry string `json:"retry"`
 		}{view.DeadGroupOf(g), retry}
-		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), cli.Shorten(g.Error, 80), retry); err != nil {
+		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), cli.Shorten(g.Error, 80), advice); err != nil {
 			return err
 		}
 	}

@@ -55,8 +55,9 @@ class Polled(NamedTuple):
 class LeaseAPI:
     """Its calls raise NoNode, or an APIError if all nodes refuse."""
 
-    def __init__(self, transport: Transport, lease: float) -> None:
+    def __init__(self, transport: Transport, lease: float, slots: int = 0) -> None:
         self._transport = transport
+        self._poll_headers = {"Kelpie-Slots": str(slots)} if slots else None  # for operators
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False
@@ -86,7 +87,13 @@ class LeaseAPI:
                 hold, body["wait"] = 0, "0s"
             try:
                 answer = node.send(
-                    "POST", "/v1/lease", encode(body), self._timeout, wait=hold, interrupt=interrupt
+                    "POST",
+                    "/v1/lease",
+                    encode(body),
+                    self._timeout,
+                    wait=hold,
+                    headers=self._poll_headers,
+                    interrupt=interrupt,
                 )
             except NodeFailure:
                 if interrupt.event.is_set():

@@ -178,7 +178,7 @@ class Worker:
     def _work(self, app: App) -> int:
         self._ledger.has_error_hooks = bool(app._hooks.on_error)
         transport = Transport(app._settings)
-        self._api = LeaseAPI(transport, self._lease)
+        self._api = LeaseAPI(transport, self._lease, self._concurrency * self._processes)
         loops = Loops(
             self._api,
             self._ledger,

@@ -83,7 +83,7 @@ export class Client {
   #receive(message: ToThread): void {
     switch (message.type) {
       case "poll":
-        void this.#poller.poll(message.lane, message.poll);
+        void this.#poller.poll(message.lane, message.poll, message.slots);
         this.#watch.check();
         break;
       case "collect":

@@ -30,7 +30,7 @@ export class Poller {
   }
 
   /** Always answers the main thread, which then counts its free slots again. */
-  async poll(lane: number, poll: Poll): Promise<void> {
+  async poll(lane: number, poll: Poll, slots: number): Promise<void> {
     const closed = this.#closed.signal;
     const tries = new Tries();
     const { data, hasAnswer, outage } = this.#leases;
@@ -46,7 +46,8 @@ export class Poller {
     try {
       if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
       closed.throwIfAborted();
-      const call = { path: "/v1/lease", body, wait, signal: this.#hangUp.signal, read };
+      const headers = { "kelpie-slots": String(slots) }; // for operators
+      const call = { path: "/v1/lease", body, headers, wait, signal: this.#hangUp.signal, read };
       const began = performance.now();
       const answer = await this.#leases.post(call, tries);
       took = performance.now() - began;
