@@ -81,6 +81,11 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 // job. That has the options and the metadata of the old one, but is due at once, has no errors or saved values, and
 // belongs to no flow. It has the unique key, so queue.ErrDuplicate says that the job with the returned id holds that.
 func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queue.Request, error) {
+	return o.CopyJobOnce(ctx, q, id, e, nil)
+}
+
+// CopyJobOnce is CopyJob under an idempotency key, which may be nil. A repeat gets queue.ErrExists or queue.ErrReserved.
+func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *store.Keyed) (queue.Request, error) {
 	old, err := o.Client.Job(ctx, q, id)
 	if err != nil {
 		return queue.Request{}, err
@@ -93,6 +98,7 @@ func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queu
 	if err != nil {
 		return r, store.Wrap("copy", q, id, err)
 	}
+	r.SetKeyed(key)
 	r.ID, err = o.Client.Enqueue(ctx, r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
 	return r, o.finish(ctx, err, store.Act{What: store.ActCopy, Queue: q, Target: id, Count: 1, Detail: detail})

@@ -26,6 +26,8 @@ type historyView struct {
 	Caption         string
 	Drawing         template.HTML
 	Ticks           []string
+	Scale           []scaleMark
+	Height          int       // of the box
 	StuckAt         time.Time // the end of a history that no sweeper continues
 }
 
@@ -48,7 +50,7 @@ func (r *request) history(q *overview.Queue) historyView {
 	if v.Failed, v.Empty = percent(failedShare(v.Sum)), v.Sum == (store.Counts{}); v.Empty {
 		return v
 	}
-	v.Drawing, v.Caption = drawHistory(series, step, r.zone)
+	v.draw(series, step, r.zone)
 	for i := range 5 {
 		v.Ticks = append(v.Ticks, series.At(i*len(series.Slots)/4).In(r.zone.Location).Format(layout))
 	}
@@ -77,8 +79,8 @@ func percent(share float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", 100*share), ".0") + " %"
 }
 
-// drawHistory returns SVG that contains only numbers and times, and a caption.
-func drawHistory(s store.Series, step string, z zone) (template.HTML, string) {
+// draw sets the drawing, which contains only numbers and times, its scale and its caption.
+func (v *historyView) draw(s store.Series, step string, z zone) {
 	var most, mostFailed int64
 	for _, c := range s.Slots {
 		most, mostFailed = max(most, c.Completed, c.Enqueued), max(mostFailed, c.Failed)
@@ -103,13 +105,67 @@ func drawHistory(s store.Series, step string, z zone) (template.HTML, string) {
 		}
 		b, line = append(b, "</g>"...), fmt.Appendf(line, " %.1f %.1f", x+width/2, 126-float64(c.Enqueued)*up)
 	}
-	caption := fmt.Sprintf("Jobs per %s, up to %s. The dashed line shows enqueued jobs.", step, number(most))
+	v.Drawing = template.HTML(fmt.Appendf(b, `<path class="came" d="M%s"/>`, line))
+	v.setScale(up, up*zoom, mostFailed)
+	v.Caption = "Jobs per " + step + ". The dashed line shows enqueued jobs."
 	if mostFailed > 0 && zoom > 1 {
-		caption += fmt.Sprintf(" Bars below the axis show failed attempts, enlarged %.0f times.", zoom)
+		v.Caption += fmt.Sprintf(" Bars below the axis show failed attempts, enlarged %.0f times.", zoom)
 	} else if mostFailed > 0 {
-		caption += " Bars below the axis show failed attempts."
+		v.Caption += " Bars below the axis show failed attempts."
 	}
-	return template.HTML(fmt.Appendf(b, `<path class="came" d="M%s"/>`, line)), caption
+}
+
+// scaleMark is a number on the vertical axis, with its line.
+type scaleMark struct {
+	Text       string
+	Y, Percent float64 // in the box, and of its height
+}
+
+// setScale marks round numbers. up and down are the heights of one job above and below the axis.
+func (v *historyView) setScale(up, down float64, mostFailed int64) {
+	const room = 16 // that a number needs
+	v.Height = 130
+	if mostFailed > 0 {
+		v.Height = 176
+	}
+	mark := func(n int64, y float64) {
+		v.Scale = append(v.Scale, scaleMark{shortNumber(n), y, 100 * y / float64(v.Height)})
+	}
+	mark(0, 128)
+	top := int64(math.Round(chartAbove / up))
+	step := roundBelow(top / 2)
+	for n := step; n <= top; n += step {
+		mark(n, 126-float64(n)*up)
+	}
+	if n := roundBelow(int64(math.Round(chartBelow / down))); mostFailed > 0 && float64(n)*down >= room {
+		mark(n, 130+float64(n)*down)
+	}
+}
+
+// roundBelow returns the largest of 1, 2, 5, 10, 20, 50 and so on that is at most n, or 1.
+func roundBelow(n int64) int64 {
+	power := int64(1)
+	for power*10 <= n {
+		power *= 10
+	}
+	switch {
+	case 5*power <= n:
+		return 5 * power
+	case 2*power <= n:
+		return 2 * power
+	}
+	return power
+}
+
+// shortNumber formats a round number for an axis: 1,500, 20k, 1.5M.
+func shortNumber(n int64) string {
+	switch {
+	case n >= 1e6:
+		return fmt.Sprintf("%gM", float64(n)/1e6)
+	case n >= 1e4:
+		return fmt.Sprintf("%gk", float64(n)/1e3)
+	}
+	return number(n)
 }
 
 // sparkline returns the path of the completed jobs of a series in a box of 120 by 26.

@@ -8,6 +8,7 @@
 //     data-live. So a page reads the snapshot of the Monitor or its cache, and never Redis itself.
 //   - It sends each POST form itself, and shows a question or an error in a dialog. Without the
 //     script they are pages.
+//   - It checks the JSON of a payload while the user types. The server checks it again.
 //
 // Addresses in Go code have no base path. Templates add it with {{base}}, and so does redirect.
 package dashboard
@@ -51,6 +52,7 @@ func allRoutes() []route {
 		queueRoutes(),
 		groupRoutes(),
 		jobRoutes(),
+		jobFormRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
 		flowRoutes(),

@@ -17,9 +17,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// maxError is how many bytes of a page an error takes.
+const maxError = 8 << 10
+
 type jobView struct {
 	jobRow
 	Gone            bool
+	MovedTo         string // the queue of a job that is gone, if the caller may use it
+	NeedsEdit       bool   // it cannot run as it is
 	HeldBack        string
 	Wait            stuck.Wait
 	nodes           []queue.NodeInfo
@@ -47,7 +52,7 @@ func jobPage(r *request) error {
 		j.Saved.Values, j.Saved.Signals = nil, nil
 		j.Payload, j.Result, j.Log = nil, nil, view.Map(j.Log, func(line string) string { return excerpt(line, 2<<10) })
 		for i := range j.Errors {
-			j.Errors[i].Error = excerpt(j.Errors[i].Error, 8<<10)
+			j.Errors[i].Error = excerpt(j.Errors[i].Error, maxError)
 		}
 		if v.Record = j; err == nil && (q == nil || q.Counting || q.Grouped) {
 			v.HeldBack, err = view.ReadHeldBack(ctx, c, j)
@@ -64,6 +69,7 @@ func jobPage(r *request) error {
 	switch {
 	case errors.Is(err, queue.ErrNoJob):
 		v.Queue, v.ID, v.Gone = name, id, true
+		v.MovedTo = r.movedTo(err)
 		if !r.hasNotice() && !r.isRefresh() { // otherwise the user saw it end
 			status = http.StatusNotFound
 		}
@@ -71,13 +77,59 @@ func jobPage(r *request) error {
 		return err
 	default:
 		v.nodes = r.snapshot().Served.Live
+		v.NeedsEdit = needsEdit(r.snapshot(), &v.Record)
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
 		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
 		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
 	}
-	return r.renderStatus(status, "job", id, &v)
+	return r.renderStatus(status, "job", strings.TrimSpace(v.Kind+" "+id), &v)
+}
+
+// needsEdit reports whether a job has a kind that nobody runs, or has died of its payload.
+func needsEdit(s *overview.Snapshot, j *queue.Record) bool {
+	if j.State == queue.Dead {
+		return len(j.Errors) > 0 && view.IsBadPayload(j.Errors[0].Error) && j.Flow == ""
+	}
+	return obstacle(s, j) == noHandler && isEditable(j.State) && j.Flow == ""
+}
+
+// ExplainsWait reports whether Wait says more than the status, which has the due time.
+func (v *jobView) ExplainsWait() bool {
+	return v.Wait.Cause != "" && (v.Wait.Cause != stuck.Time || v.Wait.Stuck)
+}
+
+// IsEditable reports whether the state of the job allows an edit.
+func (v *jobView) IsEditable() bool { return isEditable(v.State) }
+
+// LastError returns the error that the page shows beside the payload, or nil.
+func (v *jobView) LastError() *queue.Failure {
+	if len(v.Errors) == 0 || v.State == queue.Completed {
+		return nil
+	}
+	return &v.Errors[0]
+}
+
+// failureRow is a failed attempt in the list of a job.
+type failureRow struct {
+	queue.Failure
+	Line   string // the most telling line of the error
+	Folded bool   // the row has the other lines too
+	SameAs int    // a later attempt with this error, or 0
+}
+
+// Failures returns the failed attempts, so that the page has each stack trace once.
+func (v *jobView) Failures() (rows []failureRow) {
+	for i, f := range v.Errors {
+		row := failureRow{Failure: f, Line: queue.ErrorLine(f.Error)}
+		row.Folded = strings.Contains(strings.TrimSpace(f.Error), "\n") && (i > 0 || v.LastError() == nil)
+		if same := slices.IndexFunc(v.Errors[:i], func(later queue.Failure) bool { return later.Error == f.Error }); same >= 0 {
+			row.SameAs = v.Errors[same].Attempt
+		}
+		rows = append(rows, row)
+	}
+	return rows
 }
 
 // Crashed says what a dead job has probably crashed, or "".

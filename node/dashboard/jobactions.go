@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/admin"
-	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -25,31 +24,26 @@ import (
 // them, and otherwise those in the fields job (QUEUE/ID).
 type jobAction struct {
 	admin.JobAction
-	verb, past   string
-	effect, rule string
-}
+	path              string
+	verb, after, past string // "Run", " now", "Rescheduled"
+	effect, rule      string
+	harms             bool // it cannot be undone
 
-var (
-	retryJobs  = jobAction{admin.Retry, "Retry", "Retried", "Each gets all its attempts again.", "Only dead jobs can be retried."}
-	cancelJobs = jobAction{
-		admin.Cancel, "Cancel", "Cancelled",
-		"A cancelled job never runs again. The handler of an active job is told to stop.", "Only waiting, delayed and active jobs can be cancelled.",
-	}
-	removeJobs = jobAction{
-		admin.Remove, "Remove", "Removed",
-		"Payloads and errors are deleted too. You cannot undo this.", "An active job must be cancelled first.",
-	}
-)
+	// An action with options offers them in its question, and reads them from the answer.
+	offer func(r *request, q *question, jobs int)
+	read  func(*request) (admin.JobAction, error)
+}
 
 // serve counts the jobs for the question, and again for its answer.
 func (a jobAction) serve(r *request) error {
 	f, err := r.jobFilter()
-	if err == nil && a.Name == store.ActRetry {
-		a.JobAction, err = r.retryAction()
+	if err == nil && a.Name == store.ActEdit {
+		err = r.needToEdit()
 	}
 	if err != nil {
 		return err
 	}
+	a, wrongOption := a.withOptions(r)
 	ids, skipped, err := r.selectedIDs(f)
 	if err != nil {
 		return err
@@ -62,7 +56,8 @@ func (a jobAction) serve(r *request) error {
 		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: store.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
-	asks, warning := !r.confirmed() || plan.Exceeds(store.ParseInt(r.value("expect"))), ""
+	hasGrown := r.confirmed() && plan.Exceeds(store.ParseInt(r.value("expect")))
+	asks, warning := !r.confirmed() || hasGrown || wrongOption != nil, ""
 	for i := 0; asks && a.Name == store.ActRetry && i < len(plan.Parts) && warning == ""; i++ {
 		f.IDs = ids[plan.Parts[i].Queue]
 		warning = view.RetryWarning(r.ctx, r.client, plan.Parts[i].Queue, f.Filter)
@@ -71,8 +66,8 @@ func (a jobAction) serve(r *request) error {
 	case err != nil:
 		return err
 	case plan.Total() == 0:
-		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
-	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && !r.fromStart(): // it destroys nothing
+		return cmp.Or(wrongOption, fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note))
+	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart(): // it destroys nothing
 	case asks:
 		q := a.question(r, plan, r.filterWords(f, true), warning)
 		now, err := r.operator().CountedAt(r.ctx, plan)
@@ -84,6 +79,10 @@ func (a jobAction) serve(r *request) error {
 		if q.Text += note; note != "" {
 			q.Hidden.Set("skip", strings.Join(skipped, " "))
 		}
+		if hasGrown {
+			q.Text = "More jobs match now, so nothing was changed yet. " + q.Text
+		}
+		q.Refusal = wrongOption
 		return r.ask(q)
 	}
 	if err := r.keepToAnswer(&plan); err != nil {
@@ -92,20 +91,17 @@ func (a jobAction) serve(r *request) error {
 	return a.apply(r, plan, note)
 }
 
-// retryAction reads the options of a retry from the answer to its question.
-func (r *request) retryAction() (admin.JobAction, error) {
-	form := limitForm{request: r}
-	o := queue.RetryOptions{Priority: form.number("priority", 0, 9), FromStart: r.fromStart()}
-	if text := r.value("over"); text != "" {
-		var err error
-		if o.Over, err = input.Duration(text); err != nil {
-			return admin.Retry, fail(http.StatusBadRequest, "over %.40q: %v", text, err)
-		}
+// withOptions returns the action with the options of the request, or without any if one is wrong.
+func (a jobAction) withOptions(r *request) (jobAction, error) {
+	if a.read == nil {
+		return a, nil
 	}
-	return admin.RetryWith(o), form.err
+	chosen, err := a.read(r)
+	if err == nil {
+		a.JobAction = chosen
+	}
+	return a, err
 }
-
-func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
 
 // jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
 const jobsInForm = 5000
@@ -185,28 +181,17 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	if len(queues) > 1 {
 		where = plural(len(queues), "queue")
 	}
-	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.Name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
+	q := question{Button: a.verb + " " + plural(total, "job") + a.after, Harm: a.harms, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
 	q.Title = q.Button + "?"
 	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+filter, ", ") + ". " + a.effect
-	if !q.Harm && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
+	if a.Name == store.ActRetry && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
 		q.Text += " A job that undoes the work of a flow does not run while that work is retried."
 	}
 	if total < len(r.Form["job"]) {
 		q.Text += " The other selected jobs stay as they are. " + a.rule
 	}
-	if r.confirmed() {
-		q.Text = "More jobs match now, so nothing was changed yet. " + q.Text
-	}
-	if !q.Harm && r.selectsAll() {
-		q.Button, q.Fields = a.verb, []field{{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(total)), "jobs. You can try a few first."}}
-	}
-	if !q.Harm && total > 1 {
-		q.Fields = append(q.Fields,
-			field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."},
-			field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
-	}
-	if !q.Harm {
-		q.Boxes = []field{{"From the start", "from_start", r.value("from_start"), "Deletes saved values and signals, so all work is done again."}}
+	if a.offer != nil {
+		a.offer(r, &q, total)
 	}
 	if warning != "" {
 		q.Text, q.Harm = warning+" "+q.Text, true
@@ -233,6 +218,9 @@ func (r *request) conditions(f jobFilter) (words []string) {
 			words = append(words, fmt.Sprintf(c[1], value))
 		}
 	}
+	if f.HasFailed != nil {
+		words = append(words, map[bool]string{true: "with a failed attempt", false: "without a failed attempt"}[*f.HasFailed])
+	}
 	if f.Cause == "" {
 		return words
 	}
@@ -246,14 +234,14 @@ func (r *request) conditions(f jobFilter) (words []string) {
 
 // apply carries out a plan. It goes on if the browser leaves. note ends its message.
 func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
-	var failure, refusal error
+	var failure error
+	var refused refusals
 	var left []string
 	done, total := 0, int(plan.Total())
 	for step, err := range r.operator().Apply(context.WithoutCancel(r.ctx), plan) {
+		done += len(step.IDs)
 		left = append(left, step.Left...)
-		if done += len(step.IDs); len(step.Failed) > 0 {
-			refusal = step.Failed[0].Err
-		}
+		refused.add(step.Failed)
 		if r.source.Stopping.Err() != nil {
 			err = errors.New("the node stops; repeat the action at another node")
 		}
@@ -266,7 +254,7 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 		note = " Options: " + a.Words + "." + note
 	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
-	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))
+	why := cmp.Or(refused.err(), a.whySkipped())
 	switch {
 	case done >= total:
 		return r.done(next, "%s %s.%s", a.past, plural(done, "job"), note)
@@ -274,6 +262,49 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 		return fmt.Errorf("%s %s of %s: %w.%s", a.past, number(done), plural(total, "job"), cmp.Or(failure, why), leftNote(left))
 	}
 	return r.done(next, "%s %s of %s: %v.%s", a.past, number(done), plural(total, "job"), why, note)
+}
+
+// whySkipped explains the jobs that an action has neither changed nor refused.
+func (a jobAction) whySkipped() error {
+	if a.Name == store.ActEdit {
+		return fail(http.StatusConflict, "a job has these values already, has changed its state, or came after the question")
+	}
+	return fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left")
+}
+
+// refusals are the jobs that an action has refused, by cause.
+type refusals []refusal
+
+type refusal struct {
+	cause error
+	first string // the id of a job
+	jobs  int
+}
+
+func (all *refusals) add(failed []queue.Result) {
+	for _, job := range failed {
+		cause := withoutContext(job.Err)
+		i := slices.IndexFunc(*all, func(r refusal) bool { return r.cause.Error() == cause.Error() })
+		if i < 0 {
+			i = len(*all)
+			*all = append(*all, refusal{cause: cause, first: job.ID})
+		}
+		(*all)[i].jobs++
+	}
+}
+
+// err names the first causes, or is nil.
+func (all refusals) err() error {
+	if len(all) == 0 {
+		return nil
+	}
+	texts := view.Map(firstOf(all, 4), func(r refusal) string {
+		if r.jobs == 1 {
+			return fmt.Sprintf("job %s was refused (%v)", r.first, r.cause)
+		}
+		return fmt.Sprintf("job %s and %s more were refused (%v)", r.first, number(r.jobs-1), r.cause)
+	})
+	return reworded{all[0].cause, strings.Join(texts, ", and ")}
 }
 
 // leftNote names the first of the jobs that an action had to leave.

@@ -38,7 +38,7 @@ type jobFilter struct {
 
 // filterParams are the parameters of a filter, besides those of a search. All from kind on are fields
 // of admin.Selection.
-var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "since"}
+var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "failed", "since"}
 
 // filterAddress returns path with the filter of the request.
 func (r *request) filterAddress(path string) string {
@@ -84,7 +84,7 @@ func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.No
 
 // searches reports whether the filter looks at each job, so that the counts of queues do not apply.
 func (f jobFilter) searches() bool {
-	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || !f.Since.IsZero() ||
+	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || f.HasFailed != nil || !f.Since.IsZero() ||
 		f.Payload != "" || !f.Meta.IsZero()
 }
 

@@ -23,7 +23,7 @@ const (
 
 func jobRoutes() []route {
 	const job = " /queues/{queue}/jobs/{id}"
-	return []route{
+	all := []route{
 		{"GET /jobs", access.Read, jobsPage},
 		{"GET /dead", access.Read, deadPage},
 		{"GET" + job, access.Read, jobPage},
@@ -32,10 +32,11 @@ func jobRoutes() []route {
 		{"GET" + job + "/saved", access.Payload, download("saved", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Values) })},
 		{"GET" + job + "/signals", access.Payload, download("signals", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Signals) })},
 		{"POST" + job + "/run", access.Operate, runJobNow},
-		{"POST /jobs/retry", access.Operate, retryJobs.serve},
-		{"POST /jobs/cancel", access.Operate, cancelJobs.serve},
-		{"POST /jobs/remove", access.Operate, removeJobs.serve},
 	}
+	for _, a := range []jobAction{retryJobs, runJobs, editJobs, moveJobs, cancelJobs, removeJobs} {
+		all = append(all, route{"POST " + a.path, access.Operate, a.serve})
+	}
+	return all
 }
 
 type jobsView struct {
@@ -62,7 +63,7 @@ type jobButton struct{ Label, Address string }
 
 type jobRow struct {
 	queue.Record
-	Attempt      int
+	Attempt      int // the current, next or last one
 	Status, Note string
 	Preview      string // the start of the payload
 }
@@ -107,7 +108,7 @@ func jobsPage(r *request) error {
 	v := jobsView{
 		Lead: f.lead(s), Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
 		First: r.filterAddress("/jobs"), Next: list.next, Order: f.order(s), Searches: f.searches(), Reading: !ready,
-		Reached: list.reached(), IsLive: !ready || !r.search().Searches(),
+		Reached: list.reached(), IsLive: !ready || !r.search().Searches(), Actions: r.jobButtons(f),
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
 	if s.At.Sub(list.readAt) > oldList {
@@ -118,15 +119,29 @@ func jobsPage(r *request) error {
 	} else if !v.Searches && !s.Counting.Queues {
 		v.Matches = v.Tabs[1+slices.Index(listedStates, f.state)].Jobs
 	}
-	for _, a := range []jobAction{retryJobs, cancelJobs, removeJobs} {
-		if slices.ContainsFunc(a.States, f.allows) {
-			v.Actions = append(v.Actions, jobButton{a.verb, r.filterAddress("/jobs/" + a.Name)})
-		}
-	}
 	return r.render("jobs", "Jobs", v)
 }
 
-// lead returns the text below the heading.
+// jobButtons returns the actions that can take a job of the list.
+func (r *request) jobButtons(f jobFilter) []jobButton {
+	all := []jobAction{retryJobs}
+	if f.state == queue.Delayed { // other lists do not tell retries from planned jobs
+		all = append(all, runJobs)
+	}
+	if r.needToEdit() == nil {
+		all = append(all, editJobs)
+	}
+	all = where(append(all, cancelJobs, removeJobs), func(a jobAction) bool { return slices.ContainsFunc(a.States, f.allows) })
+	return view.Map(all, func(a jobAction) jobButton { return jobButton{a.verb + a.after, r.filterAddress(a.path)} })
+}
+
+// FilterSummary describes the filter of the page while its fields are folded. It may be "".
+func (f frame) FilterSummary() string {
+	filter, _ := f.r.jobFilter() // the page has checked it
+	return f.r.filterWords(filter, true)
+}
+
+// lead returns the text below the heading, or "".
 func (f jobFilter) lead(s *overview.Snapshot) string {
 	if f.Cause != "" {
 		for _, g := range s.Dead {
@@ -136,10 +151,10 @@ func (f jobFilter) lead(s *overview.Snapshot) string {
 		}
 		return "Jobs with the cause " + f.Cause + "."
 	}
-	if f.allows(queue.Completed) || f.allows(queue.Cancelled) {
+	if f.state == queue.Completed || f.state == queue.Cancelled {
 		return "Completed and cancelled jobs stay for their retention. Without one, only those with their own id or an idempotency key are listed, for 10 minutes."
 	}
-	return "Open a job to see its attempts and payload."
+	return ""
 }
 
 // waitsForJobs is true for a refresh, and for the second request of a browser without JavaScript.
@@ -227,7 +242,13 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 		if j.WaitsFor != "" {
 			return "for the signal " + j.WaitsFor + ", at most until " + r.zone.clock(j.DueAt)
 		}
-		return "until " + r.zone.clock(j.DueAt) + ", " + cmp.Or(obstacle(r.snapshot(), j), "in "+duration(j.DueAt.Sub(now)))
+		until, why := "until "+r.zone.clock(j.DueAt), obstacle(r.snapshot(), j)
+		if len(j.Errors) > 0 {
+			until = "for a retry " + until
+		} else if why != noHandler { // nodes postpone such a job
+			until = "as planned " + until
+		}
+		return until + ", " + cmp.Or(why, "in "+duration(j.DueAt.Sub(now)))
 	case queue.Waiting:
 		since := j.DueAt
 		if len(j.Errors) > 0 {
@@ -247,6 +268,8 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	return text
 }
 
+const noHandler = "no node has a handler for its kind"
+
 // obstacle says why a job cannot start when it is due. Unlike Client.WaitsFor, it does not call Redis.
 func obstacle(s *overview.Snapshot, j *queue.Record) string {
 	switch q := s.Queue(j.Queue); {
@@ -257,7 +280,7 @@ func obstacle(s *overview.Snapshot, j *queue.Record) string {
 	case !s.Served.Queue(j.Queue):
 		return "no node serves its queue"
 	case !s.Served.Kind(j.Queue, j.Kind):
-		return "no node has a handler for its kind"
+		return noHandler
 	case j.State == queue.Waiting && q.Limit > 0 && q.Active >= q.Limit:
 		return "its queue is at its limit"
 	}

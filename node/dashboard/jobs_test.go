@@ -133,7 +133,7 @@ func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {
 	c.until("/dead?page=99", "rare", "Previous page").without("is full", "Next page")
 	c.until("/dead?error=DISK", "120 dead jobs, 1 cause").without("rare")
 	c.as("mail").until("/dead", "No dead jobs").without("is full")
-	c.until("/", "An example of the error is “disk 7 is full”.")
+	c.until("/", "120 jobs of kind fail died in default: “disk 7 is full”").without("An example")
 	c.until(strings.Replace(retry, "/retry", "", 1), "with one cause. An example of the error is “disk 7 is full”.").without("retention")
 	check(t, s.jobs.Pause(t.Context(), "default"))
 	asked := c.post(retry, "all", "yes", "back", "/dead").want(200, "Retry 120 jobs?", "disk # is full")

@@ -28,7 +28,7 @@ const (
 	Read    Role = "read"    // read everything but payloads
 	Payload Role = "payload" // read payloads
 	Operate Role = "operate" // change queues, jobs, nodes and schedules
-	Enqueue Role = "enqueue" // in the API: enqueue jobs, and read their state and result by id
+	Enqueue Role = "enqueue" // enqueue jobs; in the API also read their state and result by id
 	Cancel  Role = "cancel"  // in the API: cancel a job by its id
 )
 

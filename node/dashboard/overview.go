@@ -43,6 +43,7 @@ func (r *request) matchesSearch(texts ...string) bool {
 type overviewView struct {
 	Lead     string
 	Problems []overview.Problem
+	Beside   bool // the problems stand beside the chart
 	History  historyView
 	Queues   []queueRow
 	Events   []recentEvent
@@ -54,8 +55,21 @@ func overviewPage(r *request) error {
 	next := where(s.Schedules, func(i queue.ScheduleInfo) bool { return len(i.Upcoming) > 0 })
 	slices.SortStableFunc(next, func(a, b queue.ScheduleInfo) int { return a.Upcoming[0].Compare(b.Upcoming[0]) })
 	return r.render("overview", s.Headline(), overviewView{
-		overviewLead(s), firstOf(s.Problems, 5), r.history(&s.Total), r.queueRows(firstOf(s.Queues, 8)), recentEvents(s, 5), firstOf(next, 5),
+		overviewLead(s), firstOf(s.Problems, 5), !fitAboveChart(s), r.history(&s.Total), r.queueRows(firstOf(s.Queues, 8)), recentEvents(s, 5), firstOf(next, 5),
 	})
+}
+
+// fitAboveChart reports whether the problems leave room for the chart on a screen of 1280 by 800.
+func fitAboveChart(s *overview.Snapshot) bool {
+	const lineLength, mostLines = 90, 8
+	lines := min(len(s.Silenced), 2) // the link to them
+	for _, p := range s.Problems {
+		lines += 3 + len(p.Title)/lineLength + len(p.Detail)/lineLength // the frame of a card counts as one
+		if showsAdvice(p) {
+			lines += 1 + len(p.Advice)/lineLength
+		}
+	}
+	return len(s.Problems) <= 2 && lines <= mostLines
 }
 
 func overviewLead(s *overview.Snapshot) string {

@@ -61,7 +61,7 @@ func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }
 func (f frame) Back() string { return f.r.back() }
 
 // tabs has the tab of each page that has none of its own.
-var tabs = map[string]string{"problems": "overview", "job": "jobs", "queue": "queues", "schedule": "schedules", "flow": "flows", "step": "flows"}
+var tabs = map[string]string{"problems": "overview", "job": "jobs", "jobform": "jobs", "queue": "queues", "schedule": "schedules", "flow": "flows", "step": "flows"}
 
 // render answers with templates/NAME.html, which defines "main". It may use the templates of
 // layout.html and of each *.part.html.

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -42,17 +41,18 @@ func (r *request) run(rt route) (err error) {
 	if r.origins.Check(r.Request) != nil {
 		return fail(http.StatusForbidden, "A page of another site sent this request. Nothing was changed.")
 	}
-	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
-	if err := r.ParseForm(); input.Interrupted(err) {
-		return fail(http.StatusRequestTimeout, "The request did not arrive completely. Nothing was changed. Send it again.")
-	} else if err != nil {
-		return fail(http.StatusBadRequest, "The request cannot be read: %v.", err)
-	}
 	if rt.role == public {
+		if err := r.readForm(maxForm); err != nil {
+			return err
+		}
 		return rt.serve(r)
 	}
 	if r.caller, err = r.identify(); err != nil {
+		_ = r.readForm(maxForm) // it only says where to go after the login
 		return r.askForLogin(err)
+	}
+	if err := r.readForm(rt.formLimit()); err != nil {
+		return err
 	}
 	if err := cmp.Or(r.need(access.Read), r.need(rt.role)); err != nil {
 		return err
@@ -69,6 +69,24 @@ func (r *request) run(rt route) (err error) {
 		}
 	}
 	return rt.serve(r)
+}
+
+// formLimit returns how many bytes the form of a route may have.
+func (rt route) formLimit() int64 {
+	if rt.pattern == "POST "+editPath || rt.pattern == "POST "+newPath {
+		return maxForm + maxPayloadField
+	}
+	return maxForm
+}
+
+func (r *request) readForm(limit int64) error {
+	r.Body = http.MaxBytesReader(r.w, r.Body, limit)
+	if err := r.ParseForm(); input.Interrupted(err) {
+		return fail(http.StatusRequestTimeout, "The request did not arrive completely. Nothing was changed. Send it again.")
+	} else if err != nil {
+		return fail(http.StatusBadRequest, "The request cannot be read: %v.", err)
+	}
+	return nil
 }
 
 func (r *request) need(role access.Role) error {
@@ -102,6 +120,9 @@ type question struct {
 	Hidden              url.Values // more fields, such as the count that the user saw
 	Fields              []field
 	Boxes               []field // checkboxes; one with a Value is checked
+
+	Suggestions map[string][]string // by the name of a field
+	Refusal     error               // of the last answer, whose values the fields still have
 }
 
 // field is an input of a question: Label [Value] After.
@@ -121,7 +142,11 @@ func (r *request) ask(q question) error {
 		hidden.Del(f.Name)
 	}
 	q.Hidden = hidden
-	return r.render("ask", q.Title, q)
+	status := http.StatusOK
+	if q.Refusal != nil {
+		status, _ = classify(q.Refusal)
+	}
+	return r.renderStatus(status, "ask", q.Title, q)
 }
 
 // back returns the address of the page on which an action began.
@@ -183,58 +208,4 @@ func (r *request) redirect(address string) error {
 // renewDeadline lets the write timeout count from now, so that an action may take longer.
 func (r *request) renewDeadline() {
 	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(30 * time.Second)) // the write reports a closed connection
-}
-
-// failure is an error with the status and the text of its page.
-type failure struct {
-	status int
-	text   string
-}
-
-func (f *failure) Error() string { return f.text }
-
-func fail(status int, format string, args ...any) error {
-	return &failure{status, fmt.Sprintf(format, args...)}
-}
-
-var errorPages = []struct {
-	status int
-	title  string
-	causes []error
-}{
-	{http.StatusBadRequest, "The request is wrong", []error{queue.ErrBadInput, queue.ErrTooLarge}},
-	{http.StatusForbidden, "Not allowed", nil},
-	{http.StatusNotFound, "Not found", []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
-	{http.StatusConflict, "Not possible now", []error{queue.ErrWrongState, queue.ErrDuplicate, queue.ErrExists, queue.ErrReserved}},
-	{http.StatusGatewayTimeout, "The outcome is unknown", []error{queue.ErrUnknown}},
-	{http.StatusServiceUnavailable, "Redis is not available", []error{queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrFull}},
-}
-
-func classify(err error) (status int, title string) {
-	status = http.StatusInternalServerError
-	if f, ok := errors.AsType[*failure](err); ok {
-		status = f.status
-	}
-	for _, p := range errorPages {
-		matches := p.status == status
-		for _, cause := range p.causes {
-			matches = matches || errors.Is(err, cause)
-		}
-		if matches {
-			return p.status, p.title
-		}
-	}
-	return status, "The request failed"
-}
-
-func (r *request) showError(err error) {
-	status, title := classify(err)
-	text := sentence(err.Error())
-	if status >= http.StatusInternalServerError && r.ctx.Err() == nil {
-		r.source.Failed(r.Pattern, err)
-		text += ` If the problem stays, run "kelpie doctor".`
-	}
-	if r.renderStatus(status, "error", title, text) != nil {
-		http.Error(r.w, text, status)
-	}
 }

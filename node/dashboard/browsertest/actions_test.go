@@ -16,6 +16,7 @@ func TestWithJavaScript(t *testing.T) {
 		b.run("live", watchUpdates)
 		b.run("dialog", declineDialog)
 		b.run("hostile", lookAtHostileJob)
+		b.run("form", typeJSON)
 		b.run("cross-site", postFromAnotherOrigin)
 		if b.mounted {
 			b.run("session", endSession)
@@ -42,6 +43,9 @@ func (b browser) runActions() {
 	b.run("nodes", actOnNode)
 	b.run("schedule", actOnSchedule)
 	b.run("search", actOnSearch)
+	b.run("repair", repairMistakes)
+	b.run("outage", runRetriesNow)
+	b.run("bytes", keepPayloadBytes)
 	b.run("logout", changeUser)
 }
 
@@ -231,7 +235,7 @@ func useKeyboard(b browser) {
 	b.press("jjxk")
 	b.until(`document.querySelector("tbody tr:nth-child(2) input").checked`)
 	b.press("\r")
-	b.until(`document.querySelector("h1").textContent == %s`, hangingID)
+	b.until(`document.title.startsWith(%s) && document.querySelector("h1").textContent == "report.build"`, "report.build "+hangingID)
 	b.press("/")
 	b.fill(".find input:focus", "thumb-7714")
 	b.press("\r")

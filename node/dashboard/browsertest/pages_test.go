@@ -22,6 +22,11 @@ var pages = []struct{ name, path, text string }{
 	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
 	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
 	{"job-signal", "/queues/orders/jobs/order-77", "for the signal approved"},
+	{"job-failed", "/queues/webhooks/jobs/order-48213", "Last error"},
+	{"jobs-delayed", "/jobs?state=delayed&failed=yes", "for a retry until"},
+	{"job-edit", "/queues/webhooks/jobs/order-48213/edit", "Enqueue as a copy"},
+	{"job-edit-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID) + "/edit", "is not valid UTF-8"},
+	{"job-new", "/jobs/new?queue=mail", "Enqueue a test job"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},
 	{"queue-pulled", "/queues/exports", "web-1:4711"},
@@ -63,6 +68,7 @@ func lookAtPages(b browser) {
 	if !b.mounted {
 		b.run("payloads", lookAtPayloads)
 		b.run("dialogs", lookAtDialogs)
+		b.run("first screen", lookAtFirstScreens)
 		b.run("planted", findPlantedFaults)
 	}
 }
@@ -86,6 +92,11 @@ func lookAtDialogs(b browser) {
 	b.begin("/queues/reports", "/limit")
 	b.until(`document.querySelector("[name=retention]").value == "7d"`)
 	b.inspect("dialog-limits")
+	b.openWith("/jobs?state=delayed&wait=yes", "tbody tr")
+	b.click("[name=job]", "")
+	b.click(".chosen button", "Edit")
+	b.see("New kind")
+	b.inspect("dialog-edit")
 }
 
 // findPlantedFaults shows that the checks can fail.

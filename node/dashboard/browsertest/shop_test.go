@@ -103,6 +103,10 @@ func newNode(redis, name, tokenFile, base string, queues ...string) *node.Node {
 			return ctx.Err()
 		})
 	}
+	type letter struct {
+		To string `json:"to"`
+	}
+	node.Handle(n, queue.Define[letter]("mail.welcome"), func(context.Context, *queue.Job[letter]) error { return nil })
 	node.Handle(n, queue.Define[[]byte]("upload.scan"), func(_ context.Context, j job) error {
 		j.Log(hostile)
 		return queue.Discard(errors.New(hostile + strings.Repeat("W", 500)))

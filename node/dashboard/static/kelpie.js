@@ -74,6 +74,7 @@
   for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => { pressed = false; });
   addEventListener("DOMContentLoaded", async () => {
     listen();
+    checkJSON();
     const box = $("[data-start]")?.getBoundingClientRect(), graph = $(".graph"), frame = graph?.getBoundingClientRect();
     if (box && !location.hash) graph.scrollBy(box.x - frame.x - (frame.width - box.width) / 2, box.y - frame.y - (frame.height - box.height) / 2);
     $("#use-keys").checked = settings[shortcuts] !== "off";
@@ -81,6 +82,27 @@
     const next = location.search && $("#login [name=next]")?.value;
     if (next && (await fetch(base + next, { method: "HEAD", headers: { "Kelpie-Part": "" } })).status === 200) location.replace(base + next);
   });
+
+  // checkJSON only reads the text: a round trip through JSON would round large numbers.
+  const checkJSON = () => {
+    const text = $("#job-form textarea")?.value;
+    if (text === undefined) return;
+    let [verdict, colour] = text ? ["Valid JSON.", "c-done"] : ["", "soft"];
+    try {
+      if (text) JSON.parse(text);
+    } catch (e) {
+      verdict = text[0] === "\ufeff" ? "Not valid JSON: it begins with an invisible byte order mark." : "Not valid JSON: " + e.message;
+      colour = /^\s*[{[]/.test(text) ? "c-dead" : "soft";
+    }
+    if ($("#json-check").textContent !== verdict) $("#json-check").textContent = verdict;
+    $("#json-check").className = "small wrap " + colour;
+  };
+  addEventListener("input", checkJSON);
+  const showRefusal = (form, next) => {
+    form.replaceWith(next);
+    checkJSON();
+    $("#refusal").focus();
+  };
 
   // The answer to an action is the address of the next page, a question or an error.
   addEventListener("submit", async e => {
@@ -94,8 +116,12 @@
       const answer = await fetch(attribute("action") ?? location.href, {
         method: "POST", redirect: "manual", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
       });
-      if (leaves(answer)) return;
-      content = $("#ask", await parse(answer));
+      const hasInput = form.matches("#job-form"), wantsLogin = answer.type === "opaqueredirect" || answer.headers.get("Location")?.startsWith(base + "/login");
+      if (hasInput && wantsLogin) content = $("#no-login").content.cloneNode(true);
+      else if (leaves(answer)) return;
+      const page = await parse(answer);
+      if (hasInput && $("#job-form", page)) return showRefusal(form, $("#job-form", page));
+      content ??= $("#ask", page);
     } catch { /* the dialog says that there was no answer */ } finally {
       form.removeAttribute("aria-busy");
     }

@@ -1,0 +1,100 @@
+package dashboard
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// failure is an error with the status and the text of its page.
+type failure struct {
+	status int
+	text   string
+}
+
+func (f *failure) Error() string { return f.text }
+
+func fail(status int, format string, args ...any) error {
+	return &failure{status, fmt.Sprintf(format, args...)}
+}
+
+var errorPages = []struct {
+	status int
+	title  string
+	causes []error
+}{
+	{http.StatusBadRequest, "The request is wrong", []error{queue.ErrBadInput, queue.ErrTooLarge}},
+	{http.StatusForbidden, "Not allowed", nil},
+	{http.StatusNotFound, "Not found", []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
+	{http.StatusConflict, "Not possible now", []error{queue.ErrWrongState, queue.ErrDuplicate, queue.ErrExists, queue.ErrReserved, queue.ErrQueueFull}},
+	{http.StatusGatewayTimeout, "The outcome is unknown", []error{queue.ErrUnknown}},
+	{http.StatusServiceUnavailable, "Redis is not available", []error{queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrFull}},
+}
+
+func classify(err error) (status int, title string) {
+	status = http.StatusInternalServerError
+	if f, ok := errors.AsType[*failure](err); ok {
+		status = f.status
+	}
+	for _, p := range errorPages {
+		matches := p.status == status
+		for _, cause := range p.causes {
+			matches = matches || errors.Is(err, cause)
+		}
+		if matches {
+			return p.status, p.title
+		}
+	}
+	return status, "The request failed"
+}
+
+// reworded is an error with another text.
+type reworded struct {
+	cause error
+	text  string
+}
+
+func (e reworded) Error() string { return e.text }
+func (e reworded) Unwrap() error { return e.cause }
+
+// withoutContext drops the operation, the queue and the job from the text of an error, for a page that shows them.
+func withoutContext(err error) error {
+	text := err.Error()
+	if op, ok := errors.AsType[*store.OpError](err); ok && op.Error() == text {
+		text = op.Err.Error()
+	}
+	return reworded{err, strings.TrimPrefix(text, queue.ErrWrongState.Error()+": ")}
+}
+
+// movedTo returns the queue to which the job of an error has moved, if the caller may use it.
+func (r *request) movedTo(err error) string {
+	if moved, ok := errors.AsType[*store.MovedError](err); ok && r.caller.MayUse(moved.Queue) {
+		return moved.Queue
+	}
+	return ""
+}
+
+// explain returns what a page says about an error. It logs the errors of the server.
+func (r *request) explain(err error) (status int, title, text string) {
+	if moved, ok := errors.AsType[*store.MovedError](err); ok && !r.caller.MayUse(moved.Queue) {
+		err = queue.ErrNoJob
+	}
+	status, title = classify(err)
+	text = sentence(err.Error())
+	if status >= http.StatusInternalServerError && r.ctx.Err() == nil {
+		r.source.Failed(r.Pattern, err)
+		text += ` If the problem stays, run "kelpie doctor".`
+	}
+	return status, title, text
+}
+
+func (r *request) showError(err error) {
+	status, title, text := r.explain(err)
+	if r.renderStatus(status, "error", title, text) != nil {
+		http.Error(r.w, text, status)
+	}
+}

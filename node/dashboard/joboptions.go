@@ -1,0 +1,137 @@
+package dashboard
+
+import (
+	"cmp"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// The actions on many jobs, and the options that their questions offer. jobactions.go carries them out.
+var (
+	retryJobs = jobAction{
+		JobAction: admin.Retry, path: "/jobs/retry", verb: "Retry", past: "Retried",
+		effect: "Each gets all its attempts again.", rule: "Only dead jobs can be retried.",
+		read: readRetry, offer: offerRetry,
+	}
+	runJobs = jobAction{
+		JobAction: runOver(0), path: "/jobs/run", verb: "Run", after: " now", past: "Rescheduled",
+		effect: "They will not wait for their due time. A job that waits for a signal goes on waiting.", rule: "Only delayed jobs can be run now.",
+		read: readRun, offer: offerRun,
+	}
+	editJobs = jobAction{
+		JobAction: admin.EditWith(queue.Edit{}), path: "/jobs/edit", verb: "Edit", past: "Edited",
+		effect: "An empty field changes nothing. Dead jobs stay dead until you retry them.", rule: "Only waiting, delayed and dead jobs can be edited.",
+		read: readEdit, offer: offerEdit,
+	}
+	moveJobs = jobAction{
+		JobAction: editJobs.JobAction, path: "/jobs/move", verb: "Move", past: "Moved",
+		effect: "They keep their ids, states and options.", rule: "Only waiting, delayed and dead jobs can be moved.",
+		read: readEdit, offer: offerMove,
+	}
+	cancelJobs = jobAction{
+		JobAction: admin.Cancel, path: "/jobs/cancel", verb: "Cancel", past: "Cancelled", harms: true,
+		effect: "A cancelled job never runs again. The handler of an active job is told to stop.",
+		rule:   "Only waiting, delayed and active jobs can be cancelled.",
+	}
+	removeJobs = jobAction{
+		JobAction: admin.Remove, path: "/jobs/remove", verb: "Remove", past: "Removed", harms: true,
+		effect: "Payloads and errors are deleted too. You cannot undo this.", rule: "An active job must be cancelled first.",
+	}
+)
+
+func readRetry(r *request) (admin.JobAction, error) {
+	form := limitForm{request: r}
+	o := queue.RetryOptions{Priority: form.number("priority", 0, 9), FromStart: r.fromStart()}
+	over, err := r.over()
+	o.Over = over
+	return admin.RetryWith(o), cmp.Or(err, form.err)
+}
+
+func offerRetry(r *request, q *question, jobs int) {
+	if r.selectsAll() {
+		q.Button = "Retry"
+		q.Fields = []field{r.limitField(jobs)}
+	}
+	if jobs > 1 {
+		q.Fields = append(q.Fields,
+			field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."},
+			field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
+	}
+	q.Boxes = []field{{"From the start", "from_start", r.value("from_start"), "Deletes saved values and signals, so all work is done again."}}
+}
+
+func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
+
+func (r *request) limitField(jobs int) field {
+	return field{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(jobs)), "jobs. You can try a few first."}
+}
+
+func (r *request) over() (time.Duration, error) {
+	text := r.value("over")
+	d, err := input.Duration(cmp.Or(text, "0s"))
+	if err != nil {
+		return 0, fail(http.StatusBadRequest, "over %.40q: %v", text, err)
+	}
+	return d, nil
+}
+
+// runOver makes delayed jobs due within some time. Waiting jobs would lose their places.
+func runOver(over time.Duration) admin.JobAction {
+	a := admin.RescheduleWith(0, time.Time{}, over)
+	a.States = []queue.State{queue.Delayed}
+	return a
+}
+
+func readRun(r *request) (admin.JobAction, error) {
+	over, err := r.over()
+	return runOver(over), err
+}
+
+func offerRun(r *request, q *question, jobs int) {
+	if r.selectsAll() {
+		q.Button = "Run now"
+		q.Fields = []field{r.limitField(jobs)}
+	}
+	if r.selectsAll() && r.value("failed") == "" {
+		q.Text += " This includes jobs that were planned for later. The list Retries leaves them out."
+	}
+	if jobs > 1 {
+		q.Fields = append(q.Fields, field{"Spread over", "over", r.value("over"), "such as 10m. If empty, all are due at once."})
+	}
+}
+
+func readEdit(r *request) (admin.JobAction, error) {
+	form := limitForm{request: r}
+	e := queue.Edit{Kind: r.value("set_kind"), Queue: r.value("set_queue"), Priority: form.number("set_priority", 0, 9)}
+	err := form.err
+	if e.Kind != "" {
+		err = cmp.Or(err, queue.CheckName("kind", e.Kind))
+	}
+	if e.Queue != "" {
+		err = cmp.Or(err, r.mayUse(e.Queue))
+	}
+	if r.confirmed() && e.Kind == "" && e.Queue == "" && e.Priority == nil {
+		err = fail(http.StatusBadRequest, "Give a new value.")
+	}
+	return admin.EditWith(e), err
+}
+
+func offerEdit(r *request, q *question, jobs int) {
+	offerMove(r, q, jobs)
+	q.Fields = []field{
+		{"New kind", "set_kind", r.value("set_kind"), ""},
+		q.Fields[0],
+		{"New priority", "set_priority", r.value("set_priority"), "0 to 9"},
+	}
+	q.Suggestions["set_kind"] = suggestKinds(r.snapshot())
+}
+
+func offerMove(r *request, q *question, _ int) {
+	q.Fields = []field{{"New queue", "set_queue", r.value("set_queue"), ""}}
+	q.Suggestions = map[string][]string{"set_queue": suggestQueues(r.snapshot())}
+}

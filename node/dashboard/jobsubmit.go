@@ -1,0 +1,152 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// testRetention keeps a test job, so that its page shows the result and the log.
+const testRetention = time.Hour
+
+// submitJobForm does the action of a button. It goes on if the browser leaves.
+func submitJobForm(r *request) error {
+	if err := r.needToEnqueue(); err != nil { // each button needs at least that
+		return err
+	}
+	f := r.sentJobForm()
+	if err := f.submit(context.WithoutCancel(r.ctx), r); err != nil {
+		return r.refuseJobForm(f, err)
+	}
+	return nil
+}
+
+func (f *jobForm) submit(ctx context.Context, r *request) error {
+	do := r.value("do")
+	if do == "new" {
+		e, err := f.changes(r, jobValues{}, true)
+		if err != nil {
+			return err
+		}
+		return f.enqueue(ctx, r, e)
+	}
+	if f.ID == "" || f.Version == "" || do != "save" && do != "retry" && do != "copy" {
+		return fail(http.StatusBadRequest, "The form is not complete. Open it again.")
+	}
+	e, err := f.changes(r, f.Old, f.Payload.hasChanged())
+	switch {
+	case err != nil:
+		return err
+	case do == "copy":
+		return f.copy(ctx, r, e)
+	}
+	return f.save(ctx, r, e, do == "retry")
+}
+
+// changes checks the form, and returns the values that differ from old.
+func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.Edit, _ error) {
+	if err := cmp.Or(queue.CheckName("kind", f.Typed.Kind), r.mayUse(f.Typed.Queue)); err != nil {
+		return e, err
+	}
+	if f.Typed.Kind != old.Kind {
+		e.Kind = f.Typed.Kind
+	}
+	if f.Typed.Queue != old.Queue {
+		e.Queue = f.Typed.Queue
+	}
+	if f.Typed.Priority != old.Priority {
+		n, err := strconv.Atoi(f.Typed.Priority)
+		if err != nil {
+			return e, fail(http.StatusBadRequest, "Priority %.40q: must be a number from 0 to 9.", f.Typed.Priority)
+		}
+		e.Priority = &n
+	}
+	if !withPayload {
+		return e, nil
+	}
+	e.Payload = f.Payload.bytes()
+	if err := input.BrokenJSON(e.Payload); err != nil && !f.NotJSON {
+		f.NotJSON = true
+		return e, fail(http.StatusBadRequest, "The payload is not valid JSON: %v.", err)
+	}
+	return e, nil
+}
+
+func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bool) error {
+	if err := r.needToEdit(); err != nil {
+		return err
+	}
+	edits := e.Payload != nil || e.Kind != "" || e.Priority != nil || e.Queue != ""
+	if edits {
+		if _, err := r.operator().EditJob(ctx, f.Home, f.ID, e, f.Version); err != nil {
+			return err
+		}
+	}
+	name := cmp.Or(e.Queue, f.Home)
+	address := jobURL(name, f.ID)
+	switch {
+	case !retries && edits:
+		return r.done(address, "Edited the job.")
+	case !retries:
+		return r.done(address, "No value has changed.")
+	}
+	_, err := r.operator().ChangeJob(ctx, admin.Retry, name, f.ID)
+	switch {
+	case err != nil && edits:
+		return r.done(address, "Edited the job, but its retry has failed: %v.", withoutContext(err))
+	case err != nil:
+		return err
+	case edits:
+		return r.done(address, "Edited and retried the job.")
+	}
+	return r.done(address, "Retried the job without a change.")
+}
+
+func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
+	j, err := r.client.Job(ctx, f.Home, f.ID)
+	if err != nil {
+		return err
+	} else if admin.Version(j) != f.Version { // the copy would get values that the user has not seen
+		return store.ErrChanged
+	}
+	key := f.key()
+	job, err := r.operator().CopyJobOnce(ctx, f.Home, f.ID, e, key)
+	return r.finishEnqueue(job, key, err)
+}
+
+func (f *jobForm) enqueue(ctx context.Context, r *request, e queue.Edit) (err error) {
+	job := queue.Request{Kind: e.Kind, Payload: e.Payload, JobOptions: queue.JobOptions{Queue: e.Queue, Priority: e.Priority, Retention: testRetention}}
+	key := f.key()
+	job.SetKeyed(key)
+	job.ID, err = r.operator().EnqueueJob(ctx, job)
+	return r.finishEnqueue(job, key, err)
+}
+
+// key gives the new job an id that depends on the form and its input. So a form that is sent
+// twice stores one job, at any node.
+func (f *jobForm) key() *store.Keyed {
+	content := store.DigestOf(fmt.Sprint(f.Typed), f.Payload.bytes())
+	return &store.Keyed{ID: "k-" + digest(f.Once+" "+content), Digest: content}
+}
+
+func (r *request) finishEnqueue(job queue.Request, key *store.Keyed, err error) error {
+	address := jobURL(job.Queue, key.ID)
+	switch {
+	case err == nil:
+		return r.done(address, "Enqueued this job.")
+	case errors.Is(err, queue.ErrDuplicate) && job.ID != key.ID:
+		return fail(http.StatusConflict, "No copy is stored, because job %s holds the unique key.", job.ID)
+	case errors.Is(err, queue.ErrDuplicate), errors.Is(err, queue.ErrExists), errors.Is(err, queue.ErrReserved):
+		return r.done(address, "The form was sent before, and has enqueued this job. For another one, open the form again.")
+	}
+	return err
+}

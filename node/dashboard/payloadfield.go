@@ -1,0 +1,70 @@
+package dashboard
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// A browser changes the text of a textarea: it sends each line end as LF or CRLF, and replaces NUL and
+// invalid UTF-8. So the form shows only a payload that it can restore, and stores one only if its text
+// has changed.
+
+// maxPayloadField is the size of the largest payload in a request. A line end takes 6 bytes: %0D%0A.
+const maxPayloadField = 6 * queue.DefaultMaxPayload
+
+// payloadField is the textarea of a payload.
+type payloadField struct {
+	Text   string // its lines end with LF
+	Digest string // of the text that the form began with
+	CRLF   bool   // the lines of the payload end with CRLF
+}
+
+// payloadFieldOf returns the field for a stored payload. It is empty if the payload has an obstacle.
+func payloadFieldOf(payload []byte) payloadField {
+	if payloadObstacle(payload) != "" {
+		payload = nil
+	}
+	text := withLF(string(payload))
+	return payloadField{text, digest(text), len(text) < len(payload)}
+}
+
+// payloadObstacle says why a textarea cannot show a payload, or is "". It continues "The payload".
+func payloadObstacle(payload []byte) string {
+	pairs := bytes.Count(payload, []byte("\r\n"))
+	switch {
+	case len(payload) > queue.DefaultMaxPayload:
+		return "is larger than " + size(queue.DefaultMaxPayload)
+	case !utf8.Valid(payload):
+		return "is not valid UTF-8"
+	case bytes.IndexByte(payload, 0) >= 0:
+		return "has a NUL byte"
+	case bytes.Count(payload, []byte("\r")) > pairs:
+		return "has a CR without an LF"
+	case pairs > 0 && bytes.Count(payload, []byte("\n")) > pairs:
+		return "ends some lines with CRLF and others with LF"
+	}
+	return ""
+}
+
+func (r *request) payloadField() payloadField {
+	return payloadField{withLF(r.PostForm.Get("text")), r.value("old_text"), r.value("crlf") != ""}
+}
+
+func (p payloadField) hasChanged() bool { return digest(p.Text) != p.Digest }
+
+// bytes returns the payload that the field stands for. It is never nil.
+func (p payloadField) bytes() []byte {
+	if p.CRLF {
+		return []byte(strings.ReplaceAll(p.Text, "\n", "\r\n"))
+	}
+	return []byte(p.Text)
+}
+
+func withLF(text string) string { return strings.ReplaceAll(text, "\r\n", "\n") }
+
+func digest(text string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(text))) }

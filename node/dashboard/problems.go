@@ -1,0 +1,115 @@
+package dashboard
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// problemCard is a problem as a page shows it.
+type problemCard struct {
+	overview.Problem
+	ShowsAdvice bool
+	Buttons     []cardButton
+}
+
+// cardButton is a link, or with Posts the start of an action.
+type cardButton struct {
+	Label, Address string
+	Main, Posts    bool
+}
+
+// showsAdvice reports whether a card has the advice for the command line, because no button can replace it.
+func showsAdvice(p overview.Problem) bool { return p.Action == "" || p.Rule == overview.RuleSchedule }
+
+// Card returns the card of a problem. The error of dead jobs is in its title, so that the cards of one kind differ.
+func (f frame) Card(p overview.Problem) problemCard {
+	if p.Rule == overview.RuleDead {
+		at := slices.IndexFunc(f.Snapshot.Dead, func(g overview.DeadGroup) bool { return g.Cause == p.Cause && g.Queue == p.Queue && g.Example != "" })
+		if at >= 0 {
+			g := f.Snapshot.Dead[at]
+			p.Title = strings.TrimSuffix(p.Title, ".") + ": “" + g.Example + "”"
+			p.Detail = strings.TrimSpace(strings.TrimPrefix(p.Detail, g.ErrorSentence()))
+		}
+	}
+	card := problemCard{Problem: p, ShowsAdvice: showsAdvice(p)}
+	if repair, isAllowed := f.repairButton(p); isAllowed {
+		card.Buttons = append(card.Buttons, repair)
+	}
+	if show := f.showButton(p); show.Label != "" {
+		card.Buttons = append(card.Buttons, show)
+	}
+	return card
+}
+
+// repairButton returns the action that ends a problem, if there is one and the caller has its roles.
+func (f frame) repairButton(p overview.Problem) (b cardButton, isAllowed bool) {
+	post := func(label, path string, pairs ...any) cardButton {
+		return cardButton{Label: label, Address: link(path, pairs...), Main: true, Posts: true}
+	}
+	switch p.Action {
+	case overview.ActionRetry:
+		return post("Retry "+number(p.Jobs), retryJobs.path, "state", queue.Dead, "queue", p.Queue, "cause", p.Cause, "all", 1), f.Operate
+	case overview.ActionResume:
+		return post("Resume", queueURL(p.Queue)+"/resume"), f.Operate
+	case overview.ActionSetPayload:
+		b = cardButton{Label: "Edit the payload", Address: jobURL(p.Queue, p.Job) + "/edit", Main: true}
+		if p.Jobs > 1 {
+			b.Label = "Edit the newest"
+		}
+	case overview.ActionSetKind:
+		b = post("Edit jobs", editJobs.path, "queue", p.Queue, "kind", p.Kinds[0], "all", 1)
+		if len(p.Kinds) > 1 { // they need different new kinds
+			b.Label = fmt.Sprintf("Edit %.24s", p.Kinds[0])
+		}
+	case overview.ActionSetQueue:
+		b = post("Move jobs", moveJobs.path, "queue", p.Queue, "all", 1)
+	case overview.ActionFinishMove:
+		b = post("Finish the move", moveJobs.path, "job", p.Queue+"/"+p.Job, "set_queue", p.Target)
+	case overview.ActionNodes:
+		if p.Rule == overview.RuleUnserved && f.Snapshot.Served.Nodes() > 0 { // it had a node, which is more likely to come back
+			b = post("Move jobs", moveJobs.path, "queue", p.Queue, "all", 1)
+			b.Main = false
+		}
+	}
+	return b, b.Label != "" && f.MayEdit()
+}
+
+// showButton returns the link to the things of a problem. It has no label if the page shows them.
+func (f frame) showButton(p overview.Problem) cardButton {
+	jobs := link("/jobs", "queue", p.Queue)
+	switch p.Action {
+	case overview.ActionRetry, overview.ActionSetPayload:
+		return cardButton{Label: "Show jobs", Address: link(jobs, "state", queue.Dead, "cause", p.Cause)}
+	case overview.ActionSetKind, overview.ActionSetQueue:
+		return cardButton{Label: "Show jobs", Address: link(jobs, "kind", strings.Join(p.Kinds, ","))}
+	case overview.ActionDead:
+		return cardButton{Label: "Show jobs", Address: link(jobs, "state", queue.Dead, "since", "1h"), Main: true}
+	case overview.ActionJob:
+		return cardButton{Label: "Show job", Address: jobURL(p.Queue, p.Job), Main: true}
+	case overview.ActionSchedule:
+		if f.Title == p.Schedule {
+			return cardButton{}
+		}
+		return cardButton{Label: "Show schedule", Address: "/schedules/" + p.Schedule}
+	case overview.ActionFlow:
+		if p.Flow == "" {
+			return cardButton{Label: "Show flows", Address: "/flows?state=failed", Main: true}
+		}
+		return cardButton{Label: "Show flow", Address: flowURL(p.Flow), Main: true}
+	case overview.ActionGroups:
+		return cardButton{Label: "Show groups", Address: queueURL(p.Queue) + "#groups"}
+	case overview.ActionNodes:
+		return cardButton{Label: "Show nodes", Address: "/nodes"}
+	}
+	switch {
+	case p.Queue != "" && f.Tab != "queues":
+		return cardButton{Label: "Show queue", Address: queueURL(p.Queue)}
+	case p.Rule == overview.RuleBehind:
+		return cardButton{Label: "Show active jobs", Address: link(jobs, "state", queue.Active)}
+	}
+	return cardButton{}
+}
