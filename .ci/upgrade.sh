@@ -3,7 +3,8 @@
 # by one and under load, rolls them back once, and kills nodes of both in the middle
 # of jobs. Redis has the users and the nodes have the configuration of that
 # release. Each job must complete once, no key of groups may stay, and no node may
-# refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Then
+# refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Old
+# nodes must run edited and moved jobs, and leave an unfinished move alone. Then
 # a chaos run tests unique jobs, schedules and groups beside nodes of that release.
 #
 #   .ci/upgrade.sh --sentinels    Redis has two replicas and three Sentinels; without the chaos run
@@ -143,18 +144,21 @@ strike() {
 # sweeper prints the name of the node that sweeps.
 sweeper() { "$dir/new" sweeper --json | sed -n 's/.*"node": *"\([^"]*\)".*/\1/p' | head -n 1; }
 
-# group_keys prints how many keys of groups exist.
-group_keys() {
-	python3 - "$dir/redis.sock" kelpie:\{{mail,web}\}:{groups,turns,timers,slots} <<-'END'
+# ask COMMAND... prints the number with which Redis answers.
+ask() {
+	python3 - "$dir/redis.sock" "$@" <<-'END'
 		import socket, sys
 		s = socket.socket(socket.AF_UNIX)
 		s.connect(sys.argv[1])
-		s.sendall(f"AUTH kelpie secret\r\nEXISTS {' '.join(sys.argv[2:])}\r\n".encode())
+		s.sendall(f"AUTH kelpie secret\r\n{' '.join(sys.argv[2:])}\r\n".encode())
 		replies = s.makefile()
 		replies.readline()
 		print(int(replies.readline().lstrip(":")))
 	END
 }
+
+# group_keys prints how many keys of groups exist.
+group_keys() { ask EXISTS kelpie:\{{mail,web}\}:{groups,turns,timers,slots}; }
 
 # completed prints how many completions the queues have counted.
 completed() {
@@ -211,9 +215,50 @@ roll_back_a_flow() {
 	say "a flow has outlasted a rollback and a new upgrade"
 }
 
+# enqueue_many N QUEUE KIND prints the ids.
+enqueue_many() { seq "$1" | sed 's/.*/{"queue":"'"$2"'","kind":"'"$3"'","payload":&}/' | "$dir/old" enqueue --file - 2>>"$dir/enqueue.log"; }
+have_run() { ! grep -qvxFf "$dir/done" "$1"; }
+has_field() { [ "$(ask HEXISTS "kelpie:{$1}:meta" "$2")" -eq 1 ]; }
+
+# interrupt_a_move leaves five jobs between two queues: a key of the wrong type makes the second step fail.
+interrupt_a_move() {
+	enqueue_many 5 mial work >"$dir/moved"
+	ask SADD 'kelpie:{web}:relayed' obstacle >/dev/null
+	if "$dir/new" jobs edit --queue mial --all --set-queue web --yes >/dev/null 2>&1; then fail "the move was not interrupted"; fi
+	ask DEL 'kelpie:{web}:relayed' >/dev/null
+	has_field mial transfers || fail "no move is unfinished"
+	ask ZADD 'kelpie:{mial}:dead' 1 orphan >/dev/null # so the sweeper looks at each id of the queue
+}
+
+# finish_the_move waits until an old sweeper has repaired the queue, and repeats the command.
+finish_the_move() {
+	await "the audit of the old sweeper" has_field mial orphans
+	"$dir/old" queues purge mial --state cancelled --yes >/dev/null 2>&1
+	[ "$(ask ZCARD 'kelpie:{mial}:cancelled') $(ask HLEN 'kelpie:{mial}:jobs')" = "5 5" ] || fail "$release has changed an unfinished move"
+	"$dir/new" jobs edit --queue mial --all --set-queue web --yes >/dev/null
+	await "the runs of moved jobs on old nodes" have_run "$dir/moved"
+	say "nodes of $release have left an unfinished move alone, and then run its jobs"
+}
+
+# rename_jobs edits the last jobs of a backlog that old nodes have passed over. Only a bookmark leads to them.
+rename_jobs() {
+	enqueue_many 1200 images renamed | tail -n 5 >"$dir/edited"
+	enqueue_many 1 images work >"$dir/behind"
+	await "the run of a job behind an unknown kind" have_run "$dir/behind"
+	has_field images '"passed 19"' || fail "the old nodes have set no bookmark"
+	"$dir/new" jobs edit --queue images --file "$dir/edited" --set-kind work --yes >/dev/null
+	await "the runs of edited jobs on old nodes" have_run "$dir/edited"
+	"$dir/new" jobs remove --queue images --kind renamed --force --yes >/dev/null
+	say "nodes of $release have run edited jobs that they had passed over"
+}
+
 touch "$dir/done"
+interrupt_a_move
 for name in a b c; do start "$name" old; done
 all
+finish_the_move
+rename_jobs
+cat "$dir"/{moved,behind,edited} >"$dir/accepted"
 load &
 loading=$!
 say "three nodes of $release take jobs"
