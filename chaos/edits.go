@@ -29,6 +29,17 @@ type editor struct {
 type edit struct {
 	history.Op
 	args []string // that select the jobs, and set a payload
+
+	sendersBefore int64 // of its queue
+}
+
+func editOfAll(q, newKind, target string) edit {
+	return edit{Op: history.Op{Queue: q, Kind: newKind, Target: target}, args: []string{"--all"}}
+}
+
+// editOfUnknown gives the jobs without a handler their kind back.
+func editOfUnknown(q, target string) edit {
+	return edit{Op: history.Op{Queue: q, Kind: load.Kind.Name(), Target: target}, args: []string{"--kind", edits.UnknownKind}}
 }
 
 // killPoint reports whether the moment has come to kill a command.
@@ -53,23 +64,23 @@ func (r *run) operateEdits(ctx context.Context) error {
 	return err
 }
 
-// round takes the handler from the jobs of a queue and gives it back. It moves all jobs of a queue,
-// and corrects one payload.
+// round moves all jobs to a queue and corrects one payload there. Then it takes the handler from the jobs
+// of that queue, and gives it back.
 func (o *editor) round(ctx context.Context) error {
 	queues := o.plan.Settings.Queues
 	at := o.rand.Perm(len(queues))
 	source, target := queues[at[0]], queues[at[1]]
 	maybeTarget := func() string { return []string{"", target}[o.rand.IntN(2)] }
-	for _, e := range []edit{
-		{history.Op{Queue: source, Kind: edits.UnknownKind}, []string{"--all"}},
-		{history.Op{Queue: source, Kind: load.Kind.Name(), Target: maybeTarget()}, []string{"--kind", edits.UnknownKind}},
-		{history.Op{Queue: target, Target: source}, []string{"--all"}},
-	} {
-		if err := o.killAndRepeat(ctx, e); err != nil {
-			return err
-		}
+	if err := o.killAndRepeat(ctx, editOfAll(target, "", source)); err != nil {
+		return err
 	}
-	return o.editPayload(ctx, history.Op{Queue: source, Target: maybeTarget()})
+	if err := o.editPayload(ctx, history.Op{Queue: source, Target: maybeTarget()}); err != nil {
+		return err
+	}
+	if err := o.killAndRepeat(ctx, editOfAll(source, edits.UnknownKind, "")); err != nil {
+		return err
+	}
+	return o.killAndRepeat(ctx, editOfUnknown(source, maybeTarget()))
 }
 
 // editPayload pads the payload of the job that is due last, if there is one.
@@ -85,7 +96,7 @@ func (o *editor) editPayload(ctx context.Context, op history.Op) error {
 	}
 	task.Pad = fmt.Sprint("edit ", o.n)
 	op.ID, op.Sum = job.ID, history.Sum(task.Seal())
-	return o.killAndRepeat(ctx, edit{op, []string{job.ID, "--set-payload", string(task.Seal())}})
+	return o.killAndRepeat(ctx, edit{Op: op, args: []string{job.ID, "--set-payload", string(task.Seal())}})
 }
 
 // restoreKinds repeats its command while jobs are left. It cannot edit those that a node has just claimed.
@@ -95,7 +106,7 @@ func (o *editor) restoreKinds(ctx context.Context, q string) error {
 		if err != nil || left == 0 {
 			return err
 		}
-		if err := o.command(ctx, edit{history.Op{Queue: q, Kind: load.Kind.Name()}, []string{"--kind", edits.UnknownKind}}, nil); err != nil {
+		if err := o.command(ctx, editOfUnknown(q, ""), nil); err != nil {
 			return err
 		}
 	}
@@ -106,7 +117,7 @@ func (o *editor) restoreKinds(ctx context.Context, q string) error {
 // arrived can run and end in the pauses.
 func (o *editor) killAndRepeat(ctx context.Context, e edit) error {
 	e.Priority = o.rand.IntN(10)
-	points := []killPoint{o.hasEdited}
+	points := []killPoint{o.hasBegun}
 	if e.Target != "" {
 		points = [][]killPoint{{o.hasLeft}, {o.hasArrived}, {o.hasLeft, o.hasArrived}}[o.rand.IntN(3)]
 	}
@@ -121,10 +132,17 @@ func (o *editor) killAndRepeat(ctx context.Context, e edit) error {
 	return nil
 }
 
-// hasEdited reports that the last entry of the log is a step of the command.
-func (o *editor) hasEdited(ctx context.Context, e edit) bool {
-	last, _ := o.space.Store().ReadLog(ctx, e.Queue, max(o.rdb.LLen(ctx, o.space.Store().Key(e.Queue, "log")).Val()-1, 0), 1)
-	return len(last) > 0 && last[0].Script == edits.Edit && last[0].At.UnixMilli() >= e.Due
+// senders counts the clients that have changed a queue.
+func (o *editor) senders(ctx context.Context, q string) int64 {
+	return o.rdb.HLen(ctx, o.space.Store().Key(q, "senders")).Val()
+}
+
+// hasBegun reports that a command has taken its first step.
+func (o *editor) hasBegun(ctx context.Context, e edit) bool {
+	if e.Target != "" {
+		return o.hasLeft(ctx, e)
+	}
+	return o.senders(ctx, e.Queue) > e.sendersBefore
 }
 
 // hasLeft reports that jobs are on their way out of the queue of a command.
@@ -149,6 +167,7 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 		return err
 	}
 	o.n++
+	e.sendersBefore = o.senders(ctx, e.Queue)
 	e.T, e.Phase, e.Client, e.N, e.Verb, e.By = history.Now(), history.Invoke, "editor", o.n, edits.Verb, load.ByCLI
 	e.Due = now.UnixMilli() + 1 // after the last step of the command before, and a program needs longer to start
 	if err := o.calls.Write(e.Op); err != nil {
@@ -161,7 +180,7 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 		return err
 	}
 	defer child.Kill()
-	isKilled := point != nil && killAt(ctx, child, func() bool { return point(ctx, e) })
+	isKilled := point != nil && o.killAt(ctx, child, e, point)
 	select {
 	case <-child.Ended():
 	case <-ctx.Done():
@@ -191,17 +210,19 @@ func (e edit) commandLine() []string {
 	return args
 }
 
-// killAt kills a process once isDue says so, and reports whether it did. The steps of a move follow each other
-// faster than a watcher can react. So the process runs in short slices, and is frozen while isDue asks Redis.
-func killAt(ctx context.Context, child *process.Child, isDue func() bool) bool {
-	for !child.HasEnded() && ctx.Err() == nil {
+// killAt kills a command at a point, and reports whether it did. The steps of a move follow each other faster than
+// a watcher can react. So a command that has begun runs in short slices, and is frozen while point asks Redis.
+func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point killPoint) bool {
+	for ; !child.HasEnded() && ctx.Err() == nil; precisetimer.Sleep(200 * time.Microsecond) {
+		if !o.hasBegun(ctx, e) {
+			continue
+		}
 		child.Pause()
-		if isDue() {
+		if point(ctx, e) {
 			child.Kill()
 			return true
 		}
 		child.Resume()
-		precisetimer.Sleep(200 * time.Microsecond)
 	}
 	return false
 }
