@@ -180,7 +180,9 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 		return err
 	}
 	defer child.Kill()
-	isKilled := point != nil && o.killAt(ctx, child, e, point)
+	if point != nil {
+		o.killAt(ctx, child, e, point)
+	}
 	select {
 	case <-child.Ended():
 	case <-ctx.Done():
@@ -189,9 +191,6 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 	e.T, e.Phase = history.Now(), history.OK
 	if err := child.Err(); err != nil {
 		e.Phase, e.Error = history.Unknown, err.Error()
-		if !isKilled && e.ID == "" { // a single job may have started
-			return fmt.Errorf("kelpie jobs edit: %w: %s", err, child.LogTail(3))
-		}
 	}
 	return o.calls.Write(e.Op)
 }
@@ -210,9 +209,9 @@ func (e edit) commandLine() []string {
 	return args
 }
 
-// killAt kills a command at a point, and reports whether it did. The steps of a move follow each other faster than
-// a watcher can react. So a command that has begun runs in short slices, and is frozen while point asks Redis.
-func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point killPoint) bool {
+// killAt kills a command at a point. The steps of a move follow each other faster than a watcher
+// can react. So a command that has begun runs in short slices, and is frozen while point asks Redis.
+func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point killPoint) {
 	for ; !child.HasEnded() && ctx.Err() == nil; precisetimer.Sleep(200 * time.Microsecond) {
 		if !o.hasBegun(ctx, e) {
 			continue
@@ -220,9 +219,8 @@ func (o *editor) killAt(ctx context.Context, child *process.Child, e edit, point
 		child.Pause()
 		if point(ctx, e) {
 			child.Kill()
-			return true
+			return
 		}
 		child.Resume()
 	}
-	return false
 }
