@@ -88,6 +88,9 @@ type bulkRun struct {
 	handled  map[string]bool // jobs that it must skip if it meets them again: told to stop, refused, or named as left
 	moved    seenIDs         // the same for the many jobs that a reschedule has put further on
 	willScan bool            // the scan is still to come
+
+	willLookAgain bool     // an edit tries once more before it names a job as left
+	again         []string // these jobs
 }
 
 func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
@@ -123,6 +126,7 @@ func (r *bulkRun) adaptScope() {
 	case "edit": // it leaves no gap in a group
 		aside.Takes = func(Order, State) bool { return false }
 		scope.Start = new(scope.Start.WithReturned())
+		r.willLookAgain = true
 	case "reschedule":
 		aside.Takes = func(o Order, s State) bool { return o != "" && s == Delayed }
 		aside.Sort = (*store.Store).InDueOrder
@@ -137,13 +141,29 @@ func (r *bulkRun) run(ctx context.Context) bool {
 	}
 	r.willScan = len(r.filter.IDs) == 0 && (counted || r.state == Unfinished)
 	if ok := r.pass(ctx, r.client.walk(ctx, r.queue, r.state, r.filter)); !ok || !r.willScan {
-		return ok
+		return ok && r.lookAgain(ctx)
 	}
 	r.willScan = false
-	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, store.UnfinishedStates, r.filter))); !ok || !counted {
+	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, store.UnfinishedStates, r.filter))) && r.lookAgain(ctx); !ok || !counted {
 		return ok
 	}
 	return r.followDead(ctx)
+}
+
+// lookAgain edits the jobs that were active for a moment. It returns false if the iteration must stop.
+func (r *bulkRun) lookAgain(ctx context.Context) bool {
+	r.willLookAgain = false
+	if len(r.again) == 0 {
+		return true
+	}
+	awaitReturn(ctx)
+	r.progress = r.progress.totals()
+	ids := r.again[:min(int64(len(r.again)), r.filter.room(r.taken))]
+	var err error
+	for ; len(ids) > 0 && err == nil; ids = ids[min(len(ids), page):] {
+		err = r.change(ctx, ids[:min(len(ids), page)])
+	}
+	return r.yield(r.progress, store.Wrap(r.op, r.queue, "", err)) && err == nil
 }
 
 // followDead deals with the counted jobs that have died since the count. It takes them if the plan
@@ -206,7 +226,7 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 		case !scope.Only.Has(r.queue, r.states, id):
 			r.progress.add(store.Ended{Looked: 1}, nil)
 		case !slices.Contains(r.from, part.state):
-			if scope.Only.Exact() || part.started[id] {
+			if scope.Only.Exact() || part.started[id] || r.willLookAgain {
 				r.record(store.Ended{Looked: 1, Left: []string{id}}, nil)
 			}
 		case strict:
@@ -245,6 +265,13 @@ func (r *bulkRun) change(ctx context.Context, ids []string) error {
 
 // record adds a step to the progress, and sees to it that its jobs are not reported again.
 func (r *bulkRun) record(step store.Ended, refused []Result) {
+	if r.willLookAgain {
+		for _, id := range step.Left {
+			r.handled[id] = true
+		}
+		r.again = append(r.again, step.Left...)
+		step.Looked, step.Left = step.Looked-int64(len(step.Left)), nil
+	}
 	r.progress.add(step, refused)
 	r.taken += int64(len(step.IDs))
 	for i, id := range step.IDs {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -70,6 +71,11 @@ func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, err
 		} else if err != nil {
 			return "", err
 		}
+		outcome, err := run.send(ctx, "", ids)
+		if outcome != "R" {
+			return outcome, err
+		}
+		awaitReturn(ctx)
 		return run.send(ctx, "", ids)
 	})
 	switch outcome {
@@ -119,6 +125,15 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 				return
 			}
 		}
+	}
+}
+
+// awaitReturn gives a node the time to return a job that it has claimed without having its handler. Such a
+// job is active for a moment again and again, and is the usual job of an edit.
+func awaitReturn(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(500 * time.Millisecond):
 	}
 }
 

@@ -211,3 +211,23 @@ func TestAnEditRefusesAnotherVersion(t *testing.T) {
 		}
 	})
 }
+
+func TestAnEditLooksAgainAtJobsThatAreActiveForAMoment(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		s.adds("returned", "running", "waiting")
+		claims := s.claim(n, 2)
+		var done, left []string
+		steps := 0
+		for p, err := range s.c.EditAll(s.ctx, q, Unfinished, Filter{Kinds: []string{"k"}}, Edit{Kind: "new"}) {
+			s.ok(err)
+			done, left = append(done, p.IDs...), append(left, p.Left...)
+			if steps++; steps == 2 { // the scan has seen both as active
+				s.settle(n, claims[0].Unserved())
+			}
+		}
+		if !slices.Equal(done, []string{"waiting", "returned"}) || !slices.Equal(left, []string{"running"}) {
+			t.Errorf("edited %v and left %v", done, left)
+		}
+	})
+}
