@@ -207,6 +207,10 @@ type Record struct {
 	Result   []byte       // of a completed job
 	Progress *JobProgress // of an active job
 	Log      []string     // the last 20 lines of all attempts, oldest first
+
+	// LogStarts says for each line of Log when its attempt started. It is the zero time if a node of
+	// release 1.6 ran the next attempt.
+	LogStarts []time.Time
 }
 
 // onlyID reports that the job has ended or was removed, and that only its id stays reserved.
@@ -309,7 +313,8 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 		r.setLastAttempt(log.Val(), h)
 		r.Progress, r.Worker, _ = store.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {
-			r.Result, r.Log = h.ParseResult(result.Val()), h.ParseLog(log.Val())
+			r.Result = h.ParseResult(result.Val())
+			r.Log, r.LogStarts = h.ParseLog(log.Val())
 		}
 		if h.Saved {
 			err := c.readSaved(ctx, &r)

@@ -177,11 +177,16 @@ func (t AttemptHistory) String() string {
 	return strings.Join(slices.Concat([]string{s}, t.lines, t.interruptions), "\n")
 }
 
-// Failures reads the lines; one that cannot be read is shown as it is.
+// Failures reads the lines; one that cannot be read is shown as it is. A crash that spent its
+// attempt only with a later crash is stored with too low a number, and gets the right one here.
 func (t AttemptHistory) Failures() []Failure {
 	out := make([]Failure, 0, len(t.lines))
 	for _, line := range t.lines {
-		out = append(out, parseFailure(line))
+		f := parseFailure(line)
+		if len(out) > 0 && f.Attempt > 0 {
+			f.Attempt = max(f.Attempt, out[len(out)-1].Attempt-1)
+		}
+		out = append(out, f)
 	}
 	return out
 }

@@ -19,6 +19,9 @@ import (
 //	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>[;<lease ms>;<deadline ms>]] [<percent> <text>]
 //	lines     <enqueued ms> <fence> <lines of this attempt>[ <token>], then each log line: a newline and a JSON string
 //
+// Fence and count in lines are those of the last attempt that has logged. The next one copies them
+// to a line of their own, behind the lines that they describe (format 1.7). Older releases skip it.
+//
 // The token in lines is that of the last attempt of a job that has ended and is kept (format 1.4).
 // If the job has no log, the token is the whole value. Older releases ignore it in both forms,
 // and delete it like a log.
@@ -236,19 +239,29 @@ func (h Header) ParseResult(value string) []byte {
 	return nil
 }
 
-// ParseLog returns the log in a value of lines, or nil if it is that of another job.
-func (h Header) ParseLog(value string) (log []string) {
+// ParseLog returns the log in a value of lines, or nil if it is that of another job. starts has the
+// start of each line's attempt, or the zero time.
+func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 	rest, ok := h.own(value)
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	for _, quoted := range strings.Split(rest, "\n")[1:] {
+	head, lines, _ := strings.Cut(rest, "\n")
+	marked := 0 // lines before the last mark
+	for text := range strings.SplitSeq(lines+"\n"+head, "\n") {
 		var line string
-		if json.Unmarshal([]byte(quoted), &line) == nil {
-			log = append(log, line)
+		var fence int64
+		var count int
+		if json.Unmarshal([]byte(text), &line) == nil {
+			log, starts = append(log, line), append(starts, time.Time{})
+		} else if _, err := fmt.Sscanf(text, "%d %d", &fence, &count); err == nil {
+			for i := max(marked, len(log)-count); i < len(log); i++ {
+				starts[i] = time.UnixMilli(fence / 1000).UTC() // a fence is a time in microseconds
+			}
+			marked = len(log)
 		}
 	}
-	return log
+	return log, starts
 }
 
 // ParseLastAttempt returns the node and the start of the attempt whose token is in a value of

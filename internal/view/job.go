@@ -37,9 +37,21 @@ type JobHead struct {
 	Flow        string      `json:"flow,omitempty" doc:"The id of its flow."`
 	Step        string      `json:"step,omitempty" doc:"Its step in that flow."`
 	Signal      string      `json:"signal,omitempty" doc:"The name of the signal that a delayed job waits for."`
+	OnlyID      bool        `json:"only_id,omitempty" doc:"The job has ended and is not kept. It is listed while its id stays taken. The route of such a completed job answers 404."`
 	Backoff
 	Grouping
 }
+
+// HasOnlyID reports that a job has ended without a retention, and that its chosen id or its
+// idempotency key stays taken for 10 minutes. So long it is counted, and is in each list without a
+// filter. It has no payload, result or log. Each view marks it as NotKept.
+func HasOnlyID(r queue.Record) bool { return r.Forgotten && r.Retention == 0 }
+
+// What people are told of a job that has only its id.
+const (
+	NotKept    = "not kept"
+	WhyNotKept = "only its id stays taken, for 10 minutes; a retention keeps the payload and the log"
+)
 
 // Backoff is the wait between attempts, as users write it. It is empty for the default.
 type Backoff struct {
@@ -85,7 +97,7 @@ func headOf(r queue.Record) JobHead {
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
 		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff), Grouping: Grouping{r.Group, r.Order},
-		Flow: r.Flow, Step: r.Step, Signal: r.WaitsFor,
+		Flow: r.Flow, Step: r.Step, Signal: r.WaitsFor, OnlyID: HasOnlyID(r),
 	}
 }
 

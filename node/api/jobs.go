@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"reflect"
 	"slices"
@@ -118,20 +119,25 @@ func (c *call) findJob() (queue.Record, error) {
 	return queue.Record{}, whyNoJob(id, missing)
 }
 
-// whyNoJob is noJob, unless err says that the job has moved. The caller may not know of the new queue.
+// whyNoJob is noJob, unless err says that the job is not kept or has moved. The caller may not know of the new queue.
 func whyNoJob(id string, err error) error {
+	if errors.Is(err, errOnlyID) {
+		return notFound.errorf("no such job: %s has completed and is %s: %s", id, view.NotKept, view.WhyNotKept)
+	}
 	if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved {
 		return notFound.errorf("no such job: %s was moved to another queue; /v1/jobs/{id} finds it", id)
 	}
 	return noJob(id)
 }
 
-// readJob does not find a job of which only the reserved id is left: a job that an older
-// program has removed looks like a completed one.
+var errOnlyID = fmt.Errorf("%w: only its id is left", queue.ErrNoJob)
+
+// readJob does not find a completed job of which only the id is left. Clients would take its
+// missing result for null.
 func (c *call) readJob(name, id string) (queue.Record, error) {
 	r, err := c.client.Job(c.ctx, name, id)
-	if err == nil && r.State == queue.Completed && r.Forgotten && r.Retention == 0 {
-		return queue.Record{}, queue.ErrNoJob
+	if err == nil && r.State == queue.Completed && view.HasOnlyID(r) {
+		return queue.Record{}, errOnlyID
 	}
 	return r, err
 }

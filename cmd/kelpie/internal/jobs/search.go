@@ -64,7 +64,11 @@ func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f que
 	return func(yield func(queue.Record, error) bool) {
 		listed := map[string]bool{}
 		for _, state := range states {
-			for r, err := range c.Search(ctx, q, state, f) {
+			jobs := c.Search(ctx, q, state, f)
+			if l.filter.selection().FullWords() == "" { // see view.HasOnlyID
+				jobs = c.Jobs(ctx, q, state)
+			}
+			for r, err := range jobs {
 				if !listed[r.ID] && !yield(r, err) {
 					return
 				}

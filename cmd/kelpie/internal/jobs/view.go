@@ -48,13 +48,16 @@ func jobRow(r queue.Record) []string {
 	last := ""
 	if len(r.Errors) > 0 {
 		f := r.Errors[0]
-		last = withWorker(f.Reason, f.Worker) + cli.Shorten(": "+queue.ErrorLine(f.Error), max(80-len(f.Reason), 40))
+		last = withWorker(f.Reason, f.Worker) + cli.Shorten(": "+view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), max(80-len(f.Reason), 40))
 	}
 	kind := r.Kind
 	if r.Unique != "" {
 		kind += "[" + cli.Shorten(r.Unique, 40) + "]"
 	}
 	state := string(r.State)
+	if view.HasOnlyID(r) {
+		state += "[" + strings.ReplaceAll(view.NotKept, " ", "-") + "]"
+	}
 	if r.WaitsFor != "" {
 		state += "[signal:" + cli.Shorten(r.WaitsFor, 40) + "]"
 	}
@@ -64,13 +67,9 @@ func jobRow(r queue.Record) []string {
 	}
 }
 
-// attemptsCell formats attempts and crashes. A crash caused by the job counts as an attempt
-// even if that is discovered later, so attempts can exceed the maximum.
+// attemptsCell formats attempts and crashes.
 func attemptsCell(r queue.Record) string {
-	if r.State == queue.Completed {
-		r.Attempts++ // the one that has succeeded
-	}
-	cell := fmt.Sprintf("%d/%d", r.Attempts, r.MaxAttempts)
+	cell := fmt.Sprintf("%d/%d", view.AttemptsUsed(r), r.MaxAttempts)
 	if r.Stalls == 0 {
 		return cell
 	}
@@ -79,7 +78,10 @@ func attemptsCell(r queue.Record) string {
 
 func attemptsText(r queue.Record) string {
 	caused := max(r.Attempts-r.Failures, 0)
-	text := fmt.Sprintf("%d of %d spent (%s, %s)", r.Attempts, r.MaxAttempts, cli.Plural(r.Failures, "failure", "failures"), cli.Plural(caused, "crash", "crashes"))
+	text := fmt.Sprintf("%d of %d", view.AttemptsUsed(r), r.MaxAttempts)
+	if r.Attempts > 0 {
+		text += fmt.Sprintf(" (%s, %s)", cli.Plural(r.Failures, "failure", "failures"), cli.Plural(caused, "crash", "crashes"))
+	}
 	if free := r.Stalls - caused; free > 0 {
 		text += fmt.Sprintf("; crashes of its node that spent none: %d", free)
 	}
@@ -164,13 +166,44 @@ func jobLists(r queue.Record, line func(name, value string)) {
 		return "= " + cli.Preview(v)
 	}))
 	list("open waits", byName(r.Saved.Waits, func(deadline time.Time) string { return "until " + cli.JSONTime(deadline).String() }))
-	list("log", r.Log)
+	list("log", logLines(r))
 	list("interrupted", cli.Map(r.Interruptions, func(f queue.Failure) string {
 		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), store.CutError(f.Error, 500))
 	}))
-	list(fmt.Sprintf("errors (%d)", r.ErrorCount), cli.Map(r.Errors, func(f queue.Failure) string {
-		return fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), f.Reason, store.CutError(f.Error, 500))
-	}))
+	list(fmt.Sprintf("errors (%d)", r.ErrorCount), errorLines(r.Errors))
+}
+
+// indent begins the lines that belong to the one above.
+const indent = "  "
+
+// logLines returns the log, with a title for each attempt.
+func logLines(r queue.Record) (lines []string) {
+	for _, part := range view.LogParts(r) {
+		lines = append(lines, strings.TrimSpace(cli.JSONTime(part.StartedAt).String()+" "+part.Title()))
+		for _, line := range part.Lines {
+			lines = append(lines, indent+line)
+		}
+	}
+	return lines
+}
+
+// errorLines returns a line for each error. The last error is also given whole, if that line is not all of it.
+func errorLines(errors []queue.Failure) (lines []string) {
+	for i, f := range errors {
+		whole := strings.TrimSpace(view.AfterReason(f.Reason, f.Error))
+		text := whole
+		if i > 0 || strings.Contains(whole, "\n") {
+			text = store.CutError(view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), 500)
+		}
+		lines = append(lines, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), f.Reason, text))
+		if i > 0 || text == whole {
+			continue
+		}
+		for line := range strings.Lines(strings.TrimPrefix(whole, text+"\n")) {
+			lines = append(lines, indent+strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", indent+indent))
+		}
+	}
+	return lines
 }
 
 // byName returns a line for each entry, sorted by name.
@@ -191,6 +224,9 @@ func SinceText(w stuck.Wait) string {
 }
 
 func stateText(r queue.Record) string {
+	if view.HasOnlyID(r) {
+		return string(r.State) + ", and " + view.NotKept + ": " + view.WhyNotKept
+	}
 	if r.Broken != "" {
 		return string(r.State) + ", and its body cannot be read: " + r.Broken
 	}
