@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -100,12 +101,30 @@ func editJob(c *call) error {
 	if err != nil {
 		return err
 	}
-	id := c.r.PathValue("id")
-	state, err := c.operator().ChangeJob(c.ctx, admin.EditWith(e), c.queue(), id)
-	if err != nil {
-		return c.jobProblem(id, err)
+	id, name := c.r.PathValue("id"), c.queue()
+	state, err := c.operator().ChangeJob(c.ctx, admin.EditWith(e), name, id)
+	if errors.Is(err, queue.ErrNoJob) && c.hasMovedTo(e.Queue, id) { // a repeat after a lost answer
+		name = e.Queue
+		state, err = c.operator().ChangeJob(c.ctx, admin.EditWith(e), name, id)
 	}
-	return c.reply(http.StatusOK, jobState{id, cmp.Or(e.Queue, c.queue()), state})
+	if err != nil {
+		return c.jobProblemIn(name, id, err)
+	}
+	return c.reply(http.StatusOK, jobState{id, cmp.Or(e.Queue, name), state})
+}
+
+// hasMovedTo reports whether a job that is missing in the queue of the path is in the target now. A
+// generated id belongs to one job. A chosen one may be that of another, so the old queue must know of the move.
+func (c *call) hasMovedTo(target, id string) bool {
+	if target == "" || target == c.queue() {
+		return false
+	}
+	_, err := c.client.Job(c.ctx, c.queue(), id)
+	if moved, ok := errors.AsType[*store.MovedError](err); ok {
+		return moved.Queue == target
+	}
+	headers, err := c.client.Store().Headers(c.ctx, target, []any{id})
+	return err == nil && headers[0].Kind != "" && !headers[0].ChosenID
 }
 
 func copyJob(c *call) error {

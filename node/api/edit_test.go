@@ -62,3 +62,16 @@ func TestDelayedJobsRunNow(t *testing.T) {
 	c.do(call, `{"failed":"no","delay":"0s","expect":3}`).want(200, `"done":3`)
 	c.do("GET /v1/queues/mail/jobs?state=delayed", "").want(200, `"jobs":[]`)
 }
+
+func TestARepeatedMoveFindsItsJobAndNoOther(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	for _, job := range []string{`{"kind":"a"}`, `{"kind":"a","id":"chosen"}`} {
+		id := c.do("POST /v1/queues/mial/jobs", job).want(201).field("id")
+		for range 2 {
+			c.do("POST /v1/queues/mial/jobs/"+id+"/edit", `{"set_queue":"mail","set_kind":"b"}`).want(200, `"queue":"mail"`)
+		}
+	}
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"a","id":"other"}`).want(201)
+	c.do("POST /v1/queues/mial/jobs/other/edit", `{"set_queue":"mail","set_kind":"b"}`).want(404)
+}

@@ -74,3 +74,57 @@ def test_a_job_whose_unique_key_is_taken_stays_dead(app: kelpie.App, jobs: Jobs)
     fail.enqueue()
     with pytest.raises(kelpie.Conflict):
         handle.retry()
+
+
+def test_an_edit_repairs_and_moves_a_dead_job(app: kelpie.App, helper: Jobs | Recorder) -> None:
+    @app.task(queue="mail", keep_result=True)
+    def send(at: datetime) -> int:
+        return at.year
+
+    @app.task(queue="mial")
+    def old() -> None:
+        raise kelpie.Discard
+
+    stale = app.enqueue("old", queue="mial", keep_result=True)
+    helper.drain(raise_errors=False)
+    payload = send.payload(datetime(2080, 1, 2, tzinfo=timezone.utc))
+    handle = asyncio.run(stale.aedit(payload=payload, kind="send", priority=0, queue="mail"))
+    assert (handle.queue, handle.id, handle.state()) == ("mail", stale.id, "dead")
+    with pytest.raises(kelpie.JobGone):
+        stale.state()
+    with pytest.raises(ValueError, match="empty"):
+        handle.edit()
+    with pytest.raises(kelpie.BadInput):
+        handle.edit(priority=10)
+    handle.retry()
+    helper.drain()
+    assert handle.result() == 2080
+    with pytest.raises(kelpie.Conflict):
+        handle.edit(priority=1)
+    with pytest.raises(kelpie.Conflict):
+        app.enqueue("send", payload, unique="key").edit(queue="mail")
+
+
+def test_a_copy_runs_again_and_keeps_its_type(app: kelpie.App, helper: Jobs | Recorder) -> None:
+    @app.task(keep_result=True)
+    def new_year(year: int) -> datetime:
+        return datetime(year, 1, 1, tzinfo=timezone.utc)
+
+    first = new_year.enqueue(2080)
+    second = first.copy(queue="other")
+    helper.drain()
+    assert (second.id != first.id, second.queue, second.result()) == (True, "other", first.result())
+    with pytest.raises(kelpie.Conflict, match="payload is deleted"):
+        first.copy()
+    third = asyncio.run(first.acopy(payload=new_year.payload(2081)))
+    helper.drain()
+    assert third.result().year == 2081
+    with pytest.raises(kelpie.JobGone):
+        app.job("default", "none").copy()
+
+
+def test_an_edit_can_be_repeated_and_can_set_null(app: kelpie.App, jobs: Jobs) -> None:
+    handle = app.enqueue("a", 1)
+    for _ in range(2):
+        assert handle.edit(payload=None, queue="other").queue == "other"
+    assert [(job.queue, job.payload) for job in jobs.pending()] == [("other", None)]

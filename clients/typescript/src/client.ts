@@ -121,7 +121,8 @@ export class Kelpie {
 
   /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
   job<Result = unknown>(queue: Definition<Result> | string, id: string): JobHandle<Result> {
-    return new JobHandle(this.#api, typeof queue === "string" ? queue : queueOf(queue.options), id);
+    if (typeof queue === "string") return new JobHandle(this.#api, queue, id);
+    return new JobHandle(this.#api, queueOf(queue.options), id, { definition: queue });
   }
 
   /** Returns the handle of a queue, by its name or a definition. It does no I/O. */

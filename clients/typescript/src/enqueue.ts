@@ -10,11 +10,10 @@ import {
   KelpieError,
   OutcomeUnknown,
   QueueFull,
-  TooLarge,
   Unavailable,
 } from "./errors.js";
 import { type Api, JobHandle, segment } from "./handle.js";
-import { byteLength, takeBatch } from "./json.js";
+import { takeBatch, withinLimit } from "./json.js";
 import { type Hooks, withoutMeta } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { keepsResult, queueOf } from "./options.js";
@@ -34,7 +33,6 @@ interface Entry {
   outcome?: JobHandle | Error;
 }
 
-const largestBody = 2 << 20; // a node may reset the connection for a larger one
 /** A node refuses this job. It keeps the places of the other jobs, on which their keys depend. */
 const placeholder = '{"kind":""}';
 const roomForMeta = " ".repeat(640);
@@ -153,11 +151,7 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
 }
 
 async function encodeWithinLimit(request: JobRequest): Promise<string> {
-  const text = await encodeJob(request);
-  const bytes = byteLength(text);
-  if (bytes < largestBody) return text;
-  const detail = `the job has ${bytes} bytes, and a payload at most 1 MiB; store large data elsewhere and send its key`;
-  throw new TooLarge({ status: 413, type: "/problems/too-large", detail });
+  return withinLimit(await encodeJob(request));
 }
 
 function handleOf<Result>(api: Api, request: JobRequest<Result>, stored: Stored): JobHandle<Result> {
@@ -166,5 +160,5 @@ function handleOf<Result>(api: Api, request: JobRequest<Result>, stored: Stored)
   if (definition?.keepsResult === false) notKept = `set keepResult in defineJob("${request.kind}")`;
   else if (!keepsResult(options)) notKept = "enqueue it with keepResult";
   else if (stored.not_kept) notKept = "it has the unique key, and had started without keepResult";
-  return new JobHandle(api, queueOf(options), stored.id, stored.duplicate, notKept);
+  return new JobHandle(api, queueOf(options), stored.id, { duplicate: stored.duplicate, notKept, definition });
 }

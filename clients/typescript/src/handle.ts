@@ -1,4 +1,6 @@
+import type { Definition } from "./definition.js";
 import { type Duration, millis, sleep } from "./duration.js";
+import { encodeChanges, fromOldNode, type JobChanges } from "./edit.js";
 import {
   ApiError,
   Forbidden,
@@ -10,7 +12,7 @@ import {
   TimeoutError,
   Unavailable,
 } from "./errors.js";
-import { parseJson, toJson } from "./json.js";
+import { parseJson, toJson, withinLimit } from "./json.js";
 import { type Nodes, Tries } from "./nodes.js";
 import { checkNames, jobFields, warnOfNames } from "./options.js";
 import { checkData, warnOnce } from "./values.js";
@@ -40,6 +42,14 @@ export interface Api {
   retryFor: number;
 }
 
+/** What the maker of a handle knows of its job. */
+interface Origin {
+  duplicate?: boolean | undefined;
+  /** Why the job has no result. */
+  notKept?: string | undefined;
+  definition?: Definition | undefined;
+}
+
 export interface WaitOptions {
   timeout?: Duration | undefined;
   signal?: AbortSignal | undefined;
@@ -66,14 +76,16 @@ export class JobHandle<Result = unknown> {
   readonly duplicate: boolean;
   readonly #api: Api;
   readonly #notKept: string | undefined;
+  readonly #definition: Definition | undefined;
 
-  /** @internal notKept says why the job has no result. */
-  constructor(api: Api, queue: string, id: string, duplicate = false, notKept?: string) {
+  /** @internal */
+  constructor(api: Api, queue: string, id: string, { duplicate = false, notKept, definition }: Origin = {}) {
     this.queue = queue;
     this.id = id;
     this.duplicate = duplicate;
     this.#api = api;
     this.#notKept = notKept;
+    this.#definition = definition;
   }
 
   /**
@@ -167,6 +179,42 @@ export class JobHandle<Result = unknown> {
   }
 
   /**
+   * Changes a waiting, delayed or dead job, and returns its handle for the new queue. The job keeps its id, state
+   * and options, so a dead one also needs `retry`. It needs the roles operate and payload.
+   * @throws JobGone, OutcomeUnknown, or an ApiError with the status 409 and the `state` if the job runs or has
+   * ended, or if the edit would break a promise of its flow, unique key or order
+   */
+  async edit<NewResult = Result>(changes: JobChanges<NewResult>): Promise<JobHandle<NewResult>> {
+    const { signal, ...values } = changes;
+    if (Object.values(values).every((value) => value === undefined)) {
+      throw new TypeError("the edit is empty: give data, a kind, a priority or a queue");
+    }
+    const tries = new Tries(); // a node also finds a job that a lost call has moved
+    try {
+      return await this.#change("edit", changes, tries);
+    } catch (error) {
+      const isTooLate = error instanceof ApiError && (error.status === 404 || hasStarted(error));
+      if (isTooLate && tries.uncertain) throw new OutcomeUnknown(`job ${this.id} may be edited: ${error.message}`);
+      throw fromOldNode(error, tries.node) ?? gone(error);
+    }
+  }
+
+  /**
+   * Enqueues a new job like this one, with these changes, and returns its handle. It needs the role payload, and
+   * enqueue or operate.
+   * @throws JobGone, an ApiError with the status 409 if the payload is deleted or another job has the unique key,
+   * or OutcomeUnknown after a lost answer: a repeat could store a second copy
+   */
+  async copy<NewResult = Result>(changes: JobChanges<NewResult> = {}): Promise<JobHandle<NewResult>> {
+    const tries = new Tries();
+    try {
+      return await this.#change("copy", changes, tries);
+    } catch (error) {
+      throw fromOldNode(error, tries.node) ?? gone(error);
+    }
+  }
+
+  /**
    * Sends a signal to `waitFor` in the job's handler, before or during the wait. The value is JSON, but not
    * null. Sending the same signal again changes nothing.
    * @throws JobGone if the job has ended, an ApiError with the status 409 if the name has another outcome
@@ -187,6 +235,17 @@ export class JobHandle<Result = unknown> {
       if (!(error instanceof ApiError && error.status === 404 && tries.uncertain)) gone(error);
       throw new OutcomeUnknown(`job ${this.id} has ended, perhaps after it got the signal ${name}`);
     }
+  }
+
+  async #change<R>(action: "edit" | "copy", changes: JobChanges<R>, tries: Tries): Promise<JobHandle<R>> {
+    const { kind = this.#definition, signal } = changes;
+    const definition = typeof kind === "string" ? undefined : kind;
+    const body = withinLimit(await encodeChanges(changes, definition));
+    const read = (text: string): { id: string; queue: string } => JSON.parse(text);
+    const call = { method: "POST", path: `${this.#path()}/${action}`, body, signal, read, unsafe: action === "copy" };
+    const { id, queue } = await this.#api.nodes.repeat(call, this.#api.retryFor, tries);
+    const notKept = changes.kind || this.duplicate ? undefined : this.#notKept;
+    return new JobHandle(this.#api, queue, id, { notKept, definition });
   }
 
   #read(signal: AbortSignal | undefined): Promise<StoredJob> {
@@ -243,6 +302,11 @@ export async function waitForEnd<T extends { state: string }>(
     }
   } while (performance.now() < deadline);
   throw new TimeoutError(tooLate);
+}
+
+/** Tells a job that runs or has ended from one whose edit would break a promise. */
+function hasStarted({ status, state }: ApiError): boolean {
+  return status === 409 && state !== "waiting" && state !== "delayed" && state !== "dead";
 }
 
 function gone(error: unknown): never {

@@ -1,6 +1,7 @@
 export { type CallOptions, Kelpie, type KelpieOptions, type RequestOptions } from "./client.js";
 export { defineJob, type JobDefinition, type JobRequest, type StandardSchema } from "./definition.js";
 export type { Duration } from "./duration.js";
+export type { JobChanges } from "./edit.js";
 export {
   ApiError,
   BadInput,

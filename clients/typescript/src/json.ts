@@ -2,6 +2,8 @@
 // writes NaN as null and a Map as {}. Node 20 has no access to the text of a number, so such a
 // number passes through both functions as a string that begins with a random mark.
 
+import { TooLarge } from "./errors.js";
+
 const longDigits = /(?<![\d."])(?:\d{17}|9\d{15})/;
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const encoder = new TextEncoder();
@@ -64,6 +66,16 @@ function lostInJson(value: unknown): string | undefined {
 
 export function byteLength(text: string): number {
   return typeof Buffer === "function" ? Buffer.byteLength(text) : encoder.encode(text).length;
+}
+
+const largestBody = 2 << 20; // a node may reset the connection for a larger one
+
+/** Returns the JSON of a job, unless no node would read it. */
+export function withinLimit(text: string): string {
+  const bytes = byteLength(text);
+  if (bytes < largestBody) return text;
+  const detail = `the job has ${bytes} bytes, and a payload at most 1 MiB; store large data elsewhere and send its key`;
+  throw new TooLarge({ status: 413, type: "/problems/too-large", detail });
 }
 
 /** Common proxies refuse a body over 1 MiB, and nodes one over 2 MiB. */

@@ -15,6 +15,7 @@ from urllib.parse import quote, urlencode
 
 from ._batches import body_of, parts_of
 from ._codec import encode
+from ._edit import EDITABLE
 from ._errors import (
     APIError,
     BadInput,
@@ -78,6 +79,10 @@ class Backend(Protocol):
     def reschedule(self, queue: str, id: str, due: dict[str, str]) -> Record: ...
 
     def retry(self, queue: str, id: str) -> bool: ...
+
+    def edit(self, queue: str, id: str, changes: dict[str, Any]) -> Record: ...
+
+    def copy(self, queue: str, id: str, changes: dict[str, Any]) -> Record: ...
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None: ...
 
@@ -343,6 +348,41 @@ class Client:
             return False
         return True
 
+    def edit(self, queue: str, id: str, changes: dict[str, Any]) -> Record:
+        """A repeat is safe. A node also finds a job that the lost call has moved."""
+        path, body = _job_path(queue, id) + "/edit", _changes_text(changes)
+        failures: list[NodeFailure] = []
+        try:
+            return self._call(lambda node: self._send_changes(node, path, body), failures)
+        except (Conflict, JobGone, NotFound) as error:
+            is_refused = isinstance(error, Conflict) and error.problem.get("state") in EDITABLE
+            if _applied(failures) and not is_refused:
+                raise OutcomeUnknown(f"the job may have been edited before this: {error}") from None
+            raise
+
+    def copy(self, queue: str, id: str, changes: dict[str, Any]) -> Record:
+        path, body = _job_path(queue, id) + "/copy", _changes_text(changes)
+
+        def send(node: Node) -> Record:
+            try:
+                return self._send_changes(node, path, body)
+            except NodeFailure as failure:
+                if failure.applied:  # a repeat could store a second copy
+                    raise OutcomeUnknown(f"the job may have been copied: {failure}") from None
+                raise
+
+        return self._call(send, [])
+
+    def _send_changes(self, node: Node, path: str, body: bytes) -> Record:
+        with _gone_if_not_found():
+            try:
+                return node.send("POST", path, body, self._timeout).json(dict)
+            except NotFound as error:
+                if not error.detail.startswith("there is no route"):
+                    raise
+        rule = "that needs nodes of release 1.7 or later"
+        raise NotFound(f"{node.address} cannot edit or copy a job: {rule}", 404)
+
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
         path = f"{_job_path(queue, id)}/signals/{segment(name)}"
         failures: list[NodeFailure] = []
@@ -498,6 +538,12 @@ def _headers(key: str, job: Request[Any]) -> dict[str, str]:
 
 def _job_path(queue: str, id: str) -> str:
     return f"/v1/queues/{segment(queue)}/jobs/{segment(id)}"
+
+
+def _changes_text(changes: dict[str, Any]) -> bytes:
+    if len(text := encode(changes)) >= MAX_BODY:
+        raise TooLarge(f"the changes have {len(text)} bytes, and a payload may have 1 MiB", 413)
+    return text
 
 
 def _too_large(job: Request[Any]) -> TooLarge:

@@ -14,9 +14,10 @@ from ._check import log_change
 from ._client import Backend, Record
 from ._codec import Decoder, encode, parse_time, unchanged
 from ._digits import DIGITS, decode_exactly
+from ._edit import edit_fields
 from ._errors import Forbidden, JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
-from ._request import Duration, Request, check_name, due_fields, seconds
+from ._request import NO_PAYLOAD, Duration, Request, check_name, due_fields, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
 from ._warnings import log
@@ -127,6 +128,76 @@ class JobHandle(Generic[R]):
     async def aretry(self) -> bool:
         """Like `retry`, for asyncio."""
         return await in_thread(self.retry)
+
+    def edit(
+        self,
+        *,
+        payload: Any = NO_PAYLOAD,
+        kind: str | None = None,
+        priority: int | None = None,
+        queue: str | None = None,
+    ) -> JobHandle[Any]:
+        """Change a waiting, delayed or dead job, and return its handle for the new queue.
+
+        The job keeps its id, state and options, so a dead one also needs `retry`. For a task, write
+        `payload=task.payload(...)`. Raises JobGone like `state`, and Conflict if the job runs or
+        has ended, or if the edit would break a promise of its flow, unique key or order. The token
+        needs the roles operate and payload.
+        """
+        if not (changes := edit_fields(payload, kind, priority, queue)):
+            raise ValueError("the edit is empty: give a payload, a kind, a priority or a queue")
+        return self._handle_after(self._backend.edit(self.queue, self.id, changes), kind)
+
+    async def aedit(
+        self,
+        *,
+        payload: Any = NO_PAYLOAD,
+        kind: str | None = None,
+        priority: int | None = None,
+        queue: str | None = None,
+    ) -> JobHandle[Any]:
+        """Like `edit`, for asyncio."""
+        return await in_thread(
+            lambda: self.edit(payload=payload, kind=kind, priority=priority, queue=queue)
+        )
+
+    def copy(
+        self,
+        *,
+        payload: Any = NO_PAYLOAD,
+        kind: str | None = None,
+        priority: int | None = None,
+        queue: str | None = None,
+    ) -> JobHandle[Any]:
+        """Enqueue a new job like this one, with these changes, and return its handle.
+
+        Raises JobGone like `state`, and Conflict if the payload is deleted or another job has the
+        unique key. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
+        The token needs the role payload, and enqueue or operate.
+        """
+        changes = edit_fields(payload, kind, priority, queue)
+        return self._handle_after(self._backend.copy(self.queue, self.id, changes), kind)
+
+    async def acopy(
+        self,
+        *,
+        payload: Any = NO_PAYLOAD,
+        kind: str | None = None,
+        priority: int | None = None,
+        queue: str | None = None,
+    ) -> JobHandle[Any]:
+        """Like `copy`, for asyncio."""
+        return await in_thread(
+            lambda: self.copy(payload=payload, kind=kind, priority=priority, queue=queue)
+        )
+
+    def _handle_after(self, answer: Record, new_kind: str | None) -> JobHandle[Any]:
+        """The result of another kind is plain JSON."""
+        handle: JobHandle[Any] = JobHandle(self._backend, answer["queue"], answer["id"])
+        if new_kind is None:
+            handle._decode = self._decode
+            handle._not_kept = "" if self.duplicate else self._not_kept
+        return handle
 
     def signal(self, name: str, value: Any = True) -> None:
         """Send the job a signal, before or while it waits for it. The value must not be None.

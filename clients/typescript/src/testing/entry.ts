@@ -9,7 +9,7 @@ import type { SavedMemory } from "./saved.js";
 /** @internal */
 export interface Entry {
   job: RecordedJob;
-  /** The enqueued JSON. Each attempt reads it anew. */
+  /** The enqueued or edited JSON. Each attempt reads its payload anew. */
   text: string;
   traceparent: string | undefined;
   saved: SavedMemory;

@@ -59,7 +59,8 @@ function takeSignal(entry: Entry, name: string, text: string): Response {
   return refusal ? problem(413, "too-large", refusal) : answer(200, "{}");
 }
 
-function wrongState({ job: { id, state } }: Entry): Response {
+/** @internal */
+export function wrongState({ job: { id, state } }: Entry): Response {
   return problem(409, "wrong-state", `job ${id} is ${state}`, state);
 }
 

@@ -10,6 +10,7 @@ import { unhurried } from "../worker/move.js";
 import { releasedAtStop } from "../worker/outcome.js";
 import type { LeasedJob, Outcome, Report } from "../worker/protocol.js";
 import type { CallSaved } from "../worker/saved.js";
+import { applyEdit, type Changes, copyOf, refuseCopy, refuseEdit } from "./edits.js";
 import { type Entry, endWait, openWait } from "./entry.js";
 import { answer, answerJob, problem } from "./job-routes.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
@@ -51,7 +52,7 @@ interface Settlement {
   add?: { step: string; payload?: unknown }[];
 }
 
-const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|signals\/[^/]+))?)?$/;
+const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|edit|copy|signals\/[^/]+))?)?$/;
 const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const defaultAttempts = 3;
 const usualTimeout = 30 * 60_000;
@@ -129,7 +130,30 @@ export class Memory {
     }
     const entry = this.#entries.get(decodeURIComponent(`${queue} ${id}`));
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
+    if (action === "edit") return this.#edit(entry, parseJson(String(body)) as Changes);
+    if (action === "copy") return this.#copy(entry, parseJson(String(body)) as Changes);
     return answerJob(entry, action, String(body));
+  }
+
+  #edit(entry: Entry, changes: Changes): Response {
+    const { id, queue: from } = entry.job;
+    const queue = changes.set_queue ?? from;
+    const refusal = refuseEdit(entry, changes);
+    if (refusal) return refusal;
+    if (queue !== from) {
+      if (this.#entries.has(`${queue} ${id}`)) return problem(409, "job-exists", `job ${id} exists in the new queue`);
+      this.#entries.delete(`${from} ${id}`);
+      this.#entries.set(`${queue} ${id}`, entry);
+    }
+    applyEdit(entry, changes);
+    return answer(200, JSON.stringify({ id, queue }));
+  }
+
+  #copy(entry: Entry, changes: Changes): Response {
+    const refusal = refuseCopy(entry, changes);
+    if (refusal) return refusal;
+    const { id } = this.#store(copyOf(entry, changes), undefined);
+    return answer(201, JSON.stringify({ id, queue: changes.set_queue ?? entry.job.queue }));
   }
 
   /** `more` finds work elsewhere, and says whether it has found any. */

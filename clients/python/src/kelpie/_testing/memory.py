@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from .._client import ENDED, Record
-from .._codec import parse_time
+from .._codec import encode, parse_time
+from .._edit import EDITABLE
 from .._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError
 from .._request import Request
 from .._transport import Interrupt
@@ -87,8 +88,7 @@ class Memory:
 
     def reschedule(self, queue: str, id: str, due: dict[str, str]) -> Record:
         job, now = self._find(queue, id), datetime.now(timezone.utc)
-        if job.state in ENDED or job is self._recorder._active:
-            state = job.state if job.state in ENDED else "active"
+        if (state := self._state_of(job)) not in ("waiting", "delayed"):
             raise Conflict(f"job {id} is {state}", 409, {"state": state})
         if "at" in due:
             at = parse_time(due["at"])
@@ -106,6 +106,36 @@ class Memory:
         job.state = "waiting"
         job._errors_before_retry = len(job.errors)
         return True
+
+    def edit(self, queue: str, id: str, changes: dict[str, Any]) -> Record:
+        with self._recorder._lock:
+            job = self._find(queue, id)
+            edited, state = _changed(job, changes), self._state_of(job)
+            if state not in EDITABLE:
+                raise Conflict(f"job {id} is {state}", 409, {"state": state})
+            if why := _broken_promise(job, edited):
+                raise Conflict(why, 409, {"state": state})
+            others = (old for old in self._recorder.jobs if old is not job)
+            if any((old.queue, old.id) == (edited.queue, id) for old in others):
+                raise JobExists(f"job {id} exists in the new queue", 409)
+            job.kind, job.queue = edited.kind, edited.queue
+            job.payload, job.options = edited.payload, edited.options
+            return {"id": id, "queue": job.queue}
+
+    def copy(self, queue: str, id: str, changes: dict[str, Any]) -> Record:
+        with self._recorder._lock:
+            job = self._find(queue, id)
+            is_deleted = job.state in ("completed", "cancelled") and "retention" not in job.options
+            if is_deleted and not _has_payload(changes):
+                detail = "the job has ended and its payload is deleted; a retention keeps it"
+                raise Conflict(detail, 409, {"state": job.state})
+            new = _changed(job, changes)
+            new.options = {k: v for k, v in new.options.items() if k not in ("id", "delay", "at")}
+            self._recorder.jobs.append(new)
+            return {"id": new.id, "queue": new.queue}
+
+    def _state_of(self, job: RecordedJob) -> str:
+        return "active" if job is self._recorder._active and job.state not in ENDED else job.state
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
         job, parsed = self._find(queue, id), json.loads(value)
@@ -142,3 +172,35 @@ class Memory:
             if (job.queue, job.id) == (queue, id):
                 return job
         raise JobGone(f"no such job: {id}")
+
+
+def _has_payload(changes: dict[str, Any]) -> bool:
+    return "set_payload" in changes or "set_payload_base64" in changes
+
+
+def _changed(job: RecordedJob, changes: dict[str, Any]) -> RecordedJob:
+    """Return a new job with the content of this one after the changes."""
+    options = dict(job.options)
+    if "set_priority" in changes:
+        options["priority"] = changes["set_priority"]
+        if options["priority"] not in range(10):
+            raise BadInput(f"set_priority {options['priority']}: must be 0 to 9", 422)
+    payload = changes.get("set_payload") if _has_payload(changes) else job.payload
+    return RecordedJob(
+        id=str(uuid.uuid4()),
+        kind=changes.get("set_kind", job.kind),
+        queue=changes.get("set_queue", job.queue),
+        payload=json.loads(encode(payload)),
+        options=options,
+        meta=dict(job.meta),
+    )
+
+
+def _broken_promise(job: RecordedJob, edited: RecordedJob) -> str:
+    """Return why a node would refuse the edit, or an empty text."""
+    moves = edited.queue != job.queue
+    if "unique" in job.options and (moves or edited.kind != job.kind):
+        return "the job has a unique key, which belongs to its kind and queue"
+    if "order" in job.options and moves:
+        return "the job is in an ordered group, whose order a new queue would break"
+    return ""

@@ -1,0 +1,32 @@
+"""The changes of an edit or a copy of a stored job."""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+from ._check import log_change
+from ._request import NO_PAYLOAD, check_name
+
+EDITABLE = ("waiting", "delayed", "dead")
+
+_NULL = base64.b64encode(b"null").decode()
+
+
+def edit_fields(
+    payload: Any, kind: str | None, priority: int | None, queue: str | None
+) -> dict[str, Any]:
+    """Return the body of the call. The node checks the range of the priority."""
+    fields: dict[str, Any] = {}
+    if payload is None:  # in set_payload, null keeps the old one
+        fields["set_payload_base64"] = _NULL
+    elif payload is not NO_PAYLOAD:
+        fields["set_payload"] = payload
+        log_change("the payload of", "an edit or a copy", payload)
+    if kind is not None:
+        fields["set_kind"] = check_name("kind", kind)
+    if priority is not None:
+        fields["set_priority"] = priority
+    if queue is not None:
+        fields["set_queue"] = check_name("queue", queue)
+    return fields
