@@ -20,6 +20,7 @@ var sendMail = queue.Define[Mail]("mail.send", queue.JobOptions{MaxAttempts: 5})
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 
 	n, err := node.New(node.Config{Redis: "redis://127.0.0.1:6379", Workers: 20})
 	if err != nil {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -205,4 +206,39 @@ func TestOutputReportsAreHeartbeatsOnAFullRedis(t *testing.T) {
 			t.Errorf("%s, want %s", since, want)
 		}
 	}
+}
+
+func TestALogSaysWhenTheAttemptOfEachLineStarted(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		id, n := s.add(JobOptions{MaxAttempts: 30}), s.session("n-1")
+		var log []string
+		var starts []time.Time
+		for i := range 15 {
+			c := s.one(n)
+			for j := range i % 4 {
+				log, starts = append(log, fmt.Sprint(i, " ", j)), append(starts, s.now)
+				c.Log(log[len(log)-1])
+				if j == 0 { // the others come with the result
+					s.ok(s.c.store.ReportClaims(s.ctx, q, []*Claim{c}))
+				}
+			}
+			s.settle(n, c.Settle("n", errors.New("again")))
+			first := max(len(log)-store.MaxLogLines, 0)
+			if r := s.record(id); !slices.Equal(r.Log, log[first:]) || !slices.EqualFunc(r.LogStarts, starts[first:], time.Time.Equal) {
+				t.Fatalf("after attempt %d: %q with %v, want %q with %v", i+1, r.Log, r.LogStarts, log[first:], starts[first:])
+			}
+			s.pass(time.Hour)
+			s.promote(1)
+		}
+		var old []string // release 1.6 reads the lines that are JSON strings
+		for text := range strings.SplitSeq(s.rdb.HGet(s.ctx, s.key("lines"), id).Val(), "\n") {
+			var line string
+			if json.Unmarshal([]byte(text), &line) == nil {
+				old = append(old, line)
+			}
+		}
+		if !slices.Equal(old, s.record(id).Log) {
+			t.Errorf("release 1.6 would read %q", old)
+		}
+	})
 }

@@ -194,3 +194,22 @@ func TestTheRetentionOfAQueueKeepsNoIDTaken(t *testing.T) {
 		}
 	})
 }
+
+func TestUnderDevANewQueueKeepsItsFirstJob(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.ok(s.c.store.SetDevRetention(s.ctx, time.Hour))
+		first, n := s.add(JobOptions{ID: "first"}), s.session("n-1")
+		s.wantKept(n, first, time.Hour)
+		for _, own := range []time.Duration{week, 0} {
+			s.ok(s.c.SetRetention(s.ctx, q, own))
+			for range 2 { // the second one can take the short path
+				s.wantKept(n, s.add(JobOptions{}), max(own, time.Hour))
+			}
+		}
+		for range 4 { // in steps, since the client must not miss more than 5 minutes
+			s.pass(store.KeepIDFor / 4)
+			s.add(JobOptions{})
+		}
+		s.add(JobOptions{ID: first})
+	})
+}

@@ -311,7 +311,7 @@ func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 		l.checkedAt = time.Now()
 	}
 	if s == store.EnqueueScript && time.Since(l.registeredAt) >= registeredFor {
-		if err := l.c.store.AdmitQueue(ctx, l.queue); err != nil {
+		if err := l.c.store.AdmitQueue(ctx, l.queue, !l.wasRegistered); err != nil {
 			return err
 		}
 		l.registeredAt, l.keysChecked, l.wasRegistered = time.Now(), false, true

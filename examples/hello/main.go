@@ -16,7 +16,7 @@ var greet = queue.Define[string]("greet", queue.JobOptions{MaxAttempts: 5})
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
+	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 
 	n, err := node.New(node.Config{Redis: os.Getenv("KELPIE_REDIS")})
 	if err != nil {

@@ -99,7 +99,9 @@ func TestBadExpressions(t *testing.T) {
 		` day "`:        {"0 0 L-31 * *", "0 0 32W * *", "0 0 0 * *", "0 0 5L * *"},
 		`weekday "`:     {"0 0 * * 5#6", "0 0 * * 8", "0 0 * * L"},
 		"too large for its range; write a single value, or an interval such as @every": {"*/60 * * * *", "0 */24 * * *", "0-5/10 * * * *"},
-		`write "0 18 * * MON-FRI"`: {"0 18 ? * MON-FRI *", "0 18 ? * 2-6 2027"},
+		`write "0 18 * * MON-FRI"`:                         {"0 18 ? * MON-FRI *", "0 18 ? * 2-6 2027"},
+		`the year, so write "0 0/5 * * * *"`:               {"0 0/5 * * * ? *"},
+		`write "0 0 8 * * MON-FRI"; that fires every year`: {"0 0 8 ? * 2-6 2099"},
 	} {
 		for _, text := range texts {
 			if _, err := Parse(text, "", start); err == nil || !strings.Contains(err.Error(), want) {

@@ -59,6 +59,20 @@ func fromAWS(words []string) string {
 	return fmt.Sprintf("if it comes from AWS, which has minutes first and the year last, write %.80q", strings.ReplaceAll(strings.Join(five, " "), "?", "*"))
 }
 
+// fromQuartz returns advice for an expression with seconds and a year, or "".
+func fromQuartz(words []string) string {
+	if len(words) != 7 {
+		return ""
+	}
+	six := slices.Clone(words[:6])
+	six[5] = nameWeekdays(six[5], 1)
+	advice := fmt.Sprintf("in Quartz the last one is the year, so write %.80q", strings.ReplaceAll(strings.Join(six, " "), "?", "*"))
+	if year := words[6]; year != "*" && year != "?" {
+		advice += "; that fires every year, so if the year was meant to turn it off, pause the schedule"
+	}
+	return advice
+}
+
 // weekdayNumber does not match the numbers after # and /.
 var weekdayNumber = regexp.MustCompile(`(^|[,-])[0-7]`)
 

@@ -26,6 +26,15 @@ func Choose(log zerolog.Logger, logger *slog.Logger) zerolog.Logger {
 	return zerolog.New(writer{text}).Level(zerolog.WarnLevel)
 }
 
+// Notices returns the logger for the few lines that a program without a logger should print
+// besides warnings, such as that of its start. A configured logger gets none: it has the details.
+func Notices(log zerolog.Logger, logger *slog.Logger) zerolog.Logger {
+	if logger != nil || !reflect.ValueOf(log).IsZero() {
+		return zerolog.Nop()
+	}
+	return zerolog.New(writer{slog.NewTextHandler(os.Stderr, nil)})
+}
+
 // writer passes the lines of a zerolog.Logger on to a slog.Handler.
 type writer struct{ to slog.Handler }
 

@@ -47,14 +47,17 @@ func TestWithoutALoggerWarningsGoToStderr(t *testing.T) {
 	stderr := os.Stderr
 	os.Stderr = write
 	log := logbridge.Choose(zerolog.Logger{}, nil)
+	notices, unwanted := logbridge.Notices(zerolog.Logger{}, nil), logbridge.Notices(zerolog.Nop(), nil)
 	os.Stderr = stderr
+	notices.Info().Msg("runs")
+	unwanted.Info().Msg("runs")
 	silent := logbridge.Choose(zerolog.Nop(), nil)
 	log.Info().Msg("started")
 	log.Error().Str("job", "j1").Msg("job dead")
 	silent.Error().Msg("nobody hears this")
 	write.Close()
 	got, err := io.ReadAll(read)
-	if err != nil || !strings.HasSuffix(string(got), "level=ERROR msg=\"job dead\" job=j1\n") || strings.Count(string(got), "\n") != 1 {
-		t.Errorf("stderr has %q, %v, want the error alone", got, err)
+	if err != nil || !strings.HasSuffix(string(got), "level=ERROR msg=\"job dead\" job=j1\n") || !strings.Contains(string(got), "msg=runs") || strings.Count(string(got), "\n") != 2 {
+		t.Errorf("stderr has %q, %v, want the notice and the error", got, err)
 	}
 }

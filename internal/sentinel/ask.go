@@ -109,6 +109,9 @@ func (l *link) ask(ctx context.Context, name string) answer {
 	return a
 }
 
+// IsUnknownMaster reports that the Sentinels answer, but watch no master of that name.
+func IsUnknownMaster(err error) bool { return errors.As(err, new(unknownMasterError)) }
+
 type unknownMasterError string
 
 func (e unknownMasterError) Error() string {

@@ -154,7 +154,7 @@ func troubleOf(err error) health.Symptom {
 	switch {
 	case word == "WRONGPASS", word == "NOAUTH":
 		return health.Symptom{Cause: health.Rights, Text: refusesLogin, Advice: "give all servers and Sentinels the same users"}
-	case errors.As(err, new(unknownMasterError)):
+	case IsUnknownMaster(err):
 		return symptom(health.Other, "does not know this master")
 	case isWrongAuthority(err):
 		return health.Symptom{Cause: health.Other, Text: "has a certificate that is not from an authority in ca of the Redis address", Advice: "take the current address"}

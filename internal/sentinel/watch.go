@@ -186,7 +186,7 @@ func (w *watch) whyNoMaster() error {
 		switch {
 		case isReply(a.err):
 			return dialError(refusalError(fmt.Sprintf("Sentinel %s: %v", w.address.Sentinels[i], a.err)))
-		case errors.As(a.err, new(unknownMasterError)):
+		case IsUnknownMaster(a.err):
 			return dialError(a.err)
 		case isWrongAuthority(a.err):
 			return dialError(fmt.Errorf("Sentinel %s: %w", w.address.Sentinels[i], a.err))

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -27,5 +28,23 @@ func TestAnAttemptHistoryKeepsSnoozesAndStarts(t *testing.T) {
 	}
 	if c.PreviousSpan() != "00-ab" || c.tries.Failures()[0].Node != "n1" || c.tries.Starts()[200007].Unix() != 200 {
 		t.Errorf("read %q, %+v and %v", c.PreviousSpan(), c.tries.Failures(), c.tries.Starts())
+	}
+}
+
+// The third crash shows that the first two were the job's fault too.
+func TestCrashesThatCountLaterHaveTheirOwnNumbers(t *testing.T) {
+	t.Parallel()
+	for stored, want := range map[string]string{"3 1 1": "3 2 1", "4 2 1 1": "4 3 2 1", "1 1 1": "1 1 1", "1 3 1 1": "1 3 2 1"} {
+		text := "3 3 0 3"
+		for number := range strings.FieldsSeq(stored) {
+			text += "\n1 " + number + ` n stalled ""`
+		}
+		var got []string
+		for _, f := range ParseHistory(text).Failures() {
+			got = append(got, strconv.Itoa(f.Attempt))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s, newest first, is read as %v, want %s", stored, got, want)
+		}
 	}
 }

@@ -53,6 +53,9 @@ const AdviceShards = "use a redis+cluster:// address; if a managed service refus
 // ErrShards is an ErrCluster that also comes from a proxy which hides the cluster.
 var ErrShards = fmt.Errorf("Redis keeps the keys in several shards (%s)%w", AdviceShards, silent{ErrCluster})
 
+// ErrSentinel is an ErrReadOnly that no failover ends.
+var ErrSentinel = fmt.Errorf("it is a Sentinel, which needs an address such as redis+sentinel://host:port/MASTER%w", silent{ErrReadOnly})
+
 // ErrScriptTime is an ErrRefused that no right can correct.
 var ErrScriptTime = fmt.Errorf("this Redis does not allow TIME in scripts, which Kelpie needs%w", silent{ErrRefused})
 

@@ -9,6 +9,19 @@ import (
 type HeldBack struct {
 	Jobs   int
 	HeldBy string // one of heldBy, unless Jobs is 0
+
+	Kinds []string // those that the claim has passed over
+}
+
+// OtherKinds returns up to 20 of the kinds that wait, without those that a worker has named.
+func (w *HeldBack) OtherKinds(named []string) []string {
+	if len(named) == 0 { // it takes all
+		return nil
+	}
+	kinds := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(w.Kinds))), func(kind string) bool {
+		return slices.Contains(named, kind) || CheckName("kind", kind) != nil
+	})
+	return kinds[:min(len(kinds), 20)]
 }
 
 // heldBy has the causes. Those that end by themselves come first.
@@ -37,13 +50,13 @@ func parseHeldBack(out *FetchReply, r Reply) HeldBack {
 	switch {
 	case jobs <= 0:
 	case out.Paused:
-		return HeldBack{jobs, "pause"}
+		return HeldBack{Jobs: jobs, HeldBy: "pause"}
 	case cause != "":
-		return HeldBack{jobs, cause}
+		return HeldBack{Jobs: jobs, HeldBy: cause, Kinds: out.Passed}
 	case len(out.Passed) > 0:
-		return HeldBack{jobs, "kinds"}
+		return HeldBack{Jobs: jobs, HeldBy: "kinds", Kinds: out.Passed}
 	case r.Str(replyLimit) != "":
-		return HeldBack{jobs, "limit"}
+		return HeldBack{Jobs: jobs, HeldBy: "limit"}
 	}
 	return HeldBack{}
 }
@@ -54,4 +67,5 @@ func (w *HeldBack) Add(other HeldBack) {
 		w.HeldBy = other.HeldBy
 	}
 	w.Jobs += other.Jobs
+	w.Kinds = append(w.Kinds, other.Kinds...)
 }

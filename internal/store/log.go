@@ -116,7 +116,7 @@ func (c *Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	if on {
 		return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "1").Err())
 	}
-	for _, mark := range [][2]string{{"retention", "r"}, {"capacity", "0"}} { // see configure.lua
+	for _, mark := range [][2]string{{"retention", "r"}, {devRetention, "r"}, {"capacity", "0"}} { // see configure.lua
 		if c.Redis.HExists(ctx, meta, mark[0]).Val() {
 			return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", mark[1]).Err())
 		}

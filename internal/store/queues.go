@@ -238,11 +238,23 @@ func (c *Store) Register(ctx context.Context, queues ...string) error {
 }
 
 // AdmitQueue is AddQueues before an enqueue. A full Redis refuses it, so a refused job creates no queue.
-func (c *Store) AdmitQueue(ctx context.Context, queue string) error {
+// Before the first job of a producer it also looks for devRetention, in the same round trip.
+func (c *Store) AdmitQueue(ctx context.Context, queue string, isFirst bool) error {
 	if c.forces.Load() {
 		return c.AddQueues(ctx, queue)
 	}
-	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queue).Err())
+	if !isFirst {
+		return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queue).Err())
+	}
+	pipe := c.Redis.Pipeline()
+	added := pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
+	kept := pipe.HMGet(ctx, c.Keys.Shared("meta"), devRetention) // a user may lack the right
+	SendPipeline(ctx, pipe)
+	if values := kept.Val(); added.Err() == nil && len(values) == 1 && values[0] != nil {
+		ms, _ := values[0].(string)
+		_ = c.copyDevRetention(ctx, queue, ParseInt(ms)) // "kelpie dev" repeats it
+	}
+	return Wrap("register", "", "", added.Err())
 }
 
 // AddQueues is Register without the format check.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
@@ -127,6 +129,9 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	if s.Engine == "miniredis" {
 		return s, nil
 	}
+	if cmp.Or(info["redis_mode"], info["server_mode"]) == "sentinel" {
+		return s, Wrap("ask Redis", "", "", ErrSentinel)
+	}
 	ctx = sentinel.Unconfirmed(checking(ctx))
 	if fsync, err := c.Redis.ConfigGet(ctx, "appendfsync").Result(); err == nil {
 		s.Fsync = fsync["appendfsync"]
@@ -147,6 +152,15 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 		return s, Wrap("ask Redis", "", "", fmt.Errorf("%w: it is a replica", ErrReadOnly))
 	}
 	return s, nil
+}
+
+// Namespace names prefix and database, for a message that nothing is there. A node may use other ones.
+func (c *Store) Namespace() string {
+	text := "prefix " + c.Keys.Prefix
+	if rdb, ok := c.Redis.(interface{ Options() *redis.Options }); ok && c.Cluster == nil {
+		text += fmt.Sprint(", database ", rdb.Options().DB)
+	}
+	return text
 }
 
 // Info returns the fields of INFO. For a cluster it returns those of the fullest master.

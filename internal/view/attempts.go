@@ -2,7 +2,6 @@ package view
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,10 +30,10 @@ type LogPart struct {
 	Lines     []string
 }
 
-// Title is "attempt 2", or "earlier attempts" if the number is not known.
+// Title is "attempt 2", or "earlier" if the number is not known.
 func (p LogPart) Title() string {
 	if p.Attempt == 0 {
-		return "earlier attempts"
+		return "earlier"
 	}
 	return fmt.Sprint("attempt ", p.Attempt)
 }
@@ -47,28 +46,36 @@ func LogParts(r queue.Record) (parts []LogPart) {
 			start = r.LogStarts[i]
 		}
 		if i == 0 || !start.Equal(parts[len(parts)-1].StartedAt) {
-			parts = append(parts, LogPart{Attempt: attemptAt(r, start), StartedAt: start})
+			parts = append(parts, LogPart{StartedAt: start})
 		}
 		last := &parts[len(parts)-1]
 		last.Lines = append(last.Lines, line)
 	}
+	numberParts(parts, r)
 	return parts
 }
 
-// attemptAt returns the number of the attempt that started at a time, or 0. That is the attempt of
-// the next error, if there is one.
-func attemptAt(r queue.Record, start time.Time) int {
-	if start.IsZero() {
-		return 0
-	}
-	for i, f := range slices.Backward(r.Errors) {
-		if f.At.Before(start) {
+// numberParts gives each part the attempt of the next error after its start. An error in the
+// millisecond of the start belongs to the part before, unless that has one already.
+func numberParts(parts []LogPart, r queue.Record) {
+	oldest := len(r.Errors) - 1
+	next, taken := oldest, len(r.Errors) // indices of r.Errors
+	for i, part := range parts {
+		if part.StartedAt.IsZero() {
 			continue
 		}
-		if i == len(r.Errors)-1 && r.ErrorCount > len(r.Errors) { // the errors before it are deleted
-			return 0
+		for next >= 0 && r.Errors[next].At.Before(part.StartedAt) {
+			next--
 		}
-		return f.Attempt
+		if next == taken && next >= 0 && r.Errors[next].At.Equal(part.StartedAt) {
+			next--
+		}
+		taken = next
+		switch {
+		case next < 0:
+			parts[i].Attempt = r.Attempts + 1
+		case next < oldest || r.ErrorCount <= len(r.Errors): // else the error of this part may be deleted
+			parts[i].Attempt = r.Errors[next].Attempt
+		}
 	}
-	return r.Attempts + 1
 }

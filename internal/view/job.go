@@ -43,8 +43,8 @@ type JobHead struct {
 }
 
 // HasOnlyID reports that a job has ended without a retention, and that its chosen id or its
-// idempotency key stays taken for 10 minutes. So long it is counted, and is in each list without a
-// filter. It has no payload, result or log. Each view marks it as NotKept.
+// idempotency key stays taken for 10 minutes. So long it is counted, and is in the list of its
+// state, unless that has a filter. It has no payload, result or log. Each view marks it as NotKept.
 func HasOnlyID(r queue.Record) bool { return r.Forgotten && r.Retention == 0 }
 
 // What people are told of a job that has only its id.

@@ -167,3 +167,13 @@ func TestAnEmptyItemOfAListIsRefused(t *testing.T) {
 	t.Parallel()
 	newSite(t).start("a").do("GET /v1/dead/groups?queues=,", "").want(422, "query.queues")
 }
+
+func TestAJobThatIsNotKeptIsListedAsSuch(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"a","id":"j"}`).want(201)
+	lease := c.do("POST /v1/lease", `{"queues":["mail"],"wait":"1m"}`).want(200).field("lease")
+	c.do("POST /v1/lease/settle", `[{"lease":"`+lease+`","outcome":"completed"}]`).want(200)
+	c.do("GET /v1/queues/mail/jobs?state=completed", "").want(200, `"only_id":true`)
+	c.do("GET /v1/queues/mail/jobs/j", "").want(404, "j has completed and is not kept")
+}

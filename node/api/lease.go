@@ -95,7 +95,8 @@ func leaseRoutes() []route {
 		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
 		doc: "Answers [] if no job comes in time. If jobs wait all the same, the header Kelpie-Waiting has their number, and Kelpie-Held-By the cause: " +
 			"the first that applies of rate (of the queue or a group, or a hold), limit (of the queue), groups (their limit, order or pause), pause (of the queue) " +
-			"and kinds (this worker has not named them, or its circuit breaker is open). Settle each job, and send heartbeats until then. A poll creates its queues. " +
+			"and kinds (this worker has not named them, or its circuit breaker is open). Kelpie-Other-Kinds has up to 20 waiting kinds that it has not named. " +
+			"Settle each job, and send heartbeats until then. A poll creates its queues. " +
 			"The header Kelpie-Slots may say how many jobs the worker can run at a time; the list of workers shows it.",
 		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
 	}, {
@@ -187,6 +188,9 @@ func lease(c *call) error {
 	if len(claims) == 0 && r.Waiting.Jobs > 0 {
 		c.w.Header().Set("Kelpie-Waiting", strconv.Itoa(r.Waiting.Jobs))
 		c.w.Header().Set("Kelpie-Held-By", r.Waiting.HeldBy)
+		if kinds := r.Waiting.OtherKinds(r.Kinds); len(kinds) > 0 {
+			c.w.Header().Set("Kelpie-Other-Kinds", strings.Join(kinds, ","))
+		}
 	}
 	now := time.Now()
 	return c.replyList(http.StatusOK, len(claims), func(out []byte, i int) []byte { return appendLeased(out, claims[i], now) })

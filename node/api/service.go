@@ -112,7 +112,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch origin := s.allowedOrigin(r); {
 	case origin != "":
 		h.Set("Access-Control-Allow-Origin", origin)
-		h.Set("Access-Control-Expose-Headers", "Location, Retry-After, Idempotency-Replayed, Kelpie-Waiting, Kelpie-Held-By")
+		h.Set("Access-Control-Expose-Headers", "Location, Retry-After, Idempotency-Replayed, Kelpie-Waiting, Kelpie-Held-By, Kelpie-Other-Kinds")
 		h.Set("Vary", "Origin")
 		if r.Method == http.MethodOptions {
 			h.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))

@@ -220,3 +220,35 @@ def test_a_reschedule_is_repeated_after_a_lost_answer(server: Server) -> None:
     for refusal in problem(409, "wrong-state"), problem(404, "not-found"):
         with pytest.raises(kelpie.OutcomeUnknown):
             server.app(DROP, refusal).job("q", "1").reschedule(delay=0)
+
+
+def test_an_edit_goes_on_after_a_lost_answer_but_a_copy_does_not(server: Server) -> None:
+    moved: Reply = 200, "application/json", {"id": "1", "queue": "b"}
+    assert server.app(DROP, moved).job("a", "1").edit(queue="b").queue == "b"
+    with pytest.raises(kelpie.OutcomeUnknown):
+        server.app(DROP, problem(404, "not-found")).job("a", "1").edit(queue="b")
+    with pytest.raises(kelpie.Conflict):
+        server.app(DROP, problem(409, "wrong-state", state="dead")).job("a", "1").edit(queue="b")
+    with pytest.raises(kelpie.OutcomeUnknown):
+        server.app(DROP, moved).job("a", "1").copy()
+    assert server.replies == [moved]
+
+
+def test_a_node_without_the_routes_does_not_make_a_job_gone(server: Server) -> None:
+    old = problem(404, "not-found", detail="there is no route /v1/queues/a/jobs/1/edit")
+    with pytest.raises(kelpie.NotFound, match=r"release 1\.7"):
+        server.app(old).job("a", "1").edit(priority=1)
+    with pytest.raises(kelpie.NotFound, match=r"release 1\.7"):
+        server.app(old).job("a", "1").copy()
+
+
+def test_a_poll_names_a_kind_without_a_task_once(
+    node: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = kelpie.App(node, token="")
+    app.enqueue("Old.Name", queue="renamed")
+    api = LeaseAPI(app._client.transport, 30)
+    with caplog.at_level("INFO", "kelpie"):
+        for _ in range(2):
+            assert api.poll({"queues": ["renamed"], "kinds": ["new"]}, 0, Interrupt()).waiting
+    assert caplog.messages == ["jobs of kind Old.Name wait, and this worker has no task for them"]

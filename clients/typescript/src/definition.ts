@@ -114,13 +114,24 @@ export function validateNow(schema: StandardSchema, payload: unknown): unknown {
   return dataOf(checked.issues && payload === undefined ? judge({}) : checked);
 }
 
+/** @internal A payload does not fit. The messages of a schema may quote it, and the paths of the fields do not. */
+export class SchemaError extends TypeError {
+  readonly paths: string[];
+
+  constructor(issues: readonly Issue[]) {
+    const faults = issues.map((issue) => (pathOf(issue) ? `${pathOf(issue)}: ${issue.message}` : issue.message));
+    super(`the payload does not fit its schema: ${faults.join("; ")}`);
+    this.paths = [...new Set(issues.map(pathOf))].filter(Boolean);
+  }
+}
+
+function pathOf({ path = [] }: Issue): string {
+  return path.map((step) => String(typeof step === "object" ? step.key : step)).join(".");
+}
+
 function dataOf<Data>(checked: Validated<Data>): Data {
-  if (!checked.issues) return checked.value;
-  const faults = checked.issues.map(({ path = [], message }) => {
-    const field = path.map((step) => String(typeof step === "object" ? step.key : step)).join(".");
-    return field ? `${field}: ${message}` : message;
-  });
-  throw new TypeError(`the payload does not fit its schema: ${faults.join("; ")}`);
+  if (checked.issues) throw new SchemaError(checked.issues);
+  return checked.value;
 }
 
 /** @internal Returns the fields of a job as the API names them, and the JSON of its payload. */

@@ -4,6 +4,7 @@ import { type Api, segment } from "./handle.js";
 import { parseJson } from "./json.js";
 import { failed, Tries } from "./nodes.js";
 import { checkNames, type FieldTable, translate } from "./options.js";
+import { countJobs } from "./values.js";
 
 /** How many jobs a queue has in each state, and what holds them back. */
 export interface QueueCounts {
@@ -92,7 +93,8 @@ export class QueueHandle {
       if (!tries.uncertain) throw new Unavailable(`no node is available: ${tries.describe()}`);
       throw new OutcomeUnknown(`some jobs may be retried: ${tries.describe()}`);
     }
-    if (!answer.complete) throw new OutcomeUnknown(`the retry has stopped after ${answer.done} jobs: ${answer.error}`);
+    if (!answer.complete)
+      throw new OutcomeUnknown(`the retry has stopped after ${countJobs(answer.done)}: ${answer.error}`);
     return answer.done;
   }
 

@@ -2,7 +2,8 @@ import type { HttpResponse } from "./transport.js";
 
 const longestHead = 64 << 10;
 const statusLine = /^http\/1\.([01]) (\d{3})/;
-const usedHeaders = /\r\n(content-length|content-type|transfer-encoding|connection|retry-after):[ \t]*([^\r]*)/g;
+const usedHeaders =
+  /\r\n(content-length|content-type|transfer-encoding|connection|retry-after|kelpie-other-kinds):[ \t]*([^\r]*)/g;
 
 /** Reads one HTTP/1.1 response from the bytes of a connection. It throws if they are not HTTP. */
 export class ResponseReader {
@@ -12,6 +13,7 @@ export class ResponseReader {
   #status = 0;
   #headers: Record<string, string> = {};
   #location: string | undefined;
+  #otherKinds: string | undefined;
   #left = 0; // bytes of the body or the chunk
   #line = ""; // the start of a head or a line whose end has not arrived
   readonly #body: Buffer[] = [];
@@ -75,6 +77,7 @@ export class ResponseReader {
     const headers = this.#headers;
     for (let h = usedHeaders.exec(head); h; h = usedHeaders.exec(head)) headers[h[1] as string] = h[2] as string;
     if (status.startsWith("3")) this.#location = /\r\nlocation:[ \t]*([!-~]*)/i.exec(text)?.[1];
+    if (headers["kelpie-other-kinds"]) this.#otherKinds = /\r\nkelpie-other-kinds:[ \t]*([!-~]*)/i.exec(text)?.[1];
     this.reusable = minor === "1" && !headers.connection?.includes("close");
     if (this.method === "HEAD" || this.#status === 204 || this.#status === 304) this.#state = "done";
     else if (headers["transfer-encoding"]?.includes("chunked")) this.#state = "size";
@@ -95,6 +98,7 @@ export class ResponseReader {
   #response(): HttpResponse {
     const body = this.#body.length === 1 ? (this.#body[0] as Buffer) : Buffer.concat(this.#body);
     const { "content-type": contentType = "", "retry-after": retryAfter } = this.#headers;
-    return { status: this.#status, contentType, retryAfter, location: this.#location, text: body.toString() };
+    const response = { status: this.#status, contentType, retryAfter, location: this.#location, text: body.toString() };
+    return this.#otherKinds ? { ...response, otherKinds: this.#otherKinds } : response;
   }
 }

@@ -1,7 +1,7 @@
 // One HTTP request, and the transport by fetch, which every runtime has. Workers use
 // socket-transport.ts. For producers, choose-transport.ts decides.
 
-import { after } from "./duration.js";
+import { after, durationWords } from "./duration.js";
 
 /** What a connection needs besides the address of the node. Only the socket transport can use it. */
 export interface Route {
@@ -28,6 +28,8 @@ export interface HttpResponse {
   contentType: string;
   retryAfter: string | undefined;
   location: string | undefined;
+  /** The header Kelpie-Other-Kinds of an empty poll. Only the socket transport reads it. */
+  otherKinds?: string;
   text: string;
 }
 
@@ -36,7 +38,7 @@ export type Transport = (request: HttpRequest) => Promise<HttpResponse>;
 /** No connection was made, so the request has certainly not taken effect. */
 export class NotSent extends Error {}
 
-export const noAnswer = (timeout: number): Error => new Error(`no answer in ${Math.round(timeout)} ms`);
+export const noAnswer = (timeout: number): Error => new Error(`no answer in ${durationWords(timeout)}`);
 
 export function fetchTransport(custom?: typeof fetch): Transport {
   return async ({ node, method, path, headers, body, timeout, signal }) => {

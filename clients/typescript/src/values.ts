@@ -104,3 +104,8 @@ export function warnOnce(subject: string, message = subject): void {
   if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KelpieWarning");
   else console.warn(message);
 }
+
+/** Returns "1 job" or "2 jobs". */
+export function countJobs(count: number): string {
+  return count === 1 ? "1 job" : `${count} jobs`;
+}

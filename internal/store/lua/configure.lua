@@ -57,7 +57,8 @@ if name == '' then
   end
   if effective.limit then limit = effective.limit ~= '0' and effective.limit end
   if (effective.capacity or effective.retention) and mode ~= MODE_LOG then
-    local mark = call('HGET', meta, 'retention') and MODE_RETENTION or call('HGET', meta, 'capacity') and MODE_CAPACITY
+    local keeps = call('HGET', meta, 'retention') or call('HGET', meta, 'dev_retention')
+    local mark = keeps and MODE_RETENTION or call('HGET', meta, 'capacity') and MODE_CAPACITY
     if mark then call('HSET', meta, 'log', mark) else call('HDEL', meta, 'log') end
   end
   if entry and effective.limit then note(entry, 'limit', effective.limit) end

@@ -97,7 +97,8 @@ class QueueHandle:
             if answer["complete"]:
                 return Retried(done, answer["failed"])
             cause = answer["error"]
-        raise OutcomeUnknown(f"{done} jobs were retried, but not all; repeat the call: {cause}")
+        some = "1 job was" if done == 1 else f"{done} jobs were"
+        raise OutcomeUnknown(f"{some} retried, but not all; repeat the call: {cause}")
 
     async def aretry_dead(self, *, kind: str | None = None) -> Retried:
         """Like `retry_dead`, for asyncio."""

@@ -1,4 +1,4 @@
-import { type Definition, validate } from "../definition.js";
+import { type Definition, SchemaError, validate } from "../definition.js";
 import { queueOf } from "../options.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
@@ -44,8 +44,16 @@ export interface Observer {
 /** Its message is not logged, because a schema may quote the payload. */
 class BadPayload extends Discard {
   override name = "BadPayload";
+
+  constructor(
+    message: string,
+    readonly logText = "its payload does not fit",
+  ) {
+    super(message);
+  }
 }
 
+const mostPaths = 5; // of wrong fields, in a line of the log
 const unknownKindPause = 5000; // a node has given the job out because the poll could not name all kinds
 
 /** @internal Runs one attempt: schema, middleware, handler and result. Workers and the test helper share it. */
@@ -150,7 +158,7 @@ export class Handlers {
     if (!route) return thrown(new Snooze(unknownKindPause));
     try {
       const { definition, handler } = route;
-      if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
+      if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON", "its payload is not JSON");
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
       const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : job.call(handler));
       job.throwEnding(); // a middleware may have caught it
@@ -214,7 +222,7 @@ export class Handlers {
   async report(error: unknown, job: Attempt, isFinal = false): Promise<void> {
     this.#track(error, job);
     if (!this.#onError) {
-      const why = error instanceof BadPayload ? "its payload does not fit" : headline(error);
+      const why = error instanceof BadPayload ? error.logText : headline(error);
       const end = isFinal || job.attempt >= job.maxAttempts ? ", and is dead" : "";
       const attempt = `attempt ${job.attempt} of ${job.maxAttempts}${end}`;
       this.#logger.warn(`job ${job.id} (${job.kind}) failed in ${attempt}: ${why}`);
@@ -233,5 +241,9 @@ function isSuspension(job: Attempt, error: unknown): error is JobSuspended {
 }
 
 function badPayload(error: unknown): never {
-  throw new BadPayload(error instanceof Error ? error.message : headline(error));
+  const message = error instanceof Error ? error.message : headline(error);
+  const paths = error instanceof SchemaError ? error.paths : [];
+  if (paths.length === 0) throw new BadPayload(message);
+  const named = paths.slice(0, mostPaths).map((path) => JSON.stringify(path.slice(0, 100)));
+  throw new BadPayload(message, `its payload does not fit at ${named.join(", ")}`);
 }

@@ -1,8 +1,9 @@
-import { after } from "../duration.js";
+import { after, durationWords } from "../duration.js";
 import { errorOf, KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { type Connection, Nodes } from "../nodes.js";
 import { socketTransport } from "../socket-transport.js";
+import { countJobs } from "../values.js";
 import { Attempt, type JobIo } from "./attempt.js";
 import { Cell, type Cells } from "./cell.js";
 import { inputsFrom } from "./flow-io.js";
@@ -85,7 +86,9 @@ export class Session {
         },
       },
     );
-    const shares = lanes.map(({ concurrency, queues }) => `${concurrency} jobs at a time from ${queues.join(", ")}`);
+    const shares = lanes.map(
+      ({ concurrency, queues }) => `${countJobs(concurrency)} at a time from ${queues.join(", ")}`,
+    );
     logger.info(`worker ${name} runs ${shares.join("; ")}`);
   }
 
@@ -96,7 +99,9 @@ export class Session {
     this.#flush();
     await this.#until(() => this.#closing);
 
-    if (slots.taken > 0) logger.info(`worker stops; it waits up to ${shutdownTimeout} ms for ${slots.taken} jobs`);
+    if (slots.taken > 0) {
+      logger.info(`worker stops; it waits up to ${durationWords(shutdownTimeout)} for ${countJobs(slots.taken)}`);
+    }
     await this.#until(() => !this.#isWorking() || this.#forced, shutdownTimeout);
 
     if (this.#uncaught) this.#crash = crashed(this.#uncaught);

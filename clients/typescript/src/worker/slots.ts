@@ -1,4 +1,4 @@
-import { after } from "../duration.js";
+import { after, durationWords } from "../duration.js";
 import type { Attempt } from "./attempt.js";
 import { type Cell, State } from "./cell.js";
 import type { Handlers } from "./handlers.js";
@@ -143,7 +143,7 @@ export class Slots {
   #stuck(slot: Slot): void {
     const { job, lane } = slot;
     const { stuckTimeout, logger } = this.#settings;
-    logger.error(`job ${job.id} (${job.kind}) is stuck: it has ignored job.signal for ${stuckTimeout} ms`);
+    logger.error(`job ${job.id} (${job.kind}) is stuck: it has ignored job.signal for ${durationWords(stuckTimeout)}`);
     endPrograms(job, this.#settings.logger); // it may have started more
     slot.stuck = true;
     lane.stuck++;

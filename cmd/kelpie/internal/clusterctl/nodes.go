@@ -153,7 +153,7 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 			_ = l.Add(v, row...)
 		}
 	}
-	err = cmp.Or(l.End(cmd.ErrOrStderr(), `no nodes: "kelpie node" starts one`), printWorkers(out, workers))
+	err = cmp.Or(l.End(cmd.ErrOrStderr(), "no nodes ("+c.Store().Namespace()+`): "kelpie node" starts one`), printWorkers(out, workers))
 	if len(lost) > 0 && !withLost && !out.JSON {
 		fmt.Fprintln(cmd.ErrOrStderr(), "lost within the last day: "+cli.FirstOf(lostTexts))
 	}

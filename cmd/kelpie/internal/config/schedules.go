@@ -113,6 +113,9 @@ func (c *File) scheduleList(list *yaml.Node, newFlags ScheduleFlags) (all []queu
 	return all
 }
 
+// pauseKeys turn a schedule off in the files of other schedulers.
+var pauseKeys = []string{"paused", "pause", "suspend", "suspended", "enabled", "disabled"}
+
 // scheduleFields sets the flags of a schedule, and returns its name and payload.
 func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name string, payload []byte) {
 	flags.Var(cli.NameFlag(&name, "name", ""), "name", "")
@@ -125,6 +128,8 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 		missing = slices.DeleteFunc(missing, func(key string) bool { return key == e.key })
 		f := SettingOf(flags, e.key)
 		switch _, err := e.texts(nil); {
+		case f == nil && slices.Contains(pauseKeys, e.key):
+			c.fault(e.at, schedulesKey, fmt.Sprintf(`%q: is not a key of a schedule; "kelpie schedules pause NAME" stops one, also across restarts`, e.key))
 		case f == nil:
 			keys := cli.Map(Settings(flags), func(f *pflag.Flag) string { return SettingName(f.Name) })
 			c.fault(e.at, schedulesKey, fmt.Sprintf("%q: is not a key of a schedule; the keys are %s", cli.Clip(e.key), strings.Join(keys, ", ")))

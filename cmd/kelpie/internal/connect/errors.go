@@ -28,6 +28,16 @@ const NothingWritten = "nothing was written; "
 
 const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; "kelpie machines" says which are missing or slow`
 
+const masterNames = `the command SENTINEL MASTERS of a Sentinel lists the names`
+
+// noMasterHint says why the Sentinels lead to no master.
+func noMasterHint(err error) string {
+	if sentinel.IsUnknownMaster(err) {
+		return "check the name of the master in the address; " + masterNames
+	}
+	return sentinelsHint
+}
+
 // Explain turns a server-wide Redis error into one sentence with the address and a hint. It
 // returns other errors unchanged.
 func (s *Connection) Explain(err error) error {
@@ -37,12 +47,14 @@ func (s *Connection) Explain(err error) error {
 		return err
 	case store.AwayQueues(err) != nil:
 		return s.explainAway(err)
+	case errors.Is(err, store.ErrSentinel):
+		return cli.Errorf(cli.ExitFailed, "write the address as redis+sentinel://"+at+"/MASTER; "+masterNames, "%s is a Sentinel, and not a Redis", at)
 	case errors.Is(err, queue.ErrUnreachable), errors.Is(err, queue.ErrBusy), errors.Is(err, context.DeadlineExceeded):
 		if master := s.awayMaster(); master != "" {
 			return cli.Errorf(cli.ExitUnreachable, "start it again, or let a replica replace it", "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
 		}
 		if sentinel.HandleOf(s.RDB) != nil && !errors.Is(err, queue.ErrBusy) {
-			return cli.Errorf(cli.ExitUnreachable, sentinelsHint, "Redis behind the Sentinels %s is not reachable: %s", at, strings.TrimPrefix(WhyNoAnswer(err), "dial tcp: "))
+			return cli.Errorf(cli.ExitUnreachable, noMasterHint(err), "Redis behind the Sentinels %s is not reachable: %s", at, strings.TrimPrefix(WhyNoAnswer(err), "dial tcp: "))
 		}
 		if s.UnreadableConfig != "" {
 			return cli.WithHint(s.UnreadableConfig+" may name another Redis, and this user may not read it: use sudo or --redis", unreachable(at, err))

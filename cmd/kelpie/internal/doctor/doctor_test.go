@@ -81,7 +81,9 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"one that stalls":     {[]finding{judgeLatency(time.Millisecond, time.Second)}, []string{"warning: at worst 1s"}},
 		"a clock that is off": {[]finding{judgeClock(-90 * time.Second)}, []string{"warning: 1m30s apart"}},
 
-		"no nodes":                     {judgeNodes(nil, "v1"), []string{"ok: none runs yet"}},
+		"no nodes": {[]finding{judgeNoNodes("prefix a, database 0", nil)}, []string{"ok: none runs yet (prefix a, database 0)"}},
+		"no nodes in this database": {[]finding{judgeNoNodes("prefix a, database 0", map[string]string{"db0": "keys=1", "db10": "keys=9"})},
+			[]string{"ok: none runs yet (prefix a, database 0); other databases with keys: 10"}},
 		"a cluster":                    {judgeNodes(someNodes(nil), "v1"), []string{"ok: 2, version v1 on n1, n2"}},
 		"a rollout":                    {judgeNodes(someNodes(func(n []queue.NodeInfo) { n[0].Version = "v2" }), "v1"), []string{"warning: v1 on n2; v2 on n1"}},
 		"a package that nobody runs":   {judgeNodes(someNodes(nil), "v2"), []string{"warning: this program is v2"}},

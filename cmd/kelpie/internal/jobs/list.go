@@ -29,6 +29,8 @@ type listFlags struct {
 	filter filter
 	json   bool
 	empty  string // message for an empty list
+
+	withUnkept bool // the list is that of whole states: see view.HasOnlyID
 }
 
 func (l *listFlags) flags(cmd *cobra.Command) {
@@ -60,6 +62,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	if err != nil {
 		return err
 	}
+	l.withUnkept = len(l.states) > 0 && l.filter.selection().FullWords() == ""
 	if len(l.states) == 0 {
 		l.states = queue.States
 	}

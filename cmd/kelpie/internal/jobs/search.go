@@ -65,7 +65,7 @@ func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f que
 		listed := map[string]bool{}
 		for _, state := range states {
 			jobs := c.Search(ctx, q, state, f)
-			if l.filter.selection().FullWords() == "" { // see view.HasOnlyID
+			if l.withUnkept {
 				jobs = c.Jobs(ctx, q, state)
 			}
 			for r, err := range jobs {

@@ -142,14 +142,31 @@ func TestAttemptsNameTheCrashes(t *testing.T) {
 		r          queue.Record
 		cell, text string
 	}{
-		"no crash":        {queue.Record{Attempts: 1, Failures: 1}, "1/2", "1 of 2 spent (1 failure, 0 crashes)"},
-		"its own crashes": {queue.Record{Attempts: 4, Stalls: 4}, "4/2, 4 crashes", "4 of 2 spent (0 failures, 4 crashes)"},
+		"no crash":         {queue.Record{Attempts: 1, Failures: 1}, "1/2", "1 of 2 (1 failure, 0 crashes)"},
+		"it runs":          {queue.Record{State: queue.Active}, "1/2", "1 of 2"},
+		"it has completed": {queue.Record{State: queue.Completed, Attempts: 1, Failures: 1}, "2/2", "2 of 2 (1 failure, 0 crashes)"},
+		"its own crashes":  {queue.Record{Attempts: 4, Stalls: 4}, "4/2, 4 crashes", "4 of 2 (0 failures, 4 crashes)"},
 		"crashes of another": {queue.Record{Attempts: 1, Failures: 1, Stalls: 1}, "1/2, 1 crash",
-			"1 of 2 spent (1 failure, 0 crashes); crashes of its node that spent none: 1"},
+			"1 of 2 (1 failure, 0 crashes); crashes of its node that spent none: 1"},
 	} {
 		tt.r.MaxAttempts = 2
 		if cell, text := attemptsCell(tt.r), attemptsText(tt.r); cell != tt.cell || text != tt.text {
 			t.Errorf("%s: %q and %q, want %q and %q", name, cell, text, tt.cell, tt.text)
 		}
+	}
+}
+
+func TestTheLastErrorKeepsItsLines(t *testing.T) {
+	t.Parallel()
+	stack := strings.Repeat("main.send()\n\t/srv/mail.go:17\n", 50)
+	f := queue.Failure{Attempt: 1, Node: "n", Reason: queue.ReasonPanic, Error: "panic: boom\n" + stack}
+	lines := errorLines([]queue.Failure{f, f})
+	const title = " attempt 1 on n, panic: boom"
+	want := title + "\n" + strings.Repeat("  main.send()\n      /srv/mail.go:17\n", 50) + title
+	if got := strings.Join(lines, "\n"); got != want {
+		t.Errorf("got\n%s", got)
+	}
+	if row := jobRow(queue.Record{Errors: []queue.Failure{f}}); !slices.Contains(row, "panic: boom") {
+		t.Errorf("the row is %q", row)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
@@ -36,6 +37,9 @@ times, {"times": 2, "error": "why"}; "split" adds jobs to a batch of its flow, {
 "webhook" delivers HTTP, also to this machine. stdout says what to type in another terminal,
 also for a sample flow; the log of the node, with every job, goes to stderr.
 
+Completed and cancelled jobs stay for an hour, with their payloads and logs, as if each queue
+had that retention. With --stop-on-eof they do not, so that tests see what production does.
+
 Jobs of other kinds wait for a pull worker. With --outbox the committed rows of that database
 become jobs, and are deleted there; KELPIE_OUTBOX is ignored. A test starts the command as in
 the last example, reads one line, and keeps its standard input open.
@@ -54,6 +58,7 @@ const devExample = `  kelpie dev
 
 const (
 	defaultPrefix = "kelpie"
+	devRetention  = time.Hour
 	devHTTP       = "127.0.0.1:9746" // unless this port is in use
 )
 
@@ -153,6 +158,13 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *store.Store
 	}
 	defer closeOutboxes()
 	defer nodecmd.StartTraces(log)()
+	if !f.stopOnEOF {
+		stop, err := keepFinishedJobs(ctx, n)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -166,6 +178,28 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *store.Store
 	err = n.Run(devnode.With(ctx, &devnode.Hooks{Listens: func(address string) { listens <- address }}))
 	stop()
 	return cmp.Or(unprinted, err)
+}
+
+// keepFinishedJobs gives all queues devRetention. Producers do that for a new queue. It is repeated
+// each second, for a Redis that was emptied or a producer that is older than this Redis.
+func keepFinishedJobs(ctx context.Context, n *node.Node) (stop func(), err error) {
+	c, err := n.Client()
+	if err == nil {
+		err = c.Store().SetDevRetention(context.WithoutCancel(ctx), devRetention)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return cli.Background(func(ctx context.Context) {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Second):
+				_ = c.Store().SetDevRetention(ctx, devRetention) // the node reports a Redis that fails
+			}
+		}
+	}), nil
 }
 
 // atEOF returns a channel that is closed when in ends. A read cannot be cancelled, so its

@@ -32,6 +32,7 @@ T = TypeVar("T")
 log = logging.getLogger("kelpie")
 
 _WARN_EVERY = 10
+_MAX_OTHER_KINDS = 100
 _STUCK_AFTER = 60  # seconds beyond the time-outs of a call
 _LEAVING = {"Kelpie-Leaving": "true"}  # no field, since nodes of 1.6 refuse an unknown one
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
@@ -63,6 +64,7 @@ class LeaseAPI:
         self._heartbeat_failed = False
         self._may_wait_at: list[Node] | None = None  # None before the first poll
         self._warned_at = -math.inf
+        self._other_kinds: set[str] = set()
         self._calls: dict[int, float] = {}  # when each thread began its call to a node
         self.trouble = "no node has answered yet"
         """Why the last call has failed, or empty."""
@@ -102,12 +104,21 @@ class LeaseAPI:
                 raise
             self._may_wait_at = [node]
             header = answer.headers.get
+            if kinds := header("kelpie-other-kinds"):
+                self._name_other_kinds(kinds.split(","))
             self.is_behind_proxy = bool(header("server") or header("via"))
             return Polled(
                 parse_jobs(answer), header("kelpie-waiting", ""), header("kelpie-held-by", "")
             )
 
         return self._round(send)
+
+    def _name_other_kinds(self, kinds: list[str]) -> None:
+        """Log each kind once. It may be misspelt or renamed, or belong to another worker."""
+        for kind in kinds:
+            if kind not in self._other_kinds and len(self._other_kinds) < _MAX_OTHER_KINDS:
+                self._other_kinds.add(kind)
+                log.info("jobs of kind %s wait, and this worker has no task for them", kind)
 
     def heartbeat(self, entries: list[bytes]) -> list[str]:
         def send(node: Node) -> list[str]:

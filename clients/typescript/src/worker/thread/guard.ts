@@ -1,4 +1,5 @@
 import { writeSync } from "node:fs";
+import { durationWords } from "../../duration.js";
 import { stopGrace } from "../protocol.js";
 import { lookAtMain } from "./interrupt.js";
 import type { Lease, Leases } from "./leases.js";
@@ -64,7 +65,7 @@ export class Guard {
     if (this.#told || silence < (isOverdue ? stopGrace : Math.max(stuckTimeout, stopGrace))) return;
     this.#told = true;
     for (const { id, kind, place = "" } of isOverdue ? open : stopped) {
-      const what = `it must stop, but the event loop has been blocked for ${Math.round(silence)} ms`;
+      const what = `it must stop, but the event loop has been blocked for ${durationWords(silence)}`;
       print(`job ${id} (${kind}) is stuck: ${what}${place}`);
     }
     if (manageProcess) this.#process.end();

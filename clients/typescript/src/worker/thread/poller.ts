@@ -10,6 +10,7 @@ import type { Watch } from "./watch.js";
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
 const overdue = 3000; // a node holds a poll at most 2 s beyond its wait
 const mostKinds = 1000;
+const mostOtherKinds = 100;
 const mostUnsettled = 4 * maxLeases;
 
 /** Asks for jobs. */
@@ -20,6 +21,7 @@ export class Poller {
   readonly #closed = new AbortController();
   readonly #hangUp = new AbortController();
   readonly #open = new Set<Tries>();
+  readonly #otherKinds = new Set<string>();
   #answeredBy: string | undefined; // the node of the last poll; "" if that failed
 
   constructor(leases: Leases, settler: Settler, watch: Watch) {
@@ -39,7 +41,10 @@ export class Poller {
     // The machine of another node may be dead, and a poll without a wait notices that sooner.
     const wait = (node: string): number => (node === (this.#answeredBy ?? node) ? longest : 0);
     const body = (node: string): string => this.#body(poll, wait(node));
-    const read = (text: string) => ({ text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) });
+    const read = (text: string, _: string, otherKinds?: string) => {
+      if (otherKinds) this.#nameOtherKinds(otherKinds.split(","));
+      return { text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) };
+    };
     let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
     let took = 0;
     this.#open.add(tries);
@@ -59,6 +64,15 @@ export class Poller {
     }
     this.#open.delete(tries);
     this.#leases.send({ type: "jobs", lane, took, ...jobs });
+  }
+
+  /** Logs each kind once. It may be misspelt or renamed, or belong to another worker. */
+  #nameOtherKinds(kinds: string[]): void {
+    for (const kind of kinds) {
+      if (this.#otherKinds.has(kind) || this.#otherKinds.size === mostOtherKinds) continue;
+      this.#otherKinds.add(kind);
+      this.#leases.send({ type: "info", text: `jobs of kind ${kind} wait, and this worker has no handler for them` });
+    }
   }
 
   /** Waits until no poll is open. */

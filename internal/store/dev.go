@@ -1,0 +1,46 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// devRetention is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
+// works like the default retention of a queue that has none. It is no setting, so it neither
+// overrides a declared limit nor appears as one.
+//
+// A job gets its retention when it is enqueued. So a producer copies the field to a queue before
+// its first job there: see AdmitQueue.
+const devRetention = "dev_retention"
+
+// SetDevRetention makes all queues keep their finished jobs, also the queues that come later.
+func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
+	err := c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, Millis(d)) })
+	if err != nil {
+		return WrapError("keep finished jobs", err)
+	}
+	names, err := c.QueueNames(ctx)
+	for _, queue := range names {
+		if err == nil {
+			err = c.copyDevRetention(ctx, queue, Millis(d))
+		}
+	}
+	return err
+}
+
+// copyDevRetention sets the field in a queue. It also sets the field log, by which an enqueue
+// knows that it must read a retention: see MODE_RETENTION in lua/prelude.lua.
+func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) error {
+	meta := c.Keys.Of(queue, "meta")
+	old, err := c.Redis.HMGet(ctx, meta, devRetention, "log").Result()
+	if err != nil || old[0] != nil && (old[1] == "1" || old[1] == "r") {
+		return Wrap("keep finished jobs", queue, "", err)
+	}
+	mode := "r"
+	if old[1] == "1" {
+		mode = "1"
+	}
+	return Wrap("keep finished jobs", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, meta, devRetention, ms, "log", mode) }))
+}

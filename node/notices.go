@@ -1,0 +1,20 @@
+package node
+
+import (
+	"context"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/logbridge"
+)
+
+// noticeStartAndStop tells a program without a logger that its node runs, and why it does not end
+// at once when ctx does. Call stop when the node has ended.
+func (n *Node) noticeStartAndStop(ctx context.Context) (stop func() bool) {
+	log := logbridge.Notices(n.cfg.Log, n.cfg.Logger).With().Str("node", n.cfg.Name).Logger()
+	log.Info().Str("queues", strings.Join(n.cfg.queueNames(), ",")).Int("workers", n.pool.Workers()).Msg("node runs")
+	return context.AfterFunc(ctx, func() {
+		if jobs := n.pool.Running(); jobs > 0 {
+			log.Info().Int("jobs", jobs).Msgf("node stops; it waits up to %v for the running jobs", n.cfg.DrainTimeout)
+		}
+	})
+}
