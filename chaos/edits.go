@@ -45,6 +45,9 @@ func editOfUnknown(q, target string) edit {
 // killPoint reports whether the moment has come to kill a command.
 type killPoint func(context.Context, edit) bool
 
+// leastRounds is how many rounds a slow machine makes, so that enough kills hit a move. Dead jobs are left for them.
+const leastRounds = 5
+
 // operateEdits edits jobs until the run's duration is over. Then it gives each job its handler back.
 func (r *run) operateEdits(ctx context.Context) error {
 	calls, err := history.Append(filepath.Join(r.Dir, history.ClientFile))
@@ -53,7 +56,7 @@ func (r *run) operateEdits(ctx context.Context) error {
 	}
 	defer calls.Close()
 	o := &editor{run: r, rand: rand.New(rand.NewPCG(r.plan.Seed, 0)), calls: calls}
-	for err == nil && time.Since(r.begin) < r.plan.Settings.Duration {
+	for n := 0; err == nil && (n < leastRounds || time.Since(r.begin) < r.plan.Settings.Duration); n++ {
 		err = o.round(ctx)
 	}
 	for _, q := range r.plan.Settings.Queues {

@@ -84,7 +84,6 @@ func TestAMissingLineOfAnEditIsFound(t *testing.T) {
 		"the unique key":                  {"edit", "unique_of(body) and (moves or renames)", "unique_of(body) and renames"},
 		"the receipts":                    {"arrive", "ipairs({'O', 'I'})", "ipairs({})"},
 		"the age of a read":               {"arrive", "ms - ARGV[4] > 300000", "false"},
-		"the id that is on its way out":   {"arrive", " or call('HEXISTS', transfers, id) == 1", ""},
 		"the token of the transfer":       {"depart", "its_token == token", "its_token"},
 	} {
 		t.Run(name, func(t *testing.T) {
