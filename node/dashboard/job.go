@@ -95,6 +95,9 @@ func needsEdit(s *overview.Snapshot, j *queue.Record) bool {
 	return obstacle(s, j) == noHandler && isEditable(j.State) && j.Flow == ""
 }
 
+// LogParts returns the log by attempts.
+func (v *jobView) LogParts() []view.LogPart { return view.LogParts(v.Record) }
+
 // ExplainsWait reports whether Wait says more than the status, which has the due time.
 func (v *jobView) ExplainsWait() bool {
 	return v.Wait.Cause != "" && (v.Wait.Cause != stuck.Time || v.Wait.Stuck)
@@ -122,7 +125,7 @@ type failureRow struct {
 // Failures returns the failed attempts, so that the page has each stack trace once.
 func (v *jobView) Failures() (rows []failureRow) {
 	for i, f := range v.Errors {
-		row := failureRow{Failure: f, Line: queue.ErrorLine(f.Error)}
+		row := failureRow{Failure: f, Line: view.AfterReason(f.Reason, queue.ErrorLine(f.Error))}
 		row.Folded = strings.Contains(strings.TrimSpace(f.Error), "\n") && (i > 0 || v.LastError() == nil)
 		if same := slices.IndexFunc(v.Errors[:i], func(later queue.Failure) bool { return later.Error == f.Error }); same >= 0 {
 			row.SameAs = v.Errors[same].Attempt

@@ -64,6 +64,7 @@ type jobButton struct{ Label, Address string }
 type jobRow struct {
 	queue.Record
 	Attempt      int // the current, next or last one
+	Used         int // see view.AttemptsUsed
 	Status, Note string
 	Preview      string // the start of the payload
 }
@@ -220,7 +221,7 @@ func suggestKinds(s *overview.Snapshot) (kinds []string) {
 }
 
 func (r *request) jobRow(j queue.Record, now time.Time) jobRow {
-	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j, now), Preview: view.PayloadStart(j)}
+	row := jobRow{Record: j, Attempt: j.Attempts, Used: view.AttemptsUsed(j), Status: r.jobStatus(&j, now), Preview: view.PayloadStart(j)}
 	if j.State != queue.Dead && j.State != queue.Cancelled {
 		row.Attempt++
 	}
@@ -264,6 +265,9 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	text := "at " + r.zone.seconds(j.FinishedAt)
 	if j.State == queue.Completed && !j.StartedAt().IsZero() {
 		text += ", ran " + duration(max(j.FinishedAt.Sub(j.StartedAt()), 0))
+	}
+	if view.HasOnlyID(*j) {
+		text += ", " + view.NotKept
 	}
 	return text
 }
