@@ -21,6 +21,9 @@ const (
 	// so for the requests of pull workers, and while these wait for a job.
 	replyWait     = 250 * time.Millisecond
 	pullReplyWait = 10 * time.Millisecond
+	// quickToken is the longest wait after which further tokens are likely. Taking them all costs a
+	// command for each queue. One of many nodes gets a token too seldom for that.
+	quickToken = 50 * time.Millisecond
 )
 
 // watcher waits for the wake tokens of all queues that have free slots or open polls. It passes a
@@ -41,7 +44,7 @@ type watcher struct {
 	freed    chan struct{} // that of the pool, or nil if own is 0
 	looked   time.Time     // for a backlog
 	failures int           // of waits in a row
-	gotToken bool          // in the last wait
+	isBusy   bool          // the last wait got a token within quickToken
 
 	lookFailed bool // the next look does not wait for a turn
 }
@@ -177,12 +180,13 @@ func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
 	<-done // the session closes the connection when ctx ends
 }
 
-// takeTokens makes the call of a wait, and wakes the fetchers. An idle node waits for one token only,
-// which needs one command.
+// takeTokens makes the call of a wait, and wakes the fetchers. A node that is not busy waits for one
+// token only, which needs one command.
 func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.Duration) {
 	var names []string
 	var err error
-	if w.takesAll() && w.gotToken && len(wait.queues) > 1 {
+	began := time.Now()
+	if w.takesAll() && w.isBusy && len(wait.queues) > 1 {
 		names, err = w.store.WaitForAllJobs(sentinel.Unconfirmed(ctx), w.wake.Store(), wait.queues, min(length, longestWait))
 	} else if name, failure := w.store.WaitForJobs(ctx, w.wake.Store(), wait.queues, length); name != "" {
 		names = []string{name}
@@ -192,7 +196,8 @@ func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.D
 	for _, name := range names {
 		wait.woken = w.wakeFetcher(name, wait)
 	}
-	if w.gotToken = len(names) > 0; !w.gotToken && ctx.Err() == nil {
+	w.isBusy = len(names) > 0 && time.Since(began) < quickToken
+	if len(names) == 0 && ctx.Err() == nil {
 		wait.err = err
 	}
 }
