@@ -14,6 +14,9 @@ import (
 // kindLimits returns how many jobs of some kinds a request may claim. The node of "kelpie dev"
 // names all its kinds, and excludes the rest.
 func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
+	for _, c := range f.jobs.foreign.renew(f.redis, f.queue, time.Now()) {
+		f.jobs.reportUnserved(c)
+	}
 	limits := f.jobs.foreign.exclude(r.Limited())
 	if !f.ownKindsOnly {
 		return f.withBreakers(limits)

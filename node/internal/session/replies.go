@@ -98,6 +98,7 @@ func (f *fetcher) startJobs(r *request) {
 		kinds[i] = c.Kind
 	}
 	f.jobs.foreign.backlog = reply.Backlog
+	f.jobs.foreign.notePassed(reply.Passed)
 	if unstarted := f.startClaims(claims, now, reply.At); len(unstarted) > 0 {
 		f.returnAhead() // they would overtake these
 		f.returnUnstarted(unstarted)
