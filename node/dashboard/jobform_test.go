@@ -152,6 +152,9 @@ func TestAFormWhoseJobHasChangedKeepsItsInput(t *testing.T) {
 	}
 
 	form = c.get("/queues/mail/jobs/" + id + "/edit")
+	must(c.jobs.Edit(t.Context(), "mail", id, queue.Edit{Queue: "web"}))
+	form.submit("save", "text", "typed").want(404, "moved to queue web", "typed").without("as a new job")
+	must(c.jobs.Edit(t.Context(), "web", id, queue.Edit{Queue: "mail"}))
 	must(c.jobs.Remove(t.Context(), "mail", id, false))
 	form.submit("save", "text", "typed").want(404, "as a new job").submit("new").want(200, "Enqueued this job.", "<h1>theirs", "typed")
 }

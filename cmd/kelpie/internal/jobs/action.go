@@ -32,8 +32,9 @@ type actionFlags struct {
 	ids     bool
 	json    bool
 
-	checkMore  func() error                      // further rules of this action; may be nil
-	afterwards func(context.Context, *actionRun) // follows a run that has changed jobs; may be nil
+	checkMore  func() error                            // further rules of this action; may be nil
+	beforehand func(context.Context, *actionRun) error // rules that need Redis; may be nil
+	afterwards func(context.Context, *actionRun)       // follows a run that has changed jobs; may be nil
 }
 
 const actionHelp = `Give the ids of the jobs, as arguments or in a --file, one a line. Or select jobs by
@@ -102,6 +103,11 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
 	ctx, resumed := store.WithResumedFlows(cmd.Context())
 	defer r.warnOfFlows(ctx, resumed)
+	if a.beforehand != nil {
+		if err := a.beforehand(ctx, &r); err != nil {
+			return err
+		}
+	}
 	defer func() {
 		if a.afterwards != nil && !a.confirm.DryRun && r.done.sum() > 0 {
 			a.afterwards(ctx, &r)

@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -17,7 +18,8 @@ import (
 
 const editHelp = `Give waiting, delayed or dead jobs another payload, kind, priority or queue. A job keeps its
 id, state, options, metadata, errors and saved values. So a dead job also needs
-"kelpie dead retry". A payload is set for one job only, byte for byte.
+"kelpie dead retry". A payload is set for one job only, byte for byte. Only
+--set-payload-file can replace JSON with something else.
 
 A waiting job keeps its place, unless its priority or its queue changes: then it goes to the
 end. If a move to another queue is interrupted, up to 100 jobs run in neither queue until you
@@ -101,6 +103,7 @@ func newEdit() *cobra.Command {
 				return err
 			}
 			a.action = admin.EditWith(e.edit)
+			a.beforehand = func(ctx context.Context, r *actionRun) error { return e.keepJSON(ctx, r, ids) }
 			a.afterwards = func(ctx context.Context, r *actionRun) { e.advise(ctx, r, ids) }
 			return a.run(cmd, ids)
 		}),
@@ -109,6 +112,20 @@ func newEdit() *cobra.Command {
 	a.stateFlag(cmd)
 	e.flags(cmd)
 	return cmd
+}
+
+// keepJSON refuses an argument that would replace JSON with something else. That is mostly a placeholder,
+// or the shell has eaten the quotes, and the old payload would be lost.
+func (e *editFlags) keepJSON(ctx context.Context, r *actionRun, ids []string) error {
+	if !r.cmd.Flags().Changed("set-payload") || json.Valid(e.edit.Payload) {
+		return nil
+	}
+	old, err := findJob(ctx, r.client, r.queue, ids[0])
+	if err != nil || !json.Valid(old.Payload) { // the edit meets that error too
+		return nil
+	}
+	hint := `put JSON into single quotes, such as '{"to":"ada"}'; --set-payload-file takes any bytes`
+	return cli.WithHint(hint, cli.BadDataf("the job has a JSON payload, and the new one is not JSON; nothing was changed"))
 }
 
 // advise says what may still keep the edited jobs from running.
