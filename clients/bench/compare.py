@@ -218,15 +218,17 @@ def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -
 def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     """Compare the second fifth of the jobs with the last one."""
     program, *arguments = system.command
+    jobs = MEMORY_JOBS
     if program == "node":  # V8 enlarges its young generation once, which would look like a leak
         system = replace(system, command=(program, "--min-semi-space-size=16", *arguments))
-    memory = run(system, MEMORY_JOBS).memory
+        jobs *= 3  # its old generation needs about 300,000 jobs to reach its size
+    memory = run(system, jobs).memory
     fifth = len(memory) // 4
     early, late = median(memory[:fifth]), median(memory[-fifth:])
     flat = late - early < MEMORY_GROWTH
     print(
         f"{system.name}: {early / 2**20:.1f} MiB early and {late / 2**20:.1f} MiB late"
-        f" in {MEMORY_JOBS:,} jobs: {'flat' if flat else 'it grows'}"
+        f" in {jobs:,} jobs: {'flat' if flat else 'it grows'}"
     )
     return flat
 
