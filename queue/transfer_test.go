@@ -147,7 +147,7 @@ func TestAMovedJobKeepsItsIDTakenAndCanComeBack(t *testing.T) {
 			t.Errorf("the old queue says %v", err)
 		}
 		if homes, _ := s.c.store.FindQueues(s.ctx, "a"); homes[0][0] != otherQueue {
-			t.Errorf("the job is first sought in %v", homes)
+			t.Errorf("the queues of the job are %v, want the new one first", homes)
 		}
 		_, err := s.c.Edit(s.ctx, otherQueue, "a", Edit{Queue: q})
 		s.ok(err)
