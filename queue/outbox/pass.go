@@ -59,7 +59,7 @@ func (p passResult) pause(poll time.Duration) time.Duration {
 	case p.more:
 		return 0
 	}
-	return max(poll, min(5*p.readTime, longestPause))
+	return max(poll, min(5*p.readTime, longestPause)) // slow reads must not keep the database busy
 }
 
 // trigger is the reason for a pass.
