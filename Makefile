@@ -39,9 +39,8 @@ test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, Maria
 # Runs a go command in each module, also after a failure. Without cgo, as kelpie is built.
 in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 $(1)) || code=1; done; exit $$code
 
-# Runs a linter with the flags of make test, so that both use the same compiled packages. The
-# second call sees the file that the tag leaves out.
-go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; ($(call in_modules,$(1) -tags nocontainer ./...)) && CGO_ENABLED=0 $(1) ./chaos/redistest
+# Runs a linter with the flags of make test, so that both use the same compiled packages.
+go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; $(call in_modules,$(1) ./...)
 
 lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
 	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows

@@ -38,7 +38,8 @@ case " $* " in
 *" -three keeper "* | *" -three commands "* | *" -three interrupts "*) previous=$(released) ;;
 *" -three "*) ;;
 *)
-	KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers
+	say "tests whose Redis is a container"
+	KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 -p 1 ./chaos/redistest ./lock
 	previous=$(released) ;;
 esac
 say "the packages"

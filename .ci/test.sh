@@ -28,11 +28,9 @@ case $found in
 	KELPIE_TEST_REDIS=${found#process }
 	PATH=$(dirname "$KELPIE_TEST_REDIS"):$PATH # kelpie finds it there
 	export KELPIE_TEST_REDIS PATH
-	KELPIE_TEST_REDIS_VERSION=$("$KELPIE_TEST_REDIS" --version)
-	tags=nocontainer ;;
+	KELPIE_TEST_REDIS_VERSION=$("$KELPIE_TEST_REDIS" --version) ;;
 container)
-	KELPIE_TEST_REDIS_VERSION="${KELPIE_TEST_IMAGE:-redis:7-alpine}, in a container"
-	tags= ;;
+	KELPIE_TEST_REDIS_VERSION="${KELPIE_TEST_IMAGE:-redis:7-alpine}, in a container" ;;
 esac
 export KELPIE_TEST_REDIS_VERSION # so that Go keeps no result from another Redis
 echo "Redis: $KELPIE_TEST_REDIS_VERSION"
@@ -82,13 +80,13 @@ esac
 if [ -n "$quick" ]; then
 	packages=$(quick_packages) || exit 1
 	echo "Compiling the tests: the first time takes a few minutes."
-	quick_compile -test $race -tags "$tags" $packages
+	quick_compile -test $race $packages
 	echo "Running the quick tests: about two minutes, or less for unchanged packages."
 	set -- "$@" $packages
 fi
 
 # By default one package runs at a time, since their nodes have time-outs. make lint runs vet.
-set -- $race -tags "$tags" -vet=off -p 1 -timeout 15m $mode "$@"
+set -- $race -vet=off -p 1 -timeout 15m $mode "$@"
 case " $* " in *" -bench"* | *" -fuzz"* | *" -list"* | *" -c "*) exec go test -C "${module:-.}" "$@" ;; esac
 
 gotest=$PWD/.cache/bin/gotest
