@@ -89,12 +89,18 @@ func readText(path ...string) string {
 
 // writeFile writes a file so that a power cut leaves the old one or the new one.
 func writeFile(path, text string) error {
-	f, err := os.Create(path + ".new")
+	return ReplaceFile(path, text, 0o666, func(*os.File) error { return nil })
+}
+
+// ReplaceFile is writeFile for a file that is created with this mode. setRights gets it before it
+// takes the place of the old one.
+func ReplaceFile(path, text string, mode os.FileMode, setRights func(*os.File) error) error {
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
 	if err != nil {
 		return err
 	}
 	_, err = f.WriteString(text)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, setRights(f), f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {

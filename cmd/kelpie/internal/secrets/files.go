@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/kelpiehq/kelpie/internal/machine"
 )
 
 // file belongs to root. A new one can also be read by its group, if it has one.
@@ -72,22 +74,9 @@ func (h Host) write(f file, text string) error {
 	if err != nil {
 		return err
 	}
-	next, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = next.WriteString(text)
-	if err := errors.Join(err, next.Chown(owner, group), next.Chmod(mode), next.Sync(), next.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(next.Name(), path); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return machine.ReplaceFile(path, text, 0o600, func(next *os.File) error {
+		return errors.Join(next.Chown(owner, group), next.Chmod(mode))
+	})
 }
 
 func (h Host) rights(f file) (owner, group int, _ fs.FileMode, _ error) {
