@@ -2,16 +2,14 @@ package clusterctl
 
 import (
 	"bytes"
-	"encoding/json"
 	"flag"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -56,28 +54,8 @@ func TestQueueAndNodeViews(t *testing.T) {
 			_ = l.Add(view.NodeOf(n), nodeRow(n)...)
 		}
 	}
-	golden(t, "queues.txt", list(false, chooseColumns(queueColumns, true, false), queues))
-	golden(t, "queues.json", list(true, queueColumns, queues))
-	golden(t, "nodes.txt", list(false, nodeColumns, nodes))
-	golden(t, "nodes.json", list(true, nodeColumns, nodes))
-}
-
-func golden(t *testing.T, name string, got []byte) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		if err := os.WriteFile(path, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if filepath.Ext(name) == ".json" && !json.Valid(got) {
-		t.Errorf("%s is not JSON", name)
-	}
-	if !bytes.Equal(got, want) {
-		t.Errorf("%s (go test -update writes it anew)\ngot:\n%s\nwant:\n%s", name, got, want)
-	}
+	testkit.Golden(t, *update, "queues.txt", list(false, chooseColumns(queueColumns, true, false), queues))
+	testkit.Golden(t, *update, "queues.json", list(true, queueColumns, queues))
+	testkit.Golden(t, *update, "nodes.txt", list(false, nodeColumns, nodes))
+	testkit.Golden(t, *update, "nodes.json", list(true, nodeColumns, nodes))
 }

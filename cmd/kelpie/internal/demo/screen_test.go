@@ -6,35 +6,16 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
-
-// golden compares with testdata/<name>.
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("%s differs, -update writes it anew:\n%s", path, got)
-	}
-}
 
 // busyScene is a moment after the first kill.
 func busyScene() snapshot {
@@ -61,7 +42,7 @@ func busyScene() snapshot {
 func TestTheScreen(t *testing.T) {
 	t.Parallel()
 	frame := busyScene().draw(screenRows, screenColumns)
-	golden(t, "screen.golden", strings.Join(frame, "\n")+"\n")
+	testkit.Golden(t, *update, "screen.golden", []byte(strings.Join(frame, "\n")+"\n"))
 }
 
 func TestAScreenFitsItsTerminal(t *testing.T) {
@@ -113,14 +94,14 @@ func TestTheClosingTable(t *testing.T) {
 	if err := aReport().table(&good); err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "held.golden", good.String())
+	testkit.Golden(t, *update, "held.golden", []byte(good.String()))
 	r := aReport()
 	r.recovery[1], r.unexplained = never, 1
 	r.broken = []string{"not all jobs of bess came back after its kill"}
 	if err := r.table(&bad); err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "failed.golden", bad.String())
+	testkit.Golden(t, *update, "failed.golden", []byte(bad.String()))
 }
 
 func TestTheClosingTableAsJSON(t *testing.T) {

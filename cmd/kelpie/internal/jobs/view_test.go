@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"flag"
 	"maps"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/stuck"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -109,30 +108,10 @@ func TestJobViews(t *testing.T) {
 	}
 	var text bytes.Buffer
 	jobText(&text, someRecord, "", stuck.Wait{})
-	golden(t, "jobs.txt", list(false))
-	golden(t, "jobs.json", list(true))
-	golden(t, "job.txt", text.Bytes())
-	golden(t, "job.json", append(job, '\n'))
-}
-
-func golden(t *testing.T, name string, got []byte) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		if err := os.WriteFile(path, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if filepath.Ext(name) == ".json" && !json.Valid(got) {
-		t.Errorf("%s is not JSON", name)
-	}
-	if !bytes.Equal(got, want) {
-		t.Errorf("%s (go test -update writes it anew)\ngot:\n%s\nwant:\n%s", name, got, want)
-	}
+	testkit.Golden(t, *update, "jobs.txt", list(false))
+	testkit.Golden(t, *update, "jobs.json", list(true))
+	testkit.Golden(t, *update, "job.txt", text.Bytes())
+	testkit.Golden(t, *update, "job.json", append(job, '\n'))
 }
 
 // Crashes that a job has caused count as attempts, also if that is known only later.
