@@ -2,7 +2,7 @@
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT = github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-MODULES = . chaos/bench tools/asynq-mover
+MODULES = . chaos/bench tools/asynq-mover tools/manifest-check
 
 help: ## list the targets
 	@echo "make TARGET:"
@@ -87,6 +87,9 @@ bench-check: need-go ## the tests of chaos/bench, a module of its own: nothing e
 mover-check: asynq-mover ## the same for tools/asynq-mover
 	@sh .ci/test.sh -C tools/asynq-mover ./...
 
+manifest-check: build ## the Kubernetes manifest of docs/containers.md: its fields, and its node and worker as plain processes
+	@sh .ci/test.sh -C tools/manifest-check ./...
+
 bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 12 minutes (ARGS="workers rtt")
 	@sh .ci/growth.sh $(ARGS)
 
@@ -133,4 +136,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check manifest-check demo test test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

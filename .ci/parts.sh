@@ -12,7 +12,7 @@ clients    conformance old-clients old-nodes runtimes own-apps first-job clients
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits
 databases  outbox clients-django django-example nestjs-example benchmarks mover
-deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
+deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 deploy     three-commands three-interrupts three-secure three-cuts
 '
@@ -36,6 +36,7 @@ owners='
 ./internal/rediscluster                     masters
 ./node/dashboard/browsertest                browser
 ./tools/asynq-mover                         mover
+./tools/manifest-check                      manifest
 '
 
 source .ci/tools.sh
@@ -204,6 +205,8 @@ part_macos() { make lint-macos; }
 part_packages() { make_as_root test-packages; }
 # compose.yaml
 part_compose() { make_as_root test-compose; }
+# the manifest for Kubernetes, without a cluster
+part_manifest() { need python3:python3; make manifest-check; }
 # hosts with systemd: installation, rolling restarts and upgrades
 part_hosts-restarts() { make_as_root test-deploy ARGS="-scenarios 1,2,3"; }
 # hosts with systemd: kills, cuts and outages
