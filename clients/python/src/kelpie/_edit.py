@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from typing import Any
+from typing import Any, TypedDict
 
 from ._check import log_change
 from ._request import NO_PAYLOAD, check_name
@@ -13,8 +13,20 @@ EDITABLE = ("waiting", "delayed", "dead")
 _NULL = base64.b64encode(b"null").decode()
 
 
+class Changes(TypedDict, total=False):
+    """What an edit or a copy changes. None keeps the old value, but is a valid payload."""
+
+    payload: Any
+    kind: str | None
+    priority: int | None
+    queue: str | None
+
+
 def edit_fields(
-    payload: Any, kind: str | None, priority: int | None, queue: str | None
+    payload: Any = NO_PAYLOAD,
+    kind: str | None = None,
+    priority: int | None = None,
+    queue: str | None = None,
 ) -> dict[str, Any]:
     """Return the body of the call. The node checks the range of the priority."""
     fields: dict[str, Any] = {}

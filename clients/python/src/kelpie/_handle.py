@@ -8,19 +8,22 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar
 
 from ._check import log_change
 from ._client import Backend, Record
 from ._codec import Decoder, encode, parse_time, unchanged
 from ._digits import DIGITS, decode_exactly
-from ._edit import edit_fields
+from ._edit import Changes, edit_fields
 from ._errors import Forbidden, JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
-from ._request import NO_PAYLOAD, Duration, Request, check_name, due_fields, seconds
+from ._request import Duration, Request, check_name, due_fields, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
 from ._warnings import log
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
 
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
@@ -129,72 +132,40 @@ class JobHandle(Generic[R]):
         """Like `retry`, for asyncio."""
         return await in_thread(self.retry)
 
-    def edit(
-        self,
-        *,
-        payload: Any = NO_PAYLOAD,
-        kind: str | None = None,
-        priority: int | None = None,
-        queue: str | None = None,
-    ) -> JobHandle[Any]:
-        """Change a waiting, delayed or dead job, and return its handle for the new queue.
+    def edit(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
+        """Change the `payload`, `kind`, `priority` or `queue` of a waiting, delayed or dead job.
 
-        The job keeps its id, state and options, so a dead one also needs `retry`. For a task, write
-        `payload=task.payload(...)`. Raises JobGone like `state`, and Conflict if the job runs or
-        has ended, or if the edit would break a promise of its flow, unique key or order. The token
-        needs the roles operate and payload.
+        It returns the job's handle for the new queue. The job keeps its id, state and options, so
+        a dead one also needs `retry`. For a task, write `payload=task.payload(...)`. Raises JobGone
+        like `state`, and Conflict if the job runs or has ended, or if the edit would break a
+        promise of its flow, unique key or order. The token needs the roles operate and payload.
         """
-        if not (changes := edit_fields(payload, kind, priority, queue)):
+        if not (fields := edit_fields(**changes)):
             raise ValueError("the edit is empty: give a payload, a kind, a priority or a queue")
-        return self._handle_after(self._backend.edit(self.queue, self.id, changes), kind)
+        return self._handle_after(self._backend.edit(self.queue, self.id, fields), changes)
 
-    async def aedit(
-        self,
-        *,
-        payload: Any = NO_PAYLOAD,
-        kind: str | None = None,
-        priority: int | None = None,
-        queue: str | None = None,
-    ) -> JobHandle[Any]:
+    async def aedit(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
         """Like `edit`, for asyncio."""
-        return await in_thread(
-            lambda: self.edit(payload=payload, kind=kind, priority=priority, queue=queue)
-        )
+        return await in_thread(lambda: self.edit(**changes))
 
-    def copy(
-        self,
-        *,
-        payload: Any = NO_PAYLOAD,
-        kind: str | None = None,
-        priority: int | None = None,
-        queue: str | None = None,
-    ) -> JobHandle[Any]:
-        """Enqueue a new job like this one, with these changes, and return its handle.
+    def copy(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
+        """Enqueue a new job like this one, with changes as in `edit`, and return its handle.
 
         Raises JobGone like `state`, and Conflict if the payload is deleted or another job has the
         unique key. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
         The token needs the role payload, and enqueue or operate.
         """
-        changes = edit_fields(payload, kind, priority, queue)
-        return self._handle_after(self._backend.copy(self.queue, self.id, changes), kind)
+        fields = edit_fields(**changes)
+        return self._handle_after(self._backend.copy(self.queue, self.id, fields), changes)
 
-    async def acopy(
-        self,
-        *,
-        payload: Any = NO_PAYLOAD,
-        kind: str | None = None,
-        priority: int | None = None,
-        queue: str | None = None,
-    ) -> JobHandle[Any]:
+    async def acopy(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
         """Like `copy`, for asyncio."""
-        return await in_thread(
-            lambda: self.copy(payload=payload, kind=kind, priority=priority, queue=queue)
-        )
+        return await in_thread(lambda: self.copy(**changes))
 
-    def _handle_after(self, answer: Record, new_kind: str | None) -> JobHandle[Any]:
+    def _handle_after(self, answer: Record, changes: Changes) -> JobHandle[Any]:
         """The result of another kind is plain JSON."""
         handle: JobHandle[Any] = JobHandle(self._backend, answer["queue"], answer["id"])
-        if new_kind is None:
+        if changes.get("kind") is None:
             handle._decode = self._decode
             handle._not_kept = "" if self.duplicate else self._not_kept
         return handle
