@@ -94,14 +94,14 @@ func TestTheClosingTable(t *testing.T) {
 	if err := aReport().table(&good); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Golden(t, *update, "held.golden", []byte(good.String()))
+	testkit.Golden(t, *update, "held.golden", good.Bytes())
 	r := aReport()
 	r.recovery[1], r.unexplained = never, 1
 	r.broken = []string{"not all jobs of bess came back after its kill"}
 	if err := r.table(&bad); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Golden(t, *update, "failed.golden", []byte(bad.String()))
+	testkit.Golden(t, *update, "failed.golden", bad.Bytes())
 }
 
 func TestTheClosingTableAsJSON(t *testing.T) {
