@@ -43,7 +43,7 @@ type Result struct {
 // answer, Enqueue repeats the command for Options.Patience, or until ctx ends. It may
 // notice a cancellation up to 100 ms late. The job is stored if there is no error. The errors mean:
 //
-//   - ErrExists: a job with the chosen id exists already. Nothing was stored.
+//   - ErrExists: the chosen id is taken, also by a dead job: see JobOptions. Nothing was stored.
 //   - ErrReserved: the job with the chosen id was cancelled or removed within the last 10
 //     minutes. Nothing was stored.
 //   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored. With

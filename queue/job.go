@@ -29,9 +29,12 @@ var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
 // A failure uses one attempt. If a node dies, only the job that caused it loses an
 // attempt, as far as Kelpie can tell. After MaxAttempts + 5 such deaths a job is dead in
 // any case.
+//
+// An ID is taken while its job is open, dead, or kept by its own Retention or Await. It is also
+// taken for 10 minutes after the end, so that a repeated Enqueue stores no second job.
 type JobOptions struct {
 	Queue        string        // default "default"
-	ID           string        // must be unique: a second job with it is refused until 10 minutes after the first one ended. For recurring work use Unique. Default: a UUIDv7
+	ID           string        // refused while it is taken, see above. For recurring work use Unique. Default: a UUIDv7
 	Delay        time.Duration // how long after it is stored the job is due; a negative one counts as 0
 	At           time.Time     // when the job is due, by Redis's clock; not with Delay
 	Priority     *int          // 0 to 9, 9 runs first; write queue.Priority(3); default 5

@@ -68,7 +68,7 @@ var (
 	notFound       = problemType{404, "not-found", "Not found", `Check the name. A completed job is kept only if it has "await": true or a retention. A queue exists from its first job on.`}
 	flowGone       = problemType{404, "flow-gone", "The flow is gone", "The flow of the leased job was deleted, so the job has no inputs. Settle it as dead."}
 	wrongMethod    = problemType{405, "wrong-method", "Wrong method", "The header Allow lists the methods of this path."}
-	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken until 10 minutes after the end of its job."}
+	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken while its job is open, dead, or kept by its own retention or await, and for at least 10 minutes after the end."}
 	flowExists     = problemType{409, "flow-exists", "The flow exists", "Nothing was started. If you repeated a call, the first one succeeded. An id is taken until its flow is deleted."}
 	signalExists   = problemType{409, "signal-exists", "The signal has an outcome", "Nothing was stored. Another signal with this name came first, or the wait has timed out."}
 	wrongState     = problemType{409, "wrong-state", "Not possible in this state", "Nothing was changed. Read the job, flow, queue or schedule again."}

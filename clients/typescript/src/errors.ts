@@ -48,14 +48,18 @@ export class Forbidden extends ApiError {
 }
 
 /**
- * 409: another job has this id, or had it in the last 10 minutes. To drop duplicates, use `unique`. If that job
- * was cancelled or removed, the error is a plain ApiError with the status 409: no job does the work.
+ * 409: another job has this id. That job is open, dead or kept, or has completed in the last 10 minutes. If it was
+ * cancelled or removed, the error is a plain ApiError with the status 409: no job does the work.
+ *
+ * To drop duplicates without an error, use `unique`. Its key is free when the job ends, so add `uniqueFor` if a
+ * duplicate can come later.
  */
 export class JobExists extends ApiError {
   override name = "JobExists";
 
   constructor(problem: Problem) {
-    super(problem, `${problem.detail} (to drop duplicates without an error, use the option unique in place of id)`);
+    const advice = "use the option unique in place of id, with uniqueFor if they can come after the job has ended";
+    super(problem, `${problem.detail} (to drop duplicates without an error, ${advice})`);
   }
 }
 

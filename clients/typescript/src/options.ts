@@ -22,7 +22,10 @@ export interface JobOptions {
   delay?: Duration | undefined;
   /** The job is due at this time. */
   at?: Date | undefined;
-  /** A second job with this id is refused until 10 minutes after the end of the first. See also `unique`. */
+  /**
+   * A second job with this id is refused while the first is open, dead, or kept by its own retention or result. It is
+   * also refused for 10 minutes after the end, so that a repeated enqueue stores no second job. See also `unique`.
+   */
   id?: string | undefined;
   /** 0 to 9. Higher runs first. Default 5. */
   priority?: number | undefined;

@@ -102,7 +102,7 @@ test("job-exists is success only after a lost answer", async (t) => {
   const exists = (call: Exchange): void => call.refuse(409, "job-exists");
   void answer(calls, drop, exists, exists);
   assert.equal((await kelpie.enqueue(resize, cat, { id: "a" })).id, "a");
-  await assert.rejects(kelpie.enqueue(resize, cat, { id: "a" }), { name: "JobExists", message: /option unique/ });
+  await assert.rejects(kelpie.enqueue(resize, cat, { id: "a" }), { name: "JobExists", message: /unique.*uniqueFor/ });
 });
 
 test("a refused token is tried at the other nodes", async (t) => {

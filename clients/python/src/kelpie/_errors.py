@@ -58,7 +58,7 @@ class Conflict(APIError):
 
 
 class JobExists(Conflict):
-    """409: another job has this id."""
+    """409: another job has this id. That job may be open, completed or dead."""
 
 
 class FlowExists(Conflict):

@@ -51,7 +51,9 @@ class JobOptions(TypedDict, total=False):
     expires: Duration | None
     """Cancel the job if an attempt would start so long after it was due."""
     id: str | int | UUID | None
-    """A second job with this id raises JobExists, until 10 minutes after the end of the first."""
+    """A second job with this id raises JobExists while the first is open, dead, or kept by its own
+    retention or result. It also does for 10 minutes after the end, so that a repeated enqueue
+    stores no second job."""
     unique: str | int | UUID | None
     """A key that only one job of this kind and queue has at a time."""
     unique_for: Duration | None

@@ -65,7 +65,7 @@ func namesOf(field string) fieldNames {
 // ownMeanings replace the help of a flag where that does not fit the field.
 var ownMeanings = map[string]string{
 	"queue":        "where the job waits (default `default`)",
-	"id":           "your own id for the job; a second job with it is refused until 10 minutes after the first has ended",
+	"id":           "your own id for the job. A second job of the queue with this id is refused while the first is unfinished, dead, or kept by its own `retention` or `await`. It is also refused for 10 minutes after the first has ended, so that a repeated enqueue stores no second job",
 	"unique_while": "with the value `waiting`, hold the key only until the job starts",
 	"meta":         "up to 16 pairs of text, such as a request id or a tenant",
 }
