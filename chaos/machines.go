@@ -25,7 +25,7 @@ func machineStore(ctx context.Context, r *run) (runRedis, error) {
 		return slices.Contains(kind.Needs, machines.NeedsSick)
 	})
 	three, err := machines.Start(ctx, r.group, r.cluster.Hosts(), machines.Options{
-		Kelpie: r.Kelpie, Prefix: r.prefix, Sick: sick, Sync: r.plan.Settings.Sync, Failed: r.fail,
+		Kelpie: r.Kelpie, Prefix: r.prefix, Sick: sick, Sync: r.plan.Settings.Sync, Backups: r.plan.Settings.Soak, Failed: r.fail,
 	})
 	if err != nil {
 		return runRedis{}, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 )
 
 // Grew ends the name of a measure of growth. It begins with a name of history.Usage.Amounts.
@@ -26,6 +27,9 @@ var (
 		history.NodeHeap: {0.15, 2 << 20}, history.NodeMemory: {0.15, 8 << 20},
 		history.NodeGoroutines: {0.1, 10}, history.NodeFiles: {0.1, 10},
 	}
+	leewaysOfDisks = map[string]leeway{
+		machines.DiskFiles: {0.1, 2}, machines.DiskOtherBytes: {0.1, 16 << 10}, machines.DiskOverdue: {0, 1 << 20},
+	}
 	leewayOfKeys = leeway{0.1, 16 << 10} // the history of a queue fills for a week
 )
 
@@ -35,8 +39,12 @@ func (j *judge) checkGrowth() {
 	if !j.h.Run.Settings.Soak {
 		return
 	}
-	for _, name := range slices.Sorted(maps.Keys(leeways)) {
-		rise, ok := j.compareHalves(name, warmUp, leeways[name], func(u history.Usage) float64 { return u.Amounts[name] })
+	all := maps.Clone(leeways)
+	if slices.ContainsFunc(j.h.Usage, func(u history.Usage) bool { return u.Amounts[machines.DiskFiles] > 0 }) {
+		maps.Copy(all, leewaysOfDisks)
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		rise, ok := j.compareHalves(name, warmUp, all[name], func(u history.Usage) float64 { return u.Amounts[name] })
 		if !ok {
 			j.undecided(Growth, fmt.Sprintf("a soak needs the readings of %.0f minutes or more", (warmUp+compared).Minutes()))
 			return

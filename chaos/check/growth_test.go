@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 )
 
 // soak judges a run whose amounts are steady, but for what change does in each minute.
@@ -41,6 +42,19 @@ func TestEachAmountThatKeepsGrowingFailsASoak(t *testing.T) {
 	v := soak(time.Hour, func(u history.Usage, minute float64) { u.Keys["{q}:meta"] += 1000 * minute })
 	if v.Verdict != Fail || !strings.Contains(v.Why[0], "{q}:meta") {
 		t.Errorf("one small key grows: %s %q", v.Verdict, v.Why)
+	}
+}
+
+func TestADiskThatKeepsFillingFailsASoak(t *testing.T) {
+	t.Parallel()
+	for name, perMinute := range map[string]float64{"": 0, machines.DiskFiles: 1, machines.DiskOtherBytes: 2000, machines.DiskOverdue: 1e6} {
+		v := soak(time.Hour, func(u history.Usage, minute float64) {
+			u.Amounts[machines.DiskFiles] = 15
+			u.Amounts[name] += perMinute * minute
+		})
+		if isFound := v.Verdict == Fail && strings.Contains(v.Why[0], name+" rose"); isFound != (perMinute > 0) {
+			t.Errorf("%q: %s %q", name, v.Verdict, v.Why)
+		}
 	}
 }
 

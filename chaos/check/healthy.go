@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
@@ -27,6 +28,7 @@ func (j *judge) checkHealthy() {
 	for _, u := range j.h.Usage {
 		if u.Troubles != nil {
 			j.checkTroubles(u.Troubles)
+			j.events[machines.Backups] = int(u.Amounts[machines.Backups])
 		}
 	}
 }
@@ -53,6 +55,7 @@ func (j *judge) wasHeld(a *attempt, since int64) bool {
 
 func (j *judge) checkTroubles(t *troubled.Result) {
 	j.checked(healthy, t.Ended)
+	j.events[troubled.RepairedJobs] = t.Repaired
 	for _, harm := range t.Harms {
 		j.violated(healthy, "beside a sick worker, %s", harm)
 	}

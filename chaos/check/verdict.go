@@ -3,6 +3,8 @@ package check
 import (
 	"github.com/kelpiehq/kelpie/chaos/internal/chance"
 	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 // Verdicts of the run and of each invariant. Unknown means that the history does not
@@ -284,7 +286,7 @@ var Coverages = []string{
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
-	FullStarts, FullElections, relayedRows,
+	FullStarts, FullElections, relayedRows, machines.Backups, troubled.RepairedJobs,
 	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead, takenAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,

@@ -47,17 +47,21 @@ func loseMachines(from, to time.Duration) func(*planner) {
 	return func(p *planner) {
 		order := p.rand.Perm(len(machineFaults))
 		for i := 0; p.next(from, to); i++ {
-			f := machineFaults[order[i%len(order)]]
-			if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
-				f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
-				if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
-					f.Times += p.rand.IntN(2)
-				}
-			}
-			if i == 0 || p.cursor+f.Delay+f.For < p.end {
-				p.addOnMachine(f)
-			}
+			p.addLoss(machineFaults[order[i%len(order)]])
 		}
+	}
+}
+
+// addLoss plans one of machineFaults if it fits into the run. Half of the time, replicas lag before it.
+func (p *planner) addLoss(f history.Fault) {
+	if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
+		f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
+		if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
+			f.Times += p.rand.IntN(2)
+		}
+	}
+	if len(p.faults) == 0 || p.cursor+f.Delay+f.For < p.end {
+		p.addOnMachine(f)
 	}
 }
 

@@ -42,7 +42,8 @@ type Scenario struct {
 	plan    func(*planner)
 	needs   needs
 
-	jobsPerSecond int // if set, the number of jobs follows from the duration
+	jobsPerSecond int  // if set, the number of jobs follows from the duration
+	hasDelays     bool // also without Options.Delays
 }
 
 // Server is the Redis that a scenario needs.
@@ -107,7 +108,7 @@ func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
 		return run, p.left, fmt.Errorf("scenario %s breaks Redis itself (%s): it needs a server of its own", s.Name, strings.Join(p.left, ", "))
 	}
 	p.finish()
-	if o.Delays {
+	if o.Delays || s.hasDelays {
 		p.addDelays()
 	}
 	return history.Run{

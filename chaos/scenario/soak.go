@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 var soak = Scenario{
@@ -11,14 +13,27 @@ var soak = Scenario{
 	Settings: cluster(4, 0, time.Hour, unique, schedules(2), func(s *history.Settings) { s.Soak, s.Work.Grouped, s.Work.GroupedQueue = true, 300, s.Queues[0] }),
 	Bars:     bars(), jobsPerSecond: 10,
 	plan:  repeat(2*sec, 8*sec, inTurn(lasts("kill", "random", 0, 3*sec), lasts("term", "random", 0, sec), killProducer, lasts("kill", "random", 0, 0), lasts("rolling", "all", 0, 0))),
-	needs: needs{"kills mid-job": 1},
+	needs: needs{"kills mid-job": 1, troubled.RepairedJobs: 3},
 }
 
 // machineSoak has no judged flows, since they would be kept to the end. Its rounds have flows.
 func machineSoak() Scenario {
-	s := onMachines("machine-soak", "the soak on three machines, which fail one after the other: nothing confirmed is undone, no healthy job dies or is held up, and nothing keeps growing", time.Hour, nil)
+	s := onMachines("machine-soak", "the soak on three machines with delays and backups, which die and fall sick in turn: nothing confirmed is undone, no healthy job dies or is held up, and nothing keeps growing", time.Hour, nil)
 	s.Settings.Nodes, s.Settings.Soak, s.Settings.Work.Once = 4, true, 100
-	s.plan, s.jobsPerSecond = loseMachines(10*sec, 20*sec), 10
+	s.plan, s.jobsPerSecond, s.hasDelays = loseAndSicken, 10, true
+	s.needs[troubled.RepairedJobs], s.needs[machines.Backups] = 3, 3
 	delete(s.needs, "ended flows")
 	return s
+}
+
+// loseAndSicken plans the loss of a machine and a sickness in turn, each in a drawn order.
+func loseAndSicken(p *planner) {
+	losses, steps := p.rand.Perm(len(machineFaults)), p.rand.Perm(len(oneSickMachine))
+	for i := 0; p.next(10*sec, 20*sec); i++ {
+		if i%2 == 0 {
+			p.addLoss(machineFaults[losses[i/2%len(losses)]])
+		} else if s := oneSickMachine[steps[i/2%len(steps)]]; p.cursor+s.takes <= p.end {
+			p.addStep(s)
+		}
+	}
 }

@@ -49,6 +49,8 @@ type Soak struct {
 	Space  *queue.Client
 	Judged []string // the queues whose keys do not count: they keep their logs and dead jobs
 
+	ReadDisks func(amounts map[string]float64) // adds those of three machines to a reading; may be nil
+
 	dir      string
 	db       *rows.Outbox
 	receiver net.Listener

@@ -41,7 +41,7 @@ type troubles struct {
 }
 
 type healthyJob struct {
-	acceptedAt int64 // T; 0 until then
+	acceptedAt int64 // T of its enqueue, or of its repair; 0 until then
 	hasStarted bool
 	saved      int // the last item whose save was confirmed
 }
@@ -81,7 +81,7 @@ func (s *Soak) runTroubles(ctx, starting context.Context) (*troubled.Result, err
 		t.harm("job %s has not ended", id)
 	}
 	err := s.API.call(ctx, "POST /v1/queues/"+troubledQueue+"/unfinished/remove", fmt.Sprintf(`{"expect":%d}`, 2*largestPile), nil)
-	return &t.result, err
+	return &t.result, errors.Join(err, t.removeMistakes(ctx))
 }
 
 func (t *troubles) locked(f func()) {
@@ -117,18 +117,23 @@ func (t *troubles) produce(ctx context.Context, n int) {
 		healthy.Payload = []byte(longJob)
 	}
 	healthy.ID, healthy.Retention = fmt.Sprint("healthy-", n), idsStay
+	edit := makeMistake(&healthy, n)
 	all := []queue.Request{healthy}
 	if n%4 == 0 {
 		all = append(all, request(troubledKind, "failing", badJob))
 	}
 	if n < largestPile/5 {
-		all = append(all, slices.Repeat([]queue.Request{request("renamed", tenant, "1")}, 5)...)
+		all = append(all, slices.Repeat([]queue.Request{request(unservedKind, tenant, "1")}, 5)...)
 	}
 	j := &healthyJob{}
 	t.locked(func() { t.open[healthy.ID] = j })
-	if t.Space.EnqueueMany(ctx, all)[0].Err == nil {
-		t.locked(func() { j.acceptedAt = history.Now() })
+	if t.Space.EnqueueMany(ctx, all)[0].Err != nil {
+		return
 	}
+	if edit != nil {
+		t.repair(ctx, healthy, *edit)
+	}
+	t.locked(func() { j.acceptedAt = history.Now() })
 }
 
 // look reads how the healthy jobs have ended, and who is blamed. It leaves the rest to the next look if Redis is away.

@@ -43,6 +43,9 @@ func (s *Soak) record(ctx context.Context, result <-chan *troubled.Result) error
 		if s.readNode(ctx, u) != nil || s.readRedis(ctx, u) != nil {
 			continue
 		}
+		if s.ReadDisks != nil {
+			s.ReadDisks(u.Amounts)
+		}
 		if err := w.Write(u); err != nil {
 			return err
 		}

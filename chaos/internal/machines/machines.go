@@ -36,6 +36,7 @@ type Machine struct {
 	Host
 	Redis, Sentinel, Keeper *process.Service
 
+	backups              *process.Service // nil without Options.Backups
 	root, password, url  string
 	kelpie, prefix, shim string
 	authority            string // of TLS, or ""
@@ -44,12 +45,13 @@ type Machine struct {
 
 // Options of three machines.
 type Options struct {
-	Kelpie string        // path of the binary under test
-	Prefix string        // of the nodes
-	Sick   bool          // faults can make disks and clocks sick
-	Sync   time.Duration // of a healthy disk, in whole milliseconds; 0: as fast as this machine's
-	Plain  bool          // no TLS
-	Failed func(error)   // gets the error of a unit that ends by itself
+	Kelpie  string        // path of the binary under test
+	Prefix  string        // of the nodes
+	Sick    bool          // faults can make disks and clocks sick
+	Sync    time.Duration // of a healthy disk, in whole milliseconds; 0: as fast as this machine's
+	Backups bool          // each machine makes its daily backups, on days of 45 s
+	Plain   bool          // no TLS
+	Failed  func(error)   // gets the error of a unit that ends by itself
 }
 
 // Three are the machines of a run.
@@ -96,6 +98,9 @@ func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *T
 		m.Redis = m.unit(g, "redis", UnitRedis, o.Failed)
 		m.Sentinel = m.unit(g, "sentinel", UnitSentinel, o.Failed)
 		m.Keeper = m.unit(g, "keeper", UnitKeeper, o.Failed)
+		if o.Backups {
+			m.backups = m.backupUnit(g, o.Failed)
+		}
 		t.All = append(t.All, m)
 	}
 	for _, m := range t.All {

@@ -42,7 +42,11 @@ func (m *Machine) unit(g *process.Group, name, command string, failed func(error
 }
 
 func (m *Machine) units() []*process.Service {
-	return []*process.Service{m.Redis, m.Sentinel, m.Keeper}
+	all := []*process.Service{m.Redis, m.Sentinel, m.Keeper}
+	if m.backups != nil {
+		all = append(all, m.backups)
+	}
+	return all
 }
 
 // pids returns the process ids of all programs that a unit has started.
