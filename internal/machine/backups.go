@@ -53,15 +53,7 @@ func (h *host) makeBackup(ctx context.Context) error {
 		return err
 	}
 	defer os.Remove(unfinished)
-	source, usedMemory, err := h.awaitBackupSource(ctx)
-	if err != nil {
-		return err
-	}
-	room := func() int64 { return h.disk().Free - neededFor(usedMemory) }
-	for old := h.backups(); len(old) > 1 && room() < usedMemory; old = old[1:] { // a snapshot is smaller than that
-		h.deleteBackup(old[0], "the next needs its room")
-	}
-	if err := h.fetchSnapshot(ctx, source, unfinished, room()); err != nil {
+	if err := h.fetchFromAny(ctx, unfinished); err != nil {
 		return err
 	}
 	if err := exec.CommandContext(ctx, "redis-check-rdb", unfinished).Run(); err != nil {
@@ -79,16 +71,40 @@ func (h *host) makeBackup(ctx context.Context) error {
 	return nil
 }
 
+// fetchFromAny asks another server if one fails, as in a failover. The next try of the unit is an hour away.
+func (h *host) fetchFromAny(ctx context.Context, path string) error {
+	order := append([]string{h.self}, h.others...)
+	for try := 1; ; try++ {
+		source, usedMemory, err := h.awaitBackupSource(ctx, order)
+		if err != nil {
+			return err
+		}
+		room := func() int64 { return h.disk().Free - neededFor(usedMemory) }
+		for old := h.backups(); len(old) > 1 && room() < usedMemory; old = old[1:] { // a snapshot is smaller than that
+			h.deleteBackup(old[0], "the next needs its room")
+		}
+		err = h.fetchSnapshot(ctx, source, path, room())
+		if err == nil || errors.Is(err, errNoRoom) || try == len(order) || !sleep(ctx, time.Second) {
+			return err
+		}
+		h.say("has got no snapshot from %s, and tries again: %v", source, err)
+		if err := remove(path); err != nil {
+			return err
+		}
+		order = append(slices.DeleteFunc(order, func(address string) bool { return address == source }), source)
+	}
+}
+
 func (h *host) deleteBackup(path, why string) {
 	h.say("deletes the backup %s: %s", filepath.Base(path), why)
 	h.report("delete a backup", remove(path))
 }
 
-func (h *host) awaitBackupSource(ctx context.Context) (address string, usedMemory int64, _ error) {
+// awaitBackupSource prefers the servers that come first in order.
+func (h *host) awaitBackupSource(ctx context.Context, order []string) (address string, usedMemory int64, _ error) {
 	sentinels, servers := h.links(sentinelPort, askTimeout), h.links(redisPort, askTimeout)
 	defer sentinels.close()
 	defer servers.close()
-	order := append([]string{h.self}, h.others...)
 	for end := uptime() + sourceWithin; ; {
 		master, _ := h.askSentinels(ctx, sentinels, nil).newest()
 		infos := askServers(ctx, servers[order[0]], servers[order[1]], servers[order[2]])
@@ -112,12 +128,13 @@ func backupSource(addresses []string, infos []fields, master string) int {
 	return -1
 }
 
+var errNoRoom = errors.New("it would take room on the disk that Redis needs")
+
 // fetchSnapshot writes at most room bytes.
 func (h *host) fetchSnapshot(ctx context.Context, source, path string, room int64) error {
 	const block = 512 // of ulimit
-	noRoom := errors.New("it would take room on the disk that Redis needs")
 	if room < block {
-		return noRoom
+		return errNoRoom
 	}
 	as, limited := h.peerLogin(), []string{"-c", `ulimit -c 0 && ulimit -f "$0" && exec "$@"`, fmt.Sprint(room / block), "redis-cli"}
 	fetch := exec.CommandContext(ctx, "/bin/sh", append(limited, as.cliArgs(source, "--rdb", path)...)...)
@@ -127,7 +144,7 @@ func (h *host) fetchSnapshot(ctx context.Context, source, path string, room int6
 	case err == nil:
 		return nil
 	case sizeOf(path) > room-block:
-		return noRoom
+		return errNoRoom
 	default:
 		return fmt.Errorf("redis-cli: %w: %s", err, lines[len(lines)-1])
 	}
