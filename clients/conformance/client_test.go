@@ -75,13 +75,15 @@ func TestRow01AClientWaitsAfterAFullRound(t *testing.T) {
 	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
+		s.job(c.enqueue(anyJob)) // the start of the program is no wait
 		for _, retryAfter := range []time.Duration{0, 3 * time.Second} {
 			from := time.Now()
 			s.proxy.breakNext(nodes, problem(503, "unavailable", retryAfter))
 			s.job(c.enqueue(anyJob))
 			calls := s.proxy.calls(routeEnqueue, from)
-			least := max(retryAfter, time.Second) / 2 // jitter may halve it
-			if waited := calls[nodes].at.Sub(calls[nodes-1].at); waited < least {
+			// Jitter may halve the wait, and the time of a slow round counts as a part of it.
+			least := max(retryAfter, time.Second) / 2
+			if waited := calls[nodes].at.Sub(from); waited < least {
 				s.Errorf("with Retry-After %v the client has waited %v, want at least %v", retryAfter, waited, least)
 			}
 		}
