@@ -77,6 +77,25 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 	return n, store.Wrap("count", c.queue, "", err)
 }
 
+// MoveWarning returns a sentence if a cancel or a removal in these queues would miss the jobs of an unfinished
+// move, and else "". It is no refusal: a full Redis stops a move, and then a removal is the remedy.
+func (o Operator) MoveWarning(ctx context.Context, a JobAction, queues []string) string {
+	if a.Name != store.ActCancel && a.Name != store.ActRemove {
+		return ""
+	}
+	transfers, _ := o.Client.Store().AllTransfers(ctx) // the action reports a Redis that is away
+	jobs := 0
+	for _, t := range transfers {
+		if slices.Contains(queues, t.Source) || slices.Contains(queues, t.Target) {
+			jobs += len(t.Jobs)
+		}
+	}
+	if jobs == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`Jobs that are between two queues are left out: %d. If their move was interrupted, "kelpie top" has the command that finishes it. Then repeat this action.`, jobs)
+}
+
 // CopyJob enqueues a new job like a stored one, with the changes of e, which may be empty. It returns the new
 // job. That has the options and the metadata of the old one, but is due at once, has no errors or saved values, and
 // belongs to no flow. It has the unique key, so queue.ErrDuplicate says that the job with the returned id holds that.

@@ -3,6 +3,7 @@ package admin_test
 import (
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,5 +44,22 @@ func TestAPlanFollowsItsJobsAsFarAsItsStatesAllow(t *testing.T) {
 		if !slices.Equal(done, tt.done) || !slices.Equal(left, tt.left) {
 			t.Errorf("%s changed %v and named %v, want %v and %v", name, done, left, tt.done, tt.left)
 		}
+	}
+}
+
+func TestACancelWarnsOfTheJobsOfAnUnfinishedMove(t *testing.T) {
+	t.Parallel()
+	o, ctx := newOperator(t), t.Context()
+	ids := enqueue(t, o, 3, queue.JobOptions{Queue: "old"})
+	testkit.Must(o.Client.Store().Run(ctx, store.EditScript, "old", "killed", 1, time.Now().UnixMilli(), "", "", "", "", "", "new", "token", ids[0], ids[1]))
+	warns := func(a admin.JobAction, q string) bool {
+		return strings.Contains(o.MoveWarning(ctx, a, []string{q}), "left out: 2.")
+	}
+	if !warns(admin.Cancel, "old") || !warns(admin.Remove, "new") || warns(admin.Cancel, "other") || warns(admin.Retry, "old") {
+		t.Error("want a warning only for a cancel or a removal in the two queues")
+	}
+	testkit.Must(o.Client.Edit(ctx, "old", ids[0], queue.Edit{Queue: "new"}))
+	if text := o.MoveWarning(ctx, admin.Cancel, []string{"old", "new"}); text != "" {
+		t.Errorf("after the move: %s", text)
 	}
 }

@@ -118,8 +118,14 @@ func (t Transfer) Receipts(ids []string, outcomes string) []string {
 	return receipts
 }
 
-// TransfersTo returns the unfinished transfers to a queue. It skips the queues whose master is away.
-func (c *Store) TransfersTo(ctx context.Context, target string) (found []Transfer, _ error) {
+// TransfersTo returns those of AllTransfers that go to a queue.
+func (c *Store) TransfersTo(ctx context.Context, target string) ([]Transfer, error) {
+	all, err := c.AllTransfers(ctx)
+	return slices.DeleteFunc(all, func(t Transfer) bool { return t.Target != target }), err
+}
+
+// AllTransfers returns the unfinished transfers of all queues. It skips the queues whose master is away.
+func (c *Store) AllTransfers(ctx context.Context) (found []Transfer, _ error) {
 	queues, err := ThroughFailover(ctx, c, func() ([]string, error) { return c.QueueNames(ctx) })
 	if err != nil || len(queues) == 0 {
 		return nil, err
@@ -137,7 +143,7 @@ func (c *Store) TransfersTo(ctx context.Context, target string) (found []Transfe
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, slices.DeleteFunc(all, func(t Transfer) bool { return t.Target != target })...)
+		found = append(found, all...)
 	}
 	return found, nil
 }

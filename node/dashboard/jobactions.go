@@ -48,10 +48,7 @@ func (a jobAction) serve(r *request) error {
 	if err != nil {
 		return err
 	}
-	note := ""
-	if len(skipped) > 0 {
-		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
-	}
+	note := r.leftOutNote(a.JobAction, slices.Collect(maps.Keys(ids)), skipped)
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
 		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: store.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
@@ -76,7 +73,7 @@ func (a jobAction) serve(r *request) error {
 		}
 		q.Hidden.Set("counted", plan.Counted.String())
 		q.Hidden.Set("asked", strconv.FormatInt(now.UnixMilli(), 10))
-		if q.Text += note; note != "" {
+		if q.Text += note; len(skipped) > 0 {
 			q.Hidden.Set("skip", strings.Join(skipped, " "))
 		}
 		if hasGrown {
@@ -89,6 +86,17 @@ func (a jobAction) serve(r *request) error {
 		return err
 	}
 	return a.apply(r, plan, note)
+}
+
+// leftOutNote returns sentences about the jobs that an action cannot reach, each behind a space.
+func (r *request) leftOutNote(a admin.JobAction, queues, skipped []string) (note string) {
+	if len(skipped) > 0 {
+		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
+	}
+	if text := r.operator().MoveWarning(r.ctx, a, queues); text != "" && r.selectsAll() {
+		note += " " + text
+	}
+	return note
 }
 
 // withOptions returns the action with the options of the request, or without any if one is wrong.
