@@ -100,13 +100,14 @@ func (h *host) deleteBackup(path, why string) {
 	h.report("delete a backup", remove(path))
 }
 
-// awaitBackupSource prefers the servers that come first in order.
+// awaitBackupSource prefers the servers that answer quickly, and then those that come first in order.
 func (h *host) awaitBackupSource(ctx context.Context, order []string) (address string, usedMemory int64, _ error) {
 	sentinels, servers := h.links(sentinelPort, askTimeout), h.links(redisPort, askTimeout)
 	defer sentinels.close()
 	defer servers.close()
 	for end := uptime() + sourceWithin; ; {
 		master, _ := h.askSentinels(ctx, sentinels, nil).newest()
+		order := quickFirst(ctx, order, servers)
 		infos := askServers(ctx, servers[order[0]], servers[order[1]], servers[order[2]])
 		if i := backupSource(order, infos, master); i >= 0 {
 			return order[i], infos[i].number("used_memory"), nil
@@ -115,6 +116,35 @@ func (h *host) awaitBackupSource(ctx context.Context, order []string) (address s
 			return "", 0, errors.New("no master serves")
 		}
 	}
+}
+
+// quickFirst moves the servers that answer slowly to the end. A snapshot would add to their trouble,
+// and hide it: a Redis that sends one is excused for being slow.
+func quickFirst(ctx context.Context, addresses []string, servers links) []string {
+	var quick, others []string
+	for _, address := range addresses {
+		if answersQuickly(ctx, servers[address]) {
+			quick = append(quick, address)
+		} else {
+			others = append(others, address)
+		}
+	}
+	return append(quick, others...)
+}
+
+// answersQuickly asks several times, since a starved server answers at once while it has the CPU.
+func answersQuickly(ctx context.Context, server *link) bool {
+	const probes = 3
+	if server.ask(ctx, "ping").Err() != nil { // it opens the connection
+		return false
+	}
+	for range probes {
+		sleep(ctx, slowish)
+		if asked := uptime(); server.ask(ctx, "ping").Err() != nil || uptime()-asked >= slow {
+			return false
+		}
+	}
+	return true
 }
 
 // backupSource chooses a current replica, so that the master need not fork. It returns -1 without a master.

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2"
+	"github.com/alicebob/miniredis/v2/server"
+
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -32,6 +35,20 @@ func TestABackupComesFromACurrentReplica(t *testing.T) {
 			t.Errorf("%s: %d", name, got)
 		}
 	}
+}
+
+func TestABackupAvoidsAServerThatAnswersSlowly(t *testing.T) {
+	t.Parallel()
+	servers := links{}
+	for name, delay := range map[string]time.Duration{"slow": 2 * slow, "quick": 0} {
+		s := miniredis.RunT(t)
+		s.Server().SetPreHook(func(*server.Peer, string, ...string) bool { time.Sleep(delay); return false })
+		servers[name] = &link{network: "tcp", addr: s.Addr(), timeout: askTimeout}
+	}
+	defer servers.close()
+	testkit.Eventually(t, "the quick server comes first", func() bool { // on a busy machine, both may be slow
+		return quickFirst(t.Context(), []string{"slow", "quick"}, servers)[0] == "quick"
+	})
 }
 
 func writeBackups(t *testing.T, h *host, age time.Duration, names ...string) {
