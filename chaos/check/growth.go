@@ -27,8 +27,9 @@ var (
 		history.NodeHeap: {0.15, 2 << 20}, history.NodeMemory: {0.15, 8 << 20},
 		history.NodeGoroutines: {0.1, 10}, history.NodeFiles: {0.1, 10},
 	}
-	leewaysOfDisks = map[string]leeway{
+	leewaysOfMachines = map[string]leeway{
 		machines.DiskFiles: {0.1, 2}, machines.DiskOtherBytes: {0.1, 16 << 10}, machines.DiskOverdue: {0, 1 << 20},
+		machines.NodeConnections: {0, 64}, // the pool of the API
 	}
 	leewayOfKeys = leeway{0.1, 16 << 10} // the history of a queue fills for a week
 )
@@ -41,7 +42,7 @@ func (j *judge) checkGrowth() {
 	}
 	all := maps.Clone(leeways)
 	if slices.ContainsFunc(j.h.Usage, func(u history.Usage) bool { return u.Amounts[machines.DiskFiles] > 0 }) {
-		maps.Copy(all, leewaysOfDisks)
+		maps.Copy(all, leewaysOfMachines)
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		rise, ok := j.compareHalves(name, warmUp, all[name], func(u history.Usage) float64 { return u.Amounts[name] })

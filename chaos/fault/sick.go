@@ -34,6 +34,8 @@ var sickKinds = []Kind{
 func sickKind(name, says string, inject func(*machineFault, context.Context) error) Kind {
 	k := machineKind(name, says, func(f *machineFault, ctx context.Context) error {
 		f.onHeal(f.getWell)
+		// A Redis that is sending a backup is excused for minutes, so the promises would not apply to it.
+		poll(ctx, healedWithin, func() bool { return !f.w.Machines.BacksUp() })
 		return inject(f, ctx)
 	})
 	k.Needs = append(k.Needs, machines.NeedsSick)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 )
 
@@ -138,8 +139,12 @@ var meanings = []page.Fact{
 	{Name: history.NodeHeap + check.Grew, Value: "growth of a node's heap, bytes"},
 	{Name: history.NodeMemory + check.Grew, Value: "growth of its resident memory, bytes"},
 	{Name: history.NodeGoroutines + check.Grew, Value: "growth of its goroutines"},
+	{Name: machines.NodeConnections + check.Grew, Value: "growth of its connections to the master"},
 	{Name: history.NodeFiles + check.Grew, Value: "growth of its open files"},
 	{Name: history.NodeSeries + check.Grew, Value: "growth of its metric series"},
+	{Name: machines.DiskFiles + check.Grew, Value: "growth of the number of files on a disk"},
+	{Name: machines.DiskOverdue + check.Grew, Value: "growth of append-only files that are overdue, bytes"},
+	{Name: machines.DiskOtherBytes + check.Grew, Value: "growth of other files but the backups, bytes"},
 }
 
 // meaning returns what a measure is, or its name.

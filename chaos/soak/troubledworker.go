@@ -78,7 +78,7 @@ func (w *troubledWorker) work(ctx context.Context) {
 func (w *troubledWorker) run(ctx context.Context, j troubledJob) string {
 	switch {
 	case w.name == sickWorker && time.Now().Minute()%2 == 0:
-		return `"failed","error":"no space left on device"`
+		return `"failed","error":"` + sickError + `"`
 	case w.name == sickWorker:
 		return `"crashed","error":"` + sickCrash + `"`
 	case string(j.Payload) == badJob:

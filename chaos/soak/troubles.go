@@ -23,6 +23,7 @@ const (
 	troubledKind  = "order"
 	sickWorker    = "sick"
 	sickCrash     = "out of memory"
+	sickError     = "no space left on device"
 
 	troubleEvery = 250 * time.Millisecond
 	largestPile  = 5000 // it is reached within the warm-up
@@ -161,9 +162,10 @@ func (t *troubles) look(ctx context.Context) {
 			case b.Kind != troubledKind || !b.CompletedElsewhere:
 			case strings.HasPrefix(b.Worker, sickWorker):
 				t.locked(func() { t.result.SickNamed++ })
-			case b.Worker == string(blame.Newcomers) && strings.Contains(b.Error, sickCrash): // it names no worker, and has the sick one's crashes
+			case b.Worker == string(blame.Newcomers) && (strings.Contains(b.Error, sickCrash) || strings.Contains(b.Error, sickError)):
+				// It names no worker, and has the sick one's failures. To a node that has restarted, each worker is new.
 			default:
-				t.harm("the healthy worker %s was named as failing", b.Worker)
+				t.harm("the healthy worker %s was named as failing, with the error %q", b.Worker, b.Error)
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package soak
 import (
 	"context"
 	"errors"
+	"net/url"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
@@ -40,7 +42,7 @@ func (s *Soak) record(ctx context.Context, result <-chan *troubled.Result) error
 	var last history.Usage
 	for history.Sleep(ctx, readEvery) == nil {
 		u := history.Usage{T: history.Now(), Amounts: map[string]float64{}, Keys: map[string]float64{}}
-		if s.readNode(ctx, u) != nil || s.readRedis(ctx, u) != nil {
+		if s.readNode(ctx, u) != nil || s.readConnections(ctx, u) != nil || s.readRedis(ctx, u) != nil {
 			continue
 		}
 		if s.ReadDisks != nil {
@@ -65,6 +67,23 @@ func (s *Soak) readNode(ctx context.Context, u history.Usage) error {
 			u.Amounts[ofNode[name]], _ = strconv.ParseFloat(value, 64)
 		}
 	}
+	return err
+}
+
+// readConnections counts the node's connections to the master apart from its other files. Each stall of
+// Redis fills their pools, which would hide a leak, or look like one. The node needs an address of its own.
+func (s *Soak) readConnections(ctx context.Context, u history.Usage) error {
+	if s.ReadDisks == nil {
+		return nil
+	}
+	node, err := url.Parse(s.API.URL)
+	if err != nil {
+		return err
+	}
+	clients, err := s.Redis.ClientList(ctx).Result()
+	connections := float64(strings.Count(clients, " addr="+node.Hostname()+":"))
+	u.Amounts[machines.NodeConnections] = connections
+	u.Amounts[history.NodeFiles] -= connections
 	return err
 }
 

@@ -2,7 +2,9 @@ package machines
 
 import (
 	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
@@ -16,9 +18,13 @@ const (
 	Backups        = "backups"            // made so far on all machines; also a name of Coverage
 )
 
+// NodeConnections is the amount of a soak on three machines that counts one node's connections to the master.
+const NodeConnections = "node_connections"
+
 // backupScript stands for kelpie-backup.timer, on a machine whose days last 45 s. So it first gives
 // today's backup an earlier date. $1 is kelpie.
-const backupScript = `while sleep 45; do
+const backupScript = `while rm -f "$MACHINE_ROOT/backup.runs" && sleep 45; do
+	: >"$MACHINE_ROOT/backup.runs"
 	for file in "$MACHINE_ROOT"/var/lib/kelpie-redis/backups/kelpie-"$(date +%F)"-*.rdb; do
 		[ ! -e "$file" ] || mv "$file" "${file%/*}/kelpie-2000-01-01-$(date +%s).rdb"
 	done
@@ -31,6 +37,14 @@ func (m *Machine) backupUnit(g *process.Group, failed func(error)) *process.Serv
 		c.Program, c.Args = m.Enter("/bin/sh", []string{"-c", backupScript, "unit", m.kelpie})
 		return c
 	}, failed)
+}
+
+// BacksUp reports that some machine is making a backup.
+func (t *Three) BacksUp() bool {
+	return slices.ContainsFunc(t.All, func(m *Machine) bool {
+		_, err := os.Stat(filepath.Join(m.root, "backup.runs"))
+		return err == nil
+	})
 }
 
 // leastRewrite is the default of auto-aof-rewrite-min-size. Above it, Redis rewrites files that have doubled.
