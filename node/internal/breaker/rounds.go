@@ -106,9 +106,33 @@ func (s *Set) round(ctx context.Context) {
 		s.load(ctx, s.reloadKinds, false)
 		s.reloadKinds = nil
 	}
+	// With many kinds and a slow Redis, a round takes many seconds. A doubtful taker must not act on a
+	// comparison that is so old: it could use up the last attempts of healthy jobs.
+	doubtsAt := time.Now()
 	for _, kind := range s.tidy() {
+		if time.Since(doubtsAt) >= roundEvery {
+			for _, doubtful := range s.doubtfulKinds() {
+				s.exchange(ctx, doubtful)
+			}
+			doubtsAt = time.Now()
+		}
 		s.exchange(ctx, kind)
 	}
+}
+
+// doubtfulKinds returns the kinds of which a row is doubtful, here or still in Redis.
+func (s *Set) doubtfulKinds() (kinds []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for kind, some := range s.watched {
+		for b := range some {
+			if b.row.IsDoubtful() || b.stored.IsDoubtful() {
+				kinds = append(kinds, kind)
+				break
+			}
+		}
+	}
+	return kinds
 }
 
 // tidy drops what is no longer needed, and returns the kinds that are still watched.

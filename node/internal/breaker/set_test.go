@@ -3,13 +3,17 @@ package breaker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -30,8 +34,10 @@ func newSet(t *testing.T, mode Mode) (_ *Set, dials func() int64) {
 }
 
 // end counts an attempt of the kind "mail".
-func end(s *Set, err error) {
-	c := &store.Claim{Info: store.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
+func end(s *Set, err error) { endOfKind(s, "mail", err) }
+
+func endOfKind(s *Set, kind string, err error) {
+	c := &store.Claim{Info: store.Info{Queue: "default", Kind: kind, Attempt: 1, MaxAttempts: 5}}
 	s.Count(c.Settle("n1", err), time.Now())
 }
 
@@ -59,4 +65,47 @@ func TestAFailureIsWatchedUnlessTheBreakerIsOff(t *testing.T) {
 			t.Errorf("mode %q: its kind is watched: %v, another one: %v", mode, s.Watches("mail"), s.Watches("report"))
 		}
 	}
+}
+
+// slowRedis lets each pipeline fail after 100 ms, and notes when it had a command about the kind "mail".
+type slowRedis struct{ mailAt []time.Time }
+
+func (*slowRedis) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*slowRedis) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (r *slowRedis) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(_ context.Context, commands []redis.Cmder) error {
+		if strings.Contains(fmt.Sprint(commands), "rows:mail") {
+			r.mailAt = append(r.mailAt, time.Now())
+		}
+		time.Sleep(100 * time.Millisecond)
+		return errors.New("this test has no Redis")
+	}
+}
+
+func TestManyKindsDoNotDelayTheCallsForADoubtfulOne(t *testing.T) {
+	t.Parallel()
+	s, _ := newSet(t, "")
+	s.env.Warn = func(string, error) {}
+	calls := &slowRedis{}
+	s.env.Store.Redis.AddHook(calls)
+	synctest.Test(t, func(t *testing.T) {
+		for i := range 400 {
+			endOfKind(s, fmt.Sprint("kind-", i/2), errors.New("a bad job"))
+		}
+		for range blame.DoubtfulFrom {
+			end(s, errors.New("no space left on device"))
+		}
+		last := time.Now()
+		s.round(t.Context())
+		for _, at := range append(calls.mailAt, time.Now()) {
+			if gap := at.Sub(last); gap > 2*roundEvery {
+				t.Errorf("the doubtful kind had no call for %v", gap)
+			}
+			last = at
+		}
+		if len(calls.mailAt) < 10 {
+			t.Errorf("it had %d calls in a round of 20 s", len(calls.mailAt))
+		}
+	})
 }
