@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -98,5 +99,21 @@ func TestPullAnOpenPollKeepsItsWorkerKnown(t *testing.T) {
 	notes.addPresent(p.polls.Workers(), nil)
 	if got := notes.takeKinds(); len(got) != 1 || got[store.WorkerKind{Worker: "w1", Kind: "raw"}].IsZero() {
 		t.Errorf("noted %v, want only w1", got)
+	}
+}
+
+func TestTheKindsOfAWorkerAreNotedAgainAfterAFailedWrite(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t).client.Store()
+	p := &puller{fetcher: &fetcher{queue: "default"}}
+	p.notes.heldAt = time.Now()
+	failing, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, ctx := range []context.Context{failing, t.Context()} {
+		p.notes.addPoll("w1", []string{"raw"})
+		p.storePolls(ctx, s)
+	}
+	if got, err := s.WorkersOfKind(t.Context(), "default", "raw"); len(got) != 1 {
+		t.Errorf("Redis lists %v (%v), want w1", got, err)
 	}
 }

@@ -110,8 +110,8 @@ func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	if time.Since(p.notes.heldAt) >= pollsEvery {
 		p.notes.addPresent(p.polls.Workers(), p.jobs.attempts.all())
 	}
-	if asked := p.notes.takeKinds(); asked != nil {
-		_ = s.MarkWorkerKinds(ctx, p.queue, asked)
+	if asked := p.notes.takeKinds(); asked != nil && s.MarkWorkerKinds(ctx, p.queue, asked) != nil {
+		p.notes.forgetStored()
 	}
 	if left := p.notes.takeLeft(p.polls.Workers); left != nil {
 		_ = s.UnmarkWorkerKinds(ctx, p.queue, left)
@@ -198,6 +198,14 @@ func (n *workerNotes) takeKinds() (asked map[store.WorkerKind]time.Time) {
 	asked, n.asked = n.asked, nil
 	maps.Copy(n.stored, asked)
 	return asked
+}
+
+// forgetStored lets the next poll of each worker note its kinds again. Otherwise one failed write
+// would hide a healthy worker from the circuit breakers, and a sick one would seem to be alone.
+func (n *workerNotes) forgetStored() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.stored = nil
 }
 
 // addPoll notes that a worker polls now.
