@@ -43,6 +43,9 @@ func TestTheReserveNamesMachines(t *testing.T) {
 		"vm2: its Redis could not rewrite its append-only file":                           func(in *inspection) { in.servers[replica2].info["aof_last_bgrewrite_status"] = "err" },
 		"vm1: its Redis keeps nothing on disk (appendonly is no)":                         func(in *inspection) { in.servers[master1].info["aof_enabled"] = "0" },
 		"vm3: its Redis is still a master, and does not follow the new one":               func(in *inspection) { unlink(in)["role"] = "master" },
+		"vm2: its Redis loads its data": func(in *inspection) {
+			in.servers[replica2].info["loading"], in.servers[replica2].info["aof_enabled"] = "1", "0"
+		},
 		"vm3: its Redis has version 7.0.15, and may be unable to copy the master's 8.0.2": func(in *inspection) {
 			info := unlink(in)
 			info["master_link_status"], info["redis_version"] = "down", "7.0.15"

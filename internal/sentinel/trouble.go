@@ -29,8 +29,6 @@ func (in inspection) masterTrouble(addr string, confirmed bool) health.Symptom {
 		return troubleOf(s.err)
 	case s.info["role"] != "master":
 		return symptom(health.Other, "is a replica")
-	case confirmed && s.info["loading"] == "1":
-		return symptom(health.Starting, "loads its data")
 	case confirmed:
 		return fileTrouble(s.info)
 	}
@@ -40,6 +38,8 @@ func (in inspection) masterTrouble(addr string, confirmed bool) health.Symptom {
 // fileTrouble finds a server whose confirmed writes would not outlast a power cut.
 func fileTrouble(info fields) health.Symptom {
 	switch {
+	case info["loading"] == "1": // a replica turns its file off while it loads a copy
+		return symptom(health.Starting, "loads its data")
 	case info["aof_enabled"] == "0":
 		return wrongSetting(health.NotOnDisk, "keeps nothing on disk (appendonly is no)", "appendonly yes")
 	case info["aof_last_bgrewrite_status"] == "err":
