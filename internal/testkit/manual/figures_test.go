@@ -39,4 +39,12 @@ func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 			t.Errorf("by the pages of figures, README.md should say %q", want)
 		}
 	}
+	_, table, _ := strings.Cut(strings.ReplaceAll(readme, "**", ""), "| | Kelpie | NATS | RabbitMQ |\n| --- | --- | --- | --- |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	for row := range strings.SplitSeq(table, "\n") {
+		name, values, _ := strings.Cut(strings.TrimPrefix(row, "| "), " | ")
+		if values == "" || !regexp.MustCompile(regexp.QuoteMeta(name)+` \|[^|]*\| `+regexp.QuoteMeta(values)).MatchString(pages) {
+			t.Errorf("the pages of figures do not have the row %q of README.md", row)
+		}
+	}
 }
