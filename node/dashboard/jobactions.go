@@ -93,7 +93,10 @@ func (r *request) leftOutNote(a admin.JobAction, queues, skipped []string) (note
 	if len(skipped) > 0 {
 		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
 	}
-	if text := r.operator().MoveWarning(r.ctx, a, queues); text != "" && r.selectsAll() {
+	if !r.selectsAll() {
+		return note
+	}
+	if text := r.operator().MoveWarning(r.ctx, a, queues); text != "" {
 		note += " " + text
 	}
 	return note
