@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -81,6 +82,37 @@ func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *test
 		}
 		if got := n.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = "replacement", 20*time.Second }); len(got) > 0 {
 			t.Error("the replacement gets the job")
+		}
+	})
+}
+
+// crashAs lets a pull worker crash on some jobs, one after the other.
+func (f *testFleet) crashAs(n *started, worker string, times int) {
+	for range times {
+		f.enqueue("raw", "", queue.JobOptions{MaxAttempts: 1})
+		claims := n.Lease(f.t, func(r *pull.Request) { r.Worker = worker })
+		testkit.Must(n.sessions.Leases().Settle(f.t.Context(), []pull.Settlement{{Lease: pull.LeaseOf(claims[0]), Crash: errCrash}}))
+		pass(2 * time.Second)
+	}
+}
+
+func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
+	inFleet(t, 1, func(t *testing.T, f *testFleet) {
+		first := f.gateway("a")
+		for range 30 { // longer than Redis keeps a first poll that no node renews
+			first.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = "old", 0 })
+			pass(30 * time.Second)
+		}
+		f.crashAs(first, "sick", 2)
+		restarted := f.gateway("b")
+		f.crashAs(restarted, "sick", 1)
+		for range 3 {
+			for _, worker := range []string{"old", "sick", "new"} {
+				restarted.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = worker, time.Second })
+			}
+		}
+		if got := f.rowOf(blame.Newcomers).Members; !slices.Equal(got, []blame.Taker{blame.Worker("new")}) {
+			t.Errorf("the newcomers are %v", got)
 		}
 	})
 }

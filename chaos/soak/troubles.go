@@ -12,7 +12,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
-	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -162,8 +161,6 @@ func (t *troubles) look(ctx context.Context) {
 			case b.Kind != troubledKind || !b.CompletedElsewhere:
 			case strings.HasPrefix(b.Worker, sickWorker):
 				t.locked(func() { t.result.SickNamed++ })
-			case b.Worker == string(blame.Newcomers) && (strings.Contains(b.Error, sickCrash) || strings.Contains(b.Error, sickError)):
-				// It names no worker, and has the sick one's failures. To a node that has restarted, each worker is new.
 			default:
 				t.harm("the healthy worker %s was named as failing, with the error %q", b.Worker, b.Error)
 			}

@@ -57,8 +57,7 @@ func (s *Set) acting(b *breaker) *breaker {
 	if shared == nil || shared == b || shared.row.Points == 0 {
 		return b
 	}
-	hasKeptItsName := b.row.Points > 0 && b.row.Began < b.bornAt && b.worker == ""
-	if !b.hasJoined && b.goodStart == 0 && b.bornAt > shared.row.Began && !hasKeptItsName {
+	if b.hasKnownAge() && s.seemsNew(b) {
 		b.hasJoined = true
 		shared.row.Join(b.id)
 	}
@@ -69,6 +68,16 @@ func (s *Set) acting(b *breaker) *breaker {
 		shared.seenAt = b.seenAt
 	}
 	return shared
+}
+
+// seemsNew reports that a taker has started after the newcomers' row began, and has yet to join it.
+func (s *Set) seemsNew(b *breaker) bool {
+	shared := s.newcomers.breakers[b.kind]
+	if shared == nil || shared.row.Points == 0 || b.hasJoined || b.goodStart != 0 {
+		return false
+	}
+	hasKeptItsName := b.row.Points > 0 && b.row.Began < b.bornAt && b.worker == ""
+	return b.bornAt > shared.row.Began && !hasKeptItsName
 }
 
 // completeAsNewcomer ends the shared row if the taker has started after it began, or has had all its crashes.

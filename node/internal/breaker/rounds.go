@@ -106,6 +106,7 @@ func (s *Set) round(ctx context.Context) {
 		s.load(ctx, s.reloadKinds, false)
 		s.reloadKinds = nil
 	}
+	s.warn(ctx, s.shareAges(ctx))
 	// With many kinds and a slow Redis, a round takes many seconds. A doubtful taker must not act on a
 	// comparison that is so old: it could use up the last attempts of healthy jobs.
 	doubtsAt := time.Now()
