@@ -45,7 +45,7 @@ func (s *Soak) record(ctx context.Context, result <-chan *troubled.Result) error
 		if s.readNode(ctx, u) != nil || s.readConnections(ctx, u) != nil || s.readRedis(ctx, u) != nil {
 			continue
 		}
-		if s.ReadDisks != nil {
+		if s.hasMachines() {
 			s.ReadDisks(u.Amounts)
 		}
 		if err := w.Write(u); err != nil {
@@ -56,6 +56,9 @@ func (s *Soak) record(ctx context.Context, result <-chan *troubled.Result) error
 	last.Troubles = <-result
 	return w.Write(last)
 }
+
+// hasMachines reports that the soak runs on three machines.
+func (s *Soak) hasMachines() bool { return s.ReadDisks != nil }
 
 func (s *Soak) readNode(ctx context.Context, u history.Usage) error {
 	text, err := s.API.read(ctx, "GET /metrics", "")
@@ -73,7 +76,7 @@ func (s *Soak) readNode(ctx context.Context, u history.Usage) error {
 // readConnections counts the node's connections to the master apart from its other files. Each stall of
 // Redis fills their pools, which would hide a leak, or look like one. The node needs an address of its own.
 func (s *Soak) readConnections(ctx context.Context, u history.Usage) error {
-	if s.ReadDisks == nil {
+	if !s.hasMachines() {
 		return nil
 	}
 	node, err := url.Parse(s.API.URL)

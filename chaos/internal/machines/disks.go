@@ -1,6 +1,7 @@
 package machines
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -28,7 +29,7 @@ const backupScript = `while rm -f "$MACHINE_ROOT/backup.runs" && sleep 45; do
 	for file in "$MACHINE_ROOT"/var/lib/kelpie-redis/backups/kelpie-"$(date +%F)"-*.rdb; do
 		[ ! -e "$file" ] || mv "$file" "${file%/*}/kelpie-2000-01-01-$(date +%s).rdb"
 	done
-	"$1" machines redis daily-backup && echo $$ >>"$MACHINE_ROOT/backup.pids"
+	"$1" machines redis daily-backup && date >>"$MACHINE_ROOT/backup.done"
 done`
 
 func (m *Machine) backupUnit(g *process.Group, failed func(error)) *process.Service {
@@ -56,7 +57,8 @@ func (t *Three) ReadDisks(amounts map[string]float64) {
 		for name, amount := range m.readDisk() {
 			amounts[name] = max(amounts[name], float64(amount))
 		}
-		amounts[Backups] += float64(len(m.pids("backup")))
+		done, _ := os.ReadFile(filepath.Join(m.root, "backup.done")) // one line for each
+		amounts[Backups] += float64(bytes.Count(done, []byte("\n")))
 	}
 }
 
