@@ -3,6 +3,7 @@ package prove
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -89,7 +90,8 @@ func (t *three) tokens(ctx context.Context) []string {
 	t.refuses(ctx, "a host that misses a revocation is named", "kelpie token revoke revoked", "vm1: cannot log in")
 	t.nodes[0].sh(ctx, "systemctl start ssh")
 	status := t.operate(ctx, "kelpie machines 2>&1; kelpie token list")
-	t.holds("the status and the list show that", strings.Contains(status, "the token revoked works only on vm1") && strings.Contains(status, "only vm1"), "")
+	isShown := strings.Contains(status, "the token revoked works only on vm1") && strings.Contains(status, "only vm1")
+	t.holds("the status and the list show that", isShown, strings.Join(regexp.MustCompile(`warning: .*`).FindAllString(status, -1), "; "))
 	t.operate(ctx, "kelpie token revoke revoked")
 	await(ctx, "expiry", time.Minute, time.Second, func() bool { return !strings.Contains(t.statuses(ctx, expiring), "200") })
 	t.allRefuse(ctx, "from every node", revoked, expiring)

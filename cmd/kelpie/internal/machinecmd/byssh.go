@@ -52,7 +52,7 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.IsWhole, append([]string{}, r.Lacks...), []health.Machine{}, nil}, text)
 }
 
-// warnOfHosts waits only shortly. The status has named a machine that is off.
+// warnOfHosts waits only shortly, since a machine may be off.
 func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all plan.Hosts) {
 	if f.json {
 		return
@@ -60,13 +60,18 @@ func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all p
 	ctx, cancel := context.WithTimeout(cmd.Context(), 8*time.Second)
 	defer cancel()
 	reached, failures := o.LookAtOnce(ctx, all)
-	notes := reached.Notes()
-	for i, h := range all {
-		if failures[i] != nil && !h.IsServer {
-			notes = append(notes, h.Name+": it does not answer")
-		}
-	}
-	for _, note := range notes {
+	for _, note := range append(reached.Notes(), unreadHosts(all, failures)...) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(note))
 	}
+}
+
+// unreadHosts has a note for each host that has failed. The status may call such a machine healthy,
+// since it does not need ssh for that.
+func unreadHosts(all plan.Hosts, failures []error) (notes []string) {
+	for i, h := range all {
+		if failures[i] != nil {
+			notes = append(notes, h.Name+": it does not answer by ssh in time, so its tokens and unfinished changes were not checked")
+		}
+	}
+	return notes
 }

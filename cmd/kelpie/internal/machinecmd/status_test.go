@@ -1,9 +1,12 @@
 package machinecmd
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
@@ -35,5 +38,14 @@ warning: 10.0.0.2: no keeper checks its disk, its speed and its users
 No further machine may fail now.`
 	if got := machinesText(r); got != want {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestTheStatusNamesEachHostThatItCouldNotRead(t *testing.T) {
+	t.Parallel()
+	all := plan.Hosts{{Name: "vm1", IsServer: true}, {Name: "vm2", IsServer: true}, {Name: "app1"}}
+	notes := unreadHosts(all, []error{nil, context.DeadlineExceeded, context.DeadlineExceeded})
+	if len(notes) != 2 || !strings.HasPrefix(notes[0], "vm2: ") || !strings.HasPrefix(notes[1], "app1: ") {
+		t.Errorf("the notes are %q", notes)
 	}
 }
