@@ -22,6 +22,7 @@ type keeper struct {
 
 	// These belong to the goroutine of keep.
 	runID                      string
+	redisPID                   int64 // of that run
 	meter                      paceMeter
 	replacedSince, lastRewrite time.Duration
 	copiesAtLoss               int64 // the master's count of whole copies when the link was lost; -1 with a link
@@ -64,6 +65,7 @@ func (h *host) keep(ctx context.Context) error {
 // look asks this machine's Redis, and adds what the other goroutines have found.
 func (k *keeper) look(ctx context.Context, due time.Duration) sight {
 	dump, _ := os.Stat(k.dump()) // nil if there is none
+	neededCPU := needsOnlyCPU(k.redisPID)
 	replies := k.own.askAll(ctx, []any{"info"}, []any{"time"},
 		[]any{"latency", "history", "aof-fsync-always"}, []any{"latency", "history", "aof-write"},
 		[]any{"config", "get", "appendfsync", "repl-diskless-sync-delay", "shutdown-timeout", "latency-monitor-threshold"})
@@ -76,11 +78,11 @@ func (k *keeper) look(ctx context.Context, due time.Duration) sight {
 	}
 	s.replacedFor = now - k.replacedSince
 	if s.own.answers() && s.own["run_id"] != k.runID {
-		k.runID, k.meter = s.own["run_id"], paceMeter{}
+		k.runID, k.redisPID, k.meter = s.own["run_id"], s.own.number("process_id"), paceMeter{}
 	}
 	if clock, _ := replies[1].StringSlice(); s.own.answers() && len(clock) > 0 {
 		s.facts.Pace = k.meter.add(paceSample{
-			at: now, took: now - due, cpu: s.own.cpuTime(), cpuWait: cpuWait(s.own.number("process_id")), movesAllData: s.own.movesAllData(),
+			at: now, took: now - due, cpu: s.own.cpuTime(), cpuWait: cpuWait(k.redisPID), needsOnlyCPU: neededCPU, movesAllData: s.own.movesAllData(),
 			syncs: historyOf(replies[2], replies[3]), redisNow: time.Duration(number(clock[0])) * time.Second,
 		})
 	}

@@ -15,6 +15,8 @@ const (
 	noted   = 10 * time.Millisecond // the latency-monitor-threshold
 	window  = health.Window * time.Second
 
+	mostly = 50 // percent; a smaller share of the samples may be chance
+
 	excuseAfter = 10 * time.Second // of a load, a rewrite or a copy
 	excuseLimit = 5 * time.Minute  // for one after the other
 )
@@ -72,6 +74,7 @@ type paceSample struct {
 	at           time.Duration // by uptime
 	took         time.Duration // from when the question was due, so that a stalled machine counts too
 	cpu, cpuWait time.Duration // since the start of Redis
+	needsOnlyCPU bool          // just before the question
 	movesAllData bool
 
 	syncs    []span
@@ -105,7 +108,22 @@ func (m *paceMeter) add(s paceSample) health.Pace {
 		p.CPU = int(100 * (s.cpu - first.cpu) / (s.at - first.at))
 		p.CPUWait = int(100 * (s.cpuWait - first.cpuWait) / (s.at - first.at))
 	}
+	if held := m.percentNeedingCPU() - p.CPU; held >= mostly {
+		p.CPUWait = max(p.CPUWait, held)
+	}
 	return p
+}
+
+// percentNeedingCPU also sees a Redis that a CPU limit holds, which the kernel does not count as a
+// wait. If that happens in the middle of syncs, Redis reports them as slow although the disk is fine.
+func (m *paceMeter) percentNeedingCPU() int {
+	count := 0
+	for _, s := range m.samples {
+		if s.needsOnlyCPU {
+			count++
+		}
+	}
+	return 100 * count / max(len(m.samples), health.Slow) // a few samples prove nothing
 }
 
 // wasBusyWithin reports a recent load, rewrite or copy, unless those have gone on for too long.

@@ -1,10 +1,14 @@
 package machine
 
 import (
+	"os/exec"
+	"runtime"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestSlowSeconds(t *testing.T) {
@@ -70,4 +74,35 @@ func TestARewriteExcusesForSomeTime(t *testing.T) {
 			t.Errorf("%s: %q, want %q (%+v)", name, got, tt.want, tt.pace)
 		}
 	}
+}
+
+func TestARedisThatIsHeldDuringItsSyncsHasNoSlowDisk(t *testing.T) {
+	t.Parallel()
+	for heldOf10, want := range map[int]health.Cause{0: health.SlowDisk, 3: health.SlowDisk, 9: health.Starved} {
+		var m paceMeter
+		var p health.Pace
+		var syncs []span
+		for second := range health.Window {
+			at := time.Duration(second)*time.Second + time.Second/2
+			syncs = append(syncs, span{at, 390 * time.Millisecond})
+			p = m.add(paceSample{at: at, took: 300 * time.Millisecond, cpu: at / 50, syncs: syncs, redisNow: at, needsOnlyCPU: second%10 < heldOf10})
+		}
+		if got := p.Sickness(); got != want {
+			t.Errorf("held in %d of 10 samples: %q, want %q (%+v)", heldOf10, got, want, p)
+		}
+	}
+}
+
+func TestAStoppedProcessNeedsOnlyCPUAndASleepingOneDoesNot(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		testkit.NotApplicable(t, "only Linux has /proc")
+	}
+	sleeper := exec.CommandContext(t.Context(), "sleep", "600")
+	testkit.Check(t, sleeper.Start())
+	t.Cleanup(func() { _ = sleeper.Wait() })
+	pid := int64(sleeper.Process.Pid)
+	testkit.Eventually(t, "it sleeps", func() bool { return !needsOnlyCPU(pid) })
+	testkit.Check(t, sleeper.Process.Signal(syscall.SIGSTOP))
+	testkit.Eventually(t, "it is stopped", func() bool { return needsOnlyCPU(pid) })
 }

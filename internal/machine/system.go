@@ -32,6 +32,13 @@ func cpuWait(pid int64) time.Duration {
 	return 0
 }
 
+// needsOnlyCPU reports that a process runs, is ready to run, or was stopped by a signal. One that
+// waits for a disk or for a request does not.
+func needsOnlyCPU(pid int64) bool {
+	status := readText(fmt.Sprintf("/proc/%d/status", pid))
+	return strings.Contains(status, "State:\tR") || strings.Contains(status, "State:\tT")
+}
+
 func runsDeletedProgram(pid int64) bool {
 	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	return strings.HasSuffix(program, " (deleted)")
