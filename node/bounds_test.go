@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -115,6 +116,32 @@ func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
 			t.Errorf("the newcomers are %v", got)
 		}
 	})
+}
+
+func TestBlameASickWorkerGetsNoLastAttemptRightAfterAnOutage(t *testing.T) {
+	for _, outage := range []time.Duration{25 * time.Second, 3 * time.Minute} {
+		t.Run(outage.String(), func(t *testing.T) {
+			t.Parallel()
+			virtual.Only(t, func(t *testing.T) {
+				h, server := newOwnTestCluster(t)
+				n := h.gateway("a")
+				n.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = "healthy", time.Second })
+				last := h.failAsWorker(n, func() {})
+				n.awaitOpen(t, "w1", true)
+				h.runNow(last)
+				server.Pause()
+				pass(outage)
+				server.Resume()
+				eventually(t, patience, "it is ready", func() bool { return n.ready() == nil })
+				if got := n.Lease(t, func(r *pull.Request) { r.Wait = 8 * time.Second }); len(got) > 0 {
+					t.Fatal("it gets the job before the healthy worker can return")
+				}
+				if got := leaseAfter(t, n); got > 10*time.Second {
+					t.Errorf("the healthy worker has gone, but the job waits for another %v", got)
+				}
+			})
+		})
+	}
 }
 
 func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {

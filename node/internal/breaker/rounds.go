@@ -204,14 +204,20 @@ func (s *Set) exchange(ctx context.Context, kind string) {
 }
 
 // verdictKept is how long a verdict outlasts failed comparisons. The others may have gone meanwhile.
+// An outage of Redis does not count: without its verdict, a sick taker would get the jobs at risk
+// in the moment when Redis is back.
 const verdictKept = 15 * time.Second
 
 func (s *Set) noteFailure(kind string) {
+	isOutage := s.env.SinceOutage() < verdictKept
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for b := range s.watched[kind] {
 		for _, v := range b.verdicts {
-			if v.hasFailed = true; v.isKnown && time.Since(v.askedAt) > verdictKept && s.modeOf(kind) != All {
+			v.hasFailed = true
+			if isOutage {
+				v.hadOutage, v.neededAt = true, time.Now()
+			} else if v.isKnown && time.Since(v.askedAt) > verdictKept && s.modeOf(kind) != All {
 				v.isKnown = false
 				s.noteChange(b)
 			}
