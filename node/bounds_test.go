@@ -129,6 +129,9 @@ func TestBlameASickWorkerGetsNoLastAttemptRightAfterAnOutage(t *testing.T) {
 				last := h.failAsWorker(n, func() {})
 				n.awaitOpen(t, "w1", true)
 				h.runNow(last)
+				if got := n.Lease(t, func(r *pull.Request) { r.Wait = 2 * time.Second }); len(got) > 0 {
+					t.Fatal("it gets the job before the outage")
+				}
 				server.Pause()
 				pass(outage)
 				server.Resume()

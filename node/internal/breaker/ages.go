@@ -1,6 +1,7 @@
 package breaker
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -16,39 +17,40 @@ const renewAgeAfter = time.Minute // well within store.FirstPollKept
 // hasKnownAge reports that bornAt holds for the whole cluster. The caller holds mu.
 func (t *taker) hasKnownAge() bool { return t.worker == "" || !t.ageSharedAt.IsZero() }
 
-// shareAges learns the ages of new workers, and keeps those of the others from expiring.
-func (s *Set) shareAges(ctx context.Context) error {
-	due := s.dueAges()
+// awaitsAge reports that a job may wait for the age of its worker. Only one job does.
+func (t *taker) awaitsAge() bool { return !t.hasKnownAge() && !t.ageHasFailed }
+
+// ageIsDue reports that the age is unknown, or must be kept from expiring.
+func (t *taker) ageIsDue() bool {
+	return !t.hasKnownAge() || t.worker != "" && t.seenAt.Sub(t.ageSharedAt) >= renewAgeAfter
+}
+
+// shareAges exchanges the ages of some workers with Redis.
+func (s *Set) shareAges(ctx context.Context, isDue func(*taker) bool) error {
+	due := map[string]blame.Millis{}
+	s.mu.Lock()
+	for worker, t := range s.takers {
+		if isDue(t) {
+			due[worker] = t.bornAt
+		}
+	}
+	s.mu.Unlock()
 	if len(due) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	stored, err := s.env.Store.ShareFirstPolls(ctx, due)
-	if err != nil {
-		return err
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for worker := range due {
-		if t := s.takers[worker]; t != nil {
-			t.ageSharedAt = time.Now()
-			if at, found := stored[worker]; found {
-				t.bornAt = at
-			}
+		t := s.takers[worker]
+		if t == nil {
+			continue
+		}
+		if t.ageHasFailed = err != nil; err == nil {
+			t.ageSharedAt, t.bornAt = time.Now(), cmp.Or(stored[worker], t.bornAt)
 		}
 	}
-	return nil
-}
-
-func (s *Set) dueAges() map[string]blame.Millis {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	due := map[string]blame.Millis{}
-	for worker, t := range s.takers {
-		if worker != "" && (!t.hasKnownAge() || t.seenAt.Sub(t.ageSharedAt) >= renewAgeAfter) {
-			due[worker] = t.bornAt
-		}
-	}
-	return due
+	return err
 }

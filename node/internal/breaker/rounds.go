@@ -2,6 +2,7 @@ package breaker
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -106,7 +107,7 @@ func (s *Set) round(ctx context.Context) {
 		s.load(ctx, s.reloadKinds, false)
 		s.reloadKinds = nil
 	}
-	s.warn(ctx, s.shareAges(ctx))
+	s.warn(ctx, s.shareAges(ctx, (*taker).ageIsDue))
 	// With many kinds and a slow Redis, a round takes many seconds. A doubtful taker must not act on a
 	// comparison that is so old: it could use up the last attempts of healthy jobs.
 	doubtsAt := time.Now()
@@ -199,7 +200,7 @@ func (s *Set) exchange(ctx context.Context, kind string) {
 		err = ctx.Err()
 	}
 	if s.warn(ctx, err); err != nil {
-		s.noteFailure(kind)
+		s.noteFailure(kind, err)
 	}
 }
 
@@ -208,16 +209,20 @@ func (s *Set) exchange(ctx context.Context, kind string) {
 // in the moment when Redis is back.
 const verdictKept = 15 * time.Second
 
-func (s *Set) noteFailure(kind string) {
-	isOutage := s.env.SinceOutage() < verdictKept
+func (s *Set) noteFailure(kind string, err error) {
+	isOutage := !errors.Is(err, store.ErrRefused) && !errors.Is(err, store.ErrWrongType)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for b := range s.watched[kind] {
 		for _, v := range b.verdicts {
 			v.hasFailed = true
+			isOld := time.Since(v.askedAt) > verdictKept
+			if isOld {
+				v.Activity = blame.Activity{LastEnd: v.LastEnd} // nobody waits for runs that may have ended
+			}
 			if isOutage {
 				v.hadOutage, v.neededAt = true, time.Now()
-			} else if v.isKnown && time.Since(v.askedAt) > verdictKept && s.modeOf(kind) != All {
+			} else if v.isKnown && isOld && s.modeOf(kind) != All {
 				v.isKnown = false
 				s.noteChange(b)
 			}

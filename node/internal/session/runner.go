@@ -142,15 +142,6 @@ func (r *Runner) RunningAttempts() (all []breaker.Attempt) {
 	return all
 }
 
-// SinceOutage returns the time since Redis last failed or was slow, or 0 without a session.
-func (r *Runner) SinceOutage() time.Duration {
-	s := r.Current()
-	if s == nil {
-		return 0
-	}
-	return s.sinceOutage("")
-}
-
 // LongOutage returns an error once no reply has been confirmed for longer than a failover takes.
 // The API then refuses changes at once. Its callers would otherwise see only their own time-out.
 func (r *Runner) LongOutage() error {
