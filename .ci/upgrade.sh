@@ -245,7 +245,7 @@ rename_jobs() {
 	enqueue_many 1200 images renamed | tail -n 5 >"$dir/edited"
 	enqueue_many 1 images work >"$dir/behind"
 	await "the run of a job behind an unknown kind" have_run "$dir/behind"
-	has_field images '"passed 19"' || fail "the old nodes have set no bookmark"
+	await "the bookmark of the old nodes" has_field images '"passed 19"'
 	"$dir/new" jobs edit --queue images --file "$dir/edited" --set-kind work --yes >/dev/null
 	await "the runs of edited jobs on old nodes" have_run "$dir/edited"
 	"$dir/new" jobs remove --queue images --kind renamed --force --yes >/dev/null
