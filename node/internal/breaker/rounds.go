@@ -204,25 +204,19 @@ func (s *Set) exchange(ctx context.Context, kind string) {
 	}
 }
 
-// verdictKept is how long a verdict outlasts failed comparisons. The others may have gone meanwhile.
-// An outage of Redis does not count: without its verdict, a sick taker would get the jobs at risk
-// in the moment when Redis is back.
-const verdictKept = 15 * time.Second
-
 func (s *Set) noteFailure(kind string, err error) {
 	isOutage := !errors.Is(err, store.ErrRefused) && !errors.Is(err, store.ErrWrongType)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for b := range s.watched[kind] {
 		for _, v := range b.verdicts {
-			v.hasFailed = true
-			isOld := time.Since(v.askedAt) > verdictKept
-			if isOld {
+			v.fail(isOutage)
+			if v.isOld() {
 				v.Activity = blame.Activity{LastEnd: v.LastEnd} // nobody waits for runs that may have ended
 			}
 			if isOutage {
-				v.hadOutage, v.neededAt = true, time.Now()
-			} else if v.isKnown && isOld && s.modeOf(kind) != All {
+				v.neededAt = time.Now()
+			} else if v.isKnown && v.isOld() && s.modeOf(kind) != All {
 				v.isKnown = false
 				s.noteChange(b)
 			}
