@@ -57,7 +57,7 @@ func (j *judge) leaseExpired(a *attempt) bool {
 	return !onNode && (a.max != 1 || j.h.Run.Settings.PullDurable || j.faults.causeOfDeath(a.session, j.bornAt(a.session), ended) == nil)
 }
 
-// checkSilentWorkers checks that a fault explains each lease that expired.
+// checkSilentWorkers checks that a fault, or a poll that timed out, explains each lease that expired.
 func (j *judge) checkSilentWorkers() {
 	workers := map[*attempt]string{}
 	for _, m := range j.h.Marks {
@@ -75,10 +75,18 @@ func (j *judge) checkSilentWorkers() {
 		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable { // the answer may have died with its node
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
 		}
-		if culprit == nil {
+		if culprit == nil && (worker != "" || !j.pollTimedOut(a)) {
 			j.violated(Condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
 		}
 	}
+}
+
+// pollTimedOut reports whether a node claimed a job during a poll whose answer no worker has read.
+func (j *judge) pollTimedOut(a *attempt) bool {
+	claimed := j.at(history.Step{US: a.us})
+	return slices.ContainsFunc(j.h.Marks, func(m history.Mark) bool {
+		return m.E == history.PollTimeout && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
+	})
 }
 
 // checkDurable checks that the end of a node took no durable lease from a worker.

@@ -50,6 +50,14 @@ func newPullStory() (s pullStory) {
 	return s
 }
 
+// timeOut removes the fault and the first run. Instead a poll of a node times out, so long after the first claim.
+func (s pullStory) timeOut(node string, after time.Duration) {
+	sent := s.Marks[0].T + (after - time.Second).Microseconds()
+	timeout := history.Mark{E: history.PollTimeout, Node: node, Worker: "w1", Sent: sent, T: sent + time.Second.Microseconds()}
+	s.Marks, s.FaultEvents = append([]history.Mark{timeout}, s.Marks[1:4]...), nil
+	delete(s.Run.Needs, LostLeases)
+}
+
 func TestPullWorkersAreJudged(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -63,6 +71,9 @@ func TestPullWorkersAreJudged(t *testing.T) {
 		"a failure completes the job":       {func(s pullStory) { s.counted.Outcome = "failed" }, "has verb C"},
 		"an old lease settles the job":      {func(s pullStory) { s.result.Shown = s.late.Fence }, "of a pull worker settled it"},
 		"a healthy worker loses its lease":  {func(s pullStory) { s.stop.Target = "w2" }, "no fault had killed or stopped its worker"},
+		"its poll has timed out":            {func(s pullStory) { s.timeOut("n1", 0) }, ""},
+		"a poll of another node timed out":  {func(s pullStory) { s.timeOut("n2", 0) }, "no fault had killed or stopped its worker"},
+		"a later poll timed out":            {func(s pullStory) { s.timeOut("n1", 2*time.Second) }, "no fault had killed or stopped its worker"},
 		"a durable lease expires":           {func(s pullStory) { s.Run.Settings.PullDurable = true }, ""},
 		"a node hands a durable lease back": {func(s pullStory) { s.Run.Settings.PullDurable, s.expiry.Verb = true, "L" }, "lost it with its node"},
 		"a first silence spends an attempt": {func(s pullStory) { s.expiry.Spent = 1 }, "a silent worker cost it an attempt"},

@@ -127,7 +127,7 @@ const (
 // with a job.
 type Mark struct {
 	T       int64  `json:"t"`
-	E       string `json:"e"` // start, end, answer, ahead, back
+	E       string `json:"e"` // start, end, answer, ahead, back, timeout
 	ID      string `json:"id"`
 	Queue   string `json:"q"`
 	Op      string `json:"op"` // "<client>/<n>" of the call that made the job, from its payload
@@ -151,13 +151,15 @@ type Mark struct {
 	Via    string `json:"via,omitempty"`    // answer: the node that answered
 	Status string `json:"status,omitempty"` // answer: ok, cancelled or lost; Outcome is as it was sent
 	Again  bool   `json:"again,omitempty"`  // answer: an earlier call may have settled the job
+	Sent   int64  `json:"sent,omitempty"`   // timeout: when the poll was sent
 }
 
 // Values of Mark.E that only pull workers write.
 const (
-	Answer    = "answer" // to a result
-	HeldAhead = "ahead"  // the job came beyond the free slots of its poll
-	GivenBack = "back"   // the worker will release the job without a start
+	Answer      = "answer"  // to a result
+	HeldAhead   = "ahead"   // the job came beyond the free slots of its poll
+	GivenBack   = "back"    // the worker will release the job without a start
+	PollTimeout = "timeout" // the worker has stopped waiting for the answer of Node; it names no job
 )
 
 // Step is a line of log.jsonl: what one call of a script changed.

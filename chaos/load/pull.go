@@ -24,6 +24,8 @@ import (
 // TokenVariable is the environment variable with the token of a pull worker.
 const TokenVariable = "CHAOS_TOKEN"
 
+const pollPath = "/v1/lease"
+
 // pullPause is the wait after a failed call, and for a free slot.
 const pullPause = 10 * time.Millisecond
 
@@ -135,7 +137,7 @@ func (p *puller) poll(ctx context.Context, queues []string, free, ahead int) (jo
 	if ahead > 0 {
 		request["ahead"] = ahead
 	}
-	node, _ = p.call(ctx, "/v1/lease", request, &jobs)
+	node, _ = p.call(ctx, pollPath, request, &jobs)
 	return jobs, node
 }
 
@@ -257,7 +259,12 @@ func (p *puller) call(ctx context.Context, path string, request, answer any) (vi
 	body, _ := json.Marshal(request) // strings and numbers cannot fail
 	for ctx.Err() == nil {
 		node, url, _ := strings.Cut(p.nodes[rand.IntN(len(p.nodes))], "=")
-		switch status, text, err := p.post(ctx, url+path, body); {
+		sent := history.Now()
+		status, text, err := p.post(ctx, url+path, body)
+		if path == pollPath && os.IsTimeout(err) { // the node may have leased jobs all the same
+			p.note(history.PollTimeout, history.Mark{Node: node, Worker: p.worker.node, PID: os.Getpid(), Sent: sent})
+		}
+		switch {
 		case err != nil, status > http.StatusInternalServerError, status == http.StatusTooManyRequests:
 			again = again || !errors.Is(err, syscall.ECONNREFUSED)
 			_ = history.Sleep(ctx, pullPause)
