@@ -85,7 +85,7 @@ func (j *judge) checkSilentWorkers() {
 func (j *judge) pollTimedOut(a *attempt) bool {
 	claimed := j.at(history.Step{US: a.us})
 	return slices.ContainsFunc(j.h.Marks, func(m history.Mark) bool {
-		return m.E == history.PollTimeout && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
+		return m.E == "timeout" && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
 	})
 }
 

@@ -53,7 +53,7 @@ func newPullStory() (s pullStory) {
 // timeOut removes the fault and the first run. Instead a poll of a node times out, so long after the first claim.
 func (s pullStory) timeOut(node string, after time.Duration) {
 	sent := s.Marks[0].T + (after - time.Second).Microseconds()
-	timeout := history.Mark{E: history.PollTimeout, Node: node, Worker: "w1", Sent: sent, T: sent + time.Second.Microseconds()}
+	timeout := history.Mark{E: "timeout", Node: node, Worker: "w1", Sent: sent, T: sent + time.Second.Microseconds()}
 	s.Marks, s.FaultEvents = append([]history.Mark{timeout}, s.Marks[1:4]...), nil
 	delete(s.Run.Needs, LostLeases)
 }

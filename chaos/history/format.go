@@ -151,15 +151,14 @@ type Mark struct {
 	Via    string `json:"via,omitempty"`    // answer: the node that answered
 	Status string `json:"status,omitempty"` // answer: ok, cancelled or lost; Outcome is as it was sent
 	Again  bool   `json:"again,omitempty"`  // answer: an earlier call may have settled the job
-	Sent   int64  `json:"sent,omitempty"`   // timeout: when the poll was sent
+	Sent   int64  `json:"sent,omitempty"`   // timeout, which names no job: when the worker sent the poll that Node has not answered in time
 }
 
 // Values of Mark.E that only pull workers write.
 const (
-	Answer      = "answer"  // to a result
-	HeldAhead   = "ahead"   // the job came beyond the free slots of its poll
-	GivenBack   = "back"    // the worker will release the job without a start
-	PollTimeout = "timeout" // the worker has stopped waiting for the answer of Node; it names no job
+	Answer    = "answer" // to a result
+	HeldAhead = "ahead"  // the job came beyond the free slots of its poll
+	GivenBack = "back"   // the worker will release the job without a start
 )
 
 // Step is a line of log.jsonl: what one call of a script changed.

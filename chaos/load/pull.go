@@ -262,7 +262,7 @@ func (p *puller) call(ctx context.Context, path string, request, answer any) (vi
 		sent := history.Now()
 		status, text, err := p.post(ctx, url+path, body)
 		if path == pollPath && os.IsTimeout(err) { // the node may have leased jobs all the same
-			p.note(history.PollTimeout, history.Mark{Node: node, Worker: p.worker.node, PID: os.Getpid(), Sent: sent})
+			p.note("timeout", history.Mark{Node: node, Worker: p.worker.node, PID: os.Getpid(), Sent: sent})
 		}
 		switch {
 		case err != nil, status > http.StatusInternalServerError, status == http.StatusTooManyRequests:
