@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2034,SC2046 # .ci/run reads the tables; lists of packages are split into words
 
 suites='
-gate       lint-clients lint test commands race-short clients-quick kills demo
+gate       lint-clients lint test alerts commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
@@ -61,7 +61,9 @@ part_lint-clients() { clients lint; }
 # linters of Go, the scripts and the workflows
 part_lint() { make lint; }
 # make test
-part_test() { need_promtool; make test; }
+part_test() { make test; }
+# the alerts and the dashboard's queries, with promtool
+part_alerts() { need_promtool; go_test -run TestPromtoolAgrees ./chaos/house; }
 # the short tests of the commands that make test leaves out
 part_commands() { go_test -short -p 2 ./cmd/kelpie/internal/{doctor,labs,nodecmd,otlp,store}; }
 # the short tests of node, its parts, sweeper and lock with the race detector

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // metric is an entry of docs/metrics.md, which a test of package node
@@ -204,6 +206,7 @@ func TestTheDashboardIsTidy(t *testing.T) {
 // the faults of alerts_test.yml and reads prometheus.yml.
 func TestPromtoolAgrees(t *testing.T) {
 	t.Parallel()
+	testkit.Slow(t) // the gate runs it in the part alerts
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("needs promtool, which .ci/run fetches")
