@@ -56,25 +56,28 @@ type flowRun struct {
 
 // ledger is what the model knows.
 type ledger struct {
-	jobs    []*job // by number
-	byID    map[string]*job
-	moving  map[string]*job   // by the queue that they have left, and their id
-	groups  map[string][]*job // by queue and group
-	flows   []*flowRun
-	logRead map[string]int64
-	places  int
-	action  int // the number of the person's action that runs now, or 0
-	actions int
-	calm    bool                 // no more faults
-	movedAt map[string]time.Time // by queue and group: its last start or completion
-	paused  map[string]time.Time // by queue, or by queue and group
-	dropped map[string]bool      // by queue: the limit has dropped a dead job since the last check
+	jobs        []*job // by number
+	byID        map[string]*job
+	moving      map[string]*job   // by the queue that they have left, and their id
+	groups      map[string][]*job // by queue and group
+	flows       []*flowRun
+	logRead     map[string]int64
+	places      int
+	action      int // the number of the person's action that runs now, or 0
+	actions     int
+	calm        bool                 // no more faults
+	allSucceed  bool                 // no handler fails
+	movedAt     map[string]time.Time // by queue and group: its last start or completion
+	lastStarted map[string]*job      // by the same
+	paused      map[string]time.Time // by queue, or by queue and group
+	dropped     map[string]bool      // by queue: the limit has dropped a dead job since the last check
 }
 
 func newLedger() ledger {
 	return ledger{
 		byID: map[string]*job{}, moving: map[string]*job{}, groups: map[string][]*job{}, logRead: map[string]int64{},
-		movedAt: map[string]time.Time{}, paused: map[string]time.Time{}, dropped: map[string]bool{},
+		lastStarted: map[string]*job{},
+		movedAt:     map[string]time.Time{}, paused: map[string]time.Time{}, dropped: map[string]bool{},
 	}
 }
 
@@ -125,6 +128,9 @@ func (w *world) identify(q string, m store.LogMove) *job {
 	if j.id, w.byID[q+m.ID] = m.ID, j; m.What == "replace" {
 		j.place, j.started, j.waitsFrom, j.before = old.place, old.started, old.waitsFrom, nil
 		old.state, old.over, old.place = "", true, 0
+		if !j.started && m.To == queue.Delayed { // it joins its group again when it is due
+			j.place = 0
+		}
 	} else if j.over { // a retry of its flow
 		j.place, j.started, j.over, j.before, j.gapOf, j.selection = 0, false, false, nil, 0, 0
 		for _, later := range w.groups[j.groupKey()] {
@@ -145,7 +151,7 @@ func (w *world) apply(q string, m store.LogMove) {
 	switch {
 	case m.What == "claim":
 		w.checkStart(j)
-		j.started, w.movedAt[j.groupKey()] = true, w.time()
+		j.started, w.movedAt[j.groupKey()], w.lastStarted[j.groupKey()] = true, w.time(), j
 	case m.What == "edit": // the job neither ends nor loses its place in an order
 	case m.What == "reschedule":
 		if j.moved = true; !j.started && m.To == queue.Delayed {
@@ -208,12 +214,13 @@ func (w *world) checkStart(j *job) {
 	}
 	group := w.groups[j.groupKey()]
 	mayPass := j.step == "undo" && slices.ContainsFunc(group, func(e *job) bool { return e.flow == j.flow && e.died })
+	isStillHead := j.flow != nil && w.lastStarted[j.groupKey()] == j // also if its flow has stored it anew
 	for _, e := range group {
 		if e == j {
 			continue
 		}
 		w.obey(e.state != queue.Active, "order: %v starts beside %v", j, e)
-		if mayPass || e.place == 0 || e.place > j.place {
+		if mayPass || isStillHead || e.place == 0 || e.place > j.place {
 			continue
 		}
 		w.obey(e.over || e.flow != nil && e.flow.cancelled && !e.open(), "order: %v overtakes %v", j, e)

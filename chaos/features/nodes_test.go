@@ -20,7 +20,7 @@ func (w *world) result(c *queue.Claim) *store.Result {
 		return expired
 	}
 	switch fate := w.random.IntN(100); {
-	case w.calm || fate < 70:
+	case w.calm || w.allSucceed || fate < 70:
 		return c.Settle("node", nil)
 	case fate < 80:
 		return c.Settle("node", queue.Discard(errHandler))

@@ -71,6 +71,8 @@ func (w *world) changeGroup(a admin.JobAction, q, group string) {
 
 // cancelLongGroup gives up more jobs of a strict group than one step of an action takes.
 func (w *world) cancelLongGroup() {
+	w.allSucceed = w.chance(75) // else a failed job nearly always blocks the group before the first step
+	defer func() { w.allSucceed = false }()
 	q := oneOf(w, queues...)
 	w.enqueueBatch(queue.JobOptions{Queue: q, Group: groups[0], Order: queue.OrderStrict, Timeout: time.Hour}, 600, false)
 	for range w.random.IntN(3) { // some jobs may be unsorted
