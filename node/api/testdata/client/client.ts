@@ -53,6 +53,14 @@ const cancelled = await ok(api.POST("/v1/queues/{queue}/{state}/cancel", { ...wa
 same([cancelled.done, cancelled.complete], [2, true]);
 same((await ok(api.POST("/v1/queues/{queue}/{state}/remove", { ...waiting, body: { expect: 1 } }))).done, 1);
 
+// Edit and copy a job, and then change both.
+await ok(api.POST("/v1/queues/{queue}/jobs", { ...queue("typos"), body: { kind: "sned", id: "t", delay: "1h" } }));
+await ok(api.POST("/v1/queues/{queue}/jobs/{id}/edit", { ...job("typos", "t"), body: { set_kind: "send" } }));
+await ok(api.POST("/v1/queues/{queue}/jobs/{id}/copy", { ...job("typos", "t"), body: { set_priority: 9 } }));
+const typos = { params: { path: { queue: "typos", state: "unfinished" } } } as const;
+same((await ok(api.POST("/v1/queues/{queue}/{state}/edit", { ...typos, body: { set_kind: "a", expect: 2 } }))).done, 2);
+same((await ok(api.POST("/v1/queues/{queue}/{state}/reschedule", { ...typos, body: { delay: "2h", expect: 2 } }))).done, 2);
+
 // Work on two jobs, let them die, and retry them.
 await ok(api.POST("/v1/jobs", { body: [{ queue: "pulled", kind: "a", id: "p1" }, { queue: "pulled", kind: "a" }] }));
 const leases: { lease: string }[] = [];
