@@ -148,11 +148,13 @@ func TestIdlePollsAreCheapAndQuick(t *testing.T) {
 		})
 	}
 	c.until("GET /metrics", "kelpie_pull_polls 1000\n")
-	var fault string
-	for range 3 { // the sweeper's audit or another program may disturb a try
+	inOneOfThreeTries(t, func() (string, bool) { // before the first job, since leases cost commands
 		without := make(chan int)
 		go func() { without <- idle.commandsIn(4 * time.Second) }()
 		got, most := s.commandsIn(4*time.Second), <-without
+		return fmt.Sprintf("%d commands in 4 s (an idle node: %d)", got, most), got <= most
+	})
+	inOneOfThreeTries(t, func() (string, bool) {
 		took := make([]time.Duration, 500)
 		for i := range took {
 			<-time.After(time.Millisecond)
@@ -161,10 +163,18 @@ func TestIdlePollsAreCheapAndQuick(t *testing.T) {
 			took[i] = (<-started).Sub(began)
 		}
 		slices.Sort(took)
-		fault = fmt.Sprintf("%d commands in 4 s (an idle node: %d); a job starts after %v, p99 %v", got, most, took[250], took[494])
-		if t.Log(fault); got <= most && took[494] <= 10*time.Millisecond {
+		return fmt.Sprintf("a job starts after %v, p99 %v", took[250], took[494]), took[494] <= 10*time.Millisecond
+	})
+}
+
+// inOneOfThreeTries repeats a measurement that the sweeper's audit or another program may disturb.
+func inOneOfThreeTries(t *testing.T, measure func() (result string, isGood bool)) {
+	t.Helper()
+	for range 3 {
+		result, isGood := measure()
+		if t.Log(result); isGood {
 			return
 		}
 	}
-	t.Error(fault)
+	t.Error("no try was good enough")
 }
