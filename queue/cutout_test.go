@@ -168,20 +168,24 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()
 	s := newSpace(t, sharedRedis(t), "redis-server", edit)
-	f := &silentTB{TB: t}
-	for try := range 400 { // one is mostly enough, but with -short a rare move takes 20 on average
-		if !f.failed {
-			check(f, func(rt *rapid.T) {
-				for range try { // so that the tries differ, also with a fixed RAPID_SEED
-					rapid.Uint64().Draw(rt, "unused")
-				}
-				newMachine(s).run(rt)
-			})
-		}
-	}
-	if !f.failed {
+	// One try is mostly enough, but with -short a rare move takes 20 on average.
+	if f := tryUntilFailure(t, 400, func(rt *rapid.T) { newMachine(s).run(rt) }); !f.failed {
 		t.Errorf("the state machine finds nothing wrong:\n%s", f.text.String())
 	}
+}
+
+// tryUntilFailure checks a property again and again, without failing the test.
+func tryUntilFailure(t *testing.T, tries int, property func(*rapid.T)) *silentTB {
+	f := &silentTB{TB: t}
+	for try := 0; try < tries && !f.failed; try++ {
+		check(f, func(rt *rapid.T) {
+			for range try { // so that the tries differ, also with a fixed RAPID_SEED
+				rapid.Uint64().Draw(rt, "unused")
+			}
+			property(rt)
+		})
+	}
+	return f
 }
 
 // check is rapid.Check for a test that must not end with it.

@@ -153,6 +153,20 @@ func (m *groupModel) setUp() {
 			m.ok(m.c.Groups(q).Limit(m.ctx, g.name, GroupLimit{Rate: &rate}))
 		}
 	}
+	if m.defaultLimit == 0 && queueRate == (Rate{}) && groupRate == (Rate{}) {
+		m.beginPlain()
+	}
+}
+
+// beginPlain has jobs run while the queue has no groups yet. Random moves seldom do that.
+func (m *groupModel) beginPlain() {
+	all := m.groups
+	m.groups = all[:1]
+	m.wait(0)
+	m.enqueue()
+	m.enqueue()
+	m.fetch(m.nodes[1], store.Fetch{Want: 8, Suspects: store.Room{Free: 1 << 20, All: 1}})
+	m.groups = all
 }
 
 // follow reads the log. visit sees each move of a job before it counts.

@@ -230,11 +230,7 @@ func TestAMissingCheckInTheReleaseOfAKeyIsFound(t *testing.T) {
 	t.Parallel()
 	for cut, instead := range map[string]string{"unique_field and state ~= 'delayed' and state ~= 'waiting'": "unique_field", "values[i] == owners[i] or": "true or"} {
 		edit := map[string]func(string) string{"exchange": func(text string) string { return strings.Replace(text, cut, instead, 1) }}
-		f := &silentTB{TB: t}
-		for try := 0; try < 20 && !f.failed; try++ {
-			check(f, func(rt *rapid.T) { runKeyModel(t, rt, edit) })
-		}
-		if !f.failed {
+		if !tryUntilFailure(t, 20, func(rt *rapid.T) { runKeyModel(t, rt, edit) }).failed {
 			t.Errorf("the model finds nothing wrong without %q", cut)
 		}
 	}
