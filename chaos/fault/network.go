@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
@@ -157,7 +159,19 @@ var lastWordsKind = Kind{
 
 func lastWords(ctx context.Context, i *injection) error {
 	t := i.targets[0]
-	shot := proxy.Shot{Script: i.fault.Script, If: wantsJobs, Nth: i.fault.Nth, Do: proxy.Late, Delay: i.delay(5 * time.Second)}
+	// The node lives for a moment after its last words. A repeat that arrived first would make them stale.
+	var matches atomic.Int64
+	hasSpoken := func([]string) bool { return matches.Load() >= int64(max(i.fault.Nth, 1)) }
+	repeats := t.link.Aim(proxy.Shot{Script: i.fault.Script, If: hasSpoken, Times: math.MaxInt, Do: proxy.Lose})
+	defer repeats.Cancel()
+	isMatch := func(args []string) bool {
+		if !wantsJobs(args) {
+			return false
+		}
+		matches.Add(1)
+		return true
+	}
+	shot := proxy.Shot{Script: i.fault.Script, If: isMatch, Nth: i.fault.Nth, Do: proxy.Late, Delay: i.delay(5 * time.Second)}
 	s := i.aimAt(ctx, t, shot, "its last words")
 	limit, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
