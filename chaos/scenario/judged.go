@@ -126,7 +126,8 @@ var judgeScenarios = []Scenario{
 		Settings: cluster(4, 1_200, 12*sec, brief), Bars: bars(),
 		plan: func(p *planner) {
 			p.cursor = 500 * ms
-			p.add(history.Fault{Kind: "hold", Aim: "all", Script: "hscan", Nth: 1, Times: 10_000, Delay: 400 * ms, For: p.end - sec})
+			// A search has four such commands, and must end within the 1.6 s that a sweeper may have.
+			p.add(history.Fault{Kind: "hold", Aim: "all", Script: "hscan", Nth: 1, Times: 10_000, Delay: 200 * ms, For: p.end - sec})
 			for i := 0; p.next(400*ms, 800*ms); i++ {
 				aim := "holder"
 				if i%4 == 0 {
