@@ -208,6 +208,12 @@ func (t *three) report(ctx context.Context) {
 	}
 	t.add("payloads in the logs", fmt.Sprint(logged), "at least 20", logged >= 20)
 
+	await(ctx, "whole reserve, which the report must show", time.Minute, time.Second, func() bool {
+		if status := t.operate(ctx, "kelpie machines"); !strings.Contains(status, "Any one machine may fail now") {
+			check(fmt.Errorf("%s", status))
+		}
+		return true
+	})
 	t.follow(ctx, "Ask for support", 0)
 	text := t.operate(ctx, "tar -xzOf report.tar.gz")
 	t.none(fmt.Sprintf("of %d secrets, in the report", len(secrets)+1), len(slices.DeleteFunc(append(secrets, secret), func(s string) bool { return !strings.Contains(text, s) })))
