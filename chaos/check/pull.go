@@ -81,11 +81,12 @@ func (j *judge) checkSilentWorkers() {
 	}
 }
 
-// pollTimedOut reports whether a node claimed a job during a poll whose answer no worker has read.
+// pollTimedOut reports whether a node claimed a job for a poll that timed out during a fault.
 func (j *judge) pollTimedOut(a *attempt) bool {
 	claimed := j.at(history.Step{US: a.us})
 	return slices.ContainsFunc(j.h.Marks, func(m history.Mark) bool {
-		return m.E == "timeout" && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
+		isItsPoll := m.E == "timeout" && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
+		return isItsPoll && j.faults.during(m.Sent, m.T, func(*fault) bool { return true }) != nil
 	})
 }
 

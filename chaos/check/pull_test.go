@@ -50,11 +50,13 @@ func newPullStory() (s pullStory) {
 	return s
 }
 
-// timeOut removes the fault and the first run. Instead a poll of a node times out, so long after the first claim.
+// timeOut removes the first run, and lets the fault hit no worker. Instead a poll of a node
+// times out, so long after the first claim.
 func (s pullStory) timeOut(node string, after time.Duration) {
 	sent := s.Marks[0].T + (after - time.Second).Microseconds()
 	timeout := history.Mark{E: "timeout", Node: node, Worker: "w1", Sent: sent, T: sent + time.Second.Microseconds()}
-	s.Marks, s.FaultEvents = append([]history.Mark{timeout}, s.Marks[1:4]...), nil
+	s.Marks = append([]history.Mark{timeout}, s.Marks[1:4]...)
+	s.stop.Aim = "node"
 	delete(s.Run.Needs, LostLeases)
 }
 
@@ -71,8 +73,9 @@ func TestPullWorkersAreJudged(t *testing.T) {
 		"a failure completes the job":       {func(s pullStory) { s.counted.Outcome = "failed" }, "has verb C"},
 		"an old lease settles the job":      {func(s pullStory) { s.result.Shown = s.late.Fence }, "of a pull worker settled it"},
 		"a healthy worker loses its lease":  {func(s pullStory) { s.stop.Target = "w2" }, "no fault had killed or stopped its worker"},
-		"its poll has timed out":            {func(s pullStory) { s.timeOut("n1", 0) }, ""},
-		"a poll of another node timed out":  {func(s pullStory) { s.timeOut("n2", 0) }, "no fault had killed or stopped its worker"},
+		"its poll has timed out":            {func(s pullStory) { s.timeOut("n1", time.Second/2) }, ""},
+		"it timed out without a fault":      {func(s pullStory) { s.timeOut("n1", time.Second/2); s.FaultEvents = nil }, "no fault had killed or stopped its worker"},
+		"a poll of another node timed out":  {func(s pullStory) { s.timeOut("n2", time.Second/2) }, "no fault had killed or stopped its worker"},
 		"a later poll timed out":            {func(s pullStory) { s.timeOut("n1", 2*time.Second) }, "no fault had killed or stopped its worker"},
 		"a durable lease expires":           {func(s pullStory) { s.Run.Settings.PullDurable = true }, ""},
 		"a node hands a durable lease back": {func(s pullStory) { s.Run.Settings.PullDurable, s.expiry.Verb = true, "L" }, "lost it with its node"},
