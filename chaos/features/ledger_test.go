@@ -159,6 +159,7 @@ func (w *world) apply(q string, m store.LogMove) {
 		}
 	case m.What == "defer": // a job of an undo step loses its place
 		j.place = 0
+		w.endsAsHead(j)
 	case m.What == "revive" && j.flow != nil:
 		w.obey(!j.flow.cancelled, "order: %v is retried, and its flow is cancelled", j)
 		j.flow.retried = true
@@ -172,6 +173,7 @@ func (w *world) apply(q string, m store.LogMove) {
 		j.over = true
 	case m.To == queue.Completed:
 		j.over = true
+		w.endsAsHead(j)
 	case m.What == "cancel", m.What == "remove", m.What == "settle" && m.To == queue.Cancelled, m.What == "reclaim" && m.To == queue.Cancelled:
 		outlived := j.flow != nil && j.Order == "" && m.From == queue.Dead // the retention of its flow is over
 		w.obey(j.over || outlived || w.action > 0 || m.From == queue.Active || w.isGivenUp(j), "drop: %s of %v, which nobody has asked for", m.What, j)
@@ -200,6 +202,12 @@ func (w *world) isGivenUp(j *job) bool {
 	return j.flow != nil && (j.flow.cancelled || j.flow.skipped && j.state == queue.Dead || slices.ContainsFunc(j.flow.jobs, func(e *job) bool {
 		return e.groupKey() == j.groupKey() && e.over && e.started && e.state != queue.Completed
 	}))
+}
+
+func (w *world) endsAsHead(j *job) {
+	if w.lastStarted[j.groupKey()] == j {
+		delete(w.lastStarted, j.groupKey())
+	}
 }
 
 // checkStart is the rule of order.
