@@ -14,6 +14,7 @@ import (
 const (
 	second         = int64(time.Second / time.Microsecond)
 	opensWithin    = 2 * second
+	joinsWithin    = second / 2 // a new process is in the log so soon after it has read its misses
 	longestPause   = 30 * second
 	recoversWithin = 5 * second  // after its last pause, a healed node runs several jobs at a time
 	namedWithin    = 20 * second // a fault of one node that lasts so long must lead to its name
@@ -63,10 +64,22 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 		case !missed.isAtRisk():
 		case missed.areMostlyOn(node) && !missed.endWithFirstCrash():
 			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
-		case j.pointsOf(node, r.claim.us-opensWithin) >= doubtfulFrom:
+		case j.pointsOf(node, j.knownUntil(r.claim)) >= doubtfulFrom:
 			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
 		}
 	}
+}
+
+// knownUntil returns the time until which a node must know its misses when it claims a job. A new
+// process reads them before it starts a job at risk, so it knows all from before its start.
+func (j *judge) knownUntil(claim *attempt) int64 {
+	us := claim.us - opensWithin
+	if born, isSeen := j.log.born[claim.session]; isSeen {
+		if bornUS, _, known := j.h.Clock.Redis(born); known {
+			us = max(us, bornUS-joinsWithin)
+		}
+	}
+	return us
 }
 
 // checkDeadJobs needs a load in which each job fails always or never. Those that fail must be dead.

@@ -56,6 +56,42 @@ func TestANodeMayPassOverOnlyAJobThatItLeavesToOthers(t *testing.T) {
 	}
 }
 
+func TestFailuresCountInTheOrderOfTheHandlers(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	w.enqueue("good", 0)
+	w.claim("good", "n2-b")
+	w.mark("good", "end", "ok")
+	w.pass(time.Millisecond)
+	w.failMany(3)
+	w.settle("good", "C") // Redis hears of it after the three failures
+	w.member("x", "")
+	w.failOn("x", "n3-c")
+	w.member("y", "")
+	w.play("start:y C:y run:x")
+	if got := ruled(t, Judge(w.history()), Order); got.Verdict != Pass {
+		t.Errorf("a node with three failures in a row may leave a last attempt, but the judge says %v", got.Details)
+	}
+}
+
+func TestANewProcessMustKnowTheMissesOfItsNode(t *testing.T) {
+	t.Parallel()
+	for session, want := range map[string]bool{"n2-b": false, "n2-new": true} {
+		w := newWorld()
+		w.strike("crash-loop", "", "n2-b", time.Minute)
+		w.enqueue("x", 0)
+		w.failOn("x", "n3-c")
+		w.failMany(10)
+		w.pass(time.Second)
+		w.join("n2-new")
+		w.claim("x", session)
+		why := strings.Join(ruled(t, Judge(w.history()), Breaker).Details, "; ")
+		if strings.Contains(why, "other nodes did better") != want {
+			t.Errorf("%s takes a last attempt a second after ten failures, and the judge says %q", session, why)
+		}
+	}
+}
+
 func TestRulesOfACrashLoop(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -56,14 +56,42 @@ func (m misses) areMostlyOn(node string) bool {
 	return 2*own > len(kept)
 }
 
+// outcome is an attempt that has ended.
+type outcome struct {
+	*attempt
+	countedUS  int64 // when it began to count for its node
+	isTimedOut bool
+}
+
+// outcomesOf returns the attempts of a node that have ended, in the order in which it has counted
+// them. That is when each handler returned: the results can reach Redis together, or in another order.
+func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
+	for _, a := range j.log.attempts {
+		if a.end == nil || nodeOf(a.session) != node {
+			continue
+		}
+		o := outcome{attempt: a, countedUS: a.end.us}
+		for _, r := range j.runs.byJob[a.key] {
+			if r.claim != a || r.ended == 0 || a.end.isCrash() {
+				continue
+			}
+			o.isTimedOut = r.cause == "timeout"
+			if us, _, known := j.h.Clock.Redis(r.ended); known {
+				o.countedUS = min(us, a.end.us)
+			}
+		}
+		if o.countedUS <= untilUS {
+			all = append(all, o)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b outcome) int { return cmp.Compare(a.countedUS, b.countedUS) })
+	return all
+}
+
 // pointsOf adds up the misses of a node since its last completion. The death of a session counts once.
 func (j *judge) pointsOf(node string, us int64) (points int) {
-	ended := slices.DeleteFunc(slices.Clone(j.log.attempts), func(a *attempt) bool {
-		return a.end == nil || a.end.us > us || nodeOf(a.session) != node
-	})
-	slices.SortStableFunc(ended, func(a, b *attempt) int { return cmp.Compare(a.end.us, b.end.us) })
 	died := map[string]bool{}
-	for _, a := range ended {
+	for _, a := range j.outcomesOf(node, us) {
 		switch {
 		case a.end.verb == "C":
 			points = 0
@@ -71,7 +99,7 @@ func (j *judge) pointsOf(node string, us int64) (points int) {
 		case a.end.isCrash():
 			died[a.session] = true
 			points += crashPoints
-		case slices.ContainsFunc(j.runs.byJob[a.key], func(r *run) bool { return r.claim == a && r.cause == "timeout" }):
+		case a.isTimedOut:
 			points += crashPoints
 		default:
 			points++
