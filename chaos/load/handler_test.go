@@ -147,11 +147,12 @@ func TestTheLedgerNamesTheAttempt(t *testing.T) {
 	marks := ledger(t, dir)
 	want := history.Mark{
 		T: marks[0].T, E: "start", ID: "j1", Queue: "mail", Op: "p1/7", Node: "n1", PID: os.Getpid(), Attempt: 2, Fence: 99, Sum: history.Sum(j.In),
+		Priority: 4,
 	}
 	if marks[0] != want {
 		t.Errorf("start %+v, want %+v", marks[0], want)
 	}
-	want.T, want.E, want.Sum, want.Outcome = marks[1].T, "end", "", "ok"
+	want.T, want.E, want.Sum, want.Priority, want.Outcome = marks[1].T, "end", "", 0, "ok"
 	if marks[1] != want {
 		t.Errorf("end %+v, want %+v", marks[1], want)
 	}
