@@ -15,7 +15,7 @@ const (
 
 // machineBugs let a failover or a boot undo confirmed writes.
 func machineBugs() []Bug {
-	undone := []string{"lost", "phantom", "once"}
+	undone := []string{"lost", "phantom", "once", "resume"} // the last one sees a confirmed save that is gone
 	return append(keeperBugs(undone), []Bug{{
 		Name: "machine-kept-permission", Says: "once the Sentinels have agreed, one replica is enough until the master changes",
 		Scenario: "machine-failovers", Invariants: undone,

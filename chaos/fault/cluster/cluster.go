@@ -149,6 +149,10 @@ func (c *Cluster) Open(ctx context.Context) (err error) {
 // tokensFile is the token file of the nodes.
 const tokensFile = "tokens"
 
+// namespaceAPIPort is for a node with its own network namespace. A port that is free outside may be
+// taken there by an outgoing connection, so this one is below their range.
+const namespaceAPIPort = "8080"
+
 // openAPI makes a token and gives each node an HTTP address, if the run has pull workers or is a soak.
 func (c *Cluster) openAPI() error {
 	if c.spec.Settings.PullWorkers == 0 && !c.spec.Settings.Soak {
@@ -160,6 +164,9 @@ func (c *Cluster) openAPI() error {
 	}
 	for i, n := range c.nodes {
 		host, _, _ := strings.Cut(c.network.peer(i), ":")
+		if c.spec.Netns {
+			ports[i] = namespaceAPIPort
+		}
 		n.api = host + ":" + ports[i]
 	}
 	c.token = "klp_" + rand.Text()
