@@ -19,7 +19,7 @@ import (
 var sickKinds = []Kind{
 	sickKind("machine-stop", "Redis gets SIGTERM, and its unit starts it again", (*machineFault).stopRedis),
 	sickKind("machine-slow-disk", "each sync of a machine takes Delay", (*machineFault).slowDisk),
-	sickKind("machine-starve", "Redis runs only 10 ms of each 400", (*machineFault).starve),
+	sickKind("machine-starve", "Redis runs for 10 ms, and then stands still for Delay (default 390 ms), again and again", (*machineFault).starve),
 	sickKind("machine-lossy", "a machine loses a fifth of its packets, and the operator follows the advice", (*machineFault).losePackets),
 	sickKind("machine-crashes", "Redis is killed again and again", (*machineFault).crashes),
 	sickKind("machine-disk-full", "a disk has no room left", (*machineFault).diskFull),
@@ -197,7 +197,7 @@ func (f *machineFault) starve(ctx context.Context) error {
 	defer inBackground(ctx, func(ctx context.Context) {
 		for history.Sleep(ctx, 10*time.Millisecond) == nil {
 			f.target.Signal(machines.UnitRedis, syscall.SIGSTOP)
-			_ = history.Sleep(ctx, 390*time.Millisecond)
+			_ = history.Sleep(ctx, f.delay(390*time.Millisecond))
 			f.target.Signal(machines.UnitRedis, syscall.SIGCONT)
 		}
 	})()

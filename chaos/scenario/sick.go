@@ -31,15 +31,18 @@ func (s step) late() step {
 }
 
 var (
-	slowMasters    = []step{onMaster("slow-disk", 30*sec).by(150 * ms), onMaster("starve", 32*sec)}
-	oneSickMachine = append(slices.Clone(slowMasters),
-		onMaster("slow-disk", 40*sec).by(900*ms), onReplica("slow-disk", 20*sec).by(300*ms), onReplica("starve", 22*sec), onMaster("lossy", 35*sec),
+	slowDisk = onMaster("slow-disk", 30*sec).by(150 * ms)
+	// These still answer the Sentinels in time, so only the keeper can replace them.
+	slowMasters    = []step{slowDisk, onMaster("starve", 32*sec).by(150 * ms)}
+	oneSickMachine = []step{
+		slowDisk, onMaster("starve", 32*sec),
+		onMaster("slow-disk", 40*sec).by(900 * ms), onReplica("slow-disk", 20*sec).by(300 * ms), onReplica("starve", 22*sec), onMaster("lossy", 35*sec),
 		onMaster("crashes", 18*sec), onReplica("crashes", 16*sec),
-		onMaster("disk-full", 18*sec).lasting(8*sec), onReplica("disk-full", 14*sec).lasting(8*sec),
+		onMaster("disk-full", 18*sec).lasting(8 * sec), onReplica("disk-full", 14*sec).lasting(8 * sec),
 		onMaster("read-only", 14*sec), onReplica("read-only", 10*sec), onReplica("no-file", 12*sec),
-		onReplica("clock", 12*sec).lasting(5*sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
+		onReplica("clock", 12*sec).lasting(5 * sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
 		onMaster("damage", 15*sec), onReplica("damage", 10*sec),
-	)
+	}
 	// In a power cut, all three machines stop.
 	sicknesses = append(slices.Clone(oneSickMachine),
 		onMaster("power-cut", 20*sec), onMaster("power-cut", 20*sec).late(), onReplica("power-cut", 15*sec),

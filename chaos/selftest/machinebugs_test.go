@@ -70,7 +70,7 @@ func keeperBugs(undone []string) []Bug {
 		bug("damage-stays", "a replica starts with its damaged files", "power-cuts", sick,
 			Edit{bootRules, "errors.Join(b.setMaster(address), b.moveAside(b.copy))", "b.setMaster(address)"}),
 		bug("slow-disk", "a master with a slow disk stays", "slow-masters", sick,
-			Edit{keeperRules, "p.Sickness() == health.SlowDisk || ", ""}),
+			Edit{keeperRules, "p.Sickness() == health.SlowDisk || ", "(p.SlowSyncs < health.Often || p.CPUWait >= 50) && "}), // its slow answers would count too
 		bug("starved", "a master without CPU stays", "slow-masters", sick,
 			Edit{keeperRules, " seenLate &&", " false && seenLate &&"}),
 		bug("blind", "a Sentinel whose clock was set back runs on", "repairs", sick,
