@@ -60,21 +60,23 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 			continue
 		}
 		j.checked(Breaker, 1)
+		known := j.knownUntil(r.claim)
 		switch missed := j.missesOf(r.key(), r.claim.us); {
 		case !missed.isAtRisk():
 		case missed.areMostlyOn(node) && !missed.endWithFirstCrash():
 			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
-		case j.pointsOf(node, j.knownUntil(r.claim)) >= doubtfulFrom:
+		case j.pointsOf(node, known, known) >= doubtfulFrom:
 			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
 		}
 	}
 }
 
-// knownUntil returns the time until which a node must know its misses when it claims a job. A new
-// process reads them before it starts a job at risk, so it knows all from before its start.
+// knownUntil returns the time until which a node must know its misses when it claims a job. In a crash
+// loop the sweeper counts them, and a new process reads them before it starts a job at risk.
 func (j *judge) knownUntil(claim *attempt) int64 {
 	us := claim.us - opensWithin
-	if born, isSeen := j.log.born[claim.session]; isSeen {
+	isCrashLoop := slices.ContainsFunc(j.faults.all, func(f *fault) bool { return f.is("crash-loop") })
+	if born, isSeen := j.log.born[claim.session]; isSeen && isCrashLoop {
 		if bornUS, _, known := j.h.Clock.Redis(born); known {
 			us = max(us, bornUS-joinsWithin)
 		}

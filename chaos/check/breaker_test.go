@@ -74,6 +74,25 @@ func TestFailuresCountInTheOrderOfTheHandlers(t *testing.T) {
 	}
 }
 
+func TestANodeLeavesJobsByWhatItKnewWhenItAsked(t *testing.T) {
+	t.Parallel()
+	for before, want := range map[time.Duration]string{time.Millisecond: Pass, time.Second: Fail} {
+		w := newWorld()
+		w.member("x", "")
+		w.failOn("x", "n3-c")
+		w.member("y", "")
+		w.enqueue("good", 0)
+		w.claim("good", "n2-b")
+		w.failMany(3)
+		w.finish("good", "C")
+		w.pass(before)
+		w.claim("y", "n2-b")
+		if got := ruled(t, Judge(w.history()), Order); got.Verdict != want {
+			t.Errorf("%v after a completion the rule is %s, want %s: %v", before, got.Verdict, want, got.Details)
+		}
+	}
+}
+
 func TestANewProcessMustKnowTheMissesOfItsNode(t *testing.T) {
 	t.Parallel()
 	for session, want := range map[string]bool{"n2-b": false, "n2-new": true} {

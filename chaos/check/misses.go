@@ -15,6 +15,8 @@ const (
 	doubtfulFrom = 10 // points since the last completion
 	failingFrom  = 3  // the same, from which a node leaves any last attempt
 	keptMisses   = 10 // in the record of a job
+
+	requestTakes = second / 2 // at most, from a node's choice of the jobs that it leaves until Redis acts on it
 )
 
 func (e *ending) isCrash() bool { return e.verb == "" || e.verb == "T" || e.verb == "K" }
@@ -89,9 +91,13 @@ func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
 }
 
 // pointsOf adds up the misses of a node since its last completion. The death of a session counts once.
-func (j *judge) pointsOf(node string, us int64) (points int) {
-	died := map[string]bool{}
-	for _, a := range j.outcomesOf(node, us) {
+// most is the highest sum between the two times.
+func (j *judge) pointsOf(node string, fromUS, untilUS int64) (most int) {
+	points, died := 0, map[string]bool{}
+	for _, a := range j.outcomesOf(node, untilUS) {
+		if a.countedUS > fromUS {
+			most = max(most, points)
+		}
 		switch {
 		case a.end.verb == "C":
 			points = 0
@@ -105,7 +111,7 @@ func (j *judge) pointsOf(node string, us int64) (points int) {
 			points++
 		}
 	}
-	return points
+	return max(most, points)
 }
 
 // mayShareARow reports that a session has completed nothing, after at least two others have died.
@@ -136,5 +142,5 @@ func (j *judge) mayLeave(s history.Step, id string) bool {
 	if isPulled || missed.areMostlyOn(node) || j.mayShareARow(s.Who, s.US) {
 		return true
 	}
-	return max(j.pointsOf(node, s.US), j.pointsOf(node, s.US-clockSlop)) >= failingFrom
+	return j.pointsOf(node, s.US-requestTakes, s.US) >= failingFrom
 }
