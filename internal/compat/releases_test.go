@@ -3476,3 +3476,56 @@ var _ = func(x *soak.Soak, v []soak.API) []soak.API { x.Nodes = v; return x.Node
 var _ = func(x *app.Kind, v int) int { x.Overlapped = v; return x.Overlapped }
 var _ = func(x *api.Source, v func() error) func() error { x.Outage = v; return x.Outage }
 var _ queuetest.Options = queuetest.Overlap
+
+// Release 1.7.
+
+var _ func(*queue.Client, context.Context, string, string, queue.Edit) (queue.State, error) = (*queue.Client).Edit
+var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter, queue.Edit) iter.Seq2[queue.Progress, error] = (*queue.Client).EditAll
+var _ queue.Edit
+var _ = func(x *queue.Edit, v []byte) []byte { x.Payload = v; return x.Payload }
+var _ = func(x *queue.Edit, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.Edit, v *int) *int { x.Priority = v; return x.Priority }
+var _ = func(x *queue.Edit, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.Filter, v *bool) *bool { x.HasFailed = v; return x.HasFailed }
+var _ = func(x *queue.LongJobsInfo, v bool) bool { x.HoldsGroups = v; return x.HoldsGroups }
+var _ = func(x *queue.NodeInfo, v []queue.PullWorkersInfo) []queue.PullWorkersInfo {
+	x.PullWorkers = v
+	return x.PullWorkers
+}
+var _ = func(x *queue.NodeInfo, v []string) []string { x.PlainTokens = v; return x.PlainTokens }
+var _ = func(x *queue.NodeInfo, v map[string]time.Time) map[string]time.Time {
+	x.ExpiringTokens = v
+	return x.ExpiringTokens
+}
+var _ queue.PullWorkerInfo
+var _ = func(x *queue.PullWorkerInfo, v string) string { x.Name = v; return x.Name }
+var _ = func(x *queue.PullWorkerInfo, v string) string { x.Address = v; return x.Address }
+var _ = func(x *queue.PullWorkerInfo, v int) int { x.Slots = v; return x.Slots }
+var _ = func(x *queue.PullWorkerInfo, v int) int { x.Jobs = v; return x.Jobs }
+var _ = func(x *queue.PullWorkerInfo, v int64) int64 { x.SilentMS = v; return x.SilentMS }
+var _ queue.PullWorkersInfo
+var _ = func(x *queue.PullWorkersInfo, v []string) []string { x.Queues = v; return x.Queues }
+var _ = func(x *queue.PullWorkersInfo, v []string) []string { x.Kinds = v; return x.Kinds }
+var _ = func(x *queue.PullWorkersInfo, v int) int { x.MoreKinds = v; return x.MoreKinds }
+var _ = func(x *queue.PullWorkersInfo, v []queue.PullWorkerInfo) []queue.PullWorkerInfo {
+	x.Workers = v
+	return x.Workers
+}
+var _ = func(x *queue.Record, v []time.Time) []time.Time { x.LogStarts = v; return x.LogStarts }
+var _ = func(x *history.Final, v int) int { x.Restarts = v; return x.Restarts }
+var _ = func(x *history.Mark, v int) int { x.Priority = v; return x.Priority }
+var _ = func(x *history.Mark, v int64) int64 { x.Sent = v; return x.Sent }
+var _ = func(x *history.Op, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *history.Op, v string) string { x.Target = v; return x.Target }
+var _ = func(x *history.Settings, v time.Duration) time.Duration { x.RoundTrip = v; return x.RoundTrip }
+var _ = func(x *history.Settings, v time.Duration) time.Duration { x.Sync = v; return x.Sync }
+var _ = func(x *history.Settings, v []time.Duration) []time.Duration { x.Bursts = v; return x.Bursts }
+var _ = func(x *history.Settings, v int) int { x.BurstJobs = v; return x.BurstJobs }
+var _ = func(x *history.Work, v bool) bool { x.Edited = v; return x.Edited }
+var _ = func(x *scenario.Options, v bool) bool { x.Delays = v; return x.Delays }
+var _ = func(x *soak.Soak, v func(amounts map[string]float64)) func(amounts map[string]float64) {
+	x.ReadDisks = v
+	return x.ReadDisks
+}
+var _ = func(x *node.Config, v bool) bool { x.NoAhead = v; return x.NoAhead }
+var _ = func(x *node.Config, v bool) bool { x.HTTPPlain = v; return x.HTTPPlain }

@@ -102,7 +102,7 @@ func TestThePagesThatTheCodeNamesExist(t *testing.T) {
 	})
 }
 
-// Help texts, errors, alerts and units of 1.4 to 1.6 name these pages.
+// Help texts, errors, alerts and units of 1.4 to 1.7 name these pages.
 func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	t.Parallel()
 	for name := range strings.FieldsSeq(`access asynq bench cases cli configuration crontab dashboard flows gossip groups http languages
@@ -119,6 +119,10 @@ func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	}
 	checkTarget(t, "release 1.6", "deploy/README.md", "containers")
 	checkTarget(t, "release 1.6", "chaos/cases.md", "")
+	for name := range strings.FieldsSeq("containers delays node-rules sick-machines") {
+		checkTarget(t, "release 1.7", "docs/"+name+".md", "")
+	}
+	checkTarget(t, "release 1.7", "chaos/bench/README.md", "")
 }
 
 func TestTheTableOfContentsHasEachPage(t *testing.T) {

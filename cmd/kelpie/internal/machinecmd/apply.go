@@ -45,7 +45,7 @@ The JSON is {` + outcomeHelp + `, variables}.`
 const applyExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                                     # install, or fill a replaced machine
   kelpie machines apply --hosts vm1,vm2,vm3,vm4             # add a node
-  kelpie machines apply --package kelpie_1.7.1_amd64.deb    # upgrade, or go back
+  kelpie machines apply --package kelpie_1.8.1_amd64.deb    # upgrade, or go back
   kelpie machines apply --replace vm2=vm5                   # vm2 is gone, and vm5 has another address
   kelpie machines apply --tls                               # move a plain installation to TLS
   kelpie machines apply --sudo --hosts admin@vm1=10.0.0.1,admin@vm2=10.0.0.2,admin@vm3=10.0.0.3`
