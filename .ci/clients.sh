@@ -306,19 +306,16 @@ enter_release() {
 step_old_clients() {
 	install server
 	enter_release
-	# Its rules 34, 36 and 38 need nodes of 1.4.
-	sed -i.orig -e /BINARY_1_4/d -e "s/-skip BehindAProxy/-skip 'BehindAProxy|Row34|Row36|Row38'/" .ci/clients.sh
 	sh .ci/clients.sh test conformance
 }
 
-# The packages of this tree with nodes of that release, without its rules about earlier nodes.
-# One of its tests returns a result of once that was not stored, and wants null. Now that job is dead.
+# The packages of this tree with nodes of that release.
 step_old_nodes() {
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
 	export KELPIE_TEST_BINARY
 	install python typescript server
 	enter_release
-	go_test -C "$release" -skip 'BehindAProxy|OldNode|Row18AWorkerWithManyKinds|Row32AResultOfOnceThatDoesNotFit|Row34|Row36|Row38' ./clients/conformance
+	go_test -C "$release" -skip BehindAProxy ./clients/conformance
 }
 
 function_of() { echo "step_$1" | tr - _; }

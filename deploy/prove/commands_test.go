@@ -27,12 +27,12 @@ func (t *three) commands(ctx context.Context) {
 	t.drill(ctx)
 
 	began := time.Now()
-	t.changeRelease(ctx, t.previous, "9.0.0")
-	t.holds("the status works with the last release", strings.HasSuffix(t.operate(ctx, "kelpie machines"), "Any one machine may fail now."), "")
-	t.changeRelease(ctx, t.current, "9.0.1")
 	t.follow(ctx, "Move to TLS", 0)
 	t.reconnect(ctx)
 	t.follow(ctx, "Move to TLS", 1)
+	t.changeRelease(ctx, t.previous, "9.0.0")
+	t.holds("the status works with the last release", strings.Contains(t.operate(ctx, "kelpie machines"), "Any one machine may fail now."), "")
+	t.changeRelease(ctx, t.current, "9.0.1")
 	master := t.whole(ctx)[0]
 	said := t.follow(ctx, "Restart or reboot", 0, "--reboot", "--reboot 2>&1")
 	reboots := regexp.MustCompile(`(?m)^(\S+) +reboot$`).FindAllStringSubmatch(said, -1)

@@ -14,7 +14,7 @@ import (
 
 // interrupts kills apply, restart and restore at each of their steps.
 func (t *three) interrupts(ctx context.Context) {
-	t.killAtEachStep(ctx, "apply --package "+t.previous, 15)
+	t.killAtEachStep(ctx, "apply --plain --package "+t.previous, 15)
 	t.startLoad(ctx)
 	t.park(ctx, 100)
 	t.whole(ctx)

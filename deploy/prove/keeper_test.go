@@ -18,14 +18,14 @@ func (t *three) keeper(ctx context.Context) {
 	t.startLoad(ctx)
 	hosts := t.whole(ctx)
 	began, servers := time.Now(), t.redisProcesses(ctx)
-	t.rollOut(ctx, t.current, "active")
+	t.rollOut(ctx, t.current)
 	t.holds("the upgrade restarts no Redis", t.redisProcesses(ctx) == servers, servers)
 	t.none("jobs that the upgrade made run twice", t.calls.repeated(began))
 	await(ctx, "status without troubles", time.Minute, time.Second, func() bool {
 		return !slices.ContainsFunc(t.status(ctx, hosts[0]), func(m health.Machine) bool { return !m.Keeper || m.Node != "running" })
 	})
 	got := hosts[1].sh(ctx, "/usr/share/kelpie/kelpie-redis cli config get repl-diskless-sync-delay | xargs; ls /var/lib/kelpie-redis/dump.rdb 2>/dev/null || :")
-	t.holds("the keeper sets Redis up, and deletes the last copy", got == "repl-diskless-sync-delay 1", got)
+	t.holds("Redis is set up, and the keeper deletes the last copy", got == "repl-diskless-sync-delay 1", got)
 
 	began = time.Now()
 	hosts[0].sh(ctx, "systemctl restart kelpie-redis")
@@ -34,12 +34,12 @@ func (t *three) keeper(ctx context.Context) {
 	t.localCauses(ctx)
 	t.installerWarns(ctx)
 
-	t.rollOut(ctx, t.previous, "inactive")
+	t.rollOut(ctx, t.previous)
 	powerOff(ctx, t.nodes...)
 	powerOn(ctx, t.nodes...)
 	t.whole(ctx)
-	got = t.nodes[0].sh(ctx, "find /etc/systemd -name 'kelpie-keeper*' -o -name 'kelpie-backup*'; systemctl list-units --failed --plain --no-legend 'kelpie*'")
-	t.holds("the last release boots again, and nothing of the keeper is left", got == "", got)
+	got = t.nodes[0].sh(ctx, "systemctl is-active kelpie-keeper kelpie-backup.timer | xargs; systemctl list-units --failed --plain --no-legend 'kelpie*'")
+	t.holds("the last release boots again, with its keeper and its timer", got == "active active", got)
 	t.nothingLost(ctx)
 }
 
@@ -50,15 +50,15 @@ func (t *three) redisProcesses(ctx context.Context) (all string) {
 	return all
 }
 
-// rollOut installs a package as docs/upgrading.md says, and checks the state of the keepers.
-func (t *three) rollOut(ctx context.Context, deb, keeper string) {
+// rollOut installs a package as docs/upgrading.md says, and checks that the keepers run again.
+func (t *three) rollOut(ctx context.Context, deb string) {
 	for _, h := range t.nodes {
 		h.sh(ctx, "ln -sf %s /var/tmp/next.deb", h.send(ctx, deb))
 	}
 	t.operate(ctx, "deploy/rolling-restart --before 'dpkg --install --force-confold /var/tmp/next.deb' vm1 vm2 vm3")
 	for _, h := range t.nodes {
 		state := h.property(ctx, "kelpie-keeper", "ActiveState")
-		t.holds("the keeper of "+h.name+" is "+keeper, state == keeper, state)
+		t.holds("the keeper of "+h.name+" is active", state == "active", state)
 	}
 }
 

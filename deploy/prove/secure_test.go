@@ -19,8 +19,6 @@ func (t *three) secure(ctx context.Context) {
 	defer func() { a.stop() }()
 	a.restart(ctx, t, said)
 	began := time.Now()
-	t.refuses(ctx, "TLS for the last release", "kelpie machines apply --tls --yes", "upgrade first")
-	t.refuses(ctx, "an expiring token for it", "kelpie token new --name a --role read --queue a --expires 1d", "does not start with a token that expires")
 	t.changeRelease(ctx, t.current, "9.0.1")
 	left := t.nodes[0].sh(ctx, "grep -l 'user peer\\|^http_cert' /etc/kelpie-redis/*.acl /etc/kelpie/kelpie.yaml || :")
 	t.holds("an upgrade adds neither TLS nor the user peer", left == "", left)
@@ -85,7 +83,6 @@ func (t *three) tokens(ctx context.Context) []string {
 	await(ctx, "problem of the token that expires", 15*time.Second, time.Second, func() bool {
 		return strings.Contains(t.nodes[1].sh(ctx, "kelpie top --json || :"), "token:expiring")
 	})
-	t.refuses(ctx, "the last release beside an expiring token", "kelpie machines apply --package "+t.previous, "has the token expiring")
 	t.nodes[0].sh(ctx, "systemctl stop ssh")
 	t.refuses(ctx, "a host that misses a revocation is named", "kelpie token revoke revoked", "vm1: cannot log in")
 	t.nodes[0].sh(ctx, "systemctl start ssh")
@@ -116,7 +113,6 @@ func (t *three) moveToTLS(ctx context.Context, a *apps) (said string) {
 	t.follow(ctx, "Move to TLS", 1)
 	got := t.db.sh(ctx, "for page in v1/queues readyz metrics; do curl -s -o /dev/null -w '%%{http_code} ' http://%s:9746/$page; done", t.nodes[0].ip)
 	t.holds("in plain, others get only health and metrics", got == "403 200 200 ", got)
-	t.refuses(ctx, "the last release beside TLS", "kelpie machines apply --package "+t.previous, "cannot run with TLS and the user peer")
 	return said
 }
 

@@ -28,7 +28,7 @@ func (t *Three) useTLS(ctx context.Context) (err error) {
 	return os.WriteFile(t.caFile(), []byte(certs.Public(t.authority)), 0o600)
 }
 
-// caFile is for the address of Redis, since nodes of release 1.6 need a file.
+// caFile is for the address of Redis.
 func (t *Three) caFile() string { return filepath.Join(t.Dir, "ca.pem") }
 
 // HasTLS reports that Redis and the Sentinels use TLS, and the user peer.
