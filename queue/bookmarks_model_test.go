@@ -19,10 +19,10 @@ import (
 
 var bookmarkSeeds = stdflag.Int("bookmarks.seeds", 0, "runs of the model of bookmarks; default 40, and 4 with -short")
 
-// oldSessionsRun16 gives the sessions whose name begins with "old" the exchange script of release 1.6.
-func oldSessionsRun16(t testing.TB) scriptEdit {
+// oldSessionsRunLastRelease gives the sessions whose name begins with "old" the exchange script of release 1.7.
+func oldSessionsRunLastRelease(t testing.TB) scriptEdit {
 	const clock = "local now = call('TIME')\n"
-	file := testkit.Must(os.Open("testdata/exchange-1.6.lua.gz"))
+	file := testkit.Must(os.Open("testdata/exchange-1.7.lua.gz"))
 	defer file.Close()
 	_, old, found := strings.Cut(string(testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(file))))), clock)
 	if !found {
@@ -37,9 +37,6 @@ var shortLooks = []scriptEdit{
 	{"exchange", "jobs_before >= 500", "jobs_before >= 6"},
 	{"exchange", "range.size * 2, 64", "range.size + 1, 6"},
 }
-
-// oldNotesOneKind makes the node of 1.6 run out of bookmarks, as it does with over 64 kinds.
-var oldNotesOneKind = scriptEdit{"exchange", "count >= 64", "count >= 1"}
 
 // Even seeds have a plain queue, and odd seeds one with a rate, whose jobs wait in a lane.
 func TestClaimsWithBookmarksFollowTheModel(t *testing.T) {
@@ -104,7 +101,7 @@ type bookmarkModel struct {
 func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string) {
 	rdb := sharedRedis(t)
 	defer rdb.Close()
-	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRun16(t), oldNotesOneKind})))
+	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(shortLooks, bug, []scriptEdit{oldSessionsRunLastRelease(t)})))
 	m := &bookmarkModel{space: s, random: rand.New(rand.NewPCG(uint64(seed), 0)), old: s.session("old"), current: s.session("new")}
 	defer func() {
 		r := recover()
@@ -120,7 +117,7 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 	}
 	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.rename, m.requeue, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {
-		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.6 works too
+		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.7 works too
 			m.claimSome()
 			m.enqueue()
 			m.fetch(m.old, m.random.IntN(3), m.limits(false))

@@ -211,10 +211,10 @@ func TestOperatorsReachJobsThatAClaimPassesOverMeanwhile(t *testing.T) {
 	})
 }
 
-// A node of 1.6 starts its walk anew if it does not trust the bookmarks.
+// A node starts its walk anew if it does not trust the bookmarks.
 func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRun16(t)}))
+	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRunLastRelease(t)}))
 	n := s.session("new")
 	s.addEach(1200, ofKind("other"))
 	s.ok(s.c.LimitRate(s.ctx, q, Rate{Jobs: 100_000}))
@@ -228,16 +228,14 @@ func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 	}
 }
 
-// A node of 1.6 notes only 64 kinds, and may have been there first.
 func TestBothReleasesShareTheBookmarksOfManyKinds(t *testing.T) {
 	t.Parallel()
 	for _, group := range []string{"", "g"} {
-		s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRun16(t)}))
+		s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{oldSessionsRunLastRelease(t)}))
 		old, current, o := s.session("old"), s.session("new"), JobOptions{Group: group}
 		good := func(int) Request { return Request{Kind: "good", JobOptions: o} }
 		others := s.addEach(2000, func(i int) Request { return Request{Kind: fmt.Sprint("k", i%200), JobOptions: o} })
 		want := s.addEach(3, good)
-		s.claimAll(old, onlyGood) // they are out of its sight
 		if !slices.Equal(s.claimAll(current, onlyGood), want) {
 			t.Fatalf("group %q: the new node misses the jobs behind 200 kinds", group)
 		}

@@ -97,7 +97,7 @@ func (m *groupModel) chance(percent int) bool { return m.random.IntN(100) < perc
 func runGroupModel(t testing.TB, rdb redis.UniversalClient, mode groupMode, seed int, bug ...scriptEdit) (broken string) {
 	edits := slices.Concat(modeEdits[mode], bug)
 	if mode == modeExact && seed%2 == 1 {
-		edits = append(edits, oldSessionsRun16(t))
+		edits = append(edits, oldSessionsRunLastRelease(t))
 	}
 	s := newSpace(t, rdb, "redis-server", editScripts(t, edits))
 	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, unstarted: map[*Claim]bool{}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}

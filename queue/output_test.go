@@ -230,7 +230,7 @@ func TestALogSaysWhenTheAttemptOfEachLineStarted(t *testing.T) {
 			s.pass(time.Hour)
 			s.promote(1)
 		}
-		var old []string // release 1.6 reads the lines that are JSON strings
+		var old []string // a Go program of 1.6 reads the lines that are JSON strings
 		for text := range strings.SplitSeq(s.rdb.HGet(s.ctx, s.key("lines"), id).Val(), "\n") {
 			var line string
 			if json.Unmarshal([]byte(text), &line) == nil {

@@ -1,7 +1,6 @@
 package flows
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -62,14 +61,10 @@ func RunningCompensation(f Info) string {
 	return ""
 }
 
-// retryAct returns the act of flowmark.lua for a retry, or an ErrWrongState if a compensation prevents it.
-func (f *Flow) retryAct(ctx context.Context) (string, error) {
+// checkRetry returns an ErrWrongState if a compensation prevents a retry.
+func (f *Flow) checkRetry() error {
 	if name := RunningCompensation(f.Info); name != "" {
-		return "", fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
+		return fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
 	}
-	act, why, err := f.record.store.RetryAct(ctx, &f.record.Flow)
-	if why != "" {
-		err = fmt.Errorf("%w: %s", store.ErrWrongState, why)
-	}
-	return act, err
+	return nil
 }

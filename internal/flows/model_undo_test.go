@@ -1,7 +1,6 @@
 package flows
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -37,8 +36,6 @@ var undoBugs = []bug{
 	{name: "a retry does not know undo steps", effect: "runs again", seed: 97, read: noUndoSteps},
 	{name: "revived jobs are not noted", effect: "runs again", seed: 97, edits: []edit{
 		{"flowmark", "if retried then call('HSET', record, 'retried', retried) end", ""}}},
-	{name: "a deferral starts no round", effect: "current round", seed: 301, edits: []edit{
-		{"flowsave", "if ARGV[9] ~= '0' then", "if false then"}}},
 }
 
 // noUndoSteps tells those who retry a dead job that no step has "when: failed".
@@ -80,22 +77,10 @@ func (w *world) noteDeferred(items []byte) {
 		}
 		id := store.FlowJobPrefix + w.uid + ":" + job.Name()
 		w.meet("deferred job", id)
-		w.checkRoundOfDeferred(id)
 		for key := range w.stored {
 			if strings.HasPrefix(key, id+"f") {
 				delete(w.stored, key)
 			}
-		}
-	}
-}
-
-// checkRoundOfDeferred checks that a sweeper of release 1.6 would run a deferred job again.
-func (w *world) checkRoundOfDeferred(id string) {
-	round := cmp.Or(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "round").Val(), "0")
-	for _, name := range modelQueues {
-		body := w.redis.HGet(background, w.store.Key(name, "jobs"), id).Val()
-		if strings.Contains(body, " f"+round+"/s") && !w.lostWrites {
-			w.fail("the deferred job %s is of the current round", id)
 		}
 	}
 }

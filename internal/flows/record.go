@@ -142,7 +142,7 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
 	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items,
-		store.Flag(r.HasOutdated()), r.OwnRound())
+		store.Flag(r.HasOutdated()))
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }
 

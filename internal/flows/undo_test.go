@@ -289,51 +289,7 @@ func TestASkippedUndoIsNotOutdated(t *testing.T) {
 	r.hasOutdated()
 }
 
-// addOldNode registers a node of release 1.6 beside a sweeper of this release.
-func (r *groupRig) addOldNode() {
-	nodes := []any{"old-1", `{"workers":4,"minor_format":6}`, "new-1", `{"workers":4,"minor_format":7}`}
-	testkit.Check(r, r.store.Redis.HSet(r.Context(), r.store.Keys.Shared("nodes"), nodes...).Err())
-	testkit.Check(r, r.store.Redis.Set(r.Context(), r.store.SweeperKey(), strings.Repeat("t", store.LockTokenLength)+"new-1", 0).Err())
-}
-
-func TestARetryAsksASweeperOfTheLastReleaseOnlyForWhatItCanDo(t *testing.T) {
-	r, _ := undoRig(t, part{"refund", 1, inNoGroup, Completed, []string{"undo"}})
-	ctx, record := t.Context(), r.store.Keys.Flow(r.flow.UID(), "record")
-	r.addOldNode()
-	r.runs("undo0", errDead)
-	r.sweep()
-	testkit.Check(t, r.flow.Retry(ctx))
-	if !r.store.Redis.HExists(ctx, record, "rerun_round").Val() {
-		t.Error("the retry does not include the outdated steps")
-	}
-	for _, job := range []struct {
-		payload string
-		end     error
-	}{{"a0", errDead}, {"undo0", nil}, {"refund0", errDead}} {
-		r.sweep()
-		r.runs(job.payload, job.end)
-	}
-	r.sweep()
-	r.refusesRetry(r.flow, "step refund could undo the work of the retry, since a node of release 1.6 runs")
-}
-
-// A sweeper of release 1.6 runs a cancelled job again only if it is of an earlier round.
-func TestADeferredJobIsOfAnEarlierRound(t *testing.T) {
-	t.Parallel()
-	for name, retry := range retriesOfBoth {
-		t.Run(name, func(t *testing.T) {
-			r := outageRig(t)
-			retry(r)
-			r.sweep()
-			round := r.store.Redis.HGet(t.Context(), r.store.Keys.Flow(r.flow.UID(), "record"), "round").Val()
-			if got := r.flow.record.Round; got == 0 || got != store.ParseInt(round) {
-				t.Errorf("the status has the round %d and the record %q, want the same new one", got, round)
-			}
-		})
-	}
-}
-
-func TestTheRoundOfADeferredStepRetriesNoOtherJob(t *testing.T) {
+func TestADeferredStepRetriesNoOtherJob(t *testing.T) {
 	r := outageRig(t, part{"mail", 1, queue.JobOptions{Queue: "other"}, Completed, nil})
 	mail := testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Want: 1})).Claims[0]
 	testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Settle: []*store.Result{mail.Settle("n", errDead)}}))
@@ -366,18 +322,4 @@ func TestARetryOfDeadJobsWaitsForAnotherInItsFlow(t *testing.T) {
 	unlock()
 	testkit.Check(t, r.revive(1, 0))
 	r.runs("undo0", nil)
-}
-
-func TestAnUndoStaysDeadBesideANodeOfTheLastRelease(t *testing.T) {
-	r := outageRig(t)
-	r.addOldNode()
-	ctx, resumed := store.WithResumedFlows(t.Context())
-	for _, result := range r.client.Retry(ctx, "q", []string{r.id(0, 0), r.id(1, 0)}) {
-		testkit.Check(t, result.Err)
-	}
-	if deferred, leftDead := resumed.NotRevived(); deferred != 0 || leftDead != 1 {
-		t.Errorf("%d jobs are deferred and %d left dead, want 0 and 1", deferred, leftDead)
-	}
-	r.sweep()
-	r.is("running, running 0 0 0 0, failed 0 1 0 0")
 }

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -156,7 +155,7 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 	} else if len(items) > 0 {
 		refusal, err = c.deferSteps(ctx, &f.Flow, undo, items)
 	} else {
-		resumedOf(ctx).count(undo, 0)
+		resumedOf(ctx).countDeferred(undo)
 	}
 	for _, id := range ids {
 		if results[id] == nil {
@@ -166,33 +165,17 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 	return err
 }
 
-// deferSteps asks the sweeper to defer some steps with so many dead jobs. An older sweeper would ignore
-// that, so the jobs then stay dead.
+// deferSteps asks the sweeper to defer some steps with so many dead jobs.
 func (c *Store) deferSteps(ctx context.Context, f *rules.Flow, jobs int64, items []any) (refusal, err error) {
-	old, err := c.mayHaveOldSweeper(ctx)
-	if err != nil {
-		return nil, NotSent(err)
-	}
-	if old {
-		resumedOf(ctx).count(0, jobs)
-		return nil, nil
-	}
 	resumedOf(ctx).note(f.UID, false)
 	if refusal, err = c.markFlow(ctx, f, "check", items...); refusal == nil && err == nil {
-		resumedOf(ctx).count(jobs, 0)
+		resumedOf(ctx).countDeferred(jobs)
 	}
 	return refusal, err
 }
 
 func (c *Store) retryFlow(ctx context.Context, f *rules.Flow) (refusal, err error) {
-	act, why, err := c.RetryAct(ctx, f)
-	if err != nil {
-		return nil, err
-	}
-	if why != "" {
-		return fmt.Errorf("%w: in its flow %s, %s", ErrFlowRefuses, f.ID, why), nil
-	}
-	if refusal, err = c.markFlow(ctx, f, act); refusal == nil && err == nil {
+	if refusal, err = c.markFlow(ctx, f, "retry"); refusal == nil && err == nil {
 		resumedOf(ctx).note(f.UID, true)
 	}
 	return refusal, err
@@ -227,44 +210,6 @@ func (c *Store) RequestOnFlow(ctx context.Context, script *Script, uid string, a
 		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", ErrUnknown)
 	}
 	return reply, err
-}
-
-// deferFormat is the first version of the data in which the sweeper defers undo steps.
-const deferFormat = 7
-
-// RetryAct returns the act of flowmark.lua that retries a flow, or says why there is none. An older
-// sweeper keeps an undo step from its work only in a retry with outdated steps.
-func (c *Store) RetryAct(ctx context.Context, f *rules.Flow) (act, why string, err error) {
-	undo := slices.Index(f.DeferredByRetry(), true)
-	if undo < 0 || f.Cancelling {
-		return "retry", "", nil
-	}
-	old, err := c.mayHaveOldSweeper(ctx)
-	switch {
-	case err != nil:
-		return "", "", NotSent(err)
-	case !old:
-		return "retry", "", nil
-	case f.RerunEqualsRetry():
-		return "rerun", "", nil
-	}
-	return "", "step " + f.Plan.Steps[undo].Name + " could undo the work of the retry, since a node of release 1.6 runs; upgrade that node, or skip the failed jobs of this step", nil
-}
-
-// mayHaveOldSweeper asks all nodes, since each may be the sweeper before a request is carried out.
-func (c *Store) mayHaveOldSweeper(ctx context.Context) (bool, error) {
-	nodes, err := c.Redis.HGetAll(ctx, c.Keys.Shared("nodes")).Result()
-	for _, text := range nodes {
-		var n struct {
-			MinorFormat int `json:"minor_format"`
-			Workers     int `json:"workers"`
-		}
-		_ = json.Unmarshal([]byte(text), &n) // unreadable fields stay empty
-		if IsOlderNode(n.MinorFormat, n.Workers, deferFormat) {
-			return true, nil
-		}
-	}
-	return false, err
 }
 
 // ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also

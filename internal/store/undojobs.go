@@ -72,7 +72,7 @@ type ResumedFlows struct {
 	uids    []string // the first ones
 	retried map[string]bool
 
-	deferred, leftDead int64 // jobs of undo steps
+	deferred int64 // jobs of undo steps
 }
 
 type resumedKey struct{}
@@ -117,16 +117,15 @@ func (r *ResumedFlows) note(uid string, retried bool) {
 	}
 }
 
-// NotRevived returns how many of the retried jobs belong to undo steps and do not wait in their queues.
-func (r *ResumedFlows) NotRevived() (deferred, leftDead int64) {
+// Deferred returns how many of the retried jobs belong to undo steps and do not wait in their queues.
+func (r *ResumedFlows) Deferred() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.deferred, r.leftDead
+	return r.deferred
 }
 
-func (r *ResumedFlows) count(deferred, leftDead int64) {
+func (r *ResumedFlows) countDeferred(jobs int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.deferred += deferred
-	r.leftDead += leftDead
+	r.deferred += jobs
 }

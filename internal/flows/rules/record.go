@@ -8,7 +8,7 @@ import (
 )
 
 // Fields are those of a record that Load takes, in this order.
-var Fields = []string{"revision", "state", "plan", "status", "mark", "round", "cancel", "closing", "rerun_round", "skip", "retried", "id"}
+var Fields = []string{"revision", "state", "plan", "status", "mark", "round", "cancel", "closing", "rerun_round", "retried", "id"}
 
 // The letters of the items in the field "retried". An item is <letter><step>=<time>.
 const (
@@ -26,7 +26,6 @@ func DeferredItem(step int) string { return deferredItem + strconv.Itoa(step) }
 type requests struct {
 	mark              string
 	round, rerunRound int64
-	skips             bool          // the last request was a skip
 	revived, deferred map[int]int64 // by step: the time of the last such request
 }
 
@@ -43,7 +42,6 @@ func (f *Flow) Load(value func(field string) string) bool {
 	}
 	f.requests = requests{
 		mark: value("mark"), round: number(value("round")), rerunRound: number(value("rerun_round")),
-		skips:   value("skip") != "" && value("skip") == value("mark"),
 		revived: timesOf(value("retried"), revivedItem), deferred: timesOf(value("retried"), deferredItem),
 	}
 	f.Saved = slices.Clone(f.Status.Steps)

@@ -79,32 +79,6 @@ func (f *Flow) deferStep(step int) {
 	p.Outdated = p.Completed > p.Skipped
 }
 
-// maxCarried is how many failed jobs one save moves to a new round.
-const maxCarried = 2 * PageJobs
-
-// StartRoundForDeferred starts a round after a retry of dead jobs has deferred a step: a sweeper of release
-// 1.6 runs a cancelled job again only in a later round. It is no retry, so the failed jobs stay failed.
-func (f *Flow) StartRoundForDeferred() {
-	round, failed := f.Round, 0
-	for i, p := range f.Status.Steps {
-		failed += p.Failed
-		if at := f.requests.deferred[i]; p.Deferred && at != 0 {
-			round = max(round, at+1)
-		}
-	}
-	if failed <= maxCarried {
-		f.Round = round
-	}
-}
-
-// OwnRound returns the round if StartRoundForDeferred has started it, and otherwise 0.
-func (f *Flow) OwnRound() int64 {
-	if f.Round > f.requests.round {
-		return f.Round
-	}
-	return 0
-}
-
 // deferredStates returns the states that deferred steps have because of their work, and "" where the
 // usual rules decide.
 func (f *Flow) deferredStates() []State {
@@ -214,15 +188,3 @@ func (f *Flow) wasRevived(step int) bool {
 }
 
 func (p Progress) isOnlyHeld() bool { return p.Failed > 0 && p.Held == p.Failed }
-
-// RerunEqualsRetry reports whether a retry with outdated steps would repeat no job that has ended well
-// or was skipped, and stop no other step than an undo step.
-func (f *Flow) RerunEqualsRetry() bool {
-	undo := f.undoSteps()
-	for i, again := range f.AfterFailure() {
-		if again && (f.Status.Steps[i].Completed > 0 || !undo[i] && f.isBusy(i)) {
-			return false
-		}
-	}
-	return f.CheckRerun() == "" && !(f.requests.skips && f.Scan.Required)
-}

@@ -5,7 +5,7 @@
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       7 items (for each job: <verb><number> <size of member> <size of value> <member in open><value>)
---       8 has_outdated (1: a step is outdated)  9 round (a new one in which the failed jobs stay failed, or 0)
+--       8 has_outdated (1: a step is outdated)
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
 --       S skipped (value: its entry; it keeps its error)  K a kept payload (value: its entry)
 --       X not open any more under this id  W deferred (value: its mark in errors)
@@ -76,15 +76,6 @@ else
   many('ZREM', failures, cleared)
   many('ZREM', failures, unranked)
   many('ZADD', copies, recorded)
-  if ARGV[9] ~= '0' then
-    local carried = {}
-    for _, number in ipairs(call('ZRANGE', failures, 0, -1)) do
-      local text = match(call('HGET', errors, number) or '', '^%d+( .*)$')
-      if text then push(carried, number, ARGV[9] .. text) end
-    end
-    many('HSET', errors, carried)
-    call('HSET', record, 'round', ARGV[9])
-  end
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)

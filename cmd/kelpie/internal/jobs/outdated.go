@@ -28,13 +28,8 @@ func SayDeferred(w io.Writer, f *flows.Flow) {
 
 // warnOfFlows says what the action has done to flows beyond reviving their jobs.
 func (r *actionRun) warnOfFlows(ctx context.Context, resumed *store.ResumedFlows) {
-	deferred, leftDead := resumed.NotRevived()
-	if deferred > 0 {
+	if deferred := resumed.Deferred(); deferred > 0 {
 		r.say("not moved to waiting, but left to the flow:", cli.CountJobs(deferred, ""), "of undo steps")
-	}
-	if leftDead > 0 {
-		r.say("warning: not moved to waiting, but still dead:", cli.CountJobs(leftDead, ""),
-			"of undo steps, since a node of release 1.6 runs; retry the undo if its work fails again")
 	}
 	named := 0
 	for _, f := range flows.Resumed(ctx, r.client, resumed.UIDs()) {

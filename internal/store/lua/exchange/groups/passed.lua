@@ -4,19 +4,14 @@
 --
 -- A lane reuses the scores of jobs that have left its ends, so sorting first cuts the bookmarks back.
 --
--- The field passed of meta is '<generation> <jobs sorted> 0'. A queue that starts to use bookmarks again begins
--- a new generation. Only release 1.6 reads the rest: it drops the bookmarks if the count is wrong.
+-- The field passed of meta begins with the generation. Release 1.7 writes two more numbers, and reads neither.
+-- A queue that starts to use bookmarks again begins a new generation.
 
 -- open_lane_marks returns the functions for these bookmarks. Call it before the inbox is sorted, or,
 -- if the queue has no bookmarks yet, after that.
 local function open_lane_marks()
-  local function jobs_sorted()
-    local fields = call('HMGET', meta, 'lined', 'sequence', 'head')
-    local in_inbox = call('LLEN', fifo) + call('ZCOUNT', waiting, '-inf', int(lanes_start - 1))
-    return int((fields[1] or 0) + (fields[2] or 0) + (fields[3] or 0) - in_inbox)
-  end
-
-  local generation = match(stored.passed or '', '^%d+') or int(us)
+  local stored_generation = match(stored.passed or '', '^%d+')
+  local generation = stored_generation or int(us)
   local marks = {}
 
   -- marks.read returns the bookmarks of the part that has a score, or false; and their field.
@@ -45,8 +40,7 @@ local function open_lane_marks()
   -- marks.store ends the call. Once no job waits, the queue stops paying for bookmarks.
   function marks.store()
     if check.due and call('EXISTS', waiting) == 0 then return call('HDEL', meta, 'passed') end
-    local text = generation .. ' ' .. jobs_sorted() .. ' 0'
-    if text ~= stored.passed then call('HSET', meta, 'passed', text) end
+    if not stored_generation then call('HSET', meta, 'passed', generation) end
   end
   return marks
 end
