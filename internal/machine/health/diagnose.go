@@ -328,7 +328,7 @@ var keptName = regexp.MustCompile(`^kept-[0-9a-f-]+$`)
 
 func (d diagnosis) warnings() (all []Trouble) {
 	if d.lacksKeeper() {
-		all = append(all, trouble(NoKeeper, Warning, "no keeper checks its disk, its speed and its users", "upgrade it to 1.7, or start the keeper",
+		all = append(all, trouble(NoKeeper, Warning, "no keeper checks its disk, its speed and its users", "start the keeper",
 			"systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper"))
 	}
 	if t, ok := slowness[d.GaveWay]; ok && d.pace().Cause != t.Cause {

@@ -44,7 +44,7 @@ func TestEachTroubleHasOneCauseAndBlamesOneMachine(t *testing.T) {
 		want, remedy string
 	}{
 		"all is well":                   {func([]Seen) {}, "", ""},
-		"a machine of 1.6":              {func(m []Seen) { m[1].Facts = Facts{Address: "10.0.0.2", Gone: true} }, "10.0.0.2 no-keeper warning", "enable --now kelpie-keeper"},
+		"a machine without a keeper":    {func(m []Seen) { m[1].Facts = Facts{Address: "10.0.0.2", Gone: true} }, "10.0.0.2 no-keeper warning", "enable --now kelpie-keeper"},
 		"a machine is off":              {func(m []Seen) { m[2].Redis, m[2].Sentinel, m[2].Gone = silent, silent, true }, "vm3 silent blocks", "start it"},
 		"a unit is masked":              {func(m []Seen) { m[2].Redis, m[2].RedisUnit = stopped, "masked" }, "vm3 stopped blocks", "on vm3: systemctl unmask kelpie-redis && systemctl start kelpie-redis"},
 		"so is the Sentinel's":          {func(m []Seen) { m[2].Sentinel, m[2].SentinelUnit = stopped, "stopped" }, "vm3 stopped blocks", "systemctl start kelpie-sentinel"},

@@ -149,7 +149,7 @@ func (o *Operator) Reserve(ctx context.Context, host string) (plan.Reserve, erro
 	return parseReserve(out.Bytes()), nil
 }
 
-// parseReserve reads the JSON of "kelpie machines", or that of "kelpie top" from release 1.6.
+// parseReserve reads the JSON of "kelpie machines", or that of "kelpie top" if the former has failed.
 func parseReserve(output []byte) plan.Reserve {
 	type reserve struct {
 		Whole    bool

@@ -125,7 +125,7 @@ func TestEachFunctionThatAPlanNamesExists(t *testing.T) {
 	}
 }
 
-func TestTheReserveOfBothReleases(t *testing.T) {
+func TestTheReserveOfBothCommands(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]plan.Reserve{
 		`Welcome!` + "\n" + `{"whole":true,"lacks":[],"machines":[{"address":"a","troubles":[{"level":"warning"}]}]}`: {IsWhole: true},

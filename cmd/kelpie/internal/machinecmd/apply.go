@@ -34,8 +34,7 @@ by host, each node finishes its jobs and restarts, while Redis keeps running. Th
 then keeps crashing, or fails every job of a kind that others complete.
 
 An upgrade leaves a plain installation plain. --tls moves it while it works, and prints new variables.
-Go programs need them at once. Other applications may use plain HTTP until you add --finish. Release
-1.6 cannot run with TLS.
+Go programs need them at once. Other applications may use plain HTTP until you add --finish.
 
 The hosts need Debian 12 or later, and a login by ssh as root or with --sudo. Each listens on the
 private IPv4 address that ssh connects to; HOST=ADDRESS chooses another.

@@ -14,8 +14,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 // showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.
@@ -26,7 +24,6 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 		return err
 	}
 	var failures error
-	oldHost := ""
 	for _, h := range all.Servers() {
 		var status strings.Builder
 		err := o.Call(cmd.Context(), h.Name, &status, "status", fmt.Sprint("--json=", f.json))
@@ -36,20 +33,11 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 			return err
 		}
 		if exit, ok := errors.AsType[*remote.Error](err); ok && exit.Code == hasNoStatus {
-			oldHost = h.Name
+			err = plan.ErrOldRelease
 		}
 		failures = errors.Join(failures, hosts.Explain(h.Name, err))
 	}
-	if oldHost == "" {
-		return cmp.Or(context.Cause(cmd.Context()), failures)
-	}
-	r, err := o.Reserve(cmd.Context(), oldHost)
-	if err != nil {
-		return hosts.Explain(oldHost, err)
-	}
-	text := `The machines run release 1.6, which reports only the reserve; "kelpie doctor" on one of them says more.` + "\n" +
-		verdictOn(&sentinel.Reserve{Whole: r.IsWhole, Lacks: r.Lacks})
-	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.IsWhole, append([]string{}, r.Lacks...), []health.Machine{}, nil}, text)
+	return cmp.Or(context.Cause(cmd.Context()), failures)
 }
 
 // warnOfHosts waits only shortly, since a machine may be off.

@@ -26,7 +26,7 @@ vm1       10.0.0.1  master   ready     unknown  31.0 GiB free  3s behind  -
 vm3       10.0.0.3  down     ready     unknown  31.0 GiB free  unknown    stopped
 
 warning: 10.0.0.2: no keeper checks its disk, its speed and its users
-  > upgrade it to 1.7, or start the keeper
+  > start the keeper
   on 10.0.0.2: systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper
 
 ! vm3 : the unit kelpie-redis is stopped

@@ -17,7 +17,7 @@ type Apply struct {
 	Restore       *Restore
 	MoveFrom      *Host // of the old Redis
 	Replace       *Replace
-	Plain, TLS    bool // what a new installation must be; without either it gets TLS if its package can
+	Plain, TLS    bool // what a new installation must be; without either it gets TLS
 }
 
 // application is the state of Apply.Plan.
@@ -28,7 +28,6 @@ type application struct {
 	source            Host  // of passwords and settings
 	withData          Hosts // of the servers, when Redis starts
 	hasNewMaster      bool  // from a backup or from the old Redis
-	lacksTLS          bool  // a host has, or gets, a package of 1.6
 	replacing         *replacement
 	limitMB, chosenMB int64 // for maxmemory, by the disks and by the operator
 }
@@ -36,6 +35,9 @@ type application struct {
 // Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
 func (a Apply) Plan(all Hosts) (Plan, error) {
 	s := &application{Apply: a, all: all}
+	if err := all.checkReleases(); err != nil {
+		return Plan{}, err
+	}
 	if err := s.prepareReplacement(); err != nil {
 		return Plan{}, err
 	}
@@ -46,7 +48,7 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 		return Plan{}, err
 	}
 	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
-	// So does one whose replacement needs the new release.
+	// So does one that replaces a machine.
 	parts := []func() error{s.check, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
 	if len(s.withData) == Servers && s.source.IsConfigured || a.Replace != nil {
 		parts = []func() error{s.check, s.upgrade, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
@@ -71,9 +73,6 @@ func (s *application) check() (err error) {
 	}
 	if err == nil && !s.hasNewMaster {
 		err = s.checkCopies()
-	}
-	if err == nil && s.Upgrades {
-		err = s.all.checkGoingBack(*s.Given)
 	}
 	if err != nil {
 		return err
@@ -144,20 +143,15 @@ func (s *application) installPackages() error {
 		// A node that comes from another Redis gets the package of the operator before it starts again.
 		isOutdated := s.Upgrades && !h.IsConfigured && s.differs(h)
 		if h.Version == "" && !(s.Upgrades && h.IsConfigured) || isOutdated {
-			step, canTLS, err := s.install(&s.plan, h, s.all)
+			step, err := s.install(&s.plan, h, s.all)
 			if err != nil {
 				return err
 			}
 			s.plan.add(step)
-			h.CanTLS = canTLS
 		}
-		s.lacksTLS = s.lacksTLS || !h.CanTLS
 		if h.IsServer && !h.HasRedis {
 			s.plan.add(h.step("install Redis", "install_redis"))
 		}
-	}
-	if s.lacksTLS { // release 1.6 does not read the limit of the disks
-		s.chosenMB = cmp.Or(s.chosenMB, s.limitMB)
 	}
 	if len(s.withData) == Servers { // their versions differ during an upgrade of Debian
 		return nil
@@ -173,16 +167,11 @@ func (s *application) isSecure() bool {
 	if s.source.Installed != "" {
 		return s.source.IsSecure
 	}
-	return !s.Plain && !s.lacksTLS
+	return !s.Plain
 }
 
 func (s *application) checkTLS() error {
-	switch isNew := s.source.Installed == ""; {
-	case isNew && s.lacksTLS && s.TLS:
-		return errors.New("a host has or gets release 1.6, which cannot run with TLS: add --package with the .deb of this release")
-	case isNew && s.lacksTLS && !s.Plain:
-		s.plan.warn(`release 1.6 cannot run with TLS, so the traffic is not encrypted; after an upgrade, "kelpie machines apply --tls" changes that`)
-	case s.isSecure() && s.Plain:
+	if s.isSecure() && s.Plain {
 		s.plan.warn("the machines use TLS, and nothing turns it off")
 	}
 	s.plan.Warnings = append(s.plan.Warnings, s.all.missedRotation()...)

@@ -75,23 +75,10 @@ func (all Hosts) openChange() string {
 	return fmt.Sprintf(`%s was interrupted; repeat "%s"`, name, command)
 }
 
-// checkUpgraded refuses hosts whose programs do not know the steps of a change.
-func (all Hosts) checkUpgraded() error {
-	for _, h := range all {
-		if !h.CanTLS {
-			return fmt.Errorf(`%s: it runs release 1.6; upgrade first, by "kelpie machines apply --package FILE"`, h.Name)
-		}
-	}
-	return nil
-}
-
 // newChange continues the open change of a kind, or begins one.
 func newChange(all Hosts, kind string, finishes bool, fresh Fresh) (*change, error) {
 	c := &change{Plan: new(Plan), fresh: fresh, id: all.changeID(), all: all, servers: all.Servers()}
 	if err := all.CheckInstalled(); err != nil {
-		return nil, err
-	}
-	if err := all.checkUpgraded(); err != nil {
 		return nil, err
 	}
 	switch {

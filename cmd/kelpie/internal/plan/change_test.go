@@ -50,9 +50,9 @@ func TestThePlansOfChanges(t *testing.T) {
 			"2:put_change<vm1 3:put_change<vm1 1:accept_secrets ... 4:set_node<vm1" + restartOf(4) + "1:reserve " + switches + " 1:reserve 1:close_connections ..."}},
 		"half switched, it needs no master":            {MoveToTLS, hosts("iii", passed("tls-a", "accepts node-begin switching")), false, wanted{steps: switches + " 1:reserve ..."}},
 		"nor a reserve while the user peer is missing": {MoveToTLS, hosts("iii", passed("tls-a", "")), false, wanted{question: "Move", steps: "1:accept_secrets ..."}},
-		"of the last release":                          {MoveToTLS, hosts("iii", func(h Hosts) { h[1].CanTLS = false }), false, wanted{refusal: "vm2: it runs release 1.6"}},
-		"a finish that comes too early":                {MoveToTLS, hosts("iii", passed("tls-a", "accepts")), true, wanted{refusal: `repeat "kelpie machines apply --tls"`}},
-		"or without a move":                            {MoveToTLS, hosts("iii"), true, wanted{refusal: "nothing to finish"}},
+		"of release 1.6":                {MoveToTLS, hosts("iii", func(h Hosts) { h[1].CanTLS = false }), false, wanted{refusal: "vm2: it runs release 1.6"}},
+		"a finish that comes too early": {MoveToTLS, hosts("iii", passed("tls-a", "accepts")), true, wanted{refusal: `repeat "kelpie machines apply --tls"`}},
+		"or without a move":             {MoveToTLS, hosts("iii"), true, wanted{refusal: "nothing to finish"}},
 		"tokens in clear": {MoveToTLS, hosts("iii", passed("tls-a", "node-begin "+handedOver), each(func(h *Host) { h.PlainTokens = []string{"web"} })), true,
 			wanted{question: "will be refused: web. ", steps: "1:reserve 1:set_node<vm1" + restartOf(1) + "... 3:log_out"}},
 		"a node with its own address": {Rotate, hosts("iii", func(h Hosts) { h[1].OwnAddress = []string{"vm2-b"} }), false, wanted{steps: "...", warning: "node vm2-b does not take"}},
@@ -92,16 +92,12 @@ func TestApplyWithTLSAndNewAddresses(t *testing.T) {
 		apply Apply
 		wanted
 	}{
-		"the last release stays plain":  {hosts("bbb"), Apply{Packages: given(older)}, wanted{steps: "...", warning: "is not encrypted"}},
-		"and cannot have TLS":           {hosts("bbb"), Apply{Packages: given(older), TLS: true}, wanted{refusal: "cannot run with TLS"}},
+		"the last release can have TLS": {hosts("bbb"), Apply{Packages: given(older), TLS: true}, wanted{steps: "..."}},
 		"nothing turns TLS off":         {hosts("iii", secure), Apply{Plain: true}, wanted{steps: runAll, warning: "nothing turns it off"}},
-		"no way back from TLS":          {hosts("iii", secure), Apply{Packages: given(older)}, wanted{refusal: "cannot run with TLS and the user peer"}},
-		"nor for one new host":          {hosts("iiib", secure), Apply{Packages: Packages{Given: &older}}, wanted{refusal: "cannot run with TLS"}},
-		"nor with a token that expires": {hosts("iii", expiring), Apply{Packages: given(older)}, wanted{refusal: "has the token web"}},
+		"the way back with TLS and a token that expires": {hosts("iii", secure, expiring), Apply{Packages: given(older)},
+			wanted{steps: upgradeOf(1, "old.deb") + "..."}},
 
 		"a node that has missed a rotation": {hosts("iiii", func(h Hosts) { h[3].Login = "old" }), Apply{}, wanted{steps: "...", warning: "vm4: its password for Redis"}},
-		"the last release gets the limit of a small disk": {hosts("bbb", func(h Hosts) { h[1].FreeMB = 3024 }), Apply{Packages: given(older), Plain: true},
-			wanted{steps: "... 1:set_maxmemory 2:set_maxmemory 3:set_maxmemory ...", warning: "450 MB on all three"}},
 
 		"a new address": {hosts("iiii", successor), replace, wanted{steps: "9:install_kelpie<vm2 9:install_redis 2:check_gone 2:others 2:allow_own 3:allow_own 2:use_own 3:use_own " +
 			"2:refuse_others 3:refuse_others 2:set_machines" + restartOf(2) + "3:set_machines" + restartOf(3) + "4:set_machines" + restartOf(4) + "9:copy_settings<vm2 " +
@@ -117,8 +113,8 @@ func TestApplyWithTLSAndNewAddresses(t *testing.T) {
 			wanted{steps: "... 2:stop_units 3:stop_units 2:switch_to_tls ... 2:check_gone ...", warning: "the move to TLS was interrupted"}},
 		"also before a refill": {hosts("iib", func(h Hosts) { passed("tls-a", "switching")(h[:2]) }), Apply{},
 			wanted{steps: "... 2:switch_to_tls ... 3:copy_settings<vm1 ...", warning: "the move to TLS was interrupted"}},
-		"the last release": {hosts("iii", each(func(h *Host) { h.CanTLS = false }), successor), replace, wanted{refusal: "Add --package FILE"}},
-		"is upgraded at first": {hosts("iii", each(func(h *Host) { h.Version, h.CanTLS = older.Version, false }), successor), Apply{Replace: replace.Replace, Packages: given(current)},
+		"a host without its package": {hosts("iii", each(func(h *Host) { h.Version, h.CanTLS = "", false }), successor), replace, wanted{refusal: "Add --package FILE"}},
+		"an upgrade comes first": {hosts("iii", each(func(h *Host) { h.Version = older.Version }), successor), Apply{Replace: replace.Replace, Packages: given(current)},
 			wanted{steps: upgradeOf(2, "new.deb") + upgradeOf(3, "new.deb") + "9:install_kelpie<new.deb 9:install_redis 2:check_gone ..."}},
 		"a second loss": {hosts("iii", successor, begun(), func(h Hosts) { h[2] = bare(3) }), Apply{FromLastCopy: true},
 			wanted{question: "only copy", steps: "... 2:set_machines 2:restart_without_waiting 9:copy_settings<vm2 3:copy_settings<vm2 2:make_master ... 2:reserve ..."}},
@@ -175,6 +171,34 @@ func TestTheHostsOfAReplacement(t *testing.T) {
 		all, err := WithReplacement(hosts("bbbb"), old, Host{Name: successor})
 		if got := all.names(); got != want && !strings.HasPrefix(fmt.Sprint(err), want) || err == nil && len(all.Servers()) != Servers {
 			t.Errorf("%s: %s, %v", pair, got, err)
+		}
+	}
+}
+
+func TestHostsAndPackagesOfRelease16AreRefused(t *testing.T) {
+	t.Parallel()
+	oneTooOld := hosts("iii", func(h Hosts) { h[1].Version, h[1].CanTLS = tooOld.Version, false })
+	ofHost := wanted{refusal: "vm2: " + ErrOldRelease.Error()}
+	for _, a := range []Apply{{}, {Packages: given(older)}, {Packages: given(current)}, {Restore: &Restore{}}, {Replace: &Replace{New: "vm1"}}} {
+		p, err := a.Plan(oneTooOld)
+		ofHost.check(t, p, err)
+	}
+	p, err := Restart{}.Plan(oneTooOld, Reserve{IsWhole: true})
+	ofHost.check(t, p, err)
+
+	for _, all := range []Hosts{hosts("bbb"), hosts("iiib"), hosts("iii", each(func(h *Host) { h.Version = older.Version }))} {
+		p, err := Apply{Packages: given(tooOld)}.Plan(all)
+		wanted{refusal: "too-old.deb: this package is older than 1.7"}.check(t, p, err)
+	}
+}
+
+func TestOnlyANodeThatMayBeOfRelease16PreventsAnExpiry(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[string]bool{"1.7.0": false, "1.8.0": true} {
+		h := installed(1)
+		h.Version, h.Nodes[0].State = version, "outdated"
+		if got := h.KnowsExpiry(); got != want {
+			t.Errorf("with an outdated node and the package %s: %v, want %v", version, got, want)
 		}
 	}
 }

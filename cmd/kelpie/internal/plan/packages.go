@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -29,8 +28,6 @@ func release(version string) int64 {
 	return 1000*number(m[1]) + number(m[2])
 }
 
-const firstRelease = 1006 // that has three machines
-
 func installing(h Host, function string, p deb.Package) Step {
 	return h.step("install "+filepath.Base(p.Path), function).reading(Source{File: p.Path})
 }
@@ -39,34 +36,16 @@ func checkPackage(h Host, p deb.Package) error {
 	switch distance := release(p.Version) - release(h.Version); {
 	case p.Arch != h.Arch:
 		return fmt.Errorf("%s: it needs a package for %s, but %s is for %s", h.Name, h.Arch, p.Path, p.Arch)
-	case release(p.Version) < firstRelease:
-		return fmt.Errorf("%s: this package is older than 1.6, and cannot run three machines", p.Path)
+	case !p.CanTLS:
+		return fmt.Errorf("%s: this package is older than 1.7. Name a later one by --package, or use the program kelpie of 1.7 for a package of 1.6", p.Path)
 	case h.Version != "" && max(distance, -distance) > 1:
 		return fmt.Errorf("%s: it runs %s, and %s has %s. Skip no release: see docs/upgrading.md", h.Name, h.Version, p.Path, p.Version)
 	}
 	return nil
 }
 
-// checkGoingBack refuses a package of 1.6 for hosts that use what it lacks.
-func (all Hosts) checkGoingBack(p deb.Package) error {
-	for _, h := range all.where(func(h Host) bool { return h.Installed != "" && !p.CanTLS }) {
-		if h.IsSecure || h.HasPeer {
-			return fmt.Errorf("%s is of release 1.6, which cannot run with TLS and the user peer, and %s has those. "+
-				"To go back, restore a backup on three machines that were installed with that package", p.Path, h.Name)
-		}
-		for _, t := range h.AllTokens() {
-			if !t.Expires.IsZero() {
-				return fmt.Errorf(`%s is of release 1.6, whose nodes do not start with a token that expires, and %s has the token %s. `+
-					`Make one without --expires, and run "kelpie token revoke %s"`, p.Path, h.Name, t.Name, TokenID(t))
-			}
-		}
-	}
-	return nil
-}
-
-// install returns the step for a host without Kelpie, and whether its package can do TLS. It gets
-// the version that the others run, if that is at hand.
-func (c Packages) install(p *Plan, h Host, all Hosts) (_ Step, canTLS bool, _ error) {
+// install returns the step for a host without Kelpie. It gets the version that the others run, if that is at hand.
+func (c Packages) install(p *Plan, h Host, all Hosts) (Step, error) {
 	running := ""
 	if installed := all.where(func(h Host) bool { return h.IsConfigured && h.Version != "" }); len(installed) > 0 {
 		running = installed[0].Version
@@ -82,18 +61,19 @@ func (c Packages) install(p *Plan, h Host, all Hosts) (_ Step, canTLS bool, _ er
 		chosen = nearby(func(p deb.Package) bool { return c.Program == "" || p.Version == running })
 	}
 	if keepers := all.where(func(k Host) bool { return k.Kept != "" && k.Version == running && k.Arch == h.Arch }); chosen == nil && len(keepers) > 0 {
-		return h.step("install the package of "+keepers[0].Name, "install_kelpie").reading(keepers[0].output("print_package")), keepers[0].CanTLS, nil
+		return h.step("install the package of "+keepers[0].Name, "install_kelpie").reading(keepers[0].output("print_package")), nil
 	}
 	if chosen == nil {
 		chosen = nearby(func(p deb.Package) bool { return release(p.Version) == release(c.Program) })
 	}
 	if chosen == nil {
-		return Step{}, false, fmt.Errorf(`%s: there is no package for it: add --package FILE. In a clone, make packages ARGS='--only "deb %s"' builds one`, h.Name, h.Arch)
+		return Step{}, fmt.Errorf(`%s: there is no package for it: add --package FILE. In a clone, make packages ARGS='--only "deb %s"' builds one`, h.Name, h.Arch)
 	}
 	if running != "" && chosen.Version != running && !c.Upgrades {
 		p.warn("%s gets version %s, while others run %s", h.Name, chosen.Version, running)
 	}
-	return installing(h, "install_kelpie", *chosen), chosen.CanTLS, cmp.Or(checkPackage(h, *chosen), all.checkGoingBack(*chosen))
+	return installing(h, "install_kelpie", *chosen), checkPackage(h, *chosen)
+
 }
 
 // differs reports a host that has another package than Given, even another build of its version.

@@ -10,12 +10,13 @@ import (
 )
 
 var (
-	older   = deb.Package{Path: "old.deb", Version: "1.6.0", Arch: "amd64", Sum: "old"}
-	current = deb.Package{Path: "new.deb", Version: "1.7.0", Arch: "amd64", Sum: "new", CanTLS: true}
-	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.7.0"}
+	older   = deb.Package{Path: "old.deb", Version: "1.7.0", Arch: "amd64", Sum: "old", CanTLS: true}
+	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.6.0", Arch: "amd64"}
+	current = deb.Package{Path: "new.deb", Version: "1.8.0", Arch: "amd64", Sum: "new", CanTLS: true}
+	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.8.0"}
 )
 
-func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.7.0"} }
+func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.8.0"} }
 
 func bare(n int) Host {
 	address := fmt.Sprint("10.0.0.", n)
@@ -109,7 +110,7 @@ func upgradeOf(n int, file string) string {
 func TestThePlanOfApply(t *testing.T) {
 	t.Parallel()
 	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
-	runsOld := each(func(h *Host) { h.Version, h.Kept, h.CanTLS = older.Version, "", false })
+	runsOld := each(func(h *Host) { h.Version, h.Kept = older.Version, "" })
 	ofOneRedis := each(func(h *Host) {
 		h.Version, h.CanTLS, h.HasOtherNode, h.Nodes = current.Version, true, true, installed(1).Nodes
 	})
@@ -127,8 +128,8 @@ func TestThePlanOfApply(t *testing.T) {
 		"a new master asks the Sentinels": {hosts("bii"), Apply{}, wanted{
 			steps: "1:install_kelpie<vm2 1:install_redis 1:copy_settings<vm2 1:run_redis 2:run_redis 3:run_redis 2:reserve ..."}},
 		"a new machine gets the release of the others": {hosts("iib", func(h Hosts) { runsOld(h[:2]) }), Apply{Packages: nearby}, wanted{steps: "3:install_kelpie<old.deb ..."}},
-		"or else this one": {hosts("iib", func(h Hosts) { runsOld(h[:2]) }), Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.7.0"}},
-			wanted{steps: "3:install_kelpie<new.deb ...", warning: "vm3 gets version 1.7.0, while others run 1.6.0"}},
+		"or else this one": {hosts("iib", func(h Hosts) { runsOld(h[:2]) }), Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.8.0"}},
+			wanted{steps: "3:install_kelpie<new.deb ...", warning: "vm3 gets version 1.8.0, while others run 1.7.0"}},
 		"after a purge": {hosts("iii", each(func(h *Host) { h.Version, h.Kept, h.IsConfigured = "", "", false })), Apply{Packages: nearby},
 			wanted{steps: "1:install_kelpie<new.deb ... 1:configure_first 2:copy_settings<vm1 3:copy_settings<vm1 " + runAll}},
 
@@ -141,10 +142,9 @@ func TestThePlanOfApply(t *testing.T) {
 			wanted{steps: "1:upgrade<old.deb 1:restart_silent_redis 1:restart_nodes 2:upgrade<old.deb ... 3:restart_nodes " + runAll}},
 		"the same package":     {hosts("iii"), Apply{Packages: given(current)}, wanted{steps: runAll}},
 		"another build of it":  {hosts("iii", func(h Hosts) { h[1].Kept = "other" }), Apply{Packages: given(current)}, wanted{steps: upgradeOf(2, "new.deb") + runAll}},
-		"a release is skipped": {hosts("iii", runsOld), Apply{Packages: given(deb.Package{Version: "1.8.0", Arch: "amd64"})}, wanted{refusal: "Skip no release"}},
-		"a package before 1.6": {hosts("bbb"), Apply{Packages: given(deb.Package{Version: "1.5.0", Arch: "amd64"})}, wanted{refusal: "older than 1.6"}},
+		"a release is skipped": {hosts("iii", runsOld), Apply{Packages: given(deb.Package{Version: "1.9.0", Arch: "amd64", CanTLS: true})}, wanted{refusal: "Skip no release"}},
 		"another architecture": {hosts("iii", func(h Hosts) { h[2].Arch = "arm64" }), Apply{Packages: given(older)}, wanted{refusal: "vm3: it needs a package for arm64"}},
-		"no package":           {hosts("bbb"), Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.7.0"}}, wanted{refusal: "there is no package for it"}},
+		"no package":           {hosts("bbb"), Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.8.0"}}, wanted{refusal: "there is no package for it"}},
 		"a stopped rollout is judged again, and first": {hosts("iii", func(h Hosts) { runsOld(h[:1]); h[1].IsUnproven = true }), Apply{Packages: given(current)},
 			wanted{steps: "2:drain 2:restart_nodes 2:await_node 2:watch " + upgradeOf(1, "new.deb") + runAll}},
 

@@ -39,8 +39,8 @@ func (s *application) prepareReplacement() (err error) {
 	for i := range s.all {
 		s.all[i].Machines, s.all[i].Replacing = s.all.machines(), ""
 	}
-	if old := r.all.where(func(h Host) bool { return !h.CanTLS }); len(old) > 0 && !(s.Upgrades && s.Given.CanTLS) {
-		return fmt.Errorf("%s: it runs release 1.6, which cannot change an address. Add --package FILE, which upgrades it first", old[0].Name)
+	if broken := r.all.where(func(h Host) bool { return h.Version == "" }); len(broken) > 0 && !s.Upgrades {
+		return fmt.Errorf("%s: its package is missing or half installed. Add --package FILE, which installs it first", broken[0].Name)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 type Reserve struct {
 	IsWhole bool
 	Lacks   []string
-	Blocked []string // addresses of the machines that keep it from being whole; release 1.6 names none
+	Blocked []string // addresses of the machines that keep it from being whole
 }
 
 // MayStop reports that the other two machines can do without this one.

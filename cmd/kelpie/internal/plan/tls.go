@@ -24,7 +24,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		return *c.Plan, nil
 	}
 	if !c.servers.havePassed(c.id, "switching") {
-		c.Question = "This restarts the nodes in turn, and moves Redis to TLS. There is no way back to release 1.6. " +
+		c.Question = "This restarts the nodes in turn, and moves Redis to TLS. Nothing turns TLS off again. " +
 			"Go programs that use Redis then need the new KELPIE_REDIS at once, since they cannot connect again. " +
 			"Connected now: " + cmp.Or(all.programs(), "none") + ". " + all.otherNodes("need that address too") + "Move to TLS?"
 	}

@@ -14,7 +14,11 @@ func TokenID(t access.Token) string { return t.Hash[:8] }
 func (h Host) AllTokens() []access.Token { return slices.Concat(h.Tokens, h.OtherTokens) }
 
 // KnowsExpiry reports that no node of release 1.6 runs on a host, or would.
-func (h Host) KnowsExpiry() bool { return h.CanTLS && !h.hasNode("outdated") }
+func (h Host) KnowsExpiry() bool {
+	const firstWithExpiry = 1007
+	mayRunEarlier := h.hasNode("outdated") && release(h.Version) <= firstWithExpiry
+	return h.CanTLS && !mayRunEarlier
+}
 
 // CheckNamed fails if one of the three machines that a host knows is none of the hosts.
 func (all Hosts) CheckNamed() error {

@@ -32,7 +32,7 @@ type Breaker struct {
 	Kind               string    `json:"kind"`
 	Worker             string    `json:"worker"`
 	FailedAt           time.Time `json:"failed_at"`
-	Crashed            *bool     `json:"crashed"` // release 1.6 does not say
+	Crashed            bool      `json:"crashed"`
 	Open               bool      `json:"open"`
 	CompletedElsewhere bool      `json:"completed_elsewhere"`
 }
@@ -177,7 +177,7 @@ func (w Watch) taker(n Node, worker string) string {
 // hasFailedAfter leaves out failures from before a restart, which stay in the list.
 func (b Breaker) hasFailedAfter(restart time.Time) bool {
 	margin := 2 * time.Second // the time of a restart is in whole seconds
-	if b.Crashed == nil || *b.Crashed {
+	if b.Crashed {
 		margin += crashDelay
 	}
 	return !b.FailedAt.Before(restart.Add(margin))

@@ -9,7 +9,7 @@ import (
 var restart = time.Unix(1000, 0)
 
 func breaker(change func(*Breaker)) []Node {
-	b := Breaker{Kind: "mail", FailedAt: restart.Add(3 * time.Second), Crashed: new(false), Open: true}
+	b := Breaker{Kind: "mail", FailedAt: restart.Add(3 * time.Second), Open: true}
 	change(&b)
 	return []Node{{Name: "vm1", Breakers: []Breaker{b}}, {Name: "vm2"}}
 }
@@ -26,10 +26,9 @@ var states = map[string][]Node{
 	"another":  breaker(func(b *Breaker) { b.Open, b.Kind = false, "report" }),
 	"failing":  breaker(func(b *Breaker) { b.CompletedElsewhere = true }),
 	"before":   breaker(func(b *Breaker) { b.CompletedElsewhere, b.FailedAt = true, restart.Add(time.Second) }),
-	"crashed":  breaker(func(b *Breaker) { b.CompletedElsewhere, b.Crashed = true, new(true) }),
-	"of-1.6":   breaker(func(b *Breaker) { b.CompletedElsewhere, b.Crashed = true, nil }),
+	"crashed":  breaker(func(b *Breaker) { b.CompletedElsewhere, b.Crashed = true, true }),
 	"crashes": breaker(func(b *Breaker) {
-		b.CompletedElsewhere, b.Crashed, b.FailedAt = true, new(true), restart.Add(40*time.Second)
+		b.CompletedElsewhere, b.Crashed, b.FailedAt = true, true, restart.Add(40*time.Second)
 	}),
 	"worker": breaker(func(b *Breaker) { b.CompletedElsewhere, b.Worker = true, "vm1:77" }),
 }
@@ -45,30 +44,29 @@ func TestTheVerdictOnARollout(t *testing.T) {
 		fault     string
 		note      string
 	}{
-		"all is well":                                 {seconds: "well", after: 5},
-		"a kind fails everywhere":                     {seconds: "closed", after: 5},
-		"a node fails a kind":                         {seconds: "well open failing", after: 2, fault: failsAll},
-		"a host that was restarted before does":       {seconds: "failing", restarted: "vm1 vm2", fault: failsAll},
-		"a host that is still to come does":           {seconds: "failing", restarted: "vm2", after: 5},
-		"a breaker closes for a moment":               {seconds: "well open open open open closed closed open failing", after: 8, fault: failsAll, note: "waiting up to 90 s"},
-		"a completion ends the doubt":                 {seconds: "well open open open open open closed well", after: 7, note: "waiting"},
-		"also beside a kind that fails everywhere":    {seconds: "well open open open open open another", after: 6, note: "waiting"},
-		"under light load the breaker opens late":     {seconds: "unproven unproven unproven unproven unproven unproven open failing", after: 7, fault: failsAll, note: "waiting"},
-		"most nodes fail, so no breaker opens":        {seconds: "unproven worse", after: 90, fault: failsAll, note: "waiting"},
-		"the first jobs were bad ones":                {seconds: "unproven worse worse worse worse worse worse well", after: 7, note: "waiting"},
-		"the others are busy, and show nothing":       {seconds: "unproven", after: 90, note: "nothing shows that others do better"},
-		"the failures are older than the restart":     {seconds: "before before well", after: 5},
-		"a crash from before is counted late":         {seconds: "crashed crashed well", after: 5},
-		"release 1.6 does not say whether it was one": {seconds: "of-1.6 of-1.6 well", after: 5},
-		"jobs still crash it much later":              {seconds: "crashed crashes", after: 1, fault: failsAll},
-		"the unit crashes once":                       {seconds: "well well! well", after: 31, note: "waiting"},
-		"the unit crashes three times":                {seconds: "well well! well! well! well", after: 3, fault: "vm1: keeps crashing"},
-		"the node is away for a moment":               {seconds: "well absent well", after: 31, note: "waiting"},
-		"the node stays away":                         {seconds: "absent", after: 90, fault: "vm1: is not among the live nodes", note: "waiting"},
-		"a worker fails, but nodes are restarted":     {seconds: "worker", after: 5},
-		"a node fails, but workers are restarted":     {seconds: "failing", isWorker: true, after: 5},
-		"a restarted worker fails":                    {seconds: "worker", isWorker: true, fault: failsAll},
-		"the host of a worker does not reach Redis":   {seconds: "nothing", isWorker: true, after: 5, note: "cannot check"},
+		"all is well":                               {seconds: "well", after: 5},
+		"a kind fails everywhere":                   {seconds: "closed", after: 5},
+		"a node fails a kind":                       {seconds: "well open failing", after: 2, fault: failsAll},
+		"a host that was restarted before does":     {seconds: "failing", restarted: "vm1 vm2", fault: failsAll},
+		"a host that is still to come does":         {seconds: "failing", restarted: "vm2", after: 5},
+		"a breaker closes for a moment":             {seconds: "well open open open open closed closed open failing", after: 8, fault: failsAll, note: "waiting up to 90 s"},
+		"a completion ends the doubt":               {seconds: "well open open open open open closed well", after: 7, note: "waiting"},
+		"also beside a kind that fails everywhere":  {seconds: "well open open open open open another", after: 6, note: "waiting"},
+		"under light load the breaker opens late":   {seconds: "unproven unproven unproven unproven unproven unproven open failing", after: 7, fault: failsAll, note: "waiting"},
+		"most nodes fail, so no breaker opens":      {seconds: "unproven worse", after: 90, fault: failsAll, note: "waiting"},
+		"the first jobs were bad ones":              {seconds: "unproven worse worse worse worse worse worse well", after: 7, note: "waiting"},
+		"the others are busy, and show nothing":     {seconds: "unproven", after: 90, note: "nothing shows that others do better"},
+		"the failures are older than the restart":   {seconds: "before before well", after: 5},
+		"a crash from before is counted late":       {seconds: "crashed crashed well", after: 5},
+		"jobs still crash it much later":            {seconds: "crashed crashes", after: 1, fault: failsAll},
+		"the unit crashes once":                     {seconds: "well well! well", after: 31, note: "waiting"},
+		"the unit crashes three times":              {seconds: "well well! well! well! well", after: 3, fault: "vm1: keeps crashing"},
+		"the node is away for a moment":             {seconds: "well absent well", after: 31, note: "waiting"},
+		"the node stays away":                       {seconds: "absent", after: 90, fault: "vm1: is not among the live nodes", note: "waiting"},
+		"a worker fails, but nodes are restarted":   {seconds: "worker", after: 5},
+		"a node fails, but workers are restarted":   {seconds: "failing", isWorker: true, after: 5},
+		"a restarted worker fails":                  {seconds: "worker", isWorker: true, fault: failsAll},
+		"the host of a worker does not reach Redis": {seconds: "nothing", isWorker: true, after: 5, note: "cannot check"},
 	} {
 		w := Watch{Unit: "kelpie", IsWorker: tt.isWorker}
 		for name := range strings.FieldsSeq(tt.restarted) {

@@ -37,8 +37,7 @@ No role contains another one:
 A token may send 1000 requests a second to each node, not counting those of pull workers. All
 programs with that token share them. --requests sets another limit.
 
-A token with --expires is a problem in "kelpie top" for its last 14 days. Nodes of release 1.6 do not
-start with such a token in their file.
+A token with --expires is a problem in "kelpie top" for its last 14 days.
 
 The flags --name, --role, --queue, --requests, --expires and --file have no environment variables.
 The JSON is {name, roles, queues, token, line, id, expires}, and with hosts also variables.`
@@ -138,7 +137,7 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	}
 	for _, h := range r.hosts {
 		if !f.caller.Expires.IsZero() && !h.KnowsExpiry() {
-			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it; nothing was changed`,
+			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it, with the program and the package of 1.7; nothing was changed`,
 				"%s: a node of release 1.6 does not start with a token that expires", h.Name)
 		}
 	}
