@@ -234,14 +234,6 @@ def test_an_edit_goes_on_after_a_lost_answer_but_a_copy_does_not(server: Server)
     assert server.replies == [moved]
 
 
-def test_a_node_without_the_routes_does_not_make_a_job_gone(server: Server) -> None:
-    old = problem(404, "not-found", detail="there is no route /v1/queues/a/jobs/1/edit")
-    with pytest.raises(kelpie.NotFound, match=r"release 1\.7"):
-        server.app(old).job("a", "1").edit(priority=1)
-    with pytest.raises(kelpie.NotFound, match=r"release 1\.7"):
-        server.app(old).job("a", "1").copy()
-
-
 def test_a_poll_names_a_kind_without_a_task_once(
     node: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -158,7 +158,7 @@ def test_a_saved_value_takes_its_place(later: Attempts, value: Any) -> None:
     assert later.run(check) == COMPLETED
 
 
-def test_null_is_stored_if_an_old_node_refuses_the_list(attempts: Attempts) -> None:
+def test_null_is_stored_if_the_node_refuses_the_list(attempts: Attempts) -> None:
     def refuse(name: str) -> None:
         if name == "kelpie.unstored":
             raise TooLarge("a job has at most 64 KiB of values", 413)

@@ -1,7 +1,6 @@
 // The changes of an edit or a copy of a stored job.
 
 import { type Definition, validate } from "./definition.js";
-import { ApiError } from "./errors.js";
 import { parseJson, toJson } from "./json.js";
 import { checkNames } from "./options.js";
 import { checkData } from "./values.js";
@@ -31,10 +30,4 @@ export async function encodeChanges(changes: JobChanges, definition: Definition 
   // In set_payload, null keeps the old one.
   const payload = data === null ? { set_payload_base64: btoa("null") } : { set_payload: data };
   return toJson({ ...fields, ...payload }, { bigint: true }) as string;
-}
-
-/** @internal Returns a clear error if a node of release 1.6 has refused the call. It calls the route not found. */
-export function fromOldNode(error: unknown, node: string): ApiError | undefined {
-  if (!(error instanceof ApiError && error.status === 404 && error.detail.startsWith("there is no route"))) return;
-  return new ApiError(error, `${node} cannot edit or copy a job: that needs nodes of release 1.7 or later`);
 }

@@ -1,6 +1,6 @@
 import type { Definition } from "./definition.js";
 import { type Duration, millis, sleep } from "./duration.js";
-import { encodeChanges, fromOldNode, type JobChanges } from "./edit.js";
+import { encodeChanges, type JobChanges } from "./edit.js";
 import {
   ApiError,
   Forbidden,
@@ -195,7 +195,7 @@ export class JobHandle<Result = unknown> {
     } catch (error) {
       const isTooLate = error instanceof ApiError && (error.status === 404 || hasStarted(error));
       if (isTooLate && tries.uncertain) throw new OutcomeUnknown(`job ${this.id} may be edited: ${error.message}`);
-      throw fromOldNode(error, tries.node) ?? gone(error);
+      throw gone(error);
     }
   }
 
@@ -206,11 +206,10 @@ export class JobHandle<Result = unknown> {
    * or OutcomeUnknown after a lost answer: a repeat could store a second copy
    */
   async copy<NewResult = Result>(changes: JobChanges<NewResult> = {}): Promise<JobHandle<NewResult>> {
-    const tries = new Tries();
     try {
-      return await this.#change("copy", changes, tries);
+      return await this.#change("copy", changes, new Tries());
     } catch (error) {
-      throw fromOldNode(error, tries.node) ?? gone(error);
+      throw gone(error);
     }
   }
 

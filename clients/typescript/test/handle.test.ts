@@ -108,7 +108,6 @@ test("an edit goes on after a lost answer, but a copy does not", async (t) => {
   const job = new Kelpie({ url, ...patient }).job(mail, "a");
   const lose = (call: Exchange) => call.reply(502, "", "text/html");
   const accept = (call: Exchange) => call.reply(200, { id: "a", queue: "b" });
-  const lackRoute = (call: Exchange) => call.refuse(404, "not-found", { detail: "there is no route /v1/queues" });
 
   answers.push(lose, accept);
   assert.equal((await job.edit({ queue: "b" })).queue, "b");
@@ -116,9 +115,6 @@ test("an edit goes on after a lost answer, but a copy does not", async (t) => {
   await assert.rejects(job.edit({ queue: "b" }), OutcomeUnknown);
   answers.push(lose, (call) => call.refuse(409, "wrong-state", { state: "dead" }));
   await assert.rejects(job.edit({ queue: "b" }), { status: 409 });
-  answers.push(lackRoute, lackRoute);
-  await assert.rejects(job.edit({ queue: "b" }), /ApiError: .* release 1\.7/);
-  await assert.rejects(job.copy(), /ApiError: .* release 1\.7/);
   answers.push(lose, accept);
   await assert.rejects(job.copy(), OutcomeUnknown);
   assert.deepEqual(answers, [accept]);

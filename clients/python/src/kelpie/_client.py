@@ -375,13 +375,7 @@ class Client:
 
     def _send_changes(self, node: Node, path: str, body: bytes) -> Record:
         with _gone_if_not_found():
-            try:
-                return node.send("POST", path, body, self._timeout).json(dict)
-            except NotFound as error:
-                if not error.detail.startswith("there is no route"):
-                    raise
-        rule = "that needs nodes of release 1.7 or later"
-        raise NotFound(f"{node.address} cannot edit or copy a job: {rule}", 404)
+            return node.send("POST", path, body, self._timeout).json(dict)
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
         path = f"{_job_path(queue, id)}/signals/{segment(name)}"

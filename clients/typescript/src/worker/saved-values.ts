@@ -75,7 +75,7 @@ export class SavedValues {
     this.unstored.add(name);
     const listed = this.#listed();
     if (!listed.includes(name)) {
-      // A node of release 1.6 may refuse this for lack of room.
+      // Null must be stored even if the node refuses the list.
       const answer = await this.#write(unstoredName, JSON.stringify([...listed, name]));
       if (answer.suspend) return answer;
     }

@@ -34,7 +34,7 @@ log = logging.getLogger("kelpie")
 _WARN_EVERY = 10
 _MAX_OTHER_KINDS = 100
 _STUCK_AFTER = 60  # seconds beyond the time-outs of a call
-_LEAVING = {"Kelpie-Leaving": "true"}  # no field, since nodes of 1.6 refuse an unknown one
+_LEAVING = {"Kelpie-Leaving": "true"}
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
 

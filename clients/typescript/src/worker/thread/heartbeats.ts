@@ -7,7 +7,7 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 
 const keptLines = 20;
 const margin = 1.1; // a node takes 3 s to say that Redis hangs, as long as the default request timeout
-const leavingHeader = { "kelpie-leaving": "true" }; // no field, since nodes of 1.6 refuse an unknown one
+const leavingHeader = { "kelpie-leaving": "true" };
 
 interface Beat {
   lease: Lease;
