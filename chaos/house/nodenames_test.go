@@ -99,7 +99,7 @@ func compiledImports(t *testing.T, fset *token.FileSet, users map[string][]file)
 			paths[e.to] = true
 		}
 	}
-	args := []string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}
+	args := []string{"list", "-export", "-tags", "nocontainer", "-f", "{{.ImportPath}} {{.Export}}"}
 	list := exec.CommandContext(t.Context(), "go", append(args, slices.Collect(maps.Keys(paths))...)...)
 	list.Env, list.Stderr = append(os.Environ(), "CGO_ENABLED=0"), t.Output()
 	exports := map[string]string{}

@@ -1,69 +1,75 @@
+//go:build !nocontainer
+
 package redistest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log"
 	"net"
-	"net/url"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+	"github.com/testcontainers/testcontainers-go"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 )
 
-// docker runs the docker command and returns its output. An error has what it printed.
-func docker(ctx context.Context, args ...string) (string, error) {
-	var problem bytes.Buffer
-	cmd := exec.CommandContext(ctx, "docker", args...)
-	cmd.Stderr = &problem
-	cmd.WaitDelay = time.Second // a child of it, such as ssh, may keep the output open
-	out, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("docker %s: %w: %s", args[0], err, bytes.TrimSpace(problem.Bytes()))
-	}
-	return strings.TrimSpace(string(out)), nil
-}
-
 // dockerAnswers reports whether an engine answers within 5 s.
 func dockerAnswers() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_, err := docker(ctx, "version")
-	return err == nil
+	p, err := dockerProvider()
+	return err == nil && p.Health(ctx) == nil
 }
 
-const loopback = "127.0.0.1"
-
-// engineHost returns the host on which the engine publishes ports.
-func engineHost() string {
-	host := os.Getenv("TESTCONTAINERS_HOST_OVERRIDE")
-	if engine, err := url.Parse(os.Getenv("DOCKER_HOST")); host == "" && err == nil {
-		host = engine.Hostname() // empty for a Unix socket
+// dockerProvider turns off testcontainers' own reaper, which needs another image.
+// A process group removes the containers instead.
+func dockerProvider() (p *testcontainers.DockerProvider, err error) {
+	defer func() { // testcontainers panics when it finds no socket at all
+		if r := recover(); r != nil {
+			err = fmt.Errorf("no Docker engine: %v", r)
+		}
+	}()
+	if err := os.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true"); err != nil {
+		return nil, err
 	}
-	if host == "" || host == "localhost" { // localhost could also be ::1, where nothing is published
-		return loopback
+	silent := log.New(io.Discard, "", 0) // drops only progress: errors are returned
+	generic, err := testcontainers.ProviderDefault.GetProvider(testcontainers.WithLogger(silent))
+	if err != nil {
+		return nil, err
 	}
-	return host
+	p, ok := generic.(*testcontainers.DockerProvider)
+	if !ok {
+		return nil, fmt.Errorf("%T is not a Docker engine", generic)
+	}
+	return p, nil
 }
 
 // containerized is a Redis in a container.
 type containerized struct {
-	id       string
-	guard    *process.Group // removes the container if this process dies
+	provider *testcontainers.DockerProvider
+	box      testcontainers.Container
+	guard    *process.Group // removes the container if this process dies; nil without the docker command
 	host     string
 	port     int
 	password string
 }
 
+const redisPort = "6379/tcp" // inside the container
+
 func startContainer(ctx context.Context, image string, conf config) (backend, error) {
 	return redisserver.Retry(ctx, func() (backend, error) {
-		c := &containerized{host: engineHost(), password: conf.password}
+		c := &containerized{password: conf.password}
 		if err := c.open(ctx, image, conf.args); err != nil {
 			return nil, errors.Join(err, c.remove())
 		}
@@ -72,36 +78,68 @@ func startContainer(ctx context.Context, image string, conf config) (backend, er
 }
 
 func (c *containerized) open(ctx context.Context, image string, args []string) (err error) {
-	if c.port, err = redisserver.FreePort(loopback); err != nil {
+	if c.provider, err = dockerProvider(); err != nil {
 		return err
 	}
-	// The port is fixed: one that Docker chose would change with a restart. Only an engine on
-	// another host publishes it on the network.
-	publish := fmt.Sprintf("%d:6379", c.port)
-	if c.host == loopback {
-		publish = loopback + ":" + publish
-	}
-	create := []string{"create", "--publish", publish, image, "redis-server", "--save", "", "--appendonly", "no", "--protected-mode", "no"}
-	if c.id, err = docker(ctx, append(create, args...)...); err != nil {
+	if c.port, err = redisserver.FreePort("127.0.0.1"); err != nil {
 		return err
 	}
-	if c.guard, err = process.Open(process.Options{Name: "kelpie-container"}); err != nil {
+	if c.host, err = c.provider.DaemonHost(ctx); err != nil {
 		return err
 	}
-	if _, err := c.guard.AddCleanup("/bin/sh", "-c", `docker rm -f -v "$1" || true`, "sh", c.id); err != nil {
+	if c.host == "localhost" { // could also be ::1, where nothing is published
+		c.host = "127.0.0.1"
+	}
+	if c.box, err = c.provider.CreateContainer(ctx, c.request(image, args)); err != nil {
 		return err
 	}
-	return c.Restart(ctx)
+	if _, err := exec.LookPath("docker"); err == nil {
+		if c.guard, err = process.Open(process.Options{Name: "kelpie-container"}); err != nil {
+			return err
+		}
+		if _, err := c.guard.AddCleanup("/bin/sh", "-c", `docker rm -f -v "$1" || true`, "sh", c.box.GetContainerID()); err != nil {
+			return err
+		}
+	}
+	if err := c.box.Start(ctx); err != nil {
+		return err
+	}
+	c.preferLoopback(ctx)
+	return c.waitReady(ctx)
 }
 
-// Restart starts the container, which is new or has been killed, and returns when the server has
-// loaded its data.
-func (c *containerized) Restart(ctx context.Context) error {
+// preferLoopback uses 127.0.0.1 when the port answers there: inside of a container
+// testcontainers takes the gateway for the engine's host, even if the engine runs
+// beside us.
+func (c *containerized) preferLoopback(ctx context.Context) {
+	d := net.Dialer{Timeout: time.Second}
+	if conn, err := d.DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port))); err == nil {
+		_ = conn.Close()
+		c.host = "127.0.0.1"
+	}
+}
+
+// request publishes a fixed port: one that Docker chose would change with a
+// restart. Only an engine on another host publishes it on the network.
+func (c *containerized) request(image string, args []string) testcontainers.ContainerRequest {
+	bind := netip.IPv4Unspecified()
+	if c.host == "127.0.0.1" {
+		bind = netip.MustParseAddr(c.host)
+	}
+	return testcontainers.ContainerRequest{
+		Image:        image,
+		ExposedPorts: []string{redisPort},
+		Cmd:          append([]string{"redis-server", "--save", "", "--appendonly", "no", "--protected-mode", "no"}, args...),
+		HostConfigModifier: func(h *container.HostConfig) {
+			h.PortBindings = network.PortMap{network.MustParsePort(redisPort): {{HostIP: bind, HostPort: strconv.Itoa(c.port)}}}
+		},
+	}
+}
+
+// waitReady returns when the server answers and has loaded its data.
+func (c *containerized) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if _, err := docker(ctx, "start", c.id); err != nil {
-		return err
-	}
 	rdb := redisserver.NewClient(c.Addr(), c.password)
 	defer rdb.Close()
 	for {
@@ -109,72 +147,101 @@ func (c *containerized) Restart(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if status, _ := c.status(); status != "running" || ctx.Err() != nil {
+		state, dead := c.box.State(ctx)
+		if dead != nil || !state.Running || ctx.Err() != nil {
 			return fmt.Errorf("the server in the container does not answer: %w; it said:\n%s", err, c.output())
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
+// Restart starts the container again, which has been killed.
+func (c *containerized) Restart(ctx context.Context) error {
+	if _, err := c.provider.Client().ContainerStart(ctx, c.box.GetContainerID(), client.ContainerStartOptions{}); err != nil {
+		return err
+	}
+	return c.waitReady(ctx)
+}
+
 func (c *containerized) kill() error {
-	switch status, err := c.status(); status {
-	case "running":
-	case "paused": // docker does not kill a frozen container
-		if err := c.resume(); err != nil {
+	return c.do(func(ctx context.Context, docker client.APIClient, id string) error {
+		state, err := c.box.State(ctx)
+		if err != nil || !state.Running {
 			return err
 		}
-	default:
-		return err
-	}
-	if _, err := c.run("kill"); err != nil {
-		return err
-	}
-	_, err := c.run("wait")
-	return err
+		if state.Paused { // docker does not kill a frozen container
+			if _, err := docker.ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{}); err != nil {
+				return err
+			}
+		}
+		if _, err := docker.ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "KILL"}); err != nil {
+			return err
+		}
+		for state.Running {
+			time.Sleep(20 * time.Millisecond)
+			if state, err = c.box.State(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 func (c *containerized) pause() error {
-	_, err := c.run("pause")
-	return err
+	return c.do(func(ctx context.Context, docker client.APIClient, id string) error {
+		_, err := docker.ContainerPause(ctx, id, client.ContainerPauseOptions{})
+		return err
+	})
 }
 
 func (c *containerized) resume() error {
-	_, err := c.run("unpause")
-	return err
+	return c.do(func(ctx context.Context, docker client.APIClient, id string) error {
+		_, err := docker.ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{})
+		return err
+	})
 }
 
-func (c *containerized) remove() (err error) {
-	if c.id != "" {
-		_, err = c.run("rm", "--force", "--volumes")
-	}
+func (c *containerized) remove() error {
+	err := c.do(func(ctx context.Context, docker client.APIClient, id string) error {
+		_, err := docker.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
+		return err
+	})
 	if c.guard != nil {
 		err = errors.Join(err, c.guard.Close())
 	}
+	if c.provider != nil {
+		err = errors.Join(err, c.provider.Close())
+	}
 	return err
 }
 
-// status returns Docker's word for the state of the container, such as running or paused.
-func (c *containerized) status() (string, error) {
-	return c.run("inspect", "--format", "{{.State.Status}}")
-}
-
-// run runs a docker command on the container, with a time-out.
-func (c *containerized) run(args ...string) (string, error) {
+// do runs f on the container, if there is one, with a time-out.
+func (c *containerized) do(f func(ctx context.Context, docker client.APIClient, id string) error) error {
+	if c.box == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return docker(ctx, append(args, c.id)...)
+	return f(ctx, c.provider.Client(), c.box.GetContainerID())
 }
 
 // Addr returns host:port.
 func (c *containerized) Addr() string { return net.JoinHostPort(c.host, strconv.Itoa(c.port)) }
 
-// output returns the last lines that the server printed. Redis prints a bad option to stderr.
-func (c *containerized) output() string {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	text, err := exec.CommandContext(ctx, "docker", "logs", "--tail", "500", c.id).CombinedOutput()
+// output returns what the server printed.
+func (c *containerized) output() (text string) {
+	err := c.do(func(ctx context.Context, _ client.APIClient, _ string) error {
+		lines, err := c.box.Logs(ctx)
+		if err != nil {
+			return err
+		}
+		defer lines.Close()
+		all, err := io.ReadAll(io.LimitReader(lines, 64<<10))
+		text = string(all)
+		return err
+	})
 	if err != nil {
-		return fmt.Sprintf("docker logs: %v: %s", err, text)
+		return err.Error()
 	}
-	return string(text)
+	return text
 }

@@ -14,14 +14,14 @@
 //   - process: a redis-server or valkey-server, 6.2.7 or later, from the PATH or
 //     from .cache/bin, where "make test" installs one. Package redisserver starts
 //     it on a free port of 127.0.0.1, and ends it if the test process dies.
-//   - container: KELPIE_TEST_IMAGE (default redis:7-alpine) through the docker
-//     command, on a published port that stays the same. Tests connect to 127.0.0.1,
-//     or to the host in DOCKER_HOST. If they run in a container beside the engine,
-//     name the engine's host in TESTCONTAINERS_HOST_OVERRIDE.
+//   - container: KELPIE_TEST_IMAGE (default redis:7-alpine) through
+//     testcontainers-go, on a published port that stays the same.
 //
 // KELPIE_TEST_BACKEND (process, container) chooses, and KELPIE_TEST_REDIS names
 // the program. "make test" sets both. Without them the first that exists is used.
 // If there is none, the test fails and says what to do. It is never skipped.
+// The build tag nocontainer leaves out the Docker client, so tests link faster.
 //
-// Not promised: that a server survives its test process.
+// Not promised: that a server survives its test process, or that a container is
+// removed after a kill -9 where the docker command is missing.
 package redistest

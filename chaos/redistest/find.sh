@@ -2,7 +2,7 @@
 # Finds a Redis for the tests, or installs one. Prints one line:
 #
 #   process PATH    a redis-server or valkey-server, 6.2.7 or later
-#   container       a Docker engine that answers the docker command
+#   container       a Docker engine that answers; testcontainers-go does the rest
 #
 # What it does and why goes to stderr; exit 1 when there is none. In this order:
 # KELPIE_TEST_BACKEND and KELPIE_TEST_REDIS, the PATH, .cache/bin, a
@@ -82,7 +82,15 @@ within() {
 	wait "$pid"
 }
 
-docker_answers() { has docker && within 5 docker version; }
+docker_answers() {
+	if has docker; then
+		within 5 docker version
+	elif [ -S /var/run/docker.sock ] && has curl; then
+		within 5 curl -fs -m 5 --unix-socket /var/run/docker.sock http://docker/_ping
+	else
+		return 1
+	fi
+}
 
 # recipe sets $install to the command that installs a server here.
 recipe() {
