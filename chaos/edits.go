@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/precisetimer"
@@ -39,7 +39,7 @@ func editOfAll(q, newKind, target string) edit {
 
 // editOfUnknown gives the jobs without a handler their kind back.
 func editOfUnknown(q, target string) edit {
-	return edit{Op: history.Op{Queue: q, Kind: load.Kind.Name(), Target: target}, args: []string{"--kind", edits.UnknownKind}}
+	return edit{Op: history.Op{Queue: q, Kind: load.Kind.Name(), Target: target}, args: []string{"--kind", evidence.UnknownKind}}
 }
 
 // killPoint reports whether the moment has come to kill a command.
@@ -80,7 +80,7 @@ func (o *editor) round(ctx context.Context) error {
 	if err := o.editPayload(ctx, history.Op{Queue: source, Target: maybeTarget()}); err != nil {
 		return err
 	}
-	if err := o.killAndRepeat(ctx, editOfAll(source, edits.UnknownKind, "")); err != nil {
+	if err := o.killAndRepeat(ctx, editOfAll(source, evidence.UnknownKind, "")); err != nil {
 		return err
 	}
 	return o.killAndRepeat(ctx, editOfUnknown(source, maybeTarget()))
@@ -105,7 +105,7 @@ func (o *editor) editPayload(ctx context.Context, op history.Op) error {
 // restoreKinds repeats its command while jobs are left. It cannot edit those that a node has just claimed.
 func (o *editor) restoreKinds(ctx context.Context, q string) error {
 	for end := time.Now().Add(o.plan.Settings.Settle); time.Now().Before(end); {
-		left, err := o.space.Count(ctx, q, queue.Unfinished, queue.Filter{Kinds: []string{edits.UnknownKind}})
+		left, err := o.space.Count(ctx, q, queue.Unfinished, queue.Filter{Kinds: []string{evidence.UnknownKind}})
 		if err != nil || left == 0 {
 			return err
 		}
@@ -171,7 +171,7 @@ func (o *editor) command(ctx context.Context, e edit, point killPoint) error {
 	}
 	o.n++
 	e.sendersBefore = o.senders(ctx, e.Queue)
-	e.T, e.Phase, e.Client, e.N, e.Verb, e.By = history.Now(), history.Invoke, "editor", o.n, edits.Verb, load.ByCLI
+	e.T, e.Phase, e.Client, e.N, e.Verb, e.By = history.Now(), history.Invoke, "editor", o.n, evidence.EditVerb, load.ByCLI
 	e.Due = now.UnixMilli() + 1 // after the last step of the command before, and a program needs longer to start
 	if err := o.calls.Write(e.Op); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -47,7 +47,7 @@ func (r *run) provoke(ctx context.Context) error {
 	defer func() { r.provokedFlows = p.flows }()
 	planned, cancel := context.WithDeadline(ctx, r.begin.Add(r.plan.Settings.Duration))
 	defer cancel()
-	if p.needs(chance.RemovalBeforeStep) {
+	if p.needs(evidence.RemovalBeforeStep) {
 		err = p.removeBeforeStep(ctx)
 	}
 	beforeLostLooks := p.lostLooksTimer(r.begin)
@@ -66,12 +66,12 @@ func (r *run) provoke(ctx context.Context) error {
 func (p *provoker) needs(name string) bool { return p.plan.Needs[name] > 0 }
 
 func (p *provoker) afterKill(ctx context.Context, kill history.FaultEvent) error {
-	if p.needs(chance.CancelOfMissingJob) && kill.Sweeper {
+	if p.needs(evidence.CancelOfMissingJob) && kill.Sweeper {
 		if err := p.cancelNewFlow(ctx); err != nil {
 			return err
 		}
 	}
-	if p.needs(chance.CancelOnDeadNode) && len(kill.Held) > 0 {
+	if p.needs(evidence.CancelOnDeadNode) && len(kill.Held) > 0 {
 		return p.cancelJob(ctx, kill.Held[0])
 	}
 	return nil
@@ -91,7 +91,7 @@ const lostLooksLead = 2 * time.Second
 // scenario does not need that.
 func (p *provoker) lostLooksTimer(begin time.Time) <-chan time.Time {
 	for _, f := range p.plan.Plan {
-		if p.needs(chance.EndDuringLostLooks) && f.Kind == "drop-reply" && f.Script == "flowlook" {
+		if p.needs(evidence.EndDuringLostLooks) && f.Kind == "drop-reply" && f.Script == "flowlook" {
 			return time.After(time.Until(begin.Add(f.At - lostLooksLead)))
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // countChance counts a move that meets an attempt in a situation of package chance. It is called
@@ -18,9 +18,9 @@ func (j *judge) countChance(k key, m history.Move) {
 	acceptedLate := m.What == history.Settle && m.Shown != 0
 	switch {
 	case refusedLate, acceptedLate:
-		j.events[chance.LateResult]++
+		j.events[evidence.LateResult]++
 	case m.What == history.Reclaim && attempts[len(attempts)-1].marked:
-		j.events[chance.CancelOnDeadNode]++
+		j.events[evidence.CancelOnDeadNode]++
 	}
 }
 
@@ -30,15 +30,15 @@ func (f *flow) countChances(s history.FlowStep) {
 		k := key{s.Queue, job.ID}
 		enqueued := f.log.stored[k] != nil
 		if len(f.cancel) > 0 && job.State == failed && !enqueued {
-			f.events[chance.CancelOfMissingJob]++
+			f.events[evidence.CancelOfMissingJob]++
 		}
 		if slices.ContainsFunc(f.log.byJob[k], f.completedDuringLostLooks) {
-			f.events[chance.EndDuringLostLooks]++
+			f.events[evidence.EndDuringLostLooks]++
 		}
 	}
 	undisturbed := len(f.cancel)+len(f.retries) == 0
 	if undisturbed && s.When == completed && s.Jobs > 0 && slices.ContainsFunc(s.After, f.hasRemovedJob) {
-		f.events[chance.RemovalBeforeStep]++
+		f.events[evidence.RemovalBeforeStep]++
 	}
 }
 

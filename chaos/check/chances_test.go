@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 func TestAChanceCountsWithAndWithoutItsProtection(t *testing.T) {
@@ -26,37 +26,37 @@ func TestAChanceCountsWithAndWithoutItsProtection(t *testing.T) {
 		want   int
 		play   func(*world)
 	}{
-		"a cancel reserves the id of a missing job": {chance.CancelOfMissingJob, 1, flow("cancel reserved:a missing:a")},
-		"a cancel reserves nothing":                 {chance.CancelOfMissingJob, 1, flow("cancel missing:a")},
-		"a cancel finds its job":                    {chance.CancelOfMissingJob, 0, flow("start:a cancel D:a")},
-		"a removal skips the next step":             {chance.RemovalBeforeStep, 1, flow("start:a removed:a")},
-		"a step runs after a removal":               {chance.RemovalBeforeStep, 1, flow("start:a removed:a run:b")},
-		"a failure is no removal":                   {chance.RemovalBeforeStep, 0, flow("start:a D:a")},
-		"a job completes while looks lose their reply": {chance.EndDuringLostLooks, 1, func(w *world) {
+		"a cancel reserves the id of a missing job": {evidence.CancelOfMissingJob, 1, flow("cancel reserved:a missing:a")},
+		"a cancel reserves nothing":                 {evidence.CancelOfMissingJob, 1, flow("cancel missing:a")},
+		"a cancel finds its job":                    {evidence.CancelOfMissingJob, 0, flow("start:a cancel D:a")},
+		"a removal skips the next step":             {evidence.RemovalBeforeStep, 1, flow("start:a removed:a")},
+		"a step runs after a removal":               {evidence.RemovalBeforeStep, 1, flow("start:a removed:a run:b")},
+		"a failure is no removal":                   {evidence.RemovalBeforeStep, 0, flow("start:a D:a")},
+		"a job completes while looks lose their reply": {evidence.EndDuringLostLooks, 1, func(w *world) {
 			hit := w.strike("drop-reply", "", "n1-a", 3*time.Second) // it is over before the second job completes
 			w.h.Run.Plan = append(w.h.Run.Plan, history.Fault{N: hit.N, Kind: hit.Kind, Script: "flowlook"})
 			w.playFlow(completed, "run:a run:b")
 		}},
-		"a late result is refused": {chance.LateResult, 1, func(w *world) {
+		"a late result is refused": {evidence.LateResult, 1, func(w *world) {
 			w.step("q", "exchange", "n1-a", runAgain(w))
 		}},
-		"a late result is accepted": {chance.LateResult, 1, func(w *world) {
+		"a late result is accepted": {evidence.LateResult, 1, func(w *world) {
 			late := runAgain(w)
 			w.settle("x", "C")
 			w.last().Moves[0].Shown = late.Fence
 		}},
-		"a late result comes after the end": {chance.LateResult, 0, func(w *world) {
+		"a late result comes after the end": {evidence.LateResult, 0, func(w *world) {
 			late := runAgain(w)
 			w.finish("x", "C")
 			w.step("q", "exchange", "n1-a", late)
 		}},
-		"a cancelled job of a dead node returns": {chance.CancelOnDeadNode, 1, func(w *world) {
+		"a cancelled job of a dead node returns": {evidence.CancelOnDeadNode, 1, func(w *world) {
 			w.enqueue("x", 0)
 			w.claim("x", "n1-a")
 			w.step("q", "cancel", "c", history.Move{What: history.ToCancel, ID: "x"})
 			w.die("n1-a")
 		}},
-		"a job of a dead node was not cancelled": {chance.CancelOnDeadNode, 0, func(w *world) { runAgain(w) }},
+		"a job of a dead node was not cancelled": {evidence.CancelOnDeadNode, 0, func(w *world) { runAgain(w) }},
 	} {
 		w := newWorld()
 		tt.play(w)

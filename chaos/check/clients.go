@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -69,7 +69,7 @@ func readCalls(h *history.History, f *faults) *calls {
 		}
 		switch {
 		case !one.could() || one.Schedule != "":
-		case one.Verb == edits.Verb:
+		case one.Verb == evidence.EditVerb:
 			c.edits = append(c.edits, one)
 		case one.ID == "" && one.Verb != "enqueue":
 			c.acts = append(c.acts, one)

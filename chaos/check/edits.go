@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // edited is the rule for edits and moves. It is made for runs in which Redis loses no writes, no
@@ -40,7 +40,7 @@ func (j *judge) checkEdits() {
 	byID := map[string]map[string][]jobEvent{}
 	for _, s := range j.h.Steps {
 		for _, m := range s.Moves {
-			if slices.Contains([]string{history.Claim, edits.Edit, edits.Leave, edits.Arrive, edits.Depart}, m.What) {
+			if slices.Contains([]string{history.Claim, evidence.Edit, evidence.Leave, evidence.Arrive, evidence.Depart}, m.What) {
 				if byID[m.ID] == nil {
 					byID[m.ID] = map[string][]jobEvent{}
 				}
@@ -48,7 +48,7 @@ func (j *judge) checkEdits() {
 			}
 		}
 	}
-	killed := map[string]map[string]bool{edits.KilledBeforeArrival: {}, edits.KilledAfterArrival: {}}
+	killed := map[string]map[string]bool{evidence.KilledBeforeArrival: {}, evidence.KilledAfterArrival: {}}
 	for _, k := range sorted(j.log.stored) {
 		if j.log.stored[k].seen {
 			y := &journey{judge: j, id: k.id, ahead: byID[k.id], killed: killed}
@@ -75,9 +75,9 @@ func (y *journey) follow(queue string) {
 		switch e.What {
 		case history.Claim:
 			y.checkRun(e)
-		case edits.Edit:
+		case evidence.Edit:
 			y.apply(e)
-		case edits.Leave:
+		case evidence.Leave:
 			if y.apply(e); !y.move(e) {
 				return
 			}
@@ -111,26 +111,26 @@ func (y *journey) move(left jobEvent) bool {
 	k := key{left.step.Queue, y.id}
 	arrived, departed := y.next(y.last.Target), y.next(k.queue)
 	switch {
-	case arrived.What != edits.Arrive && y.h.Final == nil:
+	case arrived.What != evidence.Arrive && y.h.Final == nil:
 		return false
-	case arrived.What != edits.Arrive:
+	case arrived.What != evidence.Arrive:
 		y.lost(k)
 		y.violated(Lost, "%s left its queue for call %s, and never arrived in %s", k, y.last, y.last.Target)
 		return false
 	case y.later(y.onOneClock(left.step).US, y.onOneClock(arrived.step).US):
 		y.violated(edited, "%s is in two queues: it arrived in %s before it had left", k, y.last.Target)
-	case departed.What == edits.Arrive:
+	case departed.What == evidence.Arrive:
 		y.violated(edited, "%s is in two queues: it arrived in %s, and also returned", k, y.last.Target)
-	case departed.What != edits.Depart && y.h.Final != nil:
+	case departed.What != evidence.Depart && y.h.Final != nil:
 		y.violated(edited, "the move of %s was never finished", k)
 	}
 	y.hasMoved = true
-	y.events[edits.MovedJobs]++
+	y.events[evidence.MovedJobs]++
 	if left.step.Who != arrived.step.Who {
-		y.killed[edits.KilledBeforeArrival][left.step.Who] = true
+		y.killed[evidence.KilledBeforeArrival][left.step.Who] = true
 	}
 	if arrived.step.Who != departed.step.Who {
-		y.killed[edits.KilledAfterArrival][arrived.step.Who] = true
+		y.killed[evidence.KilledAfterArrival][arrived.step.Who] = true
 	}
 	return true
 }
@@ -142,12 +142,12 @@ func (y *journey) checkRun(claim jobEvent) {
 		if r.Fence != claim.Fence || y.last == nil {
 			continue
 		}
-		y.events[edits.EditedRuns]++
+		y.events[evidence.EditedRuns]++
 		if y.sum != "" {
-			y.events[edits.EditedPayloads]++
+			y.events[evidence.EditedPayloads]++
 		}
 		switch {
-		case y.kind == edits.UnknownKind:
+		case y.kind == evidence.UnknownKind:
 			y.violated(edited, "%s ran on %s, although its new kind has no handler", k, r.Node)
 		case r.Priority != y.last.Priority:
 			y.violated(edited, "%s ran with priority %d, but call %s had set %d", k, r.Priority, y.last, y.last.Priority)
@@ -171,7 +171,7 @@ func (y *journey) checkEnd(k key) {
 		starts = append(starts, y.runs.byJob[key{queue, k.id}]...)
 	}
 	if slices.ContainsFunc(starts, func(r *run) bool { return r.claim != nil && r.claim.max == 1 }) {
-		y.events[edits.MovedOnlyAttempts]++
+		y.events[evidence.MovedOnlyAttempts]++
 		if len(starts) > 1 {
 			y.violated(Once, "%s has one attempt, and started in %s and again in %s", k.id, starts[0].Queue, starts[1].Queue)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -18,7 +18,7 @@ func startMove(w *world) mover {
 	w.h.Run.Settings.Queues, w.h.Run.Settings.Work.Edited = []string{"q", "r"}, true
 	w.enqueue("x", 0)
 	w.last().Moves[0].Max = 1
-	w.call(edits.Verb, "", history.Unknown, func(op *history.Op) { op.Due, op.Target, op.Priority, op.Sum = w.ms(), "r", 7, "" })
+	w.call(evidence.EditVerb, "", history.Unknown, func(op *history.Op) { op.Due, op.Target, op.Priority, op.Sum = w.ms(), "r", 7, "" })
 	return mover{w}
 }
 
@@ -35,14 +35,14 @@ func (w mover) takeOne(name string) {
 	who = cmp.Or(who, "first")
 	switch what {
 	case "leave":
-		w.step("q", "edit", who, history.Move{What: edits.Leave, ID: "x", From: life.Waiting, To: life.Cancelled, Until: 1 << 47})
+		w.step("q", "edit", who, history.Move{What: evidence.Leave, ID: "x", From: life.Waiting, To: life.Cancelled, Until: 1 << 47})
 		w.jobs["x"].Place = life.Nowhere
 	case "arrive":
-		w.step("r", "arrive", who, history.Move{What: edits.Arrive, ID: "x", To: life.Waiting, Max: 1})
+		w.step("r", "arrive", who, history.Move{What: evidence.Arrive, ID: "x", To: life.Waiting, Max: 1})
 	case "return":
-		w.step("q", "depart", who, history.Move{What: edits.Arrive, ID: "x", From: life.Cancelled, To: life.Waiting, Max: 1})
+		w.step("q", "depart", who, history.Move{What: evidence.Arrive, ID: "x", From: life.Cancelled, To: life.Waiting, Max: 1})
 	case "depart":
-		w.step("q", "depart", who, history.Move{What: edits.Depart, ID: "x", From: life.Cancelled})
+		w.step("q", "depart", who, history.Move{What: evidence.Depart, ID: "x", From: life.Cancelled})
 	case "run", "run unedited":
 		j := w.jobs["x"]
 		w.fence++
@@ -62,9 +62,9 @@ func TestAMovedJobIsFollowedFromQueueToQueue(t *testing.T) {
 		broken string // a rule, or "" for a run that passes
 		event  string
 	}{
-		"it moves and runs":              {"leave, arrive, depart, run", "", edits.MovedOnlyAttempts},
-		"a repeat lets it arrive":        {"leave, arrive:second, depart:second, run", "", edits.KilledBeforeArrival},
-		"a repeat comes after its run":   {"leave, arrive, run, depart:second", "", edits.KilledAfterArrival},
+		"it moves and runs":              {"leave, arrive, depart, run", "", evidence.MovedOnlyAttempts},
+		"a repeat lets it arrive":        {"leave, arrive:second, depart:second, run", "", evidence.KilledBeforeArrival},
+		"a repeat comes after its run":   {"leave, arrive, run, depart:second", "", evidence.KilledAfterArrival},
 		"it never arrives":               {"leave, depart", Lost, ""},
 		"it arrives and never runs":      {"leave, arrive, depart", Lost, ""},
 		"it arrives before it has left":  {"arrive, leave, depart, run", edited, ""},

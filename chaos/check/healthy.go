@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/machines"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -53,9 +53,9 @@ func (j *judge) wasHeld(a *attempt, since int64) bool {
 	return !j.slots.free(since, a.us) || j.log.held(a.queue, since, a.us) || j.h.Run.Settings.Work.HasGroups(a.queue)
 }
 
-func (j *judge) checkTroubles(t *troubled.Result) {
+func (j *judge) checkTroubles(t *evidence.Troubles) {
 	j.checked(healthy, t.Ended)
-	j.events[troubled.RepairedJobs] = t.Repaired
+	j.events[evidence.RepairedJobs] = t.Repaired
 	for _, harm := range t.Harms {
 		j.violated(healthy, "beside a sick worker, %s", harm)
 	}

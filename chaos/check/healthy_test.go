@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // waitInSoak lets a job wait for 8 s. meanwhile runs at the start of that time.
@@ -36,7 +36,7 @@ func TestOnlyABrokenMachineExcusesALateJob(t *testing.T) {
 
 func TestHarmBesideTheSickWorkerFailsASoak(t *testing.T) {
 	t.Parallel()
-	for troubles, want := range map[*troubled.Result]string{
+	for troubles, want := range map[*evidence.Troubles]string{
 		{Ended: 9, SickNamed: 1, Waits: [][2]int64{{0, 4 * second}}}: Pass,
 		{Ended: 9, SickNamed: 1, Waits: [][2]int64{{0, 6 * second}}}: Fail,
 		{Ended: 9, SickNamed: 1, Harms: []string{"job 1 is dead"}}:   Fail,

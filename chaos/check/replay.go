@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -222,9 +222,9 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.holds[s.Queue] = append(r.holds[s.Queue], hold{t, s.US, m.What, m.Max})
 	case history.TakeKey, history.Duplicate:
 		r.useKey(m, k)
-	case edits.Arrive:
+	case evidence.Arrive:
 		r.of(k).hasArrived = true
-	case history.Rewrite, history.Expedite, history.Wake, edits.Leave:
+	case history.Rewrite, history.Expedite, history.Wake, evidence.Leave:
 		delete(r.promoted, k)
 	case history.Fire:
 		if m.ID != history.NoJob {

@@ -1,10 +1,8 @@
 package check
 
 import (
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/machines"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 // Verdicts of the run and of each invariant. Unknown means that the history does not
@@ -286,13 +284,13 @@ var Coverages = []string{
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
-	FullStarts, FullElections, relayedRows, machines.Backups, troubled.RepairedJobs,
+	FullStarts, FullElections, relayedRows, machines.Backups, evidence.RepairedJobs,
 	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead, takenAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
-	edits.MovedJobs, edits.KilledBeforeArrival, edits.KilledAfterArrival, edits.EditedRuns, edits.EditedPayloads, edits.MovedOnlyAttempts,
-	chance.CancelOfMissingJob, chance.RemovalBeforeStep, chance.EndDuringLostLooks, chance.CancelOnDeadNode, chance.LateResult,
+	evidence.MovedJobs, evidence.KilledBeforeArrival, evidence.KilledAfterArrival, evidence.EditedRuns, evidence.EditedPayloads, evidence.MovedOnlyAttempts,
+	evidence.CancelOfMissingJob, evidence.RemovalBeforeStep, evidence.EndDuringLostLooks, evidence.CancelOnDeadNode, evidence.LateResult,
 }
 
 // Names of the measures.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // UsageFile has the readings of a soak.
@@ -16,7 +16,7 @@ type Usage struct {
 	Amounts map[string]float64 `json:"amounts"`
 	Keys    map[string]float64 `json:"keys"` // bytes by the name of the keys, with N for a number
 
-	Troubles *troubled.Result `json:"troubles,omitempty"` // only in the last line
+	Troubles *evidence.Troubles `json:"troubles,omitempty"` // only in the last line
 }
 
 // The names in Usage.Amounts.

@@ -1,7 +1,9 @@
 package house
 
 import (
+	"cmp"
 	"go/ast"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,16 +47,20 @@ func TestTheTestOfTheAPICoversEachImportablePackage(t *testing.T) {
 // An exported name stays for ever, and applications need none of the harness.
 func TestTheHarnessExportsNoNewName(t *testing.T) {
 	t.Parallel()
-	const released = 512
-	seen := map[string]bool{} // files for different systems declare the same names
+	compat := document(t, "internal/compat/releases_test.go")
+	released := map[string]bool{}
+	for _, name := range regexp.MustCompile(`\w+\.[A-Z]\w*`).FindAllString(compat, -1) {
+		released[name] = true
+	}
+	aliases := map[string]string{}
+	for _, m := range regexp.MustCompile(`(\w+) "`+module+`/(.+)"`).FindAllStringSubmatch(compat, -1) {
+		aliases[m[2]] = m[1]
+	}
 	for _, f := range source(t) {
 		for _, name := range exported(f) {
-			if below(f.dir, "chaos") {
-				seen[f.dir+"."+name] = true
+			if below(f.dir, "chaos") && !released[cmp.Or(aliases[f.dir], f.tree.Name.Name)+"."+name] {
+				t.Errorf("%s exports %s, which no release has: new code goes to chaos/internal", f.path, name)
 			}
 		}
-	}
-	if count := len(seen); count != released {
-		t.Errorf("chaos exports %d names, want the %d of release 1.5: new code goes to chaos/internal", count, released)
 	}
 }

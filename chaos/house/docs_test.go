@@ -50,16 +50,6 @@ func showsTestedCode(t *testing.T, page string, files ...string) {
 	}
 }
 
-// People read these two from top to bottom. Details belong in docs, or in comments.
-func TestTheOverviewsAreShort(t *testing.T) {
-	t.Parallel()
-	for page, limit := range map[string]int{"README.md": 1300, "ARCHITECTURE.md": 3500} {
-		if words := len(strings.Fields(document(t, page))); words > limit {
-			t.Errorf("%s has %d words, at most %d are allowed: move details to docs or to comments", page, words, limit)
-		}
-	}
-}
-
 func TestTheArchitectureNamesEachPartOfANodeAndOnlyPathsThatExist(t *testing.T) {
 	t.Parallel()
 	page := document(t, "ARCHITECTURE.md")

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // moves are the moves with a method of their own.
@@ -20,7 +20,7 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Full: (*Queue).full, history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
 	history.SaveValue: (*Queue).save, history.Wake: (*Queue).wake,
 	history.Expedite: (*Queue).expedite,
-	edits.Edit:       (*Queue).edit, edits.Leave: (*Queue).leave, edits.Arrive: (*Queue).arrive, edits.Depart: (*Queue).depart,
+	evidence.Edit:    (*Queue).edit, evidence.Leave: (*Queue).leave, evidence.Arrive: (*Queue).arrive, evidence.Depart: (*Queue).depart,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }

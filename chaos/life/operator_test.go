@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 var (
@@ -35,13 +35,13 @@ func TestWhatAnOperatorAsksForIsHeldAgainstWhatHappens(t *testing.T) {
 		return asked("flowlook", history.Move{What: history.Redo, ID: "x", From: from})
 	}
 	reserved := asked("flowlook", history.Move{What: history.Reserve, ID: "x", Until: us/1000 + 600_000})
-	left := asked("edit", history.Move{What: edits.Leave, ID: "x", From: Waiting, To: Cancelled, Until: 1 << 47})
-	departed := asked("depart", history.Move{What: edits.Depart, ID: "x", From: Cancelled})
+	left := asked("edit", history.Move{What: evidence.Leave, ID: "x", From: Waiting, To: Cancelled, Until: 1 << 47})
+	departed := asked("depart", history.Move{What: evidence.Depart, ID: "x", From: Cancelled})
 	arrived := func(script, from string) history.Step {
-		return asked(script, history.Move{What: edits.Arrive, ID: "x", From: from, To: Waiting, Max: 2})
+		return asked(script, history.Move{What: evidence.Arrive, ID: "x", From: from, To: Waiting, Max: 2})
 	}
 	edited := func(from, to string) history.Step {
-		return asked("edit", history.Move{What: edits.Edit, ID: "x", From: from, To: to})
+		return asked("edit", history.Move{What: evidence.Edit, ID: "x", From: from, To: to})
 	}
 	one := asked("pause", history.Move{What: history.Limit, Max: 1})
 	for name, c := range map[string]struct {

@@ -2,7 +2,7 @@ package scenario
 
 import (
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/edits"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // editScenarios test "kelpie jobs edit".
@@ -30,6 +30,6 @@ func edited(s *history.Settings) {
 }
 
 var editNeeds = needs{
-	"kills mid-job": 1, "sweeper kills": 1, edits.KilledBeforeArrival: 2, edits.KilledAfterArrival: 2,
-	edits.MovedJobs: 100, edits.EditedRuns: 100, edits.EditedPayloads: 1, edits.MovedOnlyAttempts: 20,
+	"kills mid-job": 1, "sweeper kills": 1, evidence.KilledBeforeArrival: 2, evidence.KilledAfterArrival: 2,
+	evidence.MovedJobs: 100, evidence.EditedRuns: 100, evidence.EditedPayloads: 1, evidence.MovedOnlyAttempts: 20,
 }

@@ -2,7 +2,7 @@ package scenario
 
 import (
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // flowScenarios run random flows. Redis loses writes early, so that the later flows are judged
@@ -52,7 +52,7 @@ func flows(n int) option {
 func flowNeeds(p *planner, losing string) {
 	p.needs["kills mid-job"], p.needs["sweeper kills"], p.needs["flows during lost writes"] = 1, 1, p.count(losing, "")
 	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 1, 1
-	p.needs[chance.CancelOfMissingJob] = 1
+	p.needs[evidence.CancelOfMissingJob] = 1
 	p.needs["added jobs"], p.needs["inputs"] = 50, 50
 }
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // judgeScenarios are short plans that fail when chaos/selftest removes one protection.
@@ -26,13 +26,13 @@ var judgeScenarios = []Scenario{
 		Name: "zombies", Says: "nodes with long handlers are stopped beyond their lease: the results that they send when they wake are refused",
 		Settings: cluster(4, 240, 13*sec, brief, handlers(500*ms, 3*sec)), Bars: bars(),
 		plan:  repeat(1500*ms, 2*sec, lasts("stop", "holder", 4800*ms, 5200*ms)),
-		needs: needs{"stops beyond the lease": 1, chance.LateResult: 1},
+		needs: needs{"stops beyond the lease": 1, evidence.LateResult: 1},
 	},
 	{
 		Name: "pull-zombies", Says: "pull workers with long jobs are stopped beyond their lease: the results that they send when they wake are refused",
 		Settings: cluster(2, 200, 12*sec, pulled(3, 300), func(s *history.Settings) { s.Settle = 25 * sec }), Bars: bars(),
 		plan:  repeat(1500*ms, 2*sec, stopWorker),
-		needs: needs{"expired leases": 1, chance.LateResult: 1},
+		needs: needs{"expired leases": 1, evidence.LateResult: 1},
 	},
 	{
 		Name: "pull-takeover", Says: "nodes with durable leases are killed and stopped, each with a pull worker: the other workers keep their jobs, and those of the silent one return",
@@ -90,7 +90,7 @@ var judgeScenarios = []Scenario{
 		},
 		needs: needs{
 			"sweeper kills": 1, "late copies": 5, "lost replies": 5, "ended flows": 40,
-			chance.CancelOfMissingJob: 1, chance.RemovalBeforeStep: 1, chance.EndDuringLostLooks: 3,
+			evidence.CancelOfMissingJob: 1, evidence.RemovalBeforeStep: 1, evidence.EndDuringLostLooks: 3,
 		},
 	},
 	{

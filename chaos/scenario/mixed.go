@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/chance"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 var mixed = Scenario{
@@ -153,7 +153,7 @@ var loadScenarios = []Scenario{
 		},
 		needs: needs{
 			"kills mid-job": 1, "lost replies": 1, "cancels mid-job": 5, "removed jobs": 20, "revivals": 5, "pauses": 3, "limits": 2,
-			chance.CancelOnDeadNode: 1,
+			evidence.CancelOnDeadNode: 1,
 		},
 	},
 }

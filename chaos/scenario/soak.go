@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/machines"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 var soak = Scenario{
@@ -13,7 +13,7 @@ var soak = Scenario{
 	Settings: cluster(4, 0, time.Hour, unique, schedules(2), func(s *history.Settings) { s.Soak, s.Work.Grouped, s.Work.GroupedQueue = true, 300, s.Queues[0] }),
 	Bars:     bars(), jobsPerSecond: 10,
 	plan:  repeat(2*sec, 8*sec, inTurn(lasts("kill", "random", 0, 3*sec), lasts("term", "random", 0, sec), killProducer, lasts("kill", "random", 0, 0), lasts("rolling", "all", 0, 0))),
-	needs: needs{"kills mid-job": 1, troubled.RepairedJobs: 3},
+	needs: needs{"kills mid-job": 1, evidence.RepairedJobs: 3},
 }
 
 // machineSoak has no judged flows, since they would be kept to the end. Its rounds have flows.
@@ -21,7 +21,7 @@ func machineSoak() Scenario {
 	s := onMachines("machine-soak", "the soak on three machines with delays and backups, which die and fall sick in turn: nothing confirmed is undone, no healthy job dies or is held up, and nothing keeps growing", time.Hour, nil)
 	s.Settings.Nodes, s.Settings.Soak, s.Settings.Work.Once = 4, true, 100
 	s.plan, s.jobsPerSecond, s.hasDelays = loseAndSicken, 10, true
-	s.needs[troubled.RepairedJobs], s.needs[machines.Backups] = 3, 3
+	s.needs[evidence.RepairedJobs], s.needs[machines.Backups] = 3, 3
 	delete(s.needs, "ended flows")
 	return s
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -90,7 +90,7 @@ func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 	if s.Nodes == nil {
 		s.Nodes = []API{s.API}
 	}
-	results := make(chan *troubled.Result, 1)
+	results := make(chan *evidence.Troubles, 1)
 	all.Go(func() {
 		result, err := s.runTroubles(ctx, starting)
 		if results <- result; err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +37,7 @@ type troubles struct {
 	*Soak
 	mu     sync.Mutex
 	open   map[string]*healthyJob
-	result troubled.Result
+	result evidence.Troubles
 }
 
 type healthyJob struct {
@@ -47,7 +47,7 @@ type healthyJob struct {
 }
 
 // runTroubles enqueues until starting ends, waits for the healthy jobs, and removes the others.
-func (s *Soak) runTroubles(ctx, starting context.Context) (*troubled.Result, error) {
+func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, error) {
 	t := &troubles{Soak: s, open: map[string]*healthyJob{}}
 	if err := s.API.call(ctx, "PATCH /v1/queues/"+troubledQueue, `{"create":true,"dead_limit":10}`, nil); err != nil {
 		return nil, err

@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/machines"
-	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 // ofNode maps metrics of the node to the names in a reading. The goal of the next garbage
@@ -33,7 +33,7 @@ var ofPastRound = regexp.MustCompile(`^\{queue-N\}|:(rows|longest):kind-N`)
 
 // record writes readings until ctx ends. It leaves out one that fails: the judge counts them. Then it
 // repeats the last one with the result of the troubles.
-func (s *Soak) record(ctx context.Context, result <-chan *troubled.Result) error {
+func (s *Soak) record(ctx context.Context, result <-chan *evidence.Troubles) error {
 	w, err := history.Append(filepath.Join(s.dir, history.UsageFile))
 	if err != nil {
 		return err

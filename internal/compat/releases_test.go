@@ -3529,3 +3529,6 @@ var _ = func(x *soak.Soak, v func(amounts map[string]float64)) func(amounts map[
 }
 var _ = func(x *node.Config, v bool) bool { x.NoAhead = v; return x.NoAhead }
 var _ = func(x *node.Config, v bool) bool { x.HTTPPlain = v; return x.HTTPPlain }
+
+// Of earlier releases: a generic function, and one with a parameter of an internal type.
+var _, _ = page.Count[int], history.StepOf

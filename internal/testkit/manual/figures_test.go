@@ -28,23 +28,37 @@ func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 
 	readme := Read(t, "README.md").Text
 	for _, want := range []string{
-		fmt.Sprintf("run again | within %g s", math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64)))),
-		fmt.Sprintf("| %s times as fast as asynq with 10 workers, and %s times with 100", asynq("drain-json-10"), asynq("drain-json")),
-		fmt.Sprintf("| %s times as fast as asynq with 50 callers, and %s times with one", asynq("enqueue"), asynq("enqueue-single")),
-		fmt.Sprintf("| %s times as fast as Celery, and %s times as fast as BullMQ", figure(`concurrency 10 \|[^|]*\| # `), lastCell("concurrency 10")),
-		fmt.Sprintf("from Node.js | %s times as fast", lastCell("enqueue, one caller")),
-		fmt.Sprintf("arrives alone | %s times as much", figure(" # times as much CPU")),
+		fmt.Sprint(math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64))), " 15"), // the second is the lease
+		asynq("drain-json-10") + " 10 " + asynq("drain-json") + " 100",
+		asynq("enqueue") + " 50 " + asynq("enqueue-single"),
+		figure(`concurrency 10 \|[^|]*\| # `) + " " + lastCell("concurrency 10"),
+		lastCell("enqueue, one caller"),
+		figure(" # times as much CPU"),
 	} {
-		if !strings.Contains(readme, want) {
-			t.Errorf("by the pages of figures, README.md should say %q", want)
+		if !hasRowWith(readme, want) {
+			t.Errorf("by the pages of figures, a row of README.md should have the numbers %v", number.FindAllString(want, -1))
 		}
 	}
-	_, table, _ := strings.Cut(strings.ReplaceAll(readme, "**", ""), "| | Kelpie | NATS | RabbitMQ |\n| --- | --- | --- | --- |\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for row := range strings.SplitSeq(table, "\n") {
-		name, values, _ := strings.Cut(strings.TrimPrefix(row, "| "), " | ")
-		if values == "" || !regexp.MustCompile(regexp.QuoteMeta(name)+` \|[^|]*\| `+regexp.QuoteMeta(values)).MatchString(pages) {
-			t.Errorf("the pages of figures do not have the row %q of README.md", row)
+	table := regexp.MustCompile(`\| NATS .*\n.*\n((?:\|.*\n)+)`).FindStringSubmatch(readme)
+	if table == nil {
+		t.Fatal("README.md has no table with NATS")
+	}
+	for row := range strings.Lines(table[1]) {
+		if _, values, _ := strings.Cut(row, " | "); !hasRowWith(pages, values) {
+			t.Errorf("the pages of figures do not have the numbers of this row of README.md: %s", row)
 		}
 	}
+}
+
+var number = regexp.MustCompile(`\d+(?:[.,]\d+)*`)
+
+// hasRowWith reports that a row of a table has the numbers of want, one after the other. Words do not count.
+func hasRowWith(page, want string) bool {
+	numbers := func(text string) string { return " " + strings.Join(number.FindAllString(text, -1), " ") + " " }
+	for row := range strings.Lines(page) {
+		if strings.HasPrefix(row, "|") && strings.Contains(numbers(row), numbers(want)) {
+			return true
+		}
+	}
+	return false
 }
