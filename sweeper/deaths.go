@@ -75,10 +75,13 @@ func (s *Sweeper) isSweeper() bool {
 // asked: if it changes meanwhile, Redis refuses.
 func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Time) {
 	beat, silent, ok := s.o.Watch.beatAndSilence(session, now)
+	total := silent + s.o.Watch.earlierSilence(session, beat)
 	switch {
 	case !ok || silent < s.o.Silence:
 	case silent >= s.o.Lease:
 		s.markDead(ctx, session, beat, silent, store.DeathLease)
+	case total >= store.SilentLeases*s.o.Lease:
+		s.markDead(ctx, session, beat, total, store.DeathLease)
 	case s.askWitness(ctx, session):
 		s.markDead(ctx, session, beat, silent, store.DeathWitnessed)
 	}

@@ -366,3 +366,27 @@ func TestTheWitnessIsAskedOftenAtFirstAndThenRarely(t *testing.T) {
 		}
 	})
 }
+
+// Redis never works for a whole lease in one piece.
+func TestASilentSessionIsDeadHoweverOftenRedisStalls(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		nodes := []*node{w.node("n1-a").start(), w.node("n2-b").start()}
+		w.register("n3-c")
+		for round := 1; round <= 5; round++ {
+			w.pass(11 * time.Second)
+			if got, want := w.lives("n3-c"), round < 5; got != want {
+				t.Fatalf("after %d times 11 s it lives: %v, want %v", round, got, want)
+			}
+			for _, n := range nodes {
+				n.heart.breakBy(func(string) error { return errors.New("i/o timeout") })
+			}
+			w.pass(2500 * ms)
+			for _, n := range nodes {
+				n.heart.breakBy(nil)
+			}
+		}
+		if !w.lives("n1-a") || !w.lives("n2-b") {
+			t.Error("a healthy node was marked dead")
+		}
+	})
+}

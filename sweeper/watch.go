@@ -47,6 +47,8 @@ type observedBeat struct {
 	since time.Time
 	moved bool // it has changed since the last gap, so the session is alive
 
+	earlier time.Duration // its silence before the last gap, in total
+
 	listed  time.Time // later than since if partial answers have left it out
 	suspect bool      // answers must list it until it changes
 }
@@ -92,8 +94,10 @@ func (w *Watch) see(sent, got time.Time, beats map[string]int64) {
 		}
 	}
 	for session, beat := range beats {
-		if old, ok := w.seen[session]; anew || !ok || old.beat != beat {
+		if old, ok := w.seen[session]; !ok || old.beat != beat {
 			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, moved: !anew}
+		} else if anew {
+			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, earlier: old.earlier + max(0, w.last.Sub(old.since))}
 		}
 		delete(w.missing, session)
 	}
@@ -140,6 +144,16 @@ func (w *Watch) beatAndSilence(session string, now time.Time) (beat int64, silen
 		s.since = s.listed
 	}
 	return s.beat, max(0, w.last.Sub(s.since)), true
+}
+
+// earlierSilence returns for how long in total a session had this heartbeat before the last gap.
+func (w *Watch) earlierSilence(session string, beat int64) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if s := w.seen[session]; s.beat == beat {
+		return s.earlier
+	}
+	return 0
 }
 
 // Missing returns how long there has been no session of that name. It returns 0

@@ -222,6 +222,11 @@ const (
 	DeathLease     = "silent for a whole lease"
 )
 
+// SilentLeases bounds the wait for a silent node or pull worker, whose lease starts again after each
+// stall of Redis. It counts as dead once Redis has worked for so many leases in total without its heartbeat.
+// One lease would be too little: a worker sends only three heartbeats in it, and each could meet a stall.
+const SilentLeases = 3
+
 // Node returns the name of the dead node.
 func (d Death) Node() string { return NodeName(d.Session) }
 

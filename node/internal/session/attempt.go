@@ -29,18 +29,19 @@ type attempt struct {
 	ends            time.Time    // the attempt's first timeout
 	renewedBy       atomic.Int64 // how much later the timeout is now
 	decided         atomic.Bool
-	leased          bool                 // a pull worker runs the job
-	worker          string               // its name, if this node gave it the job
-	shared          func() bool          // the end of pull.Board.Track
-	extraTime       func() time.Duration // see puller.extraTime; nil unless the job is leased
-	settling        atomic.Int32         // calls that carry its worker's result to Redis now
-	kinds           []string             // that it asked for
-	claimHasTerms   bool                 // its claim has stored the terms of its worker
-	hasTerms        atomic.Bool          // Redis has its terms: the lease then outlives the session
-	claimedAt       time.Time            // of a leased job, by Redis's clock
-	endSeen         time.Time            // when the monitor first saw that the context had ended; only it uses this
+	leased          bool         // a pull worker runs the job
+	worker          string       // its name, if this node gave it the job
+	shared          func() bool  // the end of pull.Board.Track
+	settling        atomic.Int32 // calls that carry its worker's result to Redis now
+	kinds           []string     // that it asked for
+	claimHasTerms   bool         // its claim has stored the terms of its worker
+	hasTerms        atomic.Bool  // Redis has its terms: the lease then outlives the session
+	claimedAt       time.Time    // of a leased job, by Redis's clock
+	endSeen         time.Time    // when the monitor first saw that the context had ended; only it uses this
 
-	watch *leaseWatch // nil unless the job is leased
+	// nil unless the job is leased
+	watch     *leaseWatch
+	extraTime func(*stopwatch) time.Duration // see puller.extraTime
 
 	// of attempts, under its lock
 	timer      *time.Timer // of the timeout; nil while that is far

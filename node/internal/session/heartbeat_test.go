@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -87,47 +89,51 @@ func TestBeatThatShowsTheLockFreeMakesTheCandidateTryAtOnce(t *testing.T) {
 func TestDoubtBeginsAfterTwoThirdsOfTheLeaseAndEndsWithAnAnswer(t *testing.T) {
 	redistest.NotOnCluster(t, "there each queue has its own lease")
 	t.Parallel()
-	h := newSpace(t)
-	s := h.lone()
-	start := time.Now()
-	s.lease.extend(start)
-	for _, step := range []struct {
-		after    time.Duration
-		answered bool
-		claiming bool
-	}{
-		{9 * time.Second, false, true},
-		{10*time.Second + time.Millisecond, false, false},
-		{60 * time.Second, false, false},
-		{61 * time.Second, true, true},
-		{70 * time.Second, false, true},
-		{72 * time.Second, false, false},
-	} {
-		now := start.Add(step.after)
-		if step.answered {
-			s.lease.extend(now)
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		s := h.lone()
+		start := time.Now()
+		s.lease.extend(start)
+		for _, step := range []struct {
+			after    time.Duration
+			answered bool
+			claiming bool
+		}{
+			{9 * time.Second, false, true},
+			{10*time.Second + time.Millisecond, false, false},
+			{60 * time.Second, false, false},
+			{61 * time.Second, true, true},
+			{70 * time.Second, false, true},
+			{72 * time.Second, false, false},
+		} {
+			now := start.Add(step.after)
+			if step.answered {
+				s.lease.extend(now)
+			}
+			s.checkLease(now)
+			if s.mayClaim() != step.claiming {
+				t.Errorf("after %v: claiming %v, want %v", step.after, s.mayClaim(), step.claiming)
+			}
 		}
-		s.checkLease(now)
-		if s.mayClaim() != step.claiming {
-			t.Errorf("after %v: claiming %v, want %v", step.after, s.mayClaim(), step.claiming)
-		}
-	}
+	})
 }
 
 func TestAnUncertainLeaseSparesAJobWithOneAttempt(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	s, now := h.lone(), time.Now()
-	running := map[int]*attempt{}
-	for _, allowed := range []int{1, 2} {
-		running[allowed] = newAttempt(t.Context(), &queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
-		s.fetchers[0].jobs.attempts.add(running[allowed], now)
-	}
-	s.lease.extend(now)
-	s.checkLease(now.Add(time.Minute))
-	if running[1].cause() != nil || running[2].cause() != queue.ErrSessionLost {
-		t.Errorf("cause with one attempt: %v, with two: %v; want only the second cancelled", running[1].cause(), running[2].cause())
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		s, now := h.lone(), time.Now()
+		running := map[int]*attempt{}
+		for _, allowed := range []int{1, 2} {
+			running[allowed] = newAttempt(t.Context(), &queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
+			s.fetchers[0].jobs.attempts.add(running[allowed], now)
+		}
+		s.lease.extend(now)
+		s.checkLease(now.Add(time.Minute))
+		if running[1].cause() != nil || running[2].cause() != queue.ErrSessionLost {
+			t.Errorf("cause with one attempt: %v, with two: %v; want only the second cancelled", running[1].cause(), running[2].cause())
+		}
+	})
 }
 
 // Nodes that start together on a busy machine have no quick beat for seconds. taken
@@ -145,4 +151,19 @@ func TestExchangesTellTheWayToo(t *testing.T) {
 		eventually(t, patience, "the job ran", func() bool { return h.totals().Completed == jobs })
 		return s.rtt.shortest.Load() < int64(time.Hour)
 	})
+}
+
+// The node is cut off from Redis, and the others lose it for a moment after each 6 s.
+func TestStallsOfTheOthersDoNotExtendALeaseForEver(t *testing.T) {
+	t.Parallel()
+	const limit = 10 * time.Second
+	var tr leaseTracker
+	began := time.Now()
+	tr.extend(began)
+	for i := range 6 {
+		tr.extendByPeers(began.Add(time.Duration(i)*6*time.Second), limit)
+	}
+	if age := tr.age(began.Add(store.SilentLeases * limit)); age <= limit {
+		t.Errorf("age %v: the handlers would still run when the sweeper gives their jobs away", age)
+	}
 }

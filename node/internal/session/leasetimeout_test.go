@@ -21,20 +21,15 @@ func TestATimeoutWaitsOneLeaseAfterAnOutage(t *testing.T) {
 	}{
 		"the timeout falls in the outage": {false, 0, 12 * time.Second},
 		"no heartbeat has failed yet":     {false, timeout + 700*time.Millisecond, 4 * time.Second},
+		"the outage lasts many leases":    {false, 0, 122 * time.Second},
+		"the same after a takeover":       {true, 0, 122 * time.Second},
 		"the leases were taken over":      {true, 0, 12 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtual.Only(t, func(t *testing.T) {
 				h, server := newOwnSpace(t)
 				n, o := h.gateway("a"), queue.JobOptions{Timeout: timeout, MaxAttempts: 1}
-				next := func() *queue.Claim {
-					if !tt.takenOver {
-						return h.LeaseDurable(n.Gateway, lease, o)
-					}
-					h.enqueue("thumb", "1", o)
-					pass(time.Millisecond) // orphan numbers its request by the clock
-					return h.Orphan("gone-1", queue.DefaultQueue, lease)
-				}
+				next := func() *queue.Claim { return h.leaseAt(n, tt.takenOver, lease, o) }
 				done, failed, hung := next(), next(), next()
 				if tt.takenOver {
 					h.EndSession("gone-1")
@@ -123,4 +118,77 @@ func TestANewValueAfterHalfTimeStartsTheTimeoutOfALeaseAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Redis stalls for 2.5 s after each 6 s, so it never works for a whole lease in one piece.
+func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
+	t.Parallel()
+	const lease = 10 * time.Second
+	for _, holder := range []string{"a", "gone-1"} {
+		t.Run(holder, func(t *testing.T) {
+			t.Parallel()
+			virtual.Only(t, func(t *testing.T) {
+				h, server := newOwnSpace(t)
+				n := h.gateway("a")
+				next := func(timeout time.Duration) *queue.Claim {
+					return h.leaseAt(n, holder != "a", lease, queue.JobOptions{Timeout: timeout, MaxAttempts: 1})
+				}
+				hung, silent, healthy := next(5*time.Second), next(time.Hour), next(time.Hour)
+				if holder != "a" {
+					h.EndSession(holder)
+					n.awaitTakeover(t, healthy)
+				}
+				began := time.Now()
+				for round := range 12 {
+					server.Pause()
+					pass(2500 * time.Millisecond)
+					server.Resume()
+					pass(6 * time.Second)
+					n.Beat(t, hung)
+					if round%3 == 0 { // its other heartbeats meet the stalls
+						n.Beat(t, healthy)
+					}
+				}
+				// 4 s of each round count as uptime. So three leases take 8 rounds, and a node looks once a lease.
+				within := map[*queue.Claim]time.Duration{hung: time.Minute, silent: 8*8500*time.Millisecond + 2*lease}
+				for c, reason := range map[*queue.Claim]string{hung: queue.ReasonTimeout, silent: queue.ReasonStalled} {
+					r := h.job(c.ID)
+					if r.State != queue.Dead || r.Errors[0].Reason != reason || r.Errors[0].At.Sub(began) > within[c] {
+						t.Fatalf("want %s within %v of %v; the job is %s: %+v", reason, within[c], began, r.State, r.Errors)
+					}
+					t.Logf("%s after %v", reason, r.Errors[0].At.Sub(began))
+				}
+				if ack := n.Settle(t, healthy, nil); ack != store.AckSettled {
+					t.Errorf("the result of the healthy worker got %c", ack)
+				}
+			})
+		})
+	}
+}
+
+// Such a Redis answers each read at once, but takes neither heartbeats nor results.
+func TestAResultCountsAfterRedisHasRefusedWritesForLong(t *testing.T) {
+	t.Parallel()
+	virtual.Only(t, func(t *testing.T) {
+		h, server := newOwnSpace(t)
+		n := h.gateway("a")
+		c := h.LeaseDurable(n.Gateway, 10*time.Second, queue.JobOptions{Timeout: 5 * time.Second, MaxAttempts: 1})
+		server.Config("min-replicas-to-write", "1")
+		pass(2 * time.Minute)
+		server.Config("min-replicas-to-write", "0")
+		pass(resendWithin)
+		if ack := n.Settle(t, c, nil); ack != store.AckSettled {
+			t.Errorf("the result got %c", ack)
+		}
+	})
+}
+
+// leaseAt leases a new job at n, or for a later takeover at the session gone-1.
+func (h *space) leaseAt(n *started, takenOver bool, lease time.Duration, o queue.JobOptions) *queue.Claim {
+	if !takenOver {
+		return h.LeaseDurable(n.Gateway, lease, o)
+	}
+	h.enqueue("thumb", "1", o)
+	pass(time.Millisecond) // orphan numbers its request by the clock
+	return h.Orphan("gone-1", queue.DefaultQueue, lease)
 }

@@ -99,6 +99,7 @@ func (f *fetcher) startJobs(r *request) {
 	}
 	f.jobs.foreign.backlog = reply.Backlog
 	f.jobs.foreign.notePassed(reply.Passed)
+	f.pool.Starting(len(claims))
 	if unstarted := f.startClaims(claims, now, reply.At); len(unstarted) > 0 {
 		f.returnAhead() // they would overtake these
 		f.returnUnstarted(unstarted)
@@ -120,6 +121,8 @@ func (f *fetcher) startJobs(r *request) {
 
 // startClaims starts jobs that have slots. It returns those that must go back.
 func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstarted []*queue.Claim) {
+	f.session.addStarting(1)
+	defer f.session.addStarting(-1)
 	for _, c := range claims {
 		if f.jobs.start(c, now, at) {
 			unstarted = append(unstarted, c)

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -61,17 +62,19 @@ func TestPullNoResultUndoesTheResetOfCrashes(t *testing.T) {
 
 func TestDurableLeasesKeepTheResetOfCrashesAfterATakeover(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	n := h.gateway("a")
-	id := h.Crashed(n.Gateway, "default", 2)
-	c := h.Orphan("gone-1", "default", time.Millisecond)
-	s := n.Current()
-	last, now, err := h.client.Store().LastReports(t.Context(), "default", []string{id})
-	testkit.Check(t, err)
-	h.savePage(c)
-	result, _ := s.checkTaken(t.Context(), &takenLease{Reported: last[id], claim: c, shared: func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)
-	s.endTaken(t.Context(), "default", []*store.Result{result})
-	if r := h.job(id); r.State != queue.Waiting || r.Stalls != 1 {
-		t.Errorf("%+v, want it waiting after one crash", r)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		n := h.gateway("a")
+		id := h.Crashed(n.Gateway, "default", 2)
+		c := h.Orphan("gone-1", "default", time.Millisecond)
+		s := n.Current()
+		last, now, err := h.client.Store().LastReports(t.Context(), "default", []string{id})
+		testkit.Check(t, err)
+		h.savePage(c)
+		result, _ := s.checkTaken(t.Context(), &takenLease{Reported: last[id], claim: c, uptime: new(uptime), shared: func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)
+		s.endTaken(t.Context(), "default", []*store.Result{result})
+		if r := h.job(id); r.State != queue.Waiting || r.Stalls != 1 {
+			t.Errorf("%+v, want it waiting after one crash", r)
+		}
+	})
 }

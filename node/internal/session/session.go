@@ -47,9 +47,10 @@ type Session struct {
 	handlersCtx    context.Context // once it has ended, so have the contexts of all handlers
 	endHandlers    context.CancelCauseFunc
 	phase          atomic.Int32
-	leaseUncertain atomic.Bool // other nodes may have marked this session dead: it claims nothing
-	leaseByQueue   atomic.Bool // the same on a cluster, where it goes on: see checkQueueLeases
-	awaitsLimits   atomic.Bool // it claims nothing until its declared limits are written
+	starting       atomic.Int32 // fetchers that may have decided to start a job, and have not listed its attempt yet
+	leaseUncertain atomic.Bool  // other nodes may have marked this session dead: it claims nothing
+	leaseByQueue   atomic.Bool  // the same on a cluster, where it goes on: see checkQueueLeases
+	awaitsLimits   atomic.Bool  // it claims nothing until its declared limits are written
 	stopBegan      atomic.Pointer[time.Time]
 	lost           chan struct{}
 	loseOnce       sync.Once

@@ -90,6 +90,7 @@ func (p *Pool) StartAhead(s *Queue, jobs []*queue.Claim) (started int, mustRetur
 	}
 	if started > 0 {
 		p.take(s, started)
+		p.Starting(started)
 	}
 	p.setAheadLocked(s, started < len(jobs))
 	return started, mustReturn
