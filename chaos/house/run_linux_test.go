@@ -88,3 +88,12 @@ func TestAPartFailsIfItLeavesOutATestThatItOwns(t *testing.T) {
 	c.write("x/y/new_test.go", "func TestNew(t *testing.T) {}\n")
 	c.run("bash .ci/run long", false, "FAILED ./x/y TestNew (did not run)")
 }
+
+func TestAPartThatJudgesTimeRefusesABusyMachine(t *testing.T) {
+	c := newCheckout(t, `suites='long a b' timed=b idle_within=1 ticks=0
+		head() { echo "cpu $((ticks += BUSY)) 0 0 0 0 0 0 0"; } # in place of /proc/stat
+		part_a() { echo 'a runs'; }
+		part_b() { echo 'b runs'; }`)
+	c.run("BUSY=100 bash .ci/run a b", false, "a runs", "b has not started: it judges time, and other programs use 100 % of a core")
+	c.run("BUSY=10 bash .ci/run b", true, "b runs", " load ")
+}

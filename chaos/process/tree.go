@@ -4,29 +4,9 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/internal/proctree"
 )
-
-// entry is a line of the system's table of processes.
-type entry struct {
-	pid, parent, group int
-	name               string
-	zombie             bool
-}
-
-// below returns the descendants of a process, each after its parent.
-func below(pid int) (found []entry) {
-	children := map[int][]entry{}
-	for _, e := range table() {
-		children[e.parent] = append(children[e.parent], e)
-	}
-	found = children[pid]
-	delete(children, pid) // the table is not read at one moment, so it may have a cycle
-	for i := 0; i < len(found); i++ {
-		found = append(found, children[found[i].pid]...)
-		delete(children, found[i].pid)
-	}
-	return found
-}
 
 // PauseAll freezes the process with all its descendants, also those with a group or a session
 // of their own. resume continues them.
@@ -35,10 +15,10 @@ func (c *Child) PauseAll() (resume func()) {
 	var groups []int
 	for more := true; more; { // a process may start another one before the signal reaches it
 		more = false
-		for _, e := range below(c.PID()) {
-			if e.group != c.PID() && !slices.Contains(groups, e.group) {
-				groups, more = append(groups, e.group), true
-				_ = syscall.Kill(-e.group, syscall.SIGSTOP) // it may be gone already
+		for _, e := range proctree.Below(c.PID()) {
+			if e.Group != c.PID() && !slices.Contains(groups, e.Group) {
+				groups, more = append(groups, e.Group), true
+				_ = syscall.Kill(-e.Group, syscall.SIGSTOP) // it may be gone already
 			}
 		}
 	}
@@ -53,10 +33,10 @@ func (c *Child) PauseAll() (resume func()) {
 // TermCommand is Term for "sh -c". Unless the shell has replaced itself by the command, the
 // signal goes to its children, since it would not pass it on.
 func (c *Child) TermCommand() {
-	all, sent := table(), false
-	isShell := slices.ContainsFunc(all, func(e entry) bool { return e.pid == c.PID() && e.name == "sh" })
+	all, sent := proctree.All(), false
+	isShell := slices.ContainsFunc(all, func(e proctree.Entry) bool { return e.PID == c.PID() && e.Name == "sh" })
 	for _, e := range all {
-		if isShell && e.parent == c.PID() && syscall.Kill(e.pid, syscall.SIGTERM) == nil {
+		if isShell && e.Parent == c.PID() && syscall.Kill(e.PID, syscall.SIGTERM) == nil {
 			sent = true
 		}
 	}
@@ -95,15 +75,15 @@ func (g *Group) OwnDescendants() (end func()) {
 
 // descendants returns the living descendants of this program, without the watchdog. It reaps
 // the orphans that have ended. The caller holds the lock.
-func (g *Group) descendants() (alive []entry) {
+func (g *Group) descendants() (alive []proctree.Entry) {
 	self, own := syscall.Getpid(), syscall.Getpgrp()
-	for _, e := range below(self) {
+	for _, e := range proctree.Below(self) {
 		switch {
-		case e.group == own, e.group == g.watchdog.Process.Pid:
-		case !e.zombie:
+		case e.Group == own, e.Group == g.watchdog.Process.Pid:
+		case !e.Zombie:
 			alive = append(alive, e)
-		case e.parent == self && !g.started(e.pid):
-			_, _ = syscall.Wait4(e.pid, nil, syscall.WNOHANG, nil)
+		case e.Parent == self && !g.started(e.PID):
+			_, _ = syscall.Wait4(e.PID, nil, syscall.WNOHANG, nil)
 		}
 	}
 	return alive
@@ -119,8 +99,8 @@ func (g *Group) track(known []int) (now []int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, e := range g.descendants() {
-		if !g.started(e.group) && !slices.Contains(now, e.group) {
-			now = append(now, e.group)
+		if !g.started(e.Group) && !slices.Contains(now, e.Group) {
+			now = append(now, e.Group)
 		}
 	}
 	for _, group := range known {
@@ -146,7 +126,7 @@ func (g *Group) killDescendants() {
 			return
 		}
 		for _, e := range alive {
-			_ = syscall.Kill(e.pid, syscall.SIGKILL)
+			_ = syscall.Kill(e.PID, syscall.SIGKILL)
 		}
 	}
 }

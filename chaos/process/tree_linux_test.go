@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/chaos/internal/proctree"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -15,12 +16,12 @@ func startShell(t *testing.T, line string) (*Group, *Child) {
 }
 
 // awaitSleep returns a descendant that has become the program sleep.
-func awaitSleep(t *testing.T, c *Child) (found entry) {
+func awaitSleep(t *testing.T, c *Child) (found proctree.Entry) {
 	t.Helper()
 	testkit.Eventually(t, "a descendant that sleeps", func() bool {
-		return slices.ContainsFunc(below(c.PID()), func(e entry) bool {
+		return slices.ContainsFunc(proctree.Below(c.PID()), func(e proctree.Entry) bool {
 			found = e
-			return e.name == "sleep"
+			return e.Name == "sleep"
 		})
 	})
 	return found
@@ -34,7 +35,7 @@ func TestTheWatchdogEndsAFrozenProcessOfAnotherSession(t *testing.T) {
 	g.track(nil)
 	testkit.Check(t, g.Close())
 	testkit.Eventually(t, "its end", func() bool {
-		return !slices.ContainsFunc(table(), func(e entry) bool { return e.pid == escaped.pid && !e.zombie })
+		return !slices.ContainsFunc(proctree.All(), func(e proctree.Entry) bool { return e.PID == escaped.PID && !e.Zombie })
 	})
 }
 

@@ -14,6 +14,9 @@ const (
 	NotApplicableReason = "not applicable:"
 )
 
+// PatientEnv is the variable that turns on package patient.
+const PatientEnv = "KELPIE_TEST_PATIENT"
+
 // Slow skips the test with -short. Use it if a test takes over 4 s or builds a program.
 func Slow(t testing.TB) {
 	t.Helper()
@@ -21,6 +24,18 @@ func Slow(t testing.TB) {
 		t.Skip(SlowReason, "run it without -short")
 	}
 }
+
+// Gate leaves a test out of plain "make test". The gate and all other commands run it. Use it for
+// a short test that costs much, if a cheaper one covers the same promise.
+func Gate(t testing.TB) {
+	t.Helper()
+	if OnlyQuick() {
+		t.Skip(SlowReason, "the gate runs it")
+	}
+}
+
+// OnlyQuick reports that this is plain "make test".
+func OnlyQuick() bool { return os.Getenv("KELPIE_TEST_QUICK") == "1" }
 
 // NotApplicable skips a test that makes no sense with this system, user or kind of Redis.
 // If only a program is missing, use t.Skip.

@@ -1,6 +1,10 @@
 // Gotest runs "go test" with its arguments. Its last lines name each failed test and the command
-// that repeats it. .ci/test.sh starts it, and these variables control it:
+// that repeats it. Before that, it runs each of them once more, alone. A test that passes then is
+// FLAKY, and any other is FAILED. Both fail the run.
 //
+// .ci/test.sh starts it, and these variables control it:
+//
+//	GOTEST_STALLS  a seed: it then freezes the tests and their Redis servers at random
 //	GOTEST_REPEAT  that command, with {test} and {package} in it
 //	GOTEST_STRICT  if set, a skip is a failure unless it comes from package testkit
 //	GOTEST_RAN     a file to which it appends "PACKAGE TEST" for each test that ran or does not apply
@@ -14,6 +18,8 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func main() {
@@ -24,6 +30,9 @@ func main() {
 	var err error
 	if path := os.Getenv("GOTEST_RAN"); path != "" {
 		r.ran, err = os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	}
+	if seed := os.Getenv("GOTEST_STALLS"); seed != "" {
+		r.disturb = func(pid int) (stop func()) { return stallAtRandom(pid, seed, r.out) }
 	}
 	if err == nil {
 		err = run(r, os.Args[1:])
@@ -38,8 +47,27 @@ func main() {
 }
 
 func run(r *report, args []string) error {
+	err := r.goTest(args)
+	r.repeatFailures(args)
+	r.summarize()
+	if err == nil && r.passed == 0 {
+		return fmt.Errorf("no test has run\n%s", r.lastSkip)
+	}
+	return err
+}
+
+// goTest runs "go test" once, and reads its events.
+func (r *report) goTest(args []string) error {
 	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
 	cmd.Stderr = os.Stderr
+	if slices.Contains(args, "-short") {
+		marks, err := os.MkdirTemp("", "kelpie-patient-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(marks)
+		cmd.Env = append(os.Environ(), testkit.PatientEnv+"="+marks)
+	}
 	events, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
@@ -47,10 +75,8 @@ func run(r *report, args []string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	err = errors.Join(r.read(events), cmd.Wait())
-	r.summarize()
-	if err == nil && r.passed == 0 {
-		return fmt.Errorf("no test has run\n%s", r.lastSkip)
+	if r.disturb != nil {
+		defer r.disturb(cmd.Process.Pid)()
 	}
-	return err
+	return errors.Join(r.read(events), cmd.Wait())
 }

@@ -12,28 +12,36 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
+const module = "github.com/kelpiehq/kelpie"
+
 // folder returns the path of a package from the top of the repository, such as ./queue.
-func folder(pkg string) string { return strings.Replace(pkg, "github.com/kelpiehq/kelpie", ".", 1) }
+func folder(pkg string) string { return strings.Replace(pkg, module, ".", 1) }
 
 // event is a line of "go test -json".
 type event struct{ Action, Package, Test, Output, FailedBuild string }
 
 // failure is that of a test, or of a whole package if test is "".
-type failure struct{ pkg, test, why string }
+type failure struct {
+	pkg, test, why string
+	isFlaky        bool // it has passed alone
+}
 
 type report struct {
 	out, ran        io.Writer
 	repeat          string
 	verbose, strict bool
+	disturb         func(pid int) (stop func()) // runs beside "go test"; may be nil
 
 	running         map[string]map[string][]byte // output by package and test; "" is the package itself
 	passed, skipped int
 	lastSkip        string // the output of the last test that was skipped
 	failures        []failure
+	hasPassed       map[string]bool // by the name of a test
 }
 
 func (r *report) read(events io.Reader) error {
 	r.running = map[string]map[string][]byte{}
+	r.hasPassed = map[string]bool{}
 	lines := bufio.NewScanner(events)
 	lines.Buffer(nil, 1<<30)
 	for lines.Scan() {
@@ -80,6 +88,7 @@ func (r *report) endTest(e event, output string) {
 	switch {
 	case e.Action == "pass":
 		r.passed++
+		r.hasPassed[e.Test] = true
 	case e.Action == "fail":
 		r.show(output)
 		r.fail(e, "")
@@ -127,7 +136,7 @@ func (r *report) fail(e event, why string) {
 		return f.pkg == e.Package && (e.Test == "" || strings.HasPrefix(f.test+"/", e.Test+"/"))
 	}
 	if !slices.ContainsFunc(r.failures, inside) {
-		r.failures = append(r.failures, failure{e.Package, e.Test, why})
+		r.failures = append(r.failures, failure{pkg: e.Package, test: e.Test, why: why})
 	}
 }
 
@@ -138,7 +147,11 @@ func (r *report) summarize() {
 		if f.test != "" {
 			pattern = "'" + strings.ReplaceAll(testkit.Pattern(f.test), "'", ".") + "'"
 		}
-		fmt.Fprintln(r.out, "FAILED", f.pkg, strings.TrimSpace(f.test+" "+f.why))
+		verdict := "FAILED"
+		if f.isFlaky {
+			verdict = "FLAKY"
+		}
+		fmt.Fprintln(r.out, verdict, f.pkg, strings.TrimSpace(f.test+" "+f.why))
 		fmt.Fprintln(r.out, "  repeat:", strings.NewReplacer("{test}", pattern, "{package}", f.pkg).Replace(r.repeat))
 	}
 }

@@ -64,3 +64,16 @@ func TestARunWithoutATestFailsAndSaysWhy(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+func TestATestThatPassesAloneIsFlakyAndFailsTheRun(t *testing.T) {
+	out, _ := runSamples(t, false, "-run", "Test", samples+"flaky", samples+"sample")
+	for _, want := range []string{
+		"FLAKY " + samples + "flaky TestFailsAfterItsNeighbour (it passes alone)\n",
+		"FAILED " + samples + "flaky TestHasAnotherNameAlone/true\n",
+		"FAILED " + samples + "sample TestFails/Ada's_(case)\n",
+	} {
+		if !strings.Contains(out, want) {
+			t.Errorf("%q is not in:\n%s", want, out)
+		}
+	}
+}
