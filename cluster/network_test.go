@@ -8,12 +8,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // The tests of this file run gossip on a bad network in virtual time.
 
 // C137
 func TestPartitionsOfAnyLengthHealWithinAMinute(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, preset := range []Preset{Fast, LAN, WAN} {
 		for _, long := range []time.Duration{5 * time.Second, time.Minute, 10 * time.Minute} {
@@ -115,6 +118,7 @@ func TestSeedsMayAppearLater(t *testing.T) {
 
 // C143
 func TestBlockedUDPMarksNoMemberDead(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	all := func(string, string) bool { return true }
 	oneWay := func(from, to string) bool { return from != "10.0.0.1" || to != "10.0.0.2" }
@@ -180,6 +184,7 @@ func TestTCPThatIsBlockedIsToldByWhoCannotConnect(t *testing.T) {
 
 // C146
 func TestAnotherClusterIsReportedOnce(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		a, b    Config

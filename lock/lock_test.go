@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 )
 
 func TestMain(m *testing.M) {
@@ -253,19 +254,21 @@ func TestWhatLookFinds(t *testing.T) {
 
 func TestATermEndsWithRedisAndTheNextBeginsAfterItsReturn(t *testing.T) {
 	t.Parallel()
-	server := redistest.Dedicated(t)
-	rdb := server.Client(t)
-	l, began, _ := live(t, rdb, Options{Key: "k", Session: "a", TTL: 1500 * time.Millisecond, Refresh: 50 * time.Millisecond})
-	one := await(t, began, "the first term")
-	server.Kill()
-	await(t, one.done, "the end of the first term")
-	if reason, cause := one.Ended(); reason != Expired || !errors.Is(cause, ErrLost) {
-		t.Errorf("Ended() = %q, %v", reason, cause)
-	}
-	server.Restart()
-	if two := await(t, began, "the second term"); !two.Valid() || l.Stats().RefreshFailed == 0 {
-		t.Errorf("%+v", l.Stats())
-	}
+	virtual.Test(t, func(t *testing.T) {
+		server := redistest.Dedicated(t)
+		rdb := server.Client(t)
+		l, began, _ := live(t, rdb, Options{Key: "k", Session: "a", TTL: 1500 * time.Millisecond, Refresh: 50 * time.Millisecond})
+		one := await(t, began, "the first term")
+		server.Kill()
+		await(t, one.done, "the end of the first term")
+		if reason, cause := one.Ended(); reason != Expired || !errors.Is(cause, ErrLost) {
+			t.Errorf("Ended() = %q, %v", reason, cause)
+		}
+		server.Restart()
+		if two := await(t, began, "the second term"); !two.Valid() || l.Stats().RefreshFailed == 0 {
+			t.Errorf("%+v", l.Stats())
+		}
+	})
 }
 
 func TestAPausedRedisDoesNotDelayTheEndOfATerm(t *testing.T) {

@@ -72,6 +72,7 @@ func (m *team) hasFailed(name string, points int) bool {
 }
 
 func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(t *testing.T, f *testFleet) {
 		n := f.gateway("a")
 		f.announce(n, "proven", "raw")
@@ -98,6 +99,7 @@ func (f *testFleet) crashAs(n *started, worker string, times int) {
 }
 
 func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(t *testing.T, f *testFleet) {
 		first := f.gateway("a")
 		for range 30 { // longer than Redis keeps a first poll that no node renews
@@ -119,6 +121,7 @@ func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
 }
 
 func TestBlameASickWorkerGetsNoLastAttemptRightAfterAnOutage(t *testing.T) {
+	testkit.Gate(t)
 	for _, outage := range []time.Duration{25 * time.Second, 3 * time.Minute} {
 		t.Run(outage.String(), func(t *testing.T) {
 			t.Parallel()
@@ -160,6 +163,7 @@ func TestBlameATakerThatDiscardsEveryJobPauses(t *testing.T) {
 }
 
 func TestBlameRightDiscardsPauseNobodyBesideIdleTakers(t *testing.T) {
+	testkit.Gate(t)
 	for _, mode := range []BreakerMode{BreakerHalf, BreakerAll} {
 		t.Run(string(mode), func(t *testing.T) {
 			inFleet(t, 1, func(t *testing.T, f *testFleet) {
@@ -184,6 +188,7 @@ func leaseAfter(t *testing.T, n *started) time.Duration {
 }
 
 func TestBlameHowLongAWorkerLeavesALastAttempt(t *testing.T) {
+	testkit.Gate(t)
 	for name, tt := range map[string]struct {
 		failed   int  // jobs
 		peerSays bool // that it leaves
@@ -224,6 +229,7 @@ func TestBlameHowLongAWorkerLeavesALastAttempt(t *testing.T) {
 }
 
 func TestBlameAWorkerDoesNotWaitForTheWholeBacklogOfItsPeer(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(t *testing.T, f *testFleet) {
 		n := f.gateway("a")
 		f.announce(n, "peer", "raw")
@@ -252,6 +258,7 @@ func TestBlameAWorkerDoesNotWaitForTheWholeBacklogOfItsPeer(t *testing.T) {
 }
 
 func TestBlameAWorkerCountsAgainAfterItsPause(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(t *testing.T, f *testFleet) {
 		n := f.gateway("a")
 		f.enqueue("raw", "")

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestEvictionDoesNotStopRetention(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h, server := newOwnTestCluster(t, redistest.WithArgs("maxmemory-policy", "volatile-lru"))

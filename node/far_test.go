@@ -113,6 +113,7 @@ func (h *testCluster) enqueueSleeps(n int, d time.Duration, o queue.JobOptions) 
 const shortJob = 10 * time.Millisecond
 
 func TestFarWorkersStayBusyWithShortJobs(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, queues := range []int{1, 20} {
 		t.Run(fmt.Sprint(queues, " queues"), func(t *testing.T) {
@@ -133,6 +134,7 @@ func TestFarWorkersStayBusyWithShortJobs(t *testing.T) {
 }
 
 func TestWhenANodeTakesNoJobAhead(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		changes []func(*Config)
@@ -182,6 +184,7 @@ func TestJobsTakenAheadGoToAFreeNodeIfHandlersBlock(t *testing.T) {
 }
 
 func TestJobsTakenAheadGoBackWhenWorkMustStop(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, stop := range map[string]func(*testFleet, *started){
 		"a pause": func(f *testFleet, _ *started) { testkit.Check(f.t, f.client.Pause(f.t.Context(), "default")) },
@@ -208,6 +211,7 @@ func TestJobsTakenAheadGoBackWhenWorkMustStop(t *testing.T) {
 }
 
 func TestAnOpenBreakerLetsOtherKindsBeTakenAhead(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 1, func(t *testing.T, f *testFleet) {
 		var s sleeper
 		c := f.config("a")
@@ -228,6 +232,7 @@ func TestAnOpenBreakerLetsOtherKindsBeTakenAhead(t *testing.T) {
 }
 
 func TestATrickleInAStrictQueueLeavesIdleWorkersToTheNext(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		var s sleeper
 		later := f.queues[1].Name
@@ -250,6 +255,7 @@ func TestATrickleInAStrictQueueLeavesIdleWorkersToTheNext(t *testing.T) {
 }
 
 func TestLongJobsGetNoShareOfAQueueThatWaitsForJobsAhead(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		var s sleeper
 		f.queues[0].Weight = 3
@@ -264,6 +270,7 @@ func TestLongJobsGetNoShareOfAQueueThatWaitsForJobsAhead(t *testing.T) {
 }
 
 func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		var s sleeper
 		f.enqueueSleeps(1500, shortJob, queue.JobOptions{})
@@ -279,6 +286,7 @@ func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
 }
 
 func TestAFarFleetHasNoErrorAfterABurst(t *testing.T) {
+	testkit.Gate(t)
 	inFleet(t, 2, func(t *testing.T, f *testFleet) {
 		f.add(12, far)
 		pass(10 * time.Second) // the nodes count each other
@@ -293,6 +301,7 @@ func TestAFarFleetHasNoErrorAfterABurst(t *testing.T) {
 }
 
 func TestAFarNodeOfManyQueuesStartsEachJobWithinAFewCalls(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, backlog := range map[string]int{"idle": 0, "beside a backlog": 5000} {
 		t.Run(name, func(t *testing.T) {

@@ -19,6 +19,7 @@ var (
 var guarantees = map[string]struct {
 	test     func(x *trial)
 	ownRedis func(x *trial, server *redistest.Server) // instead of test
+	timesOut bool                                     // its jobs do
 }{
 	"a crash loses no job and uses no attempt": {test: func(x *trial) {
 		a := x.process("a")
@@ -49,7 +50,7 @@ var guarantees = map[string]struct {
 		x.add(3, "fail", twoAttempts)
 		x.expect(end{state: queue.Dead, starts: 2, failures: 2, reason: queue.ReasonFailed})
 	}},
-	"a time-out uses one attempt": {test: func(x *trial) {
+	"a time-out uses one attempt": {timesOut: true, test: func(x *trial) {
 		x.node("a")
 		x.add(3, "hold", queue.JobOptions{MaxAttempts: 2, Timeout: 50 * time.Millisecond})
 		x.expect(end{state: queue.Dead, failures: 2, reason: queue.ReasonTimeout}) // a busy machine may not start it in time
@@ -153,6 +154,10 @@ func TestGuarantees(t *testing.T) {
 		for _, way := range ways {
 			t.Run(name+"/"+way, func(t *testing.T) {
 				t.Parallel()
+				if g.timesOut && way == "pull" {
+					inVirtualTime(t, way, g.test)
+					return
+				}
 				if g.test != nil {
 					g.test(newTrial(newTestCluster(t), way))
 					return

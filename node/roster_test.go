@@ -12,6 +12,7 @@ import (
 )
 
 func TestAFullWorkerStaysListedThroughTheStopOfItsNode(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	virtual.Only(t, func(t *testing.T) {
 		h := newTestCluster(t)

@@ -27,6 +27,7 @@ func forEachSetBack(t *testing.T, test func(t *testing.T, back time.Duration)) {
 }
 
 func TestRatesGoOnAfterTheClockWasSetBack(t *testing.T) {
+	testkit.Gate(t)
 	forEachSetBack(t, func(t *testing.T, back time.Duration) {
 		h := newTestCluster(t)
 		h.trio(order{})
@@ -43,6 +44,7 @@ func TestRatesGoOnAfterTheClockWasSetBack(t *testing.T) {
 
 // A pass saves the flow before it enqueues, so a failover can lose the enqueue. Only a scan finds that.
 func TestAFlowIsScannedAfterTheClockWasSetBack(t *testing.T) {
+	testkit.Gate(t)
 	forEachSetBack(t, func(t *testing.T, back time.Duration) {
 		h := newTestCluster(t)
 		h.trio(order{})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -61,6 +62,17 @@ var plants = []struct {
 // within is how many seeds may pass before a missing protection is found. The
 // rarest are found by one in thirty.
 const within = 400
+
+func TestEachPlantFitsTheScripts(t *testing.T) {
+	t.Parallel()
+	for _, p := range plants {
+		for _, s := range store.AllScripts() {
+			if edit := p.plant.scripts[s.Name]; edit != nil && edit(s.Text()) == s.Text() {
+				t.Errorf("%s: the plant changes nothing in %s.lua", p.name, s.Name)
+			}
+		}
+	}
+}
 
 // One protection is taken out at a time. All of them under the race detector
 // would take too long: the first ones are found soon.

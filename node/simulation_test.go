@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // The protocol in one process and in virtual time: nodes as they are, over
@@ -54,6 +56,7 @@ func (s *tally) add(out seedReport) {
 }
 
 func TestSimulation(t *testing.T) {
+	testkit.Gate(t)
 	if *oneSeed != 0 {
 		out := simulate(t, *oneSeed, plant{})
 		t.Logf("%d calls in %v\n%s", out.calls, out.lived, out.trace)

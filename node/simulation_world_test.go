@@ -134,7 +134,7 @@ func (w *world) bent(c *wireCall) []string {
 		}
 	case "eval":
 		text := edit(c.args[1])
-		if text == c.args[1] && text != store.PushScript.Text { // it has the name enqueue too
+		if text == c.args[1] && text != store.PushScript.Text() { // it has the name enqueue too
 			panic("nothing of " + c.name + ".lua was changed")
 		}
 		w.shas[hash(c.args[1])] = hash(text)
@@ -292,16 +292,16 @@ func (a *actor) kill() {
 	a.resume()
 }
 
-var scriptNames = store.Scripts()
+var scriptNames = sync.OnceValue(store.Scripts)
 
 // call draws the fate of a command.
 func (a *actor) call(args []string) *wireCall {
 	c := &wireCall{a: a, name: strings.ToLower(args[0]), args: args}
 	switch c.name {
 	case "evalsha":
-		c.name = cmp.Or(scriptNames[args[1]], "lock")
+		c.name = cmp.Or(scriptNames()[args[1]], "lock")
 	case "eval":
-		c.name = cmp.Or(scriptNames[hash(args[1])], "lock")
+		c.name = cmp.Or(scriptNames()[hash(args[1])], "lock")
 	case "hello", "client":
 		return c
 	}

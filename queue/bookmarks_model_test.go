@@ -53,7 +53,6 @@ func TestClaimsWithBookmarksFollowTheModel(t *testing.T) {
 }
 
 func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	const x = "exchange"
 	for name, bug := range map[string]scriptEdit{
@@ -69,6 +68,7 @@ func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
 		"a later bookmark of the kind stays":    {"edit", "tonumber(old) <= score", "true"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			checkFit(t, editScripts(t, []scriptEdit{bug}))
 			for seed := range 100 {
 				if broken := runBookmarkModel(t, seed, bug); broken != "" {
 					t.Log(broken)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // countsBodies makes the exchange count the bodies that it reads, in the field bodies of meta.
@@ -253,6 +254,7 @@ func TestBothReleasesShareTheBookmarksOfManyKinds(t *testing.T) {
 }
 
 func TestOneCallReadsOnlySomeBookmarksOfLanes(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	s := newSpace(t, sharedRedis(t), "redis-server", nil)
 	n, long := s.session("n-1"), strings.Repeat("k", 90)

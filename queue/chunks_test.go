@@ -28,7 +28,7 @@ func TestAHarmedFlightOfManyIsTheAffairOfItsJobsAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {
-				s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text).Err()) // Script.Load would keep the hash of what the tap sends
+				s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text()).Err()) // Script.Load would keep the hash of what the tap sends
 				c, _ := s.through(Options{Patience: tt.patience}, nil, on("evalsha", tt.harm, 2))
 				var all []Request
 				for i := range 1203 {
@@ -74,7 +74,7 @@ func TestAHarmedFlightOfAStreamIsTheAffairOfItsJobsAlone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {
-				s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text).Err()) // Script.Load would keep the hash of what the tap sends
+				s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text()).Err()) // Script.Load would keep the hash of what the tap sends
 				c, p := s.through(Options{Patience: tt.patience}, nil, func(command string, n int) harm {
 					if command != "evalsha" || n > 2 {
 						return pass
@@ -126,7 +126,7 @@ func (s *space) wantJobs(want int) {
 // its buffer for something else. Then the flight is repeated.
 func TestAPayloadIsTheCallersAgainOnceEnqueueReturns(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text).Err()) // Script.Load would keep the hash of what the tap sends
+		s.ok(s.rdb.ScriptLoad(s.ctx, store.EnqueueScript.Text()).Err()) // Script.Load would keep the hash of what the tap sends
 		left, changed := make(chan string, 1), make(chan struct{})
 		c, p := s.through(Options{Patience: 10 * time.Second}, nil, func(command string, n int) harm {
 			switch {

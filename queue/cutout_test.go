@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -31,7 +32,6 @@ func (f *silentTB) Failed() bool                      { return f.failed }
 // TestAMissingProtectionIsFound cuts one protection out of the exchange script at a time
 // and shows that the state machine then fails.
 func TestAMissingProtectionIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	cut := func(from, to string) func(string) string {
 		return func(text string) string { return strings.Replace(text, from, to, 1) }
@@ -58,7 +58,6 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 // TestAMissingLineOfAnOperatorsScriptIsFound does the same to what an operator
 // asks for.
 func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ script, from, to string }{
 		"the state that was asked for":     {"cancel", "from ~= '' and not string.find(from, state, 1, true)", "false"},
@@ -77,7 +76,6 @@ func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 
 // TestAMissingLineOfAnEditIsFound does the same to the scripts that edit and move jobs.
 func TestAMissingLineOfAnEditIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	for name, bug := range map[string]scriptEdit{
 		"the new place of a new priority": {"edit", "record or is_reranked and state == 'waiting'", "record"},
@@ -96,7 +94,6 @@ func TestAMissingLineOfAnEditIsFound(t *testing.T) {
 // TestAMissingLineOfTheLogIsFound cuts one kind of move out of the log at a time
 // and shows that the replay then fails.
 func TestAMissingLineOfTheLogIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	for _, line := range []string{"enqueue store", "exchange promote", "exchange claim", "exchange bye", "reclaim gone", "trim forget",
 		"reschedule reschedule", "condemn condemn", "cancel cancel", "remove remove", "edit leave", "depart depart"} {
@@ -114,7 +111,6 @@ func TestAMissingLineOfTheLogIsFound(t *testing.T) {
 // TestAMissingRuleOfGroupsIsFound plants one bug at a time, and shows that the model of groups
 // then finds a broken rule.
 func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	const x = "exchange"
 	for name, bug := range map[string][]scriptEdit{
@@ -145,6 +141,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			checkFit(t, editScripts(t, bug))
 			mode := modeExact
 			if strings.HasSuffix(name, "inbox") {
 				mode = modeTight
@@ -164,9 +161,21 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 	}
 }
 
+// checkFit checks that a planted bug still changes its scripts. With -short the test ends there.
+func checkFit(t *testing.T, edit map[string]func(string) string) {
+	t.Helper()
+	for _, s := range store.AllScripts() {
+		if f := edit[s.Name]; f != nil && f(s.Text()) == s.Text() {
+			t.Fatalf("the bug changes nothing in %s.lua: fit it to the code", s.Name)
+		}
+	}
+	testkit.Slow(t)
+}
+
 // checkFails runs the state machine with changed scripts, which must fail.
 func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()
+	checkFit(t, edit)
 	s := newSpace(t, sharedRedis(t), "redis-server", edit)
 	// One try is mostly enough, but with -short a rare move takes 20 on average.
 	if f := tryUntilFailure(t, 400, func(rt *rapid.T) { newMachine(s).run(rt) }); !f.failed {

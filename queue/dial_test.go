@@ -1,11 +1,18 @@
 package queue
 
 import (
+	"context"
 	"errors"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // now asks a server behind an address for its time, with a connection of its own.
@@ -52,4 +59,29 @@ func TestTLSOnOneSideOnlyIsNamed(t *testing.T) {
 			t.Fatalf("redis:// for a Redis with TLS: %v", err)
 		}
 	}
+}
+
+// A frozen Redis accepts a connection, but does not answer the handshake.
+func TestAFirstEnqueueRepeatsALateTLSHandshake(t *testing.T) {
+	t.Parallel()
+	a, frozen := newAuthority(t, "ours"), testkit.Must(net.Listen("tcp", "127.0.0.1:0"))
+	defer frozen.Close()
+	a.issue("client", "client-one")
+	query := "?server_name=redis.test&ca=" + a.file("ca.crt") + "&cert=" + a.file("client.crt") + "&key=" + a.file("client.key")
+	var dials atomic.Int32
+	rdb := testkit.Must(Connect("rediss://"+secureFront(t, a).Addr().String()+query, func(o *redis.Options) {
+		dial := redis.NewDialer(o)
+		o.DialTimeout = 300 * time.Millisecond
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if dials.Add(1) <= 2 { // package patient repeats one dial
+				addr = frozen.Addr().String()
+			}
+			return dial(ctx, network, addr)
+		}
+	}))
+	defer rdb.Close()
+	c := testkit.Must(New(rdb, Options{Prefix: redistest.Prefix(t), Patience: time.Minute}))
+	defer c.Close()
+	_, err := c.Enqueue(t.Context(), Request{Kind: "k"})
+	testkit.Check(t, err)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 // directTry runs once in place of the call that a lone caller sends itself. copied is a copy of
@@ -89,6 +90,7 @@ func TestALoneCallerStoresItsJobOnce(t *testing.T) {
 			case "retired":
 				rdb.HSet(ctx, key("meta"), "retired", 1)
 			case "stall":
+				patient.Mark(server.Addr(), true)
 				rdb.Do(ctx, copied...)
 				<-limited.Done()
 			case "next minute":
@@ -111,6 +113,7 @@ func TestALoneCallerStoresItsJobOnce(t *testing.T) {
 			}
 			return send()
 		})
+		patient.Mark(server.Addr(), fault != "stall") // that try must keep its deadline
 		_, err := c.Enqueue(ctx, Request{Kind: "k"})
 		if late == nil || !errors.Is(err, want) {
 			t.Fatalf("%s: %v, want %v; the caller has sent %v", fault, err, want, late)
@@ -164,7 +167,9 @@ func TestACancelledLoneCallerDoesNotWaitForRedis(t *testing.T) {
 		cancel()
 		return send()
 	})
+	patient.Mark(server.Addr(), false)
 	_, err := c.Enqueue(ctx, Request{Kind: "k"})
+	patient.Mark(server.Addr(), true)
 	admin.ClientUnpause(t.Context())
 	if !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("%v, want an unknown outcome of a cancelled call", err)

@@ -51,7 +51,7 @@ func (l *listener) notify() {
 
 // listen returns a listener for the ends from now on. The caller must remove it.
 func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error) {
-	now, err := store.ThroughFailover(ctx, c.store, func() (time.Time, error) { return c.store.NowOf(ctx, queue) })
+	now, err := store.RepeatRead(ctx, c.store, func() (time.Time, error) { return c.store.NowOf(ctx, queue) })
 	if err != nil {
 		return nil, err
 	}

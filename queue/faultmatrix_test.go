@@ -24,9 +24,9 @@ import (
 // operator.
 type ailment struct {
 	args []redistest.Option
-	fall func(p *patient)
-	heal func(p *patient)
-	to   func(p *patient) (url string) // where the clients connect; nil: the server
+	fall func(p *sickRedis)
+	heal func(p *sickRedis)
+	to   func(p *sickRedis) (url string) // where the clients connect; nil: the server
 
 	kind, acts error  // of an enqueue, and of a cancellation; nil: it goes on
 	also       error  // what an enqueue and a cancellation may end with as well
@@ -37,8 +37,8 @@ type ailment struct {
 	query      string // of the address, for the clients that meet the fault
 }
 
-// patient is a Redis that falls sick.
-type patient struct {
+// sickRedis is a Redis that falls sick.
+type sickRedis struct {
 	t      *testing.T
 	server *redistest.Server
 	admin  *redis.Client
@@ -46,19 +46,19 @@ type patient struct {
 	ctx    context.Context
 }
 
-func (p *patient) command(words ...any) {
+func (p *sickRedis) command(words ...any) {
 	p.t.Helper()
 	if err := p.admin.Do(p.ctx, words...).Err(); err != nil && !store.IsNil(err) {
 		p.t.Fatalf("%v: %v", words, err)
 	}
 }
 
-func (p *patient) config(name, value string) { p.t.Helper(); p.command("config", "set", name, value) }
+func (p *sickRedis) config(name, value string) { p.t.Helper(); p.command("config", "set", name, value) }
 
-func (p *patient) key(what string) string { return p.prefix + ":{" + q + "}:" + what }
+func (p *sickRedis) key(what string) string { return p.prefix + ":{" + q + "}:" + what }
 
 // until waits for what Redis says of a write.
-func (p *patient) until(what string, ok func(err error) bool) {
+func (p *sickRedis) until(what string, ok func(err error) bool) {
 	p.t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -76,7 +76,7 @@ func says(word string) func(error) bool {
 func well(err error) bool { return err == nil }
 
 // dump is the file that Redis writes its snapshots to.
-func (p *patient) dump() string {
+func (p *sickRedis) dump() string {
 	dir := p.admin.ConfigGet(p.ctx, "dir").Val()["dir"]
 	if _, err := os.Stat(dir); err != nil {
 		testkit.NotApplicable(p.t, "the files of Redis are not on this machine")
@@ -85,7 +85,7 @@ func (p *patient) dump() string {
 }
 
 // crowd takes every connection but the administrator's.
-func (p *patient) crowd() {
+func (p *sickRedis) crowd() {
 	const n = 10
 	p.command("client", "kill", "type", "normal", "skipme", "yes")
 	p.config("maxclients", fmt.Sprint(n))
@@ -101,30 +101,30 @@ func (p *patient) crowd() {
 
 var ailments = map[string]ailment{
 	"it is full": {
-		fall: func(p *patient) { p.config("maxmemory", "1") },
-		heal: func(p *patient) { p.config("maxmemory", "0") },
+		fall: func(p *sickRedis) { p.config("maxmemory", "1") },
+		heal: func(p *sickRedis) { p.config("maxmemory", "0") },
 		kind: ErrFull, says: "Redis is out of memory: OOM ",
 	},
 	"it is a replica": {
-		fall: func(p *patient) { p.command("replicaof", "127.0.0.1", "1") },
-		heal: func(p *patient) { p.command("replicaof", "no", "one") },
+		fall: func(p *sickRedis) { p.command("replicaof", "127.0.0.1", "1") },
+		heal: func(p *sickRedis) { p.command("replicaof", "no", "one") },
 		kind: ErrReadOnly, acts: ErrReadOnly, says: "Redis does not accept writes: READONLY ",
 	},
 	"it is a replica that lost its master": {
-		fall: func(p *patient) {
+		fall: func(p *sickRedis) {
 			p.config("replica-serve-stale-data", "no")
 			p.command("replicaof", "127.0.0.1", "1")
 		},
-		heal: func(p *patient) { p.command("replicaof", "no", "one") },
+		heal: func(p *sickRedis) { p.command("replicaof", "no", "one") },
 		kind: ErrBusy, acts: ErrBusy, also: ErrReadOnly, says: "Redis ",
 	},
 	"it has too few replicas": {
-		fall: func(p *patient) { p.config("min-replicas-to-write", "1") },
-		heal: func(p *patient) { p.config("min-replicas-to-write", "0") },
+		fall: func(p *sickRedis) { p.config("min-replicas-to-write", "1") },
+		heal: func(p *sickRedis) { p.config("min-replicas-to-write", "0") },
 		kind: ErrReadOnly, acts: ErrReadOnly, says: "NOREPLICAS",
 	},
 	"its disk is full": {
-		fall: func(p *patient) {
+		fall: func(p *sickRedis) {
 			if err := os.Mkdir(p.dump(), 0o700); err != nil { // in the way of the file
 				p.t.Fatal(err)
 			}
@@ -132,11 +132,11 @@ var ailments = map[string]ailment{
 			_ = p.admin.Do(p.ctx, "bgsave").Err()
 			p.until("writes are refused", says("MISCONF"))
 		},
-		heal: func(p *patient) { p.config("stop-writes-on-bgsave-error", "no") },
+		heal: func(p *sickRedis) { p.config("stop-writes-on-bgsave-error", "no") },
 		kind: ErrReadOnly, acts: ErrReadOnly, says: "Redis does not accept writes: MISCONF ",
 	},
 	"somebody's script runs for long": {
-		fall: func(p *patient) {
+		fall: func(p *sickRedis) {
 			p.config("lua-time-limit", "50")
 			spinning := make(chan struct{})
 			spinner := p.server.Client(p.t)
@@ -147,60 +147,60 @@ var ailments = map[string]ailment{
 			p.t.Cleanup(func() { <-spinning })
 			p.until("it is busy", says("BUSY"))
 		},
-		heal: func(p *patient) { p.command("script", "kill"); p.until("it ends the script", well) },
+		heal: func(p *sickRedis) { p.command("script", "kill"); p.until("it ends the script", well) },
 		kind: ErrBusy, acts: ErrBusy, says: "Redis is busy or still loading: BUSY ",
 	},
 	"it has forgotten the scripts": {
-		fall: func(p *patient) { p.command("script", "flush") },
+		fall: func(p *sickRedis) { p.command("script", "flush") },
 	},
 	"something else is under a key": {
-		fall: func(p *patient) {
+		fall: func(p *sickRedis) {
 			p.command("rename", p.key("fifo"), p.key("aside"))
 			p.command("set", p.key("fifo"), "text")
 		},
-		heal: func(p *patient) { p.command("rename", p.key("aside"), p.key("fifo")) },
+		heal: func(p *sickRedis) { p.command("rename", p.key("aside"), p.key("fifo")) },
 		kind: ErrWrongType, acts: ErrWrongType, says: "a key of the namespace has the wrong type: ",
 	},
 	"it has as many clients as it takes": {
-		fall: func(p *patient) { p.crowd() },
-		heal: func(p *patient) { p.config("maxclients", "10000") },
+		fall: func(p *sickRedis) { p.crowd() },
+		heal: func(p *sickRedis) { p.config("maxclients", "10000") },
 		kind: ErrBusy, acts: ErrBusy, also: ErrUnreachable, says: "Redis is ", unknown: true, // the answer may be lost with the connection
 	},
 	"the password is wrong": {
-		to:   func(p *patient) string { return "redis://:wrong@" + p.server.Addr() },
-		fall: func(p *patient) { p.config("requirepass", "secret") },
-		heal: func(p *patient) { p.config("requirepass", "wrong") },
+		to:   func(p *sickRedis) string { return "redis://:wrong@" + p.server.Addr() },
+		fall: func(p *sickRedis) { p.config("requirepass", "secret") },
+		heal: func(p *sickRedis) { p.config("requirepass", "wrong") },
 		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the command: WRONGPASS ", onlyNew: true,
 	},
 	"a password is missing": {
-		fall: func(p *patient) { p.config("requirepass", "secret") },
-		heal: func(p *patient) { p.config("requirepass", "") },
+		fall: func(p *sickRedis) { p.config("requirepass", "secret") },
+		heal: func(p *sickRedis) { p.config("requirepass", "") },
 		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the command: NOAUTH ", onlyNew: true,
 	},
 	"a command is not allowed": {
-		fall: func(p *patient) { p.command("acl", "setuser", "default", "-evalsha") },
-		heal: func(p *patient) { p.command("acl", "setuser", "default", "+evalsha") },
+		fall: func(p *sickRedis) { p.command("acl", "setuser", "default", "-evalsha") },
+		heal: func(p *sickRedis) { p.command("acl", "setuser", "default", "+evalsha") },
 		kind: ErrRefused, acts: ErrRefused, says: "'evalsha'",
 	},
 	"the keys are not allowed": {
-		fall: func(p *patient) { p.command("acl", "setuser", "default", "resetkeys", "~other:*", "~probe") },
-		heal: func(p *patient) { p.command("acl", "setuser", "default", "allkeys") },
+		fall: func(p *sickRedis) { p.command("acl", "setuser", "default", "resetkeys", "~other:*", "~probe") },
+		heal: func(p *sickRedis) { p.command("acl", "setuser", "default", "allkeys") },
 		kind: ErrRefused, acts: ErrRefused, says: "NOPERM",
 	},
 	"the database is none that it has": {
-		to:   func(p *patient) string { return "redis://" + p.server.Addr() + "/99" },
-		fall: func(*patient) {},
+		to:   func(p *sickRedis) string { return "redis://" + p.server.Addr() + "/99" },
+		fall: func(*sickRedis) {},
 		kind: ErrBadInput, acts: ErrBadInput, says: "DB index is out of range", onlyNew: true,
 	},
 	"it is dead": {
 		args: []redistest.Option{redistest.WithAOF("always")},
-		fall: func(p *patient) { p.server.Kill() },
-		heal: func(p *patient) { p.server.Restart(); p.until("it is back", well) },
+		fall: func(p *sickRedis) { p.server.Kill() },
+		heal: func(p *sickRedis) { p.server.Restart(); p.until("it is back", well) },
 		kind: ErrUnreachable, acts: ErrUnreachable, says: "Redis is not reachable: ", unknown: true, // for who was connected
 	},
 	"it does not answer": {
-		fall: func(p *patient) { p.server.Pause() },
-		heal: func(p *patient) { p.server.Resume() },
+		fall: func(p *sickRedis) { p.server.Pause() },
+		heal: func(p *sickRedis) { p.server.Resume() },
 		kind: ErrUnreachable, acts: ErrUnreachable, says: "Redis is not reachable: ", unknown: true, mayBe: true,
 		query: "?read_timeout=1s",
 	},
@@ -215,7 +215,7 @@ func TestEachFaultOfRedisHasAKindASentenceAndACertainty(t *testing.T) {
 	for name, a := range ailments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := &patient{t: t, server: redistest.Dedicated(t, a.args...), prefix: redistest.Prefix(t), ctx: t.Context()}
+			p := &sickRedis{t: t, server: redistest.Dedicated(t, a.args...), prefix: redistest.Prefix(t), ctx: t.Context()}
 			p.admin = p.server.Client(t)
 			before := p.client(p.server.URL() + a.query)
 			for _, id := range []string{"of before", "of now"} {
@@ -239,14 +239,14 @@ func TestEachFaultOfRedisHasAKindASentenceAndACertainty(t *testing.T) {
 	}
 }
 
-func (p *patient) ok(err error) {
+func (p *sickRedis) ok(err error) {
 	p.t.Helper()
 	if err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *patient) client(url string) *Client {
+func (p *sickRedis) client(url string) *Client {
 	p.t.Helper()
 	rdb, err := Connect(url)
 	p.ok(err)
@@ -257,13 +257,13 @@ func (p *patient) client(url string) *Client {
 	return c
 }
 
-func (p *patient) enqueue(c *Client, id string) error {
+func (p *sickRedis) enqueue(c *Client, id string) error {
 	_, err := c.Enqueue(p.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: id}})
 	return err
 }
 
 // meets holds what an enqueue of "new-who" and the cancellation of "of-who" get.
-func (a ailment) meets(p *patient, c *Client, who string) {
+func (a ailment) meets(p *sickRedis, c *Client, who string) {
 	p.t.Helper()
 	a.is(p, "enqueue in queue mail, job new-"+who, p.enqueue(c, "new-"+who), a.kind)
 	_, err := c.Cancel(p.ctx, q, "of-"+who)
@@ -273,7 +273,7 @@ func (a ailment) meets(p *patient, c *Client, who string) {
 // scriptPrefix is what Redis 6.2 puts before the error of a command in a script.
 var scriptPrefix = regexp.MustCompile(`ERR Error running script \(call to f_\w+\): (@user_script: ?\d+: )+-?`)
 
-func (a ailment) is(p *patient, what string, err, want error) {
+func (a ailment) is(p *sickRedis, what string, err, want error) {
 	p.t.Helper()
 	switch {
 	case want == nil && err == nil:
@@ -290,7 +290,7 @@ func (a ailment) is(p *patient, what string, err, want error) {
 }
 
 // isOver holds, once Redis is well, what was stored and what was cancelled.
-func (a ailment) isOver(p *patient, url string) {
+func (a ailment) isOver(p *sickRedis, url string) {
 	p.t.Helper()
 	for _, who := range []string{"before", "now"} {
 		stored := p.admin.HExists(p.ctx, p.key("jobs"), "new-"+who).Val()
@@ -319,7 +319,7 @@ func (a ailment) isOver(p *patient, url string) {
 func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel() // on redis-server only: see lacks["restart"]
-	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(),
+	p := &sickRedis{t: t, prefix: redistest.Prefix(t), ctx: t.Context(),
 		server: redistest.Dedicated(t, redistest.WithAOF("always"), redistest.WithArgs("key-load-delay", "100"))}
 	p.admin = p.server.Client(t)
 	for range 10 { // a second of loading
@@ -366,7 +366,7 @@ func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 // Case C134.
 func TestAClusterRefusesProducersAndOperators(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["config"]
-	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(), server: redistest.Dedicated(t, redistest.WithArgs("cluster-enabled", "yes"))}
+	p := &sickRedis{t: t, prefix: redistest.Prefix(t), ctx: t.Context(), server: redistest.Dedicated(t, redistest.WithArgs("cluster-enabled", "yes"))}
 	p.admin = p.server.Client(t)
 	a := ailment{kind: ErrCluster, acts: ErrCluster, says: ": Redis runs in cluster mode, which needs a redis+cluster:// address: CLUSTERDOWN "}
 	a.meets(p, p.client(p.server.URL()), "now")

@@ -283,7 +283,7 @@ func (r *Record) setLastAttempt(lines string, h store.Header) {
 
 // read is Job without validation of the arguments.
 func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
-	return store.ThroughFailover(ctx, c.store, func() (Record, error) { return c.readNow(ctx, queue, id) })
+	return store.RepeatRead(ctx, c.store, func() (Record, error) { return c.readNow(ctx, queue, id) })
 }
 
 func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) {

@@ -71,7 +71,7 @@ func (c *Client) single(ctx context.Context, queue, id string, act func(ids []st
 
 // requireJobs returns ErrNoJob for a queue that has no job at all.
 func (c *Client) requireJobs(ctx context.Context, queue string) error {
-	n, err := store.ThroughFailover(ctx, c.store, func() (int64, error) {
+	n, err := store.RepeatRead(ctx, c.store, func() (int64, error) {
 		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "jobs")).Result()
 	})
 	if err == nil && n == 0 {

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // sharedPatience is how far apart the patience of the commands in one batch may end.
@@ -15,6 +17,28 @@ func (l *sender) patienceEnd(f *batch) time.Time {
 		return f.commands[len(f.commands)-1].patienceEnd
 	}
 	return time.Now().Add(l.c.opts.Patience)
+}
+
+// beforeCommand makes a call that must succeed before a batch is sent, with the patience of that batch.
+func (l *sender) beforeCommand(f *batch, call func() error) error {
+	err := call()
+	if err == nil {
+		return nil
+	}
+	until := l.patienceEnd(f)
+	for try := 0; err != nil; try++ {
+		if !l.awaitRepeat(f, err, until, try) {
+			return store.NotSent(err)
+		}
+		err = call()
+	}
+	return nil
+}
+
+// awaitRepeat pauses and returns true if a batch that has not been sent gets another try after err.
+func (l *sender) awaitRepeat(f *batch, err error, until time.Time, try int) bool {
+	mayPass := l.c.store.IsMoving(err) || store.IsLate(err)
+	return mayPass && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try)
 }
 
 // mayWaitLonger keeps m out of the batch of first during a long outage. Commands that have waited

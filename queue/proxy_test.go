@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 // harm is what a proxy does to a command of the client.
@@ -51,6 +53,7 @@ func newProxy(t testing.TB, target string, decide func(command string, n int) ha
 		executed: make(chan string, 10_000), release: make(chan struct{})}
 	p.done.Go(p.accept)
 	t.Cleanup(p.close)
+	patient.MarkDuring(t, l.Addr().String())
 	return p
 }
 
@@ -201,7 +204,7 @@ func (s *space) through(o Options, tune func(*redis.Options), decide func(comman
 		opts, err := ParseURL("redis://" + p.listener.Addr().String())
 		s.ok(err)
 		tune(opts)
-		rdb = redis.NewClient(opts)
+		rdb = patient.Client(redis.NewClient(opts))
 	}
 	rdb.AddHook(s.tap)
 	o.Prefix = s.c.store.Prefix()

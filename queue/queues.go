@@ -107,7 +107,7 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 // requireUnserved returns an error if a live node serves or declares the queue: the node would
 // register it again at its next reconciliation.
 func (c *Client) requireUnserved(ctx context.Context, queue string) error {
-	nodes, err := c.Nodes(ctx)
+	nodes, err := store.RepeatRead(ctx, c.store, func() ([]NodeInfo, error) { return c.Nodes(ctx) })
 	var names []string
 	for _, n := range nodes {
 		if _, serves := n.Queues[queue]; serves || n.Pulled[queue] != nil {
@@ -184,7 +184,9 @@ func (c *Client) restore(ctx context.Context, queue string) error {
 
 // requireQueue returns ErrNoQueue if the queue was never used or was removed.
 func (c *Client) requireQueue(ctx context.Context, queue string) error {
-	known, err := c.store.Redis.SIsMember(ctx, c.store.Keys.Shared("queues"), queue).Result()
+	known, err := store.RepeatRead(ctx, c.store, func() (bool, error) {
+		return c.store.Redis.SIsMember(ctx, c.store.Keys.Shared("queues"), queue).Result()
+	})
 	if err == nil && !known {
 		err = ErrNoQueue
 	}

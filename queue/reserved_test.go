@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // wantReserved checks that only the id is left of a job that has ended in a state at a time.
@@ -21,6 +22,7 @@ func (s *space) wantReserved(id string, was State, ended time.Time) {
 }
 
 func TestARemovedJobIsNoJobAndAnEnqueueUnderItsIDFails(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, e := range endings {
 		if e.to != removed {

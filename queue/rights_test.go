@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"cmp"
 	"errors"
@@ -123,6 +124,7 @@ func TestARefusedWaitIsNamed(t *testing.T) {
 
 // Groups need no right that the released users.acl lacks.
 func TestGroupsWorkWithTheReleasedRights(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	admin, user := server.Client(t), append(leastUser(t, "pw", "*"), "-wait")
@@ -237,7 +239,7 @@ func scriptCommands(t *testing.T) map[string]bool {
 	t.Helper()
 	used := map[string]bool{}
 	for _, script := range store.AllScripts() {
-		for _, m := range commandInScript.FindAllStringSubmatch(script.Text, -1) {
+		for _, m := range commandInScript.FindAllStringSubmatch(script.Text(), -1) {
 			used[strings.ToLower(m[1])] = true
 		}
 	}

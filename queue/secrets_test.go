@@ -23,6 +23,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 // authority makes certificates, as files in a folder.
@@ -87,6 +88,7 @@ type front struct {
 func newFront(t *testing.T, l net.Listener, target string) *front {
 	t.Helper()
 	f := &front{Listener: l}
+	patient.MarkDuring(t, l.Addr().String())
 	var pumps sync.WaitGroup
 	ctx, end := context.WithCancel(context.Background())
 	pumps.Go(func() {

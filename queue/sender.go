@@ -289,7 +289,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 		l.registeredAt, l.checkedAt = time.Time{}, time.Time{} // the connection broke, or another Redis answers
 		_, definite := store.Explain(err)
 		if definite && !unknown {
-			if l.c.store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try) {
+			if l.awaitRepeat(f, err, until, try) {
 				continue
 			}
 			return "", err
@@ -344,10 +344,13 @@ func (l *sender) registerAgain(ctx context.Context) {
 // The refused command stored nothing, and the new number makes a late copy of it stale.
 func (l *sender) recreateQueue(ctx context.Context, f *batch) error {
 	l.seq++
-	limited, cancel := context.WithTimeout(ctx, tryTimeout)
-	defer cancel()
-	if err := l.c.restore(limited, l.queue); err != nil {
-		return store.NotSent(err)
+	err := l.beforeCommand(f, func() error {
+		limited, cancel := context.WithTimeout(ctx, tryTimeout)
+		defer cancel()
+		return l.c.restore(limited, l.queue)
+	})
+	if err != nil {
+		return err
 	}
 	return l.encode(ctx, f)
 }

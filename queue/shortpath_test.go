@@ -235,7 +235,7 @@ func TestASingleJobNeedsFewCommands(t *testing.T) {
 	server := redistest.Dedicated(t)
 	for name, tt := range shortCalls {
 		s := newSpace(t, server.Client(t), "redis-server", nil)
-		s.ok(s.rdb.ScriptLoad(s.ctx, store.PushScript.Text).Err())
+		s.ok(s.rdb.ScriptLoad(s.ctx, store.PushScript.Text()).Err())
 		call := tt.prepare(s, s.afterOneJob())
 		count := func() int {
 			return int(store.ParseInt(s.rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed")))

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 // TestAFullRedisTakesNothingNewAndGoesOn: what adds is refused with nothing
@@ -215,7 +216,7 @@ func TestRefusedLoginsAndRights(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rdb := redis.NewClient(o)
+		rdb := patient.Client(redis.NewClient(o))
 		defer rdb.Close()
 		c, _ := New(rdb, Options{Prefix: redistest.Prefix(t), Patience: time.Minute})
 		if _, err = c.Enqueue(t.Context(), Request{Kind: "k"}); !errors.Is(err, ErrRefused) {
@@ -226,7 +227,7 @@ func TestRefusedLoginsAndRights(t *testing.T) {
 	s.adds("j")
 	s.ok(s.rdb.Do(s.ctx, "acl", "setuser", "reader", "on", ">pw", "~*", "+@read", "+@transaction", "+time").Err())
 	o, _ := ParseURL("redis://reader:pw@" + server.Addr())
-	rdb := redis.NewClient(o)
+	rdb := patient.Client(redis.NewClient(o))
 	defer rdb.Close()
 	c, _ := New(rdb, Options{Prefix: s.c.store.Prefix(), Patience: time.Minute})
 	if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); !errors.Is(err, ErrRefused) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // strictJobs enqueues jobs of the strict group g. Their ids do not sort like their order.
@@ -60,6 +61,7 @@ func (s *space) wantOrder(got, want []string) {
 
 // The group runs between all steps, and the action is stopped at each point where it has ended jobs.
 func TestAnActionOnManyJobsLeavesTheFirstOnesOfAStrictGroup(t *testing.T) {
+	testkit.Gate(t)
 	for name, act := range map[string]func(ctx context.Context, c *Client, ids []string) iter.Seq2[Progress, error]{
 		"cancel": func(ctx context.Context, c *Client, _ []string) iter.Seq2[Progress, error] {
 			return c.CancelAll(ctx, q, Waiting, Filter{Group: "g"})
@@ -128,6 +130,7 @@ func TestALimitTakesTheFirstJobsWhetherStrictOrNot(t *testing.T) {
 }
 
 func TestStrictJobsWithOneDueTimeKeepTheirOrder(t *testing.T) {
+	testkit.Gate(t)
 	for name, delay := range map[string]func(s *space) []string{
 		"a delay": func(s *space) []string { return s.strictJobs(250, JobOptions{Delay: time.Second}) },
 		"a time, in several calls": func(s *space) (all []string) {

@@ -48,9 +48,9 @@ type copied struct {
 func newTap(clock string, edit map[string]func(string) string) *tap {
 	p := &tap{clock: clock, shas: map[string]string{}, texts: map[string]string{}}
 	for _, s := range store.AllScripts() {
-		text := s.Text
+		text := s.Text()
 		if f := edit[s.Name]; f != nil {
-			if text = f(text); text == s.Text {
+			if text = f(text); text == s.Text() {
 				panic("nothing of " + s.Name + ".lua was changed")
 			}
 		}
@@ -66,14 +66,14 @@ func newTap(clock string, edit map[string]func(string) string) *tap {
 
 func (p *tap) replace(s *store.Script, text string) {
 	sum := sha1.Sum([]byte(text))
-	p.shas[s.Lua.Hash()], p.texts[s.Text] = hex.EncodeToString(sum[:]), text
+	p.shas[s.Lua().Hash()], p.texts[s.Text()] = hex.EncodeToString(sum[:]), text
 }
 
 // forgetScripts gives each script a hash that Redis does not know. SCRIPT FLUSH would
 // also hit the other tests on the server. No command may be in flight.
 func (p *tap) forgetScripts() {
 	for _, s := range store.AllScripts() {
-		p.replace(s, p.texts[s.Text]+"\n")
+		p.replace(s, p.texts[s.Text()]+"\n")
 	}
 }
 
@@ -96,7 +96,7 @@ func (p *tap) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 // isPush reports whether a command calls push.lua, by its hash or with its text.
 func isPush(cmd redis.Cmder) bool {
 	args := cmd.Args()
-	return strings.HasPrefix(cmd.Name(), "eval") && (args[1] == store.PushScript.Lua.Hash() || args[1] == store.PushScript.Text)
+	return strings.HasPrefix(cmd.Name(), "eval") && (args[1] == store.PushScript.Lua().Hash() || args[1] == store.PushScript.Text())
 }
 
 func (p *tap) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
@@ -142,7 +142,7 @@ func (p *tap) copy(cmd redis.Cmder, args []any) {
 		return
 	}
 	for _, s := range store.AllScripts() {
-		if s.Lua.Hash() == args[1] {
+		if s.Lua().Hash() == args[1] {
 			c := copied{script: s.Name, cmd: cmd}
 			keys := args[2].(int)
 			for _, k := range args[3 : 3+keys] {

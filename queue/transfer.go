@@ -47,7 +47,7 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 // they would lose their places.
 func (r *editor) takenIDs(ctx context.Context, ids []string) (map[string]bool, error) {
 	for _, name := range []string{r.edit.Queue, r.queue} {
-		headers, err := store.ThroughFailover(ctx, r.client.store, func() ([]store.Header, error) {
+		headers, err := store.RepeatRead(ctx, r.client.store, func() ([]store.Header, error) {
 			return r.client.store.Headers(ctx, name, anys(ids))
 		})
 		if err != nil {
@@ -127,7 +127,7 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}
-	if _, err := store.ThroughFailover(ctx, s, func() (any, error) { return nil, s.AddQueues(ctx, t.Target) }); err != nil {
+	if _, err := store.RepeatRead(ctx, s, func() (any, error) { return nil, s.AddQueues(ctx, t.Target) }); err != nil {
 		return nil, err
 	}
 	outcomes, err := r.do(ctx, t.Target, &command{script: store.ArriveScript, args: args, bytes: store.MaxBatchBytes})

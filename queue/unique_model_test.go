@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // keyModel says who holds each unique key, by the rules of docs/unique.md and docs/job-rules.md.
@@ -226,12 +225,14 @@ func TestUniqueKeysFollowTheModel(t *testing.T) {
 }
 
 func TestAMissingCheckInTheReleaseOfAKeyIsFound(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	for cut, instead := range map[string]string{"unique_field and state ~= 'delayed' and state ~= 'waiting'": "unique_field", "values[i] == owners[i] or": "true or"} {
 		edit := map[string]func(string) string{"exchange": func(text string) string { return strings.Replace(text, cut, instead, 1) }}
-		if !tryUntilFailure(t, 20, func(rt *rapid.T) { runKeyModel(t, rt, edit) }).failed {
-			t.Errorf("the model finds nothing wrong without %q", cut)
-		}
+		t.Run(instead, func(t *testing.T) {
+			checkFit(t, edit)
+			if !tryUntilFailure(t, 20, func(rt *rapid.T) { runKeyModel(t, rt, edit) }).failed {
+				t.Errorf("the model finds nothing wrong without %q", cut)
+			}
+		})
 	}
 }

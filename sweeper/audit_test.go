@@ -72,6 +72,7 @@ func TestOrphansAndStraysAreRepairedAndCounted(t *testing.T) {
 // C049: many overdue jobs in one queue do not delay another queue. C048: each step is
 // bounded, so Redis can answer other clients in between.
 func TestOtherQueuesStayQuickBesideAnOverdueOne(t *testing.T) {
+	testkit.Gate(t)
 	w := onRedis(t)
 	const overdue = 20_000
 	w.must(w.client.Store().Register(w.ctx, "b"))
@@ -159,6 +160,7 @@ func TestTrimContinuesUntilNothingIsLeft(t *testing.T) {
 // When the list of dead jobs is full, the next audit deletes the oldest. A trim and a log
 // line for each job would be too many.
 func TestAFullDeadListIsTrimmedRarely(t *testing.T) {
+	testkit.Gate(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a")
 		n.wires[0].AddHook(distance(10 * ms))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -107,6 +108,7 @@ func TestHistorySkipsIdleAndBrokenQueues(t *testing.T) {
 }
 
 func TestHistoryOfABusyWeekIsSmall(t *testing.T) {
+	testkit.Gate(t)
 	w := onRedis(t)
 	size := func(key string) int64 { return w.rdb.MemoryUsage(w.ctx, w.key("a", key), 0).Val() }
 	var day int64

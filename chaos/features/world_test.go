@@ -66,8 +66,8 @@ func newWorld(t *testing.T, seed int) *world {
 	server := redistest.Dedicated(t, redistest.WithArgs("maxmemory-policy", "noeviction"))
 	w := &world{t: t, random: rand.New(rand.NewPCG(uint64(seed), 42)), redis: server.Client(t), hashes: map[string]string{}, ledger: newLedger()}
 	for _, s := range store.AllScripts() {
-		text := strings.Replace(s.Text, "call('TIME')", "call('HMGET', 'clock', 's', 'us')", 1)
-		w.hashes[s.Lua.Hash()] = testkit.Must(w.redis.ScriptLoad(ctx, text).Result())
+		text := strings.Replace(s.Text(), "call('TIME')", "call('HMGET', 'clock', 's', 'us')", 1)
+		w.hashes[s.Lua().Hash()] = testkit.Must(w.redis.ScriptLoad(ctx, text).Result())
 	}
 	connect := func(interruptible bool) *queue.Client {
 		rdb := server.Client(t)
@@ -201,7 +201,7 @@ func (h hook) process(cmds []redis.Cmder, send func() error) error {
 			apart(h.fetchAll)
 		}
 	}
-	if args := cmds[0].Args(); len(args) > 1 && args[1] == store.ArriveScript.Lua.Hash() {
+	if args := cmds[0].Args(); len(args) > 1 && args[1] == store.ArriveScript.Lua().Hash() {
 		apart(h.follow) // the ledger must see a job leave before it arrives
 	}
 	for _, cmd := range cmds {

@@ -136,6 +136,7 @@ func TestAKilledBulkRetryCanBeRepeated(t *testing.T) {
 // C078: two operators retry all jobs while a third removes all. Each job is retried or removed
 // once, and their reports add up.
 func TestTwoOperatorsRetryAndRemoveAtOnce(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	g := newGraveyard(t, 3000)
 	commands := [][]string{
@@ -166,6 +167,7 @@ func TestTwoOperatorsRetryAndRemoveAtOnce(t *testing.T) {
 
 // C077: a bulk action works if Redis allows three more connections.
 func TestABulkActionNeedsThreeConnections(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	g := newGraveyard(t, 2000)
 	_ = g.c.Close()
@@ -193,6 +195,7 @@ func TestABulkActionNeedsThreeConnections(t *testing.T) {
 // The first Ctrl-C ends a bulk action after the current batch. It says how many jobs are done,
 // and the same command does the rest.
 func TestASignalEndsABulkActBehindABatch(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	g := newGraveyard(t, 4000)
 	cmd := g.kelpie("dead", "purge", "--yes", "--ids")

@@ -106,6 +106,7 @@ const (
 )
 
 func TestChaosAppNamesACopyThatDoesNotJoin(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	other := redistest.Dedicated(t)
 	for name, tt := range map[string]struct {
@@ -231,6 +232,7 @@ func TestChaosAppWaitsForTheOutboxAndFailsAtABadRow(t *testing.T) {
 }
 
 func TestChaosAppFreezesProgramsAndEndsThemAtCtrlC(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	// The freeze may come before the program of the job has started. So the copy first starts
 	// another process that has a session of its own.
@@ -274,6 +276,7 @@ func TestChaosAppNamesTheFaultThatRanAJobAgain(t *testing.T) {
 }
 
 func TestChaosAppRepeatsJobsAndLeavesProductionAlone(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	production := redistest.Dedicated(t)
 	const hostile = "<script>alert(1)</script>\x1b[2J\u009b\u202e\xff"

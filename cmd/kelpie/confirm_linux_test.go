@@ -34,6 +34,7 @@ type wayIn func(s *mailQueue, c bulkCase, n int) (confirm func())
 
 // Jobs arrive while an operator reads the question. The answer must not change them.
 func TestAnActionKeepsToTheConfirmedJobs(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	ways := map[string]wayIn{"command line": askInTerminal, "API": askAPI, "dashboard": askDashboard}
@@ -89,6 +90,7 @@ func TestAnActionKeepsToTheConfirmedJobs(t *testing.T) {
 
 // An older job enters the state while the question is open, and is first in line there.
 func TestAnUncountedJobDoesNotReplaceACountedOne(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	for _, c := range []bulkCase{

@@ -99,6 +99,7 @@ func answerTo(question string) string {
 
 // Above 5,000 jobs the count takes several steps, and a form cannot name the jobs.
 func TestACancelLeavesNoneOfTheJobsThatKeepRetrying(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	for way, ask := range cancelWays {
@@ -127,6 +128,7 @@ func TestACancelLeavesNoneOfTheJobsThatKeepRetrying(t *testing.T) {
 }
 
 func TestCommandsWithoutAQuestionFindJobsThatKeepRetrying(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	for command, left := range map[string]int{"cancel --yes --ids": 0, "remove --force --yes --ids": 0, "list --limit 9999": 2000} {

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
 
 // TestScripts runs testdata/*.txtar. Each script has its own namespace in one Redis
@@ -55,6 +56,7 @@ func TestScripts(t *testing.T) {
 			}
 			testscript.Run(t, testscript.Params{
 				Files: []string{file}, Setup: w.setup, RequireExplicitExec: true, RequireUniqueNames: true,
+				Condition: condition,
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
 					"exits": w.exits, "server": w.server, "pause": w.pause, "redis": w.redis, "repeat": w.repeat, "eventually": w.eventually,
 					"users": w.users, "cluster": w.cluster, "examples": w.examples, "sqlite": w.sqlite,
@@ -62,6 +64,14 @@ func TestScripts(t *testing.T) {
 			})
 		})
 	}
+}
+
+// condition adds [quick], for plain "make test". "[quick] skip" is testkit.Gate in a script.
+func condition(name string) (bool, error) {
+	if name != "quick" {
+		return false, fmt.Errorf("unknown condition %q", name)
+	}
+	return testkit.OnlyQuick(), nil
 }
 
 // world is the environment of one script.
@@ -77,6 +87,7 @@ func (w *world) setup(e *testscript.Env) error {
 	e.Setenv("KELPIE_PREFIX", redistest.Prefix(w.t))
 	e.Setenv("KELPIE_CONFIG", config.Off)
 	e.Setenv("REDIS_ADDR", w.shared.Addr())
+	e.Vars = append(e.Vars, patient.Env())
 	pid := os.Getpid()
 	e.Setenv("OWN_HOST", fmt.Sprintf("127.%d.%d.%d", 1+pid>>16&0x7f, pid>>8&0xff, pid&0xff))
 	if dir := os.Getenv("GOCOVERDIR"); dir != "" {
@@ -143,7 +154,7 @@ func (w *world) redis(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	o, err := redis.ParseURL(url)
 	ts.Check(err)
-	rdb := redis.NewClient(o)
+	rdb := patient.Client(redis.NewClient(o))
 	defer rdb.Close()
 	command := make([]any, len(args))
 	for i, a := range args {
@@ -184,16 +195,14 @@ func (w *world) repeat(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), b.Bytes(), 0o600))
 }
 
-// eventually repeats a command every 20 ms for up to a minute.
+// eventually repeats a command for up to a minute. The pauses grow, since each try starts a process.
 func (w *world) eventually(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: eventually COMMAND ARGS...")
 	}
 	until := time.NewTimer(time.Minute)
-	tick := time.NewTicker(20 * time.Millisecond)
 	defer until.Stop()
-	defer tick.Stop()
-	for {
+	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		err := ts.Exec(args[0], args[1:]...)
 		if err == nil && strings.HasSuffix(strings.TrimSpace(ts.ReadFile("stdout")), "true") {
 			return
@@ -201,7 +210,7 @@ func (w *world) eventually(ts *testscript.TestScript, neg bool, args []string) {
 		select {
 		case <-until.C:
 			ts.Fatalf("not true after a minute: %v", err)
-		case <-tick.C:
+		case <-time.After(pause):
 		}
 	}
 }
@@ -238,7 +247,7 @@ func (w *world) users(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 || w.own[args[0]] == nil {
 		ts.Fatalf("usage: users NAME")
 	}
-	rdb := redis.NewClient(&redis.Options{Addr: w.own[args[0]].Addr()})
+	rdb := patient.Client(redis.NewClient(&redis.Options{Addr: w.own[args[0]].Addr()}))
 	defer rdb.Close()
 	text, err := os.ReadFile("../../deploy/users.acl")
 	ts.Check(err)

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 const callerSpan = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -172,6 +173,7 @@ func TestTracesFollowWebhooksAndPrograms(t *testing.T) {
 }
 
 func TestTracesFollowPullWorkersAcrossNodes(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	c, p := startCollector(t, "grpc"), prepareNode(t)
 	p.env = c.env
@@ -196,6 +198,7 @@ func TestTracesFollowPullWorkersAcrossNodes(t *testing.T) {
 }
 
 func TestTracesWithWrongSettingsAndABrokenCollectorOnlyWarn(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer broken.Close()

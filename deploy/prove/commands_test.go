@@ -1,18 +1,20 @@
 package prove
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,15 +103,22 @@ func (t *three) drill(ctx context.Context) {
 	fmt.Fprintf(t.out, "%s\n", v.Machines)
 }
 
-// drillFindsABug plants it in the Lua of the program: the death of a node ends its jobs.
+// drillBug lets the death of a node end its jobs.
+var drillBug = testkit.Edit{File: "internal/store/lua/reclaim.lua", Old: "  if over then\n", New: "  if true then\n"}
+
+func TestTheBugOfTheDrillFitsTheCode(t *testing.T) {
+	_, err := testkit.Apply("../..", drillBug)
+	testkit.Check(t, err)
+}
+
 func (t *three) drillFindsABug(ctx context.Context) {
-	const sound, planted = "  if over then\n    n.dead = n.dead + 1", "  if true then\n    n.dead = n.dead + 1"
-	program := must(os.ReadFile(filepath.Join(t.dir, t.folder, "kelpie")))
-	if !bytes.Contains(program, []byte(sound)) {
-		check(fmt.Errorf("the program has no text %q", sound))
+	path, overlay := filepath.Join(t.dir, "with-bug"), testkit.Overlay(t.dir, must(testkit.Apply(".", drillBug)))
+	// With -trimpath it shares the compiled libraries of the packages.
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-overlay", overlay, "-o", path, "./cmd/kelpie")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux")
+	if out, err := build.CombinedOutput(); err != nil {
+		check(fmt.Errorf("build with the bug: %w\n%s", err, out))
 	}
-	path := filepath.Join(t.dir, "with-bug")
-	check(os.WriteFile(path, bytes.ReplaceAll(program, []byte(sound), []byte(planted)), 0o755))
 	tryAll(t.nodes, func(h *host) { h.sh(ctx, "mv %s /usr/bin/kelpie; systemctl restart kelpie", h.send(ctx, path)) })
 	t.waitForNodes(ctx)
 	v := t.runDrill(ctx)

@@ -122,7 +122,7 @@ func (p *Proxy) count(request, reply *value) {
 	case len(request.items) < 2:
 	case strings.HasSuffix(request.items[1].text, "}:nodes"):
 		p.sums.NodeLists++
-	case request.items[1].text == store.ExchangeScript.Lua.Hash():
+	case request.items[1].text == store.ExchangeScript.Lua().Hash():
 		p.sums.Exchanges++
 		if len(reply.items) > replyClaims && reply.items[replyVerdicts].text == "" && len(reply.items[replyClaims].items) == 0 {
 			p.sums.Empty++

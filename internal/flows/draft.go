@@ -258,7 +258,7 @@ func (d *Draft) Commit(ctx context.Context) error {
 		return err
 	}
 	f := &d.flow
-	now, err := store.ThroughFailover(ctx, f.store, func() (time.Time, error) { return f.store.NowOf(ctx, store.FlowsName) })
+	now, err := store.RepeatRead(ctx, f.store, func() (time.Time, error) { return f.store.NowOf(ctx, store.FlowsName) })
 	if err != nil {
 		return store.WrapError("start flow", store.NotSent(err))
 	}
@@ -284,7 +284,7 @@ func (r *record) queues() []string {
 func (d *Draft) send(ctx context.Context, total, plan, status any, queues string) error {
 	s := d.flow.store
 	if !d.written {
-		_, err := store.ThroughFailover(ctx, s, func() (int64, error) {
+		_, err := store.RepeatRead(ctx, s, func() (int64, error) {
 			if err := s.CheckFormat(ctx); err != nil {
 				return 0, err
 			}

@@ -90,7 +90,6 @@ func allStarted(who string, cmds []redis.Cmder) {
 
 // A change of the calls that a pass makes changes what a seed does. The test then searches further seeds of its theme.
 func TestTheModelFindsAMissingProtection(t *testing.T) {
-	testkit.Slow(t)
 	t.Parallel()
 	b := newBench(t)
 	for i, planted := range slices.Concat(bugs, groupBugs, undoBugs) {
@@ -98,6 +97,7 @@ func TestTheModelFindsAMissingProtection(t *testing.T) {
 			b.withUndo = i >= len(bugs)+len(groupBugs)
 			b.withGroups = i >= len(bugs) && !b.withUndo
 			b.plant(t, planted)
+			testkit.Slow(t) // the bug fits the code
 			seed, wrong := planted.seed-themes, ""
 			for !strings.Contains(wrong, planted.effect) {
 				if seed += themes; seed > planted.seed+themes*cmp.Or(*manySeeds, 1000) {

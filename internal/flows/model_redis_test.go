@@ -47,7 +47,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) plant(t *testing.T, planted bug) {
 	b.bug = planted
 	for _, s := range store.AllScripts() {
-		text := s.Text
+		text := s.Text()
 		for _, e := range slices.Concat(planted.edits, []edit{{s.Name, "local now = call('TIME')",
 			"local step_bytes = table.remove(ARGV)\nlocal now = table.remove(ARGV)\nnow = {math.floor(now / 1000), now % 1000 * 1000}"}}) {
 			if e.script != s.Name {
@@ -61,7 +61,7 @@ func (b *bench) plant(t *testing.T, planted bug) {
 		if s != store.ExchangeScript {
 			text = strings.Replace(text, "local most = 1048576", "local most = tonumber(step_bytes)", 1)
 		}
-		b.scripts[s.Lua.Hash()], b.changed[s.Name] = s, redis.NewScript(text)
+		b.scripts[s.Lua().Hash()], b.changed[s.Name] = s, redis.NewScript(text)
 	}
 }
 

@@ -147,7 +147,7 @@ func (*beforeScript) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 }
 func (b *beforeScript) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if do := b.do; do != nil && cmd.Name() == "evalsha" && cmd.Args()[1] == store.ConfigureScript.Lua.Hash() {
+		if do := b.do; do != nil && cmd.Name() == "evalsha" && cmd.Args()[1] == store.ConfigureScript.Lua().Hash() {
 			b.do = nil
 			do()
 		}

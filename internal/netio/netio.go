@@ -16,6 +16,10 @@ var Virtual interface {
 	ListenGossip(addr string) (any, error)
 }
 
+// OnRedisClient gets each new *redis.Client for a single server. It is nil except in tests: see
+// internal/testkit/patient. Naming that type here would link go-redis into package cluster.
+var OnRedisClient func(client any)
+
 // Dial is DialContext of a default net.Dialer.
 func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if Virtual != nil {

@@ -93,7 +93,7 @@ func (*crash) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessP
 
 func (c *crash) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "evalsha" && cmd.Args()[1] == store.NoticesScript.Lua.Hash() {
+		if cmd.Name() == "evalsha" && cmd.Args()[1] == store.NoticesScript.Lua().Hash() {
 			if c.after--; c.after < 0 {
 				cmd.SetErr(context.Canceled)
 				return context.Canceled

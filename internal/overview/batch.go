@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,9 +26,7 @@ const commandsPerCall = 300
 //go:embed survey.lua
 var surveySource string
 
-var surveyScript = sync.OnceValue(func() *store.Script {
-	return &store.Script{Name: "survey", Lua: redis.NewScript(store.WithPrelude(surveySource))}
-})
+var surveyScript = store.NewScript("survey", surveySource)
 
 // survey calls a function of survey.lua once, for the first of these queues. It returns at least
 // one reply. That of a queue with a key of the wrong type is nil.
@@ -41,7 +38,7 @@ func survey(ctx context.Context, s *store.Store, function string, queues []*queu
 	for _, q := range first(queues, queuesPerCall) {
 		keys = append(keys, s.Keys.List(q.Name, keyNames)...)
 	}
-	r, err := surveyScript().Run(ctx, s.Redis, keys, append([]any{function, len(keyNames)}, args...))
+	r, err := surveyScript.Run(ctx, s.Redis, keys, append([]any{function, len(keyNames)}, args...))
 	return r.List(2), store.WrapError("read queues", err)
 }
 
@@ -137,7 +134,7 @@ func (b batcher) send(ctx context.Context, cmds []redis.Cmder) (int, error) {
 		}
 		return 1, err
 	}
-	r, err := surveyScript().Run(ctx, b.front, keys, args)
+	r, err := surveyScript.Run(ctx, b.front, keys, args)
 	for i, value := range r.List(2) {
 		setReply(cmds[i], value)
 	}

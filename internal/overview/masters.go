@@ -97,14 +97,14 @@ func surveyEach(ctx context.Context, s *store.Store, function string, queues []*
 	}
 	pipe, calls := s.Redis.Pipeline(), make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
-		calls[i] = surveyScript().Lua.EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
+		calls[i] = surveyScript.Lua().EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
 	}
 	store.SendPipeline(ctx, pipe)
 	for i, q := range queues {
 		var r store.Reply
 		value, err := calls[i].Result()
 		if store.IsNoScript(err) {
-			r, err = surveyScript().Run(ctx, s.Cluster, s.Keys.List(q.Name, keyNames), argsOf(i))
+			r, err = surveyScript.Run(ctx, s.Cluster, s.Keys.List(q.Name, keyNames), argsOf(i))
 		} else if err == nil {
 			r, err = store.ParseReply("survey", value)
 		}

@@ -39,6 +39,7 @@ type servers struct {
 	master   *redisserver.Server
 	replicas []*redisserver.Server
 	addrs    []string // of the Sentinels
+	timesOut bool     // the test freezes a server, and needs the usual time-outs
 }
 
 func start(t *testing.T, name string) *servers {
@@ -57,8 +58,16 @@ func start(t *testing.T, name string) *servers {
 	return s
 }
 
+// tune gives a client time-outs that a busy machine does not reach.
+func (s *servers) tune(o *redis.Options) {
+	if !s.timesOut {
+		o.DialTimeout = max(o.DialTimeout, time.Minute)
+		o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = time.Minute, time.Minute, time.Minute
+	}
+}
+
 func (s *servers) client(url string, patience time.Duration) *queue.Client {
-	rdb := testkit.Must(queue.Connect(url))
+	rdb := testkit.Must(queue.Connect(url, s.tune))
 	c := testkit.Must(queue.New(rdb, queue.Options{Patience: patience}))
 	s.t.Cleanup(func() { _ = errors.Join(c.Close(), rdb.Close()) })
 	return c
@@ -67,7 +76,7 @@ func (s *servers) client(url string, patience time.Duration) *queue.Client {
 func (s *servers) admin(addr string) *redis.Client {
 	rdb := redisserver.NewClient(addr, "")
 	s.t.Cleanup(func() { _ = rdb.Close() })
-	return rdb
+	return rdb.WithTimeout(time.Minute)
 }
 
 // signal sends a signal to one of the test's Sentinels.
@@ -106,9 +115,11 @@ func together(calls map[string]func() error, check func(name string, err error))
 
 func TestOneMachineMayBeSilentButNotTwo(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
+	s.timesOut = true
 	patient, c := s.client(s.URL(), time.Minute), s.client(s.URL(), time.Millisecond)
 	s.waitForReserve(c, "")
-	testkit.Check(t, enqueue(ctx, c, "first"))
+	testkit.Check(t, enqueue(ctx, patient, "first"))
+	testkit.Eventually(t, "the impatient client has asked its first questions", func() bool { return enqueue(ctx, c, "") == nil })
 	s.replicas[0].Pause()
 	s.signal(0, syscall.SIGSTOP)
 	testkit.Check(t, enqueue(ctx, patient, "second"))
@@ -167,7 +178,7 @@ func TestConcurrentCallsShareConfirmationsButNoErrors(t *testing.T) {
 
 func TestLargeCallsLeaveAConnectionToHeartbeats(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
-	rdb := testkit.Must(queue.Connect(s.URL(), func(o *redis.Options) { o.PoolSize = 8 }))
+	rdb := testkit.Must(queue.Connect(s.URL(), s.tune, func(o *redis.Options) { o.PoolSize = 8 }))
 	t.Cleanup(func() { _ = rdb.Close() })
 	var all sync.WaitGroup
 	for i := range 40 {

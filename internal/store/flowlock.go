@@ -26,7 +26,8 @@ func (c *Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err
 	asked := map[string]time.Time{}
 	unlock = func() { c.unlockFlows(ctx, asked) }
 	for _, key := range slices.Compact(keys) {
-		at, err := c.lockFlow(ctx, key)
+		// If a late try has taken the lock, the next one waits until that expires.
+		at, err := RepeatRead(ctx, c, func() (time.Time, error) { return c.lockFlow(ctx, key) })
 		if isFull(err) { // no job can be revived either
 			continue
 		}

@@ -43,7 +43,7 @@ func (c *Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error)
 	if len(records) == 0 {
 		return nil, nil
 	}
-	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+	if err := c.repeatPipeline(ctx, pipe); err != nil {
 		return nil, NotSent(err)
 	}
 	all := FlowJobs{}
@@ -126,7 +126,7 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 		dead = append(dead, pipe.ZScore(ctx, c.Keys.Of(queue, "dead"), id))
 		cancelled = append(cancelled, pipe.ZScore(ctx, c.Keys.Of(queue, "cancelled"), id))
 	}
-	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+	if err := c.repeatPipeline(ctx, pipe); err != nil {
 		return NotSent(err)
 	}
 	f, _ := all.find(ids[0])
@@ -196,7 +196,7 @@ func (c *Store) markFlow(ctx context.Context, f *rules.Flow, act string, items .
 // RequestOnFlow runs a script of a client, whose first argument is its age. It repeats a call with an
 // unknown result for as long as an enqueue would.
 func (c *Store) RequestOnFlow(ctx context.Context, script *Script, uid string, args ...any) (Reply, error) {
-	age, err := ThroughFailover(ctx, c, func() (int64, error) { return c.ServerTime(ctx, FlowsName) })
+	age, err := RepeatRead(ctx, c, func() (int64, error) { return c.ServerTime(ctx, FlowsName) })
 	if err != nil {
 		return nil, NotSent(err)
 	}

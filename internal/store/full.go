@@ -91,8 +91,9 @@ func isFull(err error) bool {
 // withOpener returns a copy of a script of a queue that also works on a full Redis.
 func (s *Script) withOpener() *Script {
 	opened := *s
-	opened.Text = fmt.Sprintf("redis.call('ZREM', KEYS[%d], '')\n%s", slices.Index(s.Keys, "waiting")+1, s.Text)
-	opened.Lua = redis.NewScript(opened.Text)
+	opened.code = buildOnce(s.Name, func() string {
+		return fmt.Sprintf("redis.call('ZREM', KEYS[%d], '')\n%s", slices.Index(s.Keys, "waiting")+1, s.Text())
+	})
 	return &opened
 }
 

@@ -33,7 +33,7 @@ func TestEntriesOfTheLogAreReadWhole(t *testing.T) {
 func TestScriptsAreKnownByTheirHash(t *testing.T) {
 	t.Parallel()
 	names := Scripts()
-	if len(names) != len(AllScripts())+1 || names[ForcedEnqueueScript.Lua.Hash()] != "enqueue" || names[ExchangeScript.Lua.Hash()] != "exchange" {
+	if len(names) != len(AllScripts())+1 || names[ForcedEnqueueScript.Lua().Hash()] != "enqueue" || names[ExchangeScript.Lua().Hash()] != "exchange" {
 		t.Errorf("Scripts are %v", names)
 	}
 }

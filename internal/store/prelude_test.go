@@ -12,6 +12,7 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestAScriptGetsDefinitionsWhereItFirstUsesThem(t *testing.T) {
@@ -25,12 +26,13 @@ func TestAScriptGetsDefinitionsWhereItFirstUsesThem(t *testing.T) {
 
 // A definition can stand behind the variables of a script, so these must not hide what it uses.
 func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for _, s := range AllScripts() {
 		if s == PushScript { // it has no prelude
 			continue
 		}
-		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text, "")
+		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text(), "")
 		for _, name := range declared(Source("prelude") + Source("header") + Source("transitions") + Source("lanes")) {
 			if slices.Contains(own, name) {
 				t.Errorf("%s declares %s, which is a name of the prelude", s.Name, name)
@@ -75,7 +77,7 @@ func undefined(t *testing.T, text string) []string {
 func TestAScriptHasEachKeyOfItsSharedFunctions(t *testing.T) {
 	t.Parallel()
 	for _, s := range AllScripts() {
-		if names := undefined(t, s.Text); len(names) > 0 {
+		if names := undefined(t, s.Text()); len(names) > 0 {
 			t.Errorf("%s uses %v: add such a key to its header, or rename the variable that has the name of a shared function", s.Name, names)
 		}
 	}
@@ -101,7 +103,7 @@ func TestTheExchangeHasRoomForMoreVariables(t *testing.T) {
 	rdb := redistest.Client(t)
 	// in returns the script with code before and at the start of its nth own function.
 	in := func(n int, before, start string) string {
-		parts := strings.Split(ExchangeScript.Text, inner)
+		parts := strings.Split(ExchangeScript.Text(), inner)
 		parts[n-1], parts[n] = parts[n-1]+before+"\n", start+"\n"+parts[n]
 		return strings.Join(parts, inner)
 	}

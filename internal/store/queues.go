@@ -156,7 +156,7 @@ func (c *Store) count(ctx context.Context, names []string) []queueCounts {
 		all[i] = queueCounts{
 			sizes:  map[State]*redis.IntCmd{Active: pipe.HLen(ctx, c.Keys.Of(q, "active"))},
 			meta:   pipe.HGetAll(ctx, c.Keys.Of(q, "meta")),
-			oldest: OldestScript.Lua.EvalSha(ctx, pipe, c.Keys.List(q, OldestScript.Keys)),
+			oldest: OldestScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, OldestScript.Keys)),
 			next:   pipe.ZRangeWithScores(ctx, c.Keys.Of(q, "delayed"), 0, 0),
 		}
 		all[i].waits = c.CountWaiting(ctx, pipe, q)

@@ -221,7 +221,7 @@ func (c *Store) TrimMany(ctx context.Context, queues []string, epoch int64, from
 	pipe := c.Redis.Pipeline()
 	calls := make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
-		calls[i] = TrimScript.Lua.EvalSha(ctx, pipe, c.Keys.List(q, TrimScript.Keys), trimArgs(epoch, from[i])...)
+		calls[i] = TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, TrimScript.Keys), trimArgs(epoch, from[i])...)
 	}
 	SendPipeline(ctx, pipe)
 	out, errs := make([]Trimmed, len(queues)), make([]error, len(queues))

@@ -49,7 +49,7 @@ func (m *MovedError) Unwrap() error { return ErrNoJob }
 
 // Transfers returns the unfinished transfers out of a queue, the oldest first.
 func (c *Store) Transfers(ctx context.Context, queue string) ([]Transfer, error) {
-	return ThroughFailover(ctx, c, func() ([]Transfer, error) {
+	return RepeatRead(ctx, c, func() ([]Transfer, error) {
 		key := c.Keys.Of(queue, "transfers")
 		ids, err := c.Redis.HKeys(ctx, key).Result()
 		ids = slices.DeleteFunc(ids, func(field string) bool { return strings.Contains(field, " ") })
@@ -92,7 +92,7 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 			fields = append(fields, job.ID+part)
 		}
 	}
-	values, err := ThroughFailover(ctx, c, func() (Reply, error) {
+	values, err := RepeatRead(ctx, c, func() (Reply, error) {
 		before, err := c.NowOf(ctx, t.Target)
 		if err != nil {
 			return nil, err
@@ -126,7 +126,7 @@ func (c *Store) TransfersTo(ctx context.Context, target string) ([]Transfer, err
 
 // AllTransfers returns the unfinished transfers of all queues. It skips the queues whose master is away.
 func (c *Store) AllTransfers(ctx context.Context) (found []Transfer, _ error) {
-	queues, err := ThroughFailover(ctx, c, func() ([]string, error) { return c.QueueNames(ctx) })
+	queues, err := RepeatRead(ctx, c, func() ([]string, error) { return c.QueueNames(ctx) })
 	if err != nil || len(queues) == 0 {
 		return nil, err
 	}

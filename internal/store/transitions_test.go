@@ -44,7 +44,7 @@ func TestOnlyTransitionsAndTheShortPathsMoveJobs(t *testing.T) {
 		if found := moves(aShortPath.ReplaceAllString(source, "")); found != nil {
 			t.Errorf("%s moves jobs by itself: %q; call a function of transitions.lua", s.Name, found)
 		}
-		if strings.Contains(s.Text, "local function defer(") && !strings.Contains(source, "write_moves()") {
+		if strings.Contains(s.Text(), "local function defer(") && !strings.Contains(source, "write_moves()") {
 			t.Errorf("%s plans moves and does not call write_moves", s.Name)
 		}
 	}

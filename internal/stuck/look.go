@@ -26,10 +26,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -39,9 +36,7 @@ import (
 //go:embed look.lua
 var lookSource string
 
-var lookScript = sync.OnceValue(func() *store.Script {
-	return &store.Script{Name: "look", Lua: redis.NewScript(store.WithPrelude(lookSource))}
-})
+var lookScript = store.NewScript("look", lookSource)
 
 var lookKeys = strings.Fields("jobs tries waiting fifo gaps delayed active dead completed cancelled meta minutes groups turns timers saved")
 
@@ -114,7 +109,7 @@ func look(ctx context.Context, st *store.Store, name string, at cursors, ids []s
 		for _, id := range ids[len(jobs):] {
 			args = append(args, id)
 		}
-		r, err := lookScript().Run(ctx, st.Redis, st.Keys.List(name, lookKeys), args)
+		r, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), args)
 		if err != nil {
 			return nil, nil, next, store.Wrap("read", name, "", err)
 		}

@@ -38,16 +38,23 @@ func Apply(dir string, edits ...Edit) (map[string][]byte, error) {
 // ones, and returns the program.
 func BuildTests(t testing.TB, files map[string][]byte) string {
 	t.Helper()
-	dir, replace := t.TempDir(), map[string]string{}
-	for path, text := range files {
-		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), "-", filepath.Base(path)))
-		Check(t, os.WriteFile(replace[path], text, 0o600))
-	}
-	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "planted.test")
-	Check(t, os.WriteFile(overlay, Must(json.Marshal(map[string]any{"Replace": replace})), 0o600))
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", program)
+	dir := t.TempDir()
+	program := filepath.Join(dir, "planted.test")
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", Overlay(dir, files), "-o", program)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
+}
+
+// Overlay writes the files into dir, and returns the value of go's flag -overlay for them.
+func Overlay(dir string, files map[string][]byte) string {
+	replace := map[string]string{}
+	for path, text := range files {
+		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), "-", filepath.Base(path)))
+		NoError(os.WriteFile(replace[path], text, 0o600))
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	NoError(os.WriteFile(overlay, Must(json.Marshal(map[string]any{"Replace": replace})), 0o600))
+	return overlay
 }

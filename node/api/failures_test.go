@@ -157,6 +157,7 @@ var failures = map[string]struct {
 }
 
 func TestEveryRouteAnswersEveryFailure(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	for name, f := range failures {
 		t.Run(name, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -85,6 +86,7 @@ func TestAChangeOfLimitsIsCheckedAsAWhole(t *testing.T) {
 }
 
 func TestPagesHaveAllGroupsWithAnyName(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	c.do(enqueueMail, `{"kind":"a"}`).want(201)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // comparison collects the changes of an OpenAPI document that break a client of the old one.
@@ -164,6 +166,7 @@ func TestTheAPIOfEachReleaseStays(t *testing.T) {
 }
 
 func TestBreakingChangesOfTheAPIAreFound(t *testing.T) {
+	testkit.Gate(t)
 	t.Parallel()
 	text := must(os.ReadFile("testdata/openapi-1.3.json"))
 	old := parseDocument(text)

@@ -25,6 +25,7 @@ import (
 
 // Case C173.
 func TestManyProgramsLeaveNothingBehind(t *testing.T) {
+	testkit.Gate(t)
 	runs := 100
 	if os.Getenv("KELPIE_TEST_LONG") != "" {
 		runs = 10_000

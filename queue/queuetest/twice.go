@@ -66,7 +66,7 @@ func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	id := 3 + len(script.Keys) // token, name, number and value follow
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		args := cmd.Args()
-		if len(args) < id+2 || args[1] != script.Lua.Hash() && args[1] != script.Text {
+		if len(args) < id+2 || args[1] != script.Lua().Hash() && args[1] != script.Text() {
 			return next(ctx, cmd)
 		}
 		key := claimKey{fmt.Sprint(args[3]), fmt.Sprint(args[id+1])}

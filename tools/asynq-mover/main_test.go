@@ -60,7 +60,7 @@ func nameOf(cmd redis.Cmder) string {
 		return "take"
 	case args[1] == settleScript.Hash():
 		return "settle"
-	case args[1] == store.EnqueueScript.Lua.Hash():
+	case args[1] == store.EnqueueScript.Lua().Hash():
 		return "enqueue"
 	}
 	return ""

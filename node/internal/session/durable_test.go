@@ -32,60 +32,64 @@ func (s *started) awaitTakeover(t *testing.T, c *queue.Claim) {
 
 func TestDurableLeasesWorkWithoutTheirNode(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	a := h.gateway("a")
-	kept := h.LeaseDurable(a.Gateway, time.Hour, queue.JobOptions{MaxAttempts: 1})
-	cancelled := h.LeaseDurable(a.Gateway, time.Hour, queue.JobOptions{Retention: time.Hour})
-	plain := h.LeaseFrom(a.Gateway, "default", time.Hour)
-	if err := a.stop(); err != nil || h.job(plain.ID).State != queue.Waiting {
-		t.Fatalf("stop: %v; the job without a durable lease is %s", err, h.job(plain.ID).State)
-	}
-	b := h.gateway("b")
-	b.awaitTakeover(t, kept)
-	if _, err := b.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(kept), Progress: &store.Progress{Text: "page;4;5;6"}}}); err != nil {
-		t.Fatal(err)
-	}
-	if r := h.job(kept.ID); r.State != queue.Active || r.Worker != "w1" || r.Progress.Text != "page;4;5;6" {
-		t.Errorf("%+v, want it active with its worker and progress", r)
-	}
-	if err := h.client.Limit(t.Context(), "default", 2); err != nil {
-		t.Fatal(err)
-	}
-	if got := b.Lease(t, func(r *pull.Request) { r.Wait = 0 }); len(got) > 0 {
-		t.Error("a poll got a job beyond the limit of the queue")
-	}
-	if _, err := h.client.Cancel(t.Context(), "default", cancelled.ID); err != nil {
-		t.Fatal(err)
-	}
-	got := []store.Ack{b.Beat(t, cancelled), b.Settle(t, cancelled, nil), b.Settle(t, kept, nil)}
-	if string(got) != "XXO" || h.job(cancelled.ID).State != queue.Cancelled || h.totals().Stalled != 0 {
-		t.Errorf("answers %s, totals %+v; want XXO and no crash", got, h.totals())
-	}
-	eventually(t, patience, "the node forgets the lease", func() bool {
-		_, taken := b.Current().pulls.taken.Load(claimOf(kept))
-		return !taken
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		a := h.gateway("a")
+		kept := h.LeaseDurable(a.Gateway, time.Hour, queue.JobOptions{MaxAttempts: 1})
+		cancelled := h.LeaseDurable(a.Gateway, time.Hour, queue.JobOptions{Retention: time.Hour})
+		plain := h.LeaseFrom(a.Gateway, "default", time.Hour)
+		if err := a.stop(); err != nil || h.job(plain.ID).State != queue.Waiting {
+			t.Fatalf("stop: %v; the job without a durable lease is %s", err, h.job(plain.ID).State)
+		}
+		b := h.gateway("b")
+		b.awaitTakeover(t, kept)
+		if _, err := b.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(kept), Progress: &store.Progress{Text: "page;4;5;6"}}}); err != nil {
+			t.Fatal(err)
+		}
+		if r := h.job(kept.ID); r.State != queue.Active || r.Worker != "w1" || r.Progress.Text != "page;4;5;6" {
+			t.Errorf("%+v, want it active with its worker and progress", r)
+		}
+		if err := h.client.Limit(t.Context(), "default", 2); err != nil {
+			t.Fatal(err)
+		}
+		if got := b.Lease(t, func(r *pull.Request) { r.Wait = 0 }); len(got) > 0 {
+			t.Error("a poll got a job beyond the limit of the queue")
+		}
+		if _, err := h.client.Cancel(t.Context(), "default", cancelled.ID); err != nil {
+			t.Fatal(err)
+		}
+		got := []store.Ack{b.Beat(t, cancelled), b.Settle(t, cancelled, nil), b.Settle(t, kept, nil)}
+		if string(got) != "XXO" || h.job(cancelled.ID).State != queue.Cancelled || h.totals().Stalled != 0 {
+			t.Errorf("answers %s, totals %+v; want XXO and no crash", got, h.totals())
+		}
+		eventually(t, patience, "the node forgets the lease", func() bool {
+			_, taken := b.Current().pulls.taken.Load(claimOf(kept))
+			return !taken
+		})
+		if left := h.Traces(kept.ID); len(left) > 0 {
+			t.Errorf("the job left %v", left)
+		}
 	})
-	if left := h.Traces(kept.ID); len(left) > 0 {
-		t.Errorf("the job left %v", left)
-	}
 }
 
 func TestDurableLeasesOutliveALostSession(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	n := h.gateway("a")
-	once, other := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{MaxAttempts: 1}), h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
-	s := n.Current()
-	for _, a := range s.allFetchers()[0].jobs.attempts.all() {
-		if a.cancelIfRepeatable(); a.cause() != nil {
-			t.Error("the node stops watching a lease while its own is uncertain")
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		n := h.gateway("a")
+		once, other := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{MaxAttempts: 1}), h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
+		s := n.Current()
+		for _, a := range s.allFetchers()[0].jobs.attempts.all() {
+			if a.cancelIfRepeatable(); a.cause() != nil {
+				t.Error("the node stops watching a lease while its own is uncertain")
+			}
 		}
-	}
-	h.EndSession(s.id)
-	n.awaitTakeover(t, once)
-	if got := []store.Ack{n.Settle(t, once, nil), n.Settle(t, other, nil)}; string(got) != "OO" {
-		t.Errorf("results got %s, want OO", got)
-	}
+		h.EndSession(s.id)
+		n.awaitTakeover(t, once)
+		if got := []store.Ack{n.Settle(t, once, nil), n.Settle(t, other, nil)}; string(got) != "OO" {
+			t.Errorf("results got %s, want OO", got)
+		}
+	})
 }
 
 // leaseAfterOutage fails if a lease that was taken over ends sooner than a lease after an outage.
@@ -181,7 +185,7 @@ func (*reportCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.
 
 func (c *reportCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if slices.Contains(cmd.Args(), any(store.ReportScript.Lua.Hash())) {
+		if slices.Contains(cmd.Args(), any(store.ReportScript.Lua().Hash())) {
 			c.calls.Add(1)
 		}
 		return next(ctx, cmd)
@@ -190,50 +194,56 @@ func (c *reportCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func TestADurableLeaseNeedsNoCallAfterItsClaim(t *testing.T) {
 	t.Parallel()
-	h, reports := newSpace(t), &reportCounter{}
-	r := h.runner("a", 0, nil)
-	r.env.Redis.Data.Store().Redis.AddHook(reports)
-	n := h.start(r)
-	c := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
-	if worker := h.job(c.ID).Worker; worker != "w1" || reports.calls.Load() != 0 {
-		t.Errorf("the job has the worker %q after %d reports, want w1 and none", worker, reports.calls.Load())
-	}
-	if n.Beat(t, c); reports.calls.Load() != 1 {
-		t.Errorf("a heartbeat counts as %d reports", reports.calls.Load())
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h, reports := newSpace(t), &reportCounter{}
+		r := h.runner("a", 0, nil)
+		r.env.Redis.Data.Store().Redis.AddHook(reports)
+		n := h.start(r)
+		c := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
+		if worker := h.job(c.ID).Worker; worker != "w1" || reports.calls.Load() != 0 {
+			t.Errorf("the job has the worker %q after %d reports, want w1 and none", worker, reports.calls.Load())
+		}
+		if n.Beat(t, c); reports.calls.Load() != 1 {
+			t.Errorf("a heartbeat counts as %d reports", reports.calls.Load())
+		}
+	})
 }
 
 func TestDurableLeasesOfManyPollsHaveTheirOwnWorkers(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	n := h.gateway("a")
-	const workers = store.MaxLessees + 4 // the last ones need a report
-	var polls sync.WaitGroup
-	defer polls.Wait()
-	for i := range workers {
-		polls.Go(func() {
-			name := fmt.Sprint("w", i)
-			c := n.Lease(t, func(r *pull.Request) { r.Worker, r.Durable = name, true })[0]
-			last, _, err := h.client.Store().LastReports(t.Context(), c.Queue, []string{c.ID})
-			if r := last[c.ID]; r.Worker != name || r.Terms == nil {
-				t.Errorf("the lease of %s is stored as %+v: %v", name, r, err)
-			}
-		})
-	}
-	eventually(t, patience, "all polls are open", func() bool { return n.Current().pulls.board.Len() == workers })
-	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "thumb"}}, workers)) {
-		testkit.Check(t, r.Err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		n := h.gateway("a")
+		const workers = store.MaxLessees + 4 // the last ones need a report
+		var polls sync.WaitGroup
+		defer polls.Wait()
+		for i := range workers {
+			polls.Go(func() {
+				name := fmt.Sprint("w", i)
+				c := n.Lease(t, func(r *pull.Request) { r.Worker, r.Durable = name, true })[0]
+				last, _, err := h.client.Store().LastReports(t.Context(), c.Queue, []string{c.ID})
+				if r := last[c.ID]; r.Worker != name || r.Terms == nil {
+					t.Errorf("the lease of %s is stored as %+v: %v", name, r, err)
+				}
+			})
+		}
+		eventually(t, patience, "all polls are open", func() bool { return n.Current().pulls.board.Len() == workers })
+		for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "thumb"}}, workers)) {
+			testkit.Check(t, r.Err)
+		}
+	})
 }
 
 func TestALeaseLeavesNoOutputForAJobThatKeepsOnlyItsID(t *testing.T) {
 	t.Parallel()
-	h := newSpace(t)
-	n := h.gateway("a")
-	testkit.Must(h.client.Enqueue(t.Context(), queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{ID: "order-7"}}))
-	ack := n.Settle(t, n.Lease(t, testpull.DurablePoll("", time.Hour))[0], nil)
-	keys := h.client.Store().Keys
-	if left := h.rdb.Exists(t.Context(), keys.Of("default", "progress"), keys.Of("default", "lines")).Val(); ack != store.AckSettled || left > 0 {
-		t.Errorf("the answer is %c, and %d keys of output are left", ack, left)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		h := newSpace(t)
+		n := h.gateway("a")
+		testkit.Must(h.client.Enqueue(t.Context(), queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{ID: "order-7"}}))
+		ack := n.Settle(t, n.Lease(t, testpull.DurablePoll("", time.Hour))[0], nil)
+		keys := h.client.Store().Keys
+		if left := h.rdb.Exists(t.Context(), keys.Of("default", "progress"), keys.Of("default", "lines")).Val(); ack != store.AckSettled || left > 0 {
+			t.Errorf("the answer is %c, and %d keys of output are left", ack, left)
+		}
+	})
 }

@@ -49,28 +49,30 @@ const plantedFile = `package outbox
 
 import (
 	"os"
-	"strings"
 	"sync"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 var planted, lastSeq = os.Getenv("KELPIE_TEST_BUG"), int64(0)
 
-var keepAllReceipts = sync.OnceFunc(func() {
-	s := store.EnqueueScript
-	s.Text = strings.Replace(s.Text, "if not must_wait[outcomes[i]] then", "if true then", 1)
-	s.Lua = redis.NewScript(s.Text)
-})
+var keepAllReceipts = sync.OnceFunc(func() { store.EnqueueScript.Replace("if not must_wait[outcomes[i]] then", "if true then") })
 
 var dropRefusedReceipts = sync.OnceFunc(func() {
 	const line = "local all = table.concat(outcomes)"
-	s := store.EnqueueScript
-	s.Text = strings.Replace(s.Text, line, "for i, o in ipairs(outcomes) do if o == 'D' then call('ZREM', relayed, uuids[i]) end end "+line, 1)
-	s.Lua = redis.NewScript(s.Text)
+	store.EnqueueScript.Replace(line, "for i, o in ipairs(outcomes) do if o == 'D' then call('ZREM', relayed, uuids[i]) end end "+line)
 })
+`
+
+// plantedInStore is added to package store.
+const plantedInStore = `package store
+
+import "strings"
+
+func (s *Script) Replace(from, to string) {
+	text := strings.Replace(s.Text(), from, to, 1)
+	s.code = buildOnce(s.Name, func() string { return text })
+}
 `
 
 // plant returns the changed files by their paths.
@@ -83,6 +85,7 @@ func plant() map[string][]byte {
 	dir := must(filepath.Abs("../../../../../queue/outbox"))
 	files := must(testkit.Apply(dir, edits...))
 	files[filepath.Join(dir, "planted.go")] = []byte(plantedFile)
+	files[filepath.Join(dir, "../../internal/store/planted.go")] = []byte(plantedInStore)
 	return files
 }
 
