@@ -14,12 +14,19 @@ build: need-go ## build bin/kelpie
 asynq-mover: need-go ## build bin/asynq-mover, which moves waiting tasks from asynq
 	CGO_ENABLED=0 go build -C tools/asynq-mover -o ../../bin/asynq-mover .
 
+dev: need-go ## a server for development, with the dashboard (ARGS="--help")
+	@sh .ci/quick-build.sh
+	@exec .cache/quick/kelpie dev $(ARGS)
+
 demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--json")
-	@sh .ci/demo-build.sh
-	@exec .cache/demo/kelpie demo $(ARGS)
+	@sh .ci/quick-build.sh
+	@exec .cache/quick/kelpie demo $(ARGS)
 
 test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="-short -run Name ./queue": go test with these)
 	@sh .ci/test.sh $(or $(value ARGS),quick)
+
+test-stalls: need-go ## the quick tests, while they and their Redis servers are frozen at random (Linux; ARGS as for make test)
+	@GOTEST_STALLS=$${KELPIE_TEST_SEED:-1} sh .ci/test.sh $(or $(value ARGS),quick) -count=1
 
 test-all: need-go ## the slow Go tests too, with the race detector where it works, over 20 minutes (KELPIE_TEST_LONG=1: full sizes)
 	@RACE=$${RACE:-auto} sh .ci/test.sh -timeout 30m $(or $(value ARGS),./...)
@@ -39,8 +46,9 @@ test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, Maria
 # Runs a go command in each module, also after a failure. Without cgo, as kelpie is built.
 in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 $(1)) || code=1; done; exit $$code
 
-# Runs a linter with the flags of make test, so that both use the same compiled packages.
-go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; $(call in_modules,$(1) ./...)
+# Runs a linter with the flags of make test, so that both use the same compiled packages. The
+# second call sees the file that the tag leaves out.
+go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; ($(call in_modules,$(1) -tags nocontainer ./...)) && CGO_ENABLED=0 $(1) ./chaos/redistest
 
 lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
 	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows
@@ -136,4 +144,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check manifest-check demo test test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check manifest-check dev demo test test-stalls test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2034,SC2046 # .ci/run reads the tables; lists of packages are split into words
 
 suites='
-gate       lint-clients lint test alerts commands race-short clients-quick kills demo
+gate       lint-clients lint test alerts bugs-fit race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
@@ -39,6 +39,9 @@ owners='
 ./tools/manifest-check                      manifest
 '
 
+# These parts judge real time, so they refuse to start on a busy machine. None is in the gate.
+timed='slow|harness|conformance|planted-bugs|delayed-kills|pull.*|machine-.*|hosts-.*|three-.*'
+
 source .ci/tools.sh
 seed=${KELPIE_TEST_SEED:-1}
 payloads=$PWD/../shared/data/github-webhooks.jsonl # real payloads, where they are
@@ -60,14 +63,14 @@ scenario() {
 part_lint-clients() { clients lint; }
 # linters of Go, the scripts and the workflows
 part_lint() { make lint; }
-# make test
-part_test() { make test; }
+# make test, and the short tests that it leaves to the gate
+part_test() { KELPIE_TEST_QUICK=0 make test; }
 # the alerts and the dashboard's queries, with promtool
 part_alerts() { need_promtool; go_test -run TestPromtoolAgrees ./chaos/house; }
-# the short tests of the commands that make test leaves out
-part_commands() { go_test -short -p 2 ./cmd/kelpie/internal/{doctor,labs,nodecmd,otlp,store}; }
-# the short tests of node, its parts, sweeper and lock with the race detector
-part_race-short() { RACE=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./node/internal/... ./sweeper ./lock; }
+# each planted bug still fits the code that it quotes; the part test does that for the other packages
+part_bugs-fit() { go_test -short -p 2 -run 'FitsTheCode|FindsPlantedBugs' ./chaos/{selftest,features} ./deploy/prove; }
+# the quick tests of node, its parts, sweeper and lock with the race detector
+part_race-short() { RACE=1 KELPIE_TEST_QUICK=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./node/internal/... ./sweeper ./lock; }
 # the clients' unit tests, the types of the manual's samples, and the quick conformance rules
 part_clients-quick() {
 	local code=0
@@ -223,7 +226,7 @@ part_three-failovers() { make_as_root test-deploy ARGS="-three failovers"; }
 part_three-procedures() { make_as_root test-deploy ARGS="-three procedures"; }
 # docs/production.md, word for word, with Python and Node.js; each node stops under load
 part_three-production() { make_as_root test-deploy ARGS="-three production"; }
-# three machines of the last release get the keeper under load, fall sick, and go back
+# three machines of the last release are upgraded under load, fall sick, and go back
 part_three-keeper() { make_as_root test-deploy ARGS="-three keeper"; }
 # a switch and a power cut with 5,000,000 waiting jobs; it needs 8 GB of memory
 part_three-large() { make_as_root test-deploy ARGS="-three large"; }

@@ -1,10 +1,10 @@
-# Selects the tests of plain "make test", and says how they and "make demo" are compiled. Scripts
-# read it with ".", at the top of the repository.
+# Selects the tests of plain "make test", and says how they, "make dev" and "make demo" are compiled.
+# Scripts read it with ".", at the top of the repository.
 # shellcheck shell=sh
 
 # quick_flags turns off optimization and debug data, since a first run spends most of its time in
 # the compiler. The standard library and the Lua interpreter stay optimized, or the tests would be
-# slower. The demo and all tests with -short have these flags, so they share compiled packages.
+# slower. That program and all tests with -short have these flags, so they share compiled packages.
 # shellcheck disable=SC2089,SC2090 # go reads the quotes
 quick_flags() {
 	GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false"
@@ -25,14 +25,23 @@ quick_compile() {
 	}
 }
 
-# The packages that it leaves out: tools that test or measure Kelpie, examples, and some that take far
-# longer to link than to test. A new package is in.
-left_out='/kelpie/(chaos|clients|deploy|examples|internal/(compat|measure)|node/dashboard/browsertest|cmd/kelpie/internal/(demo|labs|bench|doctor|nodecmd|otlp|store))(/|$)'
+# The packages that only the suites test: tools that test or measure Kelpie, and examples.
+left_out='/kelpie/(chaos|clients|deploy|examples|internal/(compat|measure)|node/dashboard/browsertest|cmd/kelpie/internal/(demo|bench))(/|$)'
+
+# The packages that it leaves to the gate: the tools of operators, the manual, the models of flows, and
+# the tests that start Sentinels. Many take longer to link than to test.
+# A new package is in neither list.
+left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(admin|flows|machine|notifier|overview|rediscluster|sentinel|testkit|view)|node/dashboard)(/|$)'
 
 # quick_packages prints the packages that it tests. go test starts them in this order and
 # ignores a second mention, so the slowest come first.
 quick_packages() {
 	all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || return
-	echo ./chaos/house ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/api ./node/dashboard
-	echo "$all" | grep -vE "$left_out"
+	echo ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/api ./cmd/kelpie/internal/databases/outboxtest
+	if [ "${KELPIE_TEST_QUICK:-1}" = 1 ]; then
+		echo "$all" | grep -vE "$left_out|$left_to_gate"
+	else
+		echo ./chaos/house ./node/dashboard
+		echo "$all" | grep -vE "$left_out"
+	fi
 }

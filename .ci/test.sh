@@ -7,6 +7,7 @@
 #   RACE=1        with the race detector; RACE=auto: if it works here
 #   NO_INSTALL=1  installs nothing
 #   KELPIE_TEST_LONG=1  full sizes: Redis away for a minute, two million jobs
+#   KELPIE_TEST_QUICK=0  "quick" also runs the short tests that it leaves to the gate
 set -u
 cd "$(dirname "$0")/.." || exit 1
 
@@ -28,9 +29,11 @@ case $found in
 	KELPIE_TEST_REDIS=${found#process }
 	PATH=$(dirname "$KELPIE_TEST_REDIS"):$PATH # kelpie finds it there
 	export KELPIE_TEST_REDIS PATH
-	KELPIE_TEST_REDIS_VERSION=$("$KELPIE_TEST_REDIS" --version) ;;
+	KELPIE_TEST_REDIS_VERSION=$("$KELPIE_TEST_REDIS" --version)
+	tags=nocontainer ;;
 container)
-	KELPIE_TEST_REDIS_VERSION="${KELPIE_TEST_IMAGE:-redis:7-alpine}, in a container" ;;
+	KELPIE_TEST_REDIS_VERSION="${KELPIE_TEST_IMAGE:-redis:7-alpine}, in a container"
+	tags= ;;
 esac
 export KELPIE_TEST_REDIS_VERSION # so that Go keeps no result from another Redis
 echo "Redis: $KELPIE_TEST_REDIS_VERSION"
@@ -78,15 +81,16 @@ esac
 
 # shellcheck disable=SC2086 # a list of words
 if [ -n "$quick" ]; then
+	export KELPIE_TEST_QUICK="${KELPIE_TEST_QUICK:-1}"
 	packages=$(quick_packages) || exit 1
 	echo "Compiling the tests: the first time takes a few minutes."
-	quick_compile -test $race $packages
+	quick_compile -test $race -tags "$tags" $packages
 	echo "Running the quick tests: about two minutes, or less for unchanged packages."
 	set -- "$@" $packages
 fi
 
 # By default one package runs at a time, since their nodes have time-outs. make lint runs vet.
-set -- $race -vet=off -p 1 -timeout 15m $mode "$@"
+set -- $race -tags "$tags" -vet=off -p 1 -timeout 15m $mode "$@"
 case " $* " in *" -bench"* | *" -fuzz"* | *" -list"* | *" -c "*) exec go test -C "${module:-.}" "$@" ;; esac
 
 gotest=$PWD/.cache/bin/gotest

@@ -66,6 +66,8 @@ jobs:
         include:
           - name: long-tests
             run: KELPIE_TEST_LONG=1 make test ARGS="-run 'OutageOfRedis|TwoMillion' ./node ./queue"
+          - name: stalls
+            run: make test-stalls
           - name: outbox
             run: KELPIE_TEST_LONG=1 .ci/run outbox
           - name: models

@@ -112,6 +112,9 @@ func openSQLite(rest string) (*Database, error) {
 	if err != nil || !strings.HasPrefix(file, "/") || strings.HasSuffix(file, "/") || strings.ContainsAny(rest, "?#") || strings.Contains(file, "\x00") {
 		return nil, errors.New("must be sqlite:///path, with the absolute path of a file and no parameters")
 	}
+	if !slices.Contains(sql.Drivers(), "sqlite") {
+		return nil, errors.New(`the program of "make dev" and "make demo" has no SQLite; use "make build"`)
+	}
 	u := url.URL{Scheme: "file", Path: path.Clean(file), RawQuery: fmt.Sprintf("mode=rw&_pragma=busy_timeout(%d)", busyTimeout.Milliseconds())}
 	db, err := sql.Open("sqlite", u.String())
 	return &Database{DB: db, Dialect: outbox.SQLite, Name: "sqlite://" + u.Path}, err

@@ -2,5 +2,5 @@
 
 package databases
 
-// "make demo" leaves this driver out, since it takes long to download and compile.
+// "make dev" and "make demo" leave this driver out, since it takes long to download and compile.
 import _ "modernc.org/sqlite" // registers the driver "sqlite"

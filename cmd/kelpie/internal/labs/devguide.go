@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"os/exec"
 	"strings"
 	"time"
 
@@ -42,20 +44,31 @@ func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *store.St
 	if f.json {
 		return cli.NewOutput(cmd, true).PrintJSON(devAddresses{g.url(), s.URL, f.prefix, f.config.Version})
 	}
+	g.program = pathOfProgram()
 	return g.print(cmd.OutOrStdout())
+}
+
+// pathOfProgram returns the quoted path of this program if a shell would not find kelpie, as with "make dev".
+func pathOfProgram() string {
+	path, err := os.Executable()
+	if _, missing := exec.LookPath("kelpie"); err != nil || missing == nil {
+		return ""
+	}
+	return cli.ShellQuote(path)
 }
 
 // devGuide is what the command prints at the start.
 type devGuide struct {
-	redis  string // URL of the store
-	store  string // its name
-	detail string // its description
-	keep   string // folder of the jobs, "" if they are deleted at the end
-	prefix string // "" for the default one
-	queue  string // for the examples, "" for the default one
-	http   string // host:port
-	api    string // URL at which the API needs no token, "" if there is none
-	idle   bool   // the node runs no jobs
+	program string // "" for kelpie on the PATH
+	redis   string // URL of the store
+	store   string // its name
+	detail  string // its description
+	keep    string // folder of the jobs, "" if they are deleted at the end
+	prefix  string // "" for the default one
+	queue   string // for the examples, "" for the default one
+	http    string // host:port
+	api     string // URL at which the API needs no token, "" if there is none
+	idle    bool   // the node runs no jobs
 }
 
 // url is that of the API and the dashboard.
@@ -111,7 +124,7 @@ func (g devGuide) print(w io.Writer) error {
 		fmt.Fprintf(&b, "  export KELPIE_API=%s\n", g.api)
 	}
 	if !g.idle {
-		fmt.Fprintf(&b, "  kelpie enqueue %s-k echo '\"hello\"'\n", g.queue)
+		fmt.Fprintf(&b, "  %s enqueue %s-k echo '\"hello\"'\n", cmp.Or(g.program, "kelpie"), g.queue)
 	}
 	b.WriteString("\n\"kelpie dev --help\" has more to try. Ctrl-C ends it. The log follows on stderr.\n")
 	_, err := io.WriteString(w, b.String())
