@@ -61,8 +61,14 @@ func (s *Sweeper) silent(now time.Time) []string {
 		candidates = s.o.Watch.Sessions()
 	}
 	return slices.DeleteFunc(candidates, func(session string) bool {
-		return session == "" || session == s.o.Session || s.o.Watch.Silent(session, now) < s.o.Silence
+		beat, silent, _ := s.o.Watch.beatAndSilence(session, now)
+		return session == "" || session == s.o.Session || silent < s.o.Silence && !s.isSilentInTotal(session, beat, silent)
 	})
+}
+
+// isSilentInTotal reports that the silences between the stalls of Redis add up to too much. silent is the latest.
+func (s *Sweeper) isSilentInTotal(session string, beat int64, silent time.Duration) bool {
+	return silent >= watchGap && silent+s.o.Watch.earlierSilence(session, beat) >= store.SilentLeases*s.o.Lease
 }
 
 func (s *Sweeper) isSweeper() bool {
@@ -75,13 +81,11 @@ func (s *Sweeper) isSweeper() bool {
 // asked: if it changes meanwhile, Redis refuses.
 func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Time) {
 	beat, silent, ok := s.o.Watch.beatAndSilence(session, now)
-	total := silent + s.o.Watch.earlierSilence(session, beat)
 	switch {
-	case !ok || silent < s.o.Silence:
-	case silent >= s.o.Lease:
+	case !ok:
+	case silent >= s.o.Lease, s.isSilentInTotal(session, beat, silent):
 		s.markDead(ctx, session, beat, silent, store.DeathLease)
-	case total >= store.SilentLeases*s.o.Lease:
-		s.markDead(ctx, session, beat, total, store.DeathLease)
+	case silent < s.o.Silence:
 	case s.askWitness(ctx, session):
 		s.markDead(ctx, session, beat, silent, store.DeathWitnessed)
 	}

@@ -20,7 +20,7 @@
 //   - after Options.Silence, if a Witness confirms it (a second failure detector,
 //     for example a refused TCP connection),
 //   - after Options.Lease, without a witness, or
-//   - after Options.Silence, if the times between all gaps add up to three leases.
+//   - when its silences between the gaps, each of at least 1 s, add up to three leases.
 //
 // The sweeper checks all sessions, a candidate only that of the sweeper. The script
 // marks a session dead only if its heartbeat is still the silent one. If it held the

@@ -97,7 +97,10 @@ func (w *Watch) see(sent, got time.Time, beats map[string]int64) {
 		if old, ok := w.seen[session]; !ok || old.beat != beat {
 			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, moved: !anew}
 		} else if anew {
-			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, earlier: old.earlier + max(0, w.last.Sub(old.since))}
+			if silent := w.last.Sub(old.since); silent >= watchGap { // a live node could miss a shorter chance
+				old.earlier += silent
+			}
+			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, earlier: old.earlier}
 		}
 		delete(w.missing, session)
 	}

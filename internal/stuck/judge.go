@@ -131,7 +131,8 @@ func (j *job) advanced() time.Time {
 func (s *scene) active(j *job) finding {
 	if s.since(latest(j.at, j.resumed)) > j.Timeout+reportWithin { // a save renews the timeout of a program
 		what := fmt.Sprintf("the end of its attempt on %s, which is past its timeout of %s", j.node, j.Timeout)
-		return finding{Timeout, what, "restart node " + j.node + "; to give the job up: " + s.command("remove --force", j.id), j.at, After}
+		advice := "restart node " + j.node + ", unless stalls of Redis delay the timeout; to give the job up: " + s.command("remove --force", j.id)
+		return finding{Timeout, what, advice, j.at, After}
 	}
 	return finding{cause: Attempt, what: "the end of its attempt on " + j.node, since: j.at}
 }

@@ -149,7 +149,7 @@ func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
 						n.Beat(t, healthy)
 					}
 				}
-				// 4 s of each round count as uptime. So three leases take 8 rounds, and a node looks once a lease.
+				// At least 4 s of each round count as uptime. So three leases take 8 rounds, and a node looks once a lease.
 				within := map[*queue.Claim]time.Duration{hung: time.Minute, silent: 8*8500*time.Millisecond + 2*lease}
 				for c, reason := range map[*queue.Claim]string{hung: queue.ReasonTimeout, silent: queue.ReasonStalled} {
 					r := h.job(c.ID)
@@ -164,6 +164,25 @@ func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAJobTimesOutIfRedisStallsMostOfTheTime(t *testing.T) {
+	t.Parallel()
+	virtual.Only(t, func(t *testing.T) {
+		h, server := newOwnSpace(t)
+		n := h.gateway("a")
+		c := h.LeaseDurable(n.Gateway, 10*time.Second, queue.JobOptions{Timeout: 5 * time.Second, MaxAttempts: 1})
+		for range 15 {
+			server.Pause()
+			pass(2500 * time.Millisecond)
+			server.Resume()
+			pass(1500 * time.Millisecond)
+			n.Beat(t, c)
+		}
+		if r := h.job(c.ID); r.State != queue.Dead || r.Errors[0].Reason != queue.ReasonTimeout {
+			t.Errorf("after a minute the job is %s: %+v", r.State, r.Errors)
+		}
+	})
 }
 
 // Such a Redis answers each read at once, but takes neither heartbeats nor results.

@@ -8,22 +8,18 @@ import (
 // uptime adds up the time in which Redis has worked for one queue. After an outage a pull worker gets
 // a whole lease again. Without a limit on this total, frequent stalls would repeat that for ever.
 type uptime struct {
-	total      atomic.Int64
-	answeredAt time.Time // zero if the last check has failed
+	total     atomic.Int64
+	checkedAt time.Time // when the last check has ended
 }
 
 // note records a check of Redis that began at asked and has just ended. One goroutine calls it about
-// once a second. Only the pause between two good checks counts, and no more than a second of it,
-// since this process may have stalled too.
+// once a second. The pause before a good check counts, but no more than a second of it, since this
+// process may have stalled too.
 func (u *uptime) note(asked time.Time, works bool) {
-	if !works {
-		u.answeredAt = time.Time{}
-		return
+	if works && !u.checkedAt.IsZero() {
+		u.total.Add(int64(min(asked.Sub(u.checkedAt), time.Second)))
 	}
-	if !u.answeredAt.IsZero() {
-		u.total.Add(int64(min(asked.Sub(u.answeredAt), time.Second)))
-	}
-	u.answeredAt = time.Now()
+	u.checkedAt = time.Now()
 }
 
 // stopwatch measures the uptime since an event, such as a deadline or a worker's last heartbeat.
