@@ -21,18 +21,16 @@ func (l *sender) patienceEnd(f *batch) time.Time {
 
 // beforeCommand makes a call that must succeed before a batch is sent, with the patience of that batch.
 func (l *sender) beforeCommand(f *batch, call func() error) error {
-	err := call()
-	if err == nil {
-		return nil
-	}
 	until := l.patienceEnd(f)
-	for try := 0; err != nil; try++ {
+	for try := 0; ; try++ {
+		err := call()
+		if err == nil {
+			return nil
+		}
 		if !l.awaitRepeat(f, err, until, try) {
 			return store.NotSent(err)
 		}
-		err = call()
 	}
-	return nil
 }
 
 // awaitRepeat pauses and returns true if a batch that has not been sent gets another try after err.

@@ -38,7 +38,7 @@ type sender struct {
 	wasRegistered bool          // at any time
 	keysChecked   bool          // a single job has had all keys checked since registeredAt
 	uniqueAllowed bool          // Redis has accepted unique jobs; until then they share no batch, since its user may lack the rights
-	gaveUp        bool          // replies are confirmed, and the last batch found no master in time
+	gaveUp        bool          // the last batch reached no master in time
 	sent          *store.Script // the last one
 	head          []any         // the start of its commands
 	pushCall      pushCall
@@ -54,7 +54,7 @@ type command struct {
 	bytes    int
 	replicas int
 
-	patienceEnd time.Time // only if replies are confirmed
+	patienceEnd time.Time // counts if the batch before it has given up
 
 	jobs     []Request // that it stores, if it does
 	payloads []byte    // of jobs, one behind the other
@@ -128,9 +128,7 @@ func (l *sender) put(m *command) error {
 	if l.c.isClosed() {
 		return ErrClosed
 	}
-	if l.c.store.Sentinel.Confirms() {
-		m.patienceEnd = time.Now().Add(l.c.opts.Patience)
-	}
+	m.patienceEnd = time.Now().Add(l.c.opts.Patience)
 	l.waiting = append(l.waiting, m)
 	if !l.busy {
 		l.busy = true
@@ -217,7 +215,7 @@ func (l *sender) fill(f *batch, lone bool) bool {
 
 // deliver gives each caller of a batch its outcomes.
 func (l *sender) deliver(f *batch, outcomes string, err error) {
-	l.gaveUp = l.c.store.Sentinel.Confirms() && l.c.store.IsMoving(err)
+	l.gaveUp = l.c.store.Sentinel.Confirms() && l.c.store.IsMoving(err) || store.Cause(err) == "unreachable"
 	owners := ""
 	if f.hasUnique() {
 		outcomes, owners, _ = strings.Cut(outcomes, " ")
@@ -247,10 +245,7 @@ func (l *sender) deliver(f *batch, outcomes string, err error) {
 func (l *sender) decide(f *batch) (string, error) {
 	ctx := context.Background() // each round trip has its own bound
 	l.seq++
-	l.c.acquire()
-	err := l.encode(ctx, f)
-	l.c.release()
-	if err != nil {
+	if err := l.encode(ctx, f); err != nil {
 		return "", err
 	}
 	return l.repeat(ctx, f, false)

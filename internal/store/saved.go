@@ -229,11 +229,8 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 	return nil
 }
 
-// sendSignal runs the script. With confirmed replies it repeats it through a failover.
+// sendSignal runs the script, and repeats it as an enqueue would.
 func (c *Store) sendSignal(ctx context.Context, queue string, args ...any) (r Reply, err error) {
-	if !c.Sentinel.Confirms() {
-		return c.Run(ctx, SignalScript, queue, args...)
-	}
 	mayHaveArrived := false
 	err = c.Repeat(ctx, func() (err error) {
 		r, err = c.Run(ctx, SignalScript, queue, args...)

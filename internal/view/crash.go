@@ -2,6 +2,7 @@ package view
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -64,7 +65,11 @@ func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Fil
 		return ""
 	}
 	for _, id := range f.IDs {
-		if r, _ := c.Job(ctx, name, id); f.Fits(&r) && warning(&r) != "" {
+		r, err := c.Job(ctx, name, id)
+		if errors.Is(err, queue.ErrUnreachable) { // each further read would wait as long
+			return ""
+		}
+		if f.Fits(&r) && warning(&r) != "" {
 			return warning(&r)
 		}
 	}

@@ -64,6 +64,7 @@ var patientCalls = map[string]func(s *space) error{
 	"retry":          func(s *space) error { return s.c.Retry(s.ctx, "default", []string{"dead"})[0].Err },
 	"wait":           func(s *space) error { return errorOf(s.c.Wait(s.ctx, "default", "dead")) },
 	"pause":          func(s *space) error { return s.c.Pause(s.ctx, "default") },
+	"signal":         func(s *space) error { return s.c.Signal(s.ctx, "default", "waits", "go", 1) },
 	"set a capacity": func(s *space) error { return s.c.LimitCapacity(s.ctx, "default", 5) },
 	"start a flow": func(s *space) error {
 		return errorOf(flow.Start(s.ctx, s.c, flow.Flow{Steps: []flow.Step{flow.Job("a", work, 1)}}))
@@ -129,6 +130,21 @@ func TestAFirstEnqueueWaitsForAFrozenRedisButNotForEver(t *testing.T) {
 		server.Kill()
 		if took, err := enqueue(); store.Cause(err) != "unreachable" || took > time.Second {
 			t.Errorf("while Redis refuses connections: %v after %v", err, took)
+		}
+	})
+}
+
+func TestAnEnqueueBehindOneThatGivesUpDoesNotWaitAsLongAgain(t *testing.T) {
+	t.Parallel()
+	virtual.Only(t, func(t *testing.T) {
+		server := redistest.Dedicated(t)
+		s := spaceOn(t, server.URL())
+		server.Pause()
+		go func() { _, _ = work.Enqueue(s.ctx, s.c, 1) }()
+		time.Sleep(time.Second) // virtual
+		began := time.Now()
+		if _, err := work.Enqueue(s.ctx, s.c, 2); err == nil || time.Since(began) > 17*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
 		}
 	})
 }
