@@ -2,7 +2,7 @@
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 ACTIONLINT = github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-MODULES = . chaos/bench tools/asynq-mover tools/manifest-check
+MODULES = . test/bench tools/asynq-mover test/kubernetes
 
 help: ## list the targets
 	@echo "make TARGET:"
@@ -41,7 +41,7 @@ test-clients: need-go ## the clients for Python and TypeScript: linters, types, 
 	@sh .ci/clients.sh test $(ARGS)
 
 test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB, PgBouncer and the MySQL at KELPIE_TEST_MYSQLD: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
-	@KELPIE_TEST_OUTBOX=1 sh .ci/test.sh -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./examples/rivertest ./examples/idempotencytest
+	@KELPIE_TEST_OUTBOX=1 sh .ci/test.sh -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./test/examples/river ./test/examples/idempotency
 
 # Runs a go command in each module, also after a failure. Without cgo, as kelpie is built.
 in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 $(1)) || code=1; done; exit $$code
@@ -89,14 +89,14 @@ bench-peers: need-go ## other queues beside Kelpie, and the ratios, 75 minutes (
 bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)
 	@sh .ci/clients.sh bench $(ARGS)
 
-bench-check: need-go ## the tests of chaos/bench, a module of its own: nothing else needs the peers
-	@sh .ci/test.sh -C chaos/bench ./...
+bench-check: need-go ## the tests of test/bench, a module of its own: nothing else needs the peers
+	@sh .ci/test.sh -C test/bench ./...
 
 mover-check: asynq-mover ## the same for tools/asynq-mover
 	@sh .ci/test.sh -C tools/asynq-mover ./...
 
 manifest-check: build ## the Kubernetes manifest of docs/containers.md: its fields, and its node and worker as plain processes
-	@sh .ci/test.sh -C tools/manifest-check ./...
+	@sh .ci/test.sh -C test/kubernetes ./...
 
 bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 12 minutes (ARGS="workers rtt")
 	@sh .ci/growth.sh $(ARGS)
@@ -117,7 +117,7 @@ chaos-selftest: need-go ## each planted bug must be found, and a sound build pas
 	@sh .ci/chaos.sh selftest $(ARGS)
 
 model: ## search the Promela models with spin (ARGS="--short", or a name)
-	@sh chaos/model/search.sh $(ARGS)
+	@sh test/model/search.sh $(ARGS)
 
 packages: need-go ## .deb, .rpm, tarballs and the server for pip and npm in dist/, the same bytes for the same commit (ARGS='--only "deb amd64"' or '--only "server here"')
 	@sh .ci/packages.sh build $(ARGS)

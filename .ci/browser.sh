@@ -22,4 +22,4 @@ if [ ! -f "$KELPIE_TEST_AXE" ]; then
 	(cd "$folder" && npm pack --loglevel error "axe-core@$version" && tar -xzf "axe-core-$version.tgz" package/axe.min.js) >&2
 fi
 export KELPIE_TEST_AXE KELPIE_TEST_PICTURES
-exec sh .ci/test.sh "$@" ./node/dashboard/browsertest
+exec sh .ci/test.sh "$@" ./test/browser

@@ -268,20 +268,20 @@ step_django_example() {
 	django_tools
 	PYTHONPATH=$(site_packages)
 	export PYTHONPATH KELPIE_TEST_DJANGO="$django_tools/python"
-	go_test -parallel 4 ./examples/djangotest
+	go_test -parallel 4 ./test/examples/django
 }
 
 # It needs PostgreSQL.
 step_nestjs() {
 	install typescript server nestjs
 	npm run --silent build
-	go_test -parallel 3 ./examples/nestjstest
+	go_test -parallel 3 ./test/examples/nestjs
 }
 
 # Chaos runs of the examples. They mostly wait, so four run at a time. The shop needs curl and sqlite3.
 step_own_apps() {
 	install python typescript server
-	go_test -parallel 4 ./examples/chaostest
+	go_test -parallel 4 ./test/examples/chaos
 }
 
 conformance() {

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# make test-deploy and make test-deploy-full: brings what deploy/prove needs and
+# make test-deploy and make test-deploy-full: brings what test/hosts needs and
 # runs it, as root on Debian, or where Docker is.
 #
-#   .ci/deploy.sh FLAGS OF deploy/prove
+#   .ci/deploy.sh FLAGS OF test/hosts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source .ci/engine.sh
@@ -43,4 +43,4 @@ case " $* " in
 	previous=$(released) ;;
 esac
 say "the packages"
-GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./deploy/prove -image "$host" -package "$current" -previous "$previous" -client "$client" "$@"
+GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./test/hosts -image "$host" -package "$current" -previous "$previous" -client "$client" "$@"

@@ -36,4 +36,4 @@ cp go.sum "$dir/shop" # saves the look-ups of checksums
 	done
 ) 2>&1 | grep -v '^go: downloading'
 
-KELPIE_TEST_SHOP=$dir/shop.bin sh .ci/test.sh ./examples/shoptest
+KELPIE_TEST_SHOP=$dir/shop.bin sh .ci/test.sh ./test/examples/shop

@@ -93,7 +93,7 @@ pack() {
 	if [ "$1" = tar ]; then
 		name=kelpie-$version-$2-$3
 		mkdir "$stage/$name"
-		(cd "$stage" && cp -R "$kelpie" "$notices" man completion kelpie.yaml deploy docs LICENSE README.md "$name" && rm -r "$name/deploy/package" "$name/deploy/prove" &&
+		(cd "$stage" && cp -R "$kelpie" "$notices" man completion kelpie.yaml deploy docs LICENSE README.md "$name" && rm -r "$name/deploy/package" &&
 			tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u+rw,go+r,go-w --format=ustar -cf "$name.tar" "$name")
 		gzip -9n <"$stage/$name.tar" >"$to/$name.tar.gz"
 		echo "$name.tar.gz" >>"$stage/made"

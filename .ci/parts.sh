@@ -21,22 +21,25 @@ deploy     three-commands three-interrupts three-secure three-cuts
 owners='
 .                                           slow
 ./chaos                                     harness
-./chaos/bench                               benchmarks
-./chaos/features                            features
 ./chaos/selftest                            planted-bugs
 ./clients/conformance                       conformance
 ./cmd/kelpie/internal/databases/outboxtest  outbox
 ./deploy/package/wrap                       first-job
-./deploy/prove                              hosts-restarts
-./examples/chaostest                        own-apps
-./examples/djangotest                       django-example
-./examples/idempotencytest                  outbox
-./examples/nestjstest                       nestjs-example
-./examples/rivertest                        outbox
 ./internal/rediscluster                     masters
-./node/dashboard/browsertest                browser
+./test/bench                                benchmarks
+./test/browser                              browser
+./test/examples/chaos                       own-apps
+./test/examples/django                      django-example
+./test/examples/idempotency                 outbox
+./test/examples/nestjs                      nestjs-example
+./test/examples/river                       outbox
+./test/features                             features
+./test/hosts                                hosts-restarts
+./test/kubernetes                           manifest
+./test/model                                harness
+./test/structure                            harness
 ./tools/asynq-mover                         mover
-./tools/manifest-check                      manifest
+./tools/gotest                              harness
 '
 
 # These parts judge real time, so they refuse to start on a busy machine. None is in the gate.
@@ -66,9 +69,9 @@ part_lint() { make lint; }
 # make test, and the short tests that it leaves to the gate
 part_test() { KELPIE_TEST_QUICK=0 make test; }
 # the alerts and the dashboard's queries, with promtool
-part_alerts() { need_promtool; go_test -run TestPromtoolAgrees ./chaos/house; }
+part_alerts() { need_promtool; go_test -run TestPromtoolAgrees ./test/structure; }
 # each planted bug still fits the code that it quotes; the part test does that for the other packages
-part_bugs-fit() { go_test -short -p 2 -run 'FitsTheCode|FindsPlantedBugs' ./chaos/{selftest,features} ./deploy/prove; }
+part_bugs-fit() { go_test -short -p 2 -run 'FitsTheCode|FindsPlantedBugs' ./chaos/selftest ./test/{features,hosts}; }
 # the quick tests of node, its parts, sweeper and lock with the race detector
 part_race-short() { RACE=1 KELPIE_TEST_QUICK=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./node/internal/... ./sweeper ./lock; }
 # the clients' unit tests, the types of the manual's samples, and the quick conformance rules
@@ -122,7 +125,7 @@ part_harness() {
 	KELPIE_TEST_TIMES=1 go_test ./chaos/fault/proxy
 }
 # the model test in which features meet
-part_features() { go_test ./chaos/features; }
+part_features() { go_test ./test/features; }
 # two planted bugs, drawn by the seed; make chaos-selftest tries all
 part_planted-bugs() { need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6-dev; rm -rf .cache/selftest; make_as_root chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
 # on_machines SCENARIO [FLAGS] runs it as root, on Redis 8 with even seeds.

@@ -1,6 +1,6 @@
 #!/bin/sh
-# make bench-peers: finds or installs a redis-server, builds chaos/bench/peers and runs it.
-# If the first argument is "network", it runs chaos/bench/network instead. Without arguments it runs both.
+# make bench-peers: finds or installs a redis-server, builds test/bench/peers and runs it.
+# If the first argument is "network", it runs test/bench/network instead. Without arguments it runs both.
 #
 # PostgreSQL, NATS and RabbitMQ are used if they are there, and not installed. NO_INSTALL=1 installs
 # nothing.
@@ -14,7 +14,7 @@ export PATH
 # The outcome must not hang on the caller's settings.
 for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$name"; done
 
-build() { (cd chaos/bench && CGO_ENABLED=0 go build -o "../../bin/$1" "./$1") || exit 1; }
+build() { (cd test/bench && CGO_ENABLED=0 go build -o "../../bin/$1" "./$1") || exit 1; }
 
 if [ $# -eq 0 ]; then
 	build peers

@@ -26,7 +26,7 @@ quick_compile() {
 }
 
 # The packages that only the suites test: tools that test or measure Kelpie, and examples.
-left_out='/kelpie/(chaos|clients|deploy|examples|internal/(compat|measure)|node/dashboard/browsertest|cmd/kelpie/internal/(demo|bench))(/|$)'
+left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/(lab|measure)|cmd/kelpie/internal/(demo|bench))(/|$)'
 
 # The packages that it leaves to the gate: the tools of operators, the manual, the models of flows, and
 # the tests that start Sentinels. Many take longer to link than to test.
@@ -41,7 +41,7 @@ quick_packages() {
 	if [ "${KELPIE_TEST_QUICK:-1}" = 1 ]; then
 		echo "$all" | grep -vE "$left_out|$left_to_gate"
 	else
-		echo ./chaos/house ./node/dashboard
+		echo ./test/structure ./node/dashboard
 		echo "$all" | grep -vE "$left_out"
 	fi
 }

@@ -94,7 +94,7 @@ set -- $race -tags "$tags" -vet=off -p 1 -timeout 15m $mode "$@"
 case " $* " in *" -bench"* | *" -fuzz"* | *" -list"* | *" -c "*) exec go test -C "${module:-.}" "$@" ;; esac
 
 gotest=$PWD/.cache/bin/gotest
-CGO_ENABLED=0 go build -o "$gotest" ./chaos/internal/gotest || exit 1
+CGO_ENABLED=0 go build -o "$gotest" ./tools/gotest || exit 1
 package='{package}'
 [ -z "$module" ] || package=./...
 repeat="${settings}sh .ci/test.sh ${module:+-C $module }$mode -run {test} $package"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // machineStore starts Redis and a Sentinel beside each of the first three nodes, and gives the

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // Grew ends the name of a measure of growth. It begins with a name of history.Usage.Amounts.

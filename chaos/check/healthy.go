@@ -5,8 +5,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // relayedRows is a name for Coverage: rows that have left an outbox.

@@ -2,7 +2,7 @@ package check
 
 import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // Verdicts of the run and of each invariant. Unknown means that the history does not

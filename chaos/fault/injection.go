@@ -50,8 +50,8 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

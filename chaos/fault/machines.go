@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/internal/machine/health"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // twinKinds last For, and look like a sickness, but a switch would not help. No Redis or Sentinel may end.

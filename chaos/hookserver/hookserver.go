@@ -1,5 +1,5 @@
 // Package hookserver receives webhooks and records every call. kelpie demo and
-// deploy/prove judge by its records, not by what nodes say of themselves.
+// test/hosts judge by its records, not by what nodes say of themselves.
 package hookserver
 
 import (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/report/page"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // Limits of the text table.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 var soak = Scenario{

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
 // ofNode maps metrics of the node to the names in a reading. The goal of the next garbage

@@ -15,7 +15,7 @@
 //  5. A former master compares its files with those of both replicas. If they are damaged or have
 //     lost writes, it stands back, and the replica with the newest copy may be elected. See judge.
 //
-// chaos/model/boot.pml shows what is lost without each of them.
+// test/model/boot.pml shows what is lost without each of them.
 //
 // # The keeper
 //

@@ -1,5 +1,5 @@
 // Package measure measures what a job system does on a given Redis. It has all
-// measures of kelpie bench. chaos/bench/peers runs some of them on other job
+// measures of kelpie bench. test/bench/peers runs some of them on other job
 // systems too, see System.
 //
 //	Run ─ measure ─ round ─┬ fill     enqueue what the run needs, straight to Redis
@@ -109,7 +109,7 @@ var catalogue = []definition{
 	{About{"idle", "what a node without work asks of Redis"}, false, idle},
 }
 
-// known has one more measure, which only chaos/bench/peers asks for.
+// known has one more measure, which only test/bench/peers asks for.
 var known = append(slices.Clip(catalogue), definition{About{Name: "flow"}, true, flow})
 
 // Catalogue lists every measure in the order in which they run.

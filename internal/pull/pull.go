@@ -8,7 +8,7 @@
 //
 // A durable lease outlives that session. Redis has its terms before the worker gets the job, mostly
 // from the claim itself. When the session ends, the sweeper leaves the job active under its token, and
-// the sweeper's node watches the heartbeats from then on. chaos/model/leases.pml has this protocol.
+// the sweeper's node watches the heartbeats from then on. test/model/leases.pml has this protocol.
 //
 // A worker may poll again while its jobs run, also for other queues and at other nodes. Only its
 // name connects these polls. A name holds one suspect at a time, so that the next crash shows

@@ -26,7 +26,7 @@
 //   - Otherwise the reply counts as lost, as if the connection had broken. The command may have
 //     been applied.
 //
-// Simpler rules lose writes: chaos/model/failover.pml has four of them.
+// Simpler rules lose writes: test/model/failover.pml has four of them.
 //
 // Two things make it quick. Concurrent calls of a client share one pipeline (share.go). And WAIT 2
 // is left out while the second replica is missing, or slower than the Sentinels (second.go).

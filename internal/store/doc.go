@@ -26,7 +26,7 @@
 //     capitals with an underscore is replaced by its value when the script is loaded.
 //   - Lua allows 200 local variables in a function. A test keeps 30 of them free in the exchange.
 //   - Planted bugs quote lines of the scripts. After a change of such a line, the tests of queue,
-//     node, chaos/selftest and chaos/model fail until the quote is updated.
+//     node, chaos/selftest and test/model fail until the quote is updated.
 //
 // # Claims and sequence numbers
 //

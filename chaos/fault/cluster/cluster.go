@@ -43,8 +43,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

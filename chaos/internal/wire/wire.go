@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/chaos/internal/cc"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/lab/cc"
 )
 
 //go:embed program/wire.c

@@ -47,5 +47,5 @@
 // # Who may use what
 //
 // The fetcher, the executor and the watcher have what they use as fields. Of their session they only
-// call methods. chaos/house checks that.
+// call methods. test/structure checks that.
 package session
