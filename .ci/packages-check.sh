@@ -26,8 +26,8 @@ twice() {
 # versions looks at what commits and tags are called, and how that sorts.
 versions() {
 	local repository=$packages/repository first next last
-	mkdir -p "$repository/.ci" "$repository/internal/release"
-	number() { echo "const Major, Minor, Patch = $1" >"$repository/internal/release/release.go"; }
+	mkdir -p "$repository/.ci" "$repository/internal/basics/release"
+	number() { echo "const Major, Minor, Patch = $1" >"$repository/internal/basics/release/release.go"; }
 	number "1, 2, 3"
 	cp .ci/packages.sh .ci/go.sh "$repository/.ci"
 	git_in() { git -C "$repository" -c user.name=t -c user.email=t@example.org "$@"; }

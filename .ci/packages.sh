@@ -7,7 +7,7 @@
 #
 # --only builds what has all these words, of those in the list below. "here" stands
 # for the platform of this machine: --only "server here". The version
-# is the number in internal/release, with a suffix unless the commit has its tag.
+# is the number in internal/basics/release, with a suffix unless the commit has its tag.
 # Packages that an earlier build left in DIR (default dist) go.
 set -eu
 cd "$(dirname "$0")/.."
@@ -35,7 +35,7 @@ fail() { echo "packages: $*" >&2; exit 1; }
 # before the tag, 1.2.3 at the tag, and 1.2.3+git20261218.101500.5d6e7f8 after it.
 from_git() {
 	git rev-parse -q --verify HEAD >/dev/null 2>&1 || fail "there is no git history here: name the version, --version 1.2.3"
-	number=$(sed -n 's/^const Major, Minor, Patch = //p' internal/release/release.go | sed 's/, /./g')
+	number=$(sed -n 's/^const Major, Minor, Patch = //p' internal/basics/release/release.go | sed 's/, /./g')
 	tag=$(git describe --tags --abbrev=0 --match "v$number" --match "v$number-*" 2>/dev/null) || tag=v$number-dev
 	changed=$(git status --porcelain | sed -n '1s/.*/.modified/p')
 	if [ -z "$changed" ] && [ "$(git rev-parse -q --verify "$tag^{commit}")" = "$(git rev-parse HEAD)" ]; then

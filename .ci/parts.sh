@@ -25,7 +25,7 @@ owners='
 ./clients/conformance                       conformance
 ./cmd/kelpie/internal/databases/outboxtest  outbox
 ./deploy/package/wrap                       first-job
-./internal/rediscluster                     masters
+./internal/redis/rediscluster               masters
 ./test/bench                                benchmarks
 ./test/browser                              browser
 ./test/examples/chaos                       own-apps
@@ -103,7 +103,7 @@ need_programs() {
 part_slow() { need_programs; KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real go_test $(packages_of slow); }
 # the same packages with the race detector; those that mostly test Lua scripts with -short
 part_race() {
-	local code=0 scripts='^./(queue|internal/flows|sweeper)'
+	local code=0 scripts='^./(queue|internal/features/flows|sweeper)'
 	need_programs
 	RACE=1 go_test -p 2 -short $(packages_of slow | grep -E "$scripts") || code=1
 	RACE=1 KELPIE_TEST_SEEDS=30 go_test -p 2 -skip "$searches" $(packages_of slow | grep -vE "$scripts|^./node$") || code=1
@@ -184,8 +184,8 @@ part_browser() { need chromium:chromium; need_packages fonts-liberation; sh .ci/
 # the tests that start a Redis Cluster of their own
 part_masters() {
 	need_packages libfaketime
-	go_test ./internal/rediscluster
-	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/internal/session ./node/api ./node/dashboard ./internal/overview ./cmd/kelpie
+	go_test ./internal/redis/rediscluster
+	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/internal/session ./node/api ./node/dashboard ./internal/ops/overview ./cmd/kelpie
 }
 # the tests of queue, node and sweeper on a Redis Cluster
 part_on-cluster() { make test-cluster ARGS="-p 2 -skip '$searches|Simulat'"; }

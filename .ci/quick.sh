@@ -26,12 +26,12 @@ quick_compile() {
 }
 
 # The packages that only the suites test: tools that test or measure Kelpie, and examples.
-left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/(lab|measure)|cmd/kelpie/internal/(demo|bench))(/|$)'
+left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/lab/(machines|measure)|cmd/kelpie/internal/(demo|bench))(/|$)'
 
 # The packages that it leaves to the gate: the tools of operators, the manual, the models of flows, and
 # the tests that start Sentinels. Many take longer to link than to test.
 # A new package is in neither list.
-left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(admin|flows|machine|notifier|overview|rediscluster|sentinel|testkit|view)|node/dashboard)(/|$)'
+left_to_gate='/kelpie/(cmd/kelpie/internal|internal/(features/flows|machine|ops/(admin|notifier|overview|view)|redis|rules/flowrules|testkit)|node/dashboard)(/|$)'
 
 # quick_packages prints the packages that it tests. go test starts them in this order and
 # ignores a second mention, so the slowest come first.

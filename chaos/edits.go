@@ -12,7 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
-	"github.com/kelpiehq/kelpie/internal/precisetimer"
+	"github.com/kelpiehq/kelpie/internal/basics/precisetimer"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

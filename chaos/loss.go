@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 )
 
 // announceWithin is how long nodes may take to reconnect after the last fault and report a loss.

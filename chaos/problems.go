@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 )
 
 // watchProblems notes what "kelpie top" shows during the scenario calm, except for the settings of

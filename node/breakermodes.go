@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/notifier"
+	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )

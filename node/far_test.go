@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/netio"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/pacing"
 	"github.com/kelpiehq/kelpie/node/internal/waits"

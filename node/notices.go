@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 )
 
 // noticeStartAndStop tells a program without a logger that its node runs, and why it does not end

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/notifier"
+	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/cluster"
-	"github.com/kelpiehq/kelpie/internal/netio"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual/memnet"
 )

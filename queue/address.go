@@ -14,8 +14,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/plaintext"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 

@@ -33,7 +33,7 @@ var optionSamples = JobOptions{
 }
 
 // TestNoJobOptionGetsLost checks the functions that list the options by hand.
-// TestEachJobOptionCanBeGivenInJSON in internal/input does the same for JSON.
+// TestEachJobOptionCanBeGivenInJSON in internal/ops/input does the same for JSON.
 func TestNoJobOptionGetsLost(t *testing.T) {
 	t.Parallel()
 	notInTerms := map[string]bool{"Queue": true, "WaitReplicas": true} // these belong to the whole command

@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/kelpiehq/kelpie/internal/lossy"
+	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/cron"
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 

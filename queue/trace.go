@@ -7,7 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
 // startSpan starts the span of a prepared request. Without a tracer provider the job gets the

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
 func TestTracesThatAreOffAllocateNothing(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 

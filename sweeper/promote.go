@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/precisetimer"
+	"github.com/kelpiehq/kelpie/internal/basics/precisetimer"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/proctree"
+	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 )
 
 // PauseAll freezes the process with all its descendants, also those with a group or a session

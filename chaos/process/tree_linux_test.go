@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/proctree"
+	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -20,22 +20,22 @@ func machineBugs() []Bug {
 		Name: "machine-kept-permission", Says: "once the Sentinels have agreed, one replica is enough until the master changes",
 		Scenario: "machine-failovers", Invariants: undone,
 		Edits: []Edit{
-			{"internal/sentinel/watch.go", "type master struct {", "type master struct {\nagreed bool"},
-			{"internal/sentinel/watch.go", "v = verdictOf(w.answers, m.addr, replied)", "if v = verdictOf(w.answers, m.addr, replied); m.agreed || v == stands {\nm.agreed, v = true, stands\n}"},
+			{"internal/redis/sentinel/watch.go", "type master struct {", "type master struct {\nagreed bool"},
+			{"internal/redis/sentinel/watch.go", "v = verdictOf(w.answers, m.addr, replied)", "if v = verdictOf(w.answers, m.addr, replied); m.agreed || v == stands {\nm.agreed, v = true, stands\n}"},
 		},
 	}, {
 		Name: "machine-first-two-answers", Says: "two Sentinels that agree are enough, although the third may lead a failover",
 		Scenario: "machine-failovers", Invariants: undone,
-		Edits: []Edit{{"internal/sentinel/rule.go", "for _, a := range answers {\n\t\tswitch {", "for _, a := range answers {\nswitch {\ncase len(agreeing) == 2:\nreturn stands"},
-			{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)", "silent > 0 && len(agreeing) < 2"}},
+		Edits: []Edit{{"internal/redis/sentinel/rule.go", "for _, a := range answers {\n\t\tswitch {", "for _, a := range answers {\nswitch {\ncase len(agreeing) == 2:\nreturn stands"},
+			{"internal/redis/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)", "silent > 0 && len(agreeing) < 2"}},
 	}, {
 		Name: "machine-no-publish", Says: "WAIT covers only the writes of its own connection, so a repeat is confirmed at once",
 		Scenario: "machine-failovers", Invariants: undone,
-		Edits: []Edit{{"internal/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))`, ""}},
+		Edits: []Edit{{"internal/redis/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))`, ""}},
 	}, {
 		Name: "machine-shared-unconfirmed", Says: "only a call that is alone in its pipeline waits for the replicas",
 		Scenario: "machine-loss", Invariants: undone,
-		Edits: []Edit{{"internal/sentinel/confirm.go", "{ c.confirm(ctx, cmds, c.sendPipeline) }",
+		Edits: []Edit{{"internal/redis/sentinel/confirm.go", "{ c.confirm(ctx, cmds, c.sendPipeline) }",
 			"{\nif len(cmds) > 1 {\nmarkUnsent(cmds, c.sendPipeline(ctx, cmds))\nreturn\n}\nc.confirm(ctx, cmds, c.sendPipeline)\n}"}},
 	}, {
 		Name: "machine-no-priority", Says: "a Redis that has just started may be elected",

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // allowFailover is the time that the Sentinels get to replace a master. If it came back sooner, all

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // keeper looks after one machine. Each thing that can hang has a goroutine of its own: each

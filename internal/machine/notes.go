@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // Notes are files in /run. They outlast the keeper, but not a boot, and need no working disk.

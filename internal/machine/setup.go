@@ -23,7 +23,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // untilSignal lets a command clean up before it ends.

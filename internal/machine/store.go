@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // storeScript sets one field, also on a full Redis. The key expires when no keeper is left.

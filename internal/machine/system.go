@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // kernelNumber reads a line such as "MemTotal: 4096 kB" from a file in /proc. It returns 0 without one.

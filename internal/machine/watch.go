@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // shared is what the goroutines of a keeper tell each other.

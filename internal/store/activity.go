@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
 // Activity collects in memory what a node sees of one kind in one queue, until SendActivity

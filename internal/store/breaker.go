@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
 // workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the

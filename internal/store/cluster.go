@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/rediscluster"
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
 // ClockOf returns the clock of the server that has a queue.

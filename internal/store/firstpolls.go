@@ -6,7 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
 // FirstPollKept is how long the first poll of a worker outlives the last call of ShareFirstPolls.

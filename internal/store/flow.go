@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// This file has what jobs and queues know of flows. Package internal/flows has the rest.
+// This file has what jobs and queues know of flows. Package internal/features/flows has the rest.
 
 // FlowsName is the hash tag of the keys of all flows. No queue can have this name.
 const FlowsName = ":flows"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 )
 
 // This file has what a retry of dead jobs does for their flows. rules/undo.go has the rule.
@@ -18,18 +18,18 @@ import (
 // ErrFlowRefuses is an ErrWrongState for the retry of a job that its flow does not allow.
 var ErrFlowRefuses = fmt.Errorf("%w", ErrWrongState)
 
-// LoadFlow reads the values of rules.Fields into f. It returns false if they are damaged.
-func LoadFlow(f *rules.Flow, values Reply) bool {
-	return f.Load(func(field string) string { return values.Str(slices.Index(rules.Fields, field)) })
+// LoadFlow reads the values of flowrules.Fields into f. It returns false if they are damaged.
+func LoadFlow(f *flowrules.Flow, values Reply) bool {
+	return f.Load(func(field string) string { return values.Str(slices.Index(flowrules.Fields, field)) })
 }
 
 // FlowJobs has the flows of some jobs, by uid.
 type FlowJobs map[string]*jobsFlow
 
 type jobsFlow struct {
-	rules.Flow
+	flowrules.Flow
 	levels []int
-	routes []rules.Route
+	routes []flowrules.Route
 }
 
 // FlowsOfJobs reads the flows of jobs. It sends no command if none of the jobs belongs to a flow.
@@ -37,7 +37,7 @@ func (c *Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error)
 	pipe, records := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
 	for _, id := range ids {
 		if uid, _, ok := FlowOfJob(id); ok && records[uid] == nil {
-			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), rules.Fields...)
+			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), flowrules.Fields...)
 		}
 	}
 	if len(records) == 0 {
@@ -48,7 +48,7 @@ func (c *Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error)
 	}
 	all := FlowJobs{}
 	for uid, record := range records {
-		f := &jobsFlow{Flow: rules.Flow{UID: uid}}
+		f := &jobsFlow{Flow: flowrules.Flow{UID: uid}}
 		if LoadFlow(&f.Flow, record.Val()) { // a damaged flow does not keep its jobs dead
 			f.levels, f.routes = f.Levels(), f.Routes()
 		}
@@ -73,7 +73,7 @@ func (all FlowJobs) find(id string) (*jobsFlow, int) {
 	return nil, 0
 }
 
-// Level is that of the job's step: see rules.Plan.Levels. It is 0 for a job of no flow.
+// Level is that of the job's step: see flowrules.Plan.Levels. It is 0 for a job of no flow.
 func (all FlowJobs) Level(id string) int {
 	if f, step := all.find(id); f != nil {
 		return f.levels[step]
@@ -97,13 +97,13 @@ func (c *Store) HandOver(ctx context.Context, queue string, ids []string) (map[s
 		f := all[uid]
 		switch {
 		case !ok:
-		case f.State == rules.Removed:
+		case f.State == flowrules.Removed:
 			results[id] = fmt.Errorf("%w: its flow %s was removed", ErrFlowRefuses, f.ID)
 		case f.Cancelling:
 			results[id] = fmt.Errorf("%w: its flow %s was cancelled", ErrFlowRefuses, f.ID)
 		case resumed.WasRetried(f.UID):
 			results[id] = nil
-		case step < len(f.routes) && f.routes[step] != rules.Revive:
+		case step < len(f.routes) && f.routes[step] != flowrules.Revive:
 			if taken[f.UID] == nil {
 				uids = append(uids, f.UID)
 			}
@@ -141,11 +141,11 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 			continue
 		}
 		results[id] = nil
-		retries = retries || f.routes[step] == rules.RetryFlow
-		if f.routes[step] == rules.DeferStep {
+		retries = retries || f.routes[step] == flowrules.RetryFlow
+		if f.routes[step] == flowrules.DeferStep {
 			undo++
 		}
-		if item := rules.DeferredItem(step); !deferred && !slices.Contains(items, any(item)) {
+		if item := flowrules.DeferredItem(step); !deferred && !slices.Contains(items, any(item)) {
 			items = append(items, item)
 		}
 	}
@@ -166,7 +166,7 @@ func (c *Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []st
 }
 
 // deferSteps asks the sweeper to defer some steps with so many dead jobs.
-func (c *Store) deferSteps(ctx context.Context, f *rules.Flow, jobs int64, items []any) (refusal, err error) {
+func (c *Store) deferSteps(ctx context.Context, f *flowrules.Flow, jobs int64, items []any) (refusal, err error) {
 	resumedOf(ctx).note(f.UID, false)
 	if refusal, err = c.markFlow(ctx, f, "check", items...); refusal == nil && err == nil {
 		resumedOf(ctx).countDeferred(jobs)
@@ -174,7 +174,7 @@ func (c *Store) deferSteps(ctx context.Context, f *rules.Flow, jobs int64, items
 	return refusal, err
 }
 
-func (c *Store) retryFlow(ctx context.Context, f *rules.Flow) (refusal, err error) {
+func (c *Store) retryFlow(ctx context.Context, f *flowrules.Flow) (refusal, err error) {
 	if refusal, err = c.markFlow(ctx, f, "retry"); refusal == nil && err == nil {
 		resumedOf(ctx).note(f.UID, true)
 	}
@@ -185,9 +185,9 @@ func (c *Store) retryFlow(ctx context.Context, f *rules.Flow) (refusal, err erro
 const anySteps = ""
 
 // markFlow calls flowmark.lua. A flow that is gone or has completed needs no undo, so that is no refusal.
-func (c *Store) markFlow(ctx context.Context, f *rules.Flow, act string, items ...any) (refusal, err error) {
+func (c *Store) markFlow(ctx context.Context, f *flowrules.Flow, act string, items ...any) (refusal, err error) {
 	reply, err := c.RequestOnFlow(ctx, FlowMarkScript, f.UID, append([]any{act, rand.Text(), anySteps}, items...)...)
-	if state := reply.Str(2); reply.Status() == "WRONG" && state != string(rules.Completed) {
+	if state := reply.Str(2); reply.Status() == "WRONG" && state != string(flowrules.Completed) {
 		return fmt.Errorf("%w: its flow %s was cancelled", ErrFlowRefuses, f.ID), nil
 	}
 	return nil, err
@@ -219,13 +219,13 @@ func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
 	items := map[string][]any{}
 	for _, id := range ids {
 		uid, step, ok := stepOfJob(id)
-		if !ok || slices.Contains(items[uid], any(rules.RevivedItem(step))) {
+		if !ok || slices.Contains(items[uid], any(flowrules.RevivedItem(step))) {
 			continue
 		}
 		if items[uid] == nil {
 			uids = append(uids, uid)
 		}
-		items[uid] = append(items[uid], rules.RevivedItem(step))
+		items[uid] = append(items[uid], flowrules.RevivedItem(step))
 	}
 	for _, uid := range uids {
 		resumedOf(ctx).note(uid, false)

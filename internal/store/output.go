@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/lossy"
+	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 )
 
 // Three hashes have the output of jobs, by id:

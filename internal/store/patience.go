@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/rediscluster"
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
 // IsMoving reports an error that ends when the data have a master again. A cluster says so when it

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
 // The sorted set longest:KIND has the longest completed run of each of the last days. A member is the

@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/lossy"
+	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 )
 
 // The hash saved has the values, waits and signals of jobs, by id. The first line of an entry is

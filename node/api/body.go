@@ -15,8 +15,8 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 

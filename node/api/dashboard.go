@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 

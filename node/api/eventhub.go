@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

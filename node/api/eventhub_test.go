@@ -3,7 +3,7 @@ package api
 import (
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 )
 
 func TestASlowStreamLosesOnlyItsOwnEnds(t *testing.T) {

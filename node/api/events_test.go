@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
@@ -127,7 +127,7 @@ func TestAnUnusedAPICostsNothing(t *testing.T) {
 	c.problem(c.do("GET /v1/events", ""), 429, "too-many-requests", "200 event streams")
 	c.do("GET /metrics", "").want(200, "kelpie_http_event_streams 200")
 	all[1].until("event: counts")
-	redistest.Eventually(t, "one Monitor serves all streams", func() bool { return goroutinesAt("internal/overview.(*Monitor).run(") == 1 })
+	redistest.Eventually(t, "one Monitor serves all streams", func() bool { return goroutinesAt("internal/ops/overview.(*Monitor).run(") == 1 })
 	for _, e := range all {
 		check(t, e.close())
 	}

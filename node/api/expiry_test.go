@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 func TestOpenCallsEndWithTheirToken(t *testing.T) {

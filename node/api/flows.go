@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/admin"
-	"github.com/kelpiehq/kelpie/internal/flows"
-	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/ops/admin"
+	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/stuck"
-	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 const flowsPerPage = 50

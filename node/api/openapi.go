@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"github.com/kelpiehq/kelpie/internal/release"
+	"github.com/kelpiehq/kelpie/internal/basics/release"
 )
 
 // document is the OpenAPI document.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
 const conventions = `Every node answers for the whole cluster. Bodies are JSON. Times are RFC 3339, and durations are

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 // refusePlain guards a server with a certificate. Health and metrics stay open, for probes.

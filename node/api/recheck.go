@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 // checkToken checks the caller again: its token may have been changed or revoked, or have expired.

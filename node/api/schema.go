@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

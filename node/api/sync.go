@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/cron"
-	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 type appSchedules struct {

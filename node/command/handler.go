@@ -87,9 +87,9 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -7,8 +7,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/tracing"
 )
 
 // startSpan starts the span of a program. The span is nil if traces are off.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 // The box of a chart. Completed jobs are above its axis, and failed attempts are below it.

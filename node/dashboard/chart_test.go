@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 func TestTheAxisOfAChartHasRoundNumbers(t *testing.T) {

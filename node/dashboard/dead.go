@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 const causesPerPage = 50

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
 )
 
 // The sizes of a flow's graph, in pixels. flow.html places the texts of a box.

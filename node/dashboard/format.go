@@ -13,8 +13,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/kelpiehq/kelpie/internal/flows"
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/overview"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

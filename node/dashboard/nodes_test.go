@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/dashboard"

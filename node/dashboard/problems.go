@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

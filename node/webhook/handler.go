@@ -97,7 +97,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 	"golang.org/x/net/http/httpguts"

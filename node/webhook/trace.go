@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

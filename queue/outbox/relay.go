@@ -14,7 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 )
 
 // maxTicks is the maximum number of ticks that one Advance fires.

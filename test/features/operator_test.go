@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/admin"
-	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

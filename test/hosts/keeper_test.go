@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // keeper upgrades three machines of the last release under load, makes them sick in ways that need

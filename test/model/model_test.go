@@ -36,10 +36,10 @@ var places = map[string]map[string][][2]string{
 		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 	},
 	"failover": {
-		"ASK":   {{"internal/sentinel/confirm.go", "case replicas >= 2:"}},
-		"EACH":  {{"internal/sentinel/confirm.go", "v := w.judge(ctx, m)"}},
-		"AFTER": {{"internal/sentinel/rule.go", "!a.asked.After(replied)"}},
-		"ALL":   {{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
+		"ASK":   {{"internal/redis/sentinel/confirm.go", "case replicas >= 2:"}},
+		"EACH":  {{"internal/redis/sentinel/confirm.go", "v := w.judge(ctx, m)"}},
+		"AFTER": {{"internal/redis/sentinel/rule.go", "!a.asked.After(replied)"}},
+		"ALL":   {{"internal/redis/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
 	},
 	"boot": {
 		"EMPTY":    {{"internal/machine/boot.go", `if master == "" || master == b.self {`}},

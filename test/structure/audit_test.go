@@ -30,14 +30,14 @@ func TestOnlyAdminWritesTheAuditLog(t *testing.T) {
 	inAdmin := 0
 	for _, f := range source(t) {
 		for _, place := range auditWrites(f) {
-			if f.dir == "internal/admin" {
+			if f.dir == "internal/ops/admin" {
 				inAdmin++
 			} else if !f.test && f.path != "internal/store/failover.go" && f.path != "internal/store/declared.go" { // these are no actions of an operator
-				t.Errorf("%s writes the audit log; add the action to internal/admin, so that it is the same everywhere", place)
+				t.Errorf("%s writes the audit log; add the action to internal/ops/admin, so that it is the same everywhere", place)
 			}
 		}
 	}
 	if inAdmin < 20 {
-		t.Errorf("found only %d entries in internal/admin: the test does not recognize them", inAdmin)
+		t.Errorf("found only %d entries in internal/ops/admin: the test does not recognize them", inAdmin)
 	}
 }

@@ -14,9 +14,9 @@ import (
 func TestNoCodeServesNodesBeforeThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	files := slices.DeleteFunc(slices.Clone(source(t)), func(f file) bool { return f.test })
-	minor, found := constantsOf(files)["internal/release"]["Minor"]
+	minor, found := constantsOf(files)["internal/basics/release"]["Minor"]
 	if !found {
-		t.Fatal("internal/release has no constant Minor")
+		t.Fatal("internal/basics/release has no constant Minor")
 	}
 	for _, at := range outdatedComparisons(files, minor-1) {
 		t.Errorf("%s asks for nodes before release 1.%d, which are not supported: delete what serves them", at, minor-1)
@@ -25,7 +25,7 @@ func TestNoCodeServesNodesBeforeThePreviousRelease(t *testing.T) {
 
 func TestAComparisonWithAnOutdatedFormatIsFound(t *testing.T) {
 	t.Parallel()
-	other, err := parse("internal/cron/a.go", []byte("package cron\nconst Old, New = 4, 7"))
+	other, err := parse("internal/rules/cron/a.go", []byte("package cron\nconst Old, New = 4, 7"))
 	if err != nil {
 		t.Fatal(err)
 	}

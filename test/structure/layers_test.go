@@ -11,19 +11,20 @@ import (
 // layer and of lower ones. An entry includes the folders below it that have no entry of their own.
 // Tests may import every layer.
 var layers = []struct{ name, packages string }{
-	{"basics, which know no jobs", "internal/access internal/blame internal/certs internal/cron internal/devnode internal/flows/rules internal/logbridge internal/lossy internal/plaintext internal/precisetimer " +
-		"internal/machine internal/rediscluster internal/sentinel internal/release internal/netio internal/systemd internal/tracing lock cluster internal/proctree chaos/process chaos/redisserver chaos/redistest chaos/hookserver internal/testkit"},
+	{"basics, which know no jobs", "internal/basics internal/rules internal/testkit chaos/process chaos/redisserver chaos/redistest chaos/hookserver"},
+	{"connections", "internal/redis internal/machine lock cluster"},
 	{"the protocol in Redis", "internal/store"},
 	{"the client", "queue"},
-	{"features", "internal/flows internal/limits internal/overview internal/pull internal/scheduler internal/stuck internal/testkit/testpull internal/view queue/flow queue/queuetest sweeper"},
-	{"handlers, input and actions", "internal/admin internal/input internal/notifier node/command node/webhook queue/outbox"},
+	{"features", "internal/features internal/testkit/testpull queue/flow queue/queuetest sweeper"},
+	{"handlers, and what operators see and do", "internal/ops node/command node/webhook queue/outbox"},
 	{"HTTP", "node/api node/dashboard node/internal/web"},
 	{"the node", "node"},
-	{"tools", "chaos internal/lab internal/lab/machines internal/callcount internal/measure internal/testkit/testnode"},
+	{"tools", "chaos internal/lab internal/testkit/testnode"},
 	{"programs", "cmd clients deploy examples test tools"},
 }
 
-// ban forbids imports that the layers allow. It holds for tests too. from and to are entries of layers.
+// ban forbids imports that the layers allow. It holds for tests too. from and to are entries of
+// layers; from may also name a single package.
 type ban struct{ from, to, why string }
 
 var bans = []ban{
@@ -61,12 +62,12 @@ var walls = []wall{
 	{"github.com/testcontainers/testcontainers-go", []string{"chaos/redistest"}, false, "tests see one interface; and no binary links a Docker client"},
 	{"github.com/moby/moby", []string{"chaos/redistest"}, false, "tests see one interface; and no binary links a Docker client"},
 	{"github.com/alicebob/miniredis/v2", []string{"cmd/kelpie", "chaos/redistest", "queue/queuetest"}, true, "it keeps nothing: only what says so, or is for tests, may run jobs on it"},
-	{"github.com/netresearch/go-cron", []string{"internal/cron"}, false, "one package corrects its handling of repeated hours, and could replace it"},
+	{"github.com/netresearch/go-cron", []string{"internal/rules/cron"}, false, "one package corrects its handling of repeated hours, and could replace it"},
 	{"go.opentelemetry.io/otel/sdk", []string{"cmd"}, true, "a Go program brings its own SDK"},
 	{"go.opentelemetry.io/otel/exporters", []string{"cmd"}, false, "a Go program brings its own exporter"},
 	{"github.com/spf13/cobra", []string{"cmd"}, false, "flags are the binary's; packages take options"},
 	{"github.com/prometheus/client_golang", []string{"node", "examples"}, true, "who embeds queue chooses the metrics"},
-	{"net/http", []string{"node", "cmd", "chaos", "test", "internal/access", "examples"}, true, "the namespace and the sweeper speak to Redis only"},
+	{"net/http", []string{"node", "cmd", "chaos", "test", "internal/basics/access", "examples"}, true, "the namespace and the sweeper speak to Redis only"},
 }
 
 // broken says which rule e breaks, or nothing.
@@ -77,7 +78,8 @@ func broken(e edge) string {
 	from, fromLayer := layerOf(e.from)
 	to, toLayer := layerOf(e.to)
 	for _, b := range bans {
-		if slices.Contains(strings.Fields(b.from), from) && slices.Contains(strings.Fields(b.to), to) {
+		importers := strings.Fields(b.from)
+		if (slices.Contains(importers, from) || slices.Contains(importers, e.from)) && slices.Contains(strings.Fields(b.to), to) {
 			return fmt.Sprintf("%s: %s may not import %s: %s", e.at, from, e.to, b.why)
 		}
 	}
@@ -199,6 +201,7 @@ func TestTheImportRulesCanBreak(t *testing.T) {
 		"its tests do":                            {inTest(ours("node/api", "node")), ""},
 		"chaos reads queue":                       {ours("chaos", "queue"), ""},
 		"but shares nothing with the node":        {ours("chaos/check", "node"), "share their faults"},
+		"nor do its machines":                     {ours("internal/lab/machines", "node"), "share their faults"},
 		"the node does not know the judge":        {ours("node", "chaos/life"), "higher layer"},
 		"redistest is at the bottom":              {ours("chaos/redistest", "queue"), "higher layer"},
 		"tests may use it":                        {inTest(ours("lock", "chaos/redistest")), ""},
@@ -216,7 +219,7 @@ func TestTheImportRulesCanBreak(t *testing.T) {
 		"no node links a Docker client":           {foreign("node", "github.com/testcontainers/testcontainers-go/wait"), "is for chaos/redistest only"},
 		"no node runs on miniredis":               {foreign("node", "github.com/alicebob/miniredis/v2"), "is for cmd/kelpie, chaos/redistest, queue/queuetest only"},
 		"its tests may":                           {inTest(foreign("node", "github.com/alicebob/miniredis/v2")), ""},
-		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, test, internal/access, examples only"},
+		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, test, internal/basics/access, examples only"},
 		"what has no wall is free":                {foreign("queue", "github.com/google/uuid"), ""},
 		"a library that begins alike has no wall": {foreign("queue", "net/httpish"), ""},
 	} {

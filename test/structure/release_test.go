@@ -15,9 +15,9 @@ import (
 // pip and npm read their own files, and the docs are written by hand. So these repeat the number.
 func TestAllFilesHaveTheNumberOfTheRelease(t *testing.T) {
 	t.Parallel()
-	m := regexp.MustCompile(`(?m)^const Major, Minor, Patch = (\d+), (\d+), (\d+)$`).FindStringSubmatch(document(t, "internal/release/release.go"))
+	m := regexp.MustCompile(`(?m)^const Major, Minor, Patch = (\d+), (\d+), (\d+)$`).FindStringSubmatch(document(t, "internal/basics/release/release.go"))
 	if m == nil {
-		t.Fatal("internal/release/release.go has no number in the form that .ci/packages.sh reads")
+		t.Fatal("internal/basics/release/release.go has no number in the form that .ci/packages.sh reads")
 	}
 	number, format := strings.Join(m[1:], "."), m[1]+"."+m[2]
 	npm := func(indent string) string {

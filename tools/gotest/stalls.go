@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/proctree"
+	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 )
 
 // stall is a way in which a busy machine holds up tests. Both outlast the 3 s that Kelpie gives a call.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/proctree"
+	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/internal/machine"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
 // Status runs "kelpie machines" on this machine.

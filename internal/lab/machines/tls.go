@@ -10,7 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 

@@ -22,7 +22,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/netio"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
 // A pull worker that calls this node for the first time may be old: the node has restarted, or the

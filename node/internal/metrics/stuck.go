@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/queue"
 )

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/features/pull"
 )
 
 // leaseWatch runs a function once: when its attempt has ended, or after a delay. Most leases are

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/limits"
+	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 )
 

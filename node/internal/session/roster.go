@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 const kelpieName = "kelpie"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/report/page"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // The names of figures.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // comparison is one measure that several systems run.

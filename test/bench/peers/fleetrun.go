@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/callcount"
+	"github.com/kelpiehq/kelpie/internal/lab/callcount"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

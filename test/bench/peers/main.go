@@ -2,7 +2,7 @@
 //
 //	peers [flags] [measure...]
 //
-// The measures are those of kelpie bench (internal/measure); asynq.go and river.go
+// The measures are those of kelpie bench (internal/lab/measure); asynq.go and river.go
 // adapt the other systems to them. The systems run in turn, on an emptied store, and
 // a ratio compares runs that were side by side. It starts a Redis, and a PostgreSQL
 // if there is one. The table goes to stdout, progress to stderr. The exit status is 1
@@ -31,7 +31,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 func main() {

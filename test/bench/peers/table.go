@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/report/page"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // table writes the report for people.

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/report/page"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // Table writes a report as text: what it ran on, the figures, the percentiles of

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/report/page"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // figure writes a number with three significant digits, or with all digits before

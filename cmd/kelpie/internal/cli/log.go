@@ -11,7 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
 // NewLog returns a log as text for a terminal, or else as JSON. Lines that cannot be written

@@ -33,7 +33,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
-	"github.com/kelpiehq/kelpie/internal/release"
+	"github.com/kelpiehq/kelpie/internal/basics/release"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

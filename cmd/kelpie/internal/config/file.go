@@ -21,7 +21,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
 const (

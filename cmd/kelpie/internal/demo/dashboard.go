@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/queue"
 )

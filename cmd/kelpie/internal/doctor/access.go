@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 // Files of "kelpie machines". Each of the certificates has its key in the same file.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/internal/release"
+	"github.com/kelpiehq/kelpie/internal/basics/release"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

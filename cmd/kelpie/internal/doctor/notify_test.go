@@ -3,7 +3,7 @@ package doctor
 import (
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/notifier"
+	"github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/overview"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
 // checkReserve asks all Sentinels, and logs in to each server. It needs no master.

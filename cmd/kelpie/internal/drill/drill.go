@@ -17,7 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 //go:embed scripts/*.sh

@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/devnode"
+	"github.com/kelpiehq/kelpie/internal/basics/devnode"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/internal/measure"
+	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
 // benchProgress shows on stderr what a bench does: a bar on a terminal, else a line for each

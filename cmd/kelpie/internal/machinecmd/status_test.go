@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/internal/machine/health"
-	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
 func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
-	"github.com/kelpiehq/kelpie/internal/systemd"
+	"github.com/kelpiehq/kelpie/internal/basics/systemd"
 	"github.com/kelpiehq/kelpie/node"
 )
 

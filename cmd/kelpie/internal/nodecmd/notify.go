@@ -7,7 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
-	notices "github.com/kelpiehq/kelpie/internal/notifier"
+	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 )
 
 // notifyFlag is the flag --notify. It shows a kind, but no URL.

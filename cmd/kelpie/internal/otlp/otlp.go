@@ -17,7 +17,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 
-	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
 // FlushTimeout is how long a process that ends waits for the collector. Tests change it.

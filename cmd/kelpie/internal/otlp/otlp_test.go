@@ -12,7 +12,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
 // setVariables replaces all OTEL_* variables. The names in list lack that prefix.

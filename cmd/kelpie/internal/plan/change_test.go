@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 var (

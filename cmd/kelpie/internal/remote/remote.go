@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
 // DefaultSSH notices a host that does not answer, or no longer does.

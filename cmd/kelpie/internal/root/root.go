@@ -23,7 +23,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/tokencmd"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 )
 
 // Node is what the nodes of a host need. One of the three machines makes it, since a further node has no authority.

@@ -14,8 +14,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 

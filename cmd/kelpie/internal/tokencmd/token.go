@@ -15,7 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 const help = `A node serves the HTTP API to the tokens in its token file (kelpie node --http-tokens). The file

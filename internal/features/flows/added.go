@@ -1,0 +1,69 @@
+package flows
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// ParseAdded reads an added job: {"step":"resize","payload":...}, or with payload_base64. As in a
+// job file, a field must be spelt exactly and can be there once, and the bytes of a payload stay
+// as they are. The result does not refer to text.
+func ParseAdded(text []byte) (step string, payload []byte, err error) {
+	fields, err := addedFields(text)
+	if err != nil {
+		return "", nil, err
+	}
+	if raw := fields["step"]; raw != nil && json.Unmarshal(raw, &step) != nil {
+		return "", nil, fmt.Errorf("step %s: must be a string", store.Shorten(string(raw), 120))
+	}
+	if step == "" {
+		return "", nil, errors.New("step is missing")
+	}
+	payload, raw := fields["payload"], fields["payload_base64"]
+	if raw == nil || string(raw) == "null" {
+		return step, payload, nil
+	}
+	if payload != nil && string(payload) != "null" {
+		return "", nil, errors.New("payload and payload_base64: give one of them")
+	}
+	var encoded string
+	if err = json.Unmarshal(raw, &encoded); err == nil {
+		payload, err = base64.StdEncoding.Strict().DecodeString(encoded)
+	}
+	if err != nil {
+		return "", nil, fmt.Errorf("payload_base64 %s: must be base64 with padding", store.Shorten(string(raw), 120))
+	}
+	return step, payload, nil
+}
+
+// addedFields returns the fields of an added job by name.
+func addedFields(text []byte) (map[string]json.RawMessage, error) {
+	if err := plaintext.Check(text); err != nil {
+		return nil, err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	if open, _ := d.Token(); open != json.Delim('{') || !json.Valid(text) {
+		return nil, errors.New(`must be a JSON object such as {"step":"resize","payload":{"file":"cat.jpg"}}`)
+	}
+	fields := map[string]json.RawMessage{}
+	for d.More() {
+		var raw json.RawMessage
+		key, _ := d.Token() // the text is valid
+		_ = d.Decode(&raw)
+		switch name, _ := key.(string); {
+		case name != "step" && name != "payload" && name != "payload_base64":
+			return nil, fmt.Errorf("unknown field %q: must be one of step, payload, payload_base64", store.Shorten(name, 120))
+		case fields[name] != nil:
+			return nil, fmt.Errorf("duplicate field %q", name)
+		default:
+			fields[name] = raw
+		}
+	}
+	return fields, nil
+}

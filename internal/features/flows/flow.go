@@ -1,0 +1,278 @@
+package flows
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type (
+	// State is that of a flow, a step or a job.
+	State = flowrules.State
+	// When says how the steps before a step must have ended: Completed, Ended or Failed.
+	When = flowrules.State
+)
+
+// The states: see package flowrules.
+const (
+	Running   = flowrules.Running
+	Completed = flowrules.Completed
+	Failed    = flowrules.Failed
+	Cancelled = flowrules.Cancelled
+	Blocked   = flowrules.Blocked
+	Skipped   = flowrules.Skipped
+	Open      = flowrules.Open
+	Ended     = flowrules.Ended
+)
+
+// States lists those of a flow.
+var States = []State{Running, Completed, Failed, Cancelled}
+
+// Info is a flow at one moment.
+type Info struct {
+	ID         string
+	State      State
+	StartedAt  time.Time // by Redis's clock
+	FinishedAt time.Time // zero while it runs
+	Cancelling bool      // it was cancelled, and some jobs have not ended yet
+	Steps      []StepInfo
+	Warnings   []string // about its definition, such as a step that is always skipped
+}
+
+// StepInfo is a step at one moment.
+type StepInfo struct {
+	Name, Kind, Queue       string
+	After                   []string // includes Inputs
+	Inputs, AddsTo          []string
+	When                    When
+	Batch                   bool
+	State                   State
+	Jobs, Completed, Failed int
+	Held                    int    // those of Failed that wait behind a dead strict job of this flow
+	Skipped                 int    // jobs that a user has given up
+	Outdated                bool   // a step before it has run again since its start
+	WaitsFor                string // always ""
+
+	StartedAt, FinishedAt time.Time // zero until then
+}
+
+// Flow is one start of a flow. Its methods never affect a later flow with the same id.
+type Flow struct {
+	Info
+	client *queue.Client
+	record *record
+}
+
+func (r *record) info() Info {
+	info := Info{ID: r.ID, State: r.State, StartedAt: time.UnixMilli(r.StartedAt).UTC(), Cancelling: r.Cancelling && r.State == Running}
+	info.Warnings = r.Plan.Warnings()
+	if r.FinishedAt != 0 {
+		info.FinishedAt = time.UnixMilli(r.FinishedAt).UTC()
+	}
+	for i, state := range r.States() {
+		if state == flowrules.Ready {
+			state = Blocked
+		}
+		s, p := &r.Plan.Steps[i], r.Status.Steps[i]
+		info.Steps = append(info.Steps, StepInfo{
+			Name: s.Name, Kind: s.Kind, Queue: s.Queue, After: r.names(s.After), Inputs: r.names(s.Inputs), AddsTo: r.names(s.AddsTo),
+			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed - p.Skipped, Failed: p.Failed,
+			Held: min(p.Held, p.Failed), Skipped: p.Skipped, Outdated: p.Outdated,
+		})
+		info.Steps[i].StartedAt, info.Steps[i].FinishedAt = stepTimes(p, state)
+	}
+	return info
+}
+
+func (r *record) names(steps []int) (names []string) {
+	for _, i := range steps {
+		names = append(names, r.Plan.Steps[i].Name)
+	}
+	return names
+}
+
+// Get returns the flow with an id, or ErrNoFlow.
+func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
+	if err := CheckID(id); err != nil {
+		return nil, err
+	}
+	s := c.Store()
+	r, err := store.RepeatRead(ctx, s, func() (*record, error) {
+		switch uid, err := s.Redis.HGet(ctx, s.Keys.Flow("", "ids"), id).Result(); {
+		case store.IsNil(err):
+			return nil, store.ErrNoFlow
+		case err != nil:
+			return nil, err
+		default:
+			return readRecord(ctx, s, uid)
+		}
+	})
+	if err != nil {
+		return nil, store.WrapError("read flow "+id, err)
+	}
+	return &Flow{Info: r.info(), client: c, record: r}, nil
+}
+
+// List returns flows in a state, or in any for "", the newest first. before is 0 or the next of
+// the page before. next is 0 on the last page.
+func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
+	key := "all"
+	if state != "" {
+		if key = string(state); !slices.Contains(States, state) && state != Outdated {
+			return nil, 0, badInput("state %q: must be running, completed, failed, cancelled or outdated", store.Shorten(key, 20))
+		}
+	}
+	return list(ctx, c, key, state, before, limit)
+}
+
+// ListFailing is List for the running flows that have a failed job.
+func ListFailing(ctx context.Context, c *queue.Client, before int64, limit int) (page []*Flow, next int64, err error) {
+	return list(ctx, c, "failing", Running, before, limit)
+}
+
+// list reads a page of an index, and keeps the flows that still have the state.
+func list(ctx context.Context, c *queue.Client, key string, state State, before int64, limit int) (page []*Flow, next int64, err error) {
+	s, from := c.Store(), "+inf"
+	if before > 0 {
+		from = "(" + strconv.FormatInt(before, 10)
+	}
+	limit = max(limit, 1)
+	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", key), Start: from, Stop: "-inf", ByScore: true, Rev: true, Count: int64(limit) + 1}).Result()
+	if err != nil {
+		return nil, 0, store.WrapError("list flows", err)
+	}
+	if len(reply) > limit {
+		reply, next = reply[:limit], int64(reply[limit-1].Score)
+	}
+	pipe, reads := s.Redis.Pipeline(), make([]*redis.SliceCmd, len(reply))
+	for i, z := range reply {
+		reads[i] = askRecord(ctx, s, pipe, z.Member.(string))
+	}
+	store.SendPipeline(ctx, pipe)
+	for i, z := range reply {
+		r, err := parseRecord(s, z.Member.(string), reads[i])
+		if err != nil {
+			return nil, 0, err
+		}
+		if r.exists() && (state == "" || r.State == state || state == Outdated && r.State == Completed) {
+			page = append(page, &Flow{Info: r.info(), client: c, record: r})
+		}
+	}
+	return page, next, nil
+}
+
+// UID names this start of the flow.
+func (f *Flow) UID() string { return f.record.UID }
+
+// Queues returns the queues of all steps.
+func (f *Flow) Queues() []string { return f.record.queues() }
+
+// Refresh reads the flow again.
+func (f *Flow) Refresh(ctx context.Context) error {
+	r, err := readRecord(ctx, f.record.store, f.record.UID)
+	if err == nil {
+		f.Info, f.record = r.info(), r
+	}
+	return store.WrapError("read flow "+f.ID, err)
+}
+
+// Wait waits until the flow has ended, also through outages of Redis.
+func (f *Flow) Wait(ctx context.Context) error {
+	for began := time.Now(); f.State == Running; {
+		if !sleep(ctx, min(max(time.Since(began)/20, 5*time.Millisecond), 500*time.Millisecond), nil) {
+			return store.WrapError("wait for flow "+f.ID, &store.EndedError{Why: store.EndOf(ctx)})
+		}
+		err := f.Refresh(ctx)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Retry runs the failed jobs of a running or failed flow again. Those of an undo step run only if its
+// work fails again. The retry is refused while an undo step handles the failure.
+func (f *Flow) Retry(ctx context.Context) error {
+	for {
+		if err := f.checkRetry(); err != nil {
+			return store.WrapError("retry flow "+f.ID, err)
+		}
+		reply, err := f.send(ctx, "retry")
+		if reply.Status() != "CHANGED" {
+			return store.WrapError("retry flow "+f.ID, err)
+		}
+		if err := f.Refresh(ctx); err != nil { // a step has started since the check
+			return err
+		}
+	}
+}
+
+// Cancel cancels the jobs, and starts no more steps.
+func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
+
+// Remove hides an ended flow and frees its id. The sweeper ends its dead and held jobs at once, and
+// deletes it 10 minutes later.
+func (f *Flow) Remove(ctx context.Context) error { return f.mark(ctx, "remove") }
+
+func (f *Flow) mark(ctx context.Context, act string) error {
+	_, err := f.send(ctx, act)
+	return store.WrapError(act+" flow "+f.ID, err)
+}
+
+// send calls flowmark.lua.
+func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
+	reply, err := f.record.store.RequestOnFlow(ctx, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text(), f.record.Started()}, numbers...)...)
+	switch state := reply.Str(2); reply.Status() {
+	case "GONE":
+		err = store.ErrNoFlow
+	case "WRONG":
+		if state == "cancelling" {
+			state = "being cancelled"
+		}
+		err = fmt.Errorf("%w: the flow is %s", store.ErrWrongState, state)
+	case "OK":
+		_ = f.Refresh(ctx) // the act is done, whatever this says
+	}
+	return reply, err
+}
+
+// Totals describe all flows.
+type Totals struct {
+	Outdated int64 // completed flows with an outdated step
+	Flows    map[State]int64
+	Failing  int64         // running flows with a failed job
+	Lag      time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
+}
+
+// Survey counts the flows in one round trip.
+func Survey(ctx context.Context, s *store.Store) (Totals, error) {
+	pipe, counts := s.Redis.Pipeline(), map[State]*redis.IntCmd{}
+	for _, state := range States {
+		counts[state] = pipe.ZCard(ctx, s.Keys.Flow("", string(state)))
+	}
+	first, now := pipe.ZRangeWithScores(ctx, s.Keys.Flow("", "due"), 0, 0), pipe.Time(ctx)
+	withFailures := pipe.ZCard(ctx, s.Keys.Flow("", "failing"))
+	outdated := pipe.ZCard(ctx, s.Keys.Flow("", string(Outdated)))
+	failing := pipe.Get(ctx, s.Keys.Flow("", "lag"))
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return Totals{}, store.WrapError("count flows", err)
+	}
+	t := Totals{Flows: map[State]int64{}, Outdated: outdated.Val(), Failing: withFailures.Val(), Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
+	for state, count := range counts {
+		t.Flows[state] = count.Val()
+	}
+	for _, z := range first.Val() {
+		t.Lag = max(now.Val().Sub(time.UnixMilli(int64(z.Score))), t.Lag)
+	}
+	return t, nil
+}

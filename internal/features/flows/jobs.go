@@ -1,0 +1,200 @@
+package flows
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Job is a job of a flow.
+type Job struct {
+	Step   string
+	Index  int // within the step, from 0
+	ID     string
+	State  State  // Open, Completed or Failed
+	Result []byte // of a completed job
+	Error  string // of a failed job
+
+	Held    bool // it counts as failed, since it waits behind a dead strict job of its flow
+	Skipped bool // it is Failed and a user has given it up, or it is Open and its step is skipped. It does not fail its step
+}
+
+// Jobs returns a page of the jobs of a step, from an index on. next is 0 on the last page.
+func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int) (page []Job, next int, err error) {
+	r, at := f.record, f.record.Find(step)
+	if at < 0 {
+		return nil, 0, fmt.Errorf("flow %s: %w", f.ID, noStep(step))
+	}
+	from = min(max(from, 0), r.Status.Steps[at].Jobs)
+	numbers := r.span(at, from)
+	if onlyFailed {
+		if numbers, err = r.failures(ctx, at, from); err != nil {
+			return nil, 0, err
+		}
+	}
+	jobs, _, err := r.readJobs(ctx, numbers[:min(len(numbers), flowrules.PageJobs)])
+	if err == nil && len(jobs) == 0 && len(numbers) > 0 {
+		err = store.WrapError("read flow "+f.ID, store.ErrNoFlow)
+	}
+	if len(jobs) < len(numbers) {
+		next = numbers[len(jobs)].Index()
+	}
+	return slices.DeleteFunc(r.describe(jobs), func(j Job) bool { return onlyFailed && (j.State != Failed || j.Skipped) }), next, err
+}
+
+// noStep is an ErrNoJob.
+type noStep string
+
+func (s noStep) Error() string { return fmt.Sprintf("no step %q", store.Shorten(string(s), 120)) }
+func (noStep) Unwrap() error   { return store.ErrNoJob }
+
+// span returns the numbers of a step's jobs from an index on: one more than a page, if there are so many.
+func (r *record) span(step, from int) (numbers []flowrules.Number) {
+	for i := from; i < r.Status.Steps[step].Jobs && len(numbers) <= flowrules.PageJobs; i++ {
+		numbers = append(numbers, flowrules.NumberOf(step, i))
+	}
+	return numbers
+}
+
+// failures is span for the failed jobs.
+func (r *record) failures(ctx context.Context, step, from int) (numbers []flowrules.Number, err error) {
+	members, err := r.store.Redis.ZRangeByScore(ctx, r.store.Keys.Flow(r.UID, "failures"), &redis.ZRangeBy{
+		Min: flowrules.NumberOf(step, from).String(), Max: "(" + flowrules.NumberOf(step+1, 0).String(), Count: flowrules.PageJobs + 1,
+	}).Result()
+	for _, m := range members {
+		numbers = append(numbers, flowrules.Number(store.ParseInt(m)))
+	}
+	return numbers, store.WrapError("read flow "+r.ID, err)
+}
+
+func (r *record) describe(jobs []flowrules.Job) []Job {
+	out, steps := make([]Job, len(jobs)), r.States()
+	for i := range jobs {
+		j := &jobs[i]
+		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
+		if r.Status.Steps[j.Number.Step()].Rerun != nil { // its old result does not count
+			out[i].State = Open
+		} else if steps[j.Number.Step()] == Skipped && !j.Completed {
+			out[i].Skipped = true
+		} else if j.Completed && j.Skipped() {
+			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
+		} else if out[i].State == Failed {
+			out[i].Error, out[i].Held = j.Why(), j.WasHeld()
+		} else if j.Completed && j.Data != "" {
+			out[i].Result = []byte(j.Data)
+		}
+	}
+	return out
+}
+
+// ErrInputsLater says that the inputs of a job cannot be read now: Redis is away, or has lost
+// recent writes of the flow. The error also snoozes the job.
+var ErrInputsLater = errors.New("the inputs cannot be read now")
+
+// inputsPause is how long such a job is snoozed.
+const inputsPause = 2 * time.Second
+
+// inputCursor is a place in the inputs of a job.
+type inputCursor struct {
+	started      int64 // of the reader's step; after a failover it is another, and so may the inputs be
+	input, index int
+}
+
+// Inputs returns a page of the inputs of a job: the jobs of one step, or of all its inputs for "".
+// cursor is "" or the next of the page before. next is "" on the last page. A handler can return
+// the error as it is: it snoozes the job, or makes it dead.
+func Inputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
+	page, next, err = readInputs(ctx, a, step, cursor)
+	switch {
+	case err == nil:
+		return page, next, nil
+	case errors.Is(err, store.ErrNoFlow), errors.Is(err, store.ErrBadInput), errors.Is(err, store.ErrFormat):
+		return nil, "", store.Discard(fmt.Errorf("read inputs: %w", err))
+	case ctx.Err() != nil:
+		return nil, "", fmt.Errorf("read inputs: %w", store.EndOf(ctx))
+	}
+	return nil, "", fmt.Errorf("%w: %v; %w", ErrInputsLater, err, store.Snooze(inputsPause))
+}
+
+var errLostWrites = errors.New("the flow does not have this step as started")
+
+func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
+	s, uid := store.SourceOf(a)
+	if s == nil {
+		return nil, "", badInput("this job belongs to no flow")
+	}
+	var at inputCursor
+	if _, err := fmt.Sscanf(cursor, "%d-%d-%d", &at.started, &at.input, &at.index); cursor != "" && (err != nil || at.input < 0 || at.index < 0) {
+		return nil, "", badInput("cursor %q: must be that of the page before", store.Shorten(cursor, 60))
+	}
+	r, err := readRecord(ctx, s, uid)
+	if err != nil {
+		return nil, "", err
+	}
+	own := r.Find(store.MarkOf(a).Step)
+	if own < 0 {
+		return nil, "", r.damaged()
+	}
+	inputs, started := r.Plan.Steps[own].Inputs, r.Status.Steps[own].StartedAt
+	if step != "" {
+		if !slices.Contains(inputs, r.Find(step)) {
+			return nil, "", badInput("step %s does not have %q in its inputs", r.Plan.Steps[own].Name, store.Shorten(step, 120))
+		}
+		inputs = []int{r.Find(step)}
+	}
+	if started == 0 || cursor != "" && at.started != started {
+		return nil, "", errLostWrites
+	}
+	var numbers []flowrules.Number
+	for i := at.input; i < len(inputs) && len(numbers) <= flowrules.PageJobs; i, at.index = i+1, 0 {
+		numbers = append(numbers, r.span(inputs[i], at.index)...)
+	}
+	jobs, err := r.readStarted(ctx, own, numbers[:min(len(numbers), flowrules.PageJobs)])
+	if len(jobs) < len(numbers) {
+		first := numbers[len(jobs)]
+		next = fmt.Sprintf("%d-%d-%d", started, slices.Index(inputs, first.Step()), first.Index())
+	}
+	return r.describe(jobs), next, err
+}
+
+// readStarted is readJobs, and checks that a step is still started as it was.
+func (r *record) readStarted(ctx context.Context, step int, numbers []flowrules.Number) ([]flowrules.Job, error) {
+	jobs, current, err := r.readJobs(ctx, numbers)
+	if err != nil || current {
+		return jobs, err
+	}
+	again, err := readRecord(ctx, r.store, r.UID)
+	if err == nil && (len(jobs) == 0 || again.Status.Steps[step].StartedAt != r.Status.Steps[step].StartedAt) {
+		err = errLostWrites
+	}
+	return jobs, err
+}
+
+// AllInputs yields all pages of Inputs. An error is the last value.
+func AllInputs(ctx context.Context, a store.Attempt, step string) iter.Seq2[Job, error] {
+	return func(yield func(Job, error) bool) {
+		for cursor := ""; ; {
+			page, next, err := Inputs(ctx, a, step, cursor)
+			if err != nil {
+				yield(Job{}, err)
+				return
+			}
+			for _, j := range page {
+				if !yield(j, nil) {
+					return
+				}
+			}
+			if cursor = next; next == "" {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package flows
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// stepTimes returns when a step has started, and when it has ended. Each is zero if it has not, and
+// the second one also if a sweeper of an older release has recorded the end.
+func stepTimes(p flowrules.Progress, state State) (started, finished time.Time) {
+	if p.StartedAt != 0 {
+		started = time.UnixMilli(p.StartedAt).UTC()
+	}
+	switch {
+	case state != Completed && state != Failed:
+	case p.Jobs == 0:
+		finished = started
+	case p.ChangedAt != 0:
+		finished = time.UnixMilli(max(p.ChangedAt, p.StartedAt)).UTC()
+	}
+	return started, finished
+}
+
+// AdvancedAt returns when the flow was started or retried, a step has started, or a job has ended.
+func (f *Flow) AdvancedAt() time.Time {
+	at := max(f.record.StartedAt, f.record.Round)
+	for _, p := range f.record.Status.Steps {
+		at = max(at, p.StartedAt, p.ChangedAt)
+	}
+	return time.UnixMilli(at).UTC()
+}
+
+// OldestRunning returns a page of the running flows, the oldest first. after is 0 or the next of the
+// page before. next is 0 on the last page.
+func OldestRunning(ctx context.Context, c *queue.Client, after int64, limit int) (page []*Flow, next int64, err error) {
+	s := c.Store()
+	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{
+		Key: s.Keys.Flow("", "running"), Start: "(" + strconv.FormatInt(after, 10), Stop: "+inf", ByScore: true, Count: int64(limit),
+	}).Result()
+	var uids []string
+	for _, z := range reply {
+		uids = append(uids, z.Member.(string))
+	}
+	if len(reply) == limit {
+		next = int64(reply[limit-1].Score)
+	}
+	page, err = readRunning(ctx, c, uids, err)
+	return page, next, err
+}
+
+// Failing returns the newest running flows that have a failed job.
+func Failing(ctx context.Context, c *queue.Client, limit int) ([]*Flow, error) {
+	s := c.Store()
+	uids, err := s.Redis.ZRangeArgs(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", "failing"), Start: 0, Stop: limit - 1, Rev: true}).Result()
+	return readRunning(ctx, c, uids, err)
+}
+
+// RunningOf returns those of the flows with some ids that run.
+func RunningOf(ctx context.Context, c *queue.Client, ids []string) ([]*Flow, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	uids, err := c.Store().Redis.HMGet(ctx, c.Store().Keys.Flow("", "ids"), ids...).Result()
+	return readRunning(ctx, c, store.Reply(uids).Strings(), err)
+}
+
+// readRunning reads the running ones of some flows, unless the read of their uids has failed. It
+// leaves out a damaged flow, which the sweeper reports.
+func readRunning(ctx context.Context, c *queue.Client, uids []string, err error) (all []*Flow, _ error) {
+	if err != nil {
+		return nil, store.WrapError("list flows", err)
+	}
+	s := c.Store()
+	pipe, reads := s.Redis.Pipeline(), make([]*redis.SliceCmd, len(uids))
+	for i, uid := range uids {
+		reads[i] = askRecord(ctx, s, pipe, uid)
+	}
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil && !store.IsWrongType(err) {
+		return nil, store.WrapError("list flows", err)
+	}
+	for i, uid := range uids {
+		if r, err := parseRecord(s, uid, reads[i]); err == nil && r.exists() && r.State == Running {
+			all = append(all, &Flow{Info: r.info(), client: c, record: r})
+		}
+	}
+	return all, nil
+}
+
+// OpenJob is a job that its flow waits for.
+type OpenJob struct {
+	Flow *Flow
+	Step int // in Flow.Steps
+	ID   string
+}
+
+// FirstOpen returns the first open jobs of each running step of some flows, in one round trip. It
+// does not look behind more than a page of failed jobs.
+func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs []OpenJob, err error) {
+	type read struct {
+		OpenJob
+		open   *redis.ZSliceCmd
+		failed *redis.StringSliceCmd
+	}
+	var reads []read
+	pipe := s.Redis.Pipeline()
+	for _, f := range all {
+		for i, step := range f.Steps {
+			if step.State != Running {
+				continue
+			}
+			span := redis.ZRangeArgs{
+				Key: s.Keys.Flow(f.record.UID, "open"), Start: flowrules.NumberOf(i, 0).String(), Stop: "(" + flowrules.NumberOf(i+1, 0).String(),
+				ByScore: true, Count: int64(most + min(step.Failed, flowrules.PageJobs)),
+			}
+			r := read{OpenJob{Flow: f, Step: i}, pipe.ZRangeArgsWithScores(ctx, span), &redis.StringSliceCmd{}}
+			if span.Key = s.Keys.Flow(f.record.UID, "failures"); step.Failed > 0 {
+				r.failed = pipe.ZRangeArgs(ctx, span)
+			}
+			reads = append(reads, r)
+		}
+	}
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, store.WrapError("read flow", err)
+	}
+	for _, r := range reads {
+		open := slices.DeleteFunc(r.open.Val(), func(z redis.Z) bool { return slices.Contains(r.failed.Val(), flowrules.Number(z.Score).String()) })
+		for _, z := range open[:min(len(open), most)] {
+			j := flowrules.Job{Number: flowrules.Number(z.Score)}
+			if member := z.Member.(string); member != j.Number.String() {
+				j.Hash = member
+			}
+			jobs = append(jobs, OpenJob{r.Flow, r.Step, r.Flow.record.jobID(&j)})
+		}
+	}
+	return jobs, nil
+}

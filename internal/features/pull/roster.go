@@ -1,0 +1,174 @@
+package pull
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// These bound the description of a node.
+const (
+	maxListed       = 1000     // workers
+	maxListedQueues = 100      // of a worker
+	maxListedKinds  = 50       // of a worker
+	maxListBytes    = 64 << 10 // of the queues and kinds of all workers. Further workers get only one queue
+)
+
+const (
+	afterPoll  = 10 * time.Second // so long a worker without a job stays listed
+	afterLease = 3 * time.Second  // for the next poll of a worker that was full
+	queueFor   = 2 * time.Minute  // after the last poll for it or job of it; longer than any poll
+	calledNow  = 2 * time.Second  // a shorter silence is not reported, so that the description of an idle node stays the same
+)
+
+// Roster has the pull workers that a node knows to be alive: those that poll it, and those whose
+// leases it watches. It does no I/O. The zero value is ready, and safe for concurrent use.
+type Roster struct {
+	mu      sync.Mutex
+	workers map[string]*listed
+}
+
+// listed is a worker in a Roster.
+type listed struct {
+	address   string
+	slots     int
+	queues    map[string]time.Time // when it last asked for each, or held one of its jobs
+	kinds     string               // between spaces
+	moreKinds int
+
+	polls    int // that are open
+	calledAt time.Time
+	until    time.Time // it is listed at least so long
+}
+
+// Held is a job that a worker holds.
+type Held struct{ Worker, Queue string }
+
+// entry returns nil for a new worker if the roster is full. The caller holds mu.
+func (r *Roster) entry(name string) *listed {
+	if r.workers == nil {
+		r.workers = map[string]*listed{}
+	}
+	if r.workers[name] == nil && len(r.workers) < maxListed {
+		r.workers[name] = &listed{queues: map[string]time.Time{}, calledAt: time.Now()}
+	}
+	return r.workers[name]
+}
+
+func (w *listed) addQueue(name string, now time.Time) {
+	if _, known := w.queues[name]; known || len(w.queues) < maxListedQueues {
+		w.queues[name] = now
+	}
+}
+
+// Poll notes an open poll. Call end when it is over, with true if the worker has broken it off.
+func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
+	kinds := store.AnyKind
+	if len(p.Kinds) > 0 {
+		kinds = strings.Join(p.Kinds[:min(len(p.Kinds), maxListedKinds)], " ")
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	w, now := r.entry(p.Worker), time.Now()
+	if w == nil {
+		return func(bool) {}
+	}
+	w.polls++
+	w.address, w.slots = p.Address, p.Slots
+	w.kinds, w.moreKinds = kinds, max(len(p.Kinds)-maxListedKinds, 0)
+	for _, name := range p.Queues {
+		w.addQueue(name, now)
+	}
+	return func(hasLeft bool) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		w.polls--
+		w.calledAt = time.Now()
+		w.until = w.calledAt.Add(afterPoll)
+		if hasLeft {
+			w.until = time.Time{}
+		}
+	}
+}
+
+// Heard notes that a listed worker has sent a heartbeat to some node, so long ago.
+func (r *Roster) Heard(worker string, ago time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w, at := r.workers[worker], time.Now().Add(-max(ago, 0)); w != nil && at.After(w.calledAt) {
+		w.calledAt = at
+	}
+}
+
+// Describe lists the live workers, and forgets the others. held has each lease that the node watches.
+func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now, jobs := time.Now(), map[string]int{}
+	for _, h := range held {
+		if w := r.entry(h.Worker); w != nil {
+			jobs[h.Worker]++
+			w.addQueue(h.Queue, now)
+			w.until = slices.MaxFunc([]time.Time{w.until, now.Add(afterLease)}, time.Time.Compare)
+		}
+	}
+	maps.DeleteFunc(r.workers, func(_ string, w *listed) bool { return w.polls == 0 && now.After(w.until) })
+	index, bytes := map[interest]int{}, 0
+	for _, name := range slices.Sorted(maps.Keys(r.workers)) {
+		w := r.workers[name]
+		asks := w.interest(now)
+		if _, known := index[asks]; !known && bytes > maxListBytes {
+			asks = asks.short()
+		}
+		if _, known := index[asks]; !known {
+			index[asks] = len(all)
+			all = append(all, asks.info())
+			bytes += len(asks.queues) + len(asks.kinds)
+		}
+		same := &all[index[asks]]
+		same.Workers = append(same.Workers, w.info(name, jobs[name], now))
+	}
+	return all
+}
+
+func (w *listed) info(name string, jobs int, now time.Time) queue.PullWorkerInfo {
+	info := queue.PullWorkerInfo{Name: name, Slots: w.slots, Jobs: jobs}
+	if blame.HostOf(name) == name {
+		info.Address = w.address
+	}
+	if silent := now.Sub(w.calledAt); w.polls == 0 && silent >= calledNow {
+		info.SilentMS = silent.Truncate(time.Second).Milliseconds()
+	}
+	return info
+}
+
+// interest is what workers ask for. The names are between spaces.
+type interest struct {
+	queues, kinds string
+	moreKinds     int
+}
+
+// interest also forgets the queues that the worker has given up.
+func (w *listed) interest(now time.Time) interest {
+	maps.DeleteFunc(w.queues, func(_ string, at time.Time) bool { return now.Sub(at) > queueFor })
+	return interest{strings.Join(slices.Sorted(maps.Keys(w.queues)), " "), w.kinds, w.moreKinds}
+}
+
+// short keeps the first queue, and only counts the kinds.
+func (i interest) short() interest {
+	i.queues, _, _ = strings.Cut(i.queues, " ")
+	if i.kinds != store.AnyKind {
+		i.kinds, i.moreKinds = "", i.moreKinds+len(strings.Fields(i.kinds))
+	}
+	return i
+}
+
+func (i interest) info() queue.PullWorkersInfo {
+	return queue.PullWorkersInfo{Queues: strings.Fields(i.queues), Kinds: slices.Sorted(strings.FieldsSeq(i.kinds)), MoreKinds: i.moreKinds}
+}

@@ -1,0 +1,177 @@
+package scheduler
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// maxCatchUp is how many missed ticks run with queue.MissedAll.
+const maxCatchUp = 100
+
+// entry is an active schedule.
+type entry struct {
+	store.ScheduleRecord
+	times     *cron.Expression
+	last      int64     // its last tick in ms, as Redis has it
+	next      time.Time // zero if there is none
+	cancelled bool      // the job of the last tick was cancelled for queue.OverlapReplace
+}
+
+func (e *entry) setLast(ms int64) {
+	if ms != e.last || e.next.IsZero() {
+		e.last, e.cancelled = ms, false
+		e.next = e.times.Next(e.handled())
+	}
+}
+
+// handled returns the time up to which no tick is left to fire.
+func (e *entry) handled() time.Time { return time.UnixMilli(max(e.last, e.From)) }
+
+// ahead reports whether the clock was set back by too much to wait for it.
+func (e *entry) ahead(now time.Time) bool { return e.handled().Sub(now) > maxAhead }
+
+// until returns the time until the entry needs a call; it is negative for a late tick.
+func (e *entry) until(now time.Time) time.Duration {
+	switch {
+	case e.ahead(now):
+		return 0
+	case e.next.IsZero():
+		return maxWait
+	}
+	return e.next.Sub(now)
+}
+
+// plan returns the ticks of a due entry, oldest first. It applies the policy for missed ticks.
+func (e *entry) plan(now time.Time) (ticks []store.Tick) {
+	after, next := e.last, e.next
+	add := func(at time.Time) {
+		id := uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
+		ticks = append(ticks, store.Tick{ScheduleDefinition: e.ScheduleDefinition, After: after, At: at.UnixMilli(), JobID: id})
+		after, next = at.UnixMilli(), e.times.Next(at)
+	}
+	if limit := now.Add(-queue.MissedAfter - time.Nanosecond); !next.After(limit) {
+		keep := 1
+		if e.Missed == string(queue.MissedAll) {
+			keep = maxCatchUp
+		}
+		kept, missed := e.times.Last(e.handled(), limit, keep)
+		for _, at := range kept {
+			add(at)
+		}
+		ticks[0].GivenUp = missed - len(kept)
+		expires := e.JobHeader().Expires // an expired job would only block the next tick
+		for i, at := range kept {
+			if e.Missed == string(queue.MissedSkip) || expires > 0 && now.Sub(at) > expires {
+				ticks[i].GivenUp, ticks[i].JobID = ticks[i].GivenUp+1, ""
+			}
+		}
+	}
+	for !next.IsZero() && !next.After(now) {
+		add(next)
+	}
+	if e.cancelled { // its handler may still run
+		ticks[0].Overlap = string(queue.OverlapAllow)
+	}
+	return ticks
+}
+
+// fire sends as many ticks of the due entries of a queue as fit into one call.
+func (s *Scheduler) fire(ctx context.Context, q string, epoch int64, due []*entry, now time.Time) error {
+	if !s.registered[q] { // the queue may be new, or was removed long ago
+		if err := s.store.AddQueues(ctx, q); err != nil {
+			return err
+		}
+		s.registered[q] = true
+	}
+	var ticks []store.Tick
+	var owners []*entry
+	bytes := 0
+batch:
+	for _, e := range due {
+		if e.ahead(now) {
+			if err := s.restart(ctx, epoch, e, now); err != nil {
+				return err
+			}
+			continue
+		}
+		for _, t := range e.plan(now) {
+			ticks, owners, bytes = append(ticks, t), append(owners, e), bytes+len(t.Payload)
+			if len(ticks) == store.FireBatch || bytes >= store.MaxBatchBytes {
+				break batch
+			}
+		}
+	}
+	results, err := s.store.Fire(ctx, q, epoch, ticks)
+	for i, r := range results {
+		owners[i].setLast(r.Last)
+		s.report(ticks[i], r, now)
+		if r.Outcome == store.TickEarly && s.store.Cluster != nil { // the clock of the queue's master is behind
+			s.failed[q] = time.Now().Add(earlyPause - retryAfter)
+		}
+		if r.Outcome == store.TickBlocked && err == nil {
+			err = s.cancel(ctx, owners[i], r.LastJob)
+		}
+	}
+	return err
+}
+
+// earlyPause is the pause after a tick for which it was too early.
+const earlyPause = 100 * time.Millisecond
+
+// cancelTimeout is shorter than the patience of a client, which would stall the sweeper.
+const cancelTimeout = 2 * time.Second
+
+// cancel cancels the last job of an entry. The next step fires the tick that replaces it.
+func (s *Scheduler) cancel(ctx context.Context, e *entry, id string) error {
+	ctx, stop := context.WithTimeout(ctx, cancelTimeout)
+	defer stop()
+	_, err := s.client.Cancel(ctx, e.Queue, id)
+	if err != nil && !errors.Is(err, queue.ErrNoJob) && !errors.Is(err, queue.ErrWrongState) {
+		return err
+	}
+	e.cancelled = true
+	return nil
+}
+
+// restart lets the ticks of an entry count from now.
+func (s *Scheduler) restart(ctx context.Context, epoch int64, e *entry, now time.Time) error {
+	s.log.Warn().Str("schedule", e.Name).Time("last_tick", e.handled()).
+		Msgf("the clock of Redis was set back by more than a day: schedule %s starts again from now", e.Name)
+	results, err := s.store.Fire(ctx, e.Queue, epoch, []store.Tick{{ScheduleDefinition: e.ScheduleDefinition, After: e.last, At: now.UnixMilli()}})
+	if err != nil {
+		return err
+	}
+	e.setLast(results[0].Last)
+	return s.store.ChangeSchedule(ctx, e.Name, func(r *store.ScheduleRecord, now int64) error {
+		r.Start, r.From = min(r.Start, now), min(r.From, now)
+		return nil
+	})
+}
+
+// report counts and logs the result of a tick.
+func (s *Scheduler) report(t store.Tick, r store.TickResult, now time.Time) {
+	switch r.Outcome {
+	case store.TickBlocked, store.TickStale, store.TickEarly:
+		return
+	case store.TickFired:
+		s.count.Fired.Add(1)
+		if late := now.Sub(time.UnixMilli(t.At)); late > queue.MissedAfter {
+			s.log.Info().Str("schedule", t.Name).Str("job", t.JobID).Dur("late_ms", late).Msgf("schedule %s runs a missed tick", t.Name)
+		}
+	case store.TickSkipped:
+		s.count.Skipped.Add(1)
+		s.log.Info().Str("schedule", t.Name).Str("job", r.LastJob).Msgf("schedule %s skipped a tick: its previous job has not ended", t.Name)
+	}
+	if t.GivenUp > 0 {
+		s.count.Missed.Add(int64(t.GivenUp))
+		s.count.LastMissed.Store(time.Now().Unix())
+		s.log.Warn().Str("schedule", t.Name).Int("ticks", t.GivenUp).Str("policy", t.Missed).Msgf("schedule %s gave up missed ticks", t.Name)
+	}
+}

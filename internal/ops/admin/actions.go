@@ -1,0 +1,241 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/ops/limits"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/lock"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// PauseQueue also stores the operator's name in the queue.
+func (o Operator) PauseQueue(ctx context.Context, q string) error {
+	return o.finish(ctx, o.Client.Pause(o.named(ctx), q), store.Act{What: store.ActPause, Queue: q})
+}
+
+func (o Operator) ResumeQueue(ctx context.Context, q string) error {
+	return o.finish(ctx, o.Client.Resume(ctx, q), store.Act{What: store.ActResume, Queue: q})
+}
+
+func (o Operator) RemoveQueue(ctx context.Context, q string) error {
+	return o.finish(ctx, o.Client.RemoveQueue(ctx, q), store.Act{What: store.ActRemoveQueue, Queue: q})
+}
+
+// CreateQueue records nothing if the queue exists.
+func (o Operator) CreateQueue(ctx context.Context, q string) error {
+	if _, err := o.Client.Queue(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
+		return err
+	}
+	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.Act{What: store.ActCreateQueue, Queue: q})
+}
+
+// LimitQueue stores all limits or none. Its entry has the limit of active jobs as a bare number.
+func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) error {
+	var parts []string
+	for _, s := range store.Settings {
+		if text := s.Text(l); text != "" {
+			parts = append(parts, strings.TrimPrefix(s.Label+" "+text, "limit "))
+		}
+	}
+	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.Act{What: store.ActLimit, Queue: q, Detail: strings.Join(parts, ", ")})
+}
+
+// ChangeLimits creates the queue if create is set, and stores l. With reset it then ends the
+// overrides of the other settings.
+func (o Operator) ChangeLimits(ctx context.Context, q string, l queue.Limits, create, reset bool) (err error) {
+	if create {
+		err = o.CreateQueue(ctx, q)
+	}
+	if err == nil && l != (queue.Limits{}) {
+		err = o.LimitQueue(ctx, q, l)
+	}
+	if err == nil && reset {
+		err = o.resetOthers(ctx, q, l)
+	}
+	return err
+}
+
+// ForgetLimits removes the declarations of a queue whose apps have no live node.
+func (o Operator) ForgetLimits(ctx context.Context, q string) error {
+	names, err := limits.Forget(ctx, o.Client, q)
+	if names == nil {
+		return err
+	}
+	return o.finish(ctx, err, store.Act{What: store.ActForgetLimits, Queue: q, Detail: strings.Join(names, ", ")})
+}
+
+// resetOthers ends the overrides of the settings that l has no value for.
+func (o Operator) resetOthers(ctx context.Context, q string, l queue.Limits) error {
+	info, err := o.Client.Queue(ctx, q)
+	var names []string
+	for _, d := range info.DeclaredLimits() {
+		if s, _ := store.SettingNamed(d.Setting); d.Overridden() && s.Text(l) == "" {
+			names = append(names, d.Setting)
+		}
+	}
+	if names == nil {
+		return err
+	}
+	entry := store.Act{What: store.ActResetLimits, Queue: q, Detail: strings.Join(names, ", ")}
+	return o.finish(ctx, o.Client.ResetLimits(ctx, q, names...), entry)
+}
+
+// limitDetail describes new limits, such as "active 5, rate 10/s".
+func limitDetail(l queue.GroupLimit) string {
+	var parts []string
+	if l.Active != nil {
+		parts = append(parts, fmt.Sprint("active ", *l.Active))
+	}
+	if l.Rate != nil {
+		parts = append(parts, fmt.Sprint("rate ", *l.Rate))
+	}
+	if l.Weight != nil {
+		parts = append(parts, fmt.Sprint("weight ", *l.Weight))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (o Operator) PauseGroup(ctx context.Context, q, group string) error {
+	return o.finish(ctx, o.Client.Groups(q).Pause(ctx, group), store.Act{What: store.ActPauseGroup, Queue: q, Target: group})
+}
+
+func (o Operator) ResumeGroup(ctx context.Context, q, group string) error {
+	return o.finish(ctx, o.Client.Groups(q).Resume(ctx, group), store.Act{What: store.ActResumeGroup, Queue: q, Target: group})
+}
+
+func (o Operator) ResetGroup(ctx context.Context, q, group string) error {
+	return o.finish(ctx, o.Client.Groups(q).Reset(ctx, group), store.Act{What: store.ActResetGroup, Queue: q, Target: group})
+}
+
+func (o Operator) LimitGroup(ctx context.Context, q, group string, l queue.GroupLimit) error {
+	entry := store.Act{What: store.ActLimitGroup, Queue: q, Target: group, Detail: limitDetail(l)}
+	return o.finish(ctx, o.Client.Groups(q).Limit(ctx, group, l), entry)
+}
+
+func (o Operator) DrainNodes(ctx context.Context, nodes []queue.NodeInfo) error {
+	return o.tellNodes(ctx, nodes, store.ActDrain, o.Client.DrainNodes)
+}
+
+func (o Operator) ResumeNodes(ctx context.Context, nodes []queue.NodeInfo) error {
+	return o.tellNodes(ctx, nodes, store.ActResumeNode, o.Client.ResumeNodes)
+}
+
+// tellNodes writes one entry for each name. A node that has just restarted has two sessions.
+func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what string, tell func(context.Context, ...string) error) error {
+	var sessions []string
+	var entries []store.Act
+	for _, n := range nodes {
+		sessions = append(sessions, n.Session)
+		if entry := (store.Act{What: what, Target: n.Name}); !slices.Contains(entries, entry) {
+			entries = append(entries, entry)
+		}
+	}
+	return o.finish(ctx, tell(ctx, sessions...), entries...)
+}
+
+// UnlockSweeper removes the lock that was read as l. lock.ErrChanged: it has changed since.
+func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
+	s := o.Client.Store()
+	return o.finish(ctx, lock.Remove(ctx, s.Redis, s.SweeperKey(), l.Found), store.Act{What: store.ActUnlock, Target: l.Holder.Name})
+}
+
+func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
+	entry := store.Act{What: store.ActSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Detail: s.Cron}
+	return o.finish(ctx, o.Client.SetSchedule(ctx, s), entry)
+}
+
+// SyncSchedules records each schedule that the sync has set or removed.
+func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (scheduler.Synced, error) {
+	done, err := s.Apply(ctx, o.Client.Store())
+	if s.DryRun {
+		return done, err
+	}
+	var entries []store.Act
+	by := "sync of app " + s.App + ", revision " + s.Revision
+	for _, d := range slices.Concat(done.Added, done.Changed) {
+		entries = append(entries, store.Act{What: store.ActSetSchedule, Queue: d.Queue, Target: d.Name, Detail: d.Cron + "; " + by})
+	}
+	for _, d := range done.Removed {
+		entries = append(entries, store.Act{What: store.ActRemoveSchedule, Queue: d.Queue, Target: d.Name, Detail: by})
+	}
+	return done, o.finish(ctx, err, entries...)
+}
+
+func (o Operator) PauseSchedule(ctx context.Context, s queue.Schedule) error {
+	return o.finish(ctx, o.Client.PauseSchedule(ctx, s.Name), scheduleEntry(store.ActPauseSchedule, s))
+}
+
+func (o Operator) ResumeSchedule(ctx context.Context, s queue.Schedule) error {
+	return o.finish(ctx, o.Client.ResumeSchedule(ctx, s.Name), scheduleEntry(store.ActResumeSchedule, s))
+}
+
+func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
+	return o.finish(ctx, o.Client.RemoveSchedule(ctx, s.Name), scheduleEntry(store.ActRemoveSchedule, s))
+}
+
+// RunSchedule starts the job of a schedule now, under an idempotency key unless k is nil.
+func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, k *store.Keyed) (id string, err error) {
+	id, err = o.Client.RunScheduleKeyed(ctx, s.Name, k)
+	return id, o.finish(ctx, err, scheduleEntry(store.ActRunSchedule, s))
+}
+
+func scheduleEntry(what string, s queue.Schedule) store.Act {
+	return store.Act{What: what, Queue: s.Job.Queue, Target: s.Name}
+}
+
+func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {
+	return o.finish(ctx, f.Retry(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID})
+}
+
+// SkipInFlow is flows.Flow.Skip. It also records a skip that has stopped halfway.
+func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, index *int) (int, error) {
+	n, err := f.Skip(ctx, step, index)
+	entry := store.Act{What: store.ActSkipFlow, Target: f.ID, Count: n, Detail: "step " + step}
+	if index != nil {
+		entry.Detail += fmt.Sprint(", job ", *index)
+	}
+	if n > 0 {
+		o.record(ctx, entry)
+	}
+	return n, err
+}
+
+func (o Operator) RetryOutdatedFlow(ctx context.Context, f *flows.Flow) error {
+	return o.finish(ctx, f.RetryOutdated(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID, Detail: "with its outdated steps"})
+}
+
+func (o Operator) CancelFlow(ctx context.Context, f *flows.Flow) error {
+	return o.finish(ctx, f.Cancel(ctx), store.Act{What: store.ActCancelFlow, Target: f.ID})
+}
+
+func (o Operator) RemoveFlow(ctx context.Context, f *flows.Flow) error {
+	return o.finish(ctx, f.Remove(ctx), store.Act{What: store.ActRemoveFlow, Target: f.ID})
+}
+
+// Silence hides the problem with this key for d. The audit log gets d as the operator was shown
+// it, and the queue q of the problem, which may be "".
+func (o Operator) Silence(ctx context.Context, q, key string, d time.Duration, shown string) error {
+	entry := store.Act{What: store.ActSilence, Queue: q, Target: key, Detail: "for " + shown}
+	return o.finish(ctx, o.Client.Store().Silence(o.named(ctx), key, d), entry)
+}
+
+// Unsilence records nothing unless the key was silenced, which it reports.
+func (o Operator) Unsilence(ctx context.Context, q, key string) (wasSilenced bool, err error) {
+	if wasSilenced, err = o.Client.Store().IsSilenced(ctx, key); err != nil {
+		return false, err
+	}
+	if err = o.Client.Store().Silence(ctx, key, 0); !wasSilenced {
+		return false, err
+	}
+	return true, o.finish(ctx, err, store.Act{What: store.ActUnsilence, Queue: q, Target: key})
+}

@@ -1,0 +1,155 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// An edit can make a job do anything, and shows what it contains. So callers allow it only to those who
+// have the roles operate and payload, in the old and in the new queue.
+
+// EditWith is the action that makes an edit. With a payload it is for one job only.
+func EditWith(e queue.Edit) JobAction {
+	return JobAction{
+		Name: store.ActEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return c.Edit(ctx, q, id, e)
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.EditAll(ctx, q, s, f, e)
+		},
+	}
+}
+
+// editWords describes an edit without its payload, such as "new kind mail.send, new priority 7".
+func editWords(e queue.Edit) string {
+	var words []string
+	if e.Payload != nil {
+		words = append(words, "new payload")
+	}
+	if e.Kind != "" {
+		words = append(words, "new kind "+e.Kind)
+	}
+	if e.Priority != nil {
+		words = append(words, "new priority "+strconv.Itoa(*e.Priority))
+	}
+	if e.Queue != "" {
+		words = append(words, "new queue "+e.Queue)
+	}
+	return strings.Join(words, ", ")
+}
+
+// Version returns a text that a form keeps for EditJob. r must have its payload.
+func Version(r queue.Record) string {
+	h := store.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
+	return store.EditVersion(h, r.State, r.Payload)
+}
+
+// EditJob edits one job, and returns the state that it had. store.ErrChanged: the job no longer has this Version.
+func (o Operator) EditJob(ctx context.Context, q, id string, e queue.Edit, version string) (queue.State, error) {
+	return o.ChangeJob(store.WithVersion(ctx, version), EditWith(e), q, id)
+}
+
+// countMoving adds the jobs of a call to sizes whose move to the target of an action is unfinished, and
+// returns their number. No listing shows them, but the action finishes their move.
+func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes map[queue.State]int64) (n int64, _ error) {
+	if a.target == "" {
+		return 0, nil
+	}
+	transfers, err := o.Client.Store().Transfers(ctx, c.queue)
+	for _, t := range transfers {
+		for _, job := range t.Jobs {
+			if t.Target == a.target && slices.Contains(c.states, job.State) {
+				sizes[job.State]++
+				n++
+			}
+		}
+	}
+	return n, store.Wrap("count", c.queue, "", err)
+}
+
+// MoveWarning returns a sentence if a cancel or a removal in these queues would miss the jobs of an unfinished
+// move, and else "". It is no refusal: a full Redis stops a move, and then a removal is the remedy.
+func (o Operator) MoveWarning(ctx context.Context, a JobAction, queues []string) string {
+	if a.Name != store.ActCancel && a.Name != store.ActRemove {
+		return ""
+	}
+	transfers, _ := o.Client.Store().AllTransfers(ctx) // the action reports a Redis that is away
+	jobs := 0
+	for _, t := range transfers {
+		if slices.Contains(queues, t.Source) || slices.Contains(queues, t.Target) {
+			jobs += len(t.Jobs)
+		}
+	}
+	if jobs == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`Jobs that are between two queues are left out: %d. If their move was interrupted, "kelpie top" has the command that finishes it. Then repeat this action.`, jobs)
+}
+
+// CopyJob enqueues a new job like a stored one, with the changes of e, which may be empty. It returns the new
+// job. That has the options and the metadata of the old one, but is due at once, has no errors or saved values, and
+// belongs to no flow. It has the unique key, so queue.ErrDuplicate says that the job with the returned id holds that.
+func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queue.Request, error) {
+	return o.CopyJobOnce(ctx, q, id, e, nil)
+}
+
+// CopyJobOnce is CopyJob under an idempotency key, which may be nil. A repeat gets queue.ErrExists or queue.ErrReserved.
+func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *store.Keyed) (queue.Request, error) {
+	old, err := o.Client.Job(ctx, q, id)
+	if err != nil {
+		return queue.Request{}, err
+	}
+	headers, err := o.Client.Store().Headers(ctx, q, []any{id})
+	if err != nil {
+		return queue.Request{}, err
+	}
+	r, err := copyOf(old, headers[0], e)
+	if err != nil {
+		return r, store.Wrap("copy", q, id, err)
+	}
+	r.SetKeyed(key)
+	r.ID, err = o.Client.Enqueue(ctx, r)
+	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
+	return r, o.finish(ctx, err, store.Act{What: store.ActCopy, Queue: q, Target: id, Count: 1, Detail: detail})
+}
+
+func copyOf(old queue.Record, h store.Header, e queue.Edit) (queue.Request, error) {
+	r := queue.Request{Kind: cmp.Or(e.Kind, old.Kind), Payload: old.Payload, JobOptions: queue.JobOptions{
+		Queue: cmp.Or(e.Queue, old.Queue), Priority: cmp.Or(e.Priority, &old.Priority),
+		MaxAttempts: old.MaxAttempts, Backoff: old.Backoff, Timeout: old.Timeout, Expires: h.Expires,
+		Meta: old.Meta, Group: old.Group, Order: old.Order, Unique: old.Unique,
+	}}
+	if old.Flow == "" { // a flow awaits and keeps its jobs for itself
+		r.Await = old.Await
+		if !h.HeaderOnly && !h.OnlyDefault {
+			r.Retention = old.Retention
+		}
+	}
+	switch {
+	case old.Broken != "":
+		return r, fmt.Errorf("%w: the stored job cannot be read", queue.ErrWrongState)
+	case e.Payload != nil:
+		r.Payload = e.Payload
+	case old.Forgotten:
+		return r, fmt.Errorf("%w: the job has ended and its payload is deleted; give a payload, or keep such jobs with a retention", queue.ErrWrongState)
+	}
+	return r, nil
+}
+
+// EnqueueJob enqueues a job that an operator has written, as the HTTP API would, and returns its id.
+func (o Operator) EnqueueJob(ctx context.Context, r queue.Request) (string, error) {
+	_ = input.PrepareWebhook(&r) // an invalid webhook dies with this error
+	id, err := o.Client.Enqueue(ctx, r)
+	entry := store.Act{What: store.ActEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Count: 1, Detail: "kind " + r.Kind}
+	return id, o.finish(ctx, err, entry)
+}

@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// JobAction can be done to one job, or to all that match a filter.
+type JobAction struct {
+	Name   string        // in the audit log
+	States []queue.State // from which it takes jobs
+	Words  string        // its options, such as "over 2h0m0s, priority 1"
+	Over   time.Duration // for which a retry or a reschedule spreads the due times
+
+	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
+	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
+
+	retry  queue.RetryOptions
+	due    *store.DueTime // of a reschedule
+	target string         // the queue to which an edit moves jobs
+}
+
+// The actions on jobs. ForceRemove also takes active jobs from their handlers.
+var (
+	Retry  = RetryWith(queue.RetryOptions{})
+	Cancel = JobAction{
+		Name: store.ActCancel, States: []queue.State{queue.Waiting, queue.Delayed, queue.Active},
+		one: (*queue.Client).Cancel, all: (*queue.Client).CancelAll,
+	}
+	Remove      = removal(false, queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled)
+	ForceRemove = removal(true, queue.States...)
+)
+
+// RetryWith is Retry with options. A plan spreads the jobs of each queue over the whole duration.
+func RetryWith(o queue.RetryOptions) JobAction {
+	var words []string
+	if o.Over > 0 {
+		words = append(words, "over "+o.Over.String())
+	}
+	if o.Priority != nil {
+		words = append(words, "priority "+strconv.Itoa(*o.Priority))
+	}
+	if o.FromStart {
+		words = append(words, "from the start")
+	}
+	return JobAction{
+		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return queue.Dead, c.RetryWith(ctx, q, []string{id}, o)[0].Err
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.RetryAllWith(ctx, q, f, o)
+		},
+	}
+}
+
+func removal(force bool, states ...queue.State) JobAction {
+	return JobAction{
+		Name: store.ActRemove, States: states,
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return c.Remove(ctx, q, id, force)
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.RemoveAll(ctx, q, s, f, force)
+		},
+	}
+}
+
+// ChangeJob does an action to one job. Cancel returns the new state of the job, and the other
+// actions the one that it had.
+func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (queue.State, error) {
+	b := o.Batch(a)
+	defer b.Record(ctx)
+	return b.ChangeJob(ctx, q, id)
+}
+
+// Batch does an action to many jobs by id. The jobs of one queue share an entry of the audit log.
+type Batch struct {
+	operator Operator
+	action   JobAction
+	entries  []store.Act
+	spread   *store.Spread
+	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
+	undo     *store.UndoJobs
+}
+
+// Batch starts a batch. The caller ends it with Record, also after an error.
+func (o Operator) Batch(a JobAction) *Batch {
+	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: store.NewUndoJobs()}
+}
+
+// Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
+func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, jobs) }
+
+// ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
+func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
+	state, err := b.action.one(b.operator.Client, store.WithSpread(ctx, b.spread), q, id)
+	if err != nil {
+		return state, err
+	}
+	if i := slices.IndexFunc(b.entries, func(e store.Act) bool { return e.Queue == q }); i >= 0 {
+		b.entries[i].Target, b.entries[i].Count = "", b.entries[i].Count+1
+	} else {
+		b.entries = append(b.entries, store.Act{What: b.action.Name, Queue: q, Target: id, Count: 1, Detail: b.action.Words})
+	}
+	return state, nil
+}
+
+// Record writes the entries for the jobs that were changed since its last call.
+func (b *Batch) Record(ctx context.Context) {
+	b.operator.record(ctx, b.entries...)
+	b.entries = nil
+}
+
+// RescheduleWith makes jobs due after delay, or at a time that is not zero. over spreads them from then on.
+// With three zeros they run now.
+func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAction {
+	words := "now"
+	if !at.IsZero() {
+		words = "due " + view.Time(at).String()
+	} else if delay > 0 {
+		words = "due in " + delay.String()
+	}
+	if over > 0 {
+		words += ", over " + over.String()
+	}
+	return JobAction{
+		Name: store.ActReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
+		due: &store.DueTime{Delay: delay, At: at, Over: over},
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			before, _ := c.Job(ctx, q, id) // Reschedule has the error
+			_, err := c.Reschedule(ctx, q, id, delay, at)
+			return before.State, err
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.EditAll(ctx, q, s, f, queue.Edit{}) // the scope of f has the due time
+		},
+	}
+}
+
+// Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
+func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
+	due, err := o.Client.Reschedule(ctx, q, id, delay, at)
+	return due, o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+}
+
+// Signal sends a signal to a job. The audit log gets its name, and never its value.
+func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
+	return o.finish(ctx, o.Client.Signal(ctx, q, id, name, value), store.Act{What: store.ActSignal, Queue: q, Target: id, Count: 1, Detail: name})
+}
+
+// RunNow makes a job due at once.
+func (o Operator) RunNow(ctx context.Context, q, id string) error {
+	_, err := o.Client.Reschedule(ctx, q, id, 0, time.Time{})
+	return o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
+}

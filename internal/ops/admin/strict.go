@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// SetAside finds the strict jobs among some jobs of a queue, or for a retry those of undo steps. The
+// caller skips these for now, and changes them in the order of LastFirst after all others: see
+// store.SetAside and store.UndoJobs.
+func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
+	if b.action.Name == store.ActRetry {
+		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)
+		return err
+	}
+	if b.action.Name != store.ActCancel && b.action.Name != store.ActRemove {
+		return nil
+	}
+	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
+	for i, h := range headers {
+		if h.Order == store.OrderStrict {
+			if b.aside[q] == nil {
+				b.aside[q] = map[string]string{}
+			}
+			b.aside[q][ids[i]] = h.Group
+		}
+	}
+	return err
+}
+
+// IsSetAside reports whether SetAside has taken a job.
+func (b *Batch) IsSetAside(q, id string) bool { return b.aside[q][id] != "" || b.undo.Has(id) }
+
+// QueueJobs are some jobs of one queue.
+type QueueJobs struct {
+	Queue string
+	IDs   []string
+}
+
+// LastFirst yields the jobs that were set aside, in the order in which they must be changed.
+func (b *Batch) LastFirst(ctx context.Context) iter.Seq2[QueueJobs, error] {
+	return func(yield func(QueueJobs, error) bool) {
+		for q, ids := range b.undo.All() {
+			if !yield(QueueJobs{q, ids}, nil) {
+				return
+			}
+		}
+		for _, q := range slices.Sorted(maps.Keys(b.aside)) {
+			ids, err := b.operator.Client.Store().LastFirst(ctx, q, b.aside[q])
+			if !yield(QueueJobs{q, ids}, err) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,260 @@
+package limits
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	checkEvery  = 5 * time.Second
+	checkQueues = 10                     // that a check samples, to notice a master that has lost its data
+	waitPerNode = 200 * time.Millisecond // so all nodes together list the nodes at most 5 times a second
+	againSoon   = 100 * time.Millisecond
+	afterError  = time.Second
+
+	unfinished = "?" // the stamp while a node changes the queues
+)
+
+// Keeper keeps the limits of one node in force. It is not safe for concurrent use.
+type Keeper struct {
+	Client *queue.Client
+	Log    zerolog.Logger
+
+	checked   bool   // all its queues had their declarations at the last step
+	overruled string // the revision that the log has named as the deciding one
+	compared  string // what the node declared when it last agreed with the other files without an app
+	warned    bool   // that those files differ
+
+	unrecorded []store.DeclaredChange // of this step
+}
+
+// Step writes the limits of self if they are not in force and should be. self has Name, Session, App,
+// Revision, ScheduleSet and Limits. Step returns the time until the next step, also with an error.
+func (k *Keeper) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
+	file := self.ScheduleSet + " " + Stamp(self.Limits)
+	if !scheduler.IsUnnamed(self.App) || k.compared == file {
+		if _, err := k.check(ctx, ownPlan(self)); err != nil {
+			return afterError, err
+		} else if k.checked {
+			return checkEvery, nil
+		}
+	}
+	k.compared = ""
+	p, wait, err := k.decide(ctx, self)
+	if wait > 0 { // saves the nodes of an old version the rest
+		return wait, err
+	}
+	stamp, err := k.check(ctx, p)
+	if err != nil {
+		return afterError, err
+	}
+	if !k.checked {
+		defer k.record(ctx)
+		return k.deploy(ctx, self, p, !p.hasStamp(stamp))
+	}
+	if stamp != Stamp(self.Limits) {
+		return watchWait(p.nodes), nil
+	}
+	k.compared = file
+	return checkWait(p.nodes), nil
+}
+
+// check sets k.checked if a plan is in force, and returns the stored stamp.
+func (k *Keeper) check(ctx context.Context, p plan) (stamp string, err error) {
+	s, names := k.Client.Store(), p.queues()
+	if k.checked {
+		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		names = names[:min(len(names), checkQueues)]
+	}
+	for i, app := range p.owners {
+		found, err := s.LimitsStamp(ctx, app)
+		if err != nil {
+			return "", err
+		}
+		if i > 0 && found != stamp {
+			found = unfinished
+		}
+		stamp = found
+	}
+	k.checked = p.hasStamp(stamp)
+	if k.checked {
+		found, err := s.Declarations(ctx, names)
+		k.checked = err == nil && !slices.ContainsFunc(found, func(d store.Declarations) bool {
+			changed, _ := p.changes(d)
+			return changed != nil
+		})
+	}
+	return stamp, nil
+}
+
+// decide lists the nodes, and returns what self should write. wait is 0 only if it may write.
+func (k *Keeper) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
+	p = ownPlan(self)
+	if p.nodes, err = k.Client.Nodes(ctx); err != nil {
+		return p, afterError, err
+	}
+	if !slices.ContainsFunc(p.nodes, func(n queue.NodeInfo) bool {
+		return n.Session == self.Session && n.App == self.App && n.Revision == self.Revision && sameLimits(n, self)
+	}) {
+		return p, max(againSoon, checkWait(p.nodes)/20), nil // its next heartbeat describes it
+	}
+	warning := scheduler.FilesDiffer(self, p.nodes)
+	if warning != "" && !k.warned {
+		k.Log.Warn().Msg(warning + "; " + scheduler.AdviceApps)
+	}
+	k.warned = warning != ""
+	var merged Set
+	p.all, merged = deciders(p.nodes)
+	if scheduler.IsUnnamed(self.App) {
+		if err := p.merge(ctx, k.Client.Store(), merged); err != nil {
+			return p, afterError, err
+		}
+		return p, 0, nil
+	}
+	newest := p.all[self.App]
+	if sameLimits(newest, self) {
+		k.overruled = ""
+		return p, 0, nil
+	}
+	if k.overruled != "revision "+newest.Revision {
+		k.overruled = "revision " + newest.Revision
+		k.Log.Warn().Msgf("nodes of app %s have different limits: those of %s (%s) are in force, not those of this node (revision %s)",
+			self.App, newest.Name, k.overruled, self.Revision)
+	}
+	return p, checkWait(p.nodes), nil
+}
+
+func checkWait(nodes []queue.NodeInfo) time.Duration {
+	return max(checkEvery, time.Duration(len(nodes))*waitPerNode)
+}
+
+// watchWait is for merged files, which can differ for good. Any of their nodes can act when one
+// leaves, so together they list the nodes about once a second.
+func watchWait(nodes []queue.NodeInfo) time.Duration {
+	return max(checkWait(nodes), rand.N(2*time.Second)*time.Duration(len(unnamedNodes(nodes))))
+}
+
+// deploy writes the limits of a plan. With everywhere it also looks in all other queues for
+// declarations that the app has dropped. A queue that fails does not stop the others.
+func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
+	s, names := k.Client.Store(), first.queues()
+	if everywhere {
+		others, err := s.QueueNames(ctx)
+		if err != nil {
+			return afterError, err
+		}
+		names = append(names, others...)
+	}
+	found, failed := s.Declarations(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
+	p, wait, err := k.decide(ctx, self)
+	if wait > 0 {
+		return wait, err
+	}
+	if everywhere {
+		err = k.setStamp(ctx, p, unfinished)
+	}
+	if err == nil { // before the declarations, so that a later version finds them
+		err = s.Register(ctx, p.queues()...)
+	}
+	if err != nil {
+		return afterError, err
+	}
+	stamp, complete := p.stamp, p.stamp == first.stamp
+	for _, d := range found {
+		change, spared := p.changes(d)
+		if spared {
+			stamp = p.sparingStamp()
+		}
+		if change != nil {
+			done, err := k.write(ctx, self, p, d.Queue, change)
+			failed, complete = errors.Join(failed, err), complete && done
+		}
+		if ctx.Err() != nil {
+			return againSoon, ctx.Err()
+		}
+	}
+	if failed == nil && complete && everywhere {
+		failed = k.setStamp(ctx, p, stamp)
+	}
+	switch {
+	case failed != nil:
+		return max(afterError, checkWait(p.nodes)/2), failed
+	case !complete: // another node was faster, or has just come or gone
+		return againSoon, nil
+	}
+	return checkWait(p.nodes), nil
+}
+
+func (k *Keeper) record(ctx context.Context) {
+	if err := k.Client.Store().RecordDeclared(ctx, k.unrecorded); err != nil {
+		k.Log.Warn().Err(err).Msg("changes of the declared limits are missing in the audit log")
+	}
+	k.unrecorded = nil
+}
+
+func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
+	for _, app := range p.owners {
+		if err := k.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write changes the declarations of a queue, notes that for the audit log, and logs the overrides that hide them.
+func (k *Keeper) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
+	s := k.Client.Store()
+	if done, err = s.Declare(ctx, q, change); !done {
+		return false, err
+	}
+	k.unrecorded = append(k.unrecorded, p.acts(self, q, change)...)
+	if err := k.Client.CreateQueue(ctx, q); err != nil { // it may have been removed
+		return false, err
+	}
+	k.Log.Info().Str("queue", q).Str("revision", self.Revision).Interface("limits", p.limits[q]).Msgf("app %s changed the declared limits of queue %s", self.App, q)
+	info, _ := s.DescribeOne(ctx, q) // only for the log
+	if note := view.OverrideNote(info); note != "" {
+		k.Log.Warn().Msg(note)
+	}
+	return true, nil
+}
+
+// Forget removes the declarations of a queue whose apps have no live node, and returns the names
+// of their settings. Overrides stay.
+func Forget(ctx context.Context, c *queue.Client, q string) (settings []string, err error) {
+	for {
+		found, err := c.Store().Declarations(ctx, []string{q})
+		if err != nil || len(found) == 0 {
+			return nil, err
+		}
+		nodes, err := c.Nodes(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var change []store.Declaration
+		all := newestNodes(nodes)
+		for _, s := range store.Settings {
+			old := found[0].Fields[s.Name]
+			if _, app, declared := strings.Cut(old, " "); declared && all[app].App == "" {
+				change = append(change, store.Declaration{Setting: s, Old: old})
+			}
+		}
+		if change == nil {
+			return nil, nil
+		}
+		if done, err := c.Store().Declare(ctx, q, change); done || err != nil {
+			return view.Map(change, func(d store.Declaration) string { return d.Setting.Name }), err
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// takersOfKind is how many problems of one rule a kind can cause.
+const takersOfKind = 5
+
+// symptom is what a node reports of one kind, for itself or a pull worker. It has a breaker or long
+// jobs. The symptoms with one key make one problem.
+type symptom struct {
+	key, node, queue, kind string
+
+	breaker *queue.BreakerInfo
+	long    *queue.LongJobsInfo
+	silence store.Silence
+}
+
+// findSymptoms names a node or worker only if another one does better. The key RULE:NODE:KIND
+// silences one symptom.
+func (s *Snapshot) findSymptoms(silences map[string]store.Silence) {
+	s.symptoms = nil
+	add := func(y symptom, rule Rule, worker string) {
+		own := string(rule) + ":" + y.node
+		if worker == string(blame.Newcomers) {
+			own = string(rule) + ":newcomers"
+		} else if worker != "" {
+			own = string(rule) + ":" + keyPart(strings.Replace(worker, ":*", "-workers", 1))
+		}
+		y.key = cmp.Or(y.key, own)
+		y.silence = cmp.Or(s.silenceOf(y.key, silences), s.silenceOf(own+":"+y.kind, silences))
+		s.symptoms = append(s.symptoms, y)
+	}
+	for _, n := range s.Nodes {
+		for _, b := range n.Breakers {
+			y := symptom{node: n.Name, queue: b.Queue, kind: b.Kind, breaker: &b}
+			allPause := cmp.Or(n.BreakerModes[b.Kind], n.BreakerModes[store.AnyKind]) == "all"
+			if b.CompletedElsewhere {
+				add(y, RuleFailing, b.Worker)
+			} else if allPause && b.Open && b.Others == 0 {
+				y.key = fmt.Sprintf("%s:kind:%s", RuleFailing, b.Kind)
+				add(y, RuleFailing, b.Worker)
+			}
+		}
+		for _, l := range n.LongJobs {
+			add(symptom{node: n.Name, queue: l.Queue, kind: l.Kind, long: &l}, RuleLong, l.Worker)
+		}
+	}
+}
+
+// takerProblems returns a problem for each key. It is silenced if all its symptoms are.
+func (s *Snapshot) takerProblems() (all []Problem) {
+	byKey, ofKind := map[string][]symptom{}, map[string]int{}
+	for _, y := range s.symptoms {
+		byKey[y.key] = append(byKey[y.key], y)
+	}
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+		some := byKey[key]
+		if heard := filter(some, func(y symptom) bool { return y.silence.Key == "" }); heard != nil {
+			some = heard
+		}
+		p := s.describeSymptoms(some)
+		p.Key, p.Queue, p.Silence = key, some[0].queue, some[0].silence
+		list := fmt.Sprint(p.Rule, some[0].kind, p.Silence.Key == "")
+		if ofKind[list] < takersOfKind {
+			ofKind[list]++
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// addTakerProblems is for a snapshot that has all its other problems.
+func (s *Snapshot) addTakerProblems() {
+	for _, p := range s.takerProblems() {
+		if p.Silence.Key == "" {
+			s.Problems = append(s.Problems, p)
+		} else {
+			s.Silenced = append(s.Silenced, p)
+		}
+	}
+	slices.SortStableFunc(s.Problems, mostUrgentFirst)
+	slices.SortStableFunc(s.Silenced, mostUrgentFirst)
+}
+
+func (s *Snapshot) describeSymptoms(some []symptom) Problem {
+	y := some[0]
+	switch {
+	case y.long != nil:
+		return s.longJobs(some)
+	case y.breaker.CompletedElsewhere:
+		return failing(y, kindsOf(some))
+	}
+	return Problem{
+		Rule: RuleFailing, Title: "Jobs of kind " + y.kind + " fail everywhere, so the kind pauses.",
+		Detail: "The last error is “" + y.breaker.Error + "”. Good jobs of this kind wait too.", Advice: advicePausedKind(y.kind),
+	}
+}
+
+func advicePausedKind(kind string) string {
+	return "look for a cause that all share, such as a database or bad jobs; the setting breaker with " + kind + "=half ends the pause"
+}
+
+// pausedKind returns a kind of the queue that pauses everywhere, or "".
+func (s *Snapshot) pausedKind(q *Queue) string {
+	for _, y := range s.symptoms {
+		if y.queue == q.Name && y.breaker != nil && !y.breaker.CompletedElsewhere && cmp.Or(q.oldestKind, y.kind) == y.kind {
+			return y.kind
+		}
+	}
+	return ""
+}
+
+func kindsOf(some []symptom) string {
+	kinds := view.Map(some, func(y symptom) string { return y.kind })
+	slices.Sort(kinds)
+	switch kinds = slices.Compact(kinds); {
+	case len(kinds) == 1:
+		return "kind " + kinds[0]
+	case len(kinds) > 3:
+		return "the kinds " + strings.Join(kinds[:3], ", ") + " and others"
+	}
+	return "the kinds " + strings.Join(kinds, ", ")
+}
+
+func failing(y symptom, kinds string) Problem {
+	b := y.breaker
+	who, others := view.Taker(y.node, b.Worker), count(int64(b.Others), "other node")
+	if b.Worker != "" {
+		who, others = strings.ToUpper(who[:1])+who[1:], count(int64(b.Others), "other worker")
+	}
+	p := Problem{
+		Rule: RuleFailing, Title: who + " fails every job of " + kinds, Detail: "The error is “" + b.Error + "”.",
+		Advice: "remove the cause on that machine; it tries a job every 30 s, and works again when one completes",
+	}
+	if b.Crashed {
+		p.Title = who + " keeps crashing during jobs of " + kinds
+		p.Advice = "look at the log and the memory of that machine; it works again when it completes a job"
+	}
+	if b.Worker == string(blame.Newcomers) {
+		others = count(int64(b.Others), "other")
+		p.Advice = "look at the logs and the memory of those that keep being replaced; they work again when one completes a job"
+	}
+	if b.Open && b.Others > 0 {
+		p.Title += ", and leaves them to " + others + "."
+		return p
+	}
+	p.Title += ", while others complete them."
+	if b.Worker == "" {
+		p.Advice = "remove the cause on that machine; until then: kelpie nodes drain " + y.node
+	}
+	return p
+}
+
+func (s *Snapshot) longJobs(some []symptom) Problem {
+	oldest := slices.MinFunc(some, func(a, b symptom) int { return a.long.Since.Compare(b.long.Since) })
+	p := Problem{
+		Rule: RuleLong, Advice: view.AdviceLong(oldest.node, *oldest.long),
+		Title: fmt.Sprintf("Jobs of %s run far longer on %s than elsewhere.", kindsOf(some), view.Taker(oldest.node, oldest.long.Worker)),
+	}
+	limit := ""
+	for _, y := range some {
+		p.Jobs += int64(y.long.Jobs)
+		if y.long.HoldsLimit {
+			limit = " They fill the limit of queue " + y.queue + ", so no other job starts there."
+		} else if y.long.HoldsGroups {
+			limit = " The waiting jobs of queue " + y.queue + " are in their groups, so no other job starts there."
+		}
+	}
+	p.Detail = fmt.Sprintf("It has %s, and the oldest has run for %s.%s", count(p.Jobs, "long job"), span(max(s.At.Sub(oldest.long.Since), 0)), limit)
+	return p
+}
+
+// obstruction explains a backlog for which more workers or a higher limit are the wrong remedy.
+func (s *Snapshot) obstruction(q *Queue) (why, advice string) {
+	if q.Paused {
+		return "", ""
+	}
+	if holder, advice := stuck.LimitHolder(s.Served, q.QueueInfo); holder != "" {
+		return "The queue is at its limit of " + count(q.Limit, "active job") + ", and " + holder + ".", advice
+	}
+	if kind := s.pausedKind(q); kind != "" {
+		return "The kind " + kind + " pauses, because its jobs fail everywhere.", advicePausedKind(kind)
+	}
+	if why, advice = s.whyLeft(q); why != "" {
+		return why, advice
+	}
+	return s.whyPaused(q)
+}

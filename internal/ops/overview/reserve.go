@@ -1,0 +1,112 @@
+package overview
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+)
+
+const reserveEvery = 5 * time.Second
+
+// AdviceReserve says what to do while the reserve is not whole.
+func AdviceReserve(r *sentinel.Reserve) string {
+	if !r.Confirmed {
+		return `start the missing replicas and Sentinels, and give all servers the same users; "kelpie doctor" lists them`
+	}
+	var remedies []string
+	for _, m := range r.Machines {
+		if i := slices.IndexFunc(m.Troubles, func(t health.Trouble) bool { return t.Level == health.Blocks }); i >= 0 {
+			remedies = append(remedies, "for "+m.Name+", "+m.Troubles[i].Remedy())
+		}
+	}
+	if remedies == nil {
+		remedies = []string{`wait a minute; "journalctl -u kelpie-redis -u kelpie-sentinel" on each machine says more`}
+	}
+	return "restart no other machine; " + strings.Join(remedies, "; ")
+}
+
+// DescribeLacks returns what the reserve lacks, as sentences.
+func DescribeLacks(r *sentinel.Reserve) string {
+	others := r.OtherLacks()
+	named := view.Map(r.Lacks[:len(r.Lacks)-len(others)], func(lack string) string { return lack + "." }) // a name keeps its case
+	return strings.Join(append(named, view.Map(others, sentence)...), " ")
+}
+
+// DescribeMachines returns a line such as "vm1 master, vm2 replica, vm3 down (stopped)".
+func DescribeMachines(machines []health.Machine) string {
+	return strings.Join(view.Map(machines, func(m health.Machine) string {
+		if len(m.Troubles) == 0 || m.Troubles[0].Level == health.Warning {
+			return m.Name + " " + m.Redis
+		}
+		return m.Name + " " + m.Redis + " (" + string(m.Troubles[0].Cause) + ")"
+	}), ", ")
+}
+
+// WithNodes returns a copy of a reserve whose machines have the state of their nodes. A machine
+// without a keeper also gets the name of its node.
+func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
+	if r == nil || r.Machines == nil {
+		return r
+	}
+	with := *r
+	with.Machines = slices.Clone(r.Machines)
+	for i := range with.Machines {
+		m := &with.Machines[i]
+		m.Node = "none"
+		for _, n := range nodes {
+			isHere := n.Name == m.Name || strings.HasPrefix(n.Gossip, m.Address+":")
+			if isHere && m.Node != string(Running) {
+				m.Node = string(n.State)
+			}
+			if isHere && m.Name == m.Address {
+				*m = m.Named(n.Name)
+			}
+		}
+	}
+	slices.SortFunc(with.Machines, func(a, b health.Machine) int { return strings.Compare(a.Name, b.Name) })
+	with.Lacks = append(append([]string{}, with.LacksOfMachines()...), r.OtherLacks()...)
+	return &with
+}
+
+// readReserve inspects the replicas and Sentinels in the background, since a silent machine would
+// delay the poll.
+func (r *reader) readReserve(ctx context.Context) {
+	if time.Since(r.reserveDue) > linger { // nobody has looked, so what is known is too old
+		r.known.Reserve, r.inspected = nil, nil
+	}
+	select {
+	case r.known.Reserve = <-r.inspected:
+	default:
+	}
+	if r.store.Sentinel.IsUsed() && due(&r.reserveDue, reserveEvery) {
+		inspected := make(chan *sentinel.Reserve, 1)
+		r.inspected = inspected
+		go func() { inspected <- r.store.Reserve(ctx) }()
+	}
+}
+
+func (s *Snapshot) reserveProblems() (all []Problem) {
+	if s.Reserve == nil {
+		return nil
+	}
+	if !s.Reserve.Whole {
+		all = append(all, Problem{
+			Rule: RuleReserve, Action: ActionNodes, Advice: AdviceReserve(s.Reserve),
+			Title: "The reserve of Redis is not whole, so no further machine may fail.", Detail: DescribeLacks(s.Reserve),
+		})
+	}
+	for _, m := range s.Reserve.Machines {
+		for _, t := range m.Troubles {
+			if t.Level == health.Problem && t.Cause != health.Refusing { // RuleMemory names the jobs to purge
+				key := string(RuleMachine) + ":" + m.Name + ":" + string(t.Cause)
+				all = append(all, Problem{Key: key, Rule: RuleMachine, Action: ActionNodes, Title: m.Describe(t) + ".", Advice: t.Remedy()})
+			}
+		}
+	}
+	return all
+}

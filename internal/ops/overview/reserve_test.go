@@ -1,0 +1,55 @@
+package overview
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
+	t.Parallel()
+	r := &sentinel.Reserve{Confirmed: true, Machines: health.Diagnose([]health.Seen{
+		{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", Disk: health.Disk{Size: 9 << 30, Free: 1 << 30, Needed: 2 << 30}}, IsMaster: true},
+		{Facts: health.Facts{Address: "10.0.0.2", Name: "vm2"}},
+		{Facts: health.Facts{Address: "10.0.0.3", Gone: true}, Redis: health.Symptom{Cause: health.Stopped, Text: "does not run"}},
+	})}
+	r.Lacks = r.LacksOfMachines()
+	s := Snapshot{Reserve: WithNodes(r, []Node{
+		{queue.NodeInfo{Name: "vm1"}, Running}, {queue.NodeInfo{Name: "vm1"}, Dead}, {queue.NodeInfo{Name: "vm3", Gossip: "10.0.0.3:7946"}, Draining},
+	})}
+	got := []string{DescribeMachines(s.Reserve.Machines)}
+	for _, m := range s.Reserve.Machines {
+		got = append(got, m.Name+" "+m.Node)
+	}
+	for _, p := range s.reserveProblems() {
+		got = append(got, fmt.Sprintf("%s|%s|%s|%s", p.Key, p.Title, p.Detail, p.Advice))
+		if p.Key != "" && CheckKey(p.Key) != nil {
+			t.Errorf("%s cannot be silenced", p.Key)
+		}
+	}
+	const want = `vm1 master (disk-short), vm2 replica, vm3 down (stopped)
+vm1 running
+vm2 none
+vm3 draining
+|The reserve of Redis is not whole, so no further machine may fail.|vm3: its Redis does not run.|restart no other machine; for vm3, its log says why; on vm3: journalctl -u kelpie-redis -u kelpie-keeper -n 30
+machine:vm1:disk-short|vm1: its disk has 1.0 GiB free, and Redis needs 2.0 GiB.||delete other files`
+	if text := strings.Join(got, "\n"); !strings.HasPrefix(text, want) || r.Machines[0].Name != "10.0.0.3" {
+		t.Errorf("got\n%s\nand the original has %+v", text, r.Machines[0])
+	}
+}
+
+func TestTheBrakeIsNoLackOfMemory(t *testing.T) {
+	t.Parallel()
+	info := map[string]string{"redis_version": "7.0.15", "aof_enabled": "1", "used_memory": "9000000", "maxmemory": fmt.Sprint(health.Brake)}
+	s := Snapshot{}
+	s.Redis.MaxBytes = health.Brake
+	p := redisProblems(info)[0]
+	s.explainMemory(&p)
+	if text := p.Title + p.Detail + p.Advice; !strings.Contains(text, "disks of Redis are nearly full") || strings.Contains(text, "memory") {
+		t.Errorf("got %+v", p)
+	}
+}

@@ -1,0 +1,264 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const (
+	noSweeperFor  = 10 * time.Second
+	lostFor       = 5 * time.Minute
+	pausedFor     = stuck.AfterPause
+	behindAfter   = time.Minute // of waiting
+	behindMinutes = 5
+
+	// MemoryPercent is the share of its memory from which Redis needs an operator.
+	MemoryPercent = 80
+)
+
+// Texts that "kelpie doctor" shares.
+const (
+	NoSweeper        = "no node is the sweeper: jobs of dead nodes are not recovered"
+	AdviceSweeper    = `"kelpie sweeper" says why`
+	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE, on each server; " + AdviceNoAOF
+	AdviceNoAOF      = `on a managed service turn on persistence or replicas, and if it has no AOF run "kelpie silence persistence"`
+	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE, on each server; on a managed service in its parameter group or console"
+	AdviceMemory     = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
+	Braking          = "two disks of Redis are nearly full, so it takes no new jobs"
+	AdviceBrake      = makeRoom + ", or remove jobs"
+
+	makeRoom = `make room on the disks that "kelpie machines" names`
+)
+
+// Rules lists all rules, the most urgent first.
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleMachine, RuleBroken, ruleOld, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleLong, RuleMove, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, ruleSuspects, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, ruleLeft, RulePaused, RuleLost, ruleName, ruleToken, rulePlain, RuleEviction, RulePersistence}
+
+var troubles = map[Rule]string{
+	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
+	RuleLimits: "check its limits", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleLong: "long jobs", RuleFull: "full", RuleStuck: "jobs stuck",
+	ruleLeft: "left to others", ruleSuspects: "suspects wait", RuleMove: "unfinished move",
+}
+
+// facts are what the rules need beside a snapshot.
+type facts struct {
+	info           map[string]string // of Redis
+	noSweeperSince time.Time
+	silences       map[string]store.Silence
+	schedules      []scheduler.Problem
+	isGone         func(app string) bool
+}
+
+// judge sets the problems and the trouble of the queues.
+func (s *Snapshot) judge(f facts) {
+	s.findSymptoms(f.silences)
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.tokenProblems(), s.releaseProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(f.isGone), s.outboxProblems(), s.takerProblems(), s.Flows.problems())
+	byName := make(map[string]*Queue, len(s.Queues))
+	for _, q := range s.Queues {
+		byName[q.Name] = q
+		if q.Away {
+			q.Trouble = "master is away"
+			continue
+		}
+		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q), s.outgrows(q)) // one for the whole queue is enough
+		for _, p := range []*Problem{reason, s.unfinishedMove(q), s.leftToOthers(q), s.dropped(q), s.full(q), lanes(q), blocked(q), s.pausedGroups(q), suspects(q)} {
+			if p != nil {
+				p.Queue = q.Name
+				all = append(all, *p)
+			}
+		}
+	}
+	all = append(all, s.stuckProblems(all)...)
+	all = append(all, s.deadProblems(byName, f.silences)...)
+	slices.SortStableFunc(all, mostUrgentFirst)
+	for _, p := range all {
+		p.Key = cmp.Or(p.Key, strings.TrimSuffix(string(p.Rule)+":"+p.Queue, ":"))
+		if p.Rule == RuleMemory {
+			s.explainMemory(&p)
+		}
+		if p.Rule != RuleStuck {
+			s.noteFullRedis(&p)
+		}
+		if p.Silence = cmp.Or(p.Silence, s.silenceOf(p.Key, f.silences)); p.Silence.Key != "" {
+			s.Silenced = append(s.Silenced, p)
+			continue
+		}
+		s.Problems = append(s.Problems, p)
+		if q := byName[p.Queue]; q != nil {
+			q.Trouble = cmp.Or(q.Trouble, troubleOf(p))
+		}
+	}
+}
+
+// troubleOf returns a problem in a few words, for the row of its queue.
+func troubleOf(p Problem) string {
+	switch {
+	case p.Rule == RulePaused && p.Action == ActionGroups:
+		return "group paused"
+	case len(p.Kinds) == 1:
+		return p.Kinds[0] + " not served"
+	case len(p.Kinds) > 1:
+		return p.Kinds[0] + " and others not served"
+	}
+	return troubles[p.Rule]
+}
+
+func mostUrgentFirst(a, b Problem) int {
+	return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule)
+}
+
+// silenceOf finds the silence of a key or of its first parts.
+func (s *Snapshot) silenceOf(key string, silences map[string]store.Silence) store.Silence {
+	for ; key != ""; key = key[:max(strings.LastIndex(key, ":"), 0)] {
+		if silences[key].Until.After(s.At) {
+			return silences[key]
+		}
+	}
+	return store.Silence{}
+}
+
+// CheckKey returns an error unless key has the form of Problem.Key, or of its first parts.
+func CheckKey(key string) error {
+	parts := strings.SplitN(key, ":", 3)
+	if !slices.Contains(Rules, Rule(parts[0])) {
+		return fmt.Errorf("problem %.60q: must begin with one of the rules %s%w", key, strings.Trim(fmt.Sprint(Rules), "[]"), store.BadInput)
+	}
+	for _, part := range parts[1:] {
+		if part == store.SharedName && Rule(parts[0]).isOfToken() { // a token may have this name
+			continue
+		}
+		if err := store.CheckName("part of a problem's key", part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func broken(q *Queue) *Problem {
+	if !q.Broken {
+		return nil
+	}
+	return &Problem{Rule: RuleBroken, Title: "Queue " + q.Name + " cannot be read.",
+		Detail: "One of its keys in Redis has the wrong type.", Advice: `"kelpie doctor" names the key`}
+}
+
+func (s *Snapshot) paused(q *Queue) *Problem {
+	since := s.At.Sub(q.PausedAt) + q.Ahead
+	if q.PausedAt.IsZero() { // an older release has paused it
+		since = q.OldestWaiting
+	}
+	if !q.Paused || q.Waiting == 0 || since <= pausedFor {
+		return nil
+	}
+	p := &Problem{Rule: RulePaused, Action: ActionResume, Jobs: q.Waiting, Advice: "kelpie queues resume " + q.Name,
+		Title: "Queue " + q.Name + " is paused.", Detail: backlog(q)}
+	if !q.PausedAt.IsZero() {
+		p.Title = fmt.Sprintf("Queue %s has been paused for %s.", q.Name, span(since))
+	}
+	if q.PausedBy != "" {
+		p.Detail += " It was paused by " + q.PausedBy + "."
+	}
+	return p
+}
+
+func (s *Snapshot) nodeProblems(noSweeperSince time.Time) (all []Problem) {
+	if !noSweeperSince.IsZero() && s.At.Sub(noSweeperSince) >= noSweeperFor {
+		_, why, _ := strings.Cut(s.Sweeper.Trouble, ": ")
+		all = append(all, Problem{Rule: RuleSweeper, Title: sentence(NoSweeper), Detail: sentence(cmp.Or(why, s.Sweeper.Trouble)), Advice: AdviceSweeper})
+	}
+	for _, n := range s.Nodes {
+		if n.State == Dead && n.HeartbeatAge > lostFor {
+			all = append(all, Problem{
+				Key: "lost:" + n.Name, Rule: RuleLost, Action: ActionNodes,
+				Title:  fmt.Sprintf("Node %s was lost %s ago and has not come back.", n.Name, span(n.HeartbeatAge)),
+				Advice: "look at its log and start it again; if it is gone for good: kelpie silence lost:" + n.Name,
+			})
+		}
+	}
+	return all
+}
+
+func redisProblems(info map[string]string) (all []Problem) {
+	s := store.ServerOf(info)
+	if s.Embedded() {
+		return nil
+	}
+	add := func(rule Rule, advice, title, detail string) {
+		all = append(all, Problem{Rule: rule, Title: title, Detail: detail, Advice: advice})
+	}
+	if s.MaxBytes == health.Brake {
+		add(RuleMemory, AdviceBrake, sentence(Braking), "")
+	} else if used := memoryUsed(info); used >= MemoryPercent {
+		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", used), memoryDetail)
+	}
+	switch policy := "Its maxmemory-policy is " + s.Eviction + "."; {
+	case s.Evicts():
+		add(RuleEviction, AdviceNoEviction, "Redis deletes jobs when it is full.", policy)
+	case s.EvictsLock():
+		add(RuleEviction, AdviceNoEviction, "Redis deletes history and the state of workers when it is full.", policy)
+	}
+	if !s.AOF {
+		add(RulePersistence, AdviceAppendOnly, "Redis has no AOF.", "A crash of Redis loses the jobs since its last snapshot, or all jobs if it takes none.")
+	}
+	return all
+}
+
+func backlog(q *Queue) string {
+	switch {
+	case q.OldestThrottled >= time.Second && q.OldestWaiting < time.Second:
+		return fmt.Sprintf("It has %s. The oldest throttled one has waited for %s.", count(q.Waiting, "waiting job"), span(q.OldestThrottled))
+	case q.Throttled > 0 && q.OldestWaiting < time.Second:
+		return "It has " + count(q.Waiting, "waiting job") + "."
+	case q.Throttled > 0:
+		return fmt.Sprintf("It has %s. The oldest one that is not throttled has waited for %s.", count(q.Waiting, "waiting job"), span(q.OldestWaiting))
+	case q.Waiting == 1:
+		return "1 job has waited for " + span(q.OldestWaiting) + "."
+	}
+	return fmt.Sprintf("%s wait, the oldest for %s.", count(q.Waiting, "job"), span(q.OldestWaiting))
+}
+
+func sentence(text string) string {
+	if text == "" {
+		return ""
+	}
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}
+
+// count returns "1 job" or "1,200 jobs".
+func count(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return digits(n) + " " + noun
+}
+
+// CountJobs returns "1 job" or "1,200 jobs".
+func CountJobs(n int) string { return count(int64(n), "job") }
+
+func digits(n int64) string {
+	s := strconv.FormatInt(n, 10)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+func span(d time.Duration) string {
+	switch {
+	case d < 2*time.Minute:
+		return count(int64(d.Seconds()), "second")
+	case d < 2*time.Hour:
+		return count(int64(d.Minutes()), "minute")
+	case d < 48*time.Hour:
+		return count(int64(d.Hours()), "hour")
+	}
+	return count(int64(d.Hours()/24), "day")
+}

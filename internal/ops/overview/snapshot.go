@@ -1,0 +1,378 @@
+package overview
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Snapshot is a namespace at one moment. Readers share it and must not change it.
+type Snapshot struct {
+	At       time.Time // of the last answer, by Redis's clock; zero before the first
+	Err      error     // why Redis cannot be read now; the other fields are then those of At
+	Counting Counting
+
+	Problems []Problem // most urgent first
+	Silenced []Problem
+
+	Queues []*Queue    // those with trouble first, then the busiest
+	Total  Queue       // their sum, without Name and Totals
+	Dead   []DeadGroup // largest first; at most 200 of each queue
+	Away   []string    // sorted queues whose master is away; their counts, dead jobs and schedules are missing
+
+	Nodes   []Node            // live and lost ones, by name
+	Workers []view.PullWorker // live ones, by name
+	Served  stuck.Served
+	Sweeper view.Sweeper
+	Deaths  []store.Death // newest first
+	Losses  []store.Loss  // of data, newest first
+	Redis   Redis
+	Masters []Master          // by address; nil without a Redis Cluster
+	Reserve *sentinel.Reserve // nil without Sentinels
+
+	Schedules []queue.ScheduleInfo // by name
+	Flows     Flows
+	Acts      []store.Act // the audit log, newest first
+
+	outboxReports map[string]store.OutboxReport // by name
+	symptoms      []symptom
+}
+
+// Counting says which parts of a Snapshot are not complete yet.
+type Counting struct{ Nodes, Queues, Dead, History, Schedules, Reserve bool }
+
+// Any reports whether some part is not complete.
+func (c Counting) Any() bool { return c != Counting{} }
+
+// Queue is a queue with its history and trouble.
+type Queue struct {
+	queue.QueueInfo
+	Counting bool     // the counts are not known yet
+	Broken   bool     // a key has the wrong type, or it is Away, so there are no counts
+	Nodes    int      // that serve it
+	Unserved []string // kinds with open jobs that nobody takes, those with the most jobs first
+	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
+
+	oldestKind string // of the oldest waiting job
+	left       leftJobs
+	openJobs   store.KindCounts // of the kinds that nobody may take
+	moves      []store.Transfer // unfinished for long, the oldest first
+
+	Master string        // its address, on a Redis Cluster
+	Away   bool          // the master does not serve it now
+	Ahead  time.Duration // the master's clock, of that of Snapshot.At
+
+	History store.History // without slots until it is read
+	size    queueSize     // measured only while Redis is short of memory
+
+	CountingDead bool  // its groups in Snapshot.Dead are not complete
+	OtherDead    int64 // dead jobs beyond its 200 largest groups
+	otherInHour  int64 // those of them that died within the last hour
+	youngDrops   youngDrops
+
+	CountingGroups bool // its blocked and paused groups are not read yet
+	groups         groupFacts
+
+	CountingStuck bool // the search for its stuck jobs has not ended yet
+	stuck         []stuck.Wait
+	suspects      int // as in stuck.Search
+}
+
+// View returns the JSON of the queue.
+func (q *Queue) View() view.Queue {
+	return view.QueueOf(view.QueueFacts{QueueInfo: q.QueueInfo, Nodes: q.Nodes, Unserved: q.Unserved})
+}
+
+// DeadGroup is the dead jobs of one queue and cause.
+type DeadGroup struct {
+	queue.DeadGroup
+	Example      string    // the error of one job with this cause, with its numbers
+	LastHour     int64     // how many died within the last hour
+	Hour         [20]int32 // the same in steps of 3 minutes, oldest first
+	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
+	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
+	Undoes       bool      // its jobs may undo failed work, so the retry to advise is that of their flows
+	Newest       string    // the id of the job that died last
+
+	crashes  []crash // oldest first
+	hasSaved bool    // one of its jobs has saved a value
+
+	hasStalled bool // the last attempt of one of its jobs has an unknown outcome
+	hasFlowJob bool
+}
+
+// ErrorSentence quotes a real error of the group.
+func (g DeadGroup) ErrorSentence() string {
+	if g.Example == g.Error {
+		return "The error is “" + g.Error + "”."
+	}
+	return "An example of the error is “" + g.Example + "”."
+}
+
+// CrashSentence says what a job of the group has probably crashed.
+func (g DeadGroup) CrashSentence() string {
+	if g.Jobs == 1 {
+		return "This job probably crashed " + g.Crashed + "."
+	}
+	return "One of them probably crashed " + g.Crashed + "."
+}
+
+// NodeState is the state of a node in one word.
+type NodeState string
+
+// A suspected node has missed heartbeats. A dead one was declared dead within the last day.
+const (
+	Running   NodeState = "running"
+	Draining  NodeState = "draining"
+	Suspected NodeState = "suspected"
+	Dead      NodeState = "dead"
+)
+
+// Node is a live or lost node. A lost one has only its name, session and heartbeat.
+type Node struct {
+	queue.NodeInfo
+	State NodeState
+}
+
+// Busy counts the jobs that its own workers run.
+func (n Node) Busy() int { return max(n.Active-n.Leased, 0) }
+
+// View returns the JSON of the node.
+func (n Node) View() view.Node {
+	v := view.NodeOf(n.NodeInfo)
+	v.Lost = n.State == Dead
+	return v
+}
+
+// Redis describes the server.
+type Redis struct {
+	store.Server
+	RoundTrip time.Duration
+}
+
+// Rule names a rule of "What needs you".
+type Rule string
+
+// The rules. docs/top.md describes them.
+const (
+	RuleMaster      Rule = "master"
+	RuleReserve     Rule = "reserve"
+	RuleMachine     Rule = "machine"
+	RuleSweeper     Rule = "sweeper"
+	RuleDataLoss    Rule = store.LossRule
+	RuleMemory      Rule = "memory"
+	RuleBroken      Rule = "broken"
+	RuleOutbox      Rule = "outbox"
+	RuleFailing     Rule = "failing"
+	RuleLong        Rule = "long"
+	RuleMove        Rule = "move"
+	RuleUnserved    Rule = "unserved"
+	RuleFull        Rule = "full"
+	RuleSchedule    Rule = "schedule"
+	RuleLimits      Rule = "limits"
+	RuleBlocked     Rule = "blocked"
+	RuleLanes       Rule = "lanes"
+	RuleStuck       Rule = "stuck"
+	RuleFlow        Rule = "flow"
+	RuleFlowStuck   Rule = "flow-stuck"
+	RuleFlowLag     Rule = "flow-lag"
+	RuleDropped     Rule = "dropped"
+	RuleDead        Rule = "dead"
+	RuleBehind      Rule = "behind"
+	RulePaused      Rule = "paused"
+	RuleLost        Rule = "lost"
+	RuleEviction    Rule = "eviction"
+	RulePersistence Rule = "persistence"
+
+	RuleFlowOutdated Rule = "flow-outdated"
+)
+
+// Action is the one thing in the dashboard that helps with a problem.
+type Action string
+
+// The actions. Without one, show Problem.Advice.
+const (
+	ActionRetry    Action = "retry"    // the dead jobs of Queue and Cause
+	ActionQueue    Action = "queue"    // open Queue
+	ActionGroups   Action = "groups"   // open the groups of Queue
+	ActionNodes    Action = "nodes"    // open the nodes
+	ActionResume   Action = "resume"   // Queue
+	ActionSchedule Action = "schedule" // open Schedule
+	ActionJob      Action = "job"      // open Job of Queue
+	ActionFlow     Action = "flow"     // open Flow, or without it the failed flows
+	ActionDead     Action = "dead"     // open the dead jobs of Queue
+
+	ActionSetKind    Action = "set-kind"    // of the jobs of Queue with one of Kinds
+	ActionSetQueue   Action = "set-queue"   // of all jobs of Queue
+	ActionSetPayload Action = "set-payload" // of Job, which is one of the dead jobs of Queue and Cause
+	ActionFinishMove Action = "finish-move" // edit Job of Queue, with Target as its new queue
+)
+
+// Problem is something that needs an operator. Its texts can contain the errors of jobs.
+type Problem struct {
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE, token:NAME, plain:NAME or machine:NAME:CAUSE
+	Rule   Rule   `json:"rule"`
+	Title  string `json:"title"`  // one sentence
+	Detail string `json:"detail"` // further sentences, or ""
+	Advice string `json:"advice"` // what to do on the command line
+	Action Action `json:"-"`
+	Queue  string `json:"queue"`
+	Cause  string `json:"cause"`
+	Jobs   int64  `json:"jobs"` // that the action affects
+
+	Schedule string `json:"-"` // for ActionSchedule
+	Job      string `json:"-"` // for ActionJob, ActionSetPayload and ActionFinishMove
+	Flow     string `json:"-"` // for ActionFlow
+	Target   string `json:"-"` // for ActionFinishMove
+
+	Kinds []string `json:"-"` // for ActionSetKind: up to 5, those with the most jobs first
+
+	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
+}
+
+// Queue returns a queue by name, or nil.
+func (s *Snapshot) Queue(name string) *Queue {
+	if i := slices.IndexFunc(s.Queues, func(q *Queue) bool { return q.Name == name }); i >= 0 {
+		return s.Queues[i]
+	}
+	return nil
+}
+
+// Headline says in one sentence whether something needs an operator.
+func (s *Snapshot) Headline() string {
+	switch n := len(s.Problems); {
+	case s.Err != nil:
+		return "Redis cannot be read"
+	case n == 1:
+		return "One thing needs you"
+	case n > 1 && n < 10:
+		return []string{"Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine"}[n-2] + " things need you"
+	case n > 1:
+		return count(int64(n), "thing") + " need you"
+	case s.Counting.Any():
+		return "Still counting"
+	}
+	return "All is well"
+}
+
+// Viewer is somebody who may see some queues. *access.Caller is one.
+type Viewer interface {
+	AllQueues() bool
+	MayUse(queue string) bool
+}
+
+// For returns a snapshot with only the queues that v may see. It does not hide sessions and the
+// payloads of schedules, which depend on roles.
+func (s *Snapshot) For(v Viewer) *Snapshot {
+	if v.AllQueues() {
+		return s
+	}
+	out := *s
+	visible := func(p Problem) bool { // the error of a relay can name any queue
+		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && !p.Rule.isOfToken() && (p.Queue == "" || v.MayUse(p.Queue))
+	}
+	out.Flows = s.Flows.visibleTo(v)
+	out.Problems, out.Silenced = out.Flows.redescribe(filter(s.Problems, visible)), out.Flows.redescribe(filter(s.Silenced, visible))
+	out.symptoms = filter(s.symptoms, func(y symptom) bool { return v.MayUse(y.queue) })
+	out.addTakerProblems() // again, since one can cover several queues
+	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
+	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
+	out.Total.History = sumHistories(s.Total.History, out.Queues)
+	out.Away = filter(s.Away, v.MayUse)
+	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
+	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })
+	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
+	out.Workers = view.VisibleWorkers(s.Workers, v.MayUse)
+	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
+		all := len(n.Queues)
+		n.Outboxes, n.BreakerModes, n.PullWorkers = nil, nil, nil
+		n.PlainTokens, n.ExpiringTokens = nil, nil
+		n.Breakers = filter(n.Breakers, func(b queue.BreakerInfo) bool { return v.MayUse(b.Queue) })
+		n.NeverCompleted = filter(n.NeverCompleted, func(k queue.NeverCompletedInfo) bool { return v.MayUse(k.Queue) })
+		n.LongJobs = filter(n.LongJobs, func(l queue.LongJobsInfo) bool { return v.MayUse(l.Queue) })
+		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
+		if n.QueueMax = onlyVisible(n.QueueMax, v); len(n.Queues) < all {
+			n.Kinds, n.KindMax = nil, nil
+		}
+		return n
+	})
+	for _, problems := range [][]Problem{out.Problems, out.Silenced} {
+		for i, p := range problems {
+			switch p.Rule {
+			case RuleBehind: // it can name kinds of other queues
+				out.explainBehind(&problems[i], out.Queue(p.Queue))
+			case RuleStuck: // the same
+				out.explainStuck(&problems[i], out.Queue(p.Queue))
+			case RuleMemory: // it can name another queue
+				out.explainMemory(&problems[i])
+			case RuleMove:
+				if !v.MayUse(p.Target) {
+					hideTarget(&problems[i])
+				}
+			}
+		}
+	}
+	return &out
+}
+
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, item := range all {
+		if keep(item) {
+			kept = append(kept, item)
+		}
+	}
+	return kept
+}
+
+func onlyVisible[T any](byQueue map[string]T, v Viewer) map[string]T {
+	byQueue = maps.Clone(byQueue)
+	maps.DeleteFunc(byQueue, func(name string, _ T) bool { return !v.MayUse(name) })
+	return byQueue
+}
+
+func sum(queues []*Queue) (t Queue) {
+	for _, q := range queues {
+		t.Waiting, t.Delayed, t.Active = t.Waiting+q.Waiting, t.Delayed+q.Delayed, t.Active+q.Active
+		t.Completed, t.Dead, t.Cancelled = t.Completed+q.Completed, t.Dead+q.Dead, t.Cancelled+q.Cancelled
+		t.LastMinute = queue.Flow{In: t.LastMinute.In + q.LastMinute.In, Out: t.LastMinute.Out + q.LastMinute.Out}
+		t.OldestWaiting, t.OtherDead = max(t.OldestWaiting, q.OldestWaiting), t.OtherDead+q.OtherDead
+		t.OldestThrottled = max(t.OldestThrottled, q.OldestThrottled)
+		t.Counting, t.CountingDead = t.Counting || q.Counting, t.CountingDead || q.CountingDead
+	}
+	return t
+}
+
+// sumHistories adds up the histories of queues, for the times that all covers.
+func sumHistories(all store.History, queues []*Queue) store.History {
+	if all.Until.IsZero() {
+		return all
+	}
+	h := store.HistoryOf("", all.Until)
+	for _, q := range queues {
+		addAligned(h.Hour, q.History.Hour, func(to, from int) {
+			for i, n := range q.History.Waits[from] {
+				h.Waits[to][i] += n
+			}
+		})
+		addAligned(h.Day, q.History.Day, func(int, int) {})
+		addAligned(h.Week, q.History.Week, func(int, int) {})
+	}
+	return h
+}
+
+// addAligned adds the slots of s to those of total with the same time, and calls also for each.
+func addAligned(total, s store.Series, also func(to, from int)) {
+	shift := int(s.Start.Sub(total.Start) / total.Step)
+	for from, counts := range s.Slots {
+		if to := from + shift; to >= 0 && to < len(total.Slots) {
+			total.Slots[to] = total.Slots[to].Plus(counts)
+			also(to, from)
+		}
+	}
+}

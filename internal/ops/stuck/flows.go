@@ -1,0 +1,103 @@
+package stuck
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// jobsOfStep is how many open jobs of a step are judged.
+const jobsOfStep = 5
+
+// Steps says, by flow and name, what the running steps wait for. That is what the oldest of their
+// first open jobs waits for, or one that is stuck. It leaves out a queue that cannot be read.
+func Steps(ctx context.Context, st *store.Store, served Served, all []*flows.Flow) (map[*flows.Flow]map[string]Wait, error) {
+	open, err := flows.FirstOpen(ctx, st, all, jobsOfStep)
+	if err != nil {
+		return nil, err
+	}
+	byQueue, steps := map[string][]flows.OpenJob{}, map[*flows.Flow]map[string]Wait{}
+	for _, j := range open {
+		name := j.Flow.Steps[j.Step].Queue
+		byQueue[name], steps[j.Flow] = append(byQueue[name], j), map[string]Wait{}
+	}
+	for name, jobs := range byQueue {
+		waits, err := Explain(ctx, st, served, name, view.Map(jobs, func(j flows.OpenJob) string { return j.ID })...)
+		if err != nil && !isUnreadable(st, err) {
+			return nil, err
+		}
+		for i, w := range waits {
+			f, step := jobs[i].Flow, jobs[i].Flow.Steps[jobs[i].Step]
+			if w.Cause == "" {
+				w = forSweeper(w, f)
+			}
+			if old, ok := steps[f][step.Name]; !ok || w.Stuck && !old.Stuck || w.Stuck == old.Stuck && w.Since.Before(old.Since) {
+				steps[f][step.Name] = w
+			}
+		}
+	}
+	return steps, nil
+}
+
+func isUnreadable(st *store.Store, err error) bool {
+	return errors.Is(err, queue.ErrWrongType) || errors.Is(err, queue.ErrRefused) || st.IsMasterAway(err)
+}
+
+// forSweeper completes the wait of a job that its queue does not have as open.
+func forSweeper(w Wait, f *flows.Flow) Wait {
+	now := w.Since.Add(w.Age)
+	w.Cause, w.For = Sweeper, "the sweeper, which has to enqueue it or to record its end"
+	w.Since = latest(w.Since, f.AdvancedAt())
+	if w.Age = max(now.Sub(w.Since), 0); w.Age >= After {
+		w.Stuck, w.Advice = true, `"kelpie doctor" finds the usual causes, such as a full Redis`
+	}
+	return w
+}
+
+// OfFlow is Steps for one flow.
+func OfFlow(ctx context.Context, c *queue.Client, f *flows.Flow) (map[string]Wait, error) {
+	if f.State != flows.Running {
+		return nil, nil
+	}
+	nodes, err := c.Nodes(ctx)
+	var steps map[*flows.Flow]map[string]Wait
+	if err == nil {
+		steps, err = Steps(ctx, c.Store(), ServedBy(nodes), []*flows.Flow{f})
+	}
+	if isUnreadable(c.Store(), err) { // the flow itself can still be shown
+		err = nil
+	}
+	return steps[f], err
+}
+
+// FlowView returns the JSON of a flow with what its steps wait for.
+func FlowView(f flows.Info, waits map[string]Wait) view.FlowInfo {
+	v := view.FlowOf(f)
+	for i := range v.Steps {
+		v.Steps[i].Wait = waits[v.Steps[i].Step].View()
+	}
+	return v
+}
+
+// OfJob says what a job waits for. The Cause is "" if it has ended, or runs within its timeout.
+func OfJob(ctx context.Context, c *queue.Client, r queue.Record) (Wait, error) {
+	if !r.FinishedAt.IsZero() {
+		return Wait{}, nil
+	}
+	nodes, err := c.Nodes(ctx)
+	var waits []Wait
+	if err == nil {
+		waits, err = Explain(ctx, c.Store(), ServedBy(nodes), r.Queue, r.ID)
+	}
+	switch {
+	case err != nil && !isUnreadable(c.Store(), err):
+		return Wait{}, err
+	case err != nil || waits[0].Cause == Attempt:
+		return Wait{}, nil
+	}
+	return waits[0], nil
+}

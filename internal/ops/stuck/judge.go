@@ -1,0 +1,379 @@
+package stuck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// look.lua and lua/transitions.lua have these times too.
+const (
+	// After is how long a job may go without advancing.
+	After = 15 * time.Minute
+	// AfterPause is how long a pause excuses that.
+	AfterPause = time.Hour
+
+	afterFailedHead = 5 * time.Minute
+	reportWithin    = 5 * time.Second // of a timeout; also the longest delay of a suspect
+	shortHold       = time.Minute
+	waitsKept       = 5 * time.Minute // how long a start counts in scene.longWaits
+)
+
+// Cause is what a job waits for, in one word.
+type Cause string
+
+// The causes. Time, Signal, Attempt and Throttle are excuses, so a job with one of them is never stuck.
+const (
+	Time     Cause = "time"
+	Signal   Cause = "signal"
+	Attempt  Cause = "attempt"
+	Throttle Cause = "throttle"
+
+	Overdue     Cause = "overdue"
+	Timeout     Cause = "timeout"
+	Snooze      Cause = "snooze"
+	Suspect     Cause = "suspect"
+	Interrupted Cause = "interrupted" // only from a Search
+	Paused      Cause = "paused"
+	NoNode      Cause = "node"
+	NoHandler   Cause = "handler"
+	Breaker     Cause = "breaker"
+	Priority    Cause = "priority"
+	Worker      Cause = "worker"
+	Blocked     Cause = "blocked"
+	GroupPaused Cause = "group-paused"
+	Head        Cause = "head"
+	Hold        Cause = "hold"
+	Lane        Cause = "lane"
+	Sweeper     Cause = "sweeper" // only for a step of a flow
+)
+
+// OfGroup reports whether the cause stops a whole group.
+func (c Cause) OfGroup() bool { return c == Blocked || c == GroupPaused || c == Head || c == Hold }
+
+// Wait says what an open job waits for.
+type Wait struct {
+	Job, Kind, Group string
+	Flow             string // its id, or ""
+	Cause            Cause
+	For              string    // completes "It waits for"
+	Since            time.Time // when it last advanced
+	Age              time.Duration
+	Stuck            bool
+	Advice           string // what to do on the command line, or ""
+	Head             string // the job that it waits for, or ""
+	Behind           int64  // the waiting jobs of its group
+	Interruptions    int    // in a row, with the cause Interrupted
+}
+
+// View returns the JSON of the wait, or nil without a Cause.
+func (w Wait) View() *view.Wait {
+	if w.Cause == "" {
+		return nil
+	}
+	return &view.Wait{Job: w.Job, For: w.For, Since: view.Time(w.Since), Stuck: w.Stuck, Advice: w.Advice}
+}
+
+func (s *scene) since(t time.Time) time.Duration { return s.now.Sub(t) }
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// finding is the answer of one of the functions below. The job is stuck once since is older than
+// after, unless after is 0.
+type finding struct {
+	cause        Cause
+	what, advice string
+	since        time.Time
+	after        time.Duration
+}
+
+// judge is the only place that decides whether a job is stuck.
+func (s *scene) judge(j *job) Wait {
+	var f finding
+	switch j.state {
+	case queue.Active:
+		f = s.active(j)
+	case queue.Delayed:
+		f = s.delayed(j)
+	case queue.Waiting:
+		f = s.waiting(j)
+	default:
+		return Wait{Job: j.id, Since: j.at, Age: s.since(j.at)}
+	}
+	w := Wait{Job: j.id, Kind: j.Kind, Group: j.group(), Cause: f.cause, For: f.what, Advice: f.advice, Since: f.since, Age: max(s.since(f.since), 0)}
+	w.Stuck = f.after > 0 && w.Age >= f.after
+	if g := s.groups[j.group()]; f.cause.OfGroup() {
+		w.Head, w.Behind = g.Head, g.Waiting
+	}
+	if j.Flow != nil {
+		w.Flow = j.Flow.Flow
+	}
+	return w
+}
+
+// advanced returns when a job that does not run has last advanced by itself.
+func (j *job) advanced() time.Time {
+	at := latest(millis(j.DueAt()), j.lastError().At, j.resumed)
+	if stops := j.tries.Interruptions(); len(stops) > 0 {
+		at = latest(at, stops[0].At)
+	}
+	if j.tries.Snoozes > 0 {
+		at = latest(at, millis(j.tries.SnoozedAt))
+	}
+	return at
+}
+
+func (s *scene) active(j *job) finding {
+	if s.since(latest(j.at, j.resumed)) > j.Timeout+reportWithin { // a save renews the timeout of a program
+		what := fmt.Sprintf("the end of its attempt on %s, which is past its timeout of %s", j.node, j.Timeout)
+		advice := "restart node " + j.node + ", unless stalls of Redis delay the timeout; to give the job up: " + s.command("remove --force", j.id)
+		return finding{Timeout, what, advice, j.at, After}
+	}
+	return finding{cause: Attempt, what: "the end of its attempt on " + j.node, since: j.at}
+}
+
+func (s *scene) delayed(j *job) finding {
+	asked := j.at.Equal(millis(j.DueAt())) // by its enqueue or a reschedule
+	switch {
+	case s.since(j.at) > time.Minute:
+		return finding{Overdue, "the sweeper, which has not promoted it at its due time", `"kelpie sweeper" says why`, j.at, After}
+	case j.signal != "":
+		what := fmt.Sprintf("the signal %s, at most until %s", j.signal, view.Time(j.at))
+		if end := millis(j.DueAt()).Add(j.Expires); j.Expires > 0 && end.Before(j.at) {
+			what += fmt.Sprintf("; but it does not go on after its expiry at %s", view.Time(end))
+		}
+		return finding{cause: Signal, what: what, since: j.advanced(), advice: "to send it: " + view.SignalCommand(s.Name, j.id, j.signal)}
+	case asked:
+	case j.tries.NoHandler > 0:
+		return s.noHandler(j)
+	case j.tries.Snoozes > 1:
+		return s.snoozes(j)
+	case j.tries.Snoozes == 1:
+		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
+	case j.tries.Stalls >= 2 && j.at.Sub(s.now) <= reportWithin && j.lastError().Reason == queue.ReasonStalled:
+		return finding{Suspect, "a place among suspects, after two crashes", "it starts after other suspects; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
+	case j.tries.Spent > 0:
+		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
+	}
+	if s.served.Queue(s.Name) && !s.served.Kind(s.Name, j.Kind) {
+		return finding{cause: Time, what: "its due time, and " + s.noHandler(j).what, since: millis(j.Enqueued)}
+	}
+	return finding{cause: Time, what: "its due time", since: millis(j.Enqueued)}
+}
+
+func (j *job) lastError() store.Failure { return append(j.tries.Failures(), store.Failure{})[0] }
+
+func (s *scene) snoozes(j *job) finding {
+	advice := "find out what its handler waits for; to give the job up: " + s.command("cancel", j.id)
+	return finding{Snooze, "its handler, which snoozes it again and again", advice, j.advanced(), After}
+}
+
+func (s *scene) noHandler(j *job) finding {
+	advice := "start a node or a pull worker with a handler for the kind " + j.Kind +
+		"; to correct the kind: " + s.command("edit --set-kind NEW", j.id) + "; to give the job up: " + s.command("cancel", j.id)
+	if s.served.Queue(s.Name) && s.served.Kind(s.Name, j.Kind) {
+		return finding{NoHandler, "a handler for its kind: it has only met nodes without one", advice, j.advanced(), After}
+	}
+	return finding{NoHandler, "a handler for its kind: no live node of its queue has one", advice, j.advanced(), After}
+}
+
+func (s *scene) waiting(j *job) finding {
+	if s.Paused {
+		return s.pause(j, Paused, s.PausedAt, "its queue, which is paused", "kelpie queues resume "+s.Name)
+	}
+	f, stopped := s.inGroup(j)
+	if stopped && f.after > 0 {
+		return f
+	}
+	since := latest(j.advanced(), j.freed)
+	if s.Rate.Jobs > 0 {
+		since = latest(since, s.freed)
+	}
+	since = slices.MinFunc([]time.Time{since, s.now}, time.Time.Compare)
+	switch {
+	case !s.served.Queue(s.Name):
+		return finding{NoNode, "a node for its queue: no live node serves it", "start a node or a pull worker for the queue " + s.Name, since, s.unless(stopped || s.advances(j))}
+	case !s.served.Kind(s.Name, j.Kind):
+		noHandler := s.noHandler(j)
+		noHandler.after = s.unless(stopped)
+		return noHandler
+	case stopped:
+		return f
+	case s.Rate.Jobs > 0 && s.since(s.freed) < time.Minute:
+		return finding{cause: Throttle, what: fmt.Sprintf("the rate of its queue, %s", s.Rate), since: j.advanced()}
+	case j.tries.Snoozes > 1 && s.since(s.claimed) < After:
+		return s.snoozes(j)
+	}
+	return s.ready(j, since)
+}
+
+// unless returns finding.after for a job that may have an excuse.
+func (s *scene) unless(excused bool) time.Duration {
+	if excused {
+		return 0
+	}
+	return After
+}
+
+// pause is the finding for a pause that began at a time, which is zero if an older release made it.
+func (s *scene) pause(j *job, cause Cause, at time.Time, what, advice string) finding {
+	if at.IsZero() {
+		at = j.advanced()
+	}
+	return finding{cause, what, advice, j.advanced(), s.unless(s.since(at) < AfterPause)}
+}
+
+// ready is the finding for a job that only needs a worker.
+func (s *scene) ready(j *job, since time.Time) finding {
+	atLimit, idle := s.Limit > 0 && s.Active >= s.Limit, s.since(s.claimed) >= After
+	isBusy, setting := Busy(s.served, s.QueueInfo, j.Kind)
+	// An attempt past its timeout is stuck itself. Under kind_max the queue still starts other kinds.
+	behindLongJobs := isBusy && s.Active > 0 && (idle || setting == kindMax && !s.outranked(j))
+	f := finding{Worker, "a free worker", "add nodes or workers", since, s.unless(s.advances(j) || atLimit && idle || behindLongJobs)}
+	if b := s.served.Breaker(s.Name, j.Kind); b != nil && !atLimit {
+		f.cause, f.what, f.after = Breaker, fmt.Sprintf("the circuit breaker of its kind, which is open after the error “%s”", b.Error), After
+		f.advice = "remove the cause of that error; the setting breaker with " + j.Kind + "=off ends the pause"
+		return f
+	}
+	if takers := s.leftBy[j.id]; takers != nil && !atLimit {
+		return finding{Breaker, leftToOthers(j, takers), "it starts when another node or worker of its kind is free, or has ended its jobs of this queue", since, s.unless(s.Active > 0 || !idle)}
+	}
+	if node, b := Pausing(s.served, s.Name, j.Kind); b != nil && !atLimit {
+		f.what += fmt.Sprintf(": %s pauses its kind after the error “%s”", view.Taker(node, b.Worker), b.Error)
+		f.advice = AdvicePausing(b)
+		return f
+	}
+	if setting != "" {
+		f.what, f.advice = "the limit "+setting+" of its nodes, which is reached", "raise "+setting+" on its nodes"
+	}
+	if atLimit {
+		f.what, f.advice = "the limit of its queue, which is reached", "raise the limit: kelpie queues limit "+s.Name+" N"
+	}
+	if holder, advice := LimitHolder(s.served, s.QueueInfo); holder != "" {
+		f.what, f.advice = f.what+": "+holder, advice
+		return f
+	}
+	if o, found := s.obstacleFor(j); found {
+		f.what += "; it may wait behind " + o.String()
+		f.advice = "start workers for those kinds, or give them a queue of their own"
+		return f
+	}
+	if f.after > 0 && !idle && s.outranked(j) {
+		f.cause, f.what = Priority, f.what+": jobs above its priority of "+fmt.Sprint(j.Priority)+" go first"
+		f.advice += ", or give the jobs of low priority a queue of their own"
+	}
+	if f.after == 0 || s.since(since) < After {
+		f.advice = ""
+	}
+	return f
+}
+
+// outranked reports whether jobs of a higher priority wait or run. Those that nobody takes do not count.
+func (s *scene) outranked(j *job) bool {
+	return slices.ContainsFunc(slices.Concat(s.fronts, s.peers), func(other job) bool {
+		return other.Priority > j.Priority && s.served.Kind(s.Name, other.Kind)
+	})
+}
+
+// advances reports whether the jobs before a ready job start. Redis does not note when a job came
+// to the front, since that would slow each claim. So it looks for signs.
+func (s *scene) advances(j *job) bool {
+	before := func(peer job) bool { // groups take turns, whatever the age of their jobs
+		return peer.Priority <= j.Priority && (peer.DueAt() <= max(j.DueAt(), j.resumed.UnixMilli()) || s.Grouped && peer.Kind == j.Kind)
+	}
+	above := func(front job) bool { // then the long waits are those of its priority
+		return front.Priority > j.Priority && s.since(latest(front.advanced(), front.freed)) >= waitsKept
+	}
+	switch {
+	case s.since(s.claimed) >= After:
+		return false
+	case s.went > s.came+s.came/10: // the backlog shrinks, so the job gets nearer to the front
+		return true
+	case s.longWaits > 0 && !slices.ContainsFunc(s.fronts, above):
+		return true
+	case j.tries.Errors+j.tries.Snoozes > 0 && !s.outranked(j): // the end of its last delay is not known
+		return true
+	}
+	return slices.ContainsFunc(s.peers, before)
+}
+
+// inGroup returns the finding for a job that its group holds back.
+func (s *scene) inGroup(j *job) (f finding, stopped bool) {
+	g, since := s.groups[j.group()], j.advanced()
+	group, resume := "group "+g.Name, "kelpie groups resume "+s.Name+" "+view.LastArgument(g.Name)
+	switch {
+	case g.State == queue.GroupBlocked:
+		advice := "to go on without it: " + s.command("remove", g.Head)
+		if g.NoRetry == "" {
+			advice = s.command("retry", g.Head) + "; " + advice
+		}
+		return finding{Blocked, fmt.Sprintf("job %s, the dead head of %s", g.Head, group), advice, since, After}, true
+	case g.State == queue.GroupPaused:
+		return s.pause(j, GroupPaused, g.PausedAt, group+", which is paused", resume), true
+	case g.NoRoom && g.Waiting == 0:
+		return finding{Lane, "a lane for " + group + ": its queue is at the limit of groups", view.AdviceLanes(s.Name), since, After}, true
+	case g.Head != "" && g.Head != j.id && s.heads[g.Head].state != "":
+		if f, troubled := s.behindHead(j, s.heads[g.Head], group); troubled || g.State != queue.GroupHeld && g.State != queue.GroupAtRate {
+			return f, true
+		}
+	case (g.State == queue.GroupInOrder || g.State == queue.GroupAtLimit) && s.Active > 0:
+		return finding{cause: Throttle, what: "the active jobs of " + group, since: since}, true
+	}
+	switch g.State {
+	case queue.GroupHeld:
+		short := g.Until.Sub(s.now) <= shortHold && s.since(s.claimed) < After
+		return finding{Hold, fmt.Sprintf("%s, which a handler holds until %s", group, view.Time(g.Until)), resume, since, s.unless(short)}, true
+	case queue.GroupAtRate:
+		return finding{cause: Throttle, what: fmt.Sprintf("the rate of %s, %s", group, g.Rate), since: since}, true
+	}
+	return s.behindOtherKind(j)
+}
+
+// behindHead returns the finding for a job behind a head, and whether that head is in trouble. The
+// due time of a head excuses only the head itself.
+func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled bool) {
+	f = finding{cause: Head, what: fmt.Sprintf("job %s, the head of %s", head.id, group), since: latest(j.advanced(), head.resumed), after: After}
+	failures := head.tries.Failures()
+	recovered := head.tries.Spent == 0 || head.resumed.After(head.lastError().At)
+	switch spent := head.tries.Spent; {
+	case head.signal != "", head.state == queue.Active && s.since(head.at) >= afterFailedHead, head.state != queue.Delayed && recovered && head.tries.Snoozes == 0:
+		own := s.judge(&head)
+		f.cause, f.advice, f.after = Throttle, own.Advice, s.unless(!own.Stuck)
+		if own.Stuck {
+			f.cause, f.what = Head, f.what+", which waits for "+own.For
+		} else if own.Cause == Signal || head.Kind != j.Kind && head.state == queue.Waiting {
+			f.what += ", which waits for " + own.For
+		}
+		return f, false
+	case head.tries.NoHandler > 0:
+		f.what += ", which waits for a handler for its kind " + head.Kind
+	case head.tries.Snoozes > 0:
+		f.what, f.since = f.what+", which snoozes", latest(f.since, millis(head.tries.SnoozedAt))
+	case spent > 0 && len(failures) > 0:
+		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, store.Shorten(queue.ErrorLine(failures[0].Error), 200)), afterFailedHead
+		if spent <= len(failures) { // Redis keeps only the last ones
+			f.since = latest(f.since, failures[spent-1].At)
+		}
+	default:
+		f.what += ", which is delayed"
+	}
+	f.advice = "to go on without it: " + s.command("cancel", head.id)
+	if head.state == queue.Delayed {
+		f.what, f.advice = fmt.Sprint(f.what, "; its next attempt is at ", view.Time(head.at)), s.runNow(head.id)+"; "+f.advice
+	}
+	return f, true
+}
+
+func (s *scene) runNow(id string) string {
+	return "to run it now: " + s.command("reschedule --delay 0s", id)
+}
+
+// command returns a command for one job. verb may have flags.
+func (s *scene) command(verb, id string) string {
+	return strings.Join([]string{"kelpie jobs", verb, "-q", s.Name, view.LastArgument(id)}, " ")
+}

@@ -1,0 +1,271 @@
+// Package stuck says what a job or a flow waits for, and finds those that do not advance.
+//
+// A job advances when it becomes due, starts an attempt, fails one or saves a new value, and when
+// its wait for a signal ends. A waiting job also advances while the jobs before it start. After 15
+// minutes without that it is stuck, whatever the cause, unless a user has asked for the wait:
+//
+//   - a due time, which includes the time of a retry and of one snooze
+//   - an open wait for a signal, also for the jobs of its ordered group
+//   - a pause of under an hour
+//   - a job that runs within its timeout, and the wait for workers that are busy with such jobs
+//   - a limit or a rate under which jobs do start
+//
+// judge.go has this rule. All times come from Redis, so the first look tells as much as a later one.
+//
+// A Search does not read all jobs. If a job is stuck, then so is the next one of its priority or
+// its group, or the first delayed one, or an active one. Jobs that snooze are the exception: the
+// exchange notes one of them in the field snoozer of meta. Groups and active jobs are read in pages.
+//
+// A Search also finds jobs that stops interrupt again and again: see interrupted.go.
+package stuck
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+//go:embed look.lua
+var lookSource string
+
+var lookScript = store.NewScript("look", lookSource)
+
+var lookKeys = strings.Fields("jobs tries waiting fifo gaps delayed active dead completed cancelled meta minutes groups turns timers saved")
+
+// job is a job as look.lua has found it.
+type job struct {
+	store.Header
+	id    string
+	state queue.State // "" unless it is waiting, delayed or active
+	tries store.AttemptHistory
+	at    time.Time // when a delayed job is due, an active one has started, or another one has ended
+	node  string    // of an active job
+	freed time.Time // when its group was last throttled
+
+	nextInGroup string // the id of the first waiting job of its group, if that was read
+
+	signal  string    // the name that a delayed job waits for
+	resumed time.Time // when it has last saved a new value, or began or ended a wait
+}
+
+// parseJobs reads the list of jobs at a position in a reply of look.lua.
+func parseJobs(reply store.Reply, position int) (all []job) {
+	list := reply.List(position)
+	for i := range list {
+		r := list.List(i)
+		j := job{id: r.Str(0), state: queue.State(r.Str(1)), tries: store.ParseHistory(r.Str(4)), at: millis(r.Int(2)), freed: millis(r.Int(5))}
+		j.Header, _, _ = store.ParseBody([]byte(r.Str(3) + "\n")) // a job that cannot be read counts as old
+		if fence, session := store.SplitToken(r.Str(2)); j.state == queue.Active {
+			j.at, j.node = millis(store.ParseInt(fence)/1000), store.NodeName(session)
+		}
+		j.nextInGroup = r.Str(7)
+		saved := store.ParseSaved(r.Str(6))
+		if j.state == queue.Delayed {
+			j.signal = store.WaitUntil(saved, j.at)
+		}
+		if !store.OnlyRepeats(saved) {
+			j.resumed = store.ResumedAt(saved, millis(reply.Int(1)))
+		}
+		all = append(all, j)
+	}
+	return all
+}
+
+func millis(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+
+func (j *job) group() string { return cmp.Or(j.Group, queue.NoGroup) }
+
+// scene is what the rule knows of a queue.
+type scene struct {
+	queue.QueueInfo // without counts, but with Active
+	served          Served
+	now             time.Time
+	claimed         time.Time // its last claim
+	freed           time.Time // when its rate last held a job back
+	came, went      int64     // jobs within the last 15 minutes
+	longWaits       int64     // jobs that have lately started after over 10 minutes
+	fronts, peers   []job     // the next waiting jobs, and some that have started within 15 minutes
+	groups          map[string]queue.GroupInfo
+	heads           map[string]job
+	leftBy          map[string][]blame.Taker // by job
+}
+
+// cursors say where a search goes on. The zero value is no search.
+type cursors struct{ active, groups string }
+
+// look reads the jobs with some ids. With cursors it adds those of one step of a search.
+func look(ctx context.Context, st *store.Store, name string, at cursors, ids []string) (s *scene, jobs []job, next cursors, err error) {
+	var found []job
+	for s == nil || len(jobs) < len(ids) {
+		args := []any{at.active, at.groups}
+		for _, id := range ids[len(jobs):] {
+			args = append(args, id)
+		}
+		r, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), args)
+		if err != nil {
+			return nil, nil, next, store.Wrap("read", name, "", err)
+		}
+		if jobs = append(jobs, parseJobs(r, 7)...); s != nil {
+			continue
+		}
+		if s = parseScene(name, r); at != (cursors{}) {
+			found, next, at = slices.Concat(s.fronts, parseJobs(r, 10)), cursors{r.Str(5), r.Str(6)}, cursors{}
+		}
+	}
+	return s, append(jobs, found...), next, nil
+}
+
+func parseScene(name string, r store.Reply) *scene {
+	meta := map[string]string{}
+	for pair := range slices.Chunk(r.List(2), 2) {
+		meta[pair.Str(0)] = pair.Str(1)
+	}
+	s := &scene{
+		QueueInfo: store.QueueInfoOf(name, meta), now: millis(r.Int(1)),
+		claimed: millis(store.ParseInt(meta["fence"]) / 1000), freed: millis(store.ParseInt(meta["freed"])),
+		came: r.List(4).Int(0), went: r.List(4).Int(1), longWaits: r.List(4).Int(2), fronts: parseJobs(r, 8), peers: parseJobs(r, 9),
+		groups: map[string]queue.GroupInfo{}, heads: map[string]job{},
+	}
+	s.Active = r.Int(3)
+	return s
+}
+
+// readGroups reads the groups of the waiting jobs, and their heads and next jobs.
+func (s *scene) readGroups(ctx context.Context, st *store.Store, jobs []job) error {
+	var names, heads []string
+	for _, j := range jobs {
+		if s.Grouped && j.state == queue.Waiting {
+			names = append(names, j.group())
+		}
+		if next := j.nextInGroup; next != "" && next != j.id && !slices.Contains(heads, next) {
+			heads = append(heads, next)
+		}
+	}
+	slices.Sort(names)
+	groups, err := st.Groups(ctx, s.Name, slices.Compact(names)...)
+	for _, g := range groups {
+		if s.groups[g.Name] = g; g.Head != "" && g.State != queue.GroupBlocked {
+			heads = append(heads, g.Head)
+		}
+	}
+	if len(heads) > 0 {
+		_, jobs, _, err = look(ctx, st, s.Name, cursors{}, heads)
+		for _, j := range jobs {
+			s.heads[j.id] = j
+		}
+	}
+	return err
+}
+
+func (s *scene) judgeAll(ctx context.Context, st *store.Store, served Served, jobs []job) ([]Wait, error) {
+	s.served = served
+	if err := s.readGroups(ctx, st, jobs); err != nil {
+		return nil, err
+	}
+	if err := s.readLeft(ctx, st, slices.AppendSeq(slices.Clip(jobs), maps.Values(s.heads))); err != nil {
+		return nil, err
+	}
+	all := make([]Wait, len(jobs))
+	for i := range jobs {
+		all[i] = s.judge(&jobs[i])
+	}
+	return all, nil
+}
+
+// Explain says what some jobs of a queue wait for, in their order. The Cause is "" for one that
+// does not exist, or has ended at Since.
+func Explain(ctx context.Context, st *store.Store, served Served, name string, ids ...string) ([]Wait, error) {
+	s, jobs, _, err := look(ctx, st, name, cursors{}, ids)
+	if err != nil {
+		return nil, err
+	}
+	return s.judgeAll(ctx, st, served, jobs)
+}
+
+// MostOfCause is how many stuck jobs a Search keeps for each cause.
+const MostOfCause = 10
+
+// Search finds the stuck jobs of one queue, in short steps. The zero value is ready to use.
+type Search struct {
+	Found    []Wait // the oldest first, and one for each group
+	Suspects int    // among the next 100 delayed jobs: those that have waited for a place for some seconds
+	at       progress
+	done     bool
+}
+
+// progress is the state of one pass through a queue.
+type progress struct {
+	cursors
+	ended [2]bool // the scans of the active jobs and of the groups
+}
+
+// Done reports whether the search has been through the whole queue at least once.
+func (s *Search) Done() bool { return s.done }
+
+// GoesOn reports whether the next step continues a pass through the queue.
+func (s *Search) GoesOn() bool { return s.at != progress{} }
+
+// Step checks the jobs that were found before, the next jobs, and a page of the groups and of the
+// active jobs. It takes one command, and a few more if jobs of groups have waited for minutes.
+func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name string) error {
+	var known []string
+	for _, w := range s.Found {
+		known = append(known, w.Job)
+	}
+	scene, jobs, next, err := look(ctx, st, name, cursors{cmp.Or(s.at.active, "0"), cmp.Or(s.at.groups, "0")}, known)
+	if err != nil {
+		return err
+	}
+	interrupted := scene.interrupted(jobs)
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return j.state == queue.Waiting && scene.since(millis(j.DueAt())) < afterFailedHead })
+	all, err := scene.judgeAll(ctx, st, served, jobs)
+	if err != nil {
+		return err
+	}
+	// A scan that has ended begins again, until the other one ends too.
+	s.at.ended = [2]bool{s.at.ended[0] || next.active == "0", s.at.ended[1] || next.groups == "0"}
+	s.Suspects = countSuspects(all)
+	s.Found, s.at.cursors = oldest(append(all, interrupted...)), next
+	if s.at.ended == [2]bool{true, true} {
+		s.at, s.done = progress{}, true
+	}
+	return nil
+}
+
+// countSuspects leaves out the jobs of a crash that has just happened. A job can be listed twice.
+func countSuspects(all []Wait) int {
+	jobs := map[string]bool{}
+	for _, w := range all {
+		if w.Cause == Suspect && w.Age >= 2*reportWithin {
+			jobs[w.Job] = true
+		}
+	}
+	return len(jobs)
+}
+
+// oldest returns the stuck jobs that a Search keeps.
+func oldest(all []Wait) (kept []Wait) {
+	slices.SortStableFunc(all, func(a, b Wait) int { return a.Since.Compare(b.Since) })
+	listed, ofCause := map[string]bool{}, map[Cause]int{}
+	for _, w := range all {
+		key := "job " + w.Job
+		if w.Cause.OfGroup() {
+			key = w.Group
+		} else if w.Cause == Interrupted { // it can wait for something else too
+			key = "interrupted " + w.Job
+		}
+		if w.Stuck && !listed[key] && ofCause[w.Cause] < MostOfCause {
+			kept, listed[key] = append(kept, w), true
+			ofCause[w.Cause]++
+		}
+	}
+	return kept
+}

@@ -1,0 +1,110 @@
+package view
+
+import (
+	"cmp"
+	"encoding/json"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Schedule is the JSON of a schedule in a list.
+type Schedule struct {
+	Name         string        `json:"name"`
+	Cron         string        `json:"cron"`
+	Zone         string        `json:"zone"`
+	Kind         string        `json:"kind"`
+	Queue        string        `json:"queue"`
+	Missed       string        `json:"missed"`
+	Overlap      string        `json:"overlap"`
+	App          string        `json:"app"`
+	Revision     string        `json:"revision"`
+	Synced       bool          `json:"synced,omitempty" doc:"Its app sets it with a sync, not through nodes."`
+	State        string        `json:"state" enum:"active,paused,overdue,broken"`
+	Next         []string      `json:"next"`
+	MissedTicks  int64         `json:"missed_ticks"`
+	SkippedTicks int64         `json:"skipped_ticks"`
+	Runs         []ScheduleRun `json:"runs"`
+	Warning      string        `json:"warning,omitempty"` // why the expression looks mistaken
+	Problem      string        `json:"problem,omitempty" doc:"Why the schedule needs an operator, for example because its last run is dead."`
+
+	Why string `json:"-"` // follows State in text for people
+}
+
+// ScheduleRun is a job that a schedule has started.
+type ScheduleRun struct {
+	Tick  string `json:"tick"`
+	ID    string `json:"id"`
+	State string `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,deleted"`
+
+	Node       string `json:"node,omitempty" doc:"Of the last attempt, while the job is active or kept. Not in lists of schedules."`
+	DurationMS *int64 `json:"duration_ms,omitempty" doc:"Of the same attempt; so far, if it is active."`
+}
+
+func runOf(r queue.ScheduleRun) ScheduleRun {
+	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Node: r.Node}
+	if r.Node != "" {
+		v.DurationMS = new(r.Duration.Milliseconds())
+	}
+	return v
+}
+
+// ScheduleOf returns a schedule for a list. problem may be "".
+func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
+	v := Schedule{
+		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
+		App: cmp.Or(s.App, s.SyncedBy), Revision: s.Revision, Synced: s.SyncedBy != "",
+		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
+		Warning: cron.Warning(s.Cron), Problem: problem,
+		Runs: Map(s.Runs, runOf),
+	}
+	switch {
+	case s.Broken != "":
+		v.State, v.Why = "broken", ": "+s.Broken
+	case s.Paused:
+		v.State = "paused"
+	case s.Overdue > 0:
+		v.State, v.Why = "overdue", " by "+FormatDuration(s.Overdue)
+		if problem == "" { // a problem has its own advice
+			v.Why += `; check "kelpie sweeper" and "kelpie doctor"`
+		}
+	}
+	return v
+}
+
+// ScheduleDetail is the JSON of one schedule.
+type ScheduleDetail struct {
+	Schedule
+	Priority      int               `json:"priority"`
+	MaxAttempts   int               `json:"max_attempts"`
+	TimeoutMS     int64             `json:"timeout_ms"`
+	RetentionMS   int64             `json:"retention_ms"`
+	ExpiresMS     int64             `json:"expires_ms"`
+	Payload       json.RawMessage   `json:"payload,omitempty"`
+	PayloadBase64 []byte            `json:"payload_base64,omitempty"`
+	Meta          map[string]string `json:"meta,omitempty" doc:"Only with the role payload."`
+	Await         bool              `json:"await,omitempty"`
+	Backoff
+	Grouping
+}
+
+// ScheduleDetailOf returns a complete schedule.
+func ScheduleDetailOf(s queue.ScheduleInfo, problem string) ScheduleDetail {
+	j := s.Job
+	d := ScheduleDetail{
+		Schedule: ScheduleOf(s, problem), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
+		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
+		Await: j.Await, Meta: j.Meta.Map(), Backoff: BackoffOf(j.Backoff), Grouping: Grouping{j.Group, j.Order},
+	}
+	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
+		d.Payload = j.Payload
+	} else {
+		d.PayloadBase64 = j.Payload
+	}
+	return d
+}
+
+// FormatTick is the time of a tick, in the zone of its schedule.
+func FormatTick(t time.Time) string { return t.Format(time.RFC3339) }

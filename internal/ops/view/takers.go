@@ -1,0 +1,98 @@
+package view
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Breaker is the JSON of a circuit breaker.
+type Breaker struct {
+	Kind               string `json:"kind"`
+	Queue              string `json:"queue"`
+	Error              string `json:"error"`
+	Since              Time   `json:"since"`
+	FailedAt           Time   `json:"failed_at,omitzero" doc:"The last failure."`
+	Crashed            bool   `json:"crashed" doc:"The last failure was a crash."`
+	Open               bool   `json:"open" doc:"The kind pauses."`
+	CompletedElsewhere bool   `json:"completed_elsewhere" doc:"Other nodes or workers complete this kind."`
+	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails, HOST:* for those that keep restarting on a host, or * for nodes and workers that keep getting new names. Without it the handler of the node fails."`
+}
+
+func breakerOf(b queue.BreakerInfo) Breaker {
+	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), Time(b.FailedAt), b.Crashed, b.Open, b.CompletedElsewhere, b.Worker}
+}
+
+// NeverCompleted is the JSON of a kind that has only failed so far.
+type NeverCompleted struct {
+	Kind           string `json:"kind"`
+	Worker         string `json:"worker,omitempty" doc:"The pull worker that fails. Without it the handler of the node fails."`
+	Queue          string `json:"queue"`
+	OthersDoBetter bool   `json:"others_do_better" doc:"It has failed many jobs, while another node or worker has completed a new one."`
+}
+
+func neverCompletedOf(k queue.NeverCompletedInfo) NeverCompleted { return NeverCompleted(k) }
+
+// LongJobs is the JSON of jobs that seem to hang.
+type LongJobs struct {
+	Kind        string `json:"kind"`
+	Queue       string `json:"queue"`
+	Jobs        int    `json:"jobs"`
+	Since       Time   `json:"since" doc:"The start of the oldest."`
+	HoldsLimit  bool   `json:"holds_limit" doc:"The long jobs of this node or worker fill the limit of the queue."`
+	HoldsGroups bool   `json:"holds_groups,omitempty" doc:"The waiting jobs of the queue are in the groups of these jobs, and wait for them."`
+	Worker      string `json:"worker,omitempty" doc:"The pull worker that runs them. Without it the node does."`
+}
+
+func longJobsOf(l queue.LongJobsInfo) LongJobs {
+	return LongJobs{l.Kind, l.Queue, l.Jobs, Time(l.Since), l.HoldsLimit, l.HoldsGroups, l.Worker}
+}
+
+// Taker names a pull worker for people, or without one the node.
+func Taker(node, worker string) string {
+	if newcomers := string(blame.Newcomers); node == newcomers || worker == newcomers {
+		return "each new node or worker"
+	}
+	if host, restarts := strings.CutSuffix(worker, ":*"); restarts {
+		return "a pull worker on " + host
+	}
+	if worker != "" {
+		return "pull worker " + worker
+	}
+	return node
+}
+
+// NodeTroubles returns short notes such as "failing resize". Only a kind that others complete is failing.
+func NodeTroubles(n queue.NodeInfo) (notes []string) {
+	add := func(note, worker string) {
+		if worker != "" {
+			note += "[" + Visible(worker) + "]"
+		}
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	for _, b := range n.Breakers {
+		if b.CompletedElsewhere {
+			add("failing "+b.Kind, b.Worker)
+		} else if b.Open {
+			add("pausing "+b.Kind, b.Worker)
+		}
+	}
+	for _, l := range n.LongJobs {
+		add("long "+l.Kind, l.Worker)
+	}
+	const most = 4
+	if len(notes) > most {
+		return append(notes[:most], "…")
+	}
+	return notes
+}
+
+// AdviceLong says what to do about long jobs. A drain would wait for them, and after a restart new ones would hang.
+func AdviceLong(node string, l queue.LongJobsInfo) string {
+	return "if they hang, stop " + Taker("node "+node, l.Worker) + " until the cause is removed: once it has stopped, its jobs start again elsewhere, " +
+		"unless they have only one attempt; to see them: kelpie jobs list -q " + l.Queue + " --state active"
+}

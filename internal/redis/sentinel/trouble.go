@@ -1,0 +1,129 @@
+package sentinel
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/redis/health"
+)
+
+// maxLag is in seconds. A replica reports to its master once a second.
+const maxLag = 10
+
+func symptom(cause health.Cause, text string) health.Symptom {
+	return health.Symptom{Cause: cause, Text: text}
+}
+
+// wrongSetting is a symptom that one CONFIG SET ends.
+func wrongSetting(cause health.Cause, text, setting string) health.Symptom {
+	return health.Symptom{Cause: cause, Text: text, Advice: "change that setting", Command: health.SetCommand(setting)}
+}
+
+func (in inspection) masterTrouble(addr string, confirmed bool) health.Symptom {
+	misses := func(s sentinelReport) bool { return s.master["flags"] != "master" }
+	switch s := in.servers[addr]; {
+	case s.err != nil && troubleOf(s.err).Cause == health.Silent && !slices.ContainsFunc(in.sentinels, misses):
+		return symptom(health.SlowMaster, "is slow: it answers the Sentinels, but not this program in time")
+	case s.err != nil:
+		return troubleOf(s.err)
+	case s.info["role"] != "master":
+		return symptom(health.Other, "is a replica")
+	case confirmed:
+		return fileTrouble(s.info)
+	}
+	return health.Symptom{}
+}
+
+// fileTrouble finds a server whose confirmed writes would not outlast a power cut.
+func fileTrouble(info fields) health.Symptom {
+	switch {
+	case info["loading"] == "1": // a replica turns its file off while it loads a copy
+		return symptom(health.Starting, "loads its data")
+	case info["aof_enabled"] == "0":
+		return wrongSetting(health.NotOnDisk, "keeps nothing on disk (appendonly is no)", "appendonly yes")
+	case info["aof_last_bgrewrite_status"] == "err":
+		return symptom(health.NotOnDisk, "could not rewrite its append-only file")
+	}
+	return health.Symptom{}
+}
+
+// replicaTrouble judges a replica by its own report, which may be nil, and by its link to the master.
+func replicaTrouble(own, master *serverReport, link fields, confirmed bool) health.Symptom {
+	if own != nil && own.err != nil {
+		return troubleOf(own.err)
+	}
+	if master.err == nil { // a master that has not answered says nothing about its replicas
+		if s := linkTrouble(own, master, link); s.Cause != "" {
+			return s
+		}
+	}
+	switch {
+	case own == nil && confirmed:
+		return symptom(health.Starting, "is not known to the Sentinels yet")
+	case own == nil:
+		return health.Symptom{}
+	}
+	priority, limit := own.info["slave_priority"], number(own.info["maxmemory"])
+	switch {
+	case limit > 0 && limit != health.Brake && limit < min(number(master.info["used_memory"]), number(master.info["maxmemory"])):
+		return wrongSetting(health.Settings, "would be full as the master: its maxmemory is lower", "maxmemory "+master.info["maxmemory"])
+	case priority == "0":
+		return symptom(health.Starting, "may not become the master yet (replica-priority is 0)")
+	case !confirmed, own.info["role"] == "master": // a failover has just chosen it
+		return health.Symptom{}
+	case priority != "100": // Sentinel compares priorities before offsets
+		return wrongSetting(health.Settings, "has replica-priority "+priority+" instead of 100", "replica-priority 100")
+	}
+	return fileTrouble(own.info)
+}
+
+func linkTrouble(own, master *serverReport, link fields) health.Symptom {
+	var info fields
+	if own != nil {
+		info = own.info
+	}
+	switch {
+	case link["state"] == "online" && number(link["offset"]) >= master.offset && number(link["lag"]) <= maxLag:
+		return health.Symptom{}
+	case info["role"] == "master":
+		return symptom(health.Replaced, "is still a master, and does not follow the new one")
+	case info["master_link_status"] == "down" && isOlderSeries(info["redis_version"], master.info["redis_version"]):
+		text := "has version " + info["redis_version"] + ", and may be unable to copy the master's " + master.info["redis_version"]
+		return health.Symptom{Cause: health.CopyFails, Text: text, Advice: "upgrade its Redis, as docs/machines.md says"}
+	case info["loading"] == "1":
+		return symptom(health.Starting, "loads its data")
+	case link == nil:
+		return symptom(health.Behind, "does not follow the master")
+	case link["state"] != "online":
+		return symptom(health.Starting, "is copying the data")
+	}
+	return symptom(health.Behind, "is behind")
+}
+
+// isOlderSeries compares the first two numbers of versions such as 7.0.15.
+func isOlderSeries(version, other string) bool {
+	a, b := strings.Split(version+"..", "."), strings.Split(other+"..", ".")
+	return cmp.Or(cmp.Compare(number(a[0]), number(b[0])), cmp.Compare(number(a[1]), number(b[1]))) < 0
+}
+
+// IsBlind reads a reply to SENTINEL MASTER. After its clock was set back, a Sentinel sends no ping
+// until the old time has come again, so it would miss the death of the master.
+func IsBlind(master map[string]string) bool {
+	const tolerance = 1000 // ms
+	return min(number(master["last-ok-ping-reply"]), number(master["info-refresh"])) < -tolerance
+}
+
+func (s sentinelReport) trouble(master string) health.Symptom {
+	switch {
+	case s.err != nil:
+		return troubleOf(s.err)
+	case IsBlind(s.master):
+		return symptom(health.Blind, "has stopped watching the master, since its clock was set back")
+	case s.info["sentinel_tilt"] == "1":
+		return symptom(health.Tilt, "rests for 30 s after a pause of its machine or a jump of its clock (TILT)")
+	case s.leadsTo != master:
+		return symptom(health.Other, "names the master "+s.leadsTo)
+	}
+	return health.Symptom{}
+}
