@@ -26,7 +26,7 @@ quick_compile() {
 }
 
 # The packages that only the suites test: tools that test or measure Kelpie, and examples.
-left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/lab/(machines|measure)|cmd/kelpie/internal/(demo|bench))(/|$)'
+left_out='/kelpie/(chaos|clients|deploy|examples|test|tools|internal/lab/(machines|measure)|cmd/kelpie/internal/labs/(demo|bench))(/|$)'
 
 # The packages that it leaves to the gate: the tools of operators, the manual, the models of flows, and
 # the tests that start Sentinels. Many take longer to link than to test.

@@ -7,7 +7,7 @@
 // # Keys
 //
 // All keys have the hash tag {:flows}. A uid is random, and new for each start. A number names a
-// job: see rules.Number.
+// job: see flowrules.Number.
 //
 //	ids HASH              id -> uid
 //	all, running, completed, failed, cancelled ZSET   uids, in the order of their start

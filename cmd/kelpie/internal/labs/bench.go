@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/bench"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/bench"
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/queue"
 )

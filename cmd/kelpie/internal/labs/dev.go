@@ -16,9 +16,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/devredis"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/basics/devnode"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -140,7 +140,7 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 }
 
 // serve runs the node until ctx ends.
-func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *store.Store, log zerolog.Logger) error {
+func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.Store, log zerolog.Logger) error {
 	n, err := node.New(f.config)
 	if err != nil {
 		return err
@@ -216,20 +216,20 @@ func atEOF(in io.Reader) <-chan struct{} {
 // thisMachine are the networks that webhooks may reach besides the public ones.
 var thisMachine = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
-func (f *devFlags) open(ctx context.Context, group *process.Group) (*store.Store, error) {
-	o := store.Options{Keep: f.keep, Port: orZero(f.port)}
-	s, err := store.Open(ctx, group, o)
+func (f *devFlags) open(ctx context.Context, group *process.Group) (*devredis.Store, error) {
+	o := devredis.Options{Keep: f.keep, Port: orZero(f.port)}
+	s, err := devredis.Open(ctx, group, o)
 	switch {
-	case errors.Is(err, store.ErrKeepsNothing), errors.Is(err, store.ErrFolder):
+	case errors.Is(err, devredis.ErrKeepsNothing), errors.Is(err, devredis.ErrFolder):
 		return nil, cli.Errorf(cli.ExitConfig, "", "--keep %s: %w", f.keep, err)
-	case errors.Is(err, store.ErrPort):
+	case errors.Is(err, devredis.ErrPort):
 		return nil, cli.Errorf(cli.ExitConfig, "without --port a free one is taken", "--port %d: %w", o.Port, err)
 	}
 	return s, err
 }
 
 // complete fills the configuration of the node, and finds a free port for HTTP.
-func (f *devFlags) complete(s *store.Store, log zerolog.Logger) {
+func (f *devFlags) complete(s *devredis.Store, log zerolog.Logger) {
 	c := &f.config
 	c.Name, c.Redis, c.Prefix, c.Log, c.Version = "dev", s.URL, f.prefix, log, cli.Build().Version
 	if f.keep != "" {
@@ -251,7 +251,7 @@ var (
 
 // watchStore returns a context that is cancelled with errStoreEnded if the store ends, and with
 // errInputClosed at eof. aborted is closed then, or by a second signal. It watches until done is closed.
-func watchStore(parent context.Context, s *store.Store, signal, eof, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
+func watchStore(parent context.Context, s *devredis.Store, signal, eof, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
 	ctx, cancel := context.WithCancelCause(parent)
 	abort := make(chan struct{})
 	go func() {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/devredis"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -30,7 +30,7 @@ type devAddresses struct {
 
 // announce waits until the node serves, and then prints the guide or the JSON. listens gives
 // the address of its HTTP server.
-func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *store.Store, n *node.Node, listens <-chan string) error {
+func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *devredis.Store, n *node.Node, listens <-chan string) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for n.Status().Stage != node.Working {
@@ -74,7 +74,7 @@ type devGuide struct {
 // url is that of the API and the dashboard.
 func (g devGuide) url() string { return cmp.Or(g.api, "http://"+g.http) }
 
-func (f *devFlags) guide(s *store.Store, address string) devGuide {
+func (f *devFlags) guide(s *devredis.Store, address string) devGuide {
 	c := f.config
 	c.HTTP = address
 	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: address, api: openURL(c)}

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/deb"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
 const applyHelp = `Install Kelpie on Debian hosts, so that any one of them may fail. The first three each get Redis,

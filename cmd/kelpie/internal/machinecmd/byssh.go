@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
 // showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.

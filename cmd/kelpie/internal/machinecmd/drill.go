@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/drill"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/drill"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
 const drillHelp = `Show on your own machines that any one may fail. It runs jobs of its own in the queue kelpie-drill,

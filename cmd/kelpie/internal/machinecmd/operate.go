@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
 // operation is a command that changes hosts: it locks them, looks at them, plans, asks, and runs the plan.

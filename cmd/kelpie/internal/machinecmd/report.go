@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/report"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/report"
 )
 
 // writeReport leaves out a host that does not answer, and says so in the archive.

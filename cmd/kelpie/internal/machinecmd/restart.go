@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
 const restartHelp = `Restart Redis, the Sentinel, the keeper and the node on all hosts, or on one. Do that after you

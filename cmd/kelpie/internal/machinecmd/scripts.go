@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/rollout"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/secrets"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/secrets"
 	"github.com/kelpiehq/kelpie/internal/machine"
 	"github.com/kelpiehq/kelpie/internal/store"
 )

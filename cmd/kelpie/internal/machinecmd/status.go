@@ -14,7 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"

@@ -14,10 +14,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/hosts"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
+	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
 func TestTheBookFindsLostAndUndoneJobs(t *testing.T) {

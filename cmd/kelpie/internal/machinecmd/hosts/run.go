@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/rollout"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
 )
 
 const (

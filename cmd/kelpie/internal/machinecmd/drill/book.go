@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
+	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
 // book has all that the workers have seen. A job is known by its number, which is its payload.

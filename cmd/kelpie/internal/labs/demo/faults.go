@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
+	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/deb"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
 )
 
 // Packages are those that a host can get.

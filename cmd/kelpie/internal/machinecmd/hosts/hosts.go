@@ -16,8 +16,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )

@@ -40,7 +40,7 @@ func TestAReportHasNoSecretOrPayload(t *testing.T) {
 	var in, out bytes.Buffer
 	files, kept := tar.NewWriter(&in), 0
 	for name, text := range collected {
-		testkit.Check(t, files.WriteHeader(&tar.Header{Name: "../" + name, Size: int64(len(text))}))
+		testkit.Check(t, files.WriteHeader(&tar.Header{Name: "../../" + name, Size: int64(len(text))}))
 		testkit.Must(io.WriteString(files, text))
 		kept += strings.Count(text, "KEPT")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/devredis"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +37,7 @@ type demo struct {
 	fail     func(error)    // ends the demo
 
 	processes *process.Group
-	store     *store.Store
+	store     *devredis.Store
 	jobs      *queue.Client
 	prefix    string
 	dashboard net.Listener
@@ -79,7 +79,7 @@ func (d *demo) run(ctx context.Context) (_ report, err error) {
 
 // open starts the store and prepares the rest.
 func (d *demo) open(ctx context.Context) (err error) {
-	if d.store, err = store.Open(ctx, d.processes, store.Options{}); err != nil {
+	if d.store, err = devredis.Open(ctx, d.processes, devredis.Options{}); err != nil {
 		return err
 	}
 	spared := ""

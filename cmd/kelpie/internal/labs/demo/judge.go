@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/hookserver"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/ledger"
+	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
 // evidence is everything that the verdict is based on.

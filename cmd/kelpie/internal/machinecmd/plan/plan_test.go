@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/deb"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
 )
 
 var (

@@ -72,7 +72,7 @@ type closing struct {
 func buildKelpie(t *testing.T) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "kelpie")
-	build := exec.Command("go", "build", "-o", program, "../..")
+	build := exec.Command("go", "build", "-o", program, "../../..")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)

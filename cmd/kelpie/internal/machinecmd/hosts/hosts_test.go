@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/plan"
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/remote"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 

@@ -1,9 +1,9 @@
-// Package store starts a Redis for a command that needs its own, such as "kelpie dev": a
+// Package devredis starts a Redis for a command that needs its own, such as "kelpie dev": a
 // redis-server or valkey-server if one is on the PATH, else a miniredis in this process.
 //
 // A server writes an AOF that is synced every second. Its own crash loses nothing, and a
 // crash of the machine loses up to two seconds. A miniredis keeps nothing.
-package store
+package devredis
 
 import (
 	"context"
