@@ -95,7 +95,7 @@ bench-check: need-go ## the tests of test/bench, a module of its own: nothing el
 mover-check: asynq-mover ## the same for tools/asynq-mover
 	@sh .ci/test.sh -C tools/asynq-mover ./...
 
-manifest-check: build ## the Kubernetes manifest of docs/containers.md: its fields, and its node and worker as plain processes
+manifest-check: build ## the Kubernetes manifest of docs/production/containers.md: its fields, and its node and worker as plain processes
 	@sh .ci/test.sh -C test/kubernetes ./...
 
 bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 12 minutes (ARGS="workers rtt")

@@ -19,10 +19,16 @@ installed() {
 		-e "s,]\\(\\.\\./([^.]),]($repository/\\1,g"
 }
 
+# flat gives the links of a page the form that they would have if all pages were in docs itself.
+flat() { sed -E 's,]\([a-z]+/([^/)]+\.md),](\1,g'; }
+
 for page in docs/*.md; do
 	case $page in docs/cases.md) continue ;; esac
-	installed <"$page" >"$1/${page#docs/}"
+	flat <"$page" | installed >"$1/${page##*/}"
+done
+for page in docs/*/*.md; do # these replace the pages that only forward to them
+	sed 's,](\.\./,](,g' "$page" | flat | installed >"$1/${page##*/}"
 done
 # the guide is in another folder: its links get the form that those in docs have
 sed -E -e 's,]\((https?:),](=\1,g' -e 's,]\(([a-z]),](../deploy/\1,g' -e 's,]\(=,](,g' -e 's,]\(\.\./docs/,](,g' deploy/README.md |
-	installed >"$1/guide.md"
+	flat | installed >"$1/guide.md"

@@ -225,9 +225,9 @@ part_hosts-programs() { make_as_root test-deploy ARGS="-scenarios 8"; }
 part_three-install() { make_as_root test-deploy ARGS="-three install"; }
 # ten losses of the master, while Go, Python and TypeScript enqueue
 part_three-failovers() { make_as_root test-deploy ARGS="-three failovers"; }
-# the procedures of docs/machines.md, word for word
+# the procedures of docs/operate/machines.md, word for word
 part_three-procedures() { make_as_root test-deploy ARGS="-three procedures"; }
-# docs/production.md, word for word, with Python and Node.js; each node stops under load
+# docs/production/production.md, word for word, with Python and Node.js; each node stops under load
 part_three-production() { make_as_root test-deploy ARGS="-three production"; }
 # three machines of the last release are upgraded under load, fall sick, and go back
 part_three-keeper() { make_as_root test-deploy ARGS="-three keeper"; }

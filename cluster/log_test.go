@@ -111,7 +111,7 @@ func TestErrorsAreQuietOnceTheStopHasBegun(t *testing.T) {
 
 func TestEachWarningIsInTheDocument(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/gossip.md")
+	text, err := os.ReadFile("../docs/reference/gossip.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,14 +54,14 @@
 //
 // If a call to Redis takes long beside a handler, the node claims the work for 2.5 calls before
 // slots are free. Such a job goes back after 250 ms, and spends no attempt by that. Jobs that could
-// suffer from the wait are never taken ahead. Config.NoAhead turns it off. See docs/node-rules.md.
+// suffer from the wait are never taken ahead. Config.NoAhead turns it off. See docs/reference/node-rules.md.
 //
 // # Circuit breakers
 //
 // A node or pull worker leaves work to those that do better. If none does, it works on. It compares
 // its failures of a kind in a row with theirs. If it has far more, it pauses the kind for 1 to 30 s,
 // and then tries one job. It also leaves them a job that has crashed or is on its last attempt. A
-// completion ends the row. Config.Breaker lets all pause, or none. See docs/breaker.md.
+// completion ends the row. Config.Breaker lets all pause, or none. See docs/reference/breaker.md.
 //
 // # Handlers
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
-// docs/schedules.md shows parts of this file.
+// docs/guides/schedules.md shows parts of this file.
 
 type Report struct{ Name string }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// groupRules says which job may start, by the rules of docs/group-rules.md. It learns from the log where
+// groupRules says which job may start, by the rules of docs/reference/group-rules.md. It learns from the log where
 // the jobs are, and judges each claim. It knows nothing of lanes, turns, timers and slots.
 type groupRules struct {
 	mode   groupMode

@@ -10,7 +10,7 @@ import (
 // different eighths of the hash slots. The clients for Python and TypeScript choose the same queue.
 //
 // Groups, unique keys and ids hold within one queue. So key is the job's group, or else its unique
-// key or its id. docs/cluster.md has the other steps.
+// key or its id. docs/operate/cluster.md has the other steps.
 func Partition(queue, key string) string {
 	return fmt.Sprintf("%s-%dof8", queue, crc32.ChecksumIEEE([]byte(key))%8+1)
 }

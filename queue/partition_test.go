@@ -8,7 +8,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The values are those of zlib's CRC-32, as docs/cluster.md promises for other languages.
+// The values are those of zlib's CRC-32, as docs/operate/cluster.md promises for other languages.
 func TestPartitionIsTheSameInAllLanguages(t *testing.T) {
 	t.Parallel()
 	for key, want := range map[string]string{

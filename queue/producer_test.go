@@ -79,10 +79,10 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 	awaitsWithMoreRights(t, c, all)
 }
 
-// awaitsWithMoreRights adds the rights that docs/results.md names.
+// awaitsWithMoreRights adds the rights that docs/guides/results.md names.
 func awaitsWithMoreRights(t *testing.T, c, all *Client) {
 	t.Helper()
-	page, err := os.ReadFile("../docs/results.md")
+	page, err := os.ReadFile("../docs/guides/results.md")
 	line := regexp.MustCompile(`(?m)^ACL SETUSER enqueue .*$`).FindString(string(page))
 	words := anys(strings.Fields(strings.ReplaceAll(line, "~kelpie:", "~"+c.opts.Prefix+":")))
 	_, cancelled := all.Cancel(t.Context(), q, "later")

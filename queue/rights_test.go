@@ -199,7 +199,7 @@ func TestTheProgramSendsNothingElse(t *testing.T) {
 	t.Parallel()
 	alias := map[string]string{"zrangewithscores": "zrange", "zaddlt": "zadd", "zaddgt": "zadd", "zaddxx": "zadd", "memoryusage": "memory|usage", "hrandfieldwithvalues": "hrandfield"}
 	notSent := []string{"do", "process", "exec"}
-	apart := []string{"configget", "scan"} // kelpie bench alone scans, see docs/bench.md
+	apart := []string{"configget", "scan"} // kelpie bench alone scans, see docs/evidence/bench.md
 	const commands = "../cmd/kelpie/internal/"
 	sent := 0
 	for _, dir := range []string{".", "../internal/store", "../lock", "../sweeper", "../node", commands + "connect", commands + "jobs", commands + "clusterctl", commands + "doctor", commands + "labs"} {

@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// keyModel says who holds each unique key, by the rules of docs/unique.md and docs/job-rules.md.
+// keyModel says who holds each unique key, by the rules of docs/guides/unique.md and docs/reference/job-rules.md.
 type keyModel struct {
 	*space
 	plain    bool // all jobs refuse duplicates until their end

@@ -1,5 +1,5 @@
 # Tests whether the handlers of an application survive kills, deploys, freezes and a second run.
-# Copy this file into your repository, and change the two steps that say so. See docs/chaos.md of Kelpie.
+# Copy this file into your repository, and change the two steps that say so. See docs/production/chaos.md of Kelpie.
 name: chaos
 
 on:

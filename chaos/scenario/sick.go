@@ -54,7 +54,7 @@ var (
 	twins = []string{"scripts", "rewrites", "slow-disks", "bursts", "backups", "busy-core", "keeper-kills"}
 )
 
-// sickScenarios have the promises of docs/sick-machines.md. The short ones find planted bugs.
+// sickScenarios have the promises of docs/troubleshoot/sick-machines.md. The short ones find planted bugs.
 var sickScenarios = []Scenario{
 	onSickMachines("machine-sickness", "one of three machines after the other falls sick, also in a power cut: nothing confirmed is undone, work goes on by itself, and the status names the cause",
 		shuffled, sicknesses...),

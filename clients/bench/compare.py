@@ -1,7 +1,7 @@
 """Measure Kelpie's clients beside Celery and BullMQ, or check that a worker's memory is flat.
 
 make bench-clients runs this in a copy of the folder, with the packages installed. It needs Linux.
-test/bench/README.md has the method, and docs/figures-peers.md the results.
+test/bench/README.md has the method, and docs/evidence/figures-peers.md the results.
 """
 
 import argparse

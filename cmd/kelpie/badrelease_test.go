@@ -22,7 +22,7 @@ func TestTheManualsBadRelease(t *testing.T) {
 	h.await("kelpie queues mail --json", `"dead":12`)
 
 	asks := regexp.MustCompile(`(?m)^kelpie (jobs cancel|dead retry) .*$`)
-	page := asks.ReplaceAllString(manual.Read(t, "docs/bad-release.md").Text, "$0 --yes")
+	page := asks.ReplaceAllString(manual.Read(t, "docs/troubleshoot/bad-release.md").Text, "$0 --yes")
 	h.run(blocksOf(page, "## 1. Stop the damage")[0] + "kelpie top | grep 'no such template'")
 
 	h.run("kelpie enqueue -q mail -k newsletter; echo true >send")

@@ -22,7 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-// move is an installation on the Redis of docs/one-redis.md, and an empty target with the same users.
+// move is an installation on the Redis of docs/production/one-redis.md, and an empty target with the same users.
 // An application inserts rows all the time, and a schedule ticks each second.
 type move struct {
 	*redisHost
@@ -73,7 +73,7 @@ func (m *move) start(sides string) {
 func newClusterMove(t *testing.T, heading string) (*move, []string) {
 	m := newMove(t)
 	page := strings.NewReplacer("10.0.0.5:6379", fmt.Sprint("127.0.0.1:", m.port), "10.0.1.1:6379", startClusterWithUsers(t), "schema postgres", "schema sqlite").
-		Replace(manual.Read(t, "docs/cluster-move.md").Text)
+		Replace(manual.Read(t, "docs/operate/cluster-move.md").Text)
 	m.start(blocksOf(page, "# Move to a Redis Cluster")[0])
 	return m, blocksOf(page, heading)
 }
@@ -224,7 +224,7 @@ func TestTheManualsMoveToAnotherRedis(t *testing.T) {
 	steps := blocksOf(strings.NewReplacer(
 		"10.0.0.5 -p 6379", fmt.Sprint("127.0.0.1 -p ", m.port), "10.0.0.5 6379", fmt.Sprint("127.0.0.1 ", m.port),
 		"10.0.0.7 -p 6379", fmt.Sprint("127.0.0.1 -p ", target.port), "10.0.0.7 6379", fmt.Sprint("127.0.0.1 ", target.port),
-	).Replace(manual.Read(t, "docs/move-redis.md").Text), "# Move to another Redis")
+	).Replace(manual.Read(t, "docs/operate/move-redis.md").Text), "# Move to another Redis")
 	m.start(fmt.Sprintf("old() { kelpie \"$@\" --redis %s; }\nnew() { kelpie \"$@\" --redis %s; }\n", m.url(), target.url()))
 	m.run(steps[0] + steps[1])
 

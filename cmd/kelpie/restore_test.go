@@ -21,7 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-// redisHost stands for the machine of Redis in docs/one-redis.md. A folder is its root.
+// redisHost stands for the machine of Redis in docs/production/one-redis.md. A folder is its root.
 type redisHost struct {
 	t    *testing.T
 	root string
@@ -53,7 +53,7 @@ func newRedisHost(t *testing.T) *redisHost {
 	h.port = port
 	packaged := fmt.Sprintf("port %d\ndaemonize yes\ndir /var/lib/redis\npidfile /etc/redis/pid\nlogfile /etc/redis/log\n", port)
 	for name, text := range map[string]string{
-		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "docs/one-redis.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
+		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "docs/production/one-redis.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
 		"etc/redis/users.acl":  string(testkit.Must(os.ReadFile("../../deploy/users.acl"))),
 		"bin/redis-cli":        fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -s ] || set -- -p %d \"$@\"\nexec '%s' \"$@\"\n", port, cli),
 		"var/lib/redis/.keep":  "",
@@ -134,7 +134,7 @@ func TestTheManualsBackupAndRestore(t *testing.T) {
 		kelpie enqueue -q kelpie.notify -k kelpie.notify '{}'
 		kelpie schedules set nightly --cron @yearly -q later -k charge
 		echo 'echo run >>ledger' >charge; touch ledger`)
-	page := manual.Read(t, "docs/backup.md").Text
+	page := manual.Read(t, "docs/operate/backup.md").Text
 	h.run(blocksOf(page, "## Back up")[0])
 	node := h.shell(t.Context(), "exec kelpie node --gossip off --command 'charge=sh charge' --notify "+chat.URL+" 2>node.log")
 	testkit.Check(t, node.Start())

@@ -1,6 +1,6 @@
 #!/usr/bin/env php
 <?php
-// A Kelpie worker for PHP 8. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+// A Kelpie worker for PHP 8. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
 //   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... php worker.php
 $nodes = explode(',', getenv('KELPIE_API') ?: 'http://127.0.0.1:9746');
 $headers = ['Content-Type: application/json', ...(getenv('KELPIE_TOKEN') ? ['Authorization: Bearer ' . getenv('KELPIE_TOKEN')] : [])];

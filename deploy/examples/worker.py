@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
 #   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... python3 worker.py
 import http.client, json, os, signal, socket, sys, threading, time, traceback, urllib.error, urllib.request
 

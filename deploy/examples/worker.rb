@@ -1,5 +1,5 @@
 #!/usr/bin/env ruby
-# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
 #   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... ruby worker.rb
 %w[json net/http socket].each { |library| require library }
 

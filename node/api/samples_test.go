@@ -37,8 +37,8 @@ func (c client) runSamples(page string) string {
 func TestTheSamplesOfTheManual(t *testing.T) {
 	t.Parallel()
 	for page, want := range map[string][]string{
-		"docs/http.md":    {`"result":"hello"`, `{"line":2,"error":"kind is missing"}`, `{"stored":1,"failed":1}`, `"complete":true`},
-		"docs/workers.md": {"cat.jpg\n", `"status":"ok"`},
+		"docs/reference/http.md":    {`"result":"hello"`, `{"line":2,"error":"kind is missing"}`, `{"stored":1,"failed":1}`, `"complete":true`},
+		"docs/reference/workers.md": {"cat.jpg\n", `"status":"ok"`},
 	} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()

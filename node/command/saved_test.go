@@ -55,7 +55,7 @@ func TestTheLongProgramOfTheManual(t *testing.T) {
 	if _, err := exec.LookPath("jq"); err != nil {
 		t.Skip("the example needs jq")
 	}
-	_, script, _ := strings.Cut(read(t, "../../docs/program-files.md"), "## Long programs")
+	_, script, _ := strings.Cut(read(t, "../../docs/reference/program-files.md"), "## Long programs")
 	_, script, _ = strings.Cut(script, "```sh\n")
 	script, _, _ = strings.Cut(script, "```")
 

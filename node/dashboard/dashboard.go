@@ -1,4 +1,4 @@
-// Package dashboard serves the pages that operators see; see docs/dashboard.md. Each node serves
+// Package dashboard serves the pages that operators see; see docs/reference/dashboard.md. Each node serves
 // them at its HTTP address. [Mount] serves them and the HTTP API in the server of an application.
 //
 // The server renders everything. A page is a route, a function and a file in templates. The

@@ -186,7 +186,7 @@ func TestProxyThatIsNotUsedIsLogged(t *testing.T) {
 	}
 }
 
-// delivery is a webhook as the examples of docs/webhook-signatures.md take it.
+// delivery is a webhook as the examples of docs/reference/webhook-signatures.md take it.
 type delivery struct {
 	Secret  string            `json:"secret"`
 	Headers map[string]string `json:"headers"` // names in lower case
@@ -215,7 +215,7 @@ func signedAt(t *testing.T, at time.Time, body string, secrets ...string) delive
 
 func TestExamplesOfTheDocsCheckSignatures(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/webhook-signatures.md")
+	page, err := os.ReadFile("../../docs/reference/webhook-signatures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ for (const c of JSON.parse(require('node:fs').readFileSync(0))) process.stdout.w
 			_, code, found := strings.Cut(string(page), "```"+tt.language+"\n")
 			code, _, closed := strings.Cut(code, "```")
 			if !found || !closed {
-				t.Fatal("docs/webhook-signatures.md has no such example")
+				t.Fatal("docs/reference/webhook-signatures.md has no such example")
 			}
 			if _, err := exec.LookPath(tt.program); err != nil {
 				t.Skip(err)

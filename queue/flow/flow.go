@@ -12,7 +12,7 @@
 //	}})
 //
 // The sweeper advances flows, so at least one node must run. Jobs of a flow run at least once like
-// all others, and each counts once. docs/flow-rules.md has the rules and limits.
+// all others, and each counts once. docs/reference/flow-rules.md has the rules and limits.
 package flow
 
 import (

@@ -5,7 +5,7 @@
 //	box := outbox.Table{Dialect: outbox.Postgres}
 //	ids, err := box.Enqueue(ctx, tx, requests...)
 //
-// The package imports no SQL driver. docs/outbox.md is its manual.
+// The package imports no SQL driver. docs/guides/outbox.md is its manual.
 //
 // # The steps of a relay
 //

@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
-// docs/unique.md shows these functions.
+// docs/guides/unique.md shows these functions.
 
 var recalculate = queue.Define[int]("customer.recalculate")
 

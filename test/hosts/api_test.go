@@ -2,7 +2,7 @@ package hosts
 
 import "context"
 
-// turnOnAPI follows docs/access.md on one host, and restores its settings afterwards.
+// turnOnAPI follows docs/production/access.md on one host, and restores its settings afterwards.
 func (b *testbed) turnOnAPI(ctx context.Context, h *host) {
 	token := h.sh(ctx, "kelpie token new --name ops --role read --queue '*' --file /etc/kelpie/tokens 2>/dev/null")
 	answers := func(what, want string) {

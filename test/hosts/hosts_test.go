@@ -9,7 +9,7 @@
 // .ci/deploy.sh builds. The receiver answers each webhook after 1 to 10 s. It records
 // which host asked for which job, and whether that host waited for the answer.
 //
-// With -three it tests "kelpie machines", docs/machines.md and docs/production.md instead.
+// With -three it tests "kelpie machines", docs/operate/machines.md and docs/production/production.md instead.
 //
 // Each scenario prints what it measured beside the limit. The test fails if a limit was
 // missed or a scenario could not run.

@@ -50,7 +50,7 @@ func (t *three) redisProcesses(ctx context.Context) (all string) {
 	return all
 }
 
-// rollOut installs a package as docs/upgrading.md says, and checks that the keepers run again.
+// rollOut installs a package as docs/operate/upgrading.md says, and checks that the keepers run again.
 func (t *three) rollOut(ctx context.Context, deb string) {
 	for _, h := range t.nodes {
 		h.sh(ctx, "ln -sf %s /var/tmp/next.deb", h.send(ctx, deb))

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// procedures follows docs/machines.md under load.
+// procedures follows docs/operate/machines.md under load.
 func (t *three) procedures(ctx context.Context) {
 	t.moveFromOneRedis(ctx)
 	t.follow(ctx, "Check the reserve", 0)

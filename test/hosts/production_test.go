@@ -16,7 +16,7 @@ var stacks = []struct{ name, web, port string }{
 	{"node", "/usr/bin/node web.js", "8002"},
 }
 
-// production follows docs/production.md, with Python and Node.js side by side.
+// production follows docs/production/production.md, with Python and Node.js side by side.
 func (t *three) production(ctx context.Context) {
 	t.follow(ctx, "1. Install Kelpie", 0)
 	t.connect(ctx)

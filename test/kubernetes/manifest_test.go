@@ -36,7 +36,7 @@ func check(t *testing.T, err error) {
 
 // block returns the first block of code below a heading of the page.
 func block(t *testing.T, heading string) string {
-	page, err := os.ReadFile(top + "docs/containers.md")
+	page, err := os.ReadFile(top + "docs/production/containers.md")
 	check(t, err)
 	m := regexp.MustCompile("(?s)# " + heading + "\n.*?```\\w+(\n.*?)```").FindSubmatch(page)
 	if m == nil {
@@ -132,7 +132,7 @@ func TestWorkersReachEachNodeEvenIfItIsNotReady(t *testing.T) {
 	}
 }
 
-// The margins are those of docs/containers.md and docs/production.md.
+// The margins are those of docs/production/containers.md and docs/production/production.md.
 func TestTheGracePeriodsExceedTheStopTimes(t *testing.T) {
 	m := read(t)
 	node, worker := m.nodes.Spec.Template.Spec, m.workers.Spec.Template.Spec

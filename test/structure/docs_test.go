@@ -22,17 +22,17 @@ func document(t *testing.T, name string) string {
 
 func TestAsynqGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/asynq.md", "tools/asynq-mover/guide_test.go")
+	showsTestedCode(t, "docs/migrate/asynq.md", "tools/asynq-mover/guide_test.go")
 }
 
 func TestSchedulesPageShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/schedules.md", "node/nightly_test.go")
+	showsTestedCode(t, "docs/guides/schedules.md", "node/nightly_test.go")
 }
 
 func TestGoGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/orders.go", "examples/shop/web.go", "examples/shop/shop_test.go")
+	showsTestedCode(t, "docs/reference/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/orders.go", "examples/shop/web.go", "examples/shop/shop_test.go")
 }
 
 // showsTestedCode checks that the Go blocks of a page are parts of files that tests run.

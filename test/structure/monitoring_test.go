@@ -14,7 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
-// metric is an entry of docs/metrics.md, which a test of package node
+// metric is an entry of docs/reference/metrics.md, which a test of package node
 // writes from the code.
 type metric struct {
 	kind   string // only "histogram" matters
@@ -32,7 +32,7 @@ func metricsOf(t *testing.T) map[string]metric {
 		// by the Prometheus client
 		"process_cpu_seconds_total": {kind: "counter"}, "process_resident_memory_bytes": {kind: "gauge"},
 	}
-	for _, m := range metricEntry.FindAllStringSubmatch(document(t, "docs/metrics.md"), -1) {
+	for _, m := range metricEntry.FindAllStringSubmatch(document(t, "docs/reference/metrics.md"), -1) {
 		all[m[1]] = metric{m[3], strings.Fields(strings.ReplaceAll(m[2], ",", " ")), m[4]}
 	}
 	if len(all) < 60 {

@@ -11,15 +11,17 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
 var (
-	pageLink = regexp.MustCompile(`\]\(([^)#\s]+)[^)]*\)`)
-	codeSpan = regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
+	pageLink      = regexp.MustCompile(`\]\(([^)#\s]+)[^)]*\)`)
+	codeSpan      = regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
+	installedPage = regexp.MustCompile(`file:///usr/share/doc/kelpie/(\S+)`)
 )
 
-// The packages have the guide for operators, and each link in their pages leads to
-// something that they install, or to the web.
+// The packages have each page of the manual, and each that a unit names. Each link in
+// their pages leads to something that they install, or to the web.
 func TestThePagesOfThePackagesHaveWorkingLinks(t *testing.T) {
 	t.Parallel()
 	for _, input := range []string{".ci", "docs", "deploy"} { // Go's cache of results does not see what the script reads
@@ -37,10 +39,17 @@ func TestThePagesOfThePackagesHaveWorkingLinks(t *testing.T) {
 	for _, file := range files {
 		pages = append(pages, filepath.Base(file))
 	}
-	for _, page := range append(testkit.Must(filepath.Glob("../../docs/*.md")), "guide.md") {
-		name := filepath.Base(page)
+	for _, page := range manual.Pages(t) {
+		name := path.Base(page.Path)
 		if name != "cases.md" && !slices.Contains(pages, name) { // that page only points into the source
 			t.Errorf("the packages lack %s", name)
+		}
+	}
+	for _, unit := range testkit.Must(filepath.Glob("../../deploy/systemd/*.*")) {
+		for _, m := range installedPage.FindAllSubmatch(testkit.Must(os.ReadFile(unit)), -1) {
+			if !slices.Contains(pages, string(m[1])) {
+				t.Errorf("%s names %s, which the packages lack", filepath.Base(unit), m[1])
+			}
 		}
 	}
 	contents := document(t, "deploy/package/nfpm.yaml")

@@ -28,8 +28,8 @@ func TestAllFilesHaveTheNumberOfTheRelease(t *testing.T) {
 		"clients/typescript/package.json":      {npm("  ")},
 		"clients/typescript/package-lock.json": {npm("  "), npm("      ")},
 		"internal/store/store.go":              {fmt.Sprintf("const FormatVersion = %q", m[1])},
-		"docs/upgrading.md":                    {"\n| " + format + " |"},
-		"docs/data-format.md":                  {"\n| " + format + " |"},
+		"docs/operate/upgrading.md":            {"\n| " + format + " |"},
+		"docs/reference/data-format.md":        {"\n| " + format + " |"},
 	} {
 		for _, want := range texts {
 			if !strings.Contains(document(t, name), want) {
@@ -65,7 +65,7 @@ func TestOnlyTheTableOfReleasesNamesCommits(t *testing.T) {
 			return err
 		case d.IsDir() && name != "." && (d.Name()[0] == '.' || slices.Contains([]string{"testdata", "node_modules", "dist", "build"}, d.Name())):
 			return fs.SkipDir
-		case name == "docs/upgrading.md":
+		case name == "docs/operate/upgrading.md":
 			refuse(name, releaseRow.ReplaceAllString(document(t, name), ""))
 		case slices.Contains([]string{".md", ".html", ".py", ".ts", ".yaml", ".yml"}, path.Ext(name)):
 			refuse(name, document(t, name))

@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The code of docs/asynq.md. test/structure compares them.
+// The code of docs/migrate/asynq.md. test/structure compares them.
 
 type Welcome struct{ User int }
 

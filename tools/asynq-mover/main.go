@@ -1,4 +1,4 @@
-// Command asynq-mover moves the waiting tasks of asynq to Kelpie. docs/asynq.md is its manual.
+// Command asynq-mover moves the waiting tasks of asynq to Kelpie. docs/migrate/asynq.md is its manual.
 //
 // The two systems may use different servers, so no script can move a task in one step. The mover
 // takes three steps for each page of tasks:

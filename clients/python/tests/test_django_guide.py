@@ -1,4 +1,4 @@
-"""Runs the code and the commands of docs/django.md as they stand."""
+"""Runs the code and the commands of docs/guides/django.md as they stand."""
 
 import json
 import os
@@ -11,7 +11,7 @@ import pytest
 from django_project import create, manage, shell, wait_until, worker, worker_log, write
 from programs import python
 
-PAGE = (Path(__file__).parents[3] / "docs" / "django.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "guides/django.md").read_text()
 
 SETTINGS = """
 INSTALLED_APPS.remove("kelpie.django")

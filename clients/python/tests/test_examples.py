@@ -38,7 +38,7 @@ def divide(n: int) -> float:
 
 
 def test_hooks(project: Path) -> None:
-    extract(DOCS / "middleware.md", project)
+    extract(DOCS / "guides/middleware.md", project)
     (project / "tasks.py").write_text(HOOKED)
     python("-c", "import tasks; tasks.divide.enqueue(0)")
     log = python("-m", "kelpie", "worker", "hooks:app", "tasks", "--burst")
@@ -46,7 +46,7 @@ def test_hooks(project: Path) -> None:
 
 
 def test_metadata(project: Path) -> None:
-    extract(DOCS / "middleware.md", project)
+    extract(DOCS / "guides/middleware.md", project)
     python("-c", "from context import *; request_id.set('r1'); bill.enqueue()")
     log = python("-m", "kelpie", "worker", "context:app", "--burst")
     assert "{'request_id': 'r1', 'team': 'billing'}" in log
@@ -68,7 +68,7 @@ def test_steps() -> None:
 
 
 def test_flows(project: Path) -> None:
-    extract(DOCS / "flows.md", project)
+    extract(DOCS / "guides/flows.md", project)
     (project / "test_albums.py").write_text(TEST_ALBUMS)
     python("-c", "import test_albums; test_albums.test_steps()")
     python("-m", "mypy", "--strict", "albums.py", "test_albums.py")
@@ -77,7 +77,8 @@ def test_flows(project: Path) -> None:
 
 
 def test_the_test_of_one_step(project: Path) -> None:
-    blocks = re.findall(r"```python\n(.*?)```", (DOCS / "client-calls.md").read_text(), re.DOTALL)
+    page = (DOCS / "reference/client-calls.md").read_text()
+    blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     python("-c", f"import kelpie\napp = kelpie.App()\n{blocks[-1]}\ntest_total()")
 
 
@@ -93,20 +94,20 @@ print(db.execute("SELECT id, kind, payload, options FROM orders, kelpie_outbox")
 
 
 def test_outbox(project: Path) -> None:
-    extract(DOCS / "outbox.md", project)
+    extract(DOCS / "guides/outbox.md", project)
     command = [os.environ["KELPIE_TEST_BINARY"], "outbox", "schema", "sqlite"]
     rows = python("-c", PLACE_ORDER, subprocess.check_output(command, text=True))
     assert rows.strip() == str([(17, "invoice", '{"order":17}', '{"delay":"60000ms"}')])
 
 
 def test_the_task_for_users_of_celery(project: Path) -> None:
-    extract(DOCS / "celery.md", project)
+    extract(DOCS / "migrate/celery.md", project)
     python("billing.py")
     assert "charging 9.90" in python("-m", "kelpie", "worker", "billing:app", "--burst")
 
 
 def test_a_reminder_is_moved_and_cancelled(project: Path) -> None:
-    extract(DOCS / "python.md", project)
+    extract(DOCS / "reference/python.md", project)
     assert "due at 2" in python("reminders.py")
 
 
@@ -120,7 +121,7 @@ for day in "2025-10-01", "2025-10-08", "2025-10-15":
 
 
 def test_a_task_checks_the_day_of_its_tick(project: Path) -> None:
-    extract(DOCS / "celery.md", project)
+    extract(DOCS / "migrate/celery.md", project)
     python("-c", WEDNESDAYS)
     log = python("-m", "kelpie", "worker", "patches:app", "--burst")
     assert log.count("patching on") == log.count("patching on 2025-10-08") == 1
@@ -136,8 +137,8 @@ assert payments.app.flow(newest.id).wait().state == "failed"
 
 
 def test_a_step_follows_the_last_attempt(project: Path) -> None:
-    extract(DOCS / "celery.md", project)
-    extract(DOCS / "python.md", project)
+    extract(DOCS / "migrate/celery.md", project)
+    extract(DOCS / "reference/python.md", project)
     python("-m", "mypy", "--strict", "payments.py", "monitored.py")
     with worker("payments:app") as process:
         python("-c", PAY)
@@ -147,7 +148,7 @@ def test_a_step_follows_the_last_attempt(project: Path) -> None:
 
 @pytest.mark.usefixtures("binary")
 def test_the_page_on_tests(project: Path) -> None:
-    extract(DOCS / "testing.md", project)
+    extract(DOCS / "guides/testing.md", project)
     assert "1 passed" in python("-m", "pytest", "test_mail.py")
 
 
@@ -165,6 +166,6 @@ assert client.get("/reports/unknown").status_code == 404
 
 
 def test_fastapi(project: Path) -> None:
-    extract(DOCS / "python.md", project)
+    extract(DOCS / "reference/python.md", project)
     with worker("reports:jobs"):
         python("-c", ORDER)

@@ -9,7 +9,7 @@ from programs import python
 
 TOP = Path(__file__).parents[3]
 BLOCK = re.compile(r"^ *```python\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
-PAGES = [page for page in sorted(TOP.glob("docs/*.md")) if BLOCK.search(page.read_text())]
+PAGES = [page for page in sorted(TOP.glob("docs/**/*.md")) if BLOCK.search(page.read_text())]
 
 # Blocks that name no file are one module, which begins with this.
 HEAD = "from datetime import datetime, timedelta\nimport kelpie\napp = kelpie.App()\n"
@@ -29,6 +29,10 @@ def is_part_of_an_example(code: str) -> bool:
 @pytest.fixture(scope="module")
 def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("mypy")
+
+
+def test_the_pages_are_found() -> None:
+    assert len(PAGES) >= 20
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)

@@ -75,7 +75,7 @@ def test_other_mistakes_name_their_cause(app: kelpie.App) -> None:
 
 
 def test_the_example_of_the_guide(project: Path) -> None:
-    page = Path(__file__).parents[3] / "docs" / "schedule-sync.md"
+    page = Path(__file__).parents[3] / "docs" / "guides/schedule-sync.md"
     extract(page, project)
     command = re.findall(r"^python (-m kelpie schedules .*)", page.read_text(), re.MULTILINE)[0]
     assert python(*command.split()).startswith("added clean_up\nadded report-eu\n")

@@ -59,7 +59,7 @@ test("the README enqueues, works and tests", { skip }, async (t) => {
 });
 
 test("the producer of the guide hands a job to its worker", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("typescript"))]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("reference/typescript"))]);
   const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
   assert.equal((await exec(process.execPath, [`${folder}/signup.js`], { env })).stdout, "sent to a@example.org\n");
@@ -69,13 +69,14 @@ test("the producer of the guide hands a job to its worker", { skip }, async (t) 
 });
 
 test("the flow of the guide runs", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("flows"))]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("guides/flows"))]);
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
   assert.equal((await exec(process.execPath, [`${folder}/publish.js`], { env })).stdout, "completed\n25\n");
 });
 
 test("the handlers of the guides pass their tests", { skip }, async () => {
-  const folder = await compile(...["flows", "long-jobs", "bullmq", "testing"].map(page), "test/guides.md");
+  const guides = ["guides/flows", "guides/long-jobs", "migrate/bullmq", "guides/testing"];
+  const folder = await compile(...guides.map(page), "test/guides.md");
   const env = { ...cleanEnv, KELPIE_BINARY: process.env.KELPIE_TEST_BINARY };
   for (const name of ["albums", "orders", "alarm", "invoices", "mails"]) {
     await exec(process.execPath, [`${folder}/${name}.test.js`], { env });
@@ -83,7 +84,7 @@ test("the handlers of the guides pass their tests", { skip }, async () => {
 });
 
 test("the handler of the guide runs in a thread", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("typescript-worker"))]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("reference/typescript-worker"))]);
   start(t, process.execPath, [`${folder}/hasher.js`], { KELPIE_API });
   const job = await new Kelpie({ url: KELPIE_API }).enqueue("hash", { text: "a" }, { queue: "cpu", keepResult: true });
   assert.match(String(await job.result()), /^[0-9a-f]{8}$/);

@@ -28,8 +28,11 @@ function examples(): string {
 test("the samples of the manual have the right types", () => {
   const folder = mkdtempSync(path.resolve("build", "manual-"));
   const checked = examples();
-  for (const page of readdirSync("../../docs").filter((name) => name.endsWith(".md"))) {
-    mkdirSync(`${folder}/${page}`);
+  const files = readdirSync("../../docs", { recursive: true, encoding: "utf8" });
+  const pages = files.filter((name) => name.endsWith(".md"));
+  assert.ok(pages.length >= 90, `found only ${pages.length} pages`);
+  for (const page of pages) {
+    mkdirSync(`${folder}/${page}`, { recursive: true });
     writeFileSync(`${folder}/${page}/sample.ts`, head);
     for (const [, code = ""] of readFileSync(`../../docs/${page}`, "utf8").matchAll(/^ *```ts\n(.*?)^ *```$/gms)) {
       if (checked.includes(compact(code))) continue;

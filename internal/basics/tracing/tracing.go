@@ -1,4 +1,4 @@
-// Package tracing makes the OpenTelemetry spans of jobs; docs/traces.md lists them. It uses the
+// Package tracing makes the OpenTelemetry spans of jobs; docs/reference/traces.md lists them. It uses the
 // global tracer provider. Until the program sets one, it makes no span and allocates nothing.
 package tracing
 

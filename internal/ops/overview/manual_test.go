@@ -14,7 +14,7 @@ var listedRule = regexp.MustCompile("(?m)^- `([a-z-]+)[:`]")
 
 func TestTheManualListsEachRuleAndNoOther(t *testing.T) {
 	t.Parallel()
-	_, rest, _ := strings.Cut(manual.Read(t, "docs/top.md").Text, "\n## The rules\n")
+	_, rest, _ := strings.Cut(manual.Read(t, "docs/troubleshoot/top.md").Text, "\n## The rules\n")
 	section, _, _ := strings.Cut(rest, "\n## ")
 	var listed []Rule
 	for _, m := range listedRule.FindAllStringSubmatch(section, -1) {
@@ -22,12 +22,12 @@ func TestTheManualListsEachRuleAndNoOther(t *testing.T) {
 	}
 	for _, rule := range Rules {
 		if !slices.Contains(listed, rule) {
-			t.Errorf(`docs/top.md does not list %s under "The rules"`, rule)
+			t.Errorf(`docs/troubleshoot/top.md does not list %s under "The rules"`, rule)
 		}
 	}
 	for _, rule := range listed {
 		if !slices.Contains(Rules, rule) {
-			t.Errorf("docs/top.md lists %s, which is not in Rules", rule)
+			t.Errorf("docs/troubleshoot/top.md lists %s, which is not in Rules", rule)
 		}
 	}
 }

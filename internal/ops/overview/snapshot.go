@@ -159,7 +159,7 @@ type Redis struct {
 // Rule names a rule of "What needs you".
 type Rule string
 
-// The rules. docs/top.md describes them.
+// The rules. docs/troubleshoot/top.md describes them.
 const (
 	RuleMaster      Rule = "master"
 	RuleReserve     Rule = "reserve"

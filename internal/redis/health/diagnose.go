@@ -22,7 +22,7 @@ const (
 	kernelLog    = "journalctl -k -n 30"
 	largestFiles = "du -xhd 3 $(findmnt -no TARGET -T " + DataDir + ") | sort -h | tail"
 	makeRoom     = "delete other files, enlarge the disk, or purge jobs"
-	manual       = "docs/sick-machines.md"
+	manual       = "docs/troubleshoot/sick-machines.md"
 
 	manyCrashes  = 3
 	oldBackup    = 30 // hours; a day, the spread of the timer, and a change to winter time
@@ -91,7 +91,7 @@ func trouble(cause Cause, level Level, text, advice, command string) Trouble {
 }
 
 func (d diagnosis) silent() Trouble {
-	return trouble(Silent, Blocks, "it does not answer", "start it or mend its network, or replace it as docs/machines.md says", "")
+	return trouble(Silent, Blocks, "it does not answer", "start it or mend its network, or replace it as docs/operate/machines.md says", "")
 }
 
 func (d diagnosis) symptom(process, unit string, s Symptom) Trouble {

@@ -41,7 +41,7 @@ const (
 	Warning Level = "warning"
 )
 
-// Cause names a kind of trouble. docs/sick-machines.md lists them.
+// Cause names a kind of trouble. docs/troubleshoot/sick-machines.md lists them.
 type Cause string
 
 // The causes.

@@ -90,7 +90,7 @@ func linkTrouble(own, master *serverReport, link fields) health.Symptom {
 		return symptom(health.Replaced, "is still a master, and does not follow the new one")
 	case info["master_link_status"] == "down" && isOlderSeries(info["redis_version"], master.info["redis_version"]):
 		text := "has version " + info["redis_version"] + ", and may be unable to copy the master's " + master.info["redis_version"]
-		return health.Symptom{Cause: health.CopyFails, Text: text, Advice: "upgrade its Redis, as docs/machines.md says"}
+		return health.Symptom{Cause: health.CopyFails, Text: text, Advice: "upgrade its Redis, as docs/operate/machines.md says"}
 	case info["loading"] == "1":
 		return symptom(health.Starting, "loads its data")
 	case link == nil:

@@ -13,7 +13,7 @@ import (
 
 func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 	t.Parallel()
-	pages := strings.ReplaceAll(Read(t, "docs/figures.md").Text+Read(t, "docs/figures-peers.md").Text, "**", "")
+	pages := strings.ReplaceAll(Read(t, "docs/evidence/figures.md").Text+Read(t, "docs/evidence/figures-peers.md").Text, "**", "")
 	// figure returns the number or range that stands in place of # in a pattern.
 	figure := func(pattern string) string {
 		m := regexp.MustCompile(strings.Replace(pattern, "#", `([\d.]+(?: to [\d.]+)?)`, 1)).FindStringSubmatch(pages)

@@ -2,6 +2,7 @@
 package manual
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -43,16 +44,26 @@ func Read(t testing.TB, path string) Page {
 	return Page{path, string(text)}
 }
 
+// forwarder begins a page that only links to the new place of its text.
+const forwarder = "This page is now "
+
 // Pages returns all pages of the manual.
 func Pages(t testing.TB) []Page {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(Top(t), "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	pages := []Page{Read(t, "README.md"), Read(t, "deploy/README.md")}
-	for _, file := range files {
-		pages = append(pages, Read(t, "docs/"+filepath.Base(file)))
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
+		files, err := fs.Glob(os.DirFS(Top(t)), pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			if page := Read(t, file); !strings.HasPrefix(page.Text, forwarder) {
+				pages = append(pages, page)
+			}
+		}
+	}
+	if len(pages) < 90 {
+		t.Fatalf("found only %d pages: have they moved?", len(pages))
 	}
 	return pages
 }

@@ -107,22 +107,48 @@ func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	t.Parallel()
 	for name := range strings.FieldsSeq(`access asynq bench cases cli configuration crontab dashboard flows gossip groups http languages
 		metrics notifications outbox python redis results schedules top traces typescript upgrading webhooks workers`) {
-		checkTarget(t, "release 1.4", "docs/"+name+".md", "")
+		checkName(t, "release 1.4", name+".md")
 	}
-	checkTarget(t, "release 1.4", "docs/redis.md", "managed-services")
+	checkTarget(t, "release 1.4", "docs/reference/redis.md", "managed-services")
 	for name := range strings.FieldsSeq(`breaker chaos cluster figures-peers flow-rules group-rules install limits redis-failures
 		django every-host nestjs retries secrets stuck tutorial webhook-signatures`) {
-		checkTarget(t, "release 1.5", "docs/"+name+".md", "")
+		checkName(t, "release 1.5", name+".md")
 	}
 	for name := range strings.FieldsSeq("bullmq celery data-format machines production python-worker typescript-worker") {
-		checkTarget(t, "release 1.6", "docs/"+name+".md", "")
+		checkName(t, "release 1.6", name+".md")
+	}
+	for name := range strings.FieldsSeq("bullmq celery django install python typescript") {
+		checkTarget(t, "a URL in the packages of 1.6 and 1.7", "docs/"+name+".md", "")
 	}
 	checkTarget(t, "release 1.6", "deploy/README.md", "containers")
 	checkTarget(t, "release 1.6", "chaos/cases.md", "")
 	for name := range strings.FieldsSeq("containers delays node-rules sick-machines") {
-		checkTarget(t, "release 1.7", "docs/"+name+".md", "")
+		checkName(t, "release 1.7", name+".md")
 	}
 	checkTarget(t, "release 1.7", "chaos/bench/README.md", "")
+}
+
+// checkName demands a page with this file name, in any folder.
+func checkName(t *testing.T, from, name string) {
+	if !slices.ContainsFunc(Pages(t), func(p Page) bool { return path.Base(p.Path) == name }) {
+		t.Errorf("%s: no page has the name %s", from, name)
+	}
+}
+
+// The packages install all pages in one folder.
+func TestNoTwoPagesHaveTheSameFileName(t *testing.T) {
+	t.Parallel()
+	seen := map[string]string{}
+	for _, p := range Pages(t) {
+		if !strings.HasPrefix(p.Path, "docs/") {
+			continue
+		}
+		name := path.Base(p.Path)
+		if other, taken := seen[name]; taken {
+			t.Errorf("%s and %s have the same name", other, p.Path)
+		}
+		seen[name] = p.Path
+	}
 }
 
 func TestTheTableOfContentsHasEachPage(t *testing.T) {

@@ -25,12 +25,12 @@ var metricSections = []struct{ title, names, intro string }{
 		"All nodes of a queue return the same numbers, so use the maximum. They are absent while Redis does not answer."},
 	{"Jobs on this node", "active|attempts|breaker|error_hook|lateness|oldest|overrun|pull|run|stale|unclaimed|unserved|wait|workers",
 		"Each node counts only its own work, so add up the counters of all nodes."},
-	{"Flows", "flow", "Only the sweeper has these, from the first [flow](flows.md) on."},
-	{"Outboxes", "outbox", "Only nodes that relay an [outbox](outbox.md) have these. Add up the counters, and use the maximum of the gauges. " +
+	{"Flows", "flow", "Only the sweeper has these, from the first [flow](../guides/flows.md) on."},
+	{"Outboxes", "outbox", "Only nodes that relay an [outbox](../guides/outbox.md) have these. Add up the counters, and use the maximum of the gauges. " +
 		"While the database is away, the gauges keep their last values."},
 	{"The node and Redis", "build|doubt|draining|exchange|redis|sessions",
 		"The gauges of memory and lost data are the same on all nodes, and absent while Redis does not answer."},
-	{"Three machines", "machine", "These are what [`kelpie machines`](sick-machines.md) shows. All nodes have the same, so use the maximum."},
+	{"Three machines", "machine", "These are what [`kelpie machines`](../troubleshoot/sick-machines.md) shows. All nodes have the same, so use the maximum."},
 	{"The sweeper and schedules", "lock|schedule|sweeper|tenures",
 		"The counters cover only the time when this node was the sweeper, so add up those of all nodes."},
 	{"Gossip", "gossip", "These show how well this node [reaches the others](gossip.md)."},
@@ -79,7 +79,7 @@ func TestTheMetricsPageIsThatOfTheHelpTexts(t *testing.T) {
 	for name := range entries {
 		t.Errorf("no row of metricSections fits kelpie_%s", name)
 	}
-	manual.CheckSection(t, "docs/metrics.md", text, *updatePages)
+	manual.CheckSection(t, "docs/reference/metrics.md", text, *updatePages)
 }
 
 func TestHelpTextsNameTheValuesOfTheirLabels(t *testing.T) {

@@ -1,4 +1,4 @@
-// Package idempotency runs the handlers and the SQL of docs/idempotency.md.
+// Package idempotency runs the handlers and the SQL of docs/guides/idempotency.md.
 package idempotency
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
-const page = "docs/idempotency.md"
+const page = "docs/guides/idempotency.md"
 
 type Payment struct {
 	ID             string

@@ -108,9 +108,9 @@ func TestTheGuideShowsCodeOfTheExample(t *testing.T) {
 			source += compact(read(name))
 		}
 	}
-	for _, block := range strings.Split(read("../../../docs/nestjs.md"), "```ts\n")[1:] {
+	for _, block := range strings.Split(read("../../../docs/guides/nestjs.md"), "```ts\n")[1:] {
 		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(source, compact(code)) {
-			t.Errorf("the example lacks this block of docs/nestjs.md:\n%s", code)
+			t.Errorf("the example lacks this block of docs/guides/nestjs.md:\n%s", code)
 		}
 	}
 }

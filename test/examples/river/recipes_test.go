@@ -1,4 +1,4 @@
-// Package river runs the recipes of docs/river.md. This file has their code.
+// Package river runs the recipes of docs/migrate/river.md. This file has their code.
 package river
 
 import (

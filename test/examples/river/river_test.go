@@ -23,9 +23,9 @@ import (
 
 func TestThePageShowsTheseRecipes(t *testing.T) {
 	source := manual.Read(t, "test/examples/river/recipes_test.go").Text
-	for _, b := range manual.Read(t, "docs/river.md").Blocks("go") {
+	for _, b := range manual.Read(t, "docs/migrate/river.md").Blocks("go") {
 		if !strings.Contains(source, b.Code) {
-			t.Errorf("recipes_test.go lacks this block of docs/river.md:\n%s", b.Code)
+			t.Errorf("recipes_test.go lacks this block of docs/migrate/river.md:\n%s", b.Code)
 		}
 	}
 }

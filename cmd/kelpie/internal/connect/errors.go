@@ -63,7 +63,7 @@ func (s *Connection) Explain(err error) error {
 	case errors.Is(err, store.ErrUniqueNotAllowed):
 		return cli.Errorf(cli.ExitRefused, "the user enqueue in users.acl of this release has these rights", "%w", store.ErrUniqueNotAllowed)
 	case errors.Is(err, store.ErrScriptTime):
-		return cli.Errorf(cli.ExitRefused, `use another Redis; see "Managed services" in docs/redis.md`, "%s: %s", at, RedisMessage(err))
+		return cli.Errorf(cli.ExitRefused, `use another Redis; see "Managed services" in docs/reference/redis.md`, "%s: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
 	case errors.Is(err, queue.ErrReadOnly) && sentinel.HandleOf(s.RDB).Confirms() && !strings.HasPrefix(RedisMessage(err), "MISCONF"):

@@ -228,7 +228,7 @@ func judgeProxies(environ []string) []finding {
 	if len(names) == 0 {
 		return nil
 	}
-	return []finding{warn("let this machine reach the endpoints directly: docs/webhooks.md", "no proxy is used for them, although %s is set", strings.Join(names, " and "))}
+	return []finding{warn("let this machine reach the endpoints directly: docs/reference/webhooks.md", "no proxy is used for them, although %s is set", strings.Join(names, " and "))}
 }
 
 func checkNTP(ctx context.Context) []finding {

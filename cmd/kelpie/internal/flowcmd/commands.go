@@ -24,7 +24,7 @@ func New() *cobra.Command {
 		Short: "Run chains, batches and graphs of jobs",
 		Long: `A flow is a graph of steps. A step is one job or a batch of jobs, and starts when the steps
 before it have completed. "kelpie help flows start" describes the file of a flow, and
-docs/flows.md has the details.`,
+docs/guides/flows.md has the details.`,
 		Example: `  kelpie flows start --file album.jsonl --id album-17
   kelpie flows wait album-17
   kelpie flows jobs album-17 resize --failed

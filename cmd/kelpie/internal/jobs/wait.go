@@ -177,7 +177,7 @@ func (f *enqueueFlags) waitForEnd(ctx context.Context, c *queue.Client, out *cli
 	}
 	hint := fmt.Sprintf("%q waits again", "kelpie jobs wait "+id)
 	if errors.Is(w.err, queue.ErrRefused) {
-		hint = "this user of Redis may not read jobs; docs/results.md lists the rights"
+		hint = "this user of Redis may not read jobs; docs/guides/results.md lists the rights"
 	}
 	return cli.Errorf(cli.ExitFailed, hint, "job %s is stored, but the wait has ended: %w", id, cmp.Or(context.Cause(ctx), f.Explain(w.err)))
 }

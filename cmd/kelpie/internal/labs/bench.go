@@ -37,7 +37,7 @@ was delivered exactly once.
 
 Only --redis and --json have an environment variable, so that a command line repeats a bench.
 The JSON is one object: {at, took_s, kelpie, machine, server, delays, options, measures};
-docs/bench.md explains it, and how to read the figures.
+docs/evidence/bench.md explains it, and how to read the figures.
 
 Exit code 1: a job was lost or delivered twice. Ctrl-C prints the measures until then; exit
 130.`

@@ -45,7 +45,7 @@ Exit code 0, PASS: no job was lost, the check exited with 0, and jobs died only 
 because a fault took their last attempt. So let the check look for missing work too. 1: FAIL.
 3, UNKNOWN: the run proved nothing, a kind never ran, or the run could not start. Ctrl-C ends all
 processes; exit 130. The folder of the run has the logs, and report.html and report.json with the
-jobs that ran again. See docs/chaos.md.`
+jobs that ran again. See docs/production/chaos.md.`
 
 type chaosAppFlags struct {
 	app.Options

@@ -28,7 +28,7 @@ func TestTheReferenceIsThatOfTheFlags(t *testing.T) {
 			text += referenceEntry(flags.Lookup(s.flag))
 		}
 	}
-	manual.CheckSection(t, "docs/settings.md", text, *update)
+	manual.CheckSection(t, "docs/reference/settings.md", text, *update)
 }
 
 func referenceEntry(f *pflag.Flag) string {

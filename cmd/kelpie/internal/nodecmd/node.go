@@ -33,8 +33,8 @@ the same --prefix find each other through it, and one of them becomes the sweepe
 
 The kind "webhook" is built in: HTTP delivery with retries. Its payload is {"url", "method",
 "headers", "body" or "body_text" or "body_base64", "timeout_ms"}. Addresses that are not
-public are refused unless --webhook-allow names their network. docs/webhooks.md says what
-each answer means, and docs/webhook-signatures.md how an endpoint checks signatures.
+public are refused unless --webhook-allow names their network. docs/reference/webhooks.md says what
+each answer means, and docs/reference/webhook-signatures.md how an endpoint checks signatures.
 
 --command makes a program the handler of a kind. Each job starts one process, with the
 payload on its standard input. Its environment has KELPIE_JOB_ID, KELPIE_JOB_KIND,
@@ -68,7 +68,7 @@ stacks and ends the process with 2; its jobs run on other nodes, as after a kill
 Under systemd (Type=notify) the node reports when it is ready, what it does, and that its
 loops still run. Its state directory is that of the unit.
 
-With OTEL_EXPORTER_OTLP_ENDPOINT the node sends OpenTelemetry traces: see docs/traces.md.
+With OTEL_EXPORTER_OTLP_ENDPOINT the node sends OpenTelemetry traces: see docs/reference/traces.md.
 
 The log goes to stderr, as text to a terminal, else as JSON.`
 

@@ -24,7 +24,7 @@ func New() *cobra.Command {
 		Short: "Write the table of an outbox, or show its rows",
 		Long: `An outbox is a table in the database of an application. The application adds a job with an
 INSERT in its own transaction, and "kelpie node --outbox URL" moves the committed rows to Redis.
-So a job exists only if its transaction commits. See docs/outbox.md.
+So a job exists only if its transaction commits. See docs/guides/outbox.md.
 
 These commands need no Redis.`,
 		Example: `  kelpie outbox schema postgres | psql shop

@@ -146,7 +146,7 @@ func (o Outbox) Connect(ctx context.Context) error {
 	case parameter == "schema":
 		return o.fault(cli.ExitConfig, "remove the parameter schema from the URL, and set outbox_table to SCHEMA.TABLE", err)
 	case parameter != "":
-		return o.fault(cli.ExitConfig, "remove the parameter "+parameter+" from the URL; docs/configuration.md lists those that work", err)
+		return o.fault(cli.ExitConfig, "remove the parameter "+parameter+" from the URL; docs/production/configuration.md lists those that work", err)
 	case o.Dialect == outbox.SQLite:
 		return o.fault(cli.ExitUnreachable, "the file must exist, and this user must be able to write to it and to its folder", err)
 	case databases.IsRefused(err):

@@ -39,7 +39,7 @@ func TestTheReferenceOfCommands(t *testing.T) {
 			}
 		}
 	}
-	manual.CheckSection(t, "docs/commands.md", page.String(), *update)
+	manual.CheckSection(t, "docs/reference/commands.md", page.String(), *update)
 }
 
 // fieldNames are the names of one field of a job.
@@ -87,9 +87,9 @@ func TestTheReferenceOfJobFields(t *testing.T) {
 		return "`" + strings.Join(missing, "`, `") + "`"
 	}
 	page := fmt.Sprintf("\n## Options\n\n%s\n## Names in each language\n\n| JSON | flag | Go | Python | TypeScript |\n| --- | --- | --- | --- | --- |\n%s\n"+
-		"## Limits\n\n- A step of a [flow](flows.md) cannot have %s.\n- A [schedule](schedules.md) cannot have %s.\n",
+		"## Limits\n\n- A step of a [flow](../guides/flows.md) cannot have %s.\n- A [schedule](../guides/schedules.md) cannot have %s.\n",
 		&meanings, &names, missingIn(input.InStep), missingIn(input.InSchedule))
-	manual.CheckSection(t, "docs/job-fields.md", page, *update)
+	manual.CheckSection(t, "docs/reference/job-fields.md", page, *update)
 }
 
 func TestTheReferenceHasTheOptionsOfEachLanguage(t *testing.T) {
@@ -120,7 +120,7 @@ func TestTheReferenceHasTheOptionsOfEachLanguage(t *testing.T) {
 	for language, declared := range map[string][]string{"Go": withNested(golang, "Backoff", backoff), "Python": python, "TypeScript": typescript} {
 		slices.Sort(declared)
 		if slices.Sort(listed[language]); !slices.Equal(declared, listed[language]) {
-			t.Errorf("%s has the options\n%v, but docs/job-fields.md lists\n%v", language, declared, listed[language])
+			t.Errorf("%s has the options\n%v, but docs/reference/job-fields.md lists\n%v", language, declared, listed[language])
 		}
 	}
 }

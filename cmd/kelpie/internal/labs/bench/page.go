@@ -44,7 +44,7 @@ func Page(r *measure.Report) ([]byte, error) {
 	p := page.Page{
 		Title: "Kelpie bench, " + at, Summary: fmt.Sprintf("%s. It keeps: %s.", server(r.Server), what), Problems: problems(r, means), Key: keyFigures(r.Measures),
 		Sections: []page.Section{{Title: "What it ran on", Facts: about(r)}, {Title: "Charts", Charts: charts(r.Measures)}, {Title: "All figures", Tables: tables(r.Measures), List: notes(r.Measures)}},
-		Footer:   "Made by kelpie bench. docs/bench.md says how to read it; kelpie bench --json has the same for programs.",
+		Footer:   "Made by kelpie bench. docs/evidence/bench.md says how to read it; kelpie bench --json has the same for programs.",
 	}
 	if len(r.Measures) == 0 {
 		p.Sections[1].Text = "Nothing was measured."

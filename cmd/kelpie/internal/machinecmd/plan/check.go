@@ -122,7 +122,7 @@ func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, i
 		switch {
 		case fits >= memory:
 		case !isNew || chosenMB > 0:
-			p.warn("%s has %d MB of disk for Redis, but maxmemory %d MB needs %d MB. Enlarge the disk, or lower maxmemory: see docs/machines.md",
+			p.warn("%s has %d MB of disk for Redis, but maxmemory %d MB needs %d MB. Enlarge the disk, or lower maxmemory: see docs/operate/machines.md",
 				h.Name, disk, memory, diskFor(memory))
 		case fits < leastMemoryMB:
 			return 0, fmt.Errorf("%s: it has %d MB of disk free in /var/lib, and Redis needs at least %d MB", h.Name, disk, diskFor(leastMemoryMB))

@@ -39,7 +39,7 @@ func checkPackage(h Host, p deb.Package) error {
 	case !p.CanTLS:
 		return fmt.Errorf("%s: this package is older than 1.7. Name a later one by --package, or use the program kelpie of 1.7 for a package of 1.6", p.Path)
 	case h.Version != "" && max(distance, -distance) > 1:
-		return fmt.Errorf("%s: it runs %s, and %s has %s. Skip no release: see docs/upgrading.md", h.Name, h.Version, p.Path, p.Version)
+		return fmt.Errorf("%s: it runs %s, and %s has %s. Skip no release: see docs/operate/upgrading.md", h.Name, h.Version, p.Path, p.Version)
 	}
 	return nil
 }
