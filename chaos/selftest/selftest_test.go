@@ -261,8 +261,8 @@ const luaFolder = "internal/store/lua/"
 // readsScripts makes a build prefer the scripts in its folder to the embedded ones. A changed
 // script would otherwise have nearly all packages compiled again.
 var readsScripts = Bug{Name: "reads-scripts", Edits: []Edit{
-	{"internal/store/script.go", "\t\"fmt\"\n", "\t\"fmt\"\n\t\"os\"\n\t\"path/filepath\"\n"},
-	{"internal/store/script.go", "func read(file string) string {", `func read(file string) string {
+	{"internal/store/luascripts.go", "\t\"fmt\"\n", "\t\"fmt\"\n\t\"os\"\n\t\"path/filepath\"\n"},
+	{"internal/store/luascripts.go", "func read(file string) string {", `func read(file string) string {
 	self, _ := os.Executable()
 	if b, err := os.ReadFile(filepath.Join(filepath.Dir(self), file+".lua")); err == nil {
 		return string(b)

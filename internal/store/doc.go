@@ -120,5 +120,5 @@
 //     Reschedule leaves a waiting job where it is if the new time is not later than now.
 //   - The log shows a job that revive delays as two moves, revive and reschedule.
 //   - A full Redis refuses new jobs, flows and schedules, signals, revive, reschedule, edit and arrive. Other scripts
-//     begin their writes with an opener, and other writes go through Store.Force: see full.go.
+//     begin their writes with an opener, and other writes go through Store.Force: see fullredis.go.
 package store

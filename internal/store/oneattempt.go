@@ -40,7 +40,7 @@ func (c *Store) StoreLimits(ctx context.Context, claims ...*Claim) ([]Ack, error
 	for _, claim := range claims {
 		args = append(args, claim.ID, claim.token)
 	}
-	reply, err := c.Run(ctx, OnceScript, claims[0].Queue, args...)
+	reply, err := c.Run(ctx, OneAttemptScript, claims[0].Queue, args...)
 	if err == nil && len(reply.Str(2)) != len(claims) {
 		err = fmt.Errorf("%w: reply not understood", ErrUnknown)
 	}

@@ -32,7 +32,7 @@ func TestOnlyAdminWritesTheAuditLog(t *testing.T) {
 		for _, place := range auditWrites(f) {
 			if f.dir == "internal/ops/admin" {
 				inAdmin++
-			} else if !f.test && f.path != "internal/store/failover.go" && f.path != "internal/store/declared.go" { // these are no actions of an operator
+			} else if !f.test && f.path != "internal/store/failover.go" && f.path != "internal/store/declaredlimits.go" { // these are no actions of an operator
 				t.Errorf("%s writes the audit log; add the action to internal/ops/admin, so that it is the same everywhere", place)
 			}
 		}

@@ -10,7 +10,7 @@
 //
 // # Add an operator's action
 //
-//  1. Add its name in the audit log to internal/store/acts.go, and its past tense to
+//  1. Add its name in the audit log to internal/store/auditlog.go, and its past tense to
 //     node/dashboard/audit.go.
 //  2. Add a method of Operator that acts and records. An action on jobs by id and by filter is a
 //     JobAction instead, with a row in TestAnActionKeepsToTheConfirmedJobs.

@@ -17,7 +17,7 @@ type bug struct{ name, file, after, insert, test, says string }
 var bugs = []bug{
 	{"wait-anywhere", "slot.go", "args, at := cmd.Args(), 1\n", `if BUG && cmd.Name() == "wait" { return "cluster", true };`,
 		"TestWaitAsks", "confirmed without a replica"},
-	{"one-clock", "../../store/cluster.go", "ClockOf(queue string) *ServerClock {", "if BUG { return &c.Clock }",
+	{"one-clock", "../../store/rediscluster.go", "ClockOf(queue string) *ServerClock {", "if BUG { return &c.Clock }",
 		"TestEachMaster", "the wrong clock"},
 	{"due-by-one-clock", "../../store/sweep.go", "now; c.Cluster != nil", " && !BUG",
 		"TestEachMaster", "wrong due time"},

@@ -3,7 +3,7 @@
 --       9 timers ZSET
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 group ('' for the queue)  5 limit  6 rate ('<jobs>/<ms>/<burst>')
 --       7 weight  8 paused (1 or 0). These are for a group: '' leaves a value as it is, 0 is no limit, and '-' removes it.
---       For the queue, then 4 per item: verb, setting (see settings.go), value, old
+--       For the queue, then 4 per item: verb, setting (see queuesettings.go), value, old
 --       S sets the effective value. R resets it to the declared one. D replaces the declaration old by value
 -- REPLY OK ms outcome: O done, C a declaration is not the old one, so nothing has changed | STALE ms | OLD ms
 -- AGAIN the outcome of the first time, and what was set since stays

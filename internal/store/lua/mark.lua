@@ -3,7 +3,7 @@
 -- ARGV  1 owner  2 confirmed (the last value that Redis returned, or 0)
 -- REPLY OK ms marker (its value now) lost (1: Redis has lost the confirmed value)
 -- AGAIN harmless: a marker only rises
--- WHY   See Marker in loss.go.
+-- WHY   See Marker in dataloss.go.
 local marker, lost = read_marker(ARGV[1], ARGV[2])
 
 call('ZREM', markers, '') -- opener

@@ -102,7 +102,7 @@ var (
 	ReportScript     = load("report")
 	SaveScript       = load("save")
 	SignalScript     = load("signal")
-	OnceScript       = load("once")
+	OneAttemptScript = load("oneattempt")
 	DefineScript     = load("define")
 	SyncScript       = load("sync")
 	AssignScript     = load("assign")
@@ -140,6 +140,8 @@ func load(name string) *Script {
 		file += "/" + exchangeParts[0]
 	case "push":
 		label = "enqueue" // metrics and faults of chaos runs mean both
+	case "oneattempt":
+		label = "once" // a released value of a metric's label
 	}
 	keys, types, optional := keysOf(read(file))
 	s := &Script{Name: name, Keys: slices.Clip(keys[:optional]), Optional: keys[optional:], types: types}

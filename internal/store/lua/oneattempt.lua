@@ -1,4 +1,4 @@
--- once: gives active jobs one attempt
+-- oneattempt: gives active jobs one attempt
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH
 -- ARGV  then 2 per job: id, token
 -- REPLY OK ms verdicts: O stored, S stale
