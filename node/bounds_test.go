@@ -42,7 +42,7 @@ func TestBlameTheLossOfAllTakersMakesNoNewcomerDoubtful(t *testing.T) {
 			m.setFault(name, "")
 		}
 		pass(40 * time.Second)
-		if q, row := m.queue("default"), m.rowOf("*"); q.Active != 3*teamSlots || row.Points == 0 || row.IsDoubtful() {
+		if q, row := m.queue("default"), m.streakOf("*"); q.Active != 3*teamSlots || row.Points == 0 || row.IsDoubtful() {
 			t.Errorf("%d jobs run, and the newcomers have %d points", q.Active, row.Points)
 		}
 		m.awaitEnd(0)
@@ -68,7 +68,7 @@ func TestBlameTwoSickTakersOfThreeMakeNoJobDead(t *testing.T) {
 
 // hasFailed reports whether the row of a node, or of the first worker on a host, has so many points.
 func (m *team) hasFailed(name string, points int) bool {
-	return max(m.rowOf(blame.Taker(name)).Points, m.rowOf(blame.Worker(name+":1")).Points) >= points
+	return max(m.streakOf(blame.Taker(name)).Points, m.streakOf(blame.Worker(name+":1")).Points) >= points
 }
 
 func TestBlameAJobThatHasCrashedTwiceOnOneWorkerIsKeptFromItsReplacement(t *testing.T) {
@@ -114,7 +114,7 @@ func TestBlameAnOldWorkerIsNoNewcomerAtARestartedNode(t *testing.T) {
 				restarted.Lease(t, func(r *pull.Request) { r.Worker, r.Wait = worker, time.Second })
 			}
 		}
-		if got := f.rowOf(blame.Newcomers).Members; !slices.Equal(got, []blame.Taker{blame.Worker("new")}) {
+		if got := f.streakOf(blame.Newcomers).Members; !slices.Equal(got, []blame.Taker{blame.Worker("new")}) {
 			t.Errorf("the newcomers are %v", got)
 		}
 	})

@@ -150,7 +150,7 @@ func checkSavedReceipt(t *testing.T, c *queue.Client) {
 		t.Fatal(err)
 	}
 	job := queue.Request{Kind: "ok", JobOptions: queue.JobOptions{Queue: "later", ID: "outbox-1"}}
-	rows := []store.Row{{UUID: "d0140412afbd7011801f402f6c724b77"}}
+	rows := []store.OutboxRow{{UUID: "d0140412afbd7011801f402f6c724b77"}}
 	if err := c.EnqueueRows(t.Context(), []queue.Request{job}, rows, now.UnixMilli()); err != nil || !rows[0].Repeat {
 		t.Errorf("the row does not count as relayed: %+v, %v", rows[0], err)
 	}

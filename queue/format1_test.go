@@ -164,7 +164,7 @@ func TestDataOfFormat13OpensWhole(t *testing.T) {
 		t.Errorf("schedules are %q, %v, want %q", got, err, want)
 	}
 
-	acts, err := c.store.Acts(ctx, 10)
+	acts, err := c.store.AuditLog(ctx, 10)
 	got = nil
 	for _, a := range acts {
 		got = append(got, a.What+" "+cmp.Or(a.Target, a.Queue))

@@ -43,11 +43,11 @@ type rowBatch struct {
 // packages and may change with any release.
 func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []store.Row, readAt int64) error {
 	stopped := map[string]bool{} // groups
-	first := make(map[string]*store.Row, len(rows))
+	first := make(map[string]*store.OutboxRow, len(rows))
 	defer finishCopies(rows, first)
 	for next := 0; next < len(requests); {
 		var jobs []Request
-		var sent []*store.Row
+		var sent []*store.OutboxRow
 		batch := &rowBatch{readAt: readAt}
 		for bytes := 0; next < len(requests) && len(jobs) < batchItems && bytes < store.MaxBatchBytes; next++ {
 			r, row := requests[next], &rows[next]
@@ -94,7 +94,7 @@ func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []sto
 }
 
 // setOutcome applies a letter of enqueue.lua.
-func setOutcome(row *store.Row, outcome byte) {
+func setOutcome(row *store.OutboxRow, outcome byte) {
 	switch outcome {
 	case 'O', 'R':
 		row.Done = true
@@ -108,7 +108,7 @@ func setOutcome(row *store.Row, outcome byte) {
 }
 
 // finishCopies marks each row as done if another with its uuid is. first has the sent rows by uuid.
-func finishCopies(rows []store.Row, first map[string]*store.Row) {
+func finishCopies(rows []store.OutboxRow, first map[string]*store.OutboxRow) {
 	for i := range rows {
 		if sent := first[rows[i].UUID]; sent != nil && sent != &rows[i] && sent.Done && rows[i].Bad == nil {
 			setOutcome(&rows[i], 'Q')

@@ -203,7 +203,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	return map[string]func() error{
 		"enqueue": func() error {
 			requests := []Request{{Kind: "k", JobOptions: JobOptions{Queue: q, Unique: "new"}}}
-			return s.c.EnqueueRows(s.ctx, requests, []store.Row{{UUID: "row"}}, s.now.UnixMilli())
+			return s.c.EnqueueRows(s.ctx, requests, []store.OutboxRow{{UUID: "row"}}, s.now.UnixMilli())
 		},
 		"exchange": func() error {
 			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result, ofFlow}})

@@ -9,7 +9,7 @@
 //
 // # The verdict
 //
-// FAIL: a rule was broken, or a measure is over its bar. UNKNOWN: no rule was
+// FAIL: a rule was broken, or a measure is over its limit. UNKNOWN: no rule was
 // broken, but too little happened to prove anything (Coverage), the set-up was
 // broken, or the log is not complete. PASS: no violation was found in this history.
 // That does not prove that the program has none.
@@ -150,17 +150,17 @@ func (j *judge) conclude() {
 		}
 	}
 	for _, b := range j.h.Run.Bars {
-		bar := Bar{Measure: b.Measure, Most: b.Most, Why: b.Why, Verdict: Pass}
+		limit := Bar{Measure: b.Measure, Most: b.Most, Why: b.Why, Verdict: Pass}
 		have, measured := j.v.Measures[b.Measure]
-		switch bar.Have = have; {
+		switch limit.Have = have; {
 		case !measured:
-			bar.Verdict = Unknown
+			limit.Verdict = Unknown
 			unknown = append(unknown, fmt.Sprintf("%s was not measured", b.Measure))
 		case have > b.Most:
-			bar.Verdict = Fail
+			limit.Verdict = Fail
 			failed = append(failed, fmt.Sprintf("%s is %.6g, over %.6g", b.Measure, have, b.Most))
 		}
-		j.v.Bars = append(j.v.Bars, bar)
+		j.v.Bars = append(j.v.Bars, limit)
 	}
 	for _, c := range j.v.Coverage {
 		if c.Have < c.Need {

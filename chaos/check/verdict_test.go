@@ -14,7 +14,7 @@ func TestAHistoryThatProvesNothingIsUnknown(t *testing.T) {
 		"no log":                           func(h *history.History) { h.Steps = nil },
 		"a hole in the log":                func(h *history.History) { h.Steps = append(h.Steps[:4:4], h.Steps[5:]...) },
 		"fewer kills than were asked for":  func(h *history.History) { h.Run.Needs = map[string]int{KillsMidJob: 2} },
-		"a bar that was not measured":      func(h *history.History) { h.Run.Bars = []history.Bar{{Measure: LateMax, Most: 1}} },
+		"a limit that was not measured":    func(h *history.History) { h.Run.Bars = []history.Bar{{Measure: LateMax, Most: 1}} },
 		"a set-up that was not well":       func(h *history.History) { h.FaultEvents[0].OK = false },
 		"no final, and a log without end":  func(h *history.History) { h.Final, h.Steps = nil, h.Steps[:5] },
 		"jobs that wait in a broken place": func(h *history.History) { h.Final.Settled, h.FaultEvents[0].OK = false, false },

@@ -11,23 +11,23 @@ import (
 var breakerScenarios = []Scenario{
 	{
 		Name: "failing-node", Says: "every handler of one node fails, later those of all nodes, and one is killed: a failing node pauses, at least half of the nodes never do, and a healed node works again",
-		Settings: steady(72 * sec), Bars: bars(),
+		Settings: steady(72 * sec), Bars: limits(),
 		plan:  func(p *planner) { oneFails(p, 20*sec); allFail(p) },
 		needs: needs{"faults": every, "failing nodes": 4},
 	},
 	{
 		Name: "failing-one", Says: "every handler of one node fails, and the nodes reload their settings: that node pauses, and works again when it is healed",
-		Settings: steady(25 * sec), Bars: bars(),
+		Settings: steady(25 * sec), Bars: limits(),
 		plan: func(p *planner) { oneFails(p, 8*sec) }, needs: needs{"faults": every, "failing nodes": 1},
 	},
 	{
 		Name: "failing-all", Says: "every handler of all nodes fails, and one node is killed: at least half of the live nodes keep claiming, and none is named",
-		Settings: steady(25 * sec), Bars: bars(),
+		Settings: steady(25 * sec), Bars: limits(),
 		plan: allFail, needs: needs{"faults": every, "failing nodes": 3},
 	},
 	{
 		Name: "crash-loop", Says: "one node is killed whenever it starts a job, while a fifth of the jobs fail on every node: only those jobs are dead, and only that node is named",
-		Settings: cluster(3, 100, 38*sec, failingTenant), Bars: bars(),
+		Settings: cluster(3, 100, 38*sec, failingTenant), Bars: limits(),
 		plan:  once(sec, 2*sec, lasts("crash-loop", "random", 36*sec, 36*sec)),
 		needs: needs{"faults": every, "kills mid-job": 4, "dead jobs": 5},
 	},

@@ -9,12 +9,12 @@ import (
 var editScenarios = []Scenario{
 	{
 		Name: "edits", Says: "jobs are edited and moved, while nodes and the editing command are killed: no job is lost or in two queues, and each runs with its new values",
-		Cases: []string{"C006"}, Settings: cluster(3, 2_000, 20*sec, edited), Bars: bars(),
+		Cases: []string{"C006"}, Settings: cluster(3, 2_000, 20*sec, edited), Bars: limits(),
 		plan: killsInTurn, needs: editNeeds,
 	},
 	{
 		Name: "cluster-edits", Says: "jobs are edited and moved between the masters of a Redis Cluster, while nodes and the editing command are killed: the same must hold",
-		Settings: cluster(3, 2_000, 20*sec, sharded, edited), Server: Server{Cluster: true}, Bars: bars(),
+		Settings: cluster(3, 2_000, 20*sec, sharded, edited), Server: Server{Cluster: true}, Bars: limits(),
 		plan: killsInTurn, needs: editNeeds,
 	},
 }

@@ -20,7 +20,7 @@ var featureScenarios = []Scenario{
 	},
 	{
 		Name: "capacity", Says: "an operator sets and removes capacities, while replies are lost and nodes are killed: no producer exceeds a capacity, no job is refused below it, and a refused job takes no key and never runs",
-		Settings: cluster(3, 2_000, 12*sec, brief, unique), Bars: bars(),
+		Settings: cluster(3, 2_000, 12*sec, brief, unique), Bars: limits(),
 		plan: func(p *planner) {
 			repeat(300*ms, sec, fillQueues)(p)
 			p.cursor = 0
@@ -31,7 +31,7 @@ var featureScenarios = []Scenario{
 	},
 	{
 		Name: "schedules", Says: "50 schedules fire each second, and the sweeper is killed every 10 s: each tick makes one job, and none is missed or early",
-		Settings: cluster(5, 120, 2*time.Minute, workers(20), schedules(50)), Bars: bars(),
+		Settings: cluster(5, 120, 2*time.Minute, workers(20), schedules(50)), Bars: limits(),
 		plan: func(p *planner) {
 			for more := p.next(4*sec, 5*sec); more; more = p.next(9900*ms, 10100*ms) {
 				p.add(history.Fault{Kind: "kill", Aim: "sweeper", For: p.between(0, 2*sec)})
@@ -41,12 +41,12 @@ var featureScenarios = []Scenario{
 	},
 	{
 		Name: "schedules-calm", Says: "50 schedules fire each second, without faults: the report shows how late their jobs start",
-		Settings: cluster(5, 60, time.Minute, workers(20), schedules(50)), Bars: bars(),
+		Settings: cluster(5, 60, time.Minute, workers(20), schedules(50)), Bars: limits(),
 		plan: nothing, needs: needs{"ticks": 50},
 	},
 	{
 		Name: "upgrade", Says: "unique jobs, schedules and groups run while nodes are killed, with --old-kelpie beside nodes of another release: no job is lost or doubled",
-		Settings: cluster(4, 1_000, 15*sec, unique, schedules(10), func(s *history.Settings) { s.Work.Grouped = 300 }), Bars: bars(),
+		Settings: cluster(4, 1_000, 15*sec, unique, schedules(10), func(s *history.Settings) { s.Work.Grouped = 300 }), Bars: limits(),
 		plan:  repeat(2*sec, 3*sec, inTurn(lasts("kill", "sweeper", sec, sec), lasts("kill", "holder", sec, sec))),
 		needs: needs{"sweeper kills": 1, "refused duplicates": 10, "ticks": 10},
 	},
@@ -83,7 +83,7 @@ var featureScenarios = []Scenario{
 			s.PullLease, s.Drain = 10*sec, 25*sec
 			s.Work = history.Work{Producers: 1, Shortest: time.Minute, Longest: time.Minute, Once: 1000, Delayed: 1000, Later: sec, Together: true}
 		}),
-		Bars: bars(none("reclaimed", "the leases are durable"), none("duplicates", "no worker was hit")),
+		Bars: limits(none("reclaimed", "the leases are durable"), none("duplicates", "no worker was hit")),
 		plan: func(p *planner) {
 			once(5*sec, 7*sec, lasts("kill", "holder", 3*sec, 3*sec))(p)
 			once(3*sec, 5*sec, lasts("rolling", "all", 0, 0))(p)
@@ -94,7 +94,7 @@ var featureScenarios = []Scenario{
 	},
 	{
 		Name: "pull-ahead", Says: "pull workers that ask ahead are killed, stopped and frozen, while limits and rates change: no job is lost, no limit is exceeded, and a job that is given back spends nothing",
-		Settings: cluster(2, 2_100, 18*sec, pulled(5, 0), durable, askAhead), Bars: bars(),
+		Settings: cluster(2, 2_100, 18*sec, pulled(5, 0), durable, askAhead), Bars: limits(),
 		plan: func(p *planner) {
 			for range 2 { // two workers at a time, since not each freeze meets a job that was held ahead
 				repeat(sec, 2*sec, stopWorker)(p)
@@ -151,7 +151,7 @@ func grouped(s *history.Settings) {
 }
 
 // groupsGoOn limits how long a group waits without a reason.
-var groupsGoOn = bars(
+var groupsGoOn = limits(
 	history.Bar{Measure: "group_idle_max_ms", Most: 2000, Why: "each node asks a grouped queue once a second"},
 	history.Bar{Measure: "group_recovery_max_ms", Most: 3000, Why: "kill -9 until the groups of the node's jobs had their slots back"},
 )

@@ -25,7 +25,7 @@ var flowScenarios = []Scenario{
 	},
 	{
 		Name: "cluster-flows", Says: "random flows span three masters, while nodes are killed and two masters fail over: no step starts early, no flow hangs, and each job counts once",
-		Settings: cluster(4, 300, 50*sec, sharded, confirmed, flows(280)), Server: Server{Cluster: true}, Bars: bars(),
+		Settings: cluster(4, 300, 50*sec, sharded, confirmed, flows(280)), Server: Server{Cluster: true}, Bars: limits(),
 		plan: func(p *planner) {
 			for _, tag := range []string{":flows", "c"} {
 				if p.next(2*sec, 3*sec) {

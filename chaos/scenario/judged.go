@@ -13,7 +13,7 @@ import (
 var judgeScenarios = []Scenario{
 	{
 		Name: "last-words", Says: "a node and the sweeper die while a command of theirs is on its way, and it arrives when other nodes have taken over: it changes nothing",
-		Settings: cluster(4, 0, 9*sec, brief, overloaded, delayed(300, 3*sec)), Bars: bars(),
+		Settings: cluster(4, 0, 9*sec, brief, overloaded, delayed(300, 3*sec)), Bars: limits(),
 		plan: func(p *planner) {
 			p.next(1200*ms, 1700*ms)
 			p.add(history.Fault{Kind: "last-words", Aim: "sweeper", Script: "promote", Delay: 6 * sec, For: 7 * sec})
@@ -24,13 +24,13 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "zombies", Says: "nodes with long handlers are stopped beyond their lease: the results that they send when they wake are refused",
-		Settings: cluster(4, 240, 13*sec, brief, handlers(500*ms, 3*sec)), Bars: bars(),
+		Settings: cluster(4, 240, 13*sec, brief, handlers(500*ms, 3*sec)), Bars: limits(),
 		plan:  repeat(1500*ms, 2*sec, lasts("stop", "holder", 4800*ms, 5200*ms)),
 		needs: needs{"stops beyond the lease": 1, evidence.LateResult: 1},
 	},
 	{
 		Name: "pull-zombies", Says: "pull workers with long jobs are stopped beyond their lease: the results that they send when they wake are refused",
-		Settings: cluster(2, 200, 12*sec, pulled(3, 300), func(s *history.Settings) { s.Settle = 25 * sec }), Bars: bars(),
+		Settings: cluster(2, 200, 12*sec, pulled(3, 300), func(s *history.Settings) { s.Settle = 25 * sec }), Bars: limits(),
 		plan:  repeat(1500*ms, 2*sec, stopWorker),
 		needs: needs{"expired leases": 1, evidence.LateResult: 1},
 	},
@@ -38,7 +38,7 @@ var judgeScenarios = []Scenario{
 		Name: "pull-takeover", Says: "nodes with durable leases are killed and stopped, each with a pull worker: the other workers keep their jobs, and those of the silent one return",
 		// Jobs of 6 s can see both crashes. Each worker then runs only one of them at a time, so
 		// there are five. A run with a job that never ends must still fail within a minute.
-		Settings: cluster(3, 600, 12*sec, pulled(5, 300), durable, func(s *history.Settings) { s.Settle = 40 * sec }), Bars: bars(),
+		Settings: cluster(3, 600, 12*sec, pulled(5, 300), durable, func(s *history.Settings) { s.Settle = 40 * sec }), Bars: limits(),
 		plan: func(p *planner) {
 			p.next(3*sec, 3500*ms)
 			p.add(history.Fault{Kind: "kill", Aim: "holder", For: sec})
@@ -51,7 +51,7 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "echoes", Says: "replies to exchanges and enqueues are lost, and copies of exchanges arrive late: each command counts once",
-		Settings: cluster(3, 0, 9*sec, brief, overloaded), Bars: bars(),
+		Settings: cluster(3, 0, 9*sec, brief, overloaded), Bars: limits(),
 		plan: func(p *planner) {
 			for i := 0; p.next(200*ms, 400*ms); i++ {
 				f := history.Fault{Kind: "drop-reply", Aim: "holder", Script: "exchange", Nth: 1, Times: 1}
@@ -68,7 +68,7 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "keys-and-ticks", Says: "jobs with unique keys are retried, and calls that fire ticks lose their reply or arrive twice: each job keeps its key, and each tick fires once",
-		Settings: cluster(2, 500, 10*sec, brief, unique, schedules(10)), Bars: bars(),
+		Settings: cluster(2, 500, 10*sec, brief, unique, schedules(10)), Bars: limits(),
 		plan: repeat(1500*ms, 1700*ms, func(_ *planner, i int) history.Fault {
 			f := history.Fault{Kind: "drop-reply", Aim: "sweeper", Script: "fire", Nth: 1, Times: 1}
 			if i%2 == 1 {
@@ -80,7 +80,7 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "flow-echoes", Says: "flows are cancelled while there is no sweeper, copies of saves arrive late, and replies are lost: each step counts each of its jobs once",
-		Settings: cluster(3, 50, 13*sec, flows(80), func(s *history.Settings) { s.Settle, s.Work.Later = 30*sec, sec }), Bars: bars(),
+		Settings: cluster(3, 50, 13*sec, flows(80), func(s *history.Settings) { s.Settle, s.Work.Later = 30*sec, sec }), Bars: limits(),
 		plan: func(p *planner) {
 			once(sec, 2*sec, lasts("kill", "sweeper", sec, sec))(p)
 			p.cursor += 3 * sec
@@ -95,19 +95,19 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "retries", Says: "most jobs fail a few times, and some always: each ends after its number of attempts, and of two jobs with one id in a batch one is refused",
-		Settings: cluster(2, 800, 8*sec, brief, failing), Bars: bars(),
+		Settings: cluster(2, 800, 8*sec, brief, failing), Bars: limits(),
 		plan: nothing, needs: needs{"retries": 50, "dead jobs": 5, "refused twins": 1},
 	},
 	{
 		Name: "hand-over", Says: "nodes are asked to end while they run jobs that take longer than their drain: these jobs return without spending an attempt, or are dead if they have only one",
-		Settings: cluster(3, 200, 8*sec, brief, handlers(500*ms, 2*sec), drain(300*ms), oneAttempt), Bars: bars(none("attempts_spent_graceful", "")),
+		Settings: cluster(3, 200, 8*sec, brief, handlers(500*ms, 2*sec), drain(300*ms), oneAttempt), Bars: limits(none("attempts_spent_graceful", "")),
 		plan:  repeat(sec, 1500*ms, lasts("term", "holder", 500*ms, 500*ms)),
 		needs: needs{"graceful stops mid-job": 1},
 	},
 	{
 		Name: "outage", Says: "Redis is killed and comes back after more than a lease, for one node a second later than for the others: no node is declared dead",
 		Settings: cluster(4, 600, 11*sec, brief), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down")),
+		Bars: limits(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down")),
 		plan: func(p *planner) {
 			p.next(2*sec, 3*sec)
 			p.add(history.Fault{Kind: "slow", Aim: "random", For: 12 * sec, Delay: 400 * ms}) // a handshake and a heartbeat take three one-way trips
@@ -118,12 +118,12 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "full", Says: "Redis is out of memory for some seconds while jobs run, and some fail: their results are stored nevertheless",
-		Settings: cluster(3, 180, 11*sec, brief, handlers(100*ms, sec), failing), Bars: bars(),
+		Settings: cluster(3, 180, 11*sec, brief, handlers(100*ms, sec), failing), Bars: limits(),
 		plan: once(2*sec, 3*sec, lasts("redis-full", "redis", 6*sec, 6*sec)), needs: needs{"full": 1},
 	},
 	{
 		Name: "newcomers", Says: "sessions and sweepers come and go, and a sweeper searches slowly for holders of jobs: no new session is declared dead",
-		Settings: cluster(4, 1_200, 12*sec, brief), Bars: bars(),
+		Settings: cluster(4, 1_200, 12*sec, brief), Bars: limits(),
 		plan: func(p *planner) {
 			p.cursor = 500 * ms
 			// A search has four such commands, and must end within the 1.6 s that a sweeper may have.
@@ -160,19 +160,19 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "due-together", Says: "many jobs are due at one moment, and all nodes want them: each runs once",
-		Settings: cluster(3, 3_000, 6*sec, brief, dueTogether(800, 3*sec)), Bars: bars(),
+		Settings: cluster(3, 3_000, 6*sec, brief, dueTogether(800, 3*sec)), Bars: limits(),
 		plan: nothing, needs: needs{"promotions": 1_000},
 	},
 	{
 		Name: "ahead", Says: "the wall clocks of all nodes are two minutes ahead of Redis: delayed jobs wait for Redis's clock",
-		Settings: cluster(2, 600, 6*sec, brief, delayed(500, 3*sec)), Bars: bars(),
+		Settings: cluster(2, 600, 6*sec, brief, delayed(500, 3*sec)), Bars: limits(),
 		Skew: map[int]time.Duration{0: 2 * time.Minute, 1: 2 * time.Minute},
 		plan: nothing, needs: needs{"promotions": 100},
 	},
 	{
 		Name: "no-replies", oldName: "deaf",
 		Says:     "replies from Redis do not reach a node for some seconds, and another node is killed: the jobs that they had claimed are back in their queues",
-		Settings: cluster(3, 0, 10*sec, brief, overloaded), Bars: bars(),
+		Settings: cluster(3, 0, 10*sec, brief, overloaded), Bars: limits(),
 		plan: func(p *planner) {
 			once(sec, 2*sec, lasts("no-replies", "holder", sec, 2*sec))(p)
 			once(500*ms, sec, lasts("kill", "holder", sec, sec))(p)

@@ -92,7 +92,7 @@ func onMachines(name, says string, d time.Duration, plan func(*planner)) Scenari
 	return Scenario{
 		Name: name, Says: says + " (needs root on Linux)", Settings: cluster(3, 0, d, load), jobsPerSecond: 20,
 		Server: Server{Fsync: "always", Sentinel: true, Machines: true},
-		Bars:   bars(none("condemned_unexplained", "only one machine had failed"), history.Bar{Measure: "machine_pause_max_ms", Most: 25_000, Why: "three elections are enough"}),
+		Bars:   limits(none("condemned_unexplained", "only one machine had failed"), history.Bar{Measure: "machine_pause_max_ms", Most: 25_000, Why: "three elections are enough"}),
 		plan: func(p *planner) {
 			p.settings.Work.Flows = int(p.end / (2 * sec))
 			plan(p)

@@ -11,7 +11,7 @@ var mixed = Scenario{
 	Name:     "mixed",
 	Says:     "faults of all kinds, drawn from the seed: kills, stops, cut connections, lost replies, full queues and outages of Redis",
 	Settings: cluster(5, 6_000, 90*sec, shortLease, handlers(5*ms, 800*ms)),
-	Server:   Server{Fsync: "always"}, Bars: bars(none("attempts_spent_graceful", "")),
+	Server:   Server{Fsync: "always"}, Bars: limits(none("attempts_spent_graceful", "")),
 	plan: planMixed,
 }
 
@@ -21,7 +21,7 @@ var smoke = Scenario{
 	Name:     "smoke",
 	Says:     "half a minute: a kill, a kill of the sweeper, a graceful stop, a stop beyond the lease, lost replies, flushed scripts and a restart of Redis",
 	Settings: cluster(4, 2_500, 32*sec, shortLease, handlers(5*ms, 800*ms)),
-	Server:   Server{Fsync: "always"}, Bars: bars(none("attempts_spent_graceful", "")),
+	Server:   Server{Fsync: "always"}, Bars: limits(none("attempts_spent_graceful", "")),
 	plan: func(p *planner) {
 		for _, next := range []draw{
 			killHolder, lasting("script-flush", "redis", 0, 0), killSweeper, dropReply,
@@ -118,7 +118,7 @@ var loadScenarios = []Scenario{
 	{
 		Name: "promote-load", Cases: []string{"C048", "C049"},
 		Says:     "thousands of jobs are due at the same moment, and the sweeper is killed just then: each is promoted once, and later jobs do not have to wait",
-		Settings: cluster(3, 12_000, 30*sec, dueTogether(800, 12*sec)), Bars: bars(),
+		Settings: cluster(3, 12_000, 30*sec, dueTogether(800, 12*sec)), Bars: limits(),
 		plan: func(p *planner) {
 			once(12*sec, 12*sec+300*ms, lasts("kill", "sweeper", 2*sec, 2*sec))(p)
 			p.needs["promotions"] = p.settings.Jobs / 2
@@ -127,21 +127,21 @@ var loadScenarios = []Scenario{
 	{
 		Name: "producers", Cases: []string{"C029"},
 		Says:     "producers are killed in the middle of a call: a job without a reply is stored once and whole, or not at all",
-		Settings: cluster(3, 5_000, 30*sec), Bars: bars(),
+		Settings: cluster(3, 5_000, 30*sec), Bars: limits(),
 		plan:  repeat(2*sec, 4*sec, lasts("kill", "producer", sec, sec)),
 		needs: needs{"unknown outcomes": 1},
 	},
 	{
 		Name: "calm", Says: "no fault at all: a duplicate, a late start or a refused result means that the set-up itself is broken",
 		Settings: cluster(3, 3_000, 15*sec),
-		Bars:     bars(none("duplicates", ""), none("condemned_unexplained", ""), none("stale_refused", ""), none("settled_again", "")),
+		Bars:     limits(none("duplicates", ""), none("condemned_unexplained", ""), none("stale_refused", ""), none("settled_again", "")),
 		plan:     nothing,
 	},
 	{
 		Name: "operators", Cases: []string{"C078", "C097", "C098", "C100"},
 		Says: "queues are paused, limited, purged and retried, and jobs are cancelled and removed, while nodes and the operator are killed and replies are lost: " +
 			"no job starts in a paused queue, no limit is exceeded, and cancelled and removed jobs stay so",
-		Settings: cluster(4, 2_000, 20*sec, brief, handlers(50*ms, 600*ms), operated), Bars: bars(),
+		Settings: cluster(4, 2_000, 20*sec, brief, handlers(50*ms, 600*ms), operated), Bars: limits(),
 		plan: func(p *planner) {
 			kinds, scripts := []string{"drop-reply", "late-copy", "lose"}, []string{"cancel", "remove", "pause", "revive", "purge"}
 			for i := 0; p.next(500*ms, 1500*ms); i++ {

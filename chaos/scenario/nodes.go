@@ -29,27 +29,27 @@ var nodeScenarios = []Scenario{
 	{
 		Name: "stop-short", Says: "SIGSTOP of a node for less than the lease: no job moves, and no attempt is spent",
 		Settings: cluster(4, 2_500, 40*sec, handlers(20*ms, 600*ms)),
-		Bars:     bars(none("condemned_unexplained", ""), none("reclaimed", "the node had its lease"), none("duplicates", ""), none("stale_refused", "")),
+		Bars:     limits(none("condemned_unexplained", ""), none("reclaimed", "the node had its lease"), none("duplicates", ""), none("stale_refused", "")),
 		plan:     repeat(sec, 3*sec, lasts("stop", "holder", 3*sec, 7*sec)),
 	},
 	{
 		Name: "stop-long", Cases: []string{"C013"},
 		Says:     "SIGSTOP of a node for longer than the lease: its jobs run on other nodes, and each of its late results is refused and counted",
-		Settings: cluster(4, 1_200, 45*sec, shortLease, handlers(50*ms, 2*sec)), Bars: bars(),
+		Settings: cluster(4, 1_200, 45*sec, shortLease, handlers(50*ms, 2*sec)), Bars: limits(),
 		plan:  repeat(sec, 3*sec, lasts("stop", "holder", 7*sec, 10*sec)),
 		needs: needs{"stops beyond the lease": half, "refused settlements": 1},
 	},
 	{
 		Name: "sweeper-stop", Cases: []string{"C148"},
 		Says:     "SIGSTOP of the sweeper for much longer than its lock: another node takes over, and Redis refuses what the old sweeper does when it wakes",
-		Settings: cluster(4, 2_500, 45*sec, shortLease, delayed(600, 10*sec)), Bars: bars(),
+		Settings: cluster(4, 2_500, 45*sec, shortLease, delayed(600, 10*sec)), Bars: limits(),
 		plan:  repeat(sec, 3*sec, lasts("stop", "sweeper", 4*sec, 10*sec)),
 		needs: needs{"sweepers": 2},
 	},
 	{
 		Name: "rolling", Says: "a rolling restart of all nodes under load: no job is lost, no attempt is spent, and promotion does not pause",
 		Settings: cluster(5, 8_000, 40*sec, delayed(400, 5*sec)),
-		Bars:     bars(none("attempts_spent_graceful", ""), history.Bar{Measure: "pause_promotion_ms", Most: 200, Why: "the sweeper hands over"}),
+		Bars:     limits(none("attempts_spent_graceful", ""), history.Bar{Measure: "pause_promotion_ms", Most: 200, Why: "the sweeper hands over"}),
 		plan: func(p *planner) {
 			for p.next(3*sec, 5*sec) {
 				p.add(history.Fault{Kind: "rolling", Aim: "all"})
@@ -61,7 +61,7 @@ var nodeScenarios = []Scenario{
 	{
 		Name: "drain", Cases: []string{"C021"},
 		Says:     "SIGTERM of nodes whose handlers take longer than the drain: unfinished jobs are handed back without spending an attempt, or are dead if they have only one",
-		Settings: cluster(4, 400, 30*sec, handlers(sec, 4*sec), drain(sec), oneAttempt), Bars: bars(none("attempts_spent_graceful", "")),
+		Settings: cluster(4, 400, 30*sec, handlers(sec, 4*sec), drain(sec), oneAttempt), Bars: limits(none("attempts_spent_graceful", "")),
 		plan:  repeat(2*sec, 4*sec, lasts("term", "holder", 2*sec, 2*sec)),
 		needs: needs{"graceful stops mid-job": half},
 	},
@@ -74,7 +74,7 @@ var nodeScenarios = []Scenario{
 	},
 	{
 		Name: "storm", Says: "a node is restarted again and again, as a supervisor does with a process that crashes: no job is lost",
-		Settings: cluster(4, 5_000, 40*sec), Bars: bars(),
+		Settings: cluster(4, 5_000, 40*sec), Bars: limits(),
 		plan: repeat(2*sec, 4*sec, func(p *planner, _ int) history.Fault {
 			return history.Fault{Kind: "storm", Aim: "random", For: p.between(4*sec, 6*sec), Times: 5}
 		}),
@@ -83,7 +83,7 @@ var nodeScenarios = []Scenario{
 	{
 		Name: "restart", Cases: []string{"C151"},
 		Says:     "a single node is killed and started again at once under its old name: it becomes sweeper again each time",
-		Settings: cluster(1, 1_500, 40*sec, delayed(500, 5*sec)), Bars: bars(),
+		Settings: cluster(1, 1_500, 40*sec, delayed(500, 5*sec)), Bars: limits(),
 		plan:  repeat(3*sec, 6*sec, lasts("kill", "sweeper", 0, 0)),
 		needs: needs{"sweeper kills": half, "promotions": 100},
 	},

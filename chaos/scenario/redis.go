@@ -10,7 +10,7 @@ import (
 var redisScenarios = []Scenario{
 	{
 		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost, and no loss is announced",
-		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "always"}, Bars: bars(none("condemned_unexplained", "only Redis was down")),
+		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "always"}, Bars: limits(none("condemned_unexplained", "only Redis was down")),
 		plan: repeat(5*sec, 8*sec, lasts("redis-kill", "redis", 500*ms, 3*sec)), needs: needs{"redis restarts": every},
 	},
 	{
@@ -33,7 +33,7 @@ var redisScenarios = []Scenario{
 	{
 		Name: "redis-full", Cases: []string{"C123"},
 		Says:     "Redis is at 150 % of its memory limit, and all nodes are restarted: it refuses new jobs, the nodes join and elect a sweeper, running jobs finish, and no job is lost",
-		Settings: cluster(4, 4_000, 35*sec), Bars: bars(),
+		Settings: cluster(4, 4_000, 35*sec), Bars: limits(),
 		plan: func(p *planner) {
 			p.next(3*sec, 5*sec)
 			p.add(history.Fault{Kind: "redis-full", Aim: "redis", For: 15 * sec})
@@ -49,7 +49,7 @@ var redisScenarios = []Scenario{
 	{
 		Name: "redis-disk", Cases: []string{"C125"},
 		Says:     "the disk of Redis is full, so that it refuses all writes: the nodes wait and recover by themselves",
-		Settings: cluster(4, 3_000, 35*sec), Bars: bars(none("condemned_unexplained", "only Redis was down")),
+		Settings: cluster(4, 3_000, 35*sec), Bars: limits(none("condemned_unexplained", "only Redis was down")),
 		plan: repeat(3*sec, 5*sec, lasts("redis-disk", "redis", 3*sec, 7*sec)), needs: needs{"redis outages": half},
 	},
 	{
@@ -61,7 +61,7 @@ var redisScenarios = []Scenario{
 	{
 		Name: "script-flush", Cases: []string{"C119"},
 		Says:     "the script cache is emptied again and again under load: it has no effect on any job",
-		Settings: cluster(3, 4_000, 25*sec), Bars: bars(none("duplicates", ""), none("condemned_unexplained", "")),
+		Settings: cluster(3, 4_000, 25*sec), Bars: limits(none("duplicates", ""), none("condemned_unexplained", "")),
 		plan: repeat(50*ms, 350*ms, lasts("script-flush", "redis", 0, 0)),
 	},
 	{
@@ -93,7 +93,7 @@ var redisScenarios = []Scenario{
 		Name: "redis-loading", Cases: []string{"C120"},
 		Says:     "Redis is killed and answers LOADING for some seconds while it reads its data and nodes start: all wait and recover by themselves",
 		Settings: cluster(4, 3_000, 40*sec), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("attempts_spent_graceful", "")),
+		Bars: limits(none("condemned_unexplained", "only Redis was down"), none("attempts_spent_graceful", "")),
 		plan: func(p *planner) {
 			for p.next(3*sec, 5*sec) {
 				if !p.foreign {
@@ -108,7 +108,7 @@ var redisScenarios = []Scenario{
 		Name: "many-nodes", Cases: []string{"C126", "C128"},
 		Says:     "twelve nodes lose Redis together and come back together: none is declared dead, and all jobs have ended within 15 s",
 		Settings: cluster(12, 4_000, 40*sec), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down"),
+		Bars: limits(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down"),
 			history.Bar{Measure: "settle_ms", Most: 15_000, Why: "no pool stays broken"}),
 		plan: once(4*sec, 6*sec, lasts("redis-kill", "redis", 20*sec, 20*sec)), needs: needs{"redis outages": 1},
 	},

@@ -10,36 +10,36 @@ import (
 var resumeScenarios = []Scenario{
 	{
 		Name: "resume", Says: "jobs save after each item and wait for signals, while nodes are killed, frozen and drained, and calls lose their reply or arrive twice: no item is skipped, and no signal is lost",
-		Settings: cluster(5, 600, 20*sec, brief, resuming), Bars: bars(), plan: resumeFaults("holder", true), needs: resumeNeeds,
+		Settings: cluster(5, 600, 20*sec, brief, resuming), Bars: limits(), plan: resumeFaults("holder", true), needs: resumeNeeds,
 	},
 	{
 		Name: "pull-resume", Says: "the same with pull workers, which are killed, frozen and stopped too",
-		Settings: cluster(3, 600, 20*sec, brief, pulled(5, 0), resuming), Bars: bars(), plan: resumeFaults("worker", true), needs: resumeNeeds,
+		Settings: cluster(3, 600, 20*sec, brief, pulled(5, 0), resuming), Bars: limits(), plan: resumeFaults("worker", true), needs: resumeNeeds,
 	},
 	{
 		Name: "cluster-resume", Says: "jobs save and wait on a Redis Cluster, while nodes are killed, frozen and drained: no item is skipped, and no signal is lost",
 		Settings: cluster(5, 600, 20*sec, brief, sharded, resuming), Server: Server{Cluster: true},
-		Bars: bars(), plan: resumeFaults("holder", false), needs: resumeNeeds,
+		Bars: limits(), plan: resumeFaults("holder", false), needs: resumeNeeds,
 	},
 	{
 		Name: "cluster-pull-resume", Says: "the same with pull workers, which are killed, frozen and stopped too",
 		Settings: cluster(3, 600, 20*sec, brief, sharded, pulled(5, 0), resuming), Server: Server{Cluster: true},
-		Bars: bars(), plan: resumeFaults("worker", false), needs: resumeNeeds,
+		Bars: limits(), plan: resumeFaults("worker", false), needs: resumeNeeds,
 	},
 	{
 		Name: "long-jobs", Says: "20 jobs of 30 s save after each item, and a busy node is killed every 5 s: all complete, and a kill repeats at most one item of a job",
-		Settings: cluster(3, 20, 45*sec, longJobs), Bars: bars(), plan: killEvery5s, needs: needs{"kills mid-job": 5, "resumed jobs": 20},
+		Settings: cluster(3, 20, 45*sec, longJobs), Bars: limits(), plan: killEvery5s, needs: needs{"kills mid-job": 5, "resumed jobs": 20},
 	},
 	{
 		Name: "pull-long-jobs", Says: "the same with pull workers, which lose their jobs with the node that leased them",
-		Settings: cluster(3, 20, 45*sec, pulled(3, 0), longJobs), Bars: bars(), plan: killEvery5s, needs: needs{"kills mid-job": 5, "resumed jobs": 20},
+		Settings: cluster(3, 20, 45*sec, pulled(3, 0), longJobs), Bars: limits(), plan: killEvery5s, needs: needs{"kills mid-job": 5, "resumed jobs": 20},
 	},
 	{
 		Name: "signals", Says: "10,000 signals race with the start of their waits, while nodes are killed: each job goes on once, with its signal",
 		Settings: cluster(3, 10_000, 40*sec, workers(50), func(s *history.Settings) {
 			s.Work = history.Work{Producers: 2, Shortest: 20 * ms, Longest: 60 * ms, Resume: history.ResumeWork{Signalled: 1000}}
 		}),
-		Bars: bars(),
+		Bars: limits(),
 		plan: func(p *planner) {
 			killEvery5s(p)
 			p.needs["ended waits"], p.needs["signals before the wait began"] = p.settings.Jobs, p.settings.Jobs/10

@@ -4,7 +4,7 @@
 // A scenario says which faults happen, when, and to which role. It does not know
 // how a fault is done (package fault), what the jobs are (package load draws them
 // from the same seed) or how a run is judged. It names what the judge must have
-// seen for the run to count (needs), and the figures that must be reached (bars).
+// seen for the run to count (needs), and the limits that its measures must meet (Bars).
 //
 // The same seed and options always give the same plan. What happens may still
 // differ: which node holds jobs at that moment is found out during the run.
@@ -85,7 +85,7 @@ func Find(name string) (Scenario, bool) {
 	return all[i], true
 }
 
-// Plan draws the run: settings, faults in the order of their time, needs, bars.
+// Plan draws the run: settings, faults in the order of their time, needs, limits.
 // left names the kinds of fault that were left out because the Redis is foreign.
 // The error says why there is nothing to run.
 func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
@@ -223,16 +223,16 @@ func none(measure, why string) history.Bar { return history.Bar{Measure: measure
 
 var nothingLost = none("lost", "Redis kept all that it had acknowledged")
 
-// bars returns nothingLost and these.
-func bars(more ...history.Bar) []history.Bar { return append([]history.Bar{nothingLost}, more...) }
+// limits returns nothingLost and these.
+func limits(more ...history.Bar) []history.Bar { return append([]history.Bar{nothingLost}, more...) }
 
 // soonElsewhere limits the time until the jobs of a killed node run on another one.
-var soonElsewhere = bars(
+var soonElsewhere = limits(
 	history.Bar{Measure: "recovery_p95_ms", Most: 3000, Why: "kill -9 to the start of the last job of the node, slots free"},
 	history.Bar{Measure: "recovery_max_ms", Most: 5000},
 )
 
 // harmless requires that a Redis outage costs no node and no attempt.
-var harmless = bars(
+var harmless = limits(
 	none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down"), none("stale_refused", "only Redis was down"),
 )

@@ -60,7 +60,7 @@ var shardScenarios = []Scenario{
 var killsInTurn = repeat(3*sec, 4*sec, inTurn(lasts("kill", "sweeper", 0, 2*sec), lasts("kill", "holder", 0, 2*sec)))
 
 // othersGoOn requires that the fault of a shard costs no node, and does not stop other shards.
-var othersGoOn = bars(
+var othersGoOn = limits(
 	none("condemned_unexplained", "only a shard was down"), none("reclaimed", "only a shard was down"),
 	none("other_shards_cancelled", "their masters answered"),
 	history.Bar{Measure: "other_shards_pause_ms", Most: 5000, Why: "their masters answered"},

@@ -11,7 +11,7 @@ import (
 var soak = Scenario{
 	Name: "soak", Says: "all features run under ever new names, while nodes are killed and restarted and an operator acts: no job is lost, and nothing keeps growing in Redis or in a node",
 	Settings: cluster(4, 0, time.Hour, unique, schedules(2), func(s *history.Settings) { s.Soak, s.Work.Grouped, s.Work.GroupedQueue = true, 300, s.Queues[0] }),
-	Bars:     bars(), jobsPerSecond: 10,
+	Bars:     limits(), jobsPerSecond: 10,
 	plan:  repeat(2*sec, 8*sec, inTurn(lasts("kill", "random", 0, 3*sec), lasts("term", "random", 0, sec), killProducer, lasts("kill", "random", 0, 0), lasts("rolling", "all", 0, 0))),
 	needs: needs{"kills mid-job": 1, evidence.RepairedJobs: 3},
 }

@@ -10,7 +10,7 @@ func breakerBugs() []Bug {
 	}, {
 		Name: "breaker-never-closes", Says: "a completion leaves a breaker open",
 		Scenario: "failing-one", Invariants: []string{"breaker"},
-		Edits: []Edit{{set, "	if b.row.Points == 0 {", "	if b.row.Points == 0 || b.row.Since != 0 {"}},
+		Edits: []Edit{{set, "	if b.streak.Points == 0 {", "	if b.streak.Points == 0 || b.streak.Since != 0 {"}},
 	}, {
 		Name: "breaker-lifted-by-reload", Says: "a reload ends the pause of a breaker",
 		Scenario: "failing-one", Invariants: []string{"breaker"},
@@ -27,8 +27,8 @@ func breakerBugs() []Bug {
 		Name: "breaker-leaves-no-job", Says: "a node that keeps crashing takes jobs at risk",
 		Scenario: "crash-loop", Invariants: []string{"breaker"},
 		Edits: []Edit{
-			{admit, "leaves := v.Leaves(now, &b.row);", "leaves := blame.LeavesNone;"},
-			{admit, "v.Leaves(now, &b.row).Covers(", "blame.LeavesNone.Covers("},
+			{admit, "leaves := v.Leaves(now, &b.streak);", "leaves := blame.LeavesNone;"},
+			{admit, "v.Leaves(now, &b.streak).Covers(", "blame.LeavesNone.Covers("},
 		},
 	}}
 }

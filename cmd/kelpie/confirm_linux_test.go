@@ -207,7 +207,7 @@ func (s *mailQueue) changed(ids []string, state queue.State) (n int) {
 
 // audited returns the number of jobs in the audit log.
 func (s *mailQueue) audited() (n int) {
-	for _, a := range testkit.Must(s.c.Store().Acts(s.t.Context(), store.MaxActs)) {
+	for _, a := range testkit.Must(s.c.Store().AuditLog(s.t.Context(), store.MaxAuditEntries)) {
 		n += a.Count
 	}
 	return n

@@ -207,7 +207,7 @@ func (b *boot) makeRoom(master string) (health.Wait, error) {
 	}
 	i := slices.Index(b.others, master)
 	other := b.others[1-i]
-	r := room{
+	r := copySpace{
 		free: b.disk().Free, files: sizeOfAll(filesIn(b.aofDir(), "*")), master: b.infos[i], other: b.infos[1-i],
 		otherIsFirst: b.survey.boots[other].Waits == health.WaitsRoom && other < b.self, rested: uptime() - b.restsSince,
 	}

@@ -11,8 +11,8 @@ import (
 
 const restFor = time.Minute
 
-// room is what a replica knows before it asks a serving master for a whole copy.
-type room struct {
+// copySpace is what a replica knows before it asks a serving master for a whole copy.
+type copySpace struct {
 	free, files   int64  // bytes; files are its own old ones
 	master, other fields // INFO of the master, and of the other replica
 	otherIsFirst  bool   // that one waits for room too, and may delete its files first
@@ -22,13 +22,13 @@ type room struct {
 	failure      string        // its cause, if that is known
 }
 
-func (r room) isShort() bool { return r.free < 2*r.master.number("used_memory") }
+func (r copySpace) isShort() bool { return r.free < 2*r.master.number("used_memory") }
 
-func (r room) hasJustFailed() bool { return r.sinceFailure < restFor }
+func (r copySpace) hasJustFailed() bool { return r.sinceFailure < restFor }
 
 // rests keeps a replica from asking for one copy after the other, which burdens the master. It
 // tries after the rest, since the estimate may be too high. It tries at once if all work waits for it.
-func (r room) rests() bool {
+func (r copySpace) rests() bool {
 	switch {
 	case r.rested >= restFor:
 		return false
@@ -40,7 +40,7 @@ func (r room) rests() bool {
 
 // dropsFiles reports that the replica gives up its old files, which the copy would replace anyway.
 // Otherwise nearly full disks could confirm no purge after a power cut. One replica does so at a time.
-func (r room) dropsFiles() bool {
+func (r copySpace) dropsFiles() bool {
 	lackedRoom := r.sinceFailure < 2*restFor && r.failure == string(health.DiskShort) && r.isShort()
 	wouldFit := r.free+r.files > min(r.master.number("used_memory"), r.master.number("aof_current_size"))
 	otherCopies := r.other.answers() && (!r.other.isLinked() || r.other.isRewriting())

@@ -14,8 +14,8 @@ const (
 	idleCPU       = 10 // percent
 )
 
-// sight is all that the keeper knows at one moment. Its methods decide, and do no I/O.
-type sight struct {
+// observation is all that the keeper knows at one moment. Its methods decide, and do no I/O.
+type observation struct {
 	survey
 	self   string
 	others []string
@@ -32,13 +32,13 @@ type sight struct {
 }
 
 // isTheMaster reports that this Redis serves, and that the Sentinels name it.
-func (s sight) isTheMaster() bool {
+func (s observation) isTheMaster() bool {
 	master, _ := s.newest()
 	return s.own.serves() && master == s.self
 }
 
 // isReplaced reports a master beside the real one. A full Redis 7.0 refuses the Sentinels' order to follow.
-func (s sight) isReplaced() bool {
+func (s observation) isReplaced() bool {
 	return s.own.isMaster() && s.peers[s.namedBy(s.others)].serves()
 }
 
@@ -53,7 +53,7 @@ const (
 )
 
 // stopsRedis returns "" if Redis goes on.
-func (s sight) stopsRedis() stopReason {
+func (s observation) stopsRedis() stopReason {
 	switch {
 	case s.replacedFor > replacedAfter:
 		return stopReplaced
@@ -70,7 +70,7 @@ func (s sight) stopsRedis() stopReason {
 
 // isSlow is stricter about slow answers than the status is. The others must see them too, since
 // the keeper itself may be the slow one.
-func (s sight) isSlow() bool {
+func (s observation) isSlow() bool {
 	p := s.facts.Pace
 	seenLate := !slices.ContainsFunc(s.others, func(m string) bool { return s.keepers[m].Late[s.self] < health.Often })
 	return p.Sickness() == health.SlowDisk || p.Sickness() == health.Starved && p.CPU < idleCPU && seenLate && !s.replicaLacksCPU()
@@ -78,14 +78,14 @@ func (s sight) isSlow() bool {
 
 // replicaLacksCPU reports a replica that mostly waits for a CPU too, as when all three share an
 // overloaded host. It is quick only because it has less to do.
-func (s sight) replicaLacksCPU() bool {
+func (s observation) replicaLacksCPU() bool {
 	return slices.ContainsFunc(s.others, func(m string) bool {
 		p := s.keepers[m].Pace
 		return p.CPUWait > max(idleCPU, 2*p.CPU)
 	})
 }
 
-func (s sight) replicasAreFit() bool {
+func (s observation) replicasAreFit() bool {
 	for _, m := range s.others {
 		info, v := s.peers[m], s.views[m]
 		keeper, isHeard := s.keepers[m]
@@ -99,7 +99,7 @@ func (s sight) replicasAreFit() bool {
 }
 
 // stopsSentinel returns why this machine's Sentinel must stop, or "".
-func (s sight) stopsSentinel() string {
+func (s observation) stopsSentinel() string {
 	switch own := s.views[s.self]; {
 	case own.isBlind:
 		return "the clock was set back, and it no longer pings"
@@ -111,7 +111,7 @@ func (s sight) stopsSentinel() string {
 
 // brakes reports whether new jobs must be refused, so that the others can still run and be purged.
 // One full disk stops only its own machine.
-func (s sight) brakes() bool {
+func (s observation) brakes() bool {
 	limit := int64(brakeBelow)
 	if s.facts.Braking {
 		limit = releaseAbove
@@ -127,7 +127,7 @@ func (s sight) brakes() bool {
 
 // rewrites reports that the file should be rewritten now. Redis itself would wait until it has
 // doubled, and up to an hour after a failure.
-func (s sight) rewrites() bool {
+func (s observation) rewrites() bool {
 	if s.own["aof_enabled"] != "1" || s.own.movesAllData() || s.sinceRewrite < rewriteEvery {
 		return false
 	}
@@ -139,14 +139,14 @@ func (s sight) rewrites() bool {
 }
 
 // removesDump reports that the append-only file has all that dump.rdb has.
-func (s sight) removesDump() bool {
+func (s observation) removesDump() bool {
 	isWritten := s.own["aof_enabled"] == "1" && !s.own.movesAllData() && !s.own.rewriteFailed()
 	return (s.own.isLinked() || s.own.serves()) && (s.dump == leftOver || s.dump == notRewritten && isWritten)
 }
 
 // missingSettings returns the names and values of what redis.conf of 1.6 lacks. It leaves what an
 // operator has chosen, if the keeper can work with it.
-func (s sight) missingSettings() (pairs []any) {
+func (s observation) missingSettings() (pairs []any) {
 	if s.config["repl-diskless-sync-delay"] == "0" {
 		pairs = append(pairs, "repl-diskless-sync-delay", 1)
 	}
@@ -160,7 +160,7 @@ func (s sight) missingSettings() (pairs []any) {
 }
 
 // readsCopy reports that this replica's files may have to be compared. An ordinary failover needs no reading.
-func (s sight) readsCopy() bool {
+func (s observation) readsCopy() bool {
 	master, _ := s.newest()
 	if master == "" || master == s.self || s.peers[master].isMaster() || s.own.isLinked() || s.own.isMaster() {
 		return false
@@ -171,13 +171,13 @@ func (s sight) readsCopy() bool {
 }
 
 // offersItself reports that this replica may be elected in place of a master that stands back.
-func (s sight) offersItself() bool {
+func (s observation) offersItself() bool {
 	master, _ := s.newest()
 	return s.facts.Successor == health.Newest && s.boots[master].Waits.StandsBack() && s.own["slave_priority"] == "0" && !s.own.isLoading()
 }
 
 // storesFacts chooses one keeper to write the facts into Redis: the master's, or else the first.
-func (s sight) storesFacts() bool {
+func (s observation) storesFacts() bool {
 	master, _ := s.newest()
 	if _, isHeard := s.keepers[master]; isHeard {
 		return master == s.self

@@ -11,8 +11,8 @@ import (
 const mb = 1 << 20
 
 // healthy returns what the keeper of self sees if a is the master of b and c.
-func healthy(self string) sight {
-	s := sight{self: self, peers: map[string]fields{}, config: fields{}, sinceRewrite: never}
+func healthy(self string) observation {
+	s := observation{self: self, peers: map[string]fields{}, config: fields{}, sinceRewrite: never}
 	s.survey = survey{map[string]view{}, map[string]post{}, map[string]post{}}
 	s.facts.Disk = health.Disk{Size: 9000 * mb, Free: 8000 * mb, Needed: neededFor(100 * mb)}
 	for _, m := range []string{"a", "b", "c"} {
@@ -31,7 +31,7 @@ func healthy(self string) sight {
 	return s
 }
 
-func (s *sight) changePost(address string, change func(*post)) {
+func (s *observation) changePost(address string, change func(*post)) {
 	p := s.keepers[address]
 	change(&p)
 	s.keepers[address] = p
@@ -39,8 +39,8 @@ func (s *sight) changePost(address string, change func(*post)) {
 
 func TestWhenASlowMasterGivesWay(t *testing.T) {
 	t.Parallel()
-	starve := func(cpu int, seenBy ...string) func(*sight) {
-		return func(s *sight) {
+	starve := func(cpu int, seenBy ...string) func(*observation) {
+		return func(s *observation) {
 			s.facts.Pace = health.Pace{SlowAnswers: 18, CPU: cpu}
 			for _, m := range seenBy {
 				s.changePost(m, func(p *post) { p.Late = map[string]int{"a": 15} })
@@ -48,32 +48,32 @@ func TestWhenASlowMasterGivesWay(t *testing.T) {
 		}
 	}
 	for name, tt := range map[string]struct {
-		change func(*sight)
+		change func(*observation)
 		stops  bool
 	}{
-		"its syncs are slow":               {func(*sight) {}, true},
-		"only in 14 of 20 seconds":         {func(s *sight) { s.facts.Pace.SlowSyncs = 14 }, false},
-		"it rewrites":                      {func(s *sight) { s.facts.Pace.Excused = true }, false},
-		"it did so 12 s ago":               {func(s *sight) { s.wasBusy = true }, false},
-		"it has given way within the hour": {func(s *sight) { s.facts.GaveWay = health.SlowDisk }, false},
+		"its syncs are slow":               {func(*observation) {}, true},
+		"only in 14 of 20 seconds":         {func(s *observation) { s.facts.Pace.SlowSyncs = 14 }, false},
+		"it rewrites":                      {func(s *observation) { s.facts.Pace.Excused = true }, false},
+		"it did so 12 s ago":               {func(s *observation) { s.wasBusy = true }, false},
+		"it has given way within the hour": {func(s *observation) { s.facts.GaveWay = health.SlowDisk }, false},
 		"it is starved of CPU":             {starve(3, "b", "c"), true},
-		"so is a replica": {func(s *sight) {
+		"so is a replica": {func(s *observation) {
 			starve(3, "b", "c")(s)
 			s.changePost("b", func(p *post) { p.Pace = health.Pace{CPU: 2, CPUWait: 25} })
 		}, false},
 		"it runs long scripts":                   {starve(90, "b", "c"), false},
 		"it runs them beside a busy core":        {starve(20, "b", "c"), false},
 		"only its keeper and one other think so": {starve(3, "b"), false},
-		"a replica is slow too":                  {func(s *sight) { s.changePost("b", func(p *post) { p.Pace.SlowishSyncs = 6 }) }, false},
-		"a replica is starved":                   {func(s *sight) { s.changePost("c", func(p *post) { p.Pace.SlowAnswers = 6 }) }, false},
-		"a replica has no file yet":              {func(s *sight) { s.changePost("c", func(p *post) { p.Stale = true }) }, false},
-		"a replica lacks a right":                {func(s *sight) { s.changePost("c", func(p *post) { p.Lacks = []string{"hset"} }) }, false},
-		"a replica has no keeper":                {func(s *sight) { delete(s.keepers, "b") }, false},
-		"a replica is down":                      {func(s *sight) { delete(s.peers, "b") }, false},
-		"a replica has just started":             {func(s *sight) { s.peers["b"]["slave_priority"] = "0" }, false},
-		"a Sentinel is down":                     {func(s *sight) { delete(s.views, "c") }, false},
-		"a Sentinel rests":                       {func(s *sight) { s.views["c"] = view{master: "a", rests: true} }, false},
-		"a Sentinel is blind":                    {func(s *sight) { s.views["c"] = view{master: "a", isBlind: true} }, false},
+		"a replica is slow too":                  {func(s *observation) { s.changePost("b", func(p *post) { p.Pace.SlowishSyncs = 6 }) }, false},
+		"a replica is starved":                   {func(s *observation) { s.changePost("c", func(p *post) { p.Pace.SlowAnswers = 6 }) }, false},
+		"a replica has no file yet":              {func(s *observation) { s.changePost("c", func(p *post) { p.Stale = true }) }, false},
+		"a replica lacks a right":                {func(s *observation) { s.changePost("c", func(p *post) { p.Lacks = []string{"hset"} }) }, false},
+		"a replica has no keeper":                {func(s *observation) { delete(s.keepers, "b") }, false},
+		"a replica is down":                      {func(s *observation) { delete(s.peers, "b") }, false},
+		"a replica has just started":             {func(s *observation) { s.peers["b"]["slave_priority"] = "0" }, false},
+		"a Sentinel is down":                     {func(s *observation) { delete(s.views, "c") }, false},
+		"a Sentinel rests":                       {func(s *observation) { s.views["c"] = view{master: "a", rests: true} }, false},
+		"a Sentinel is blind":                    {func(s *observation) { s.views["c"] = view{master: "a", isBlind: true} }, false},
 	} {
 		s := healthy("a")
 		s.facts.Pace.SlowSyncs = 15
@@ -87,20 +87,20 @@ func TestWhenASlowMasterGivesWay(t *testing.T) {
 func TestOtherReasonsToStopRedis(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		change func(*sight)
+		change func(*observation)
 		want   stopReason
 	}{
-		"a slow replica stays":         {func(s *sight) { s.facts.Pace.SlowSyncs = 20 }, ""},
-		"the first rewrite has failed": {func(s *sight) { s.dump, s.own["aof_last_bgrewrite_status"] = notRewritten, "err" }, stopNoFile},
-		"it still runs":                {func(s *sight) { s.dump, s.own["aof_rewrite_in_progress"] = notRewritten, "1" }, ""},
-		"only an earlier one has failed": {func(s *sight) {
+		"a slow replica stays":         {func(s *observation) { s.facts.Pace.SlowSyncs = 20 }, ""},
+		"the first rewrite has failed": {func(s *observation) { s.dump, s.own["aof_last_bgrewrite_status"] = notRewritten, "err" }, stopNoFile},
+		"it still runs":                {func(s *observation) { s.dump, s.own["aof_rewrite_in_progress"] = notRewritten, "1" }, ""},
+		"only an earlier one has failed": {func(s *observation) {
 			s.dump, s.own["aof_last_bgrewrite_status"], s.own["aof_rewrite_in_progress"] = notRewritten, "err", "1"
 		}, ""},
-		"a later one, beside an old dump": {func(s *sight) { s.dump, s.own["aof_last_bgrewrite_status"] = leftOver, "err" }, ""},
-		"it was replaced 16 s ago":        {func(s *sight) { s.replacedFor = 16 * time.Second }, stopReplaced},
-		"its copies fail on a short disk": {func(s *sight) { s.facts.Copies, s.facts.Disk.Free = 4, mb }, stopNoRoom},
-		"one copy takes long":             {func(s *sight) { s.facts.Copies, s.facts.Disk.Free = 1, mb }, ""},
-		"the Sentinels still have time":   {func(s *sight) { s.replacedFor = 10 * time.Second }, ""},
+		"a later one, beside an old dump": {func(s *observation) { s.dump, s.own["aof_last_bgrewrite_status"] = leftOver, "err" }, ""},
+		"it was replaced 16 s ago":        {func(s *observation) { s.replacedFor = 16 * time.Second }, stopReplaced},
+		"its copies fail on a short disk": {func(s *observation) { s.facts.Copies, s.facts.Disk.Free = 4, mb }, stopNoRoom},
+		"one copy takes long":             {func(s *observation) { s.facts.Copies, s.facts.Disk.Free = 1, mb }, ""},
+		"the Sentinels still have time":   {func(s *observation) { s.replacedFor = 10 * time.Second }, ""},
 	} {
 		s := healthy("b")
 		tt.change(&s)
@@ -154,18 +154,18 @@ func TestTheBrake(t *testing.T) {
 
 func TestWhenTheKeeperRewrites(t *testing.T) {
 	t.Parallel()
-	purged := func(s *sight) { s.facts.Disk.Free, s.own["used_memory"] = 200*mb, fmt.Sprint(mb) }
-	failed := func(s *sight) { s.own["aof_last_bgrewrite_status"] = "err" }
+	purged := func(s *observation) { s.facts.Disk.Free, s.own["used_memory"] = 200*mb, fmt.Sprint(mb) }
+	failed := func(s *observation) { s.own["aof_last_bgrewrite_status"] = "err" }
 	for name, tt := range map[string]struct {
-		change func(*sight)
+		change func(*observation)
 		want   bool
 	}{
-		"all is well":                {func(*sight) {}, false},
-		"the disk is short":          {func(s *sight) { s.facts.Disk.Free = 200 * mb }, false},
+		"all is well":                {func(*observation) {}, false},
+		"the disk is short":          {func(s *observation) { s.facts.Disk.Free = 200 * mb }, false},
 		"and the jobs were purged":   {purged, true},
-		"it has just asked":          {func(s *sight) { purged(s); s.sinceRewrite = time.Second }, false},
+		"it has just asked":          {func(s *observation) { purged(s); s.sinceRewrite = time.Second }, false},
 		"the last one has failed":    {failed, true},
-		"and there is still no room": {func(s *sight) { failed(s); s.facts.Disk.Free = 100 * mb }, false},
+		"and there is still no room": {func(s *observation) { failed(s); s.facts.Disk.Free = 100 * mb }, false},
 	} {
 		s := healthy("b")
 		tt.change(&s)
@@ -185,7 +185,7 @@ func TestTheKeeperLeavesSettingsThatWork(t *testing.T) {
 		"[latency-monitor-threshold 10]":                                               {"5", "3", "500"},
 		"[]":                                                                           {"1", "1", "10"},
 	} {
-		s := sight{config: fields{"repl-diskless-sync-delay": config[0], "shutdown-timeout": config[1], "latency-monitor-threshold": config[2]}}
+		s := observation{config: fields{"repl-diskless-sync-delay": config[0], "shutdown-timeout": config[1], "latency-monitor-threshold": config[2]}}
 		if got := fmt.Sprint(s.missingSettings()); got != want {
 			t.Errorf("%v: sets %s, want %s", config, got, want)
 		}

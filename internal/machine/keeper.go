@@ -48,7 +48,7 @@ func (h *host) keep(ctx context.Context) error {
 	for _, address := range h.all {
 		loops.Go(func() { k.watchSentinel(ctx, address) })
 	}
-	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.store} {
+	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.storeFacts} {
 		loops.Go(func() { loop(ctx) })
 	}
 	h.say("the keeper looks after %s", h.self)
@@ -63,14 +63,14 @@ func (h *host) keep(ctx context.Context) error {
 }
 
 // look asks this machine's Redis, and adds what the other goroutines have found.
-func (k *keeper) look(ctx context.Context, due time.Duration) sight {
+func (k *keeper) look(ctx context.Context, due time.Duration) observation {
 	dump, _ := os.Stat(k.dump()) // nil if there is none
 	neededCPU := needsOnlyCPU(k.redisPID)
 	replies := k.own.askAll(ctx, []any{"info"}, []any{"time"},
 		[]any{"latency", "history", "aof-fsync-always"}, []any{"latency", "history", "aof-write"},
 		[]any{"config", "get", "appendfsync", "repl-diskless-sync-delay", "shutdown-timeout", "latency-monitor-threshold"})
 	now := uptime()
-	s := k.gathered()
+	s := k.collected()
 	s.self, s.others, s.own, s.config = k.self, k.others, infoOf(replies[0]), pairsOf(replies[4])
 	s.dump, s.sinceRewrite = k.dumpState(dump, s.own), now-k.lastRewrite
 	if !s.isReplaced() || k.replacedSince == 0 {
@@ -91,7 +91,7 @@ func (k *keeper) look(ctx context.Context, due time.Duration) sight {
 	return s
 }
 
-func (k *keeper) addFacts(ctx context.Context, s *sight) {
+func (k *keeper) addFacts(ctx context.Context, s *observation) {
 	f := &s.facts
 	master, _ := s.newest()
 	f.Address, f.Name = k.self, hostName()
@@ -146,8 +146,8 @@ func (k *keeper) addCrashes(f *health.Facts) {
 	}
 }
 
-// publish hands the sight to the other goroutines, and writes the facts of all machines to a file.
-func (k *keeper) publish(s sight) {
+// publish hands the observation to the other goroutines, and writes the facts of all machines to a file.
+func (k *keeper) publish(s observation) {
 	var all []health.Facts
 	for _, address := range k.all {
 		p, isHeard := s.keepers[address]
@@ -165,7 +165,7 @@ func (k *keeper) publish(s sight) {
 }
 
 // act carries out the decisions.
-func (k *keeper) act(ctx context.Context, s sight) {
+func (k *keeper) act(ctx context.Context, s observation) {
 	if why := s.stopsSentinel(); why != "" {
 		k.say("stops the Sentinel: %s", why)
 		k.report("stop the Sentinel", stopProcess(ctx, s.views[k.self].pid, k.forgetOwnView))
@@ -189,7 +189,7 @@ func (k *keeper) act(ctx context.Context, s sight) {
 	k.tendUnproven(s)
 }
 
-func (k *keeper) stopRedis(ctx context.Context, s sight, why stopReason) {
+func (k *keeper) stopRedis(ctx context.Context, s observation, why stopReason) {
 	k.say("stops Redis: %s", why)
 	if why == stopNoFile || why == stopNoRoom {
 		cause := health.CopyFails
@@ -205,7 +205,7 @@ func (k *keeper) stopRedis(ctx context.Context, s sight, why stopReason) {
 	}))
 }
 
-func (k *keeper) tendDisk(ctx context.Context, s sight) {
+func (k *keeper) tendDisk(ctx context.Context, s observation) {
 	if limit := s.own["maxmemory"]; !s.facts.Braking && limit != readText(k.savedMaxmemory()) && s.facts.Disk.Error == "" {
 		k.report("save maxmemory", writeFile(k.savedMaxmemory(), limit))
 	}
@@ -228,7 +228,7 @@ func (k *keeper) tendDisk(ctx context.Context, s sight) {
 }
 
 // tendUnproven drops the replicas that have replaced their files by now.
-func (k *keeper) tendUnproven(s sight) {
+func (k *keeper) tendUnproven(s observation) {
 	open := k.readUnproven()
 	before := len(open)
 	maps.DeleteFunc(open, func(address string, _ *aof.Copy) bool { return s.own.isLinked() || s.peers[address].isLinked() })

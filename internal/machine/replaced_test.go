@@ -33,7 +33,7 @@ func TestTheKeeperStopsASentinelThatBothOthersRefuse(t *testing.T) {
 		"while the third is away":   {answers, refuses, view{}, false},
 		"a machine that is cut off": {answers, view{}, view{}, false},
 	} {
-		s := sight{self: "a", others: []string{"b", "c"}, survey: survey{views: map[string]view{"a": tt.own, "b": tt.b, "c": tt.c}}}
+		s := observation{self: "a", others: []string{"b", "c"}, survey: survey{views: map[string]view{"a": tt.own, "b": tt.b, "c": tt.c}}}
 		if why := s.stopsSentinel(); (why != "") != tt.stops {
 			t.Errorf("%s: %q", name, why)
 		}

@@ -18,12 +18,12 @@ const (
 	factsTTL   = 30
 )
 
-// store writes into Redis the stamps of a master, and the facts for programs on other machines.
-func (k *keeper) store(ctx context.Context) {
+// storeFacts writes into Redis the stamps of a master, and the facts for programs on other machines.
+func (k *keeper) storeFacts(ctx context.Context) {
 	servers := k.links(redisPort, ownTimeout)
 	defer servers.close()
 	for second := 0; sleep(ctx, time.Second); second++ {
-		var s sight
+		var s observation
 		var facts string
 		k.locked(func() { s, facts = k.last, k.lastFacts })
 		master, epoch := s.newest()

@@ -27,8 +27,8 @@ type shared struct {
 	reading    bool
 	copy       *aof.Copy // while it may have to be compared
 
-	last         sight  // of the main loop
-	lastFacts    string // JSON of all machines
+	last         observation // of the main loop
+	lastFacts    string      // JSON of all machines
 	lastUnproven unproven
 }
 
@@ -50,12 +50,12 @@ func (s *shared) locked(do func()) {
 	do()
 }
 
-// gathered returns a sight with all that the other goroutines have found.
-func (k *keeper) gathered() sight {
+// collected returns an observation with all that the other goroutines have found.
+func (k *keeper) collected() observation {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := uptime()
-	s := sight{survey: surveyOf(k.answers), peers: map[string]fields{}}
+	s := observation{survey: surveyOf(k.answers), peers: map[string]fields{}}
 	s.facts.Late = map[string]int{}
 	for address, p := range k.peers {
 		if now-p.heard < peerValidFor {
@@ -76,12 +76,12 @@ func (k *keeper) gathered() sight {
 	return s
 }
 
-func (s *shared) share(last sight, facts string, u unproven) {
+func (s *shared) share(last observation, facts string, u unproven) {
 	s.locked(func() { s.last, s.lastFacts, s.lastUnproven = last, facts, u })
 }
 
-// latest returns the last sight of the main loop. It is zero at first.
-func (s *shared) latest() sight {
+// latest returns the last observation of the main loop. It is zero at first.
+func (s *shared) latest() observation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last

@@ -14,11 +14,11 @@ func TestTheAuditLogKeepsTheNewestEntries(t *testing.T) {
 	c := New(redistest.Client(t), redistest.Prefix(t))
 	ended, cancel := context.WithCancel(WithActor(t.Context(), "ann"))
 	cancel()
-	for i := range MaxActs + 1 {
-		redistest.Eventually(t, "it is recorded", func() bool { return c.Record(ended, Act{What: ActRetry, Count: i}) == nil })
+	for i := range MaxAuditEntries + 1 {
+		redistest.Eventually(t, "it is recorded", func() bool { return c.Record(ended, AuditEntry{What: ActionRetry, Count: i}) == nil })
 	}
-	acts, err := c.Acts(t.Context(), 2*MaxActs)
-	if err != nil || len(acts) != MaxActs || acts[0].Count != MaxActs || acts[0].Who != "ann" {
+	acts, err := c.AuditLog(t.Context(), 2*MaxAuditEntries)
+	if err != nil || len(acts) != MaxAuditEntries || acts[0].Count != MaxAuditEntries || acts[0].Who != "ann" {
 		t.Errorf("%d entries, the first %+v, %v", len(acts), acts[:min(len(acts), 1)], err)
 	}
 }

@@ -97,7 +97,7 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 }
 
 // DeclaredChange is a schedule or limit that was changed to agree with a node. Its other fields are
-// those of Act.
+// those of AuditEntry.
 type DeclaredChange struct{ Node, What, Queue, Target, Detail string }
 
 // RecordDeclared adds changes to the audit log. Beyond the first 20 it only counts them, so that a
@@ -108,7 +108,7 @@ func (c *Store) RecordDeclared(ctx context.Context, changes []DeclaredChange) er
 		if i == most-1 && len(changes) > most {
 			d.Detail += fmt.Sprintf("; the nodes' logs have %d more", len(changes)-most)
 		}
-		if err := c.Record(ctx, Act{Who: "node:" + d.Node, What: d.What, Queue: d.Queue, Target: d.Target, Detail: d.Detail}); err != nil {
+		if err := c.Record(ctx, AuditEntry{Who: "node:" + d.Node, What: d.What, Queue: d.Queue, Target: d.Target, Detail: d.Detail}); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ func (c *Store) NoteMaster(ctx context.Context, addr string) error {
 		return WrapError("note the master", err)
 	}
 	if old != "" {
-		if err := c.Record(ctx, Act{Who: "Sentinel", What: ActFailover, Target: addr, Detail: "in place of " + old}); err != nil {
+		if err := c.Record(ctx, AuditEntry{Who: "Sentinel", What: ActionFailover, Target: addr, Detail: "in place of " + old}); err != nil {
 			return err
 		}
 	}

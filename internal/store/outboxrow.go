@@ -2,8 +2,11 @@ package store
 
 import "context"
 
-// Row is what the job of an outbox row needs besides its request, and what became of it.
-type Row struct {
+// Row is the name of OutboxRow in the released signature of queue.Client.EnqueueRows.
+type Row = OutboxRow
+
+// OutboxRow is what the job of an outbox row needs besides its request, and what became of it.
+type OutboxRow struct {
 	UUID        string // names its receipt, and the job unless that has an id
 	Traceparent string
 

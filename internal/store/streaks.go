@@ -12,35 +12,35 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// Rows has the rows of one kind: see package blame. Redis has them as JSON in the hash rows:KIND.
+// Streaks has the streaks of one kind: see package blame. Redis has them as JSON in the hash rows:KIND.
 // A write is not atomic with the read before it. A lost write costs a few points, or the next
 // completion repeats it.
-type Rows map[blame.Taker]blame.Row
+type Streaks map[blame.Taker]blame.Streak
 
-// rowsKept is how long the hash outlives its last write.
-const rowsKept = 24 * time.Hour
+// streaksKept is how long the hash outlives its last write.
+const streaksKept = 24 * time.Hour
 
-func (c *Store) rowsKey(kind string) string { return c.Keys.Shared("rows:" + kind) }
+func (c *Store) streaksKey(kind string) string { return c.Keys.Shared("rows:" + kind) }
 
-// RowClock returns the time by which rows count, without a call.
-func (c *Store) RowClock() blame.Millis {
+// StreakClock returns the time by which streaks count, without a call.
+func (c *Store) StreakClock() blame.Millis {
 	if r := c.ClockOf(SharedName).last.Load(); r != nil {
 		return r.now().UnixMilli()
 	}
 	return time.Now().UnixMilli()
 }
 
-// parseRow returns an empty row for a text that it cannot read.
-func parseRow(text string, now blame.Millis) (r blame.Row) {
+// parseStreak returns an empty streak for a text that it cannot read.
+func parseStreak(text string, now blame.Millis) (r blame.Streak) {
 	if json.Unmarshal([]byte(text), &r) != nil {
-		return blame.Row{}
+		return blame.Streak{}
 	}
 	r.Forget(now)
 	return r
 }
 
-// readRows sends some reads, and sets RowClock.
-func (c *Store) readRows(ctx context.Context, pipe redis.Pipeliner) error {
+// readStreaks sends some reads, and sets StreakClock.
+func (c *Store) readStreaks(ctx context.Context, pipe redis.Pipeliner) error {
 	now := pipe.Time(ctx)
 	err := PipelineError(pipe.Exec(ctx))
 	if err == nil {
@@ -49,67 +49,67 @@ func (c *Store) readRows(ctx context.Context, pipe redis.Pipeliner) error {
 	return Wrap("read failures", "", "", err)
 }
 
-// AllRows returns the rows of a kind. One that has expired is there, and is empty.
-func (c *Store) AllRows(ctx context.Context, kind string) (Rows, error) {
-	all, err := c.RowsOfKinds(ctx, []string{kind})
+// AllStreaks returns the streaks of a kind. One that has expired is there, and is empty.
+func (c *Store) AllStreaks(ctx context.Context, kind string) (Streaks, error) {
+	all, err := c.StreaksOfKinds(ctx, []string{kind})
 	return all[kind], err
 }
 
-// RowsOfKinds is AllRows for several kinds.
-func (c *Store) RowsOfKinds(ctx context.Context, kinds []string) (map[string]Rows, error) {
+// StreaksOfKinds is AllStreaks for several kinds.
+func (c *Store) StreaksOfKinds(ctx context.Context, kinds []string) (map[string]Streaks, error) {
 	pipe, replies := c.Redis.Pipeline(), map[string]*redis.MapStringStringCmd{}
 	for _, kind := range kinds {
-		replies[kind] = pipe.HGetAll(ctx, c.rowsKey(kind))
+		replies[kind] = pipe.HGetAll(ctx, c.streaksKey(kind))
 	}
-	err := c.readRows(ctx, pipe)
-	all := map[string]Rows{}
+	err := c.readStreaks(ctx, pipe)
+	all := map[string]Streaks{}
 	for kind, texts := range replies {
-		all[kind] = Rows{}
+		all[kind] = Streaks{}
 		for taker, text := range texts.Val() {
-			all[kind][blame.Taker(taker)] = parseRow(text, c.RowClock())
+			all[kind][blame.Taker(taker)] = parseStreak(text, c.StreakClock())
 		}
 	}
 	return all, err
 }
 
-// RowsOf returns, by kind, the rows that some takers have.
-func (c *Store) RowsOf(ctx context.Context, kinds []string, takers ...blame.Taker) (map[string]Rows, error) {
+// StreaksOf returns, by kind, the streaks that some takers have.
+func (c *Store) StreaksOf(ctx context.Context, kinds []string, takers ...blame.Taker) (map[string]Streaks, error) {
 	fields := make([]string, len(takers))
 	for i, taker := range takers {
 		fields[i] = string(taker)
 	}
 	pipe, replies := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
 	for _, kind := range kinds {
-		replies[kind] = pipe.HMGet(ctx, c.rowsKey(kind), fields...)
+		replies[kind] = pipe.HMGet(ctx, c.streaksKey(kind), fields...)
 	}
-	if err := c.readRows(ctx, pipe); err != nil {
+	if err := c.readStreaks(ctx, pipe); err != nil {
 		return nil, err
 	}
-	all := map[string]Rows{}
+	all := map[string]Streaks{}
 	for kind, reply := range replies {
-		all[kind] = Rows{}
+		all[kind] = Streaks{}
 		for i, taker := range takers {
 			if text := Reply(reply.Val()).Str(i); text != "" {
-				all[kind][taker] = parseRow(text, c.RowClock())
+				all[kind][taker] = parseStreak(text, c.StreakClock())
 			}
 		}
 	}
 	return all, nil
 }
 
-// WriteRows stores rows by kind, and deletes the empty ones. It works on a full Redis.
-func (c *Store) WriteRows(ctx context.Context, all map[string]Rows) error {
+// WriteStreaks stores streaks by kind, and deletes the empty ones. It works on a full Redis.
+func (c *Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error {
 	return Wrap("write failures", "", "", c.Force(ctx, func(pipe redis.Pipeliner) {
-		for kind, rows := range all {
-			for taker, row := range rows {
-				if text, _ := json.Marshal(row); row.Equal(blame.Row{}) { // plain fields: cannot fail
-					pipe.HDel(ctx, c.rowsKey(kind), string(taker))
+		for kind, streaks := range all {
+			for taker, streak := range streaks {
+				if text, _ := json.Marshal(streak); streak.Equal(blame.Streak{}) { // plain fields: cannot fail
+					pipe.HDel(ctx, c.streaksKey(kind), string(taker))
 				} else {
-					pipe.HSet(ctx, c.rowsKey(kind), string(taker), string(text))
+					pipe.HSet(ctx, c.streaksKey(kind), string(taker), string(text))
 				}
 			}
-			if len(rows) > 0 {
-				pipe.Expire(ctx, c.rowsKey(kind), rowsKept)
+			if len(streaks) > 0 {
+				pipe.Expire(ctx, c.streaksKey(kind), streaksKept)
 			}
 		}
 	}))
@@ -118,7 +118,7 @@ func (c *Store) WriteRows(ctx context.Context, all map[string]Rows) error {
 // crashSample is how many jobs of a queue show which kinds a dead node has run.
 const crashSample = 32
 
-// CountCrash adds a crash to a node's row of each kind that it has run, and to that of the newcomers. held lists the jobs of its
+// CountCrash adds a crash to a node's streak of each kind that it has run, and to that of the newcomers. held lists the jobs of its
 // dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
 func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
 	misses := map[string]blame.Miss{}
@@ -148,21 +148,21 @@ func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]s
 		return nil
 	}
 	taker := blame.Taker(node)
-	all, err := c.RowsOf(ctx, slices.Collect(maps.Keys(misses)), taker, blame.Newcomers)
+	all, err := c.StreaksOf(ctx, slices.Collect(maps.Keys(misses)), taker, blame.Newcomers)
 	if err != nil {
 		return err
 	}
-	for kind, rows := range all {
-		row := rows[taker]
-		row.Miss(c.RowClock(), misses[kind])
-		all[kind] = Rows{taker: row}
-		if shared := rows[blame.Newcomers]; shared.Counts(taker) {
-			shared.Miss(c.RowClock(), misses[kind])
+	for kind, streaks := range all {
+		streak := streaks[taker]
+		streak.Miss(c.StreakClock(), misses[kind])
+		all[kind] = Streaks{taker: streak}
+		if shared := streaks[blame.Newcomers]; shared.Counts(taker) {
+			shared.Miss(c.StreakClock(), misses[kind])
 			shared.Remove(taker)
 			all[kind][blame.Newcomers] = shared
 		}
 	}
-	return c.WriteRows(ctx, all)
+	return c.WriteStreaks(ctx, all)
 }
 
 // LeftBy returns the takers that leave a waiting job to others, sorted.
@@ -171,9 +171,9 @@ func (c *Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Ta
 	if err != nil || !RiskOf(claims[0]).IsAtRisk() {
 		return nil, err
 	}
-	rows, err := c.AllRows(ctx, claims[0].Kind)
-	for taker, row := range rows {
-		if row.Leaves[queue].Covers(RiskOf(claims[0]), taker) {
+	streaks, err := c.AllStreaks(ctx, claims[0].Kind)
+	for taker, streak := range streaks {
+		if streak.Leaves[queue].Covers(RiskOf(claims[0]), taker) {
 			takers = append(takers, taker)
 		}
 	}

@@ -53,8 +53,8 @@ func getHistory(c *call) error {
 }
 
 func checkAuditLimit(s string) error {
-	if n, err := strconv.Atoi(s); err != nil || n < 1 || n > store.MaxActs {
-		return fmt.Errorf("must be 1 to %d", store.MaxActs)
+	if n, err := strconv.Atoi(s); err != nil || n < 1 || n > store.MaxAuditEntries {
+		return fmt.Errorf("must be 1 to %d", store.MaxAuditEntries)
 	}
 	return nil
 }
@@ -64,20 +64,20 @@ func getAudit(c *call) error {
 	if only != "" && c.hidden(only) {
 		return c.mayUse(only)
 	}
-	acts, err := c.client.Store().Acts(c.ctx, store.MaxActs)
+	entries, err := c.client.Store().AuditLog(c.ctx, store.MaxAuditEntries)
 	if err != nil {
 		return err
 	}
-	acts = slices.DeleteFunc(acts, func(a store.Act) bool {
+	entries = slices.DeleteFunc(entries, func(a store.AuditEntry) bool {
 		return only != "" && a.Queue != only || !c.caller.AllQueues() && (a.Queue == "" || c.hidden(a.Queue))
 	})
 	limit, _ := strconv.Atoi(cmp.Or(c.query.Get("limit"), "100")) // it was checked
-	return c.reply(http.StatusOK, auditLog{view.Map(acts[:min(limit, len(acts))], view.ActOf)})
+	return c.reply(http.StatusOK, auditLog{view.Map(entries[:min(limit, len(entries))], view.AuditEntryOf)})
 }
 
-// operator acts in the name of the caller. An error of the audit log only goes to the log of the node.
+// operator entries in the name of the caller. An error of the audit log only goes to the log of the node.
 func (c *call) operator() admin.Operator {
-	return admin.Operator{Client: c.client, Name: c.caller.Name, Recorded: func(_ []store.Act, err error) {
+	return admin.Operator{Client: c.client, Name: c.caller.Name, Recorded: func(_ []store.AuditEntry, err error) {
 		if err != nil {
 			c.source.Failed(c.route.pattern, "", fmt.Errorf("its action was done, but: %w", err))
 		}

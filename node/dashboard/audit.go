@@ -26,14 +26,14 @@ func paginate[T any](r *request, all []T) listPage[T] {
 	return listPage[T]{all[from:to], from + 1, to, len(all), n - 1, (n + 1) % (last + 1)}
 }
 
-type actRow struct {
-	store.Act
+type auditRow struct {
+	store.AuditEntry
 	Text string
 }
 
 func auditPage(r *request) error {
-	rows := view.Map(r.snapshot().Acts, func(a store.Act) actRow { return actRow{a, actText(a)} })
-	return r.render("audit", "Audit log", paginate(r, where(rows, func(a actRow) bool { return r.matchesSearch(a.Who, a.Text, a.What, a.Queue, a.Detail) })))
+	rows := view.Map(r.snapshot().AuditLog, func(a store.AuditEntry) auditRow { return auditRow{a, auditText(a)} })
+	return r.render("audit", "Audit log", paginate(r, where(rows, func(a auditRow) bool { return r.matchesSearch(a.Who, a.Text, a.What, a.Queue, a.Detail) })))
 }
 
 var pastTense = map[string]string{
@@ -42,41 +42,41 @@ var pastTense = map[string]string{
 	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
-// actText describes an action without its subject: "retried 182 jobs in mail".
-func actText(a store.Act) string {
+// auditText describes an action without its subject: "retried 182 jobs in mail".
+func auditText(a store.AuditEntry) string {
 	verb, noun, _ := strings.Cut(a.What, " ")
 	if past, ok := pastTense[verb]; ok {
 		verb = past
 	}
 	object := strings.TrimSpace(noun + " " + a.Target)
 	switch a.What {
-	case store.ActRetry, store.ActCancel, store.ActRemove, store.ActReschedule, store.ActSignal, store.ActEdit, store.ActCopy, store.ActEnqueue:
+	case store.ActionRetry, store.ActionCancel, store.ActionRemove, store.ActionReschedule, store.ActionSignal, store.ActionEdit, store.ActionCopy, store.ActionEnqueue:
 		if object = plural(a.Count, "job"); a.Target != "" && a.Count <= 1 {
 			object = "job " + a.Target
 		}
 		if a.Queue != "" {
 			object += " in " + a.Queue
 		}
-	case store.ActPause, store.ActResume, store.ActLimit, store.ActCreateQueue, store.ActRemoveQueue:
+	case store.ActionPause, store.ActionResume, store.ActionLimit, store.ActionCreateQueue, store.ActionRemoveQueue:
 		object = "queue " + a.Queue
-	case store.ActFailover:
+	case store.ActionFailover:
 		return "made " + a.Target + " the master of Redis"
-	case store.ActSkipFlow:
+	case store.ActionSkipFlow:
 		object = plural(a.Count, "job") + " " + object
-	case store.ActResetLimits, store.ActForgetLimits:
+	case store.ActionResetLimits, store.ActionForgetLimits:
 		object = "the limits of queue " + a.Queue
-	case store.ActPauseGroup, store.ActResumeGroup, store.ActLimitGroup, store.ActResetGroup:
+	case store.ActionPauseGroup, store.ActionResumeGroup, store.ActionLimitGroup, store.ActionResetGroup:
 		object += " in " + a.Queue
 	}
 	return verb + " " + object
 }
 
-// finishAct ends an action that returned err. After a success it opens a page, which says what was done.
-func (r *request) finishAct(err error, address string) error {
+// finishAction ends an action that returned err. After a success it opens a page, which says what was done.
+func (r *request) finishAction(err error, address string) error {
 	if err != nil {
 		return err
 	}
-	return r.done(address, "%s", sentence(actText(r.acts[0])))
+	return r.done(address, "%s", sentence(auditText(r.recorded[0])))
 }
 
 func (r *request) needAllQueues() error {

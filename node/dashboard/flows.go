@@ -287,7 +287,7 @@ func retryFlow(r *request, f *flows.Flow) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Retry flow " + f.ID + "?", Button: "Retry", Text: retryText(f)})
 	}
-	return r.finishAct(r.operator().RetryFlow(r.ctx, f), flowURL(f.ID))
+	return r.finishAction(r.operator().RetryFlow(r.ctx, f), flowURL(f.ID))
 }
 
 // retryText says what a retry of a flow does.
@@ -322,7 +322,7 @@ func skipInFlow(r *request, f *flows.Flow) error {
 		})
 	}
 	_, err := r.operator().SkipInFlow(r.ctx, f, step, index)
-	return r.finishAct(err, flowURL(f.ID))
+	return r.finishAction(err, flowURL(f.ID))
 }
 
 func retryOutdated(r *request, f *flows.Flow) error {
@@ -332,7 +332,7 @@ func retryOutdated(r *request, f *flows.Flow) error {
 			Text: "Failed jobs are retried. Then these steps are decided again, and run with all their jobs: " + strings.Join(f.StepsAfterFailure(), ", ") + ".",
 		})
 	}
-	return r.finishAct(r.operator().RetryOutdatedFlow(r.ctx, f), flowURL(f.ID))
+	return r.finishAction(r.operator().RetryOutdatedFlow(r.ctx, f), flowURL(f.ID))
 }
 
 func cancelFlow(r *request, f *flows.Flow) error {
@@ -342,12 +342,12 @@ func cancelFlow(r *request, f *flows.Flow) error {
 			Text: "Its jobs are cancelled, and no further step starts. A cancelled flow cannot be retried.",
 		})
 	}
-	return r.finishAct(r.operator().CancelFlow(r.ctx, f), flowURL(f.ID))
+	return r.finishAction(r.operator().CancelFlow(r.ctx, f), flowURL(f.ID))
 }
 
 func removeFlow(r *request, f *flows.Flow) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Remove flow " + f.ID + "?", Text: "This deletes the flow with its jobs and their results. You cannot undo this.", Button: "Remove", Harm: true})
 	}
-	return r.finishAct(r.operator().RemoveFlow(r.ctx, f), "/flows")
+	return r.finishAction(r.operator().RemoveFlow(r.ctx, f), "/flows")
 }

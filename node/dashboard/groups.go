@@ -142,21 +142,21 @@ func pauseGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Pause group " + g.Name + "?", Text: "Its active jobs finish. The others wait until somebody resumes the group.", Button: "Pause"})
 	}
-	return r.finishAct(r.operator().PauseGroup(r.ctx, name, g.Name), r.back())
+	return r.finishAction(r.operator().PauseGroup(r.ctx, name, g.Name), r.back())
 }
 
 func resumeGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Resume group " + g.Name + "?", Text: "This ends its pause and its hold. " + plural(g.Waiting, "job waits.", "jobs wait."), Button: "Resume"})
 	}
-	return r.finishAct(r.operator().ResumeGroup(r.ctx, name, g.Name), r.back())
+	return r.finishAction(r.operator().ResumeGroup(r.ctx, name, g.Name), r.back())
 }
 
 func resetGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Reset group " + g.Name + "?", Text: "This removes its own limit, rate and weight. A pause stays.", Button: "Reset"})
 	}
-	return r.finishAct(r.operator().ResetGroup(r.ctx, name, g.Name), r.back())
+	return r.finishAction(r.operator().ResetGroup(r.ctx, name, g.Name), r.back())
 }
 
 const rateHint = "such as 50/s or 100/m"
@@ -177,7 +177,7 @@ func limitGroup(r *request, name string, g queue.GroupInfo) error {
 	if f.err != nil || l == (queue.GroupLimit{}) {
 		return f.unchanged()
 	}
-	return r.finishAct(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
+	return r.finishAction(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
 }
 
 // askForLimits also sends the present values, so that the answer shows which ones the user has changed.

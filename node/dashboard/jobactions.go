@@ -37,7 +37,7 @@ type jobAction struct {
 // serve counts the jobs for the question, and again for its answer.
 func (a jobAction) serve(r *request) error {
 	f, err := r.jobFilter()
-	if err == nil && a.Name == store.ActEdit {
+	if err == nil && a.Name == store.ActionEdit {
 		err = r.needToEdit()
 	}
 	if err != nil {
@@ -55,7 +55,7 @@ func (a jobAction) serve(r *request) error {
 	})
 	hasGrown := r.confirmed() && plan.Exceeds(store.ParseInt(r.value("expect")))
 	asks, warning := !r.confirmed() || hasGrown || wrongOption != nil, ""
-	for i := 0; asks && a.Name == store.ActRetry && i < len(plan.Parts) && warning == ""; i++ {
+	for i := 0; asks && a.Name == store.ActionRetry && i < len(plan.Parts) && warning == ""; i++ {
 		f.IDs = ids[plan.Parts[i].Queue]
 		warning = view.RetryWarning(r.ctx, r.client, plan.Parts[i].Queue, f.Filter)
 	}
@@ -64,7 +64,7 @@ func (a jobAction) serve(r *request) error {
 		return err
 	case plan.Total() == 0:
 		return cmp.Or(wrongOption, fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note))
-	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart(): // it destroys nothing
+	case a.Name == store.ActionRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart(): // it destroys nothing
 	case asks:
 		q := a.question(r, plan, r.filterWords(f, true), warning)
 		now, err := r.operator().CountedAt(r.ctx, plan)
@@ -129,7 +129,7 @@ func (r *request) keepToAnswer(plan *admin.Plan) error {
 		}
 		plan.Filter.Limit = min(limit, int(plan.Total()))
 	}
-	if asked := store.ParseInt(r.value("asked")); asked > 0 && (r.selectsAll() || plan.Action.Name != store.ActRetry) {
+	if asked := store.ParseInt(r.value("asked")); asked > 0 && (r.selectsAll() || plan.Action.Name != store.ActionRetry) {
 		return r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
 	return nil
@@ -195,7 +195,7 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	q := question{Button: a.verb + " " + plural(total, "job") + a.after, Harm: a.harms, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
 	q.Title = q.Button + "?"
 	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+filter, ", ") + ". " + a.effect
-	if a.Name == store.ActRetry && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
+	if a.Name == store.ActionRetry && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
 		q.Text += " A job that undoes the work of a flow does not run while that work is retried."
 	}
 	if total < len(r.Form["job"]) {
@@ -277,7 +277,7 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 
 // whySkipped explains the jobs that an action has neither changed nor refused.
 func (a jobAction) whySkipped() error {
-	if a.Name == store.ActEdit {
+	if a.Name == store.ActionEdit {
 		return fail(http.StatusConflict, "a job has these values already, has changed its state, or came after the question")
 	}
 	return fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left")

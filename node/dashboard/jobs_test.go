@@ -109,7 +109,7 @@ func TestJobActionsAskAndObeyTokens(t *testing.T) {
 	asked.confirm().want(200, "More jobs match now", "Remove 14 jobs?").confirm().want(200, "Removed 14 jobs.")
 	s.awaitJobs("mail", queue.Waiting, 0)
 	s.awaitJobs("other", queue.Waiting, 2)
-	if acts := must(s.jobs.Store().Acts(t.Context(), 10)); len(acts) != 3 || acts[0].Who != "mail" || acts[0].What != "remove" || acts[0].Count != 14 {
+	if acts := must(s.jobs.Store().AuditLog(t.Context(), 10)); len(acts) != 3 || acts[0].Who != "mail" || acts[0].What != "remove" || acts[0].Count != 14 {
 		t.Errorf("audit log: %+v", acts)
 	}
 

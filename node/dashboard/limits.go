@@ -65,7 +65,7 @@ func limitQueue(r *request, q queue.QueueInfo) error {
 	if f.err != nil || l == (queue.Limits{}) {
 		return f.unchanged()
 	}
-	return r.finishAct(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
+	return r.finishAction(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
 }
 
 func resetLimits(r *request, q queue.QueueInfo) error {
@@ -76,5 +76,5 @@ func resetLimits(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Reset the limits of " + q.Name + "?", Text: "The declared values apply again. This ends these overrides: " + overrides, Button: "Reset"})
 	}
-	return r.finishAct(r.operator().ChangeLimits(r.ctx, q.Name, queue.Limits{}, false, true), r.back())
+	return r.finishAction(r.operator().ChangeLimits(r.ctx, q.Name, queue.Limits{}, false, true), r.back())
 }

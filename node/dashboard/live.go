@@ -26,7 +26,7 @@ func (r *request) snapshot() *overview.Snapshot {
 // refresh lets the next page show the effect of an action.
 func (r *request) refresh() {
 	names := r.namedQueues()
-	for _, a := range r.acts {
+	for _, a := range r.recorded {
 		if a.Queue != "" {
 			names = append(names, a.Queue)
 		}
@@ -45,8 +45,8 @@ func (r *request) namedQueues() (names []string) {
 
 // operator acts in the name of the caller. An error of the audit log is only logged.
 func (r *request) operator() admin.Operator {
-	return admin.Operator{Client: r.client, Name: r.caller.Name, Recorded: func(entries []store.Act, err error) {
-		if r.acts = append(r.acts, entries...); err != nil {
+	return admin.Operator{Client: r.client, Name: r.caller.Name, Recorded: func(entries []store.AuditEntry, err error) {
+		if r.recorded = append(r.recorded, entries...); err != nil {
 			r.source.Failed(r.Pattern, err)
 		}
 	}}

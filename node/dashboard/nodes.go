@@ -240,9 +240,9 @@ func drainNode(r *request, name string, sessions []queue.NodeInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Drain " + name + "?", Text: "It finishes its active jobs, and takes no new ones until somebody resumes or restarts it.", Button: "Drain"})
 	}
-	return r.finishAct(r.operator().DrainNodes(r.ctx, sessions), r.back())
+	return r.finishAction(r.operator().DrainNodes(r.ctx, sessions), r.back())
 }
 
 func resumeNode(r *request, name string, sessions []queue.NodeInfo) error {
-	return r.finishAct(r.operator().ResumeNodes(r.ctx, sessions), r.back())
+	return r.finishAction(r.operator().ResumeNodes(r.ctx, sessions), r.back())
 }

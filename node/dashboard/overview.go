@@ -135,7 +135,7 @@ func silence(r *request) error {
 	if err != nil {
 		return fail(http.StatusBadRequest, "Duration %.40q: %v.", r.value("for"), err)
 	}
-	return r.finishAct(r.operator().Silence(r.ctx, p.Queue, p.Key, d, duration(d)), r.back())
+	return r.finishAction(r.operator().Silence(r.ctx, p.Queue, p.Key, d, duration(d)), r.back())
 }
 
 func unsilence(r *request) error {
@@ -146,7 +146,7 @@ func unsilence(r *request) error {
 		return r.done(r.back(), "The problem is not silenced.")
 	}
 	_, err = r.operator().Unsilence(r.ctx, p.Queue, p.Silence.Key)
-	return r.finishAct(err, r.back())
+	return r.finishAction(err, r.back())
 }
 
 // recentEvent is an action or the death of a node.
@@ -156,7 +156,7 @@ type recentEvent struct {
 }
 
 func recentEvents(s *overview.Snapshot, n int) []recentEvent {
-	all := view.Map(firstOf(s.Acts, n), func(a store.Act) recentEvent { return recentEvent{a.At, "user", "soft", a.Who, actText(a)} })
+	all := view.Map(firstOf(s.AuditLog, n), func(a store.AuditEntry) recentEvent { return recentEvent{a.At, "user", "soft", a.Who, auditText(a)} })
 	for _, d := range firstOf(s.Deaths, n) {
 		if d.Jobs > 0 {
 			all = append(all, recentEvent{d.RecoveredAt, "retry", "c-done", "", fmt.Sprintf("The sweeper recovered %s of %s", plural(d.Jobs, "job"), d.Node())})

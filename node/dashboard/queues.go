@@ -185,19 +185,19 @@ func pauseQueue(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Pause " + q.Name + "?", Text: "Active jobs finish. All others wait until somebody resumes the queue.", Button: "Pause"})
 	}
-	return r.finishAct(r.operator().PauseQueue(r.ctx, q.Name), r.back())
+	return r.finishAction(r.operator().PauseQueue(r.ctx, q.Name), r.back())
 }
 
 func resumeQueue(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Resume " + q.Name + "?", Text: "Nodes start its jobs again. " + plural(q.Waiting, "job waits.", "jobs wait."), Button: "Resume"})
 	}
-	return r.finishAct(r.operator().ResumeQueue(r.ctx, q.Name), r.back())
+	return r.finishAction(r.operator().ResumeQueue(r.ctx, q.Name), r.back())
 }
 
 func removeQueue(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Remove " + q.Name + "?", Text: "This deletes its settings, totals and history. A new job creates the queue again.", Button: "Remove", Harm: true})
 	}
-	return r.finishAct(r.operator().RemoveQueue(r.ctx, q.Name), "/queues")
+	return r.finishAction(r.operator().RemoveQueue(r.ctx, q.Name), "/queues")
 }

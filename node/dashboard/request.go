@@ -26,14 +26,14 @@ const maxForm = 256 << 10 // bytes
 type request struct {
 	*http.Request
 	*dashboard
-	w       http.ResponseWriter
-	ctx     context.Context
-	zone    zone
-	caller  *access.Caller
-	client  *queue.Client
-	monitor *overview.Monitor
-	seen    *overview.Snapshot // see snapshot
-	acts    []store.Act        // what its action has done
+	w        http.ResponseWriter
+	ctx      context.Context
+	zone     zone
+	caller   *access.Caller
+	client   *queue.Client
+	monitor  *overview.Monitor
+	seen     *overview.Snapshot // see snapshot
+	recorded []store.AuditEntry // what its action has done
 }
 
 // run checks a request and serves it.

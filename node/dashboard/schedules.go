@@ -65,18 +65,18 @@ func runSchedule(r *request, s queue.ScheduleInfo) error {
 		return r.ask(question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"})
 	}
 	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, nil)
-	return r.finishAct(err, jobURL(s.Job.Queue, id))
+	return r.finishAction(err, jobURL(s.Job.Queue, id))
 }
 
 func pauseSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Pause " + s.Name + "?", Text: "It starts no jobs until somebody resumes it.", Button: "Pause"})
 	}
-	return r.finishAct(r.operator().PauseSchedule(r.ctx, s.Schedule), r.back())
+	return r.finishAction(r.operator().PauseSchedule(r.ctx, s.Schedule), r.back())
 }
 
 func resumeSchedule(r *request, s queue.ScheduleInfo) error {
-	return r.finishAct(r.operator().ResumeSchedule(r.ctx, s.Schedule), r.back())
+	return r.finishAction(r.operator().ResumeSchedule(r.ctx, s.Schedule), r.back())
 }
 
 func removeSchedule(r *request, s queue.ScheduleInfo) error {
@@ -87,5 +87,5 @@ func removeSchedule(r *request, s queue.ScheduleInfo) error {
 		}
 		return r.ask(question{Title: "Remove " + s.Name + "?", Text: text, Button: "Remove", Harm: true})
 	}
-	return r.finishAct(r.operator().RemoveSchedule(r.ctx, s.Schedule), "/schedules")
+	return r.finishAction(r.operator().RemoveSchedule(r.ctx, s.Schedule), "/schedules")
 }

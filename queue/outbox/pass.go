@@ -32,7 +32,7 @@ type queueState struct {
 type send struct {
 	keys     []rowKey
 	requests []queue.Request
-	outcomes []store.Row
+	outcomes []store.OutboxRow
 	err      error
 	done     chan struct{}
 }

@@ -39,7 +39,7 @@ func (k rowKey) text() string {
 type row struct {
 	key     rowKey
 	request queue.Request
-	outcome store.Row
+	outcome store.OutboxRow
 	options []byte
 	marked  sql.NullString // the beginning of its error
 	ageMS   sql.NullFloat64

@@ -247,8 +247,8 @@ func (s *shop) addWork(t *testing.T) {
 		s.backdate(t, "reports", id, 7*time.Minute)
 	}
 	check(t, s.jobs.Pause(ctx, "imports"))
-	check(t, s.store.Record(ctx, store.Act{Who: "cli:deploy@vm1", What: store.ActLimit, Queue: "reports", Detail: "12"}))
-	check(t, s.store.Record(ctx, store.Act{What: store.ActPause, Queue: "imports"}))
+	check(t, s.store.Record(ctx, store.AuditEntry{Who: "cli:deploy@vm1", What: store.ActionLimit, Queue: "reports", Detail: "12"}))
+	check(t, s.store.Record(ctx, store.AuditEntry{What: store.ActionPause, Queue: "imports"}))
 	s.add(t, 64, "import.csv", queue.JobOptions{Queue: "imports"})
 	must(s.jobs.Cancel(ctx, "invoices", s.add(t, 1, "invoice.pdf", queue.JobOptions{Queue: "invoices", Delay: time.Hour, Retention: time.Hour})[0]))
 	meta := queue.MetaOf(map[string]string{"file": strings.ToValidUTF8(hostile, ""), strings.Repeat("W", 64): strings.Repeat("W", 200), "empty": ""})

@@ -76,7 +76,7 @@ func newWorld(t *testing.T, seed int) *world {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	w.client, w.operator = connect(false), admin.Operator{Client: connect(true), Name: "model", Recorded: func([]store.Act, error) {}}
+	w.client, w.operator = connect(false), admin.Operator{Client: connect(true), Name: "model", Recorded: func([]store.AuditEntry, error) {}}
 	w.runner = flows.NewRunner(w.operator.Client, nil)
 	w.db = testkit.Must(sql.Open("sqlite", ":memory:"))
 	w.db.SetMaxOpenConns(1) // each connection would have a database of its own

@@ -79,10 +79,10 @@ type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
 
-// figure is one line of the table: what a scenario measured, and its bar.
+// figure is one line of the table: what a scenario measured, and its limit.
 type figure struct {
-	scenario, what, measured, bar string
-	ok                            bool
+	scenario, what, measured, limit string
+	ok                              bool
 }
 
 // table collects the figures and prints each as it comes.
@@ -92,9 +92,9 @@ type table struct {
 	figures  []figure
 }
 
-func (t *table) add(what, measured, bar string, ok bool) {
-	t.figures = append(t.figures, figure{t.scenario, what, measured, bar, ok})
-	fmt.Fprintf(t.out, "  %-5s %s: %s (%s)\n", mark(ok, "ok"), what, measured, bar)
+func (t *table) add(what, measured, limit string, ok bool) {
+	t.figures = append(t.figures, figure{t.scenario, what, measured, limit, ok})
+	fmt.Fprintf(t.out, "  %-5s %s: %s (%s)\n", mark(ok, "ok"), what, measured, limit)
 }
 
 // none is for something that must not happen.
@@ -108,16 +108,16 @@ func (t *table) within(what string, took, most time.Duration) {
 // holds is for something that must be true.
 func (t *table) holds(what string, ok bool, found string) { t.add(what, found, "must hold", ok) }
 
-// info is for a figure without a bar.
-func (t *table) info(what, measured string) { t.add(what, measured, "no bar", true) }
+// info is for a figure without a limit.
+func (t *table) info(what, measured string) { t.add(what, measured, "no limit", true) }
 
-// print prints the table and reports whether every bar was met.
+// print prints the table and reports whether every limit was met.
 func (t *table) print() bool {
 	met := true
 	w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "\nSCENARIO\tWHAT\tMEASURED\tBAR\t")
 	for _, f := range t.figures {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", f.scenario, f.what, f.measured, f.bar, mark(f.ok, ""))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", f.scenario, f.what, f.measured, f.limit, mark(f.ok, ""))
 		met = met && f.ok
 	}
 	w.Flush()

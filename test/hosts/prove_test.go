@@ -64,18 +64,18 @@ func TestACallWithoutAJobIsRefused(t *testing.T) {
 	}
 }
 
-func TestTheTableTellsAMissedBar(t *testing.T) {
+func TestTheTableTellsAMissedLimit(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		fill func(*table)
 		met  bool
 	}{
-		"nothing that must not happen":    {func(t *table) { t.none("lost", 0) }, true},
-		"something that must not":         {func(t *table) { t.none("lost", 1) }, false},
-		"in time":                         {func(t *table) { t.within("back", time.Second, time.Second) }, true},
-		"late":                            {func(t *table) { t.within("back", 2*time.Second, time.Second) }, false},
-		"one bar missed among others":     {func(t *table) { t.none("lost", 1); t.none("cut", 0) }, false},
-		"a figure without a bar is shown": {func(t *table) { t.info("took", "1h") }, true},
+		"nothing that must not happen":      {func(t *table) { t.none("lost", 0) }, true},
+		"something that must not":           {func(t *table) { t.none("lost", 1) }, false},
+		"in time":                           {func(t *table) { t.within("back", time.Second, time.Second) }, true},
+		"late":                              {func(t *table) { t.within("back", 2*time.Second, time.Second) }, false},
+		"one limit missed among others":     {func(t *table) { t.none("lost", 1); t.none("cut", 0) }, false},
+		"a figure without a limit is shown": {func(t *table) { t.info("took", "1h") }, true},
 	} {
 		tab := &table{out: t.Output()}
 		tt.fill(tab)

@@ -53,7 +53,7 @@ var appHosts = []*host{{"app1", "10.231.47.31"}, {"app2", "10.231.47.32"}}
 // spareHosts are booted when a machine is replaced.
 var spareHosts = []*host{{"vm4", "10.231.47.14"}, {"vm5", "10.231.47.15"}, {"vm6", "10.231.47.16"}}
 
-// prove runs the scenarios and prints the table. It reports whether all bars were met.
+// prove runs the scenarios and prints the table. It reports whether all limits were met.
 func prove(ctx context.Context, o options, out io.Writer) bool {
 	b := &testbed{options: o, table: &table{out: out}, db: &host{"db", "10.231.47.20"}, calls: newCalls()}
 	for i := range 3 {

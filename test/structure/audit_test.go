@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// auditWrites returns where a file builds a store.Act, or calls Store.Record.
+// auditWrites returns where a file builds a store.AuditEntry, or calls Store.Record.
 func auditWrites(f file) (places []string) {
 	ast.Inspect(f.tree, func(n ast.Node) bool {
 		found := false
 		switch n := n.(type) {
 		case *ast.CompositeLit:
-			found = n.Type != nil && strings.HasSuffix(types.ExprString(n.Type), "store.Act")
+			found = n.Type != nil && strings.HasSuffix(types.ExprString(n.Type), "store.AuditEntry")
 		case *ast.CallExpr:
 			found = len(n.Args) == 2 && strings.HasSuffix(types.ExprString(n.Fun), ".Record")
 		}

@@ -169,9 +169,9 @@ type change struct {
 
 func (c change) act() store.DeclaredChange {
 	if c.Cron == "" {
-		return ChangeBy(c.by, store.ActRemoveSchedule, c.Queue, c.Name, "no longer declared")
+		return ChangeBy(c.by, store.ActionRemoveSchedule, c.Queue, c.Name, "no longer declared")
 	}
-	return ChangeBy(c.by, store.ActSetSchedule, c.Queue, c.Name, c.Cron)
+	return ChangeBy(c.by, store.ActionSetSchedule, c.Queue, c.Name, c.Cron)
 }
 
 // plan returns the changes that the deciders of one app need, removals first. final is false if

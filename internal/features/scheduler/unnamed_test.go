@@ -33,8 +33,8 @@ func TestARolloutAndARollbackWithoutAnApp(t *testing.T) {
 	stopA()
 	stopA = w.startNode("a", DefaultApp, "2", "cleanup")
 	w.wantInForce("after the rollout", "kelpie/cleanup")
-	act := testkit.Must(w.store.Acts(t.Context(), 1))[0]
-	w.want("audit", []string{act.Who, act.What, act.Target}, []string{"node:a", store.ActRemoveSchedule, "billing"})
+	act := testkit.Must(w.store.AuditLog(t.Context(), 1))[0]
+	w.want("audit", []string{act.Who, act.What, act.Target}, []string{"node:a", store.ActionRemoveSchedule, "billing"})
 	stopA()
 	w.startNode("a", DefaultApp, "1", "billing")
 	w.wantInForce("during the rollback", "kelpie/billing kelpie/cleanup")

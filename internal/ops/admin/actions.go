@@ -20,15 +20,15 @@ import (
 
 // PauseQueue also stores the operator's name in the queue.
 func (o Operator) PauseQueue(ctx context.Context, q string) error {
-	return o.finish(ctx, o.Client.Pause(o.named(ctx), q), store.Act{What: store.ActPause, Queue: q})
+	return o.finish(ctx, o.Client.Pause(o.named(ctx), q), store.AuditEntry{What: store.ActionPause, Queue: q})
 }
 
 func (o Operator) ResumeQueue(ctx context.Context, q string) error {
-	return o.finish(ctx, o.Client.Resume(ctx, q), store.Act{What: store.ActResume, Queue: q})
+	return o.finish(ctx, o.Client.Resume(ctx, q), store.AuditEntry{What: store.ActionResume, Queue: q})
 }
 
 func (o Operator) RemoveQueue(ctx context.Context, q string) error {
-	return o.finish(ctx, o.Client.RemoveQueue(ctx, q), store.Act{What: store.ActRemoveQueue, Queue: q})
+	return o.finish(ctx, o.Client.RemoveQueue(ctx, q), store.AuditEntry{What: store.ActionRemoveQueue, Queue: q})
 }
 
 // CreateQueue records nothing if the queue exists.
@@ -36,7 +36,7 @@ func (o Operator) CreateQueue(ctx context.Context, q string) error {
 	if _, err := o.Client.Queue(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
 		return err
 	}
-	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.Act{What: store.ActCreateQueue, Queue: q})
+	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.AuditEntry{What: store.ActionCreateQueue, Queue: q})
 }
 
 // LimitQueue stores all limits or none. Its entry has the limit of active jobs as a bare number.
@@ -47,7 +47,7 @@ func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) erro
 			parts = append(parts, strings.TrimPrefix(s.Label+" "+text, "limit "))
 		}
 	}
-	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.Act{What: store.ActLimit, Queue: q, Detail: strings.Join(parts, ", ")})
+	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.AuditEntry{What: store.ActionLimit, Queue: q, Detail: strings.Join(parts, ", ")})
 }
 
 // ChangeLimits creates the queue if create is set, and stores l. With reset it then ends the
@@ -71,7 +71,7 @@ func (o Operator) ForgetLimits(ctx context.Context, q string) error {
 	if names == nil {
 		return err
 	}
-	return o.finish(ctx, err, store.Act{What: store.ActForgetLimits, Queue: q, Detail: strings.Join(names, ", ")})
+	return o.finish(ctx, err, store.AuditEntry{What: store.ActionForgetLimits, Queue: q, Detail: strings.Join(names, ", ")})
 }
 
 // resetOthers ends the overrides of the settings that l has no value for.
@@ -86,7 +86,7 @@ func (o Operator) resetOthers(ctx context.Context, q string, l queue.Limits) err
 	if names == nil {
 		return err
 	}
-	entry := store.Act{What: store.ActResetLimits, Queue: q, Detail: strings.Join(names, ", ")}
+	entry := store.AuditEntry{What: store.ActionResetLimits, Queue: q, Detail: strings.Join(names, ", ")}
 	return o.finish(ctx, o.Client.ResetLimits(ctx, q, names...), entry)
 }
 
@@ -106,37 +106,37 @@ func limitDetail(l queue.GroupLimit) string {
 }
 
 func (o Operator) PauseGroup(ctx context.Context, q, group string) error {
-	return o.finish(ctx, o.Client.Groups(q).Pause(ctx, group), store.Act{What: store.ActPauseGroup, Queue: q, Target: group})
+	return o.finish(ctx, o.Client.Groups(q).Pause(ctx, group), store.AuditEntry{What: store.ActionPauseGroup, Queue: q, Target: group})
 }
 
 func (o Operator) ResumeGroup(ctx context.Context, q, group string) error {
-	return o.finish(ctx, o.Client.Groups(q).Resume(ctx, group), store.Act{What: store.ActResumeGroup, Queue: q, Target: group})
+	return o.finish(ctx, o.Client.Groups(q).Resume(ctx, group), store.AuditEntry{What: store.ActionResumeGroup, Queue: q, Target: group})
 }
 
 func (o Operator) ResetGroup(ctx context.Context, q, group string) error {
-	return o.finish(ctx, o.Client.Groups(q).Reset(ctx, group), store.Act{What: store.ActResetGroup, Queue: q, Target: group})
+	return o.finish(ctx, o.Client.Groups(q).Reset(ctx, group), store.AuditEntry{What: store.ActionResetGroup, Queue: q, Target: group})
 }
 
 func (o Operator) LimitGroup(ctx context.Context, q, group string, l queue.GroupLimit) error {
-	entry := store.Act{What: store.ActLimitGroup, Queue: q, Target: group, Detail: limitDetail(l)}
+	entry := store.AuditEntry{What: store.ActionLimitGroup, Queue: q, Target: group, Detail: limitDetail(l)}
 	return o.finish(ctx, o.Client.Groups(q).Limit(ctx, group, l), entry)
 }
 
 func (o Operator) DrainNodes(ctx context.Context, nodes []queue.NodeInfo) error {
-	return o.tellNodes(ctx, nodes, store.ActDrain, o.Client.DrainNodes)
+	return o.tellNodes(ctx, nodes, store.ActionDrain, o.Client.DrainNodes)
 }
 
 func (o Operator) ResumeNodes(ctx context.Context, nodes []queue.NodeInfo) error {
-	return o.tellNodes(ctx, nodes, store.ActResumeNode, o.Client.ResumeNodes)
+	return o.tellNodes(ctx, nodes, store.ActionResumeNode, o.Client.ResumeNodes)
 }
 
 // tellNodes writes one entry for each name. A node that has just restarted has two sessions.
 func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what string, tell func(context.Context, ...string) error) error {
 	var sessions []string
-	var entries []store.Act
+	var entries []store.AuditEntry
 	for _, n := range nodes {
 		sessions = append(sessions, n.Session)
-		if entry := (store.Act{What: what, Target: n.Name}); !slices.Contains(entries, entry) {
+		if entry := (store.AuditEntry{What: what, Target: n.Name}); !slices.Contains(entries, entry) {
 			entries = append(entries, entry)
 		}
 	}
@@ -146,11 +146,11 @@ func (o Operator) tellNodes(ctx context.Context, nodes []queue.NodeInfo, what st
 // UnlockSweeper removes the lock that was read as l. lock.ErrChanged: it has changed since.
 func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
 	s := o.Client.Store()
-	return o.finish(ctx, lock.Remove(ctx, s.Redis, s.SweeperKey(), l.Found), store.Act{What: store.ActUnlock, Target: l.Holder.Name})
+	return o.finish(ctx, lock.Remove(ctx, s.Redis, s.SweeperKey(), l.Found), store.AuditEntry{What: store.ActionUnlock, Target: l.Holder.Name})
 }
 
 func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
-	entry := store.Act{What: store.ActSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Detail: s.Cron}
+	entry := store.AuditEntry{What: store.ActionSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Detail: s.Cron}
 	return o.finish(ctx, o.Client.SetSchedule(ctx, s), entry)
 }
 
@@ -160,47 +160,47 @@ func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (schedule
 	if s.DryRun {
 		return done, err
 	}
-	var entries []store.Act
+	var entries []store.AuditEntry
 	by := "sync of app " + s.App + ", revision " + s.Revision
 	for _, d := range slices.Concat(done.Added, done.Changed) {
-		entries = append(entries, store.Act{What: store.ActSetSchedule, Queue: d.Queue, Target: d.Name, Detail: d.Cron + "; " + by})
+		entries = append(entries, store.AuditEntry{What: store.ActionSetSchedule, Queue: d.Queue, Target: d.Name, Detail: d.Cron + "; " + by})
 	}
 	for _, d := range done.Removed {
-		entries = append(entries, store.Act{What: store.ActRemoveSchedule, Queue: d.Queue, Target: d.Name, Detail: by})
+		entries = append(entries, store.AuditEntry{What: store.ActionRemoveSchedule, Queue: d.Queue, Target: d.Name, Detail: by})
 	}
 	return done, o.finish(ctx, err, entries...)
 }
 
 func (o Operator) PauseSchedule(ctx context.Context, s queue.Schedule) error {
-	return o.finish(ctx, o.Client.PauseSchedule(ctx, s.Name), scheduleEntry(store.ActPauseSchedule, s))
+	return o.finish(ctx, o.Client.PauseSchedule(ctx, s.Name), scheduleEntry(store.ActionPauseSchedule, s))
 }
 
 func (o Operator) ResumeSchedule(ctx context.Context, s queue.Schedule) error {
-	return o.finish(ctx, o.Client.ResumeSchedule(ctx, s.Name), scheduleEntry(store.ActResumeSchedule, s))
+	return o.finish(ctx, o.Client.ResumeSchedule(ctx, s.Name), scheduleEntry(store.ActionResumeSchedule, s))
 }
 
 func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
-	return o.finish(ctx, o.Client.RemoveSchedule(ctx, s.Name), scheduleEntry(store.ActRemoveSchedule, s))
+	return o.finish(ctx, o.Client.RemoveSchedule(ctx, s.Name), scheduleEntry(store.ActionRemoveSchedule, s))
 }
 
 // RunSchedule starts the job of a schedule now, under an idempotency key unless k is nil.
 func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, k *store.Keyed) (id string, err error) {
 	id, err = o.Client.RunScheduleKeyed(ctx, s.Name, k)
-	return id, o.finish(ctx, err, scheduleEntry(store.ActRunSchedule, s))
+	return id, o.finish(ctx, err, scheduleEntry(store.ActionRunSchedule, s))
 }
 
-func scheduleEntry(what string, s queue.Schedule) store.Act {
-	return store.Act{What: what, Queue: s.Job.Queue, Target: s.Name}
+func scheduleEntry(what string, s queue.Schedule) store.AuditEntry {
+	return store.AuditEntry{What: what, Queue: s.Job.Queue, Target: s.Name}
 }
 
 func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {
-	return o.finish(ctx, f.Retry(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID})
+	return o.finish(ctx, f.Retry(ctx), store.AuditEntry{What: store.ActionRetryFlow, Target: f.ID})
 }
 
 // SkipInFlow is flows.Flow.Skip. It also records a skip that has stopped halfway.
 func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, index *int) (int, error) {
 	n, err := f.Skip(ctx, step, index)
-	entry := store.Act{What: store.ActSkipFlow, Target: f.ID, Count: n, Detail: "step " + step}
+	entry := store.AuditEntry{What: store.ActionSkipFlow, Target: f.ID, Count: n, Detail: "step " + step}
 	if index != nil {
 		entry.Detail += fmt.Sprint(", job ", *index)
 	}
@@ -211,21 +211,21 @@ func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, in
 }
 
 func (o Operator) RetryOutdatedFlow(ctx context.Context, f *flows.Flow) error {
-	return o.finish(ctx, f.RetryOutdated(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID, Detail: "with its outdated steps"})
+	return o.finish(ctx, f.RetryOutdated(ctx), store.AuditEntry{What: store.ActionRetryFlow, Target: f.ID, Detail: "with its outdated steps"})
 }
 
 func (o Operator) CancelFlow(ctx context.Context, f *flows.Flow) error {
-	return o.finish(ctx, f.Cancel(ctx), store.Act{What: store.ActCancelFlow, Target: f.ID})
+	return o.finish(ctx, f.Cancel(ctx), store.AuditEntry{What: store.ActionCancelFlow, Target: f.ID})
 }
 
 func (o Operator) RemoveFlow(ctx context.Context, f *flows.Flow) error {
-	return o.finish(ctx, f.Remove(ctx), store.Act{What: store.ActRemoveFlow, Target: f.ID})
+	return o.finish(ctx, f.Remove(ctx), store.AuditEntry{What: store.ActionRemoveFlow, Target: f.ID})
 }
 
 // Silence hides the problem with this key for d. The audit log gets d as the operator was shown
 // it, and the queue q of the problem, which may be "".
 func (o Operator) Silence(ctx context.Context, q, key string, d time.Duration, shown string) error {
-	entry := store.Act{What: store.ActSilence, Queue: q, Target: key, Detail: "for " + shown}
+	entry := store.AuditEntry{What: store.ActionSilence, Queue: q, Target: key, Detail: "for " + shown}
 	return o.finish(ctx, o.Client.Store().Silence(o.named(ctx), key, d), entry)
 }
 
@@ -237,5 +237,5 @@ func (o Operator) Unsilence(ctx context.Context, q, key string) (wasSilenced boo
 	if err = o.Client.Store().Silence(ctx, key, 0); !wasSilenced {
 		return false, err
 	}
-	return true, o.finish(ctx, err, store.Act{What: store.ActUnsilence, Queue: q, Target: key})
+	return true, o.finish(ctx, err, store.AuditEntry{What: store.ActionUnsilence, Queue: q, Target: key})
 }

@@ -40,11 +40,11 @@ type Operator struct {
 
 	// Recorded gets the entries of each action that has changed something. err says that the
 	// audit log lacks some of them. That does not fail the action.
-	Recorded func(entries []store.Act, err error)
+	Recorded func(entries []store.AuditEntry, err error)
 }
 
 // record writes the audit log, also if ctx has ended. It stops at the first error.
-func (o Operator) record(ctx context.Context, entries ...store.Act) {
+func (o Operator) record(ctx context.Context, entries ...store.AuditEntry) {
 	var err error
 	for i := 0; i < len(entries) && err == nil; i++ {
 		err = o.Client.Store().Record(o.named(ctx), entries[i])
@@ -55,7 +55,7 @@ func (o Operator) record(ctx context.Context, entries ...store.Act) {
 }
 
 // finish records an action unless it has failed with err, which it returns.
-func (o Operator) finish(ctx context.Context, err error, entries ...store.Act) error {
+func (o Operator) finish(ctx context.Context, err error, entries ...store.AuditEntry) error {
 	if err == nil {
 		o.record(ctx, entries...)
 	}

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { redistest.Main(m) }
 func newOperator(t *testing.T) admin.Operator {
 	c := testkit.Must(queue.New(redistest.Client(t), queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = c.Close() })
-	return admin.Operator{Client: c, Name: "ann", Recorded: func(_ []store.Act, err error) { testkit.Check(t, err) }}
+	return admin.Operator{Client: c, Name: "ann", Recorded: func(_ []store.AuditEntry, err error) { testkit.Check(t, err) }}
 }
 
 func enqueue(t *testing.T, o admin.Operator, n int, options queue.JobOptions) (ids []string) {
@@ -40,9 +40,9 @@ func apply(t *testing.T, o admin.Operator, p admin.Plan) (ids []string) {
 }
 
 // wantLog compares the audit log, oldest first. All entries must be ann's.
-func wantLog(t *testing.T, o admin.Operator, want ...store.Act) {
+func wantLog(t *testing.T, o admin.Operator, want ...store.AuditEntry) {
 	t.Helper()
-	got := testkit.Must(o.Client.Store().Acts(t.Context(), store.MaxActs))
+	got := testkit.Must(o.Client.Store().AuditLog(t.Context(), store.MaxAuditEntries))
 	slices.Reverse(got)
 	for i := range min(len(got), len(want)) {
 		want[i].At, want[i].Who = got[i].At, "ann"
@@ -101,7 +101,7 @@ func TestTheLimitIsForAllParts(t *testing.T) {
 			plan = testkit.Must(o.Count(t.Context(), plan))
 		}
 		apply(t, o, plan)
-		wantLog(t, o, store.Act{What: "cancel", Queue: "a", Count: 150, Detail: "waiting, kind mail"}, store.Act{What: "cancel", Queue: "b", Count: 20, Detail: "waiting, kind mail"})
+		wantLog(t, o, store.AuditEntry{What: "cancel", Queue: "a", Count: 150, Detail: "waiting, kind mail"}, store.AuditEntry{What: "cancel", Queue: "b", Count: 20, Detail: "waiting, kind mail"})
 	}
 }
 
@@ -112,7 +112,7 @@ func TestAnInterruptedActionIsRecorded(t *testing.T) {
 	for range o.Apply(t.Context(), admin.Plan{Action: admin.Remove, Parts: admin.Parts([]string{"mail"}, queue.Waiting)}) {
 		break
 	}
-	wantLog(t, o, store.Act{What: "remove", Queue: "mail", Count: 100, Detail: "waiting"})
+	wantLog(t, o, store.AuditEntry{What: "remove", Queue: "mail", Count: 100, Detail: "waiting"})
 }
 
 func TestABriefPlanNamesOneJobAndJoinsManyEntries(t *testing.T) {
@@ -128,7 +128,7 @@ func TestABriefPlanNamesOneJobAndJoinsManyEntries(t *testing.T) {
 	}
 	one := remove(queues[:1])
 	remove(queues)
-	wantLog(t, o, store.Act{What: "remove", Queue: "q0", Target: one[0], Count: 1, Detail: "waiting"}, store.Act{What: "remove", Count: 21, Detail: "in several queues"})
+	wantLog(t, o, store.AuditEntry{What: "remove", Queue: "q0", Target: one[0], Count: 1, Detail: "waiting"}, store.AuditEntry{What: "remove", Count: 21, Detail: "in several queues"})
 }
 
 func TestLimitsAreStoredAndRecordedAllOrNone(t *testing.T) {
@@ -141,5 +141,5 @@ func TestLimitsAreStoredAndRecordedAllOrNone(t *testing.T) {
 	if err := o.LimitQueue(t.Context(), "mail", queue.Limits{Active: new(5), DeadLimit: new(0)}); err != nil {
 		t.Fatal(err)
 	}
-	wantLog(t, o, store.Act{What: "limit", Queue: "mail", Detail: "5, dead limit 100000"})
+	wantLog(t, o, store.AuditEntry{What: "limit", Queue: "mail", Detail: "5, dead limit 100000"})
 }

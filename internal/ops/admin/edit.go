@@ -20,7 +20,7 @@ import (
 // EditWith is the action that makes an edit. With a payload it is for one job only.
 func EditWith(e queue.Edit) JobAction {
 	return JobAction{
-		Name: store.ActEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
+		Name: store.ActionEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			return c.Edit(ctx, q, id, e)
 		},
@@ -80,7 +80,7 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 // MoveWarning returns a sentence if a cancel or a removal in these queues would miss the jobs of an unfinished
 // move, and else "". It is no refusal: a full Redis stops a move, and then a removal is the remedy.
 func (o Operator) MoveWarning(ctx context.Context, a JobAction, queues []string) string {
-	if a.Name != store.ActCancel && a.Name != store.ActRemove {
+	if a.Name != store.ActionCancel && a.Name != store.ActionRemove {
 		return ""
 	}
 	transfers, _ := o.Client.Store().AllTransfers(ctx) // the action reports a Redis that is away
@@ -120,7 +120,7 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 	r.SetKeyed(key)
 	r.ID, err = o.Client.Enqueue(ctx, r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
-	return r, o.finish(ctx, err, store.Act{What: store.ActCopy, Queue: q, Target: id, Count: 1, Detail: detail})
+	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Count: 1, Detail: detail})
 }
 
 func copyOf(old queue.Record, h store.Header, e queue.Edit) (queue.Request, error) {
@@ -150,6 +150,6 @@ func copyOf(old queue.Record, h store.Header, e queue.Edit) (queue.Request, erro
 func (o Operator) EnqueueJob(ctx context.Context, r queue.Request) (string, error) {
 	_ = input.PrepareWebhook(&r) // an invalid webhook dies with this error
 	id, err := o.Client.Enqueue(ctx, r)
-	entry := store.Act{What: store.ActEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Count: 1, Detail: "kind " + r.Kind}
+	entry := store.AuditEntry{What: store.ActionEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Count: 1, Detail: "kind " + r.Kind}
 	return id, o.finish(ctx, err, entry)
 }

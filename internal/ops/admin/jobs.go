@@ -33,7 +33,7 @@ type JobAction struct {
 var (
 	Retry  = RetryWith(queue.RetryOptions{})
 	Cancel = JobAction{
-		Name: store.ActCancel, States: []queue.State{queue.Waiting, queue.Delayed, queue.Active},
+		Name: store.ActionCancel, States: []queue.State{queue.Waiting, queue.Delayed, queue.Active},
 		one: (*queue.Client).Cancel, all: (*queue.Client).CancelAll,
 	}
 	Remove      = removal(false, queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled)
@@ -53,7 +53,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 		words = append(words, "from the start")
 	}
 	return JobAction{
-		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
+		Name: store.ActionRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			return queue.Dead, c.RetryWith(ctx, q, []string{id}, o)[0].Err
 		},
@@ -65,7 +65,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 
 func removal(force bool, states ...queue.State) JobAction {
 	return JobAction{
-		Name: store.ActRemove, States: states,
+		Name: store.ActionRemove, States: states,
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			return c.Remove(ctx, q, id, force)
 		},
@@ -87,7 +87,7 @@ func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (que
 type Batch struct {
 	operator Operator
 	action   JobAction
-	entries  []store.Act
+	entries  []store.AuditEntry
 	spread   *store.Spread
 	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
 	undo     *store.UndoJobs
@@ -107,10 +107,10 @@ func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error
 	if err != nil {
 		return state, err
 	}
-	if i := slices.IndexFunc(b.entries, func(e store.Act) bool { return e.Queue == q }); i >= 0 {
+	if i := slices.IndexFunc(b.entries, func(e store.AuditEntry) bool { return e.Queue == q }); i >= 0 {
 		b.entries[i].Target, b.entries[i].Count = "", b.entries[i].Count+1
 	} else {
-		b.entries = append(b.entries, store.Act{What: b.action.Name, Queue: q, Target: id, Count: 1, Detail: b.action.Words})
+		b.entries = append(b.entries, store.AuditEntry{What: b.action.Name, Queue: q, Target: id, Count: 1, Detail: b.action.Words})
 	}
 	return state, nil
 }
@@ -134,7 +134,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 		words += ", over " + over.String()
 	}
 	return JobAction{
-		Name: store.ActReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
+		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
 		due: &store.DueTime{Delay: delay, At: at, Over: over},
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			before, _ := c.Job(ctx, q, id) // Reschedule has the error
@@ -150,16 +150,16 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 // Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	due, err := o.Client.Reschedule(ctx, q, id, delay, at)
-	return due, o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+	return due, o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
 }
 
 // Signal sends a signal to a job. The audit log gets its name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
-	return o.finish(ctx, o.Client.Signal(ctx, q, id, name, value), store.Act{What: store.ActSignal, Queue: q, Target: id, Count: 1, Detail: name})
+	return o.finish(ctx, o.Client.Signal(ctx, q, id, name, value), store.AuditEntry{What: store.ActionSignal, Queue: q, Target: id, Count: 1, Detail: name})
 }
 
 // RunNow makes a job due at once.
 func (o Operator) RunNow(ctx context.Context, q, id string) error {
 	_, err := o.Client.Reschedule(ctx, q, id, 0, time.Time{})
-	return o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
+	return o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
 }

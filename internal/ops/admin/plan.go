@@ -220,7 +220,7 @@ func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 		ctx, _ := store.WithResumedFlows(ctx)
 		defer func() {
 			if p.Brief && len(a.entries) > briefEntries {
-				a.entries = []store.Act{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}
+				a.entries = []store.AuditEntry{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}
 			}
 			o.record(ctx, a.entries...)
 		}()
@@ -243,7 +243,7 @@ type application struct {
 	Plan
 	client  *queue.Client
 	yield   func(Step, error) bool
-	entries []store.Act
+	entries []store.AuditEntry
 	entryOf map[Part]int // by queue and state
 	done    int64
 	undo    *store.UndoJobs
@@ -259,7 +259,7 @@ func (a *application) changeQueue(ctx context.Context, calls []call) bool {
 			break
 		}
 		scope := store.Scope{States: c.states, Start: c.start, Due: a.Action.due}
-		if a.Action.Name != store.ActRetry {
+		if a.Action.Name != store.ActionRetry {
 			scope.Strict = aside
 		} else {
 			scope.Undo = a.undo
@@ -311,7 +311,7 @@ func (a *application) note(q string, s queue.State, id string) {
 	key := Part{Queue: q, State: s}
 	if _, ok := a.entryOf[key]; !ok {
 		a.entryOf[key] = len(a.entries)
-		a.entries = append(a.entries, store.Act{What: a.Action.Name, Queue: q, Detail: a.detail(string(s))})
+		a.entries = append(a.entries, store.AuditEntry{What: a.Action.Name, Queue: q, Detail: a.detail(string(s))})
 	}
 	entry := &a.entries[a.entryOf[key]]
 	entry.Count++

@@ -14,11 +14,11 @@ import (
 // caller skips these for now, and changes them in the order of LastFirst after all others: see
 // store.SetAside and store.UndoJobs.
 func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
-	if b.action.Name == store.ActRetry {
+	if b.action.Name == store.ActionRetry {
 		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)
 		return err
 	}
-	if b.action.Name != store.ActCancel && b.action.Name != store.ActRemove {
+	if b.action.Name != store.ActionCancel && b.action.Name != store.ActionRemove {
 		return nil
 	}
 	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))

@@ -37,8 +37,8 @@ func TestAPlanEndsAStrictGroupFromItsBackOverAllStates(t *testing.T) {
 	if got := fmt.Sprint(slices.Compact(sizes)); got != "[153 53 0]" {
 		t.Errorf("so many first jobs of the group were left after the steps: %s", got)
 	}
-	entry := func(count int, state string) store.Act {
-		return store.Act{What: store.ActCancel, Queue: "q", Count: count, Detail: state}
+	entry := func(count int, state string) store.AuditEntry {
+		return store.AuditEntry{What: store.ActionCancel, Queue: "q", Count: count, Detail: state}
 	}
 	wantLog(t, o, entry(2, "delayed"), entry(150, "waiting"), entry(1, "active"))
 }

@@ -26,8 +26,8 @@ const (
 	unfinished = "?" // the stamp while a node changes the queues
 )
 
-// Keeper keeps the limits of one node in force. It is not safe for concurrent use.
-type Keeper struct {
+// Applier keeps the limits of one node in force. It is not safe for concurrent use.
+type Applier struct {
 	Client *queue.Client
 	Log    zerolog.Logger
 
@@ -41,39 +41,39 @@ type Keeper struct {
 
 // Step writes the limits of self if they are not in force and should be. self has Name, Session, App,
 // Revision, ScheduleSet and Limits. Step returns the time until the next step, also with an error.
-func (k *Keeper) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
+func (a *Applier) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
 	file := self.ScheduleSet + " " + Stamp(self.Limits)
-	if !scheduler.IsUnnamed(self.App) || k.compared == file {
-		if _, err := k.check(ctx, ownPlan(self)); err != nil {
+	if !scheduler.IsUnnamed(self.App) || a.compared == file {
+		if _, err := a.check(ctx, ownPlan(self)); err != nil {
 			return afterError, err
-		} else if k.checked {
+		} else if a.checked {
 			return checkEvery, nil
 		}
 	}
-	k.compared = ""
-	p, wait, err := k.decide(ctx, self)
+	a.compared = ""
+	p, wait, err := a.decide(ctx, self)
 	if wait > 0 { // saves the nodes of an old version the rest
 		return wait, err
 	}
-	stamp, err := k.check(ctx, p)
+	stamp, err := a.check(ctx, p)
 	if err != nil {
 		return afterError, err
 	}
-	if !k.checked {
-		defer k.record(ctx)
-		return k.deploy(ctx, self, p, !p.hasStamp(stamp))
+	if !a.checked {
+		defer a.record(ctx)
+		return a.deploy(ctx, self, p, !p.hasStamp(stamp))
 	}
 	if stamp != Stamp(self.Limits) {
 		return watchWait(p.nodes), nil
 	}
-	k.compared = file
+	a.compared = file
 	return checkWait(p.nodes), nil
 }
 
-// check sets k.checked if a plan is in force, and returns the stored stamp.
-func (k *Keeper) check(ctx context.Context, p plan) (stamp string, err error) {
-	s, names := k.Client.Store(), p.queues()
-	if k.checked {
+// check sets a.checked if a plan is in force, and returns the stored stamp.
+func (a *Applier) check(ctx context.Context, p plan) (stamp string, err error) {
+	s, names := a.Client.Store(), p.queues()
+	if a.checked {
 		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = names[:min(len(names), checkQueues)]
 	}
@@ -87,10 +87,10 @@ func (k *Keeper) check(ctx context.Context, p plan) (stamp string, err error) {
 		}
 		stamp = found
 	}
-	k.checked = p.hasStamp(stamp)
-	if k.checked {
+	a.checked = p.hasStamp(stamp)
+	if a.checked {
 		found, err := s.Declarations(ctx, names)
-		k.checked = err == nil && !slices.ContainsFunc(found, func(d store.Declarations) bool {
+		a.checked = err == nil && !slices.ContainsFunc(found, func(d store.Declarations) bool {
 			changed, _ := p.changes(d)
 			return changed != nil
 		})
@@ -99,9 +99,9 @@ func (k *Keeper) check(ctx context.Context, p plan) (stamp string, err error) {
 }
 
 // decide lists the nodes, and returns what self should write. wait is 0 only if it may write.
-func (k *Keeper) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
+func (a *Applier) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
 	p = ownPlan(self)
-	if p.nodes, err = k.Client.Nodes(ctx); err != nil {
+	if p.nodes, err = a.Client.Nodes(ctx); err != nil {
 		return p, afterError, err
 	}
 	if !slices.ContainsFunc(p.nodes, func(n queue.NodeInfo) bool {
@@ -110,27 +110,27 @@ func (k *Keeper) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait 
 		return p, max(againSoon, checkWait(p.nodes)/20), nil // its next heartbeat describes it
 	}
 	warning := scheduler.FilesDiffer(self, p.nodes)
-	if warning != "" && !k.warned {
-		k.Log.Warn().Msg(warning + "; " + scheduler.AdviceApps)
+	if warning != "" && !a.warned {
+		a.Log.Warn().Msg(warning + "; " + scheduler.AdviceApps)
 	}
-	k.warned = warning != ""
+	a.warned = warning != ""
 	var merged Set
 	p.all, merged = deciders(p.nodes)
 	if scheduler.IsUnnamed(self.App) {
-		if err := p.merge(ctx, k.Client.Store(), merged); err != nil {
+		if err := p.merge(ctx, a.Client.Store(), merged); err != nil {
 			return p, afterError, err
 		}
 		return p, 0, nil
 	}
 	newest := p.all[self.App]
 	if sameLimits(newest, self) {
-		k.overruled = ""
+		a.overruled = ""
 		return p, 0, nil
 	}
-	if k.overruled != "revision "+newest.Revision {
-		k.overruled = "revision " + newest.Revision
-		k.Log.Warn().Msgf("nodes of app %s have different limits: those of %s (%s) are in force, not those of this node (revision %s)",
-			self.App, newest.Name, k.overruled, self.Revision)
+	if a.overruled != "revision "+newest.Revision {
+		a.overruled = "revision " + newest.Revision
+		a.Log.Warn().Msgf("nodes of app %s have different limits: those of %s (%s) are in force, not those of this node (revision %s)",
+			self.App, newest.Name, a.overruled, self.Revision)
 	}
 	return p, checkWait(p.nodes), nil
 }
@@ -147,8 +147,8 @@ func watchWait(nodes []queue.NodeInfo) time.Duration {
 
 // deploy writes the limits of a plan. With everywhere it also looks in all other queues for
 // declarations that the app has dropped. A queue that fails does not stop the others.
-func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
-	s, names := k.Client.Store(), first.queues()
+func (a *Applier) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
+	s, names := a.Client.Store(), first.queues()
 	if everywhere {
 		others, err := s.QueueNames(ctx)
 		if err != nil {
@@ -157,12 +157,12 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, ev
 		names = append(names, others...)
 	}
 	found, failed := s.Declarations(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
-	p, wait, err := k.decide(ctx, self)
+	p, wait, err := a.decide(ctx, self)
 	if wait > 0 {
 		return wait, err
 	}
 	if everywhere {
-		err = k.setStamp(ctx, p, unfinished)
+		err = a.setStamp(ctx, p, unfinished)
 	}
 	if err == nil { // before the declarations, so that a later version finds them
 		err = s.Register(ctx, p.queues()...)
@@ -177,7 +177,7 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, ev
 			stamp = p.sparingStamp()
 		}
 		if change != nil {
-			done, err := k.write(ctx, self, p, d.Queue, change)
+			done, err := a.write(ctx, self, p, d.Queue, change)
 			failed, complete = errors.Join(failed, err), complete && done
 		}
 		if ctx.Err() != nil {
@@ -185,7 +185,7 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, ev
 		}
 	}
 	if failed == nil && complete && everywhere {
-		failed = k.setStamp(ctx, p, stamp)
+		failed = a.setStamp(ctx, p, stamp)
 	}
 	switch {
 	case failed != nil:
@@ -196,16 +196,16 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, ev
 	return checkWait(p.nodes), nil
 }
 
-func (k *Keeper) record(ctx context.Context) {
-	if err := k.Client.Store().RecordDeclared(ctx, k.unrecorded); err != nil {
-		k.Log.Warn().Err(err).Msg("changes of the declared limits are missing in the audit log")
+func (a *Applier) record(ctx context.Context) {
+	if err := a.Client.Store().RecordDeclared(ctx, a.unrecorded); err != nil {
+		a.Log.Warn().Err(err).Msg("changes of the declared limits are missing in the audit log")
 	}
-	k.unrecorded = nil
+	a.unrecorded = nil
 }
 
-func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
+func (a *Applier) setStamp(ctx context.Context, p plan, stamp string) error {
 	for _, app := range p.owners {
-		if err := k.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
+		if err := a.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
 			return err
 		}
 	}
@@ -213,19 +213,19 @@ func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
 }
 
 // write changes the declarations of a queue, notes that for the audit log, and logs the overrides that hide them.
-func (k *Keeper) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
-	s := k.Client.Store()
+func (a *Applier) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
+	s := a.Client.Store()
 	if done, err = s.Declare(ctx, q, change); !done {
 		return false, err
 	}
-	k.unrecorded = append(k.unrecorded, p.acts(self, q, change)...)
-	if err := k.Client.CreateQueue(ctx, q); err != nil { // it may have been removed
+	a.unrecorded = append(a.unrecorded, p.auditEntries(self, q, change)...)
+	if err := a.Client.CreateQueue(ctx, q); err != nil { // it may have been removed
 		return false, err
 	}
-	k.Log.Info().Str("queue", q).Str("revision", self.Revision).Interface("limits", p.limits[q]).Msgf("app %s changed the declared limits of queue %s", self.App, q)
+	a.Log.Info().Str("queue", q).Str("revision", self.Revision).Interface("limits", p.limits[q]).Msgf("app %s changed the declared limits of queue %s", self.App, q)
 	info, _ := s.DescribeOne(ctx, q) // only for the log
 	if note := view.OverrideNote(info); note != "" {
-		k.Log.Warn().Msg(note)
+		a.Log.Warn().Msg(note)
 	}
 	return true, nil
 }

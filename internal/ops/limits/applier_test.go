@@ -42,13 +42,13 @@ func newSpace(t *testing.T) space {
 
 type node struct {
 	space
-	keeper Keeper
-	info   queue.NodeInfo
+	applier Applier
+	info    queue.NodeInfo
 }
 
 // join describes a node, and takes no step.
 func (s space) join(name, app, revision string, set Set) *node {
-	n := &node{s, Keeper{Client: s.Client}, queue.NodeInfo{Name: name, Session: fmt.Sprint(name, "-", rand.Uint32()), App: app, Revision: revision, Limits: set, MinorFormat: store.MinorFormat}}
+	n := &node{s, Applier{Client: s.Client}, queue.NodeInfo{Name: name, Session: fmt.Sprint(name, "-", rand.Uint32()), App: app, Revision: revision, Limits: set, MinorFormat: store.MinorFormat}}
 	n.beat(false)
 	return n
 }
@@ -63,7 +63,7 @@ func (n *node) beat(bye bool) {
 	testkit.Must(n.Store().Heartbeat(n.ctx, store.Heartbeat{Session: n.info.Session, Info: testkit.Must(json.Marshal(n.info)), Bye: bye}))
 }
 
-func (n *node) step() { testkit.Must(n.keeper.Step(n.ctx, n.info)) }
+func (n *node) step() { testkit.Must(n.applier.Step(n.ctx, n.info)) }
 func (n *node) stop() { n.beat(true) }
 
 // want compares the limit of active jobs and the declared limits of a queue.
@@ -261,7 +261,7 @@ func TestALargeFileDoesNotFlushTheAuditLog(t *testing.T) {
 		put(set, fmt.Sprint("q", i), "limit", "1")
 	}
 	s.start("a", "shop", "1", set)
-	if acts := testkit.Must(s.Store().Acts(s.ctx, 99)); len(acts) != 20 || !strings.HasSuffix(acts[0].Detail, "5 more") {
-		t.Errorf("audit log: %v", acts)
+	if entries := testkit.Must(s.Store().AuditLog(s.ctx, 99)); len(entries) != 20 || !strings.HasSuffix(entries[0].Detail, "5 more") {
+		t.Errorf("audit log: %v", entries)
 	}
 }

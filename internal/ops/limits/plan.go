@@ -87,9 +87,9 @@ func (p plan) changes(d store.Declarations) (changed []store.Declaration, spared
 	return changed, spared
 }
 
-// acts returns the audit entries of the values that self has changed, one for each node whose
+// auditEntries returns the audit entries of the values that self has changed, one for each node whose
 // declarations are the cause.
-func (p plan) acts(self queue.NodeInfo, q string, changed []store.Declaration) (acts []store.DeclaredChange) {
+func (p plan) auditEntries(self queue.NodeInfo, q string, changed []store.Declaration) (entries []store.DeclaredChange) {
 	texts := map[string][]string{} // by session
 	for _, d := range changed {
 		old, _, _ := strings.Cut(d.Old, " ")
@@ -108,8 +108,8 @@ func (p plan) acts(self queue.NodeInfo, q string, changed []store.Declaration) (
 	}
 	for _, n := range p.nodes {
 		if own := texts[n.Session]; own != nil {
-			acts = append(acts, scheduler.ChangeBy(n, store.ActLimit, q, "", strings.Join(own, ", ")))
+			entries = append(entries, scheduler.ChangeBy(n, store.ActionLimit, q, "", strings.Join(own, ", ")))
 		}
 	}
-	return acts
+	return entries
 }

@@ -50,8 +50,8 @@ func TestALimitSurvivesARestartButNotItsNode(t *testing.T) {
 	s.endGrace()
 	b.step()
 	s.want("mail", "0 []")
-	if acts := testkit.Must(s.Store().Acts(s.ctx, 9)); len(acts) != 2 || !strings.HasPrefix(acts[0].Detail, "limit 10 no longer declared") {
-		t.Errorf("audit log: %v", acts)
+	if entries := testkit.Must(s.Store().AuditLog(s.ctx, 9)); len(entries) != 2 || !strings.HasPrefix(entries[0].Detail, "limit 10 no longer declared") {
+		t.Errorf("audit log: %v", entries)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestNodesWithEqualFilesStopListingTheNodes(t *testing.T) {
 	nodes[0].step()
 	check(t, s.Store().Redis.Set(s.ctx, s.Store().Keys.Shared("nodes"), "unreadable", 0).Err())
 	for _, n := range nodes {
-		if wait, err := n.keeper.Step(s.ctx, n.info); wait != checkEvery || err != nil {
+		if wait, err := n.applier.Step(s.ctx, n.info); wait != checkEvery || err != nil {
 			t.Errorf("node %s: %v, %v", n.info.Name, wait, err)
 		}
 	}

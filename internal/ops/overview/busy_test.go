@@ -71,8 +71,8 @@ func TestAJobThatIsLeftToOthersSaysWhoLeavesIt(t *testing.T) {
 	w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", errDown)}})
 	w.pass(20 * time.Minute)
 	w.want("stuck:mail:worker", "")
-	row := blame.Row{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, ViewedAt: w.now.UnixMilli()}
-	check(w.Store().WriteRows(w.ctx, map[string]store.Rows{"send": {blame.Worker("web:7"): row, "n2": row}}))
+	row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, ViewedAt: w.now.UnixMilli()}
+	check(w.Store().WriteStreaks(w.ctx, map[string]store.Streaks{"send": {blame.Worker("web:7"): row, "n2": row}}))
 	w.want("", "")
 	if got := w.waitOf("risky"); got.Cause != stuck.Breaker || !strings.HasSuffix(got.For, "one attempt left, and is passed over by pull worker web:7") {
 		t.Errorf("got %+v", got)

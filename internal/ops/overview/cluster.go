@@ -67,7 +67,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	err := cmp.Or(
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
-		r.readPart("acts", act.Val(), func() (err error) { s.Acts, err = r.store.Acts(ctx, store.MaxActs); return err }),
+		r.readPart("acts", act.Val(), func() (err error) { s.AuditLog, err = r.store.AuditLog(ctx, store.MaxAuditEntries); return err }),
 		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
 		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),

@@ -60,7 +60,7 @@ func (r *reader) readFlows(ctx context.Context) (bool, error) {
 	totals, err := flows.Survey(ctx, r.store)
 	if err == nil {
 		known.Counts, known.lag = totals.Flows, totals.Lag
-		version := []any{totals.Flows[flows.Failed], first(r.known.Acts, 1), totals.Failing}
+		version := []any{totals.Flows[flows.Failed], first(r.known.AuditLog, 1), totals.Failing}
 		if totals.Failing > 0 { // more of their jobs can fail
 			version = append(version, r.known.At.Truncate(searchPeriod))
 		}

@@ -42,7 +42,7 @@ func (r *reader) readLeft(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	q := due[at]
-	all, err := r.store.RowsOfKinds(ctx, r.kindsOf(q))
+	all, err := r.store.StreaksOfKinds(ctx, r.kindsOf(q))
 	q.left, q.leftAt = leftJobs{}, time.Now()
 	for kind, rows := range all {
 		for taker, row := range rows {

@@ -30,8 +30,8 @@ func TestAJobThatIsLeftToOthersNeedsNoMoreWorkers(t *testing.T) {
 		}
 		time.Sleep(leftPeriod)
 		now := time.Now().UnixMilli()
-		row := blame.Row{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, LeavesSince: map[string]blame.Millis{"mail": now - 20_000}, ViewedAt: now}
-		if err := s.Store().WriteRows(s.ctx, map[string]store.Rows{"send": {"vm1": row}}); err != nil {
+		row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, LeavesSince: map[string]blame.Millis{"mail": now - 20_000}, ViewedAt: now}
+		if err := s.Store().WriteStreaks(s.ctx, map[string]store.Streaks{"send": {"vm1": row}}); err != nil {
 			t.Fatal(err)
 		}
 		got := s.snapshot()

@@ -18,7 +18,7 @@ func (f outdatedFlow) key() string {
 
 // readOutdatedFlows reads the newest ones after a change. total is the number of all.
 func (r *reader) readOutdatedFlows(ctx context.Context, total int64) error {
-	return r.readPart("outdated flows", []any{total, first(r.known.Acts, 1)}, func() error {
+	return r.readPart("outdated flows", []any{total, first(r.known.AuditLog, 1)}, func() error {
 		if total == 0 {
 			r.known.Flows.outdated = nil
 			return nil

@@ -207,7 +207,7 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 	for _, name := range []string{"mail", "secret"} {
 		s.kill(name, 2, "refused")
 		check(s.SetSchedule(s.ctx, queue.Schedule{Name: name, Cron: "@daily", Job: queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: name}}}))
-		check(s.Store().Record(s.ctx, store.Act{What: store.ActPause, Queue: name}))
+		check(s.Store().Record(s.ctx, store.AuditEntry{What: store.ActionPause, Queue: name}))
 	}
 	info := `{"queues":{"mail":1,"secret":1},"kinds":["secret"],"queue_max":{"secret":1},"kind_max":{"secret":1},"pulled":{"secret":["a"]},"unserved":{"secret":["b"]},` +
 		`"pull_workers":[{"queues":["mail","secret"],"kinds":["secret"],"workers":[{"name":"both"}]},{"queues":["secret"],"workers":[{"name":"secret"}]}]}`
@@ -219,7 +219,7 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 	if strings.Contains(string(must(json.Marshal(some))), "secret") || string(must(json.Marshal(all))) != before {
 		t.Error("the viewer sees the other queue, or has changed the shared snapshot")
 	}
-	got := fmt.Sprint(all.Total.History.Hour.Sum().Dead, some.Total.History.Week.Sum().Dead, some.Total.Dead, len(some.Dead), len(some.Schedules), len(some.Acts))
+	got := fmt.Sprint(all.Total.History.Hour.Sum().Dead, some.Total.History.Week.Sum().Dead, some.Total.Dead, len(some.Dead), len(some.Schedules), len(some.AuditLog))
 	if got != "4 2 2 1 1 1" {
 		t.Errorf("got %s", got)
 	}

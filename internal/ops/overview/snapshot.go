@@ -38,7 +38,7 @@ type Snapshot struct {
 
 	Schedules []queue.ScheduleInfo // by name
 	Flows     Flows
-	Acts      []store.Act // the audit log, newest first
+	AuditLog  []store.AuditEntry // the audit log, newest first
 
 	outboxReports map[string]store.OutboxReport // by name
 	symptoms      []symptom
@@ -287,7 +287,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Away = filter(s.Away, v.MayUse)
 	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
 	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })
-	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
+	out.AuditLog = filter(s.AuditLog, func(a store.AuditEntry) bool { return a.Queue != "" && v.MayUse(a.Queue) })
 	out.Workers = view.VisibleWorkers(s.Workers, v.MayUse)
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)

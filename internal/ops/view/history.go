@@ -6,7 +6,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Act is the JSON of an entry of the audit log.
+// Act is the JSON of an entry of the audit log. Its name is that of a released schema in OpenAPI.
 type Act struct {
 	At     Time   `json:"at"`
 	Who    string `json:"who" doc:"The name of a token, cli:USER@HOST, node:NAME or http-open."`
@@ -17,8 +17,8 @@ type Act struct {
 	Detail string `json:"detail" doc:"Such as the filter or the new limit."`
 }
 
-// ActOf returns the JSON of an entry of the audit log.
-func ActOf(a store.Act) Act {
+// AuditEntryOf returns the JSON of an entry of the audit log.
+func AuditEntryOf(a store.AuditEntry) Act {
 	return Act{Time(a.At), a.Who, a.What, a.Queue, a.Target, a.Count, a.Detail}
 }
 

@@ -219,7 +219,7 @@ func TestCallsWaitForTheNextMaster(t *testing.T) {
 	for range 2 {
 		testkit.Check(t, c.Store().Repeat(ctx, func() error { return c.Store().NoteMaster(ctx, next) }))
 	}
-	if acts, err := c.Store().Acts(ctx, 10); len(acts) != 1 || acts[0].Target != next || !strings.HasSuffix(acts[0].Detail, s.master.Addr()) {
+	if acts, err := c.Store().AuditLog(ctx, 10); len(acts) != 1 || acts[0].Target != next || !strings.HasSuffix(acts[0].Detail, s.master.Addr()) {
 		t.Errorf("the audit log has %+v, %v", acts, err)
 	}
 }

@@ -20,8 +20,8 @@ const (
 // failingFrom keeps jobs from dying on several sick takers in turn, before any of them is doubtful.
 const failingFrom = 3
 
-// Standing depends only on the row, so all takers agree on it, and the best of them leaves no job to another.
-func (r *Row) Standing(now Millis) Standing {
+// Standing depends only on the streak, so all takers agree on it, and the best of them leaves no job to another.
+func (r *Streak) Standing(now Millis) Standing {
 	switch {
 	case !r.IsDoubtful() && (r.Points < failingFrom || r.IsCrash || r.IsDiscard):
 		return Good
@@ -33,12 +33,12 @@ func (r *Row) Standing(now Millis) Standing {
 	return Doubtful
 }
 
-// endless is longer than any row.
+// endless is longer than any streak.
 const endless = math.MaxInt32 / 4
 
 // Activity says whether the other takers of a kind work in one queue.
 type Activity struct {
-	LastEnd Millis // when any taker last completed a job of the kind; needed only for a doubtful row
+	LastEnd Millis // when any taker last completed a job of the kind; needed only for a doubtful streak
 	AnyRuns bool   // one of them runs a job of the queue, of any kind
 
 	goodSince Millis // the first start of such a job on a taker that is not doubtful
@@ -46,7 +46,7 @@ type Activity struct {
 
 // AddRun notes a job of the queue that another taker runs. A retry counts as old, since that
 // taker may be working through the jobs that were left to it.
-func (a *Activity) AddRun(r *Row, start Millis, isRetry bool) {
+func (a *Activity) AddRun(r *Streak, start Millis, isRetry bool) {
 	a.AnyRuns = true
 	if isRetry {
 		start = 1
@@ -68,10 +68,10 @@ type Verdict struct {
 	allPause bool
 }
 
-// Compare sums up the rows of the other takers. The threshold is 10 plus twice the upper median of
-// their longest recent rows. So no more than half of all takers are behind, and a single one never
+// Compare sums up the streaks of the other takers. The threshold is 10 plus twice the upper median of
+// their longest recent streaks. So no more than half of all takers are behind, and a single one never
 // is. With allPause the threshold stays at 10.
-func Compare(now Millis, others []Row, allPause bool) Verdict {
+func Compare(now Millis, others []Streak, allPause bool) Verdict {
 	v := Verdict{compared: endless, best: nobody, allPause: allPause}
 	lengths := make([]int, len(others))
 	for i, r := range others {
@@ -94,7 +94,7 @@ func Compare(now Millis, others []Row, allPause bool) Verdict {
 
 // IsBehind counts no overdue attempts. They may be healthy jobs that are just long, and a pause would slow them.
 // Discards are no sign of an outage, so they are always compared.
-func (v Verdict) IsBehind(r *Row) bool {
+func (v Verdict) IsBehind(r *Streak) bool {
 	if r.IsDiscard {
 		return r.Points >= v.compared
 	}
@@ -103,16 +103,16 @@ func (v Verdict) IsBehind(r *Row) bool {
 
 // IsOpen reports that the taker may start only the jobs that its Probes allow. Without a recent
 // miss it works on, unless all may pause.
-func (v Verdict) IsOpen(now Millis, r *Row) bool {
+func (v Verdict) IsOpen(now Millis, r *Streak) bool {
 	if r.IsDiscard && !v.othersWork(now, r) { // most discards are right, so the jobs must not wait in vain
 		return false
 	}
 	return r.Since != 0 && v.IsBehind(r) && (v.allPause || r.HasMissedLately(now))
 }
 
-// othersWork reports that others have lately completed a job. Early in the row it is enough that they run one.
-func (a Activity) othersWork(now Millis, r *Row) bool {
-	if a.LastEnd > r.Began { // a completion of its own would have ended the row
+// othersWork reports that others have lately completed a job. Early in the streak it is enough that they run one.
+func (a Activity) othersWork(now Millis, r *Streak) bool {
+	if a.LastEnd > r.Began { // a completion of its own would have ended the streak
 		return now-a.LastEnd <= stillAfter
 	}
 	return a.AnyRuns && now-r.Began <= stillAfter
@@ -130,7 +130,7 @@ const (
 )
 
 // Leaves compares a taker with the best other one. Among equals a job gets a second opinion.
-func (v Verdict) Leaves(now Millis, r *Row) Leave {
+func (v Verdict) Leaves(now Millis, r *Streak) Leave {
 	switch own := r.Standing(now); {
 	case own > v.best && own == Failing:
 		return LeavesAny

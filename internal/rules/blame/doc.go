@@ -3,13 +3,13 @@
 //
 //	A taker leaves work to takers that do better. If none does, it works on.
 //
-// A miss is an error, a discard, a timeout or a crash. The Row of a taker adds up its misses of one kind since
-// its last completion. Compare holds it against the rows of the others. Bad jobs fail everywhere,
+// A miss is an error, a discard, a timeout or a crash. The Streak of a taker adds up its misses of one kind since
+// its last completion. Compare holds it against the streaks of the others. Bad jobs fail everywhere,
 // so they raise everybody's threshold. The comparison has three results:
 //
 //   - A job at risk is left to a taker that stands better: see Verdict.Leaves. Patience bounds that.
 //   - A taker that is behind pauses the kind, and then tries few jobs: see Probes.
-//   - Operators get its name once another taker has shown that the jobs are sound: see Row.IsNamed and Hang.
+//   - Operators get its name once another taker has shown that the jobs are sound: see Streak.IsNamed and Hang.
 //
 // The package does no I/O and reads no clock. Package node/internal/breaker applies it.
 package blame

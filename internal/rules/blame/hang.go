@@ -41,7 +41,7 @@ type Hang struct {
 func (h *Hang) HoldsQueue() bool { return h.HoldsLimit || h.HoldsGroups }
 
 // IsNamed reports that the taker seems to hang while another one does not. Call it every few seconds.
-func (h *Hang) IsNamed(now Millis, r *Row, v Verdict, runs Runs) bool {
+func (h *Hang) IsNamed(now Millis, r *Streak, v Verdict, runs Runs) bool {
 	isOvertaken := len(h.Starts) >= HangFrom && r.length() >= v.Threshold && runs.NewestStart > h.Starts[HangFrom-1]
 	stopsOthers := len(h.Starts) > 0 && h.HoldsQueue() && runs.NewestStart > h.GoodStart && runs.LastEnd > h.Starts[0]-minute
 	if v.Good == 0 || !isOvertaken && !stopsOthers {

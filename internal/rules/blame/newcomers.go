@@ -2,35 +2,35 @@ package blame
 
 import "slices"
 
-// Newcomers is the name of a row that takers share, since they may have a new name after each crash.
+// Newcomers is the name of a streak that takers share, since they may have a new name after each crash.
 //
 // Any crash begins it. The takers that start afterwards are its members, and add their crashes. So
-// the loss of many takers at once counts as one crash. The row decides for its members while it is
+// the loss of many takers at once counts as one crash. The streak decides for its members while it is
 // doubtful, and ends when one of them completes a job.
 const Newcomers Taker = "*"
 
-// maxMembers bounds Row.Members. A process that is older than so many others has long vanished.
+// maxMembers bounds Streak.Members. A process that is older than so many others has long vanished.
 const maxMembers = 128
 
-// Has reports whether a taker is a member of the row of Newcomers.
-func (r *Row) Has(t Taker) bool { return slices.Contains(r.Members, t) }
+// Has reports whether a taker is a member of the streak of Newcomers.
+func (r *Streak) Has(t Taker) bool { return slices.Contains(r.Members, t) }
 
 // Join makes a taker a member.
-func (r *Row) Join(t Taker) {
+func (r *Streak) Join(t Taker) {
 	if !r.Has(t) {
 		r.Members = append(slices.Clone(r.Members[max(len(r.Members)+1-maxMembers, 0):]), t)
 	}
 }
 
-// Remove ends the membership of a node that has died. If it returns with its name, its own row decides.
-func (r *Row) Remove(t Taker) {
+// Remove ends the membership of a node that has died. If it returns with its name, its own streak decides.
+func (r *Streak) Remove(t Taker) {
 	if r.Has(t) {
 		r.Members = slices.DeleteFunc(slices.Clone(r.Members), func(member Taker) bool { return member == t })
 	}
 }
 
-// Counts reports whether the crash of a taker is added to the row of Newcomers.
-func (r *Row) Counts(t Taker) bool { return r.Points == 0 || r.Has(t) }
+// Counts reports whether the crash of a taker is added to the streak of Newcomers.
+func (r *Streak) Counts(t Taker) bool { return r.Points == 0 || r.Has(t) }
 
-// DecidesFor reports whether a taker is judged by the row of Newcomers, and not by its own.
-func (r *Row) DecidesFor(t Taker) bool { return r.IsDoubtful() && r.Has(t) }
+// DecidesFor reports whether a taker is judged by the streak of Newcomers, and not by its own.
+func (r *Streak) DecidesFor(t Taker) bool { return r.IsDoubtful() && r.Has(t) }

@@ -4,14 +4,14 @@ package blame
 // probes have run twice as long as its last miss, and at least a second, it may start as many again.
 // So a healthy taker with long jobs need not wait for a completion to fill its workers.
 type Probes struct {
-	after   Millis // the Row.PausedAt that they follow
+	after   Millis // the Streak.PausedAt that they follow
 	running int
 	room    int    // how many may start before next
 	next    Millis // when there is more room
 }
 
 // Room returns how many jobs may start now, and when that changes by itself. until is 0 for never.
-func (p *Probes) Room(now Millis, r *Row) (jobs int, until Millis) {
+func (p *Probes) Room(now Millis, r *Streak) (jobs int, until Millis) {
 	switch end := r.PausedAt + r.Pause; {
 	case now < end:
 		return 0, end
@@ -24,7 +24,7 @@ func (p *Probes) Room(now Millis, r *Row) (jobs int, until Millis) {
 }
 
 // Start counts a probe if there is room for it.
-func (p *Probes) Start(now Millis, r *Row) bool {
+func (p *Probes) Start(now Millis, r *Streak) bool {
 	room, _ := p.Room(now, r)
 	if room == 0 {
 		return false

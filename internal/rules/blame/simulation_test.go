@@ -75,7 +75,7 @@ type simulation struct {
 	now          Millis
 	reported     [maxKinds]Runs
 
-	newcomers simTaker // has the shared rows
+	newcomers simTaker // has the shared streaks
 	held      Millis   // the longest wait of a good job that a healthy taker has left
 
 	serial, active, open, poisonCrashes int
@@ -163,7 +163,7 @@ func (s *simulation) fetch(t *simTaker) (took bool) {
 	}
 	if passed > 0 && t.looksAt == never {
 		t.looksAt = s.now + second/2
-		if row := &s.acting(t, 0).kinds[0].row; row.MissedAt-row.Began > 2*minute || s.now > 2*hour { // coarser in long runs, to save time
+		if streak := &s.acting(t, 0).kinds[0].streak; streak.MissedAt-streak.Began > 2*minute || s.now > 2*hour { // coarser in long runs, to save time
 			t.looksAt += s.now / 100
 		}
 		s.after(t.looksAt-s.now, func() {

@@ -7,7 +7,7 @@ const (
 	ErrorPoints = 1 // also of a discard
 	CrashPoints = 5 // also of a timeout, and of an overdue attempt. Two make a taker doubtful, since a third kills the job
 
-	// DoubtfulFrom is the length of a row from which a taker no longer counts as good.
+	// DoubtfulFrom is the length of a streak from which a taker no longer counts as good.
 	DoubtfulFrom = 10
 )
 
@@ -15,8 +15,8 @@ const (
 	firstPause   = second
 	longestPause = 30 * second
 
-	peakKept = minute      // after the completion that ended the row
-	viewKept = 30 * second // after Row.ViewedAt
+	peakKept = minute      // after the completion that ended the streak
+	viewKept = 30 * second // after Streak.ViewedAt
 
 	// These count from the last miss, and are longer by twice its duration.
 	openFor    = minute
@@ -24,9 +24,9 @@ const (
 	missesKept = hour
 )
 
-// Row is what is known of one taker and one kind. Redis has it as JSON. Its slice and its maps are
-// replaced and never changed, so a copy of a Row is independent.
-type Row struct {
+// Streak is what is known of one taker and one kind. Redis has it as JSON. Its slice and its maps are
+// replaced and never changed, so a copy of a Streak is independent.
+type Streak struct {
 	Points    int    `json:"points,omitempty"`    // of the misses since the last completion
 	Began     Millis `json:"began,omitempty"`     // the start of the first of them
 	MissedAt  Millis `json:"missed_at,omitempty"` // the end of the last one
@@ -36,8 +36,8 @@ type Row struct {
 	IsCrash   bool   `json:"is_crash,omitempty"`
 	IsDiscard bool   `json:"is_discard,omitempty"`
 
-	CompletedAt Millis `json:"completed_at,omitempty"` // when a completion last ended a row
-	Peak        int    `json:"peak,omitempty"`         // the points of the longest row that has lately ended
+	CompletedAt Millis `json:"completed_at,omitempty"` // when a completion last ended a streak
+	Peak        int    `json:"peak,omitempty"`         // the points of the longest streak that has lately ended
 	PeakAt      Millis `json:"peak_at,omitempty"`
 
 	Since     Millis `json:"since,omitempty"` // when the taker fell behind; 0 if it is not behind
@@ -45,7 +45,7 @@ type Row struct {
 	Pause     Millis `json:"pause,omitempty"`
 	Overtaken Millis `json:"overtaken,omitempty"` // the start, after Since, of a job that another taker has completed
 
-	// Members are the takers for which the row of Newcomers stands.
+	// Members are the takers for which the streak of Newcomers stands.
 	Members []Taker `json:"members,omitempty"`
 
 	// The rest is a view of the present, which the taker's node renews.
@@ -65,7 +65,7 @@ type Miss struct {
 
 // Miss adds a miss that has just ended. If the taker is behind and has started that attempt after
 // its last pause, the next pause begins.
-func (r *Row) Miss(now Millis, m Miss) {
+func (r *Streak) Miss(now Millis, m Miss) {
 	r.Forget(now)
 	start := now - m.Took
 	if r.Points == 0 {
@@ -79,8 +79,8 @@ func (r *Row) Miss(now Millis, m Miss) {
 	}
 }
 
-// Complete ends the row.
-func (r *Row) Complete(now Millis) {
+// Complete ends the streak.
+func (r *Streak) Complete(now Millis) {
 	if r.Forget(now); r.Points == 0 {
 		return
 	}
@@ -91,12 +91,12 @@ func (r *Row) Complete(now Millis) {
 	r.CompletedAt = now
 }
 
-func (r *Row) clearMisses() {
-	*r = Row{CompletedAt: r.CompletedAt, Peak: r.Peak, PeakAt: r.PeakAt, Overdue: r.Overdue, Leaves: r.Leaves, LeavesSince: r.LeavesSince, ViewedAt: r.ViewedAt}
+func (r *Streak) clearMisses() {
+	*r = Streak{CompletedAt: r.CompletedAt, Peak: r.Peak, PeakAt: r.PeakAt, Overdue: r.Overdue, Leaves: r.Leaves, LeavesSince: r.LeavesSince, ViewedAt: r.ViewedAt}
 }
 
 // Forget drops what is too old to count. It also drops what lies far ahead, after a clock was set back.
-func (r *Row) Forget(now Millis) {
+func (r *Streak) Forget(now Millis) {
 	if r.Points > 0 && !r.hasMissedWithin(now, missesKept) {
 		r.clearMisses()
 	}
@@ -113,17 +113,19 @@ func (r *Row) Forget(now Millis) {
 
 func isWithin(now, at, age Millis) bool { return at != 0 && now-at <= age && at-now <= longestPause }
 
-func (r *Row) hasMissedWithin(now, age Millis) bool { return isWithin(now, r.MissedAt, age+2*r.Took) }
+func (r *Streak) hasMissedWithin(now, age Millis) bool {
+	return isWithin(now, r.MissedAt, age+2*r.Took)
+}
 
 // HasCrashedSince reports that the last miss is a crash after the start of an attempt. If that attempt
 // crashes too, both count as one.
-func (r *Row) HasCrashedSince(start Millis) bool { return r.IsCrash && start < r.MissedAt }
+func (r *Streak) HasCrashedSince(start Millis) bool { return r.IsCrash && start < r.MissedAt }
 
 // HasMissedLately is false once the misses are too old to keep a taker from work.
-func (r *Row) HasMissedLately(now Millis) bool { return r.hasMissedWithin(now, openFor) }
+func (r *Streak) HasMissedLately(now Millis) bool { return r.hasMissedWithin(now, openFor) }
 
 // SetBehind notes the result of a comparison. newestStart is the latest start of a completed job of the kind.
-func (r *Row) SetBehind(now Millis, isBehind bool, newestStart Millis) {
+func (r *Streak) SetBehind(now Millis, isBehind bool, newestStart Millis) {
 	switch {
 	case !isBehind:
 		r.Since, r.PausedAt, r.Pause, r.Overtaken = 0, 0, 0, 0
@@ -139,27 +141,27 @@ func (r *Row) SetBehind(now Millis, isBehind bool, newestStart Millis) {
 //
 // Any further crash is enough. Crashes are noticed late, so all waiting jobs may be at risk by then,
 // and the taker has none left to try.
-func (r *Row) IsNamed(now Millis) bool {
+func (r *Streak) IsNamed(now Millis) bool {
 	hasMissedAgain := r.PausedAt > r.Overtaken || r.IsCrash && r.MissedAt > r.Since+firstPause
 	return r.Overtaken != 0 && hasMissedAgain && r.hasMissedWithin(now, namedFor)
 }
 
 // IsDoubtful reports that the misses and the overdue attempts are too many for a good taker.
-func (r *Row) IsDoubtful() bool { return r.length() >= DoubtfulFrom }
+func (r *Streak) IsDoubtful() bool { return r.length() >= DoubtfulFrom }
 
-func (r *Row) length() int { return r.Points + CrashPoints*r.Overdue }
+func (r *Streak) length() int { return r.Points + CrashPoints*r.Overdue }
 
-// IsWorthSharing is false for a row with a single error. So a kind that fails now and then costs Redis nothing.
-func (r *Row) IsWorthSharing() bool {
+// IsWorthSharing is false for a streak with a single error. So a kind that fails now and then costs Redis nothing.
+func (r *Streak) IsWorthSharing() bool {
 	return max(r.length(), r.Peak) > ErrorPoints || len(r.Leaves) > 0
 }
 
 // Equal compares all fields.
-func (r *Row) Equal(other Row) bool { return reflect.DeepEqual(*r, other) }
+func (r *Streak) Equal(other Streak) bool { return reflect.DeepEqual(*r, other) }
 
-// Merge joins two rows that both began as base. Several nodes can count for one pull worker, and the
+// Merge joins two streaks that both began as base. Several nodes can count for one pull worker, and the
 // sweeper counts the crashes of nodes.
-func Merge(base, own, stored Row) Row {
+func Merge(base, own, stored Streak) Streak {
 	switch {
 	case own.Equal(base):
 		return stored

@@ -4,31 +4,31 @@ import "testing"
 
 func TestMergeKeepsWhatEachSideHasCounted(t *testing.T) {
 	t.Parallel()
-	missed := func(r Row, at Millis, points int) Row {
+	missed := func(r Streak, at Millis, points int) Streak {
 		r.Miss(at, Miss{Points: points})
 		return r
 	}
-	completed := func(r Row, at Millis) Row {
+	completed := func(r Streak, at Millis) Streak {
 		r.Complete(at)
 		return r
 	}
-	crashed := func(r Row, start, at Millis) Row {
+	crashed := func(r Streak, start, at Millis) Streak {
 		r.Miss(at, Miss{Points: CrashPoints, Took: at - start, IsCrash: true})
 		return r
 	}
-	base := missed(Row{}, 1, 5)
+	base := missed(Streak{}, 1, 5)
 	for name, tt := range map[string]struct {
-		one, other Row
+		one, other Streak
 		want       int
 	}{
-		"only one has missed":       {missed(base, 2, 1), base, 6},
-		"both have missed":          {missed(base, 2, 1), missed(base, 3, 4), 10},
-		"both have seen one crash":  {crashed(base, 2, 4), crashed(base, 3, 5), 10},
-		"both have seen two":        {crashed(base, 2, 3), crashed(base, 4, 5), 15},
-		"a completion came last":    {missed(base, 2, 1), completed(base, 3), 0},
-		"a miss came last":          {completed(base, 2), missed(base, 3, 1), 1},
-		"one has begun a new row":   {missed(base, 2, 4), missed(completed(base, 3), 4, 1), 1},
-		"the stored row is deleted": {missed(base, 2, 1), Row{}, 1},
+		"only one has missed":          {missed(base, 2, 1), base, 6},
+		"both have missed":             {missed(base, 2, 1), missed(base, 3, 4), 10},
+		"both have seen one crash":     {crashed(base, 2, 4), crashed(base, 3, 5), 10},
+		"both have seen two":           {crashed(base, 2, 3), crashed(base, 4, 5), 15},
+		"a completion came last":       {missed(base, 2, 1), completed(base, 3), 0},
+		"a miss came last":             {completed(base, 2), missed(base, 3, 1), 1},
+		"one has begun a new streak":   {missed(base, 2, 4), missed(completed(base, 3), 4, 1), 1},
+		"the stored streak is deleted": {missed(base, 2, 1), Streak{}, 1},
 	} {
 		if a, b := Merge(base, tt.one, tt.other), Merge(base, tt.other, tt.one); a.Points != tt.want || b.Points != tt.want {
 			t.Errorf("%s: %d and %d points, want %d", name, a.Points, b.Points, tt.want)
@@ -38,8 +38,8 @@ func TestMergeKeepsWhatEachSideHasCounted(t *testing.T) {
 
 func TestAPauseAndANameEndWithoutFurtherMisses(t *testing.T) {
 	t.Parallel()
-	var r Row
-	v := Compare(hour, []Row{{}}, false)
+	var r Streak
+	v := Compare(hour, []Streak{{}}, false)
 	r.Miss(hour, Miss{Points: DoubtfulFrom})
 	r.SetBehind(hour, v.IsBehind(&r), 0)
 	if r.SetBehind(hour+second, true, hour+1); r.IsNamed(hour + second) {
@@ -56,7 +56,7 @@ func TestAPauseAndANameEndWithoutFurtherMisses(t *testing.T) {
 func TestProbesDoubleWhileNoneMisses(t *testing.T) {
 	t.Parallel()
 	var p Probes
-	var r Row
+	var r Streak
 	r.SetBehind(hour, true, 0)
 	for i, want := range []int{0, 1, 1, 2, 4} {
 		got := 0

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file gives the takers of the simulation the delays of a real node: rows are shared and
+// This file gives the takers of the simulation the delays of a real node: streaks are shared and
 // compared each second, completions are reported every 10 s, and hangs are looked for every 5 s.
 
 const maxKinds = 30
@@ -26,12 +26,12 @@ type simTaker struct {
 }
 
 type simBreaker struct {
-	row, shared Row
-	probes      Probes
-	patience    Patience
-	verdict     Verdict
-	hang        Hang
-	runs        Runs // of this taker
+	streak, shared Streak
+	probes         Probes
+	patience       Patience
+	verdict        Verdict
+	hang           Hang
+	runs           Runs // of this taker
 
 	askedAt, reportsAt Millis
 	hasRound           bool
@@ -39,10 +39,10 @@ type simBreaker struct {
 
 func (s *simulation) compare(t *simTaker, kind int) *simBreaker {
 	b := &t.kinds[kind]
-	if b.askedAt != 0 && s.now-b.askedAt < second && (b.row.Since != 0 || !b.verdict.IsBehind(&b.row)) {
+	if b.askedAt != 0 && s.now-b.askedAt < second && (b.streak.Since != 0 || !b.verdict.IsBehind(&b.streak)) {
 		return b
 	}
-	others, seen := make([]Row, 0, 9), make([]*simTaker, 0, 9)
+	others, seen := make([]Streak, 0, 9), make([]*simTaker, 0, 9)
 	activity := Activity{LastEnd: s.reported[kind].LastEnd}
 	for _, other := range s.takers {
 		if acting := s.acting(other, kind); acting != t {
@@ -55,20 +55,20 @@ func (s *simulation) compare(t *simTaker, kind int) *simBreaker {
 			others[len(others)-1].ViewedAt = s.now
 		}
 	}
-	b.row.ViewedAt = s.now
-	b.row.Forget(s.now)
+	b.streak.ViewedAt = s.now
+	b.streak.Forget(s.now)
 	b.verdict, b.askedAt = Compare(s.now, others, false), s.now
 	b.verdict.Activity = activity
-	b.row.SetBehind(s.now, b.verdict.IsBehind(&b.row), s.reported[kind].NewestStart)
-	if b.share(); b.row.IsNamed(s.now) && b.verdict.Good > 0 {
+	b.streak.SetBehind(s.now, b.verdict.IsBehind(&b.streak), s.reported[kind].NewestStart)
+	if b.share(); b.streak.IsNamed(s.now) && b.verdict.Good > 0 {
 		t.namedAt = cmp.Or(t.namedAt, s.now)
 	}
 	return b
 }
 
 func (b *simBreaker) share() {
-	if b.row.IsWorthSharing() || b.shared.IsWorthSharing() {
-		b.shared = b.row
+	if b.streak.IsWorthSharing() || b.shared.IsWorthSharing() {
+		b.shared = b.streak
 	}
 }
 
@@ -80,7 +80,7 @@ func (s *simulation) planRound(t *simTaker, kind int) {
 	b.hasRound = true
 	s.after(second, func() {
 		b.hasRound = false
-		if b.share(); b.row.Points >= DoubtfulFrom && s.now-b.row.MissedAt < minute {
+		if b.share(); b.streak.Points >= DoubtfulFrom && s.now-b.streak.MissedAt < minute {
 			s.compare(t, kind)
 			s.planRound(t, kind)
 		}
@@ -88,13 +88,13 @@ func (s *simulation) planRound(t *simTaker, kind int) {
 }
 
 func (s *simulation) isNewcomer(t *simTaker, kind int) bool {
-	row := &s.newcomers.kinds[kind].row
-	return row.Points > 0 && t.kinds[kind].runs.LastEnd == 0 && t.bornAt > row.Began
+	streak := &s.newcomers.kinds[kind].streak
+	return streak.Points > 0 && t.kinds[kind].runs.LastEnd == 0 && t.bornAt > streak.Began
 }
 
-// acting returns the taker whose row decides for t.
+// acting returns the taker whose streak decides for t.
 func (s *simulation) acting(t *simTaker, kind int) *simTaker {
-	if s.isNewcomer(t, kind) && s.newcomers.kinds[kind].row.IsDoubtful() {
+	if s.isNewcomer(t, kind) && s.newcomers.kinds[kind].streak.IsDoubtful() {
 		return &s.newcomers
 	}
 	return t
@@ -103,7 +103,7 @@ func (s *simulation) acting(t *simTaker, kind int) *simTaker {
 func (s *simulation) notePassed(t *simTaker) {
 	for kind, hasMet := range t.hasMet {
 		acting := s.acting(t, kind)
-		if b := &acting.kinds[kind]; b.patience.Note(s.now, Request{hasMet, len(t.running) == s.slots}, &b.row, &acting.failures, b.verdict) {
+		if b := &acting.kinds[kind]; b.patience.Note(s.now, Request{hasMet, len(t.running) == s.slots}, &b.streak, &acting.failures, b.verdict) {
 			s.after(0, func() { s.fetch(t) })
 		}
 	}
@@ -112,18 +112,18 @@ func (s *simulation) notePassed(t *simTaker) {
 
 func (s *simulation) mayTake(own *simTaker, j *simJob) bool {
 	t := s.acting(own, j.kind)
-	if t.kinds[j.kind].row.Points < DoubtfulFrom && !j.IsAtRisk() {
+	if t.kinds[j.kind].streak.Points < DoubtfulFrom && !j.IsAtRisk() {
 		return true
 	}
 	b := s.compare(t, j.kind)
-	if room, _ := b.probes.Room(s.now, &b.row); room == 0 && b.verdict.IsOpen(s.now, &b.row) {
+	if room, _ := b.probes.Room(s.now, &b.streak); room == 0 && b.verdict.IsOpen(s.now, &b.streak) {
 		return false
 	}
-	if !b.verdict.Leaves(s.now, &b.row).Covers(j.Job, t.name) {
+	if !b.verdict.Leaves(s.now, &b.streak).Covers(j.Job, t.name) {
 		return true
 	}
 	own.hasMet[j.kind] = true
-	if b.patience.Take(s.now, &b.row) {
+	if b.patience.Take(s.now, &b.streak) {
 		return true
 	}
 	if own.fault == "healthy" && j.sort == "good" {
@@ -133,15 +133,15 @@ func (s *simulation) mayTake(own *simTaker, j *simJob) bool {
 }
 
 func (s *simulation) started(t *simTaker, j *simJob) {
-	if b := &s.acting(t, j.kind).kinds[j.kind]; b.verdict.IsOpen(s.now, &b.row) {
-		b.probes.Start(s.now, &b.row)
+	if b := &s.acting(t, j.kind).kinds[j.kind]; b.verdict.IsOpen(s.now, &b.streak) {
+		b.probes.Start(s.now, &b.streak)
 	}
 }
 
 func (s *simulation) missed(own *simTaker, jobs []*simJob, points int) {
 	var counted [maxKinds]bool
 	for _, j := range jobs {
-		t, shared := s.acting(own, j.kind), &s.newcomers.kinds[j.kind].row
+		t, shared := s.acting(own, j.kind), &s.newcomers.kinds[j.kind].streak
 		miss := Miss{Points: points, Took: s.now - j.start, IsDiscard: j.Spent == j.MaxAttempts}
 		miss.IsCrash = points == CrashPoints && miss.Took != timeout
 		if !miss.IsCrash && !miss.IsDiscard && !slices.Contains(j.MissedOn, own.name) {
@@ -149,14 +149,14 @@ func (s *simulation) missed(own *simTaker, jobs []*simJob, points int) {
 		}
 		j.missedAt, j.MissedOn, j.HasJustCrashed = s.now, append(j.MissedOn, own.name), miss.IsCrash
 		if b := &t.kinds[j.kind]; !counted[j.kind] && !s.isOff {
-			counted[j.kind], b.row.ViewedAt = true, s.now
-			b.row.Miss(s.now, miss)
+			counted[j.kind], b.streak.ViewedAt = true, s.now
+			b.streak.Miss(s.now, miss)
 			if miss.IsCrash && t == own && (shared.Points == 0 || s.isNewcomer(own, j.kind)) {
 				shared.Miss(s.now, miss)
 				s.planRound(&s.newcomers, j.kind)
 			}
 			b.probes.End(j.start)
-			if s.planRound(t, j.kind); b.row.IsDoubtful() {
+			if s.planRound(t, j.kind); b.streak.IsDoubtful() {
 				s.compare(t, j.kind)
 			}
 		}
@@ -165,12 +165,12 @@ func (s *simulation) missed(own *simTaker, jobs []*simJob, points int) {
 
 func (s *simulation) completed(t *simTaker, j *simJob) {
 	if s.isNewcomer(t, j.kind) {
-		s.newcomers.kinds[j.kind].row.Complete(s.now)
+		s.newcomers.kinds[j.kind].streak.Complete(s.now)
 		s.planRound(&s.newcomers, j.kind)
 	}
 	b := &t.kinds[j.kind]
-	if b.row.Points > 0 {
-		b.row.Complete(s.now)
+	if b.streak.Points > 0 {
+		b.streak.Complete(s.now)
 		s.planRound(t, j.kind)
 	}
 	b.runs = Runs{max(b.runs.NewestStart, j.start), s.now, max(b.runs.Longest, j.time)}
@@ -197,11 +197,11 @@ func (s *simulation) findHangs() {
 			}
 		}
 		slices.Sort(b.hang.Starts)
-		b.row.Overdue, b.hang.HoldsLimit = len(b.hang.Starts), s.limit > 0 && len(b.hang.Starts) >= s.limit
-		if b.share(); b.row.Overdue >= HangFrom || b.hang.HoldsLimit {
+		b.streak.Overdue, b.hang.HoldsLimit = len(b.hang.Starts), s.limit > 0 && len(b.hang.Starts) >= s.limit
+		if b.share(); b.streak.Overdue >= HangFrom || b.hang.HoldsLimit {
 			s.compare(t, 0)
 		}
-		if b.hang.IsNamed(s.now, &b.row, b.verdict, runs) {
+		if b.hang.IsNamed(s.now, &b.streak, b.verdict, runs) {
 			t.namedForHangAt = cmp.Or(t.namedForHangAt, s.now)
 		}
 	}

@@ -44,7 +44,7 @@ type Request struct {
 }
 
 // Note is called after each request for jobs. It reports that the patience has just ended.
-func (p *Patience) Note(now Millis, q Request, r *Row, f *Failures, v Verdict) (hasEnded bool) {
+func (p *Patience) Note(now Millis, q Request, r *Streak, f *Failures, v Verdict) (hasEnded bool) {
 	if !q.HasMet {
 		if !q.IsFilled || now-p.notedAt > hiddenFor {
 			*p = Patience{overUntil: min(p.overUntil, now+admitWithin)}
@@ -74,7 +74,7 @@ func (p *Patience) Note(now Millis, q Request, r *Row, f *Failures, v Verdict) (
 func (p *Patience) IsOver(now Millis) bool { return now < p.overUntil }
 
 // Take reports whether the taker starts a job that it would leave.
-func (p *Patience) Take(now Millis, r *Row) bool {
+func (p *Patience) Take(now Millis, r *Streak) bool {
 	isOver := p.IsOver(now)
 	if r.IsDoubtful() {
 		p.overUntil = 0

@@ -70,7 +70,7 @@ func (s *Set) findHangs(ctx context.Context) {
 		if b.overdue >= blame.HangFrom || h.HoldsQueue() {
 			v = s.need(b, key.queue).Verdict
 		}
-		h.isNamed = h.IsNamed(s.now(), &b.row, v, h.runs)
+		h.isNamed = h.IsNamed(s.now(), &b.streak, v, h.runs)
 	}
 }
 
@@ -103,7 +103,7 @@ func (s *Set) findGroupHolders(ctx context.Context, hangs map[hangKey]*hang) map
 	return holds
 }
 
-// countOverdue writes the numbers of overdue attempts to the rows. The caller holds mu.
+// countOverdue writes the numbers of overdue attempts to the streaks. The caller holds mu.
 func (s *Set) countOverdue(starts map[hangKey][]blame.Millis) {
 	now, counts := s.now(), map[*breaker]int{}
 	for key := range s.hangs {
@@ -113,8 +113,8 @@ func (s *Set) countOverdue(starts map[hangKey][]blame.Millis) {
 		counts[key.breaker] += len(some)
 	}
 	for b, count := range counts {
-		if count != b.overdue || count > 0 && now-b.row.ViewedAt > renewViewAfter {
-			b.overdue, b.row.Overdue, b.row.ViewedAt = count, count, now
+		if count != b.overdue || count > 0 && now-b.streak.ViewedAt > renewViewAfter {
+			b.overdue, b.streak.Overdue, b.streak.ViewedAt = count, count, now
 			s.watch(b)
 		}
 	}

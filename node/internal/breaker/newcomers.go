@@ -6,10 +6,10 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// This file applies the row of blame.Newcomers. The sweeper adds the crashes of nodes to it, and a
+// This file applies the streak of blame.Newcomers. The sweeper adds the crashes of nodes to it, and a
 // Set those of pull workers. The caller holds mu.
 
-// crash is that of a worker that is not known to be a newcomer. Whether it counts depends on the row
+// crash is that of a worker that is not known to be a newcomer. Whether it counts depends on the streak
 // in Redis, which another node may have just begun.
 type crash struct {
 	of   *breaker
@@ -19,7 +19,7 @@ type crash struct {
 // countCrash counts one crash, however many jobs the worker has held.
 func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	now := s.now()
-	if start := now - m.Took; start < b.crashedAt || b.row.HasCrashedSince(start) {
+	if start := now - m.Took; start < b.crashedAt || b.streak.HasCrashedSince(start) {
 		return
 	}
 	b.crashedAt = now
@@ -27,7 +27,7 @@ func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	s.miss(acting, m)
 	switch shared := s.breaker(s.newcomers, b.kind); {
 	case shared == nil || shared == acting:
-	case shared.row.Has(b.id):
+	case shared.streak.Has(b.id):
 		s.miss(shared, m)
 	default:
 		shared.crash = &crash{b, m}
@@ -36,17 +36,17 @@ func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	}
 }
 
-// addCrash decides about the crash that the newcomers' breaker has kept. Its row was just merged.
+// addCrash decides about the crash that the newcomers' breaker has kept. Its streak was just merged.
 func (s *Set) addCrash(shared *breaker) {
 	c := shared.crash
 	shared.crash = nil
 	if c == nil {
 		return
 	}
-	if shared.row.Points == 0 {
+	if shared.streak.Points == 0 {
 		shared.beganBy = c.of
 	}
-	if shared.row.Counts(c.of.id) || shared.beganBy == c.of { // a worker can outlive its crashes, and then be replaced
+	if shared.streak.Counts(c.of.id) || shared.beganBy == c.of { // a worker can outlive its crashes, and then be replaced
 		s.miss(shared, c.miss)
 	}
 }
@@ -54,14 +54,14 @@ func (s *Set) addCrash(shared *breaker) {
 // acting returns the breaker that decides for b. It first lets a newcomer join.
 func (s *Set) acting(b *breaker) *breaker {
 	shared := s.newcomers.breakers[b.kind]
-	if shared == nil || shared == b || shared.row.Points == 0 {
+	if shared == nil || shared == b || shared.streak.Points == 0 {
 		return b
 	}
 	if b.hasKnownAge() && s.seemsNew(b) {
 		b.hasJoined = true
-		shared.row.Join(b.id)
+		shared.streak.Join(b.id)
 	}
-	if !shared.row.DecidesFor(b.id) {
+	if !shared.streak.DecidesFor(b.id) {
 		return b
 	}
 	if b.seenAt.After(shared.seenAt) {
@@ -70,24 +70,24 @@ func (s *Set) acting(b *breaker) *breaker {
 	return shared
 }
 
-// seemsNew reports that a taker has started after the newcomers' row began, and has yet to join it.
+// seemsNew reports that a taker has started after the newcomers' streak began, and has yet to join it.
 func (s *Set) seemsNew(b *breaker) bool {
 	shared := s.newcomers.breakers[b.kind]
-	if shared == nil || shared.row.Points == 0 || b.hasJoined || b.goodStart != 0 {
+	if shared == nil || shared.streak.Points == 0 || b.hasJoined || b.goodStart != 0 {
 		return false
 	}
-	hasKeptItsName := b.row.Points > 0 && b.row.Began < b.bornAt && b.worker == ""
-	return b.bornAt > shared.row.Began && !hasKeptItsName
+	hasKeptItsName := b.streak.Points > 0 && b.streak.Began < b.bornAt && b.worker == ""
+	return b.bornAt > shared.streak.Began && !hasKeptItsName
 }
 
-// completeAsNewcomer ends the shared row if the taker has started after it began, or has had all its crashes.
+// completeAsNewcomer ends the shared streak if the taker has started after it began, or has had all its crashes.
 func (s *Set) completeAsNewcomer(b *breaker) {
 	shared := s.newcomers.breakers[b.kind]
 	if shared == nil {
 		return
 	}
-	isAlone := shared.beganBy == b && len(shared.row.Members) == 0
-	if b.bornAt > shared.row.Began || shared.row.Has(b.id) || isAlone {
+	isAlone := shared.beganBy == b && len(shared.streak.Members) == 0
+	if b.bornAt > shared.streak.Began || shared.streak.Has(b.id) || isAlone {
 		shared.beganBy = nil
 		s.complete(shared)
 	}
@@ -95,8 +95,8 @@ func (s *Set) completeAsNewcomer(b *breaker) {
 
 // watchNewcomers picks up the crashes that others have counted. The takers that are being compared
 // join at once, since their next job may crash them.
-func (s *Set) watchNewcomers(kind string, rows store.Rows) {
-	if rows[blame.Newcomers].Points == 0 {
+func (s *Set) watchNewcomers(kind string, streaks store.Streaks) {
+	if streaks[blame.Newcomers].Points == 0 {
 		return
 	}
 	shared := s.breaker(s.newcomers, kind)
@@ -104,7 +104,7 @@ func (s *Set) watchNewcomers(kind string, rows store.Rows) {
 		return
 	}
 	s.watch(shared)
-	s.merge(shared, rows)
+	s.merge(shared, streaks)
 	for b := range s.watched[kind] {
 		if b == shared || s.acting(b) != shared {
 			continue

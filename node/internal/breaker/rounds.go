@@ -18,7 +18,7 @@ const (
 	waitTimeout = time.Second     // the same while a job, a start or a stop waits for them
 )
 
-// Run shares rows, compares them and looks for hangs until ctx ends. Only one call may run at a time.
+// Run shares streaks, compares them and looks for hangs until ctx ends. Only one call may run at a time.
 func (s *Set) Run(ctx context.Context) {
 	var hangs sync.WaitGroup
 	defer hangs.Wait()
@@ -38,11 +38,11 @@ func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do
 	}
 }
 
-// reloadAfter is when a node reads its rows once more. The sweeper may have yet to count the crash
-// of its predecessor, and only a row that the node knows can end with its next completion.
+// reloadAfter is when a node reads its streaks once more. The sweeper may have yet to count the crash
+// of its predecessor, and only a streak that the node knows can end with its next completion.
 const reloadAfter = 30 * time.Second
 
-// Load reads the rows that crashes of this node or of others have left for the kinds of its handlers.
+// Load reads the streaks that crashes of this node or of others have left for the kinds of its handlers.
 // Call it before Run.
 func (s *Set) Load(ctx context.Context, kinds []string) {
 	s.load(ctx, kinds, true)
@@ -52,47 +52,47 @@ func (s *Set) Load(ctx context.Context, kinds []string) {
 func (s *Set) load(ctx context.Context, kinds []string, isStart bool) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	all, err := s.env.Store.RowsOf(ctx, kinds, blame.Taker(s.env.Node), blame.Newcomers)
+	all, err := s.env.Store.StreaksOf(ctx, kinds, blame.Taker(s.env.Node), blame.Newcomers)
 	s.warn(ctx, err)
-	for kind, rows := range all {
-		if s.restore(kind, rows, isStart) {
+	for kind, streaks := range all {
+		if s.restore(kind, streaks, isStart) {
 			s.exchange(ctx, kind)
 		}
 	}
 }
 
-// restore takes over the rows of earlier processes, and reports whether there are any. The last crash
+// restore takes over the streaks of earlier processes, and reports whether there are any. The last crash
 // may not be counted yet, so they are read again for a while, and a probe counts as still running.
-func (s *Set) restore(kind string, rows store.Rows, isStart bool) bool {
+func (s *Set) restore(kind string, streaks store.Streaks, isStart bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.breaker(s.taker(""), kind)
-	if b == nil || rows[b.id].Points+rows[blame.Newcomers].Points == 0 {
+	if b == nil || streaks[b.id].Points+streaks[blame.Newcomers].Points == 0 {
 		return false
 	}
 	s.watch(b)
-	s.merge(b, rows)
-	s.watchNewcomers(kind, rows)
-	if b = s.acting(b); isStart && b.row.Points > 0 {
-		b.probes.Start(s.now(), &b.row)
-		s.need(b, b.row.Queue)
+	s.merge(b, streaks)
+	s.watchNewcomers(kind, streaks)
+	if b = s.acting(b); isStart && b.streak.Points > 0 {
+		b.probes.Start(s.now(), &b.streak)
+		s.need(b, b.streak.Queue)
 	}
 	return true
 }
 
-// Close deletes the rows of the node's handlers, so that a planned restart begins anew.
+// Close deletes the streaks of the node's handlers, so that a planned restart begins anew.
 func (s *Set) Close() {
-	empty := map[string]store.Rows{}
+	empty := map[string]store.Streaks{}
 	s.mu.Lock()
 	for kind, b := range s.taker("").breakers {
 		if b.stored.IsWorthSharing() {
-			empty[kind] = store.Rows{b.id: {}}
+			empty[kind] = store.Streaks{b.id: {}}
 		}
 	}
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	_ = s.env.Store.WriteRows(ctx, empty) // else they end with the next completion
+	_ = s.env.Store.WriteStreaks(ctx, empty) // else they end with the next completion
 }
 
 func (s *Set) warn(ctx context.Context, err error) {
@@ -101,7 +101,7 @@ func (s *Set) warn(ctx context.Context, err error) {
 	}
 }
 
-// round shares the rows that have changed, and renews the comparisons that are due.
+// round shares the streaks that have changed, and renews the comparisons that are due.
 func (s *Set) round(ctx context.Context) {
 	if s.reloadKinds != nil && time.Now().After(s.reloadAt) {
 		s.load(ctx, s.reloadKinds, false)
@@ -122,13 +122,13 @@ func (s *Set) round(ctx context.Context) {
 	}
 }
 
-// doubtfulKinds returns the kinds of which a row is doubtful, here or still in Redis.
+// doubtfulKinds returns the kinds of which a streak is doubtful, here or still in Redis.
 func (s *Set) doubtfulKinds() (kinds []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for kind, some := range s.watched {
 		for b := range some {
-			if b.row.IsDoubtful() || b.stored.IsDoubtful() {
+			if b.streak.IsDoubtful() || b.stored.IsDoubtful() {
 				kinds = append(kinds, kind)
 				break
 			}
@@ -168,23 +168,23 @@ func (s *Set) tidy() []string {
 // expire drops the old parts of a breaker, and reports whether anything is left. The caller holds mu.
 func (s *Set) expire(b *breaker) bool {
 	now, before := s.now(), len(b.verdicts)
-	b.row.Forget(now)
+	b.streak.Forget(now)
 	b.stored.Forget(now)
 	maps.DeleteFunc(b.verdicts, func(_ string, v *verdict) bool {
-		isReported := v.isPresent && (v.IsOpen(now, &b.row) || b.row.IsNamed(now))
+		isReported := v.isPresent && (v.IsOpen(now, &b.streak) || b.streak.IsNamed(now))
 		return !isReported && time.Since(v.neededAt) > compareFor
 	})
 	if len(b.verdicts) < before || b.wasOpen != b.isOpen(now) {
 		s.noteChange(b)
 	}
-	return len(b.verdicts) > 0 || !b.row.Equal(blame.Row{}) || b.mustShare()
+	return len(b.verdicts) > 0 || !b.streak.Equal(blame.Streak{}) || b.mustShare()
 }
 
 func (b *breaker) mustShare() bool {
-	return b.crash != nil || (b.row.IsWorthSharing() || b.stored.IsWorthSharing()) && !b.row.Equal(b.stored)
+	return b.crash != nil || (b.streak.IsWorthSharing() || b.stored.IsWorthSharing()) && !b.streak.Equal(b.stored)
 }
 
-// exchange does the calls that are due for a kind. It shares the own rows before it reads the others.
+// exchange does the calls that are due for a kind. It shares the own streaks before it reads the others.
 // So of two takers that reach the threshold together, at least one sees the other.
 func (s *Set) exchange(ctx context.Context, kind string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -224,7 +224,7 @@ func (s *Set) noteFailure(kind string, err error) {
 	}
 }
 
-// share merges the changed rows of a kind into Redis. For a new row it reads all, and deletes those
+// share merges the changed streaks of a kind into Redis. For a new streak it reads all, and deletes those
 // that have expired. So the hash does not grow with the names of past workers.
 func (s *Set) share(ctx context.Context, kind string) (err error) {
 	var ids []blame.Taker
@@ -233,18 +233,18 @@ func (s *Set) share(ctx context.Context, kind string) (err error) {
 	s.mu.Lock()
 	for b := range s.watched[kind] {
 		if b.mustShare() {
-			ids, changed, hasNew = append(ids, b.id), append(changed, b), hasNew || b.stored.Equal(blame.Row{})
+			ids, changed, hasNew = append(ids, b.id), append(changed, b), hasNew || b.stored.Equal(blame.Streak{})
 		}
 	}
 	s.mu.Unlock()
 	if len(changed) == 0 {
 		return nil
 	}
-	found := map[string]store.Rows{}
+	found := map[string]store.Streaks{}
 	if hasNew {
-		found[kind], err = s.env.Store.AllRows(ctx, kind)
+		found[kind], err = s.env.Store.AllStreaks(ctx, kind)
 	} else {
-		found, err = s.env.Store.RowsOf(ctx, []string{kind}, ids...)
+		found, err = s.env.Store.StreaksOf(ctx, []string{kind}, ids...)
 	}
 	if err != nil {
 		return err
@@ -257,33 +257,33 @@ func (s *Set) share(ctx context.Context, kind string) (err error) {
 	return s.write(ctx, kind, changed, found[kind])
 }
 
-// merge adds what others have written to a row. The caller holds mu.
-func (s *Set) merge(b *breaker, found store.Rows) {
-	pausedAt := b.row.PausedAt
-	b.row, b.stored = blame.Merge(b.stored, b.row, found[b.id]), found[b.id]
-	if b.row.PausedAt != pausedAt {
+// merge adds what others have written to a streak. The caller holds mu.
+func (s *Set) merge(b *breaker, found store.Streaks) {
+	pausedAt := b.streak.PausedAt
+	b.streak, b.stored = blame.Merge(b.stored, b.streak, found[b.id]), found[b.id]
+	if b.streak.PausedAt != pausedAt {
 		s.noteChange(b)
 	}
 	s.addCrash(b)
 }
 
-// write stores the rows of breakers that have just been merged with found.
-func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found store.Rows) error {
-	rows := maps.Clone(found)
-	maps.DeleteFunc(rows, func(_ blame.Taker, r blame.Row) bool { return !r.Equal(blame.Row{}) })
+// write stores the streaks of breakers that have just been merged with found.
+func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found store.Streaks) error {
+	streaks := maps.Clone(found)
+	maps.DeleteFunc(streaks, func(_ blame.Taker, r blame.Streak) bool { return !r.Equal(blame.Streak{}) })
 	s.mu.Lock()
-	merged = slices.DeleteFunc(merged, func(b *breaker) bool { return b.row.Equal(b.stored) || !b.mustShare() })
+	merged = slices.DeleteFunc(merged, func(b *breaker) bool { return b.streak.Equal(b.stored) || !b.mustShare() })
 	for _, b := range merged {
-		rows[b.id] = b.row
+		streaks[b.id] = b.streak
 	}
 	s.mu.Unlock()
-	if err := s.env.Store.WriteRows(ctx, map[string]store.Rows{kind: rows}); err != nil {
+	if err := s.env.Store.WriteStreaks(ctx, map[string]store.Streaks{kind: streaks}); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range merged {
-		b.stored = rows[b.id]
+		b.stored = streaks[b.id]
 	}
 	return nil
 }

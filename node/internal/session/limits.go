@@ -12,12 +12,12 @@ import (
 // before the first step has ended. Without an app it makes no calls.
 func (s *Session) limitsLoop(ctx context.Context) {
 	env := s.env
-	for keeper := (limits.Keeper{Client: env.Redis.Data, Log: env.Log}); ; {
+	for applier := (limits.Applier{Client: env.Redis.Data, Log: env.Log}); ; {
 		var again <-chan time.Time
 		if a := env.Declared(); a.App != "" {
 			call, cancel := context.WithTimeout(ctx, conns.CallTimeout)
 			a.Session = s.id
-			wait, err := keeper.Step(call, a)
+			wait, err := applier.Step(call, a)
 			if cancel(); err != nil && ctx.Err() == nil {
 				env.Redis.Warn("declare the limits", err)
 			}

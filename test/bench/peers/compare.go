@@ -101,7 +101,7 @@ type report struct {
 	Runs     int             `json:"runs"`
 	Peers    []peer          `json:"peers"`
 	Results  []result        `json:"results"`
-	Bars     []bar           `json:"bars"`
+	Limits   []limit         `json:"bars"`
 }
 
 // peer says which version of a system ran with which settings, and why.
@@ -295,8 +295,8 @@ func (f figure) ratios(label string) (all []float64) {
 	return all
 }
 
-// bar is what Kelpie should reach: a ratio to another system, or a figure of its own.
-type bar struct {
+// limit is what Kelpie should reach: a ratio to another system, or a figure of its own.
+type limit struct {
 	Measure string  `json:"measure"`
 	Figure  string  `json:"figure"`
 	Against string  `json:"against,omitempty"`
@@ -305,7 +305,7 @@ type bar struct {
 	Met     bool    `json:"met"`
 }
 
-var bars = []bar{
+var limits = []limit{
 	{Measure: "drain", Figure: "jobs/s", Against: "asynq", Bound: 8},
 	{Measure: "drain", Figure: "store CPU s/100k", Against: "asynq", Bound: 6},
 	{Measure: "drain-3", Figure: "jobs/s", Against: "asynq", Bound: 8},
@@ -330,9 +330,9 @@ var bars = []bar{
 	{Measure: "memory", Figure: "bytes/job delayed", Bound: 495},
 }
 
-// judge compares results with the bars that they have figures for.
-func judge(results []result) (judged []bar) {
-	for _, b := range bars {
+// judge compares results with the limits that they have figures for.
+func judge(results []result) (judged []limit) {
+	for _, b := range limits {
 		for _, r := range results {
 			for _, f := range r.Figures {
 				if r.Name != b.Measure || f.Name != b.Figure || len(f.Runs["kelpie"]) == 0 {

@@ -39,7 +39,7 @@ func TestACellHasTheRangeOfThePairedRatios(t *testing.T) {
 	}
 }
 
-func TestBarsAreJudged(t *testing.T) {
+func TestLimitsAreJudged(t *testing.T) {
 	t.Parallel()
 	of := func(measure, name string, higher bool, runs map[string][]float64) result {
 		return result{Name: measure, Figures: []figure{{name, higher, runs}}}
@@ -54,8 +54,8 @@ func TestBarsAreJudged(t *testing.T) {
 		"without asynq nothing is said":       {of("drain", "jobs/s", true, map[string][]float64{"kelpie": {80}}), nil},
 		"one early job is too many":           {of("lateness", "early jobs", false, map[string][]float64{"kelpie": {1}}), []bool{false}},
 		"no early job is none":                {of("lateness", "early jobs", false, map[string][]float64{"kelpie": {0}}), []bool{true}},
-		"a bar is for Kelpie's own figure":    {of("memory", "bytes/job waiting", false, map[string][]float64{"asynq": {100}}), nil},
-		"a measure without a bar":             {of("drain-2000", "jobs/s", true, map[string][]float64{"kelpie": {1}, "asynq": {10}}), nil},
+		"a limit is for Kelpie's own figure":  {of("memory", "bytes/job waiting", false, map[string][]float64{"asynq": {100}}), nil},
+		"a measure without a limit":           {of("drain-2000", "jobs/s", true, map[string][]float64{"kelpie": {1}, "asynq": {10}}), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

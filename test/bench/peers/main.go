@@ -6,7 +6,7 @@
 // adapt the other systems to them. The systems run in turn, on an emptied store, and
 // a ratio compares runs that were side by side. It starts a Redis, and a PostgreSQL
 // if there is one. The table goes to stdout, progress to stderr. The exit status is 1
-// if a job was lost or handled twice, or something failed. A missed bar is only
+// if a job was lost or handled twice, or something failed. A missed limit is only
 // printed, because the machine may be the reason.
 //
 // Not promised: that a figure holds for another machine. Ratios hold better than
@@ -189,7 +189,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	if len(r.Results) == 0 {
 		return err
 	}
-	r.Bars = judge(r.Results)
+	r.Limits = judge(r.Results)
 	if o.json {
 		e := json.NewEncoder(out)
 		e.SetIndent("", "  ")

@@ -86,8 +86,8 @@ func TestKelpieAndAsynqAreMeasured(t *testing.T) {
 			t.Errorf("%d profiles %s, want 10", len(found), name)
 		}
 	}
-	if len(r.Peers) != 2 || len(r.Peers[1].Settings) == 0 || len(r.Bars) == 0 {
-		t.Errorf("peers %+v, bars %+v: want which systems ran, how they were set, and bars", r.Peers, r.Bars)
+	if len(r.Peers) != 2 || len(r.Peers[1].Settings) == 0 || len(r.Limits) == 0 {
+		t.Errorf("peers %+v, limits %+v: want which systems ran, how they were set, and limits", r.Peers, r.Limits)
 	}
 }
 

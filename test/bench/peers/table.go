@@ -37,7 +37,7 @@ func (r *report) table(w io.Writer) error {
 		t.Text(&b)
 	}
 	t := page.Table{Numbers: []int{3, 4}, Head: []string{"BAR", "FIGURE", "AGAINST", "BOUND", "GOT", ""}}
-	for _, one := range r.Bars {
+	for _, one := range r.Limits {
 		met := map[bool]string{true: "met", false: "missed"}[one.Met]
 		t.Rows = append(t.Rows, []string{one.Measure, one.Figure, one.Against, page.Decimal(one.Bound, 2), page.Decimal(one.Got, 2), met})
 	}

@@ -51,12 +51,12 @@ func (f *auditFlags) check(*cobra.Command, []string) error {
 }
 
 func (f *auditFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error {
-	acts, err := c.Store().Acts(cmd.Context(), store.MaxActs)
+	entries, err := c.Store().AuditLog(cmd.Context(), store.MaxAuditEntries)
 	if err != nil {
 		return f.Explain(err)
 	}
 	l := cli.NewOutput(cmd, f.json).Listing("TIME", "WHO", "ACTION", "QUEUE", "TARGET", "JOBS", "DETAIL")
-	for _, a := range cli.Map(acts, view.ActOf) {
+	for _, a := range cli.Map(entries, view.AuditEntryOf) {
 		if f.queue != "" && a.Queue != f.queue || f.limit > 0 && l.N == f.limit {
 			continue
 		}

@@ -27,7 +27,7 @@ func actor() string {
 
 // Operator acts in the name of the user. An error of the audit log is only a warning.
 func Operator(cmd *cobra.Command, c *queue.Client) admin.Operator {
-	return admin.Operator{Client: c, Name: actor(), Recorded: func(_ []store.Act, err error) {
+	return admin.Operator{Client: c, Name: actor(), Recorded: func(_ []store.AuditEntry, err error) {
 		if err != nil {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: this action is missing in the audit log:", RedisMessage(err))
 		}

@@ -194,7 +194,7 @@ func (r *actionRun) say(parts ...any) { fmt.Fprintln(r.cmd.ErrOrStderr(), parts.
 
 // warnOfCrashes warns before the retry of a job that has probably crashed nodes or workers.
 func (r *actionRun) warnOfCrashes(ctx context.Context, q string, f queue.Filter) {
-	if r.action.Name != store.ActRetry {
+	if r.action.Name != store.ActionRetry {
 		return
 	}
 	if text := view.RetryWarning(ctx, r.client, q, f); text != "" {

@@ -194,7 +194,7 @@ func (m *bulkAction) end(ctx context.Context) error {
 		return nil
 	}
 	line := m.done.String() + " of " + m.where() + " " + m.past
-	if m.action.Name == store.ActCancel && m.done[queue.Active] > 0 {
+	if m.action.Name == store.ActionCancel && m.done[queue.Active] > 0 {
 		line += "; the handlers of active jobs are told to stop, and those jobs end as cancelled"
 	}
 	if m.failed == 0 {
@@ -213,7 +213,7 @@ func (m *bulkAction) sayLeft() {
 	}
 	if gone := m.total - m.done.sum() - m.failed - m.left; gone > 0 && !m.confirm.Yes {
 		why := "ended, removed, replaced or retried since the question"
-		if m.action.Name == store.ActEdit {
+		if m.action.Name == store.ActionEdit {
 			why = "they have the new values already, or have ended since the question"
 		}
 		m.say("left out " + cli.CountJobs(gone, "counted") + ": " + why)

@@ -184,7 +184,7 @@ func (n *actionByID) change(ctx context.Context, queues []string, id string) err
 	switch {
 	case err == nil:
 		n.done[state]++
-		if n.action.Name == store.ActCancel && state == queue.Active && n.printIDs && !n.out.JSON && !n.confirm.DryRun {
+		if n.action.Name == store.ActionCancel && state == queue.Active && n.printIDs && !n.out.JSON && !n.confirm.DryRun {
 			n.say("job " + id + " is active: its handler is told to stop, and it ends as cancelled")
 		}
 		return n.print(jobResult{ID: id, Queue: q, State: state})
@@ -230,9 +230,9 @@ func (n *actionByID) checkState(r queue.Record) error {
 	switch {
 	case slices.Contains(n.action.States, r.State):
 		return nil
-	case n.action.Name == store.ActRemove && r.State == queue.Active:
+	case n.action.Name == store.ActionRemove && r.State == queue.Active:
 		return wrongState{fmt.Sprintf("job %s is active: --force takes it from its handler", r.ID)}
-	case n.action.Name == store.ActRetry && r.WaitsFor != "":
+	case n.action.Name == store.ActionRetry && r.WaitsFor != "":
 		return wrongState{fmt.Sprintf("job %s is not dead: it waits for the signal %s; to send it: %s", r.ID, r.WaitsFor, view.SignalCommand(r.Queue, r.ID, r.WaitsFor))}
 	}
 	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, joinStates(n.action.States))}

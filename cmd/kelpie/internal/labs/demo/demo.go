@@ -207,7 +207,7 @@ func (d *demo) judge(ctx context.Context) (report, error) {
 	return report{
 		verdict: judge(evidence{
 			posted: d.producer.all(), arrivals: d.receiver.seen(), kills: d.kills, dead: dead,
-			bars: barsOf(d.store.Real()), lag: d.lag.spread(),
+			limits: limitsOf(d.store.Real()), lag: d.lag.spread(),
 		}),
 		kills: d.kills, changes: changes, store: d.store.Name, took: time.Since(d.events.begun),
 	}, nil

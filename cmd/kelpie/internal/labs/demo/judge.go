@@ -15,21 +15,21 @@ type evidence struct {
 	arrivals []hookserver.Call // what the receiver saw, in its order
 	kills    []kill
 	dead     []string // ids that the store lists as dead
-	bars     bars
+	limits   limits
 	lag      spread // of the machine; for people
 }
 
-// bars are the limits that the figures must meet.
-type bars struct {
+// limits are what the figures must meet.
+type limits struct {
 	kills    int           // that hit a running job, at least
 	recovery time.Duration // must be shorter
-	late     time.Duration // its p99 must be shorter; 0: no bar
+	late     time.Duration // its p99 must be shorter; 0: no limit
 }
 
-// barsOf returns the bars for a store. A miniredis runs in the process of the demo and
+// limitsOf returns the limits for a store. A miniredis runs in the process of the demo and
 // is many times slower, so lateness is not judged there.
-func barsOf(realServer bool) bars {
-	b := bars{kills: 2, recovery: 3 * time.Second}
+func limitsOf(realServer bool) limits {
+	b := limits{kills: 2, recovery: 3 * time.Second}
 	if realServer {
 		b.late = 20 * time.Millisecond
 	}
@@ -38,7 +38,7 @@ func barsOf(realServer bool) bars {
 
 // tooBusy reports whether plain timers were so late that the lateness of jobs says more
 // about the machine than about Kelpie.
-func (b bars) tooBusy(timers spread) bool {
+func (b limits) tooBusy(timers spread) bool {
 	return timers.p99 >= b.late/5 || timers.max >= b.late
 }
 
@@ -190,20 +190,20 @@ func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []st
 		broken("%d arrivals were before their due time", v.early)
 	}
 	v.findWrongDead(e, outcomes, broken)
-	if len(e.kills) < e.bars.kills {
-		broken("%d nodes were killed, %d were meant to be", len(e.kills), e.bars.kills)
+	if len(e.kills) < e.limits.kills {
+		broken("%d nodes were killed, %d were meant to be", len(e.kills), e.limits.kills)
 	}
 	for i, k := range e.kills {
-		if fault := k.inLedger().Fault(v.recovery[i], e.bars.recovery); fault != "" {
+		if fault := k.inLedger().Fault(v.recovery[i], e.limits.recovery); fault != "" {
 			broken("%s", fault)
 		}
 	}
-	over := e.bars.late > 0 && v.late.p99 >= e.bars.late
-	v.tooBusy = over && e.bars.tooBusy(v.lag)
-	v.judged = e.bars.late > 0 && !v.tooBusy
+	over := e.limits.late > 0 && v.late.p99 >= e.limits.late
+	v.tooBusy = over && e.limits.tooBusy(v.lag)
+	v.judged = e.limits.late > 0 && !v.tooBusy
 	if over && !v.tooBusy {
 		broken("the lateness p99 is %s: must be under %v (a plain timer of this process was at most %s late meanwhile)",
-			millis(v.late.p99), e.bars.late, millis(v.lag.max))
+			millis(v.late.p99), e.limits.late, millis(v.lag.max))
 	}
 }
 

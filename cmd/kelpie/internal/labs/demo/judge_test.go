@@ -53,8 +53,8 @@ func ordinary() evidence {
 			{at: after(time.Second), node: "fly", session: "fly-1", held: []string{"a"}},
 			{at: after(10 * time.Second), node: "bess", session: "bess-1", sweeper: true, next: after(12400 * time.Millisecond), held: []string{"b"}},
 		},
-		dead: []string{"d"},
-		bars: bars{kills: 2, recovery: 3 * time.Second, late: 20 * time.Millisecond},
+		dead:   []string{"d"},
+		limits: limits{kills: 2, recovery: 3 * time.Second, late: 20 * time.Millisecond},
 	}
 }
 
@@ -116,7 +116,7 @@ func TestTheJudgeFindsWhatIsWrong(t *testing.T) {
 			func(e *evidence) { e.dead = append(e.dead, "y") }, "1 jobs are dead that nobody refused for good: y"},
 		"a refused webhook that the store does not list as dead is missing": {
 			func(e *evidence) { e.dead = nil }, "1 webhooks that were to be refused for good are not among the dead: d"},
-		"a recovery at the bar is too slow": {
+		"a recovery at the limit is too slow": {
 			func(e *evidence) { e.arrivals[4].Start = after(4 * time.Second) }, "the recovery from the kill of fly took 3.00 s: must be under 3s"},
 		"a job that does not come back is no recovery": {
 			func(e *evidence) { e.arrivals[0].Answered, e.arrivals = true, slices.Delete(e.arrivals, 4, 5) }, "not all jobs of fly came back after its kill"},
@@ -136,10 +136,10 @@ func TestTheJudgeFindsWhatIsWrong(t *testing.T) {
 				e.arrivals[2].Start = e.posted[2].due.Add(time.Second)
 				e.lag = spread{n: 100, p99: 3 * time.Millisecond, max: 19 * time.Millisecond}
 			}, "the lateness p99 is 1.00 s: must be under 20ms"},
-		"lateness at the bar is too late": {
+		"lateness at the limit is too late": {
 			func(e *evidence) { e.arrivals[2].Start = e.posted[2].due.Add(20 * time.Millisecond) }, "the lateness p99 is 20.0 ms: must be under 20ms"},
-		"a store in this process has no bar for it": {
-			func(e *evidence) { e.arrivals[2].Start, e.bars.late = e.posted[2].due.Add(time.Second), 0 }, ""},
+		"a store in this process has no limit for it": {
+			func(e *evidence) { e.arrivals[2].Start, e.limits.late = e.posted[2].due.Add(time.Second), 0 }, ""},
 		"more than one delivery is no broken promise": {
 			func(e *evidence) { e.arrivals = append(e.arrivals, e.arrivals[3]) }, ""},
 	} {

@@ -20,8 +20,8 @@ type Apply struct {
 	Plain, TLS    bool // what a new installation must be; without either it gets TLS
 }
 
-// application is the state of Apply.Plan.
-type application struct {
+// applyPlanner is the state of Apply.Plan.
+type applyPlanner struct {
 	Apply
 	plan              Plan
 	all, servers      Hosts
@@ -34,7 +34,7 @@ type application struct {
 
 // Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
 func (a Apply) Plan(all Hosts) (Plan, error) {
-	s := &application{Apply: a, all: all}
+	s := &applyPlanner{Apply: a, all: all}
 	if err := all.checkReleases(); err != nil {
 		return Plan{}, err
 	}
@@ -61,7 +61,7 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 	return s.plan, nil
 }
 
-func (s *application) check() (err error) {
+func (s *applyPlanner) check() (err error) {
 	switch {
 	case s.Restore != nil:
 		err = s.checkRestore()
@@ -97,12 +97,12 @@ func (s *application) check() (err error) {
 }
 
 // setsMaxMemory gives a new machine the value that the operator has chosen for the others.
-func (s *application) setsMaxMemory(h Host) bool {
+func (s *applyPlanner) setsMaxMemory(h Host) bool {
 	return s.MaxMemoryMB > 0 || s.chosenMB > 0 && h.ChosenLimitMB == 0
 }
 
 // checkCopies refuses to make a master that may lack data, unless the operator agrees.
-func (s *application) checkCopies() error {
+func (s *applyPlanner) checkCopies() error {
 	former := s.servers.where(func(h Host) bool { return h.HasFormerData })
 	switch {
 	case len(s.withData) == 0 && s.all.isMoving():
@@ -119,7 +119,7 @@ func (s *application) checkCopies() error {
 	return nil
 }
 
-func (s *application) upgrade() error {
+func (s *applyPlanner) upgrade() error {
 	isDown := len(s.withData) == Servers && !slices.ContainsFunc(s.servers, func(h Host) bool { return h.IsMaster })
 	due := s.dueForUpgrade(s.all)
 	if isDown && len(due) > 0 && !s.IgnoreFailing {
@@ -138,7 +138,7 @@ func (s *application) upgrade() error {
 	return nil
 }
 
-func (s *application) installPackages() error {
+func (s *applyPlanner) installPackages() error {
 	for _, h := range s.all {
 		// A node that comes from another Redis gets the package of the operator before it starts again.
 		isOutdated := s.Upgrades && !h.IsConfigured && s.differs(h)
@@ -163,14 +163,14 @@ func (s *application) installPackages() error {
 }
 
 // isSecure reports that the installation has TLS, or gets it as a new one.
-func (s *application) isSecure() bool {
+func (s *applyPlanner) isSecure() bool {
 	if s.source.Installed != "" {
 		return s.source.IsSecure
 	}
 	return !s.Plain
 }
 
-func (s *application) checkTLS() error {
+func (s *applyPlanner) checkTLS() error {
 	if s.isSecure() && s.Plain {
 		s.plan.warn("the machines use TLS, and nothing turns it off")
 	}
@@ -184,12 +184,12 @@ func (s *application) checkTLS() error {
 	return nil
 }
 
-func (s *application) compareRedis(h Host, operator string, other Host, advice string) {
+func (s *applyPlanner) compareRedis(h Host, operator string, other Host, advice string) {
 	s.plan.add(h.step("use its Redis", "compare_redis", operator, other.Name, advice).reading(other.output("print_redis_series")).quiet())
 }
 
 // replaceData configures the hosts. A restore and a move also make a new master on the first.
-func (s *application) replaceData() error {
+func (s *applyPlanner) replaceData() error {
 	switch {
 	case !s.hasNewMaster:
 		s.configure()
@@ -208,7 +208,7 @@ func (s *application) replaceData() error {
 	return nil
 }
 
-func (s *application) configure() {
+func (s *applyPlanner) configure() {
 	machines := strings.Join(s.all.machines(), " ")
 	if address := s.source.Address(); !s.source.IsConfigured {
 		what, mode := "make the passwords and a token, and configure "+address, "plain"
@@ -228,7 +228,7 @@ func (s *application) configure() {
 }
 
 // startRedis names the master if fewer than two copies exist. Beside two, an empty machine asks their Sentinels.
-func (s *application) startRedis() error {
+func (s *applyPlanner) startRedis() error {
 	master := slices.Concat(s.withData, s.servers)[0]
 	switch {
 	case s.hasNewMaster:
@@ -262,7 +262,7 @@ func (s *application) startRedis() error {
 	return nil
 }
 
-func (s *application) startNodes() error {
+func (s *applyPlanner) startNodes() error {
 	for _, h := range s.all {
 		s.plan.add(h.step("run the node", append([]string{"run_nodes"}, h.units()...)...))
 	}
@@ -270,7 +270,7 @@ func (s *application) startNodes() error {
 }
 
 // finish deletes the notes last, so that a repeat knows what it continues.
-func (s *application) finish() error {
+func (s *applyPlanner) finish() error {
 	first, moves := s.servers[0], s.MoveFrom != nil || s.all.isMoving()
 	if moves {
 		s.plan.add(first.step("let the moved queues run", "resume_restored"))

@@ -23,7 +23,7 @@ type replacement struct {
 }
 
 // prepareReplacement gives s.all the addresses that the hosts will know.
-func (s *application) prepareReplacement() (err error) {
+func (s *applyPlanner) prepareReplacement() (err error) {
 	r := &replacement{change: change{Plan: &s.plan}}
 	if s.Replace != nil {
 		err = s.findReplacement(r)
@@ -45,7 +45,7 @@ func (s *application) prepareReplacement() (err error) {
 	return nil
 }
 
-func (s *application) findReplacement(r *replacement) error {
+func (s *applyPlanner) findReplacement(r *replacement) error {
 	successor, _ := s.all.Named(s.Replace.New)
 	r.id, r.fresh, r.address = "replace-"+s.Replace.ID, s.Replace.Fresh, successor.Address()
 	r.onlyLists = successor.IsConfigured
@@ -65,7 +65,7 @@ func (s *application) findReplacement(r *replacement) error {
 }
 
 // findStrandedReplacement lets a restore or a refill go on after a second loss.
-func (s *application) findStrandedReplacement(r *replacement) {
+func (s *applyPlanner) findStrandedReplacement(r *replacement) {
 	for _, h := range s.all {
 		note := strings.Fields(h.Replacing)
 		if len(note) != 3 {
@@ -79,7 +79,7 @@ func (s *application) findStrandedReplacement(r *replacement) {
 	}
 }
 
-func (s *application) checkSuccessor(successor Host, others Hosts) error {
+func (s *applyPlanner) checkSuccessor(successor Host, others Hosts) error {
 	for _, h := range others {
 		switch {
 		case !h.IsConfigured || !h.hasCopy() || !slices.Contains(h.Machines, others[0].Address()) || !slices.Contains(h.Machines, others[1].Address()):
@@ -96,7 +96,7 @@ func (s *application) checkSuccessor(successor Host, others Hosts) error {
 
 // shutOutOld changes the passwords first. With the old ones, the old machine could come back as a third
 // replica, and two confirmations would prove too little.
-func (s *application) shutOutOld() error {
+func (s *applyPlanner) shutOutOld() error {
 	r := s.replacing
 	if r == nil {
 		return nil
@@ -138,7 +138,7 @@ func (r *replacement) beginReplacement() {
 }
 
 // forgetOld restarts both other Sentinels in turn. Each then drops the old machine: see package machine.
-func (s *application) forgetOld() {
+func (s *applyPlanner) forgetOld() {
 	r := s.replacing
 	if r == nil {
 		return

@@ -17,7 +17,7 @@ type Restore struct {
 // neededMB is room for the upload, for the copy that Redis loads, and for its own file.
 func (r *Restore) neededMB() int64 { return 3*r.Size>>20 + 64 }
 
-func (s *application) origin() string {
+func (s *applyPlanner) origin() string {
 	if s.Restore != nil {
 		return s.Restore.Name
 	}
@@ -29,14 +29,14 @@ func (all Hosts) Knows(id string) bool {
 	return all[0].Restore == "checked "+id || all[0].Restore == "placed "+id
 }
 
-func (s *application) backupID() string {
+func (s *applyPlanner) backupID() string {
 	if s.Restore != nil {
 		return s.Restore.ID
 	}
 	return "move"
 }
 
-func (s *application) checkRestore() error {
+func (s *applyPlanner) checkRestore() error {
 	if first := s.servers[0]; first.Restore == "placed "+s.Restore.ID && first.HasData {
 		s.plan.warn("%s is restored already, so this only ends the interrupted restore. To restore it anew, run the command once more", s.Restore.Name)
 		return nil
@@ -62,7 +62,7 @@ func (s *application) checkRestore() error {
 	return nil
 }
 
-func (s *application) tryBackup() {
+func (s *applyPlanner) tryBackup() {
 	if !s.servers.Knows(s.Restore.ID) {
 		s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", "check_backup", s.Restore.ID).reading(s.Restore.From))
 	}
@@ -70,7 +70,7 @@ func (s *application) tryBackup() {
 
 // stopForRestore stops all Sentinels before any Redis, since they would promote a replica with the present data.
 // It does so after an interruption too, when some hosts may have restored data, and others the former ones.
-func (s *application) stopForRestore() {
+func (s *applyPlanner) stopForRestore() {
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
 		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
 	}
@@ -104,7 +104,7 @@ func (all Hosts) isMoving() bool {
 	return slices.ContainsFunc(all, func(h Host) bool { return h.IsMoving })
 }
 
-func (s *application) checkMove() error {
+func (s *applyPlanner) checkMove() error {
 	old := s.MoveFrom
 	switch {
 	case old.OldRedis == "":
@@ -121,7 +121,7 @@ func (s *application) checkMove() error {
 }
 
 // leaveOldRedis stops the old Redis before it reads its files, so a forgotten producer loses nothing.
-func (s *application) leaveOldRedis() {
+func (s *applyPlanner) leaveOldRedis() {
 	old, first := *s.MoveFrom, s.servers[0]
 	s.compareRedis(first, "ge", old, "use a newer release of Debian")
 	var steps, undo []Step

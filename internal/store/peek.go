@@ -1,0 +1,54 @@
+package store
+
+import (
+	"context"
+	"fmt"
+)
+
+// Peeked is what a list shows of a job. It has at most the start of the payload.
+type Peeked struct {
+	Header       string // the first line of the stored body, without its newline
+	PayloadSize  int64  // in bytes; negative if the job does not exist
+	PayloadStart string
+	History      string // its failed attempts: see ParseHistory
+	LogHead      string // the first line of its stored log, which names the attempt that wrote it
+}
+
+// Peek reads a Peeked for each id, in the same order, with the first startBytes of each payload.
+// It takes several calls if the jobs are large.
+func (c *Store) Peek(ctx context.Context, queue string, ids []any, startBytes int) ([]Peeked, error) {
+	const fieldsPerJob = 3
+	jobs := make([]Peeked, 0, len(ids))
+	for len(jobs) < len(ids) {
+		rest := ids[len(jobs):]
+		r, err := c.Run(ctx, PeekScript, queue, append([]any{startBytes}, rest...)...)
+		if err != nil {
+			return nil, err
+		}
+		records, heads, starts := r.List(2), r.List(3), r.List(4)
+		count := len(records) / fieldsPerJob
+		if count == 0 || count > len(rest) {
+			return nil, fmt.Errorf("script peek: %d records for %d jobs", count, len(rest))
+		}
+		for i := range count {
+			record := records[fieldsPerJob*i:]
+			jobs = append(jobs, Peeked{
+				Header: record.Str(0), PayloadSize: record.Int(1), History: record.Str(2),
+				PayloadStart: starts.Str(i), LogHead: heads.Str(i),
+			})
+		}
+	}
+	return jobs, nil
+}
+
+// Headers returns the header of each job. It has no Kind if the job is gone or cannot be read.
+func (c *Store) Headers(ctx context.Context, queue string, ids []any) ([]Header, error) {
+	jobs, err := c.Peek(ctx, queue, ids, 0)
+	headers := make([]Header, len(ids))
+	for i, job := range jobs {
+		if h, err := parseHeader(job.Header); err == nil {
+			headers[i] = h
+		}
+	}
+	return headers, Wrap("read", queue, "", err)
+}
