@@ -58,10 +58,11 @@
 //
 // # Circuit breakers
 //
-// A node or pull worker leaves work to those that do better. If none does, it works on. It compares
-// its failures of a kind in a row with theirs. If it has far more, it pauses the kind for 1 to 30 s,
-// and then tries one job. It also leaves them a job that has crashed or is on its last attempt. A
-// completion ends the row. Config.Breaker lets all pause, or none. See docs/reference/breaker.md.
+// If one node or pull worker keeps failing or crashing on a kind of job, healthy ones get those jobs.
+// If none is healthier, it keeps working. It compares its consecutive failures of a kind with those of
+// the others. If it has far more, it pauses the kind for 1 to 30 s, and then tries one job. It also
+// leaves a job to the others if that job has crashed or is on its last attempt. A completed job resets
+// the count. Config.Breaker can let all nodes pause, or none. See docs/reference/breaker.md.
 //
 // # Handlers
 //

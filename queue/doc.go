@@ -65,11 +65,21 @@
 //
 // Redis's clock decides when a job is due. The clocks of your machines do not matter.
 //
+// # Promised
+//
+//   - No accepted job is lost, however many nodes die, as long as Redis keeps its data. Delivery is
+//     at least once.
+//   - Only one result counts. Once a job has gone to another worker, the first worker's result is refused.
+//   - With the set-up on three machines (deploy/README.md), any one machine may fail. No enqueue or
+//     other call that has succeeded is undone. Two failures at a time are not covered.
+//
+// docs/concepts.md lists each guarantee with its exceptions.
+//
 // # Not promised
 //
 //   - A handler may run more than once for a job, and two attempts may overlap.
 //   - Jobs of different priorities or queues have no common order.
 //   - Handlers do not exclude each other.
-//   - Jobs are as durable as Redis. After a failover the last jobs may be missing, and
-//     finished jobs may be back.
+//   - Without the set-up on three machines, jobs are only as durable as your Redis. After a crash or a
+//     failover of Redis, the newest jobs may be missing, and finished jobs may be back.
 package queue

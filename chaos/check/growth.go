@@ -10,7 +10,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// Grew ends the name of a measure of growth. It begins with a name of history.Usage.Amounts.
+// Grew is the suffix of the measures that say how much an amount rose during a soak test. The prefix is
+// a key of history.Usage.Amounts, as in "redis_bytes_growth".
 const Grew = "_growth"
 
 const (

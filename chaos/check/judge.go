@@ -1,35 +1,46 @@
-// Package check is the judge of a chaos run. It sees only the history that the run
-// left. The same history always gets the same verdict.
+// Package check judges a chaos run: a test that injects faults into a running cluster. It reads only
+// the history that the run recorded (see package history). The same history always gets the same
+// verdict. Each part of the history answers one question:
 //
-//	log of the queues ─▶ life.Space: what no correct queue does
-//	ledgers           ─▶ which handlers ran, where, with which claim and payload
-//	calls             ─▶ what producers were told, and whether it is true
-//	faults            ─▶ what explains a dead session, a lost job, a second run
-//	final             ─▶ what is left, compared with the log
+//	log of the queues    Did a queue make a state change that the model life.Space forbids?
+//	ledgers of handlers  Which handlers ran, where, under which claim and with which payload?
+//	calls of producers   Which replies did the producers get, and were they true?
+//	faults               Which fault explains a dead session, a lost job or a second run?
+//	final state          Does what is left in Redis match the log?
+//
+// Redis writes the log of a queue together with each state change. Each process writes a ledger
+// with the start and end of its handlers. A node claims a job when it takes it from Redis for one
+// attempt. The attempt is settled when Redis stores its result. Run in these comments is history.Run,
+// the settings of the chaos run. docs/glossary.md explains session, sweeper and Kelpie's other terms.
 //
 // # The verdict
 //
-// FAIL: a rule was broken, or a measure is over its limit. UNKNOWN: no rule was
-// broken, but too little happened to prove anything (Coverage), the set-up was
-// broken, or the log is not complete. PASS: no violation was found in this history.
-// That does not prove that the program has none.
+// FAIL means that a rule was broken, or that a measure is over its limit.
+//
+// UNKNOWN means that the history proves too little: a required event was too rare (see Coverage), a
+// rule could not be decided, a measure with a limit is missing, the test set-up was broken, or the run
+// did not finish. FAIL takes precedence over these. A log with gaps always gives UNKNOWN, because a
+// missing entry can look like a violation.
+//
+// PASS means that no violation was found in this history. That does not prove that the program has none.
 //
 // # What counts as an explanation
 //
-// A session may be declared dead if it was killed, stopped, asked to stop or cut off
-// from Redis, and for some seconds after that. An outage of Redis, or a full Redis,
-// is no explanation, and so it may not cost an attempt.
+// A session may be declared dead if it was killed, frozen, asked to stop or cut off from Redis,
+// and for some seconds after that. An outage of Redis or a full Redis does not explain a dead
+// session, so neither may cost a job an attempt.
 //
-// A pull worker may lose a job by its silence only if it was killed or frozen, and not after
-// SIGTERM. With durable leases, the end of a node is no reason to lose one.
+// The lease of a pull worker may expire only if the worker was killed or frozen, and not after
+// SIGTERM. Durable leases outlive the node that granted them, so the end of a node does not explain
+// the loss of one.
 //
 // A job may be lost only if Redis lost writes after it had accepted the job, and
 // only within the window of Run.Loss. A kill of a Redis that syncs each write
 // explains nothing.
 //
-// A job that an operator removed is not lost. An action on all jobs of a queue
-// explains the matching moves of every job there while it ran; if it has no end, for
-// ever.
+// A job that an operator removed is not lost. A bulk operation, such as a retry of all dead jobs,
+// explains each matching state change in its queue while it runs. If the history has no end of the
+// operation, it also explains all later ones.
 //
 // A second run of a job is right if the first attempt failed, snoozed, was handed
 // back or was retried by an operator. All other second runs are duplicates and need
@@ -42,23 +53,27 @@
 // A flow that ran while Redis lost writes may run a job twice, and lose its start, a retry or a
 // cancel. Its steps must still start in order, and count each job once.
 //
-// The recovery after a kill counts from that kill, or from a later kill of the sweeper that
-// interrupted it. If the last sweeper started too late to meet the dead node, it counts from one
-// lease after that start.
+// The recovery time after the kill of a node is measured from that kill, with two exceptions. If the
+// sweeper is killed during the recovery, it is measured from that later kill. If the last sweeper
+// started too late to have known the dead node, it must wait for a whole lease from its own start.
+// The time is then measured from the end of that lease.
 //
 // # Clocks
 //
-// The order in a queue comes from its log. Where the log is compared with faults or
-// ledgers, times of Redis are translated by the pairs in the history, and 100 ms are
-// tolerated. On a Redis Cluster they are also tolerated between two logs.
+// The order of events in a queue comes from its log, which has the times of Redis. Faults and ledgers
+// have the times of the test machine. To compare them, the judge uses the paired readings of both
+// clocks in the history, with a tolerance of 100 ms. On a Redis Cluster the same tolerance applies
+// between two logs.
 //
 // # Not judged
 //
-// The order within a priority, unless the queue has groups. The share of the workers that a
-// group gets. Recovery beyond Run.Bars, and lateness outside of a soak. The number
-// of jobs that a session holds in Redis has no limit, because a slot is free before
-// Redis knows it. The limit is checked for handlers that run at once in a process,
-// and for claims in one call.
+//   - The order of jobs with the same priority, unless the queue has groups.
+//   - The share of the workers that a group gets.
+//   - The recovery time, apart from the limits in Run.Bars.
+//   - How late jobs start, apart from those limits, unless the run is a soak test.
+//   - The number of jobs that a session holds in Redis, because a worker slot is free before Redis
+//     knows it. The judge does limit the handlers that run at once in a process, and the claims in
+//     one call.
 package check
 
 import (

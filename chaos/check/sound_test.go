@@ -333,7 +333,7 @@ func (w *world) revive(id string) {
 
 func (w *world) later(id, session string) {
 	j := w.jobs[id]
-	j.Due, j.Place = (w.t+10+apart)/1000+1000, life.Delayed
+	j.Due, j.Place = (w.t+10+clockOffset)/1000+1000, life.Delayed
 	w.step("q", "exchange", session, history.Move{What: history.Later, ID: id, From: life.Waiting, To: life.Delayed, Due: j.Due})
 }
 

@@ -53,7 +53,7 @@ func (w *world) schedule(ticks ...int64) {
 	w.h.Run.FirstTick, w.h.Run.LastTick = first, first+2000
 	for _, n := range ticks {
 		id, due := fmt.Sprint("tick", n), first+n*1000
-		w.t = (due+7)*1000 - apart
+		w.t = (due+7)*1000 - clockOffset
 		w.jobs[id] = &work{op: fmt.Sprintf("c/%d", op.N), sum: op.Sum}
 		w.totals["enqueued"]++
 		w.step("q", "fire", "", history.Move{What: history.Store, ID: id, To: life.Waiting, Max: 2},

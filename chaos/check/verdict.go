@@ -5,8 +5,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// Verdicts of the run and of each invariant. Unknown means that the history does not
-// show it: too little happened, or the set-up was broken.
+// Verdicts of the run and of each invariant. Unknown means that the history proves neither Pass nor
+// Fail: too little happened, or the test set-up was broken.
 const (
 	Pass    = "PASS"
 	Fail    = "FAIL"
@@ -21,15 +21,15 @@ type Verdict struct {
 	Coverage   []Coverage         `json:"coverage"`      // always all of them, in the order of Coverages
 	Measures   map[string]float64 `json:"measures"`      // by name, if it could be measured
 	Bars       []Bar              `json:"bars"`          // in the order of Run.Bars
-	Kills      []Recovery         `json:"kills"`         // in the order of time
+	Kills      []Recovery         `json:"kills"`         // one for each kill of a node that held jobs, oldest first
 	Duplicates []Duplicate        `json:"duplicates"`    // the unexplained first; at most MostDuplicates
-	Recovery   []Bucket           `json:"recovery"`      // ms, of Kills with a Running and Redis up
-	Lateness   []Bucket           `json:"lateness"`      // ms, of the delayed jobs that found a free slot
-	Lost       []string           `json:"lost"`          // "<queue>/<id>" of accepted jobs that are missing, also of those within Run.Loss; at most MostDetails
+	Recovery   []Bucket           `json:"recovery"`      // histogram in ms; see the recovery measures
+	Lateness   []Bucket           `json:"lateness"`      // histogram in ms; see the lateness measures
+	Lost       []string           `json:"lost"`          // "<queue>/<id>" of the first MostDetails jobs that MeasureLost counts
 	Took       int64              `json:"took"`          // µs that the judge needed
 }
 
-// Bounds of the lists in a Verdict. Counts are always of all.
+// Maximum lengths of the lists in a Verdict. Counts and measures include the entries that were left out.
 const (
 	MostDetails    = 20
 	MostDuplicates = 1000
@@ -40,7 +40,7 @@ type Invariant struct {
 	Name     string   `json:"name"`
 	Sentence string   `json:"sentence"` // what holds if it is PASS
 	Verdict  string   `json:"verdict"`
-	Checked  int      `json:"checked"` // how many jobs, moves and so on were checked
+	Checked  int      `json:"checked"` // how many jobs, state changes and so on were checked
 	Count    int      `json:"count"`   // violations
 	Details  []string `json:"details,omitempty"`
 }
@@ -62,52 +62,52 @@ type Bar struct {
 	Why     string  `json:"why,omitempty"`
 }
 
-// Recovery describes the recovery after one kill of a node that held jobs. Durations are
-// µs from the kill by this machine's clock; 0 if the step never happened.
+// Recovery describes the recovery after one kill of a node that held jobs. Noticed, Condemned, Moved and
+// Running are µs since the kill, by the clock of the test machine. Each is 0 if its event never happened.
 type Recovery struct {
-	N         int    `json:"n"` // of the fault in the plan
+	N         int    `json:"n"` // number of the fault in Run.Plan
 	Kind      string `json:"kind"`
 	Node      string `json:"node"`
 	Session   string `json:"session"`
-	T         int64  `json:"t"`         // of the kill
-	Noticed   int64  `json:"noticed"`   // until another node saw fewer members; 0: unknown
-	Condemned int64  `json:"condemned"` // until the session was condemned
-	Moved     int64  `json:"moved"`     // until the last of its jobs was reclaimed
+	T         int64  `json:"t"`         // time of the kill, in µs of the monotonic clock
+	Noticed   int64  `json:"noticed"`   // until another node saw fewer cluster members; 0: unknown
+	Condemned int64  `json:"condemned"` // until the session was declared dead
+	Moved     int64  `json:"moved"`     // until the last of its jobs was taken from the session
 	Running   int64  `json:"running"`   // until the last of its jobs that were not delayed ran again
-	Jobs      int    `json:"jobs"`      // that it held
+	Jobs      int    `json:"jobs"`      // how many jobs the node held
 	RedisUp   bool   `json:"redis_up"`  // no fault of Redis or of the network between kill and Running
-	Free      bool   `json:"free"`      // slots were free for all of Jobs all the time
+	Free      bool   `json:"free"`      // a slot was free whenever its jobs waited; assumed for pull workers
 	Sweeper   bool   `json:"sweeper"`   // it held the sweeper lock
 }
 
-// Duplicate is a second start of a handler for the same attempt of a job, or a
-// start while another run of that job had not ended.
+// Duplicate describes a job whose handler started again for the same attempt, for example after a crash,
+// or started while another run of the job had not ended. A job has at most one Duplicate.
 type Duplicate struct {
 	ID      string `json:"id"`
 	Queue   string `json:"queue"`
-	Runs    []Span `json:"runs"`            // all of the job that belong to it, by their start
+	Runs    []Span `json:"runs"`            // the runs that are involved, in the order of their start
 	Overlap bool   `json:"overlap"`         // two ran at the same time
 	Cause   string `json:"cause,omitempty"` // one sentence; "" if the history has none
-	Fault   int    `json:"fault,omitempty"` // N of the fault that explains it
+	Fault   int    `json:"fault,omitempty"` // number in Run.Plan of the fault that explains it
 }
 
-// Span is one run of a handler.
+// Span is one run of a handler. Its times are µs by the monotonic clock of the test machine.
 type Span struct {
 	Node    string `json:"node"`
 	Attempt int    `json:"attempt"`
 	Fence   int64  `json:"fence"`
-	From    int64  `json:"from"` // T
-	To      int64  `json:"to"`   // T; 0: its end was never written
+	From    int64  `json:"from"` // start
+	To      int64  `json:"to"`   // end; 0: it was never recorded
 	Outcome string `json:"outcome,omitempty"`
 }
 
-// Bucket counts values above the bound of the one before it, and up to Most.
+// Bucket is one range of a histogram. It counts the values above the previous bucket's Most, up to its own.
 type Bucket struct {
-	Most  float64 `json:"most"` // in the last one the largest value
+	Most  float64 `json:"most"` // upper bound; in the last bucket, the largest value
 	Count int     `json:"count"`
 }
 
-// Names of the invariants.
+// Names of the invariants. Rules says what each one requires.
 const (
 	Lost        = "lost"
 	Phantom     = "phantom"
@@ -190,16 +190,16 @@ var Rules = []struct{ Name, Sentence string }{
 
 // Names of the events that a scenario can require, see Coverage.
 const (
-	Struck        = "faults"                 // of the plan, that hit something
+	Struck        = "faults"                 // planned faults that hit a target
 	KillsMidJob   = "kills mid-job"          // kill -9 of a node that held jobs
-	SweeperKills  = "sweeper kills"          // kill -9 of the holder of the lock
+	SweeperKills  = "sweeper kills"          // kill -9 of the node that was the sweeper
 	StopsMidJob   = "graceful stops mid-job" // SIGTERM of a node that held jobs
-	StopsBeyond   = "stops beyond the lease" // SIGSTOP after which the session was condemned
-	Refused       = "refused settlements"    // late ones
+	StopsBeyond   = "stops beyond the lease" // SIGSTOP after which the session was declared dead
+	Refused       = "refused settlements"    // results that Redis refused because they were late
 	Outcomes      = "unknown outcomes"       // calls of producers without an answer
-	Reclaimed     = "reclaimed jobs"
-	LostReplies   = "lost replies" // replies that the proxy dropped
-	LateCopies    = "late copies"  // commands that arrived again or late
+	Reclaimed     = "reclaimed jobs"         // jobs taken from dead sessions
+	LostReplies   = "lost replies"           // replies of Redis that the fault proxy dropped
+	LateCopies    = "late copies"            // commands that arrived again or late
 	RedisRestarts = "redis restarts"
 	RedisOutages  = "redis outages" // Redis paused, busy or away
 	Partitions    = "partitions"    // cuts of nodes from Redis or from each other
@@ -207,78 +207,79 @@ const (
 	Retries       = "retries"
 	DeadJobs      = "dead jobs"
 	Sweepers      = "sweepers" // different sessions that became sweeper
-	Jobs          = "jobs"     // accepted
+	Jobs          = "jobs"     // accepted enqueues
 	Failovers     = "failovers"
 	Rollbacks     = "rollbacks"     // times that Redis lost its last writes
-	FullRedis     = "full"          // settlements while Redis was full
-	Twins         = "refused twins" // enqueues of an id that was known
+	FullRedis     = "full"          // results stored while Redis was out of memory
+	Twins         = "refused twins" // enqueues refused because the id was taken
 	Cancels       = "cancels mid-job"
 	Removals      = "removed jobs"
-	Revivals      = "revivals"
+	Revivals      = "revivals" // dead jobs that were retried
 	Pauses        = "pauses"
-	Limits        = "limits"
+	Limits        = "limits"             // changes of a queue's limit
 	KeyRefusals   = "refused duplicates" // enqueues whose unique key was held
 	FullQueues    = "refusals of full queues"
 	Replacements  = "replaced jobs"
 	Expiries      = "expired jobs"
-	FiredTicks    = "ticks"                  // that made a job
+	FiredTicks    = "ticks"                  // ticks of schedules that made a job
 	OldRuns       = "runs on old nodes"      // see Run.OldNodes
 	WorkerKills   = "worker kills mid-job"   // kill -9 of a pull worker that ran jobs
 	ExpiredLeases = "expired leases"         // jobs taken from silent pull workers
-	LostLeases    = "late worker results"    // results of pull workers that got "lost"
-	Elsewhere     = "results at other nodes" // than the one that leased the job
-	FailingNodes  = "failing nodes"          // whose handlers all failed
+	LostLeases    = "late worker results"    // results of pull workers that got the reply "lost"
+	Elsewhere     = "results at other nodes" // results accepted by a node that had not leased the job
+	FailingNodes  = "failing nodes"          // nodes whose handlers all failed
 	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
 
-	// While Redis was full.
+	// Nodes that started, and sweepers that were elected, while Redis was out of memory.
 	FullStarts    = "starts on a full Redis"
 	FullElections = "elections on a full Redis"
 
-	// Of durable leases whose session had ended.
+	// Attempts of pull workers that completed, or whose durable lease expired, after the session of
+	// the granting node had ended.
 	OrphansDone    = "completions after a takeover"
 	OrphansExpired = "expiries after a takeover"
 
-	// Of pull workers that ask ahead.
+	// Events of pull workers that prefetch jobs. A job is held ahead while it waits for a free slot.
 	HeldAhead    = "jobs held ahead"
-	GivenBack    = "jobs given back" // that returned to their queue
+	GivenBack    = "jobs given back" // prefetched jobs that returned to their queue
 	KillsAhead   = "kills with jobs ahead"
 	StopsAhead   = "graceful stops with jobs ahead"
 	FreezesAhead = "freezes with jobs ahead"
-	LimitsAhead  = "limits set with jobs ahead" // also rates
+	LimitsAhead  = "limits set with jobs ahead" // a rate counts as a limit
 
 	takenAhead = "jobs taken ahead" // by nodes, in a run with delays
 
-	// Of groups.
+	// Events of groups.
 	GroupsFull    = "groups at their limit" // starts that took the last slot of a group
 	RatesUsed     = "rates used up"         // starts that took the last token of a group or a queue
 	GroupHolds    = "group holds"
-	HeadsAgain    = "heads started again"
-	GroupsBlocked = "blocked groups" // by a dead head
+	HeadsAgain    = "heads started again" // repeated starts of the first job of an ordered group
+	GroupsBlocked = "blocked groups"      // strict groups whose first job became dead
 
-	// Of jobs that save and wait.
+	// Events of long jobs, which save their progress or wait for a signal.
 	Saves         = "saves"
-	RefusedSaves  = "refused saves" // of attempts that had lost their job
-	ResumedJobs   = "resumed jobs"  // attempts that began after the first item
-	MovedJobs     = "jobs moved at a save"
-	CrashesReset  = "counts of crashes reset"       // of dead jobs, by a new value
-	CrashesKept   = "counts of crashes kept"        // of dead jobs
+	RefusedSaves  = "refused saves"                 // saves by attempts that had lost their job
+	ResumedJobs   = "resumed jobs"                  // attempts that began with saved progress
+	MovedJobs     = "jobs moved at a save"          // attempts that saved and then handed their job back
+	CrashesReset  = "counts of crashes reset"       // dead jobs whose crash count a new saved value had reset
+	CrashesKept   = "counts of crashes kept"        // dead jobs whose crash count is above 0
 	EndedWaits    = "ended waits"                   // jobs that went on after their wait
-	RepeatedWaits = "repeated waits"                // for a name whose wait was open
-	RacingSignals = "signals before the wait began" // but after the handler had looked for them
+	RepeatedWaits = "repeated waits"                // waits for a signal that the job was already waiting for
+	RacingSignals = "signals before the wait began" // came after the handler looked, but before the job was delayed
 	WakingSignals = "signals that woke a job"
 	LateSignals   = "signals after the timeout"
 
-	// Of flows.
-	FlowsEnded     = "ended flows"              // that lost no writes
-	FlowsInLoss    = "flows during lost writes" // that ended
+	// Events of flows.
+	FlowsEnded     = "ended flows"              // flows that ended, and of which Redis lost no writes
+	FlowsInLoss    = "flows during lost writes" // flows that ended, and of which Redis may have lost writes
 	FlowsCancelled = "cancelled flows"
-	AddedJobs      = "added jobs"
-	InputsRead     = "inputs"
+	AddedJobs      = "added jobs" // jobs that a handler added to its flow
+	InputsRead     = "inputs"     // results of earlier steps that a handler read
 	JobsRedone     = "jobs of retried flows"
-	IDsReserved    = "reserved ids" // of jobs that a cancel found missing
+	IDsReserved    = "reserved ids" // missing jobs of cancelled flows, whose ids were blocked
 )
 
-// Coverages lists these names in the order of a report.
+// Coverages lists the names of all events that a scenario can require, in the order of a report.
 var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
@@ -293,36 +294,44 @@ var Coverages = []string{
 	evidence.CancelOfMissingJob, evidence.RemovalBeforeStep, evidence.EndDuringLostLooks, evidence.CancelOnDeadNode, evidence.LateResult,
 }
 
-// Names of the measures.
+// Names of the measures, which are the keys of Verdict.Measures.
+//
+// The recovery measures are the time from the kill of a node until the last of its jobs ran again. They
+// cover the kills after which Redis was up and worker slots were free. If there is no such kill, they
+// are the time until the jobs were back in their queues, for the kills with Redis up.
+//
+// The lateness measures are the time from the due time of a delayed job until its claim, by Redis's clock.
+// They cover the jobs that found a free slot. They leave out queues that have groups or were paused or
+// limited, and waits during a fault of Redis or the network.
 const (
-	MeasureLost       = "lost"            // accepted jobs that are missing, also those within Run.Loss
-	RecoveryP50       = "recovery_p50_ms" // kill to the start of the last job that the node held; kills with Redis up and slots free
-	RecoveryP95       = "recovery_p95_ms" //
-	RecoveryMax       = "recovery_max_ms" //
-	LateP50           = "late_p50_ms"     // start minus due by Redis's clock, of delayed jobs that found a free slot
-	LateP99           = "late_p99_ms"     //
-	LateMax           = "late_max_ms"     //
-	MeasureDuplicates = "duplicates"      // Duplicate, all causes
-	MeasureReclaimed  = "reclaimed"       // jobs taken from dead sessions
-	SpentGraceful     = "attempts_spent_graceful"
-	Unexplained       = "condemned_unexplained"
-	StaleRefused      = "stale_refused"      // late results that were refused
-	SettledAgain      = "settled_again"      // refused results that had counted and were sent again, because the reply was lost
-	PausePromotion    = "pause_promotion_ms" // the longest time that a due job was not promoted
-	Throughput        = "throughput"         // settled jobs a second, from the first job to the last
-	SettleTime        = "settle_ms"          // from the end of the last fault until all jobs had ended
-	LossWindow        = "loss_window_ms"     // age of the oldest acknowledged job that Redis lost, when it lost it
-	TickStoredP99     = "tick_stored_p99_ms" // from a tick until its job was stored, by Redis's clock
-	TickLateP50       = "tick_late_p50_ms"   // from a tick until its job was claimed
-	TickLateP99       = "tick_late_p99_ms"   //
-	TickLateMax       = "tick_late_max_ms"   //
-	ItemsRepeated     = "items_repeated"     // of jobs that save after each item
+	MeasureLost       = "lost" // accepted jobs that are missing, also those within Run.Loss
+	RecoveryP50       = "recovery_p50_ms"
+	RecoveryP95       = "recovery_p95_ms"
+	RecoveryMax       = "recovery_max_ms"
+	LateP50           = "late_p50_ms"
+	LateP99           = "late_p99_ms"
+	LateMax           = "late_max_ms"
+	MeasureDuplicates = "duplicates"              // jobs with a Duplicate, explained or not
+	MeasureReclaimed  = "reclaimed"               // jobs taken from dead sessions
+	SpentGraceful     = "attempts_spent_graceful" // jobs that a node did not hand back after SIGTERM
+	Unexplained       = "condemned_unexplained"   // sessions declared dead that no fault explains
+	StaleRefused      = "stale_refused"           // late results that were refused
+	SettledAgain      = "settled_again"           // results refused as repeats: the first counted, but its reply was lost
+	PausePromotion    = "pause_promotion_ms"      // the longest time that a due job was not promoted
+	Throughput        = "throughput"              // ended jobs a second, from the first enqueue to the last end
+	SettleTime        = "settle_ms"               // from the end of the last fault until all jobs had ended
+	LossWindow        = "loss_window_ms"          // age of the oldest accepted job that Redis lost, at the time of the loss
+	TickStoredP99     = "tick_stored_p99_ms"      // from a tick until its job was stored, by Redis's clock
+	TickLateP50       = "tick_late_p50_ms"        // from a tick until its job was claimed
+	TickLateP99       = "tick_late_p99_ms"        //
+	TickLateMax       = "tick_late_max_ms"        //
+	ItemsRepeated     = "items_repeated"          // work items done again, in jobs that save after each item
 
-	// Of the queues of other shards, during the fault of a shard.
-	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of them started no job
+	// Measures of the queues on the healthy shards of a Redis Cluster, during the fault of another shard.
+	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of these queues started no job
 	OthersCancelled = "other_shards_cancelled" // handlers that their node cancelled for a lost session
 
-	// Of groups, while workers were free.
-	GroupIdle     = "group_idle_max_ms"     // the longest time in which a group had a job that could start
-	GroupRecovery = "group_recovery_max_ms" // from a kill until the groups of the node's jobs had started all that they could
+	// Measures of groups. Only periods with free worker slots count.
+	GroupIdle     = "group_idle_max_ms"     // the longest time in which a group left a job waiting that could start
+	GroupRecovery = "group_recovery_max_ms" // from a kill until the affected groups had started every job they could
 )

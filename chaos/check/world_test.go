@@ -10,8 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// apart is what Redis's clock shows more than this machine's, in µs.
-const apart = 1_700_000_000_000_000
+const clockOffset = 1_700_000_000_000_000 // µs
 
 // world makes histories: each of its calls does what a correct cluster would do, and
 // step, call, mark and strike write whatever they are told.
@@ -60,12 +59,12 @@ func newWorld() *world {
 func (w *world) pass(d time.Duration) { w.t += d.Microseconds() }
 
 // ms is Redis's clock as a script sees it.
-func (w *world) ms() int64 { return (w.t + apart) / 1000 }
+func (w *world) ms() int64 { return (w.t + clockOffset) / 1000 }
 
 // step appends an entry to the log of a queue.
 func (w *world) step(queue, script, who string, moves ...history.Move) {
 	w.t += 10
-	s := history.Step{T: w.t + 20_000, Queue: queue, Index: w.index[queue], US: w.t + apart, Script: script, Who: who, Moves: moves}
+	s := history.Step{T: w.t + 20_000, Queue: queue, Index: w.index[queue], US: w.t + clockOffset, Script: script, Who: who, Moves: moves}
 	switch {
 	case slices.Contains([]string{"promote", "reclaim", "trim", "repair", "raise", "fire"}, script):
 		s.Epoch = w.epoch
@@ -84,7 +83,7 @@ func (w *world) join(session string) {
 }
 
 func (w *world) raise(session string) {
-	w.epoch, w.sweeper = w.t+apart, session
+	w.epoch, w.sweeper = w.t+clockOffset, session
 	w.step(life.Cluster, "raise", "", history.Move{What: history.Raise, ID: session})
 }
 
@@ -118,7 +117,7 @@ func (w *world) accept(id string, delay time.Duration, phase string) *work {
 	j.Max, j.Place = 2, life.Waiting
 	w.t += 500
 	if delay > 0 {
-		j.Place, j.Due = life.Delayed, (w.t+10+apart)/1000+delay.Milliseconds()
+		j.Place, j.Due = life.Delayed, (w.t+10+clockOffset)/1000+delay.Milliseconds()
 	}
 	w.jobs[id] = j
 	w.totals["enqueued"]++
@@ -198,8 +197,9 @@ func (w *world) settle(id, verb string) {
 		w.totals["dead"]++
 		j.Spent++
 	}
-	if m.To = map[string]string{"C": "completed", "R": "delayed", "D": "dead", "S": "delayed", "L": "waiting", "U": "delayed"}[verb]; m.To == life.Delayed {
-		j.Due = (w.t+10+apart)/1000 + 100
+	m.To = map[string]string{"C": "completed", "R": "delayed", "D": "dead", "S": "delayed", "L": "waiting", "U": "delayed"}[verb]
+	if m.To == life.Delayed {
+		j.Due = (w.t+10+clockOffset)/1000 + 100
 		m.Due = j.Due
 	}
 	if j.chosen && verb == "C" {
@@ -263,8 +263,9 @@ func (w *world) reclaim(session string) {
 	w.step("q", "reclaim", "", moves...)
 }
 
-// culprit is the job that ran at two deaths more than each of the others, or at one
-// before where it was alone.
+// culprit returns the job that is blamed for the crash of a node that held these jobs, or "".
+// One of several jobs is blamed if it has been through at least two more crashes than each of the others.
+// A job that ran alone is blamed if it has been through a crash before.
 func (w *world) culprit(held []string) string {
 	for _, id := range held {
 		if !slices.ContainsFunc(held, func(other string) bool { return other != id && w.jobs[id].Stalls < w.jobs[other].Stalls+2 }) &&
@@ -292,7 +293,7 @@ func (w *world) stall(id string, guilty bool) history.Move {
 	case j.Stalls <= 2:
 		j.Place = life.Waiting
 	default:
-		j.Place, j.Due = life.Delayed, (w.t+10+apart)/1000+int64((j.Stalls-1)*(j.Stalls-1))*1000
+		j.Place, j.Due = life.Delayed, (w.t+10+clockOffset)/1000+int64((j.Stalls-1)*(j.Stalls-1))*1000
 		m.Due = j.Due
 	}
 	m.To = j.Place
@@ -351,7 +352,7 @@ func (w *world) history() *history.History {
 	w.h.Final = &history.Final{T: w.t, Settled: w.settled, Waited: 1000, Queues: map[string]history.QueueFinal{"q": q}}
 	var ticks []history.Tick
 	for t := int64(0); t < w.t; t += 1_000_000 {
-		ticks = append(ticks, history.Tick{T: t, After: t + 100, US: t + 50 + apart})
+		ticks = append(ticks, history.Tick{T: t, After: t + 100, US: t + 50 + clockOffset})
 	}
 	w.h.Clock = history.NewClock(ticks)
 	return w.h

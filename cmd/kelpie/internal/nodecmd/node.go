@@ -1,5 +1,5 @@
-// Package nodecmd has "kelpie node", which runs a node, "kelpie config", which checks and
-// explains its settings, and "kelpie token".
+// Package nodecmd has "kelpie node", which runs a node, and "kelpie config", which checks and
+// explains its settings.
 package nodecmd
 
 import (
