@@ -17,7 +17,8 @@ import (
 // NoGroup is the group of the jobs that name none.
 const NoGroup = "-"
 
-// HostGroup stands for the group of a webhook's receiver, and begins the name of that group.
+// HostGroup is a placeholder for the group of a webhook job. The enqueue replaces it with the group of the
+// receiver, whose name is this prefix followed by the host of the URL.
 const HostGroup = "host:"
 
 // Limits of groups.
@@ -30,13 +31,14 @@ const (
 // Order says whether the jobs of a group run one after the other.
 type Order string
 
-// The orders. They differ only in what follows a dead job.
+// Both orders run the jobs of a group one at a time. If a job becomes dead, OrderStrict blocks the group
+// until that job is retried or removed, and OrderSkipDead starts the next job.
 const (
 	OrderStrict   Order = "strict"
 	OrderSkipDead Order = "skip-dead"
 )
 
-// OrderLetters are the orders as a job's header has them.
+// OrderLetters maps each order to the letter that stands for it in a job's header.
 var OrderLetters = map[Order]string{OrderStrict: "s", OrderSkipDead: "k"}
 
 // CheckGroup validates the name of a group.
@@ -70,19 +72,21 @@ func CheckGroupLimit(l GroupLimit) error {
 // GroupState says whether a group can start a job, or what keeps it from that.
 type GroupState string
 
-// The states of a group. It has the first one that applies.
+// The states of a group. If several apply, the group has the first of them. The head of a group is the
+// ordered job that the others wait for.
 const (
-	GroupBlocked GroupState = "blocked"
+	GroupBlocked GroupState = "blocked" // its head is dead
 	GroupPaused  GroupState = "paused"
-	GroupInOrder GroupState = "order"
-	GroupAtLimit GroupState = "limit"
-	GroupHeld    GroupState = "held"
-	GroupAtRate  GroupState = "rate"
-	GroupReady   GroupState = "ready"
-	GroupIdle    GroupState = "idle"
+	GroupInOrder GroupState = "order" // it waits for its head, or an ordered job waits for the active ones
+	GroupAtLimit GroupState = "limit" // it has reached its limit of active jobs
+	GroupHeld    GroupState = "held"  // a handler has called Info.HoldGroup
+	GroupAtRate  GroupState = "rate"  // it has reached its rate limit
+	GroupReady   GroupState = "ready" // it has a job that can start
+	GroupIdle    GroupState = "idle"  // no job waits
 )
 
-// GroupInfo is a group at one moment.
+// GroupInfo describes a group at one moment. A new job is unsorted until a node moves it into the lane of
+// its group. Limit and Rate are the group's own settings, or else the queue's defaults for groups.
 type GroupInfo struct {
 	Name            string
 	State           GroupState
@@ -101,7 +105,7 @@ type GroupInfo struct {
 // groupsAtOnce is how many groups one call reads.
 const groupsAtOnce = 100
 
-// Groups describes the named groups of a queue, in their order. An unknown group is idle.
+// Groups describes the named groups of a queue, in the order of names. An unknown group is idle.
 func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]GroupInfo, error) {
 	all := make([]GroupInfo, 0, len(names))
 	for len(all) < len(names) {
@@ -193,7 +197,8 @@ func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []Gro
 	return page, next, err
 }
 
-// StoppedGroups returns up to most of the groups that are GroupBlocked, or GroupPaused.
+// StoppedGroups returns the groups in state s, which must be GroupBlocked or GroupPaused. most limits their
+// number.
 func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, most int) ([]GroupInfo, error) {
 	score := fmt.Sprint(map[GroupState]int64{GroupPaused: 1 << 51, GroupBlocked: 1 << 52}[s])
 	names, err := c.Redis.ZRangeByScore(ctx, c.Keys.Of(queue, "timers"), &redis.ZRangeBy{Min: score, Max: score, Count: int64(most)}).Result()
@@ -204,8 +209,8 @@ func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, m
 	return slices.DeleteFunc(all, func(g GroupInfo) bool { return g.State != s }), err
 }
 
-// BusiestGroup returns the group that has most of a sample of the active jobs, and the number of
-// all its active jobs. The name is "" if no group has any.
+// BusiestGroup samples the active jobs of a queue and returns the group that is most frequent among them.
+// active counts all of that group's active jobs. The name is "" if no group has an active job.
 func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, active int64, err error) {
 	key := c.Keys.Of(queue, "slots")
 	sample, _, err := c.Redis.HScan(ctx, key, 0, "", 100).Result() // the embedded store answers HRANDFIELD in another form
@@ -228,7 +233,7 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 	return name, active, Wrap("read groups", queue, "", err)
 }
 
-// The scores of lanes in waiting.
+// Each lane is a range of laneSize scores in the sorted set waiting. The first lane begins at LanesStart.
 const (
 	LanesStart = 10 << 49
 	laneSize   = 1 << 34
@@ -244,7 +249,8 @@ func (c *Store) Unsorted(ctx context.Context, queue string) (int64, error) {
 	return max(n.Size()-sorted.Val(), 0), Wrap("count", queue, "", err)
 }
 
-// Lane returns the span of waiting that has the sorted jobs of a group, if it has one.
+// Lane returns the range of scores that a group's lane has in the sorted set waiting. It returns nil if the
+// group has no lane.
 func (c *Store) Lane(ctx context.Context, queue, group string) ([]Span, error) {
 	record, err := c.Redis.HGet(ctx, c.Keys.Of(queue, "groups"), group).Result()
 	lane, _, _ := strings.Cut(record, " ")
@@ -265,7 +271,7 @@ func (i *Info) HoldGroup(d time.Duration) {
 	}
 }
 
-// HoldOf returns for how long the handler of c holds its group.
+// HoldOf returns the longest pause that the handler of c has requested with HoldGroup, or 0.
 func HoldOf(c *Claim) (d time.Duration) {
 	if c.output.Load() != nil {
 		c.change(func(o *output) { d = o.hold })

@@ -53,7 +53,8 @@ func (o *handlerResult) Error() string {
 
 func (o *handlerResult) Unwrap() error { return o.err }
 
-// OutcomeOf returns what the error of a handler asks for. Claim.Settle also considers the job.
+// OutcomeOf returns the outcome and the delay that a handler's error asks for. It looks only at the error.
+// Claim.Settle also considers the job, such as the attempts that it has left.
 func OutcomeOf(err error) (Outcome, time.Duration) {
 	o, chosen := errors.AsType[*handlerResult](err)
 	switch {

@@ -33,7 +33,8 @@ func (c *Store) sendLongest(ctx context.Context, pipe redis.Pipeliner, a *Activi
 	pipe.Expire(ctx, key, longestDays*dayMillis*time.Millisecond)
 }
 
-// Runs returns what nodes have reported of the completed attempts of a kind, and the limit of the queue or 0.
+// Runs returns the times that nodes have reported for the completed attempts of a kind. It also returns the
+// queue's limit of active jobs, or 0 if there is none.
 func (c *Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, limit int, _ error) {
 	pipe, worked := c.Redis.Pipeline(), c.Keys.Of(queue, "worked")
 	start, last := pipe.ZScore(ctx, worked, "start "+kind), pipe.ZScore(ctx, worked, "last "+kind)
@@ -47,9 +48,10 @@ func (c *Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, 
 	return runs, int(ParseInt(places.Val())), Wrap("read completions", queue, "", err)
 }
 
-// HoldGroups reports whether some running attempts keep the waiting jobs of a queue from starting,
-// by the order or the limit of their groups. groups has the group of each attempt. Nine in ten of
-// the jobs are enough, since new ones are not yet sorted into their groups.
+// HoldGroups reports whether some running attempts keep the waiting jobs of a queue from starting, because
+// their groups are ordered or at their limit of active jobs. groups names the group of each attempt. It is
+// enough that the attempts hold back 90% of the waiting jobs, since new jobs are not yet sorted into their
+// groups. HoldGroups changes nothing.
 func (c *Store) HoldGroups(ctx context.Context, queue string, groups []string) (bool, error) {
 	attempts := map[string]int64{}
 	for _, name := range groups {
@@ -69,8 +71,9 @@ func (c *Store) HoldGroups(ctx context.Context, queue string, groups []string) (
 	return 10*held >= 9*queues[0].Waiting, err
 }
 
-// SignsOfLife returns a text for each of some attempts of one queue. It changes with each save and
-// each new progress, whichever node has stored them. It is empty before the first.
+// SignsOfLife returns an opaque string for each claim of one queue. Compare it with an earlier one to see
+// whether the attempt advances. The string changes whenever the attempt saves a value or reports new
+// progress, through any node. It is empty until the attempt does either.
 func (c *Store) SignsOfLife(ctx context.Context, queue string, claims []*Claim) ([]string, error) {
 	ids := make([]string, len(claims))
 	for i, claim := range claims {

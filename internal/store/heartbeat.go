@@ -22,14 +22,14 @@ type Heartbeat struct {
 	Marker  Marker
 }
 
-// SilentQuery asks for the silent sessions, at a cost that does not grow with the live ones. The
-// reply also has the eight newest heartbeats and that of the sweeper. It has all sessions if Redis
-// has lost writes or its clock was set back.
+// SilentQuery makes a Heartbeat list the sessions whose last heartbeat is old. Its cost does not grow with
+// the number of live sessions. The reply also lists the eight newest heartbeats and that of the sweeper. It
+// lists all sessions if Redis has lost writes or its clock was set back.
 type SilentQuery struct {
-	For      time.Duration // least age of a heartbeat, by Redis's clock; 0: no query
+	For      time.Duration // list heartbeats at least this old, by Redis's clock; 0: no query
 	AllUpTo  int           // list all sessions if there are no more than these
 	Previous int64         // the caller's last heartbeat (Redis ms), or 0
-	Earliest int64         // a clock before this time (Redis ms) was set back
+	Earliest int64         // if Redis's clock is before this time (ms), it counts as set back
 	Also     []string      // sessions to list in any case
 }
 
@@ -44,9 +44,9 @@ type HeartbeatReply struct {
 	At     time.Time        // by Redis's clock
 	Marker MarkerReply
 
-	Sessions int  // how many there were before this heartbeat
+	Sessions int  // the number of sessions before this heartbeat
 	Partial  bool // All has only what SilentQuery asks for
-	Forgot   bool // Redis did not have SilentQuery.Previous
+	Forgot   bool // the caller's last heartbeat in Redis was not SilentQuery.Previous
 }
 
 // Heartbeat records a heartbeat for a session. ErrGone: the session was declared dead, which
@@ -90,9 +90,11 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 	return out, nil
 }
 
-// LockTokenLength is the length of redislock's random token; the session follows.
+// LockTokenLength is the length of the random token with which redislock begins the value of the sweeper
+// lock. The id of the session that holds the lock follows it.
 const LockTokenLength = 22
 
+// LockHolder returns the session id in a value of the sweeper lock, or "" if there is none.
 func LockHolder(value string) string {
 	if len(value) <= LockTokenLength {
 		return ""
@@ -128,7 +130,8 @@ func (c *Store) LastBeat(ctx context.Context, session string) (int64, bool, erro
 	return int64(v), err == nil, Wrap("read", "", "", err)
 }
 
-// MaxNodeName leaves room for the boot suffix in a session id.
+// MaxNodeName is the maximum length of a node's name. It leaves room for the suffix that a session id adds
+// to the name: see NodeName.
 const MaxNodeName = 80
 
 var notInName = regexp.MustCompile(`[^A-Za-z0-9._-]+`)

@@ -5,15 +5,16 @@ import (
 	"strings"
 )
 
-// HeldBack says how many jobs wait although a Fetch has got none, and why.
+// HeldBack says how many jobs are waiting although a Fetch claimed none, and why.
 type HeldBack struct {
 	Jobs   int
-	HeldBy string // one of heldBy, unless Jobs is 0
+	HeldBy string // the cause: "rate", "limit", "groups", "pause" or "kinds"; "" if Jobs is 0
 
-	Kinds []string // those that the claim has passed over
+	Kinds []string // the kinds of the waiting jobs that the Fetch skipped
 }
 
-// OtherKinds returns up to 20 of the kinds that wait, without those that a worker has named.
+// OtherKinds returns up to 20 of w.Kinds, sorted, without the kinds that a worker has asked for (named). It
+// returns nil if named is empty, since such a worker takes all kinds.
 func (w *HeldBack) OtherKinds(named []string) []string {
 	if len(named) == 0 { // it takes all
 		return nil
@@ -27,17 +28,20 @@ func (w *HeldBack) OtherKinds(named []string) []string {
 // heldBy has the causes. Those that end by themselves come first.
 var heldBy = []string{"rate", "limit", "groups", "pause", "kinds"}
 
-// HeldBackOf returns the jobs that a reply has left behind for a known cause.
+// HeldBackOf returns how many waiting jobs a Fetch could not claim, and why. The result is zero if the
+// cause is unknown.
 func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
 
-// MoreToRead reports that a claim has stopped while it passed over jobs. The next one goes on from
-// there, so it should come soon.
+// MoreToRead reports whether a Fetch stopped early while it skipped jobs that it could not take. The next
+// Fetch continues from there, so the caller should send it soon.
 func MoreToRead(r *FetchReply) bool { return r.more == 1 }
 
-// OutOfSight reports that a claim has given up at an Obstacle, and that the next one will get no further.
+// OutOfSight reports whether a Fetch gave up skipping jobs that it could not take (see Obstacle). The next
+// Fetch will get no further.
 func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 
-// IsStandby reports that Again is only a precaution: another session keeps the alarm of the queue.
+// IsStandby reports whether r.Again is only a fallback. In a queue with groups, one session is responsible
+// for fetching when the queue's next timer is due. The others stand by in case it dies.
 func IsStandby(r *FetchReply) bool { return r.standby }
 
 // parseHeldBack reads HeldBack from a reply. out has its other parts.
@@ -61,7 +65,8 @@ func parseHeldBack(out *FetchReply, r Reply) HeldBack {
 	return HeldBack{}
 }
 
-// Add counts the jobs of another queue. Of two causes it keeps the one that ends sooner.
+// Add adds the held-back jobs of another queue to w. If the causes differ, it keeps the one that is likely
+// to end sooner.
 func (w *HeldBack) Add(other HeldBack) {
 	if w.Jobs == 0 || other.Jobs > 0 && slices.Index(heldBy, other.HeldBy) < slices.Index(heldBy, w.HeldBy) {
 		w.HeldBy = other.HeldBy

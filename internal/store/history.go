@@ -66,7 +66,7 @@ func (w Waits) Quantile(q float64) time.Duration {
 
 // History is the past of a queue, or of all queues. It changes once a minute.
 type History struct {
-	Until time.Time // the end of the last minute that the sweeper has folded
+	Until time.Time // the end of the last minute that the sweeper has added: see Store.Fold
 	Hour  Series    // 60 finished minutes
 	Day   Series    // 96 quarters of an hour; the last one may be incomplete
 	Week  Series    // 168 hours; the last one may be incomplete
@@ -105,7 +105,8 @@ func (c *Store) History(ctx context.Context, queue string) (History, error) {
 	return r.history(max(until+ahead, r.until)), nil
 }
 
-// HistoryOf reads a value of the key rates. until is History.Until of all queues.
+// HistoryOf parses the value of a queue's key rates, which stores its history. until is the Until of the
+// combined history of all queues.
 func HistoryOf(value string, until time.Time) History {
 	r := parseRates(value)
 	return r.history(max(minuteOf(until.UnixMilli()), r.until))

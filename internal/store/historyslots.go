@@ -156,9 +156,10 @@ func (r *rates) fold(counted *rates, until int64) (changed bool) {
 	return changed
 }
 
-// Fold adds the minutes that ended before now to the histories, and deletes counters that are
-// older than an hour. queues must be all queues. One that was idle for an hour costs one HLEN.
-// A queue with a key of the wrong type, or whose master is away, is left out and named in the error.
+// Fold adds the counters of each minute that ended before now to the History of each queue, and to that of
+// all queues. It deletes counters that are older than an hour. queues must list all queues. A queue that
+// was idle for an hour costs one HLEN. Fold skips a queue that has a key of the wrong type or whose Redis
+// master is unavailable. The error names the first such queue.
 func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
 	defer cancel()

@@ -5,9 +5,10 @@ import (
 	"encoding/base64"
 )
 
-// Keyed is the identity of a job that a caller sends under an idempotency key. The header keeps
-// the digest as its option k for as long as the id is reserved. So a repeat can be told from
-// another job under the same key, also when the payload is deleted.
+// Keyed identifies a job that a caller sends with an idempotency key. ID is derived from the key, and
+// Digest is a hash of the content (see DigestOf). The header keeps the digest as its option k for as long
+// as the id is reserved. The digest tells a repeated request from a different job with the same key, even
+// after the payload is deleted.
 type Keyed struct{ ID, Digest string }
 
 // DigestOf returns a short hash of the content of a job.

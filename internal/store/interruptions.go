@@ -16,16 +16,19 @@ import (
 // to 0 (lua/save.lua), and so does an attempt that fails or snoozes.
 
 const (
-	// ReasonInterrupted is the reason of each interruption.
+	// ReasonInterrupted is the Failure.Reason of an attempt that ended because its node or worker stopped
+	// or drained.
 	ReasonInterrupted = "interrupted"
-	// TooManyInterruptions in a row are a problem. lua/notes.lua has this number too.
+	// TooManyInterruptions is the number of interruptions in a row at which a job counts as a problem.
+	// lua/notes.lua has this number too.
 	TooManyInterruptions = 3
 
 	maxInterruptions = 10
 	interruptedMark  = ReasonInterrupted + ":"
 )
 
-// Stopped releases a started job whose node or worker stops or drains, and records that.
+// Stopped returns the Result for a started job whose node or worker stops or drains. The Result returns the
+// job to its queue and adds an interruption to its history.
 func Stopped(c *Claim, node string) *Result {
 	t, text := c.history(), "stopped without saving a new value"
 	row := t.InterruptionsInARow() + 1
@@ -48,7 +51,7 @@ func inARow(line string) (n int, ok bool) {
 	return int(ParseInt(count)), ok
 }
 
-// InterruptionsInARow counts the interruptions since the job has last advanced.
+// InterruptionsInARow counts the interruptions since the job last saved a new value, failed or snoozed.
 func (t AttemptHistory) InterruptionsInARow() (n int) {
 	if len(t.interruptions) > 0 {
 		n, _ = inARow(t.interruptions[0])
@@ -65,7 +68,7 @@ func (t AttemptHistory) withoutRow() AttemptHistory {
 	return t
 }
 
-// Interruptions returns the last ones, newest first.
+// Interruptions returns the job's most recent interruptions, newest first.
 func (t AttemptHistory) Interruptions() (all []Failure) {
 	for _, line := range t.interruptions {
 		f := parseFailure(line)

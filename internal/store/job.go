@@ -45,8 +45,8 @@ func (i *Info) Now() time.Time {
 // SetClock gives the claim the store's last reading of Redis's clock, for Now.
 func (c *Claim) SetClock(of *Store) { c.clock = of.ClockOf(c.Queue).last.Load() }
 
-// Detached returns the description without the clock and the output, which belong to the
-// goroutine of the handler.
+// Detached returns a copy of the claim's Info without the clock and the output (result, progress and log).
+// Those belong to the goroutine of the handler.
 func (c *Claim) Detached() Info {
 	return Info{
 		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
@@ -80,11 +80,11 @@ type Header struct {
 	Meta        Meta
 	Flow        *FlowMark // nil unless the job belongs to a flow
 	IsInput     bool      // a step of that flow reads its result
-	Saved       bool      // its entry in saved counts
+	Saved       bool      // it may have values in the hash saved; if false, ignore an entry there
 	OnlyDefault bool      // it has the retention of its queue, and none of its own
 	Await       bool
 	HeaderOnly  bool   // the retention does not keep the payload
-	Removed     bool   // this is no job, but the reserved id of one
+	Removed     bool   // the job was removed; the header only keeps its id reserved
 	MovedTo     string // with Removed: the job has gone to this queue
 }
 
@@ -190,6 +190,8 @@ func parseMillis(s string) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, err
 }
 
+// ParseInt parses an integer. It also accepts a float, such as a score, and truncates it. It returns 0 if s
+// is not a number.
 func ParseInt(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
@@ -202,7 +204,7 @@ func ParseInt(s string) int64 {
 // DueAt is the first due time.
 func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
 
-// KeepFor returns how long (ms) a completed job is kept, and whether only its header is.
+// KeepFor returns how long (ms) a completed job is kept, and whether only its header is kept.
 // lua/prelude.lua has the same rule for the other final states.
 func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	if h.ChosenID {
@@ -223,7 +225,7 @@ func UnixMillis(t time.Time) int64 {
 	return t.Add(time.Millisecond - 1).UnixMilli()
 }
 
-// Defaults of a job, which its header leaves out.
+// Defaults of a job. A header leaves out the default timeout, but always has the priority.
 const (
 	DefaultPriority = 5
 	DefaultTimeout  = 30 * time.Minute
@@ -242,7 +244,8 @@ const (
 	Constant    Growth = "c"
 )
 
-// GrowthNames are the growths as users write them. Each begins with its letter.
+// GrowthNames are the names that users write for the values of Growth. The first letter of each name is its
+// Growth.
 var GrowthNames = []string{"quadratic", "exponential", "constant"}
 
 // Backoff is the delay between two attempts. Up to 10 % are added, so that jobs which

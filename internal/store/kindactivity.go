@@ -73,9 +73,10 @@ func (a *Activity) Died() {
 	a.died.Store(true)
 }
 
+// The sorted set worked records when jobs of each kind last completed: see Worked.
 const (
 	workedKept = 24 * time.Hour // how long the key worked outlives the last completion in its queue
-	MaxWorked  = 3000           // members of that key: three for each of the 1,000 kinds that completed last
+	MaxWorked  = 3000           // members kept in the key worked: three for each of the 1,000 most recent kinds
 )
 
 // SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
@@ -135,12 +136,13 @@ func (c *Store) trimWorked(ctx context.Context, queue string) error {
 
 // Worked says when jobs of a kind have completed. Nodes report it every 10 s.
 type Worked struct {
-	First time.Time // the first completion after the last death that a node has reported
+	First time.Time // the first completion since a node last reported a dead job of the kind
 	Last  time.Time
 }
 
-// Since returns since when a kind works again whose last job died at the given time. It
-// returns false if no job has completed after that.
+// Since returns the time from which jobs of the kind have completed again, given the time at which its last
+// job died. That is First if it is after died, and otherwise Last. It returns false if no job has completed
+// after died.
 func (w Worked) Since(died time.Time) (time.Time, bool) {
 	if w.First.After(died) {
 		return w.First, true
@@ -154,7 +156,7 @@ func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, er
 	return WorkedOf(list), Wrap("read completions", queue, "", err)
 }
 
-// WorkedOf reads the members of the key worked.
+// WorkedOf parses the members of a queue's sorted set worked, and returns the completion times by kind.
 func WorkedOf(list []redis.Z) map[string]Worked {
 	out := map[string]Worked{}
 	for _, z := range list {

@@ -24,17 +24,18 @@ const (
 // RunCounts are sums over attempts.
 type RunCounts struct {
 	Completed, Failed int64
-	Took              time.Duration // by the completed ones
+	Took              time.Duration // total run time of the completed attempts
 }
 
-// Mean returns the run time of a completed attempt.
+// Mean returns the mean run time of the completed attempts.
 func (c RunCounts) Mean() time.Duration { return c.Took / time.Duration(max(c.Completed, 1)) }
 
-// KindRuns compares the latest attempts of a kind with those before.
+// KindRuns has the counts of the latest attempts of a kind and of the earlier ones, for comparison.
+// Attempts are counted in periods of 5 minutes.
 type KindRuns struct {
-	LastAt  time.Time
-	Latest  RunCounts // of the period of LastAt and the one before it
-	Earlier RunCounts
+	LastAt  time.Time // when a node last reported attempts of the kind
+	Latest  RunCounts // the period that contains LastAt, and the period before it
+	Earlier RunCounts // all older periods that are still stored
 }
 
 // sendKindRuns makes one call for each queue in which attempts have ended.

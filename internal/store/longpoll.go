@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// PollAhead is how far the sequence number of a long poll is above the last one: more than a
-// session can take while the poll lasts.
+// PollAhead is how far the sequence number of a long poll is above the session's last one. It is larger
+// than the number of requests that a session can send during one poll.
 const PollAhead = 1 << 20
 
 // Poll is a long poll: a Fetch without results that waits in Redis until the queue has a

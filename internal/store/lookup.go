@@ -33,9 +33,8 @@ type JobLookup struct {
 	body, gap *redis.BoolCmd
 }
 
-// Lookup adds these commands to a pipeline. It avoids MULTI, in which a full Redis refuses
-// even reads. The body is checked last, so that a job deleted meanwhile is not mistaken for
-// one in fifo.
+// Lookup adds the commands that locate a job to a pipeline. It avoids MULTI, in which a full Redis refuses
+// even reads. The body is checked last, so that a job deleted meanwhile is not mistaken for one in fifo.
 func (c *Store) Lookup(ctx context.Context, pipe redis.Pipeliner, queue, id string) (a JobLookup) {
 	a.token = pipe.HGet(ctx, c.Keys.Of(queue, "active"), id)
 	for _, p := range SortedSets {
@@ -107,6 +106,7 @@ func (b WaitingCount) Size() int64 { return max(b.ranked.Val()+b.line.Val()-b.ga
 
 func (b WaitingCount) Err() error { return cmp.Or(b.ranked.Err(), b.line.Err(), b.gaps.Err()) }
 
+// FIFO is the name of the list that holds the waiting jobs of the default priority.
 const FIFO = "fifo"
 
 // Snapshot marks the position of a queue at the start of a bulk operation. Jobs that arrive or
@@ -130,8 +130,9 @@ func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err err
 	return Snapshot{now.Val().UnixMilli(), false, text(3) != "", ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
 }
 
-// WithReturned returns a snapshot that also has the older jobs which return to the front of their
-// priority after it. A node without a handler for a job claims and returns it again and again.
+// WithReturned returns a snapshot that also covers older jobs that return to the front of their priority
+// after the snapshot was taken. This matters because a node without a handler for a job claims and returns
+// it again and again.
 func (b Snapshot) WithReturned() Snapshot {
 	b.head, b.ByTime = 1<<47, true
 	return b
@@ -153,15 +154,16 @@ func WholeState(s State) []Span {
 	return []Span{{"waiting", "-inf", fmt.Sprint(fromFIFO - 1)}, {FIFO, "0", "+inf"}, {"waiting", fmt.Sprint(behind), "+inf"}}
 }
 
-// AllLanes is the span of the jobs that are sorted into groups. Jobs move there from the other
-// spans of waiting, so it comes last. Its scores do not show when a job came.
+// AllLanes is the span of the waiting jobs that are sorted into groups. Jobs move into it from the other
+// spans of waiting, so a walk must visit it last. Its scores do not show when a job arrived.
 var AllLanes = Span{"waiting", fmt.Sprint(int64(LanesStart)), "+inf"}
 
 // fromFIFO is where the scores begin that jobs of fifo get if a claim passes over them, or if they find
 // no room in a lane. See rank_unsorted in lua/transitions.lua.
 const fromFIFO int64 = defaultClass<<49 + 1<<48 + 1<<47
 
-// PurgeSpans is Spans for purge.lua. Unlike page.lua, it does not find these jobs through fifo.
+// PurgeSpans is like Spans, but for purge.lua. It adds the span of the jobs that have moved from fifo to
+// the sorted set waiting (see fromFIFO). page.lua finds those jobs through fifo, but purge.lua does not.
 func (b Snapshot) PurgeSpans(s State) []Span {
 	if s != Waiting {
 		return b.Spans(s)
@@ -193,9 +195,9 @@ func (b Snapshot) Spans(s State) []Span {
 // lookupBatch is how many lookups FindQueues sends in one pipeline.
 const lookupBatch = 10_000
 
-// FindQueues returns, for each id, the queues that contain it in alphabetical order. Those that have
-// only its reserved id come last. It mostly takes two round trips, plus one for each further 10,000 pairs of id and queue.
-// With an AwayError it returns what the other queues contain.
+// FindQueues returns, for each id, the queues that contain it, in alphabetical order. Queues that only keep
+// the id reserved come last. It usually takes two round trips, plus one for each further 10,000 pairs of id
+// and queue. If the error is an AwayError, the result still covers the other queues.
 func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, error) {
 	for _, id := range ids {
 		if err := CheckID(id); err != nil {

@@ -25,7 +25,8 @@ type Script struct {
 	code func() (text string, lua *redis.Script)
 }
 
-// NewScript returns a script without a header, which gets its text at its first use.
+// NewScript returns a script for source that is not a file in lua/. It reads no header, so Keys is empty.
+// The prelude is added when the script is first used.
 func NewScript(name, source string) *Script {
 	return &Script{Name: name, code: buildOnce("", func() string { return WithPrelude(source) })}
 }
@@ -56,7 +57,8 @@ func buildOnce(label string, build func() string) func() (string, *redis.Script)
 	})
 }
 
-// ScriptName is Scripts for the hash of a script that this process has used. It builds no other.
+// ScriptName returns the name that metrics use for the script with this SHA-1, or "" if this process has
+// not built that script. Unlike Scripts, it builds none.
 func ScriptName(hash string) string {
 	label, _ := labels.Load(hash)
 	name, _ := label.(string)
@@ -216,8 +218,9 @@ func (s *Script) Head(keys Keys, queue string) []any {
 	return head
 }
 
-// AddOptional appends the first n optional keys to a copy of Head. Calls without them cost less,
-// and need no rights to these keys.
+// AddOptional appends the first n optional keys to head and updates its key count. head must be the
+// caller's own copy of the result of Head. Calls without these keys cost less, and need no ACL rights to
+// them.
 func (s *Script) AddOptional(head []any, keys Keys, queue string, n int) []any {
 	for _, key := range keys.List(queue, s.Optional[:n]) {
 		head = append(head, key)
@@ -241,7 +244,8 @@ func (s *Script) Call(ctx context.Context, rdb Conn, command []any) (Reply, erro
 
 func IsNoScript(err error) bool { return err != nil && strings.Contains(err.Error(), "NOSCRIPT") }
 
-// Reply is a list that starts with a word.
+// Reply is the array that a script returns, or an array nested in it. The first element of the outer array
+// is a status word, such as "OK". Str, Int and List return zero values for a missing element.
 type Reply []any
 
 // pushReplies are those of push.lua, which answers with a number. They have no time.

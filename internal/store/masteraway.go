@@ -10,7 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// AwayError comes with a result that lacks some queues, because their master is away.
+// AwayError accompanies a partial result. It lists the queues that are missing because their master in a
+// Redis Cluster is unreachable or busy.
 type AwayError struct {
 	Queues []string // sorted
 	cause  error
@@ -27,7 +28,7 @@ func (e *AwayError) OrNil() error {
 	return e
 }
 
-// AwayText says that these queues are missing. It is "" without queues.
+// AwayText returns the message of an AwayError for these queues, or "" if there are none.
 func AwayText(queues []string) string {
 	const named = 10
 	list := strings.Join(queues[:min(len(queues), named)], ", ")
@@ -50,8 +51,8 @@ func AwayQueues(err error) []string {
 	return nil
 }
 
-// OnlyAway limits an AwayError to the queues that a caller may see; with none it is nil. Other
-// errors stay as they are.
+// OnlyAway limits an AwayError to the queues that a caller may see. It returns nil if no queue is left.
+// Other errors are returned unchanged.
 func OnlyAway(err error, visible func(queue string) bool) error {
 	if away, ok := errors.AsType[*AwayError](err); ok {
 		return (&AwayError{slices.DeleteFunc(slices.Clone(away.Queues), func(q string) bool { return !visible(q) }), away.cause}).OrNil()
@@ -59,7 +60,8 @@ func OnlyAway(err error, visible func(queue string) bool) error {
 	return err
 }
 
-// SkipAway reports whether err says that the master of a queue is away, and then adds the queue.
+// SkipAway reports whether err means that the queue's master is unreachable or busy. If so, it adds the
+// queue to away.
 func (c *Store) SkipAway(away *AwayError, queue string, err error) bool {
 	if err = Wrap("read", queue, "", err); !c.IsMasterAway(err) {
 		return false

@@ -55,7 +55,8 @@ func escapeMeta(s string) string {
 	return b.String()
 }
 
-// MetaMark returns the text that the header option m contains if the job has this pair.
+// MetaMark returns one pair in its encoded form, "&key=value&". If a job has the pair, the metadata in its
+// header (option m) contains this text.
 func MetaMark(key, value string) string { return MetaOf(map[string]string{key: value}).text }
 
 // AppendMeta appends the header option m, if there is metadata.
@@ -154,7 +155,8 @@ func CheckMeta(m Meta) error {
 	return nil
 }
 
-// MetaFault is CheckMeta for a caller that names the field itself.
+// MetaFault is like CheckMeta, but its error has no "meta:" prefix and does not wrap BadInput. It is for
+// callers that name the field themselves.
 func MetaFault(m Meta) error {
 	pairs, size := 0, 0
 	for key, value := range m.pairs() {

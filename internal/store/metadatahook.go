@@ -9,8 +9,9 @@ import (
 
 var hookWarnings = rate.Sometimes{Interval: time.Minute}
 
-// WithHookMeta adds the pairs of an enqueue hook to those of a job, which win. It leaves out a pair
-// that does not fit: such a value often comes from outside, and must not cost the job.
+// WithHookMeta adds the pairs from an enqueue hook to a job's own metadata. If both have a key, the job's
+// value wins. A pair of the hook that is invalid or exceeds a limit is left out: such a value often comes
+// from outside, and must not make the enqueue fail.
 func WithHookMeta(own Meta, hook map[string]string) Meta {
 	added := MetaOf(hook)
 	if all := MergeMeta(added, own); added.IsZero() || MetaFault(all) == nil {

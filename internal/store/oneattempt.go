@@ -11,10 +11,12 @@ import (
 // it gets such a job, and StoreLimits before the handler starts. From then on the job is like one
 // that was enqueued with one attempt.
 
-// DefaultMaxAttempts are the attempts of a job that names none. A header does not show whether it did.
+// DefaultMaxAttempts is the MaxAttempts of a job that sets none. A header does not show whether this value
+// was set or is the default.
 const DefaultMaxAttempts = 3
 
-// LimitToOne gives a claim one attempt if its job has the default. No other goroutine may have the claim yet.
+// LimitToOne sets the claim's MaxAttempts to 1 if it is DefaultMaxAttempts. It changes nothing in Redis:
+// see StoreLimits. Call it before any other goroutine has the claim.
 func LimitToOne(c *Claim) {
 	if c.MaxAttempts == DefaultMaxAttempts {
 		c.MaxAttempts = 1
@@ -24,8 +26,9 @@ func LimitToOne(c *Claim) {
 // IsLimited reports whether LimitToOne has changed the claim.
 func IsLimited(c *Claim) bool { return c.MaxAttempts != c.header.MaxAttempts }
 
-// RefuseRepeat returns the error that ends a limited claim whose job may have started before, or nil.
-// A worker with another definition had that job, or its node died before StoreLimits.
+// RefuseRepeat checks a claim that LimitToOne has changed. If the job may have started before, it returns
+// an error that makes the job dead, and otherwise nil. A job can have started before if a worker with
+// another definition of the kind had it, or if its node died before StoreLimits.
 func RefuseRepeat(c *Claim) error {
 	if c.tries.Spent+c.tries.Stalls == 0 {
 		return nil
@@ -33,8 +36,9 @@ func RefuseRepeat(c *Claim) error {
 	return Discard(errors.New("may run only once, and a worker had it before"))
 }
 
-// StoreLimits stores the one attempt of limited claims of one queue. It answers AckSettled for those
-// that may start, and AckStale for the others.
+// StoreLimits writes the limit of one attempt into the headers of jobs whose claims LimitToOne has changed.
+// It needs at least one claim, and all must be of one queue. It returns AckSettled for each claim that may
+// start, and AckStale for the others.
 func (c *Store) StoreLimits(ctx context.Context, claims ...*Claim) ([]Ack, error) {
 	var args []any
 	for _, claim := range claims {

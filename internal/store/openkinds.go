@@ -18,8 +18,9 @@ type KindCounts struct {
 	examples []any // the id of one job of each kind
 }
 
-// CountKinds counts the jobs of some kinds among the next ones of a queue, with one command. It does
-// not lose sight of a kind that an earlier count has found.
+// CountKinds counts the open jobs of the given kinds, with one command. In a long queue it reads only the
+// jobs at the front. It also checks one job of each kind that the count earlier found, so it still finds
+// that kind if the job has moved far back.
 func (c *Store) CountKinds(ctx context.Context, queue string, kinds []string, earlier KindCounts) (KindCounts, error) {
 	r, err := c.Run(ctx, OpenKindsScript, queue, append([]any{strings.Join(kinds, " "), countedOfPlace}, earlier.examples...)...)
 	if err != nil {
@@ -33,7 +34,7 @@ func (c *Store) CountKinds(ctx context.Context, queue string, kinds []string, ea
 	return counts, nil
 }
 
-// Having returns those of some kinds that have jobs, the kind with the most jobs first.
+// Having returns those of the given kinds that have jobs, the kind with the most jobs first.
 func (k KindCounts) Having(kinds []string) []string {
 	kinds = slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return k.Jobs[kind] == 0 })
 	slices.SortStableFunc(kinds, func(a, b string) int { return cmp.Compare(k.Jobs[b], k.Jobs[a]) })

@@ -8,8 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// OutboxReport is the last state that any relay of an outbox has stored. It outlives the relay, so
-// the overview can tell that none is left. It also comes from relays that run without a node.
+// OutboxReport is the latest status that any relay of an outbox has stored. It stays in Redis after the
+// relay stops, so the overview can tell that no relay is left. Relays that run without a node store it too.
 type OutboxReport struct {
 	At   time.Time       `json:"at"` // by Redis's clock
 	Host string          `json:"host"`

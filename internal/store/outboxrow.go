@@ -2,10 +2,11 @@ package store
 
 import "context"
 
-// Row is the name of OutboxRow in the released signature of queue.Client.EnqueueRows.
+// Row is an alias of OutboxRow. The released signature of queue.Client.EnqueueRows uses this name.
 type Row = OutboxRow
 
-// OutboxRow is what the job of an outbox row needs besides its request, and what became of it.
+// OutboxRow accompanies the enqueue request for one row of an outbox. The caller sets UUID and Traceparent,
+// and the other fields report the outcome. A receipt is the record in Redis that a row was relayed.
 type OutboxRow struct {
 	UUID        string // names its receipt, and the job unless that has an id
 	Traceparent string

@@ -138,8 +138,8 @@ func (i *Info) KeepsResult() bool {
 	return i.claim != nil && i.claim.header.Retention > 0 && !i.claim.header.OnlyDefault
 }
 
-// MarkReported makes the end of this attempt delete its progress. Call it if somebody else may
-// have sent a Report with its token.
+// MarkReported makes Redis delete the stored progress when this attempt ends. Call it if somebody else may
+// have sent a Report with the claim's token.
 func (c *Claim) MarkReported() { c.reported.Store(true) }
 
 // mayHaveProgress reports whether Redis may have progress of the attempt with this output.
@@ -231,7 +231,8 @@ func (h Header) own(value string) (string, bool) {
 	return strings.CutPrefix(value, strconv.FormatInt(h.Enqueued, 10)+" ")
 }
 
-// ParseResult returns the result in a value of results, or nil if it is that of another job.
+// ParseResult returns the job's result from its value in the hash results. It returns nil if the value
+// belongs to another job with the same id.
 func (h Header) ParseResult(value string) []byte {
 	if result, ok := h.own(value); ok {
 		return []byte(result)
@@ -239,8 +240,9 @@ func (h Header) ParseResult(value string) []byte {
 	return nil
 }
 
-// ParseLog returns the log in a value of lines, or nil if it is that of another job. starts has the
-// start of each line's attempt, or the zero time.
+// ParseLog returns the job's log from its value in the hash lines. It returns nil if the value belongs to
+// another job with the same id. starts[i] is the start of the attempt that wrote log[i], or the zero time
+// if that is unknown.
 func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 	rest, ok := h.own(value)
 	if !ok {
@@ -264,8 +266,8 @@ func (h Header) ParseLog(value string) (log []string, starts []time.Time) {
 	return log, starts
 }
 
-// ParseLastAttempt returns the node and the start of the attempt whose token is in a value of
-// lines. They are zero if there is none, or if it is that of an earlier job with the same id.
+// ParseLastAttempt returns the node and the start of the job's last attempt, from the token in its value in
+// the hash lines. Both are zero if the value has no token, or belongs to an earlier job with the same id.
 func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
 	head, _, _ := strings.Cut(value, "\n")
 	words := strings.Fields(head)
@@ -279,8 +281,9 @@ func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
 	return "", start
 }
 
-// ParseProgress reads a value of progress. at is zero if the value is not that of this token,
-// and p is nil if no report had a progress.
+// ParseProgress parses a job's value in the hash progress. at is the time of the last Report, or zero if
+// the value belongs to another token. p is nil if no Report had a Progress. worker names the pull worker
+// that holds the job, if any.
 func ParseProgress(value, token string) (p *Progress, worker string, at time.Time) {
 	rest, ok := strings.CutPrefix(value, token+" ")
 	if !ok {

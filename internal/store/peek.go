@@ -41,7 +41,8 @@ func (c *Store) Peek(ctx context.Context, queue string, ids []any, startBytes in
 	return jobs, nil
 }
 
-// Headers returns the header of each job. It has no Kind if the job is gone or cannot be read.
+// Headers returns the header of each job. Kind is "" in the header of a job that is gone or cannot be
+// parsed.
 func (c *Store) Headers(ctx context.Context, queue string, ids []any) ([]Header, error) {
 	jobs, err := c.Peek(ctx, queue, ids, 0)
 	headers := make([]Header, len(ids))

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Report is the news of a running attempt.
+// Report is an update from a running attempt: its progress, new log lines and the worker that holds it.
 type Report struct {
 	ID, Token string
 	Progress  *Progress   // nil keeps the last one
 	Log       []string    // lines to add
 	Worker    string      // the pull worker that holds the job; "" keeps the last one
-	Terms     *LeaseTerms // with Worker: they make its lease durable
+	Terms     *LeaseTerms // only with Worker; they let another node take over the lease
 
 	logged, changes int // as in output; 0 for a report that does not come from a Claim
 }

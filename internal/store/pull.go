@@ -32,8 +32,8 @@ func (c *Store) IsPulled(ctx context.Context, queue, kind string) (bool, error) 
 	return n > 0, Wrap("look for pull workers", queue, "", err)
 }
 
-// Resume returns the claims that these ids and tokens stand for, without payloads. Any node may
-// have made them. It does not check the tokens: SettleResumed does.
+// Resume rebuilds the claims for these ids and tokens from Redis, without payloads. Any node may have
+// claimed the jobs. It does not check the tokens: SettleResumed does.
 func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) ([]*Claim, error) {
 	args := make([]any, len(ids))
 	for i, id := range ids {
@@ -56,7 +56,8 @@ func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) 
 	return claims, nil
 }
 
-// Resumed returns what Resume would read for a claim of this node. The copy has its own output.
+// Resumed is like Resume for a claim that this node has in memory, and does not call Redis. It returns a
+// copy without the payload. The copy has its own result, progress and log.
 func Resumed(c *Claim) *Claim {
 	again := &Claim{Info: c.Info, store: c.store, token: c.token, header: c.header, tries: c.tries, broken: c.broken}
 	again.Payload, again.claim = nil, again
@@ -81,7 +82,8 @@ func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Resu
 // IsSuspect reports that the job was running during two crashes, and may have caused them.
 func (c *Claim) IsSuspect() bool { return c.tries.Stalls >= 2 }
 
-// Stalled returns the result of a job that has crashed, and did not share its worker.
+// Stalled returns the Result for an attempt that ended in a crash. It assumes that no other job of the same
+// worker had been in a crash before. See stall for when a crash spends an attempt.
 func (c *Claim) Stalled(node string, why error) *Result {
 	return stall(c, c.history(), node, false, why)
 }

@@ -14,7 +14,7 @@ import (
 // HeldJob names the attempt that a pull worker holds.
 type HeldJob struct{ Queue, ID, Token string }
 
-// IsStillSuspect reports whether the attempt of a suspect goes on, and has saved no new value.
+// IsStillSuspect reports whether the attempt j of a suspect job is still active and has saved no new value.
 func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
 	pipe := c.Redis.Pipeline()
 	token, text := pipe.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID), pipe.HGet(ctx, c.Keys.Of(j.Queue, "saved"), j.ID)
@@ -25,9 +25,10 @@ func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
 	return token.Val() == j.Token && ParseSaved(text.Val()).advanced != ParseInt(fence), nil
 }
 
-// AssignSuspect makes a claim the suspect of a worker, unless the worker holds another one from
-// any queue and node. It returns the suspect that the worker has afterwards, and whether that is
-// the claim. The end of an attempt or a new value frees its worker, so nothing has to be released.
+// AssignSuspect records that a pull worker holds the suspect job of this claim. A worker may hold only one
+// suspect, across all queues and nodes. If it already holds another, AssignSuspect returns that one and
+// false. Otherwise it returns the claim's job and true. The worker is free again when the attempt ends or
+// saves a new value, so the caller has nothing to release.
 func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) (held HeldJob, assigned bool, err error) {
 	keys := []string{c.Keys.Shared("suspect:" + worker), c.Keys.Shared("sessions")}
 	lease, keep := claim.Queue+" "+claim.ID+" "+claim.token, Millis(claim.Timeout+time.Minute)
@@ -49,7 +50,8 @@ func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) 
 	}
 }
 
-// MarkPolls stores when workers last polled a queue. It forgets those that have not for pulledFor.
+// MarkPolls stores when pull workers last polled a queue. It removes the workers that have not polled for
+// 10 minutes (pulledFor).
 func (c *Store) MarkPolls(ctx context.Context, queue string, polled map[string]time.Time) error {
 	return c.markWorkers(ctx, queue, map[string]map[string]time.Time{c.Keys.Of(queue, "workers"): polled})
 }
