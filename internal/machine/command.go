@@ -30,7 +30,8 @@ The installer and the units use these:
   after server|keep     clean up after Redis or the keeper has ended
 `
 
-// Probes returns a call of each command that the nodes of a namespace need.
+// Probes returns a sample call of each Redis command that nodes need in the namespace with this key prefix.
+// The keeper passes them to ACL DRYRUN, to find permissions that the nodes' user lacks.
 type Probes func(prefix string) [][]any
 
 // Run runs a command of kelpie-redis, and returns its exit code. Some commands replace the process.

@@ -92,8 +92,8 @@ func writeFile(path, text string) error {
 	return ReplaceFile(path, text, 0o666, func(*os.File) error { return nil })
 }
 
-// ReplaceFile is writeFile for a file that is created with this mode. setRights gets it before it
-// takes the place of the old one.
+// ReplaceFile writes text to path atomically: a power cut leaves either the old file or the new one. It creates
+// a temporary file with the given mode, and calls setRights on that file before it renames it to path.
 func ReplaceFile(path, text string, mode os.FileMode, setRights func(*os.File) error) error {
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// The rights of the user peer. Replicas and Sentinels need the first part of each, and keepers the second.
+// The ACL rules of the user "peer", with which the machines log in to each other's Redis and Sentinel. Replicas
+// and Sentinels need the first part of each constant, and keepers need its last line.
 const (
 	PeerInRedis = "resetchannels &__sentinel__:hello -@all +psync +sync +replconf +ping +info +role +multi +exec +slaveof " +
 		"+subscribe +publish +config|rewrite +client|setname +client|kill +script|kill " +

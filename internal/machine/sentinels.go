@@ -18,8 +18,8 @@ import (
 type post struct {
 	health.Facts
 	IsBoot  bool      `json:"is_boot,omitempty"`
-	Reading bool      `json:"reading,omitempty"` // the keeper reads its files now
-	Copy    *aof.Copy `json:"copy,omitempty"`    // while no master serves
+	Reading bool      `json:"reading,omitempty"` // the keeper is reading its Redis's files
+	Copy    *aof.Copy `json:"copy,omitempty"`    // describes those files; set while no master serves
 
 	Unproven unproven `json:"unproven,omitempty"`
 

@@ -11,9 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// ParseAdded reads an added job: {"step":"resize","payload":...}, or with payload_base64. As in a
-// job file, a field must be spelt exactly and can be there once, and the bytes of a payload stay
-// as they are. The result does not refer to text.
+// ParseAdded parses a job that a handler adds to its flow: {"step":"resize","payload":...}, or the same
+// with payload_base64. As in a job file, each field must be spelt exactly and may appear only once, and the
+// bytes of the payload are not changed. The results share no memory with text.
 func ParseAdded(text []byte) (step string, payload []byte, err error) {
 	fields, err := addedFields(text)
 	if err != nil {

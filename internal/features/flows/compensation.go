@@ -19,8 +19,8 @@ func behind(steps []StepInfo, fits func(StepInfo) bool) map[string]bool {
 	return all
 }
 
-// StartedCompensations returns the names of those that have started after the failed jobs of a step,
-// or of any step for "".
+// StartedCompensations returns the names of the steps with "when: failed" that have started and that come
+// after the given step, if that step has failed jobs. If step is "", any step with failed jobs counts.
 func StartedCompensations(f Info, step string) (names []string) {
 	caused := behind(f.Steps, func(s StepInfo) bool { return s.Failed > 0 && (step == "" || s.Name == step) })
 	for _, s := range f.Steps {
@@ -31,7 +31,8 @@ func StartedCompensations(f Info, step string) (names []string) {
 	return names
 }
 
-// NeedlessCompensations returns those that run or have failed, and whose failure was taken back.
+// NeedlessCompensations returns the outdated steps with "when: failed" that are running or have failed,
+// although no step before them has a failed job now. It returns nil for a cancelled flow.
 func NeedlessCompensations(f Info) (steps []StepInfo) {
 	if f.Cancelling || f.State == Cancelled {
 		return nil
@@ -45,8 +46,9 @@ func NeedlessCompensations(f Info) (steps []StepInfo) {
 	return steps
 }
 
-// RunningCompensation returns the name of one that has open jobs while a step before it has a failed
-// job, or "". The steps that need its completion count as a part of it.
+// RunningCompensation returns the name of an undo step that has open jobs while a step before it has a
+// failed job. An undo step has "when: failed", or needs the completion of another undo step. The result is ""
+// if there is no such step, or if the flow is being cancelled.
 func RunningCompensation(f Info) string {
 	if f.Cancelling {
 		return ""

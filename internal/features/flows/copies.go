@@ -19,7 +19,9 @@ const (
 	keepCopies          = 5 * time.Second
 	keepCopiesOnCluster = 90 * time.Second // longer than the pause between two scans
 
-	smallCopy = 256 // bytes; so little is not worth a call
+	// smallCopy is a size in bytes. A result of up to this size, including the jobs that its job added, is not
+	// deleted early: the memory saved is not worth a call to Redis.
+	smallCopy = 256
 )
 
 // noteCopy remembers a completed job whose result and added jobs take much memory in its queue.
@@ -36,7 +38,8 @@ func (p *pass) noteCopy(queue string, j *flowrules.Job, found flowrules.Found) {
 	}
 }
 
-// dropCopies makes the queues delete the results that flows have recorded before some time ago.
+// dropCopies makes the queues delete the results that flows recorded more than keepCopies ago, or more than
+// keepCopiesOnCluster ago on a Redis Cluster.
 func (r *Runner) dropCopies(ctx context.Context) error {
 	keep, key := keepCopies, r.store.Keys.Flow("", "copies")
 	if r.store.Cluster != nil {

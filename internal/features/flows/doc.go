@@ -1,13 +1,29 @@
-// Package flows stores flows and runs them. Package queue/flow is its public part, and package
-// rules makes its decisions.
+// Package flows stores flows and runs them. Package queue/flow is its public API, and package
+// flowrules makes its decisions.
 //
-// The record of a flow says what should be in the queues, and the sweeper makes it so. A job is
-// enqueued only when its step starts, so queues need no new state and a flow can span shards.
+// Each flow has a record in Redis, which says which jobs should be in the queues. The sweeper changes the
+// queues to match it. A job is enqueued only when its step starts, so queues need no new state and a flow
+// can span shards.
+//
+// # Terms
+//
+// A pass is one unit of the sweeper's work on one flow. In a pass, the sweeper compares some jobs of the flow
+// with their queues, records the jobs that have ended, and starts the steps that are ready.
+//
+// A scan checks all open jobs of a flow against their queues. Each pass checks at most one page of the scan,
+// so the scan of a large flow takes several passes.
+//
+// A round is the period from one retry of a flow to the next. The time of that retry identifies the round,
+// and is 0 before the first retry. A job that failed in an earlier round counts as open again.
+//
+// A look is a call of flowlook.lua, which asks a queue for the state of some jobs. A save is a call of
+// flowsave.lua, which writes the decisions of a pass to the record. A hint is the id of a job that may have
+// ended. Queues announce the ends of jobs in Redis streams, and the sweeper reads hints from there.
 //
 // # Keys
 //
-// All keys have the hash tag {:flows}. A uid is random, and new for each start. A number names a
-// job: see flowrules.Number.
+// All keys have the hash tag {:flows}. A uid is random, and new for each start of a flow. A number
+// identifies a job within its flow: see flowrules.Number.
 //
 //	ids HASH              id -> uid
 //	all, running, completed, failed, cancelled ZSET   uids, in the order of their start
@@ -17,10 +33,11 @@
 //	poke LIST             wakes the sweeper
 //	queues SET            the queues of all flows
 //	meta HASH             counts the starts
-//	copies ZSET           a queue and ids of its jobs -> when a flow has recorded their results
+//	copies ZSET           a queue and ids of its jobs -> the time at which a flow recorded their results
 //	lag STRING            for how many ms the calls of a flow to its queues have failed
-//	<uid>:record HASH     id, plan, status, state, order and revision; the marks of flowmark.lua
-//	<uid>:entries HASH    number -> o or c, the hash of an added job, a newline, and the payload (o) or result (c)
+//	<uid>:record HASH     id, plan, status, state, order, revision, and clients' requests (flowmark.lua)
+//	<uid>:entries HASH    number -> o (open) or c (completed), the hash of an added job, a newline, and
+//	                      the payload (o) or result (c)
 //	<uid>:open ZSET       the hash or number of each job that has not completed, scored by number
 //	<uid>:errors HASH     number -> round and error of the last failure
 //	<uid>:failures ZSET   the numbers of the jobs that have failed in this round
@@ -29,66 +46,76 @@
 //
 // # A pass
 //
-//  1. Read the record, and some jobs: new ones, those whose end was announced, and a page of the scan.
+//  1. Read the record and some jobs: new ones, those with a hint, and a page of the scan.
 //  2. Ask their queues with flowlook.lua.
 //  3. Decide, and start the steps that are ready.
 //  4. Save with flowsave.lua, if the revision is still the same.
 //  5. Enqueue the missing jobs, or cancel the open ones.
 //
-// The jobs of a step that starts in 3 usually count as missing at once (start.go). So a step of a chain
-// needs one pass and four calls, of which two write. Passes of different flows run side by side
-// (dispatcher.go).
+// If a step starts in 3, the pass usually treats its jobs as missing without a look, and enqueues them in 5
+// (start.go). So each step of a chain needs one pass and four calls to Redis, of which two write. Passes of
+// different flows run concurrently (dispatcher.go).
 //
-// Any step may fail or be repeated, and two sweepers may work at once. These rules make that safe:
+// Any part of a pass may fail or be repeated, and two sweepers may work at once. These rules make that safe:
 //
 //   - A save comes before each enqueue, also if nothing has changed. It proves that the record
 //     was current after the look.
-//   - Each call of step 5 has as its age a time of its queue from before the save, usually that of the
-//     look. Redis refuses it 5 minutes later.
+//   - Each call in 5 carries a timestamp, called its age. The pass reads it from the queue's clock before the
+//     save, usually in the look. Redis refuses the call once that timestamp is 5 minutes old.
 //   - Jobs stay in their queues until the flow is deleted, at least 10 minutes after its end. So a
 //     late or repeated enqueue finds the id taken.
 //   - A cancel reserves the id of each missing job, and the flow ends only after a complete scan.
-//   - The streams of ends are only hints. The scan finds every end.
-//   - Behind Sentinels only those hints and the search for due flows go unconfirmed. A look can change
-//     jobs, so it must not rest on a record that a failover can undo.
+//   - Hints can be lost. The scan finds the end of every job without them.
+//   - With Sentinels, all calls are confirmed, except the reads of hints and the search for due flows. A look
+//     can change jobs, so it must not rely on a record that a failover can undo.
 //   - A completion is recorded for ever, in one save with its result and the jobs that it added.
 //
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
-// If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
-// retry or cancel can be lost. Jobs from the lost start of a step can block a group: see orphans.go.
+// If the Redis of the flows loses writes, the sweeper reads the ends of the jobs again, and no job repeats. A
+// start, retry or cancel can be lost. If the start of a step is lost, the jobs that it has already enqueued
+// can block a group: see orphans.go.
 //
 // # Outdated steps
 //
-// A step that has started after a failure keeps the payloads of its completed jobs, in entries. To run
-// it again, passes remove its old jobs from their queue, give them new ids and drop those that will be
-// added again (rerun.go). It is blocked meanwhile.
+// A step is outdated if a step before it has run again since its start. That can only happen to a step that
+// started after a failure, so such a step keeps the payloads of its completed jobs, in the key entries. To
+// run it again, passes remove its old jobs from their queue and give them new ids. They drop the jobs that
+// a handler will add again (rerun.go). The step is blocked meanwhile.
 //
 // # Undo steps
 //
-// A retry defers a failed undo step (rules/undo.go). Passes cancel its jobs in their queue and mark them
-// in errors (undo.go). They make no scan meanwhile, so the failed work waits for an active undo job. A
-// retry of dead jobs leaves those of undo steps for its end, and asks their flow before it revives one
+// An undo step has "when: failed", or needs the completion of another undo step. Its work is the steps before
+// the one with "when: failed". A retry of the flow defers a failed undo step: the step runs again only if its
+// work fails again (undo.go in package flowrules). Passes cancel the step's jobs in their queue, and mark them
+// as deferred in the key errors (undo.go). The scan pauses meanwhile, so the failed work does not run again
+// while an undo job is active.
+//
+// A retry of dead jobs handles the jobs of undo steps last, and checks their flow before it revives one
 // (flowretry.go in package store). It locks the flow meanwhile (flowlock.go).
 //
 // # Sleep
 //
-// A flow whose open jobs are all delayed gets no scan until the first is due, or for 12 hours. The
-// end of a job or a request of a user wakes it. In case that an end is not announced, the sweeper
-// checks in bulk that one job of each step is still delayed (sleep.go).
+// A flow sleeps if all its open jobs are delayed: it gets no scan until the first is due, or for at most 12
+// hours. The end of a job or a request of a user wakes it. An end may go unannounced, so the sweeper checks
+// in bulk that one job of each step is still delayed (sleep.go).
 //
 // # Strict groups
 //
-// A look that finds a dead head of the flow stops its group (flowlook.lua). The group then stays blocked
-// also if that job is removed, so a job that the flow has saved as held cannot start behind its back. Each
-// change in such a group is followed by a scan, which holds, frees or cancels the jobs, or lets one pass.
-// A skip only marks the error of a job. The next look removes the dead job, and the save counts it.
+// If a look finds a dead job of the flow at the head of a strict group, it stops that group (flowlook.lua).
+// The group then stays blocked even if the dead job is removed. So a job that the record lists as held cannot
+// start without the flow's knowledge. A scan follows each change in such a group. It holds, releases or cancels
+// the waiting jobs, or lets one overtake the dead job.
+//
+// Flow.Skip only adds a mark to the error of a job. The next look removes the dead job, and the save counts it
+// as skipped.
 //
 // # Memory
 //
-// A queue deletes a large result soon after the flow has recorded it (copies.go). If the flow loses
-// that save even later, the job counts as failed.
+// A queue deletes a large result soon after the flow has recorded it (copies.go). If a failover loses that
+// save after the deletion, the job counts as failed.
 //
-// A full Redis refuses the start of a flow. A flow that runs goes on: after the first refused enqueue,
-// passes force jobs in while the flow has fewer than 100 in its queues (full.go). The record counts
-// the jobs that passes have taken, and the scan counts those of them that are missing.
+// A full Redis refuses the start of a flow, but a running flow continues. After the first refused enqueue,
+// passes bypass the memory limit while the flow has fewer than 100 jobs in its queues (full.go). For that
+// number, the record counts the jobs that passes have taken to enqueue, and the scan counts how many of them
+// are missing from their queues.
 package flows

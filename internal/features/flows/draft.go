@@ -31,7 +31,7 @@ type Definition struct {
 	When                  When
 }
 
-// StepError is a fault of a step that shows only when all steps are known.
+// StepError is an error in a step's definition that can be detected only when all steps are known.
 type StepError struct {
 	Step string
 	Err  error
@@ -69,7 +69,8 @@ func badInput(format string, args ...any) error {
 	return fmt.Errorf("%s%w", fmt.Sprintf(format, args...), store.BadInput)
 }
 
-// NewDraft returns an empty flow. id and retention are optional. It does no I/O.
+// NewDraft returns an empty draft. It generates an id if id is "", and uses the default retention if
+// retention is 0. It does no I/O.
 func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, error) {
 	if id == "" {
 		id = uuid.Must(uuid.NewV7()).String()
@@ -236,13 +237,13 @@ func (d *Draft) Check() error {
 	return nil
 }
 
-// Warn adds a warning about the input.
+// Warn adds a warning about the user's definition of the flow. Warnings returns it.
 func (d *Draft) Warn(text string) { d.ignored = append(d.ignored, text) }
 
 // Warnings returns what is probably a mistake, but does not prevent the start.
 func (d *Draft) Warnings() []string { return append(d.flow.Plan.Warnings(), d.ignored...) }
 
-// Start is Commit, and returns the flow.
+// Start calls Commit, and returns the started flow.
 func (d *Draft) Start(ctx context.Context) (*Flow, error) {
 	if err := d.Commit(ctx); err != nil {
 		return nil, err
@@ -310,7 +311,8 @@ func (d *Draft) send(ctx context.Context, total, plan, status any, queues string
 	return store.WrapError("start flow "+d.flow.ID, err)
 }
 
-// Abandon has the sweeper delete the chunks of a flow that has not started. Otherwise that takes an hour.
+// Abandon asks the sweeper to delete the uploaded jobs of a draft that has not started. Without this call,
+// the sweeper deletes them after an hour.
 func (d *Draft) Abandon(ctx context.Context) {
 	if d.started || !d.written {
 		return

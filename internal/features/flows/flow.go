@@ -35,7 +35,7 @@ const (
 	Ended     = flowrules.Ended
 )
 
-// States lists those of a flow.
+// States lists the states that a flow can have.
 var States = []State{Running, Completed, Failed, Cancelled}
 
 // Info is a flow at one moment.
@@ -58,15 +58,16 @@ type StepInfo struct {
 	Batch                   bool
 	State                   State
 	Jobs, Completed, Failed int
-	Held                    int    // those of Failed that wait behind a dead strict job of this flow
-	Skipped                 int    // jobs that a user has given up
+	Held                    int    // how many of Failed wait behind this flow's dead job in a strict group
+	Skipped                 int    // failed jobs that a user has skipped: see Flow.Skip
 	Outdated                bool   // a step before it has run again since its start
 	WaitsFor                string // always ""
 
-	StartedAt, FinishedAt time.Time // zero until then
+	StartedAt, FinishedAt time.Time // zero until the step has started, or ended
 }
 
-// Flow is one start of a flow. Its methods never affect a later flow with the same id.
+// Flow is a handle for one run of a flow. An id can be reused after its flow is gone, but the methods never
+// affect a later flow with the same id.
 type Flow struct {
 	Info
 	client *queue.Client
@@ -123,8 +124,8 @@ func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
 	return &Flow{Info: r.info(), client: c, record: r}, nil
 }
 
-// List returns flows in a state, or in any for "", the newest first. before is 0 or the next of
-// the page before. next is 0 on the last page.
+// List returns a page of the flows that have the given state, or of all flows if state is "". The newest
+// comes first. Pass 0 as before for the first page, and then the returned next, which is 0 on the last page.
 func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
 	key := "all"
 	if state != "" {
@@ -171,7 +172,7 @@ func list(ctx context.Context, c *queue.Client, key string, state State, before 
 	return page, next, nil
 }
 
-// UID names this start of the flow.
+// UID returns the random identifier of this run of the flow. Unlike the id, it is never reused.
 func (f *Flow) UID() string { return f.record.UID }
 
 // Queues returns the queues of all steps.
@@ -200,8 +201,9 @@ func (f *Flow) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Retry runs the failed jobs of a running or failed flow again. Those of an undo step run only if its
-// work fails again. The retry is refused while an undo step handles the failure.
+// Retry runs the failed jobs of a running or failed flow again. The failed jobs of an undo step run only if
+// the steps that it undoes fail again. Retry returns store.ErrWrongState while an undo step is still handling
+// the failure: see RunningCompensation.
 func (f *Flow) Retry(ctx context.Context) error {
 	for {
 		if err := f.checkRetry(); err != nil {
@@ -220,8 +222,8 @@ func (f *Flow) Retry(ctx context.Context) error {
 // Cancel cancels the jobs, and starts no more steps.
 func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
 
-// Remove hides an ended flow and frees its id. The sweeper ends its dead and held jobs at once, and
-// deletes it 10 minutes later.
+// Remove hides an ended flow and frees its id. The sweeper removes the flow's dead jobs and cancels its held
+// jobs at once. It deletes the flow 10 minutes later.
 func (f *Flow) Remove(ctx context.Context) error { return f.mark(ctx, "remove") }
 
 func (f *Flow) mark(ctx context.Context, act string) error {
@@ -250,8 +252,11 @@ func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Repl
 type Totals struct {
 	Outdated int64 // completed flows with an outdated step
 	Flows    map[State]int64
-	Failing  int64         // running flows with a failed job
-	Lag      time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
+	Failing  int64 // running flows with a failed job
+
+	// Lag is the larger of two times: how late the most overdue pass is, and the longest time for which the
+	// calls of one flow to its queues have been failing.
+	Lag time.Duration
 }
 
 // Survey counts the flows in one round trip.

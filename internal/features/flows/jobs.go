@@ -23,8 +23,11 @@ type Job struct {
 	Result []byte // of a completed job
 	Error  string // of a failed job
 
-	Held    bool // it counts as failed, since it waits behind a dead strict job of its flow
-	Skipped bool // it is Failed and a user has given it up, or it is Open and its step is skipped. It does not fail its step
+	// Held means that the job counts as failed because it waits behind a dead job of its flow in a strict group.
+	Held bool
+	// Skipped means that a user has skipped the job (State is Failed), or that its whole step is skipped
+	// (State is Open). A skipped job does not make its step fail.
+	Skipped bool
 }
 
 // Jobs returns a page of the jobs of a step, from an index on. next is 0 on the last page.
@@ -95,8 +98,8 @@ func (r *record) describe(jobs []flowrules.Job) []Job {
 	return out
 }
 
-// ErrInputsLater says that the inputs of a job cannot be read now: Redis is away, or has lost
-// recent writes of the flow. The error also snoozes the job.
+// ErrInputsLater means that the inputs of a job cannot be read now: Redis is unavailable, or has lost recent
+// writes of the flow. If a handler returns such an error from Inputs, its job is snoozed.
 var ErrInputsLater = errors.New("the inputs cannot be read now")
 
 // inputsPause is how long such a job is snoozed.
@@ -108,9 +111,10 @@ type inputCursor struct {
 	input, index int
 }
 
-// Inputs returns a page of the inputs of a job: the jobs of one step, or of all its inputs for "".
-// cursor is "" or the next of the page before. next is "" on the last page. A handler can return
-// the error as it is: it snoozes the job, or makes it dead.
+// Inputs returns a page of the inputs of a running job. These are the jobs of the given input step, or of all
+// input steps if step is "". Pass "" as cursor for the first page, and then the returned next, which is "" on
+// the last page. A handler can return the error unchanged: a temporary error snoozes the job, and a permanent
+// one makes it dead.
 func Inputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
 	page, next, err = readInputs(ctx, a, step, cursor)
 	switch {

@@ -29,7 +29,8 @@ func stepTimes(p flowrules.Progress, state State) (started, finished time.Time) 
 	return started, finished
 }
 
-// AdvancedAt returns when the flow was started or retried, a step has started, or a job has ended.
+// AdvancedAt returns the time of the flow's latest progress: its start or retry, the start of a step, or the
+// end of a job.
 func (f *Flow) AdvancedAt() time.Time {
 	at := max(f.record.StartedAt, f.record.Round)
 	for _, p := range f.record.Status.Steps {
@@ -38,8 +39,8 @@ func (f *Flow) AdvancedAt() time.Time {
 	return time.UnixMilli(at).UTC()
 }
 
-// OldestRunning returns a page of the running flows, the oldest first. after is 0 or the next of the
-// page before. next is 0 on the last page.
+// OldestRunning returns a page of the running flows, the oldest first. Pass 0 as after for the first page,
+// and then the returned next, which is 0 on the last page.
 func OldestRunning(ctx context.Context, c *queue.Client, after int64, limit int) (page []*Flow, next int64, err error) {
 	s := c.Store()
 	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{
@@ -63,7 +64,7 @@ func Failing(ctx context.Context, c *queue.Client, limit int) ([]*Flow, error) {
 	return readRunning(ctx, c, uids, err)
 }
 
-// RunningOf returns those of the flows with some ids that run.
+// RunningOf returns the flows that have one of the given ids and are running.
 func RunningOf(ctx context.Context, c *queue.Client, ids []string) ([]*Flow, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -97,12 +98,12 @@ func readRunning(ctx context.Context, c *queue.Client, uids []string, err error)
 // OpenJob is a job that its flow waits for.
 type OpenJob struct {
 	Flow *Flow
-	Step int // in Flow.Steps
+	Step int // index in Flow.Steps
 	ID   string
 }
 
-// FirstOpen returns the first open jobs of each running step of some flows, in one round trip. It
-// does not look behind more than a page of failed jobs.
+// FirstOpen returns the first open jobs of each running step of the given flows, in one round trip. most is
+// the limit for each step. It can miss open jobs that come after more than a page of failed jobs.
 func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs []OpenJob, err error) {
 	type read struct {
 		OpenJob

@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// pass is one round of the sweeper's work on a flow. The package comment has its steps.
+// pass is one unit of the sweeper's work on a flow. The package comment lists its parts.
 type pass struct {
 	*record
 	runner *Runner
@@ -45,13 +45,15 @@ type pass struct {
 	failure error // of a queue
 }
 
-// Outcome is what a pass has left to do.
+// Outcome describes the work that remains after a pass.
 type Outcome struct {
 	Again bool     // the flow needs another pass at once
-	Hints []string // the ids that the pass has not handled
+	Hints []string // ids of jobs that may have ended, for a later pass to check
 	Large bool     // more than a page of its jobs is enqueued and has not ended
 
-	Pause time.Duration // from its start to the next pass that it has planned, up to retryEvery; 0 if it has planned none
+	// Pause is the time from the start of this pass to the next planned pass, and at most retryEvery. It is 0
+	// if this pass has planned none.
+	Pause time.Duration
 }
 
 // run makes one pass. hints are ids of jobs that may have ended. If a queue fails, the pass goes on

@@ -26,10 +26,12 @@ func (i Info) OutdatedSteps() (names []string) {
 	return names
 }
 
-// StepsAfterFailure returns the names of the steps that are outdated, or that a retry makes so.
+// StepsAfterFailure returns the names of the steps that are outdated, or that a retry of the flow would make
+// outdated.
 func (f *Flow) StepsAfterFailure() []string { return f.namesOf(f.record.AfterFailure()) }
 
-// StepsAfterRevival is StepsAfterFailure for a retry of dead jobs that has just happened.
+// StepsAfterRevival returns the names of the steps that are outdated, or that become outdated because dead
+// jobs of the flow have just been retried.
 func (f *Flow) StepsAfterRevival() []string { return f.namesOf(f.record.AfterRevival()) }
 
 func (f *Flow) namesOf(steps []bool) (names []string) {
@@ -41,8 +43,8 @@ func (f *Flow) namesOf(steps []bool) (names []string) {
 	return names
 }
 
-// RetryOutdated is Retry, and also runs the outdated steps again: those of now, and those that the
-// retry makes outdated. The flow may have completed.
+// RetryOutdated is like Retry, but also runs the outdated steps again, including those that this retry makes
+// outdated. Unlike Retry, it also works on a completed flow.
 func (f *Flow) RetryOutdated(ctx context.Context) error {
 	if f.record.Cancelling || len(f.StepsAfterFailure()) == 0 && f.State == Completed {
 		return f.Retry(ctx) // which says why not
@@ -179,7 +181,8 @@ func (r *Runner) tidyOutdated(ctx context.Context) error {
 	return store.WrapError("list outdated flows", err)
 }
 
-// Resumed returns the flows with some uids, without those that cannot be read.
+// Resumed returns the flows with the given uids, such as those that a retry of dead jobs has resumed. It
+// omits the flows that it cannot read.
 func Resumed(ctx context.Context, c *queue.Client, uids []string) (all []*Flow) {
 	for _, uid := range uids {
 		if r, err := readRecord(ctx, c.Store(), uid); err == nil {

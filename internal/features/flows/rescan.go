@@ -7,8 +7,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Rescan begins a scan of each running flow now. It is for a clock that was set back, which makes
-// all planned passes late. It repeats what fails, until ctx ends.
+// Rescan begins a scan of each running flow now. Call it after Redis's clock was set back, which delays all
+// planned passes. It retries after errors until it succeeds or ctx ends.
 func (r *Runner) Rescan(ctx context.Context) {
 	uids, err := r.runningFlows(ctx)
 	for err != nil && sleep(ctx, retryEvery, nil) {

@@ -18,7 +18,8 @@ const (
 	// passesIfShared holds where replies are confirmed. Calls take long there, and concurrent ones share a connection.
 	passesIfShared = 64
 
-	// Connections is how many connections to Redis a Runner uses at most: those of the passes, and one for the ends.
+	// Connections is the most connections to Redis that a Runner uses: those for concurrent passes, and one
+	// that reads the ends of jobs.
 	Connections = passesAtOnce + 1
 
 	scanRate     = 20_000 // jobs a second that all scans check without effect
@@ -28,8 +29,8 @@ const (
 	probeEvery   = 250 * time.Millisecond
 )
 
-// Runner is the sweeper's work on flows. It keeps nothing about a flow between two passes but hints
-// and the times of failures.
+// Runner advances flows for the sweeper. Between two passes it keeps nothing about a flow, except hints and
+// the times of failed calls.
 type Runner struct {
 	client   *queue.Client
 	store    *store.Store
@@ -109,8 +110,8 @@ func (r *Runner) isRunning() bool {
 	return r.running
 }
 
-// Settle makes passes until no flow has a hint or is due, and reports whether there was one. It is for
-// a namespace without a sweeper.
+// Settle makes passes until no flow has a hint or is due, and reports whether it made any. Use it instead of
+// Run in a namespace without a sweeper.
 func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
 	r.mu.Lock()
 	r.settles = true
@@ -134,7 +135,7 @@ func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
 	}
 }
 
-// Needed reports whether there is a flow.
+// Needed reports whether the namespace has any flow, and so needs a Runner.
 func (r *Runner) Needed(ctx context.Context) bool {
 	return r.store.Redis.ZCard(ctx, r.store.Keys.Flow("", "due")).Val() > 0
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Skip gives up the failed job of a step that has an index, or for nil all its failed jobs. The flow
-// goes on as if they had completed. Held jobs are never skipped: they run. It returns the number of
-// skipped jobs, also with an error.
+// Skip gives up the failed job at index in the given step, or all failed jobs of the step if index is nil.
+// The flow continues as if they had completed. Held jobs are never skipped: they run once the dead job ahead
+// of them is skipped. Skip returns the number of skipped jobs, even if it also returns an error.
 func (f *Flow) Skip(ctx context.Context, step string, index *int) (skipped int, err error) {
 	numbers, err := f.toSkip(ctx, step, index)
 	if err != nil {

@@ -27,8 +27,8 @@ func flow(ctx context.Context, r *round) ([]outcome, error) {
 	return found, nil
 }
 
-// flow returns the rate of the whole way, and that of the callers alone. Job 0 does not count: it
-// shows that the workers are ready.
+// flow returns two throughputs: from end to end (first enqueue to last completion), and of the enqueues alone.
+// Job 0 does not count: it shows that the workers are ready.
 func (r *round) flow(ctx context.Context, l *ledger, queues []string) ([]outcome, error) {
 	jobs, options := len(l.starts)-1, spread(queues, queue.JobOptions{})
 	if err := r.fill(ctx, l, 0, 1, options); err != nil {

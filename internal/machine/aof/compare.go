@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// End is a place in the files of one server.
+// End is a position in the append-only files of one server: a file, and a byte offset in it.
 type End struct {
-	File int64 `json:"file"` // the number of an increment, from 1
+	File int64 `json:"file"` // the sequence number of an incremental file, from 1
 	Size int64 `json:"size"`
 }
 
@@ -16,10 +16,10 @@ func (e End) Before(other End) bool {
 	return cmp.Or(cmp.Compare(e.File, other.File), cmp.Compare(e.Size, other.Size)) < 0
 }
 
-// Stamp says where the master's files ended before the stamp was written. Redis syncs a write before
-// it runs the next command, so all up to there was on the master's disk.
+// Stamp records where the master's files ended just before the stamp was written. Redis syncs a write before
+// it runs the next command, so everything up to that position was on the master's disk.
 type Stamp struct {
-	Epoch int64 `json:"epoch"` // of the Sentinels; each has one master
+	Epoch int64 `json:"epoch"` // the Sentinels' configuration epoch; each epoch has one master
 	End   End   `json:"end"`
 }
 
@@ -43,12 +43,12 @@ func parseStamp(text string) (s Stamp) {
 // Order says how one copy relates to another.
 type Order int
 
-// The orders.
+// The results of c.Compare(other).
 const (
-	Pending      Order = iota // one has not searched for the other's tail yet
-	Older                     // the other has all its writes, and more
+	Pending      Order = iota // one copy has not been searched for the other's tail yet
+	Older                     // other has all writes of c, and more
 	Same                      // they end with the same write
-	Newer                     // it has all writes of the other, and more
+	Newer                     // c has all writes of other, and more
 	Incomparable              // nothing shows which is newer
 )
 

@@ -1,12 +1,13 @@
 // Package aof reads the append-only files of a Redis server, and tells which of two copies of the
 // data is newer.
 //
-// Redis 7.0 stores no position in these files. So copies are compared by their content:
+// A copy is the data in the files of one server. Redis 7.0 stores no replication offset in these files, so
+// copies are compared by their content:
 //
 //   - The tail of a copy is the digests of its last 16 writes. A copy that contains the tail of
-//     another has all its writes.
-//   - A rewrite folds writes into a snapshot, where no tail can be found. For that case the
-//     master's keeper writes a stamp each second, which says how long the master's file was.
+//     another has all writes of that other copy.
+//   - An AOF rewrite folds writes into a snapshot, where no tail can be found. For that case the master's
+//     keeper writes a stamp into Redis each second, which says how long the master's file was.
 //
 // Reading takes constant memory.
 //
@@ -32,11 +33,11 @@ const manifestName = "appendonly.aof.manifest"
 
 // Copy describes the files of one server.
 type Copy struct {
-	Damage string `json:"damage,omitempty"` // why Redis cannot load them
+	Damage string `json:"damage,omitempty"` // why Redis cannot load the files, or ""
 	Empty  bool   `json:"empty,omitempty"`  // they have no key
-	Tail   Tail   `json:"tail,omitempty"`   // "" with too few writes after the snapshot
-	Stamp  Stamp  `json:"stamp,omitzero"`   // the last one
-	End    End    `json:"end,omitzero"`     // of the last whole write
+	Tail   Tail   `json:"tail,omitempty"`   // "" if too few writes follow the snapshot
+	Stamp  Stamp  `json:"stamp,omitzero"`   // the last stamp in the files
+	End    End    `json:"end,omitzero"`     // where the last complete write ends
 
 	// OfMaster is set by the caller if this is the master of the current epoch.
 	OfMaster bool `json:"of_master,omitempty"`
@@ -47,10 +48,10 @@ type Copy struct {
 	torn string // the file that has null bytes or a part of a write after End
 }
 
-// NotFound is in Copy.After for a tail that occurs never, or more than once.
+// NotFound is the value in Copy.After for a tail that does not occur in the files, or occurs more than once.
 const NotFound = -1
 
-// Files are those that a manifest lists.
+// Files lists the append-only files that Redis's manifest names.
 type Files struct {
 	Base       string   // path of the snapshot, or ""
 	Increments []string // paths of the files with later writes, in order
@@ -212,7 +213,7 @@ func checkBase(path string) (int64, error) {
 	return CheckSnapshot(path)
 }
 
-// CheckSnapshot returns the size of an RDB file whose checksum is right.
+// CheckSnapshot verifies the checksum of an RDB file, if it has one, and returns the size of the file.
 func CheckSnapshot(path string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {

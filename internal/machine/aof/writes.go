@@ -18,8 +18,8 @@ const (
 	digestSize = 16 // hexadecimal digits
 )
 
-// Tail has the digests of the last writes of a copy, in hexadecimal. Fewer writes are no tail, and a
-// part of one is no match: many single writes occur again and again.
+// Tail holds the digests of the last 16 writes of a copy, in hexadecimal. A copy with fewer writes has no tail.
+// Only a whole tail counts as a match, because many single writes occur again and again.
 type Tail string
 
 func (t Tail) digests() (all []uint64) {
