@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Totals only rise, as long as Redis keeps its data.
+// Totals are the counters of a queue. They only rise, as long as Redis keeps its data.
 type Totals struct {
 	Enqueued     int64 // new jobs
 	Completed    int64 // jobs that succeeded
@@ -38,22 +38,26 @@ type QueueInfo struct {
 	Name                                                 string
 	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
 	Paused                                               bool
-	Limit                                                int64         // active jobs at a time, over all nodes; 0: none
-	OldestWaiting                                        time.Duration // since it was enqueued, due, resumed or last throttled; without throttled jobs
-	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
-	Totals                                               Totals
-	LastMinute                                           Flow
-	PausedAt                                             time.Time // zero if an older release paused it
-	PausedBy                                             string    // as in the audit log; "" if a Go program or an older release paused it
-	RefusedAt                                            time.Time // when it last refused a job because it was full; zero if never
+	Limit                                                int64 // active jobs at a time, over all nodes; 0: none
+	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due, was
+	// resumed or was last throttled. Jobs that are throttled now do not count.
+	OldestWaiting time.Duration
+	NextDue       time.Duration // until the first delayed job is due, negative if overdue; 0 without any
+	Totals        Totals
+	LastMinute    Flow
+	PausedAt      time.Time // zero if an older release paused it
+	PausedBy      string    // as in the audit log; "" if a Go program or an older release paused it
+	RefusedAt     time.Time // when it last refused a job because it was full; zero if never
 
-	Grouped         bool          // it has jobs with a group, settings of groups, or a rate
-	Rate            Rate          // of all its attempts
-	GroupActive     int64         // default limit of each group; 0: none
-	GroupRate       Rate          // default rate of each group
-	Throttled       int64         // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
-	OldestThrottled time.Duration // since the oldest of them was enqueued or first due
-	BlockedGroups   int64         // whose head is dead
+	Grouped     bool  // it has jobs with a group, settings of groups, or a rate
+	Rate        Rate  // of all its attempts
+	GroupActive int64 // default limit of each group; 0: none
+	GroupRate   Rate  // default rate of each group
+	// Throttled is the number of waiting jobs that their group or the rate holds back. It can lag, since
+	// nodes count the jobs of 100 groups a second.
+	Throttled       int64
+	OldestThrottled time.Duration // since the oldest throttled job was enqueued or first due
+	BlockedGroups   int64         // groups that wait because their head is dead
 	PausedGroups    int64
 	Lanes, MaxLanes int64 // each group with jobs needs a lane. Lanes is an estimate of those in use
 	Unsorted        int64 // waiting jobs that have found no room in a lane
@@ -66,7 +70,7 @@ type QueueInfo struct {
 	obstacle  string        // for ObstacleOf
 }
 
-// Flow is how many jobs came into a queue and left it within some time.
+// Flow is how many jobs came into a queue and left it within some time. It is unrelated to flows of steps.
 type Flow struct {
 	In  int64 // enqueued, delayed ones included
 	Out int64 // completed, dead, cancelled or expired
@@ -89,9 +93,9 @@ func (c *Store) QueueNames(ctx context.Context) ([]string, error) {
 	return names, Wrap("list queues", "", "", err)
 }
 
-// Describe describes the named queues in order, with one round trip per 100. An unknown queue
-// is empty. A queue with a key of the wrong type is left out and named in the error; the
-// others are still returned. So they are while a master of a cluster is away.
+// Describe describes the named queues in order, with one round trip per 100. An unknown queue is empty. A
+// queue is left out and named in the error if it has a key of the wrong type, or if its master in a cluster
+// is unavailable. The other queues are still returned.
 func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, error) {
 	out, broken := make([]QueueInfo, 0, len(names)), []error(nil)
 	var away AwayError
@@ -177,7 +181,7 @@ func (n queueCounts) err() error {
 	return cmp.Or(faults...)
 }
 
-// QueueInfoOf returns the settings and totals in the fields of a queue's meta.
+// QueueInfoOf reads the settings and totals of a queue from m, the fields of its hash meta.
 func QueueInfoOf(name string, m map[string]string) QueueInfo {
 	get := func(field string) int64 { return ParseInt(m[field]) }
 	q := QueueInfo{
@@ -228,8 +232,8 @@ func (n queueCounts) info(name string) QueueInfo {
 // queuesAtOnce is the number of queues per pipeline.
 const queuesAtOnce = 100
 
-// Register adds queues to the registry, which outlives them. ErrFormat as for
-// CheckFormat; nothing is added then.
+// Register adds queues to the registry, the shared set of queue names. A name stays there when its queue is
+// empty. If CheckFormat returns an error, such as ErrFormat, Register returns it and adds nothing.
 func (c *Store) Register(ctx context.Context, queues ...string) error {
 	if err := c.CheckFormat(ctx); err != nil || len(queues) == 0 {
 		return err
@@ -237,8 +241,11 @@ func (c *Store) Register(ctx context.Context, queues ...string) error {
 	return c.AddQueues(ctx, queues...)
 }
 
-// AdmitQueue is AddQueues before an enqueue. A full Redis refuses it, so a refused job creates no queue.
-// Before the first job of a producer it also looks for devRetention, in the same round trip.
+// AdmitQueue registers a queue before an enqueue. Unlike AddQueues it fails on a full Redis (except after
+// ForceEnqueues), so a refused job creates no queue.
+//
+// isFirst says that this is the producer's first job in the queue. AdmitQueue then reads devRetention in the
+// same round trip, and copies it to the queue if it is set.
 func (c *Store) AdmitQueue(ctx context.Context, queue string, isFirst bool) error {
 	if c.forces.Load() {
 		return c.AddQueues(ctx, queue)

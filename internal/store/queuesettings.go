@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Limits are values for the settings of a queue. They count over all nodes. A nil field names no
-// value, and a zero value is no limit.
+// Limits are values for the settings of a queue. They count over all nodes. A nil field means that no value
+// is given. A pointer to zero means no limit.
 type Limits struct {
 	Active      *int  // jobs that run at a time
 	Rate        *Rate // of attempts
@@ -27,12 +27,14 @@ type Limits struct {
 // and the one in the queue's meta, where "0" stands for a missing field.
 type Setting struct {
 	Name    string // in meta, in JSON and in the configuration file
-	Flag    string // of "kelpie queues limit"; "" if it is the argument
+	Flag    string // of "kelpie queues limit"; "" for the setting that is its positional argument
 	Label   string // in messages and the audit log
 	Help    string
 	Default int // what 0 stands for
 
-	HasFixedColumn bool // in "kelpie queues". Another setting gets a column once a queue has it
+	// HasFixedColumn says that "kelpie queues" always shows the setting. Any other setting gets a column
+	// only when some queue has it.
+	HasFixedColumn bool
 
 	// fields returns a **int and an *int64, or a **T and a *T of a Rate or a time.Duration.
 	fields func(*Limits, *QueueInfo) (wanted, effective any)
@@ -161,7 +163,7 @@ func (s Setting) Encode(l Limits) (string, error) {
 	return "", nil
 }
 
-// Format returns a value of meta as users write it.
+// Format converts a value from its stored form in meta to the text that users write.
 func (s Setting) Format(stored string) string {
 	switch {
 	case s.Type() == TypeRate:
@@ -211,8 +213,9 @@ func (q *QueueInfo) readSettings(meta map[string]string) {
 	}
 }
 
-// DeclaredField is the field of meta with the declared value: "<value> <app>". It is "0" while an
-// override outlives its declaration.
+// DeclaredField returns the name of the field of meta that has the value which an app has declared for this
+// setting, as "<value> <app>". An override is an effective value that differs from the declared one. The
+// field is "0" if the declaration was removed and an override remains.
 func (s Setting) DeclaredField() string { return "declared_" + s.Name }
 
 // withSettings replaces ALL_SETTINGS in a script by the fields of meta that settings use.
@@ -224,12 +227,14 @@ func withSettings(source string) string {
 	return strings.ReplaceAll(source, "ALL_SETTINGS", strings.Join(fields, ", "))
 }
 
-// The changes of a setting in configure.lua.
+// The verbs of configure.lua. They set the effective value of a setting, reset it to the declared value, or
+// replace the declaration.
 const (
 	SettingSet     = "S"
 	SettingReset   = "R"
 	settingDeclare = "D"
 )
 
-// ConfigureArgs returns the arguments of configure.lua for changes of a queue: four for each.
+// ConfigureArgs returns the arguments of configure.lua that change the settings of a queue. changes has four
+// items for each change: verb, setting, value and old declaration.
 func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }

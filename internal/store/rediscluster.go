@@ -26,8 +26,8 @@ func (c *Store) ClockOf(queue string) *ServerClock {
 	return clock.(*ServerClock)
 }
 
-// PipelineOf returns a pipeline in which commands without a key go to the server of a queue, if
-// their neighbours have its keys.
+// PipelineOf returns a pipeline that can send commands without a key, such as INFO, to the server that has a
+// queue. On a cluster, the commands next to them in the pipeline must use keys of that queue.
 func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, error) {
 	if cluster, ok := c.Redis.(*redis.ClusterClient); ok { // a program has brought its own
 		master, err := cluster.MasterForKey(ctx, queue)
@@ -44,10 +44,12 @@ func (c *Store) IsMasterAway(err error) bool {
 	return c.Cluster != nil && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrBusy))
 }
 
-// Ahead tells how far the clock of a queue is ahead of that of the shared keys.
+// Ahead returns how far the clock of a queue's master is ahead of the clock of the master that has the
+// shared keys.
 type Ahead func(queue string) time.Duration
 
-// Clocks is Now, and compares the clocks of the masters that answer, to a second.
+// Clocks returns the same time as Now, and how far the clock of each master is ahead of it, rounded to a
+// second. The difference is 0 without a cluster, and for a master that does not answer.
 func (c *Store) Clocks(ctx context.Context) (time.Time, Ahead, error) {
 	now, err := c.Now(ctx)
 	if c.Cluster == nil || err != nil {
@@ -68,7 +70,8 @@ func (c *Store) Clocks(ctx context.Context) (time.Time, Ahead, error) {
 	return now, func(queue string) time.Duration { return ahead[c.Cluster.MasterOf(queue)] }, err
 }
 
-// Shift returns a value for queue.Filter.Shift. It moves the bounds that were given as ages.
+// Shift returns a function for queue.Filter.Shift. If a bound of the filter was given as an age, the
+// function adjusts it to the clock of the queue's master. An absolute time is not adjusted.
 func (a Ahead) Shift(sinceIsAge, untilIsAge bool) func(string) (since, until time.Duration) {
 	return func(queue string) (since, until time.Duration) {
 		if sinceIsAge {
@@ -89,8 +92,8 @@ type OnMaster[T any] struct {
 	Err   error
 }
 
-// OnMasters calls ask side by side with a Store for each master alone. Without a cluster it calls
-// ask once, with c.
+// OnMasters calls ask concurrently for each master of a cluster, with a Store that talks only to that
+// master. Without a cluster it calls ask once, with c.
 func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)) ([]OnMaster[T], error) {
 	if c.Cluster == nil {
 		v, err := ask(c)

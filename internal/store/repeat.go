@@ -12,8 +12,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
-// IsMoving reports an error that ends when the data have a master again. A cluster says so when it
-// moves a slot or replaces a master. With confirmed replies, each outage is taken for a failover.
+// IsMoving reports whether err comes from a failover or a slot migration, and so ends once the data have a
+// master again. A cluster says so in its error. If the client confirms replies (Sentinel.Confirms), every
+// outage counts as a failover.
 func (c *Store) IsMoving(err error) bool {
 	if err == nil || !c.Sentinel.Confirms() {
 		return errors.As(err, new(*rediscluster.AgainError))
@@ -25,8 +26,8 @@ func (c *Store) IsMoving(err error) bool {
 	return false
 }
 
-// Repeat makes a call that is safe to repeat until its outcome is known, for as long as an enqueue
-// would. It returns ErrUnknown if a try may have been applied.
+// Repeat runs call until its outcome is known, for up to Patience, like an enqueue. call must be safe to
+// repeat. If Repeat fails and one of the tries may have been applied, it returns ErrUnknown.
 func (c *Store) Repeat(ctx context.Context, call func() error) error {
 	unknown := false
 	err := c.retry(ctx, call, func(err error) bool {
@@ -49,8 +50,9 @@ func IsLate(err error) bool {
 	return ok && netErr.Timeout() && Cause(err) == "no_answer"
 }
 
-// RepeatRead repeats a read while Redis stalls, and while the master is replaced if replies are
-// confirmed. A call that comes before a repeated command needs it, or that command has no patience.
+// RepeatRead repeats a read for up to Patience while Redis does not reply in time. If the client confirms
+// replies, it also repeats during a failover. Use it for a read that precedes a repeated command. Otherwise
+// the read would fail in an outage that the command could outlast.
 func RepeatRead[T any](ctx context.Context, c *Store, read func() (T, error)) (value T, err error) {
 	err = c.retry(ctx, func() (err error) {
 		value, err = read()

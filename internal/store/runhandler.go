@@ -59,10 +59,12 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 	return err
 }
 
-// Judge decides the result from the handler's error and from cause, the reason why its context
-// ended, or nil. If the node itself stopped the handler, the result is that of Interrupted; a
-// handler that snoozes then releases its job in any case. node is the name in the failure record.
-// A panic in a method of err counts as a panic of the handler.
+// Judge decides the result of an attempt. err is the handler's error. cause is the reason why the handler's
+// context ended, or nil. node is the name in the failure record.
+//
+// If the node itself stopped the handler and err is not nil, the result is that of Interrupted. There are
+// two exceptions: a snooze always releases the job, and a wait for a signal begins as usual. A panic in a
+// method of err counts as a panic of the handler.
 func (c *Claim) Judge(node string, cause, err error) (s *Result) {
 	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}

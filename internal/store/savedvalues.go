@@ -75,8 +75,9 @@ func (s Saved) countNames() int {
 	return n
 }
 
-// ResumedAt returns when a job that does not run has last moved, or began or ended a wait. That is
-// its last write, or a deadline that has passed since. It is zero if the job has saved nothing.
+// ResumedAt returns when a job that is not running last moved (see ErrMove), or began or ended a wait. That
+// is the time of the last write to s, or a later deadline of a wait that has passed by now. It is zero if
+// the job has saved nothing.
 func ResumedAt(s Saved, now time.Time) time.Time {
 	at := s.written
 	for _, deadline := range s.Waits {
@@ -87,7 +88,8 @@ func ResumedAt(s Saved, now time.Time) time.Time {
 	return at
 }
 
-// OnlyRepeats reports whether a job has never waited, and its last attempt that saved had no new value.
+// OnlyRepeats reports whether s shows no progress: the job has never waited for a signal, and the last
+// attempt that saved anything only repeated values that were already stored.
 func OnlyRepeats(s Saved) bool { return s.advanced == 0 && len(s.Signals)+len(s.Waits) == 0 }
 
 // WaitUntil returns the name of the wait with this deadline, or "".
@@ -100,7 +102,7 @@ func WaitUntil(s Saved, due time.Time) string {
 	return ""
 }
 
-// ParseSaved reads an entry of saved. It skips lines that it cannot read.
+// ParseSaved parses a job's entry in the hash saved. It skips lines that it cannot read.
 func ParseSaved(text string) (s Saved) {
 	head, rest, _ := strings.Cut(text, "\n")
 	if f := strings.Fields(head); len(f) == 3 {
@@ -174,15 +176,18 @@ func encodeValue(v any, tooLarge error) ([]byte, error) {
 	}
 }
 
-// LoadSaved returns the values and signals of an active job. The answers are those of Report.
+// LoadSaved returns the values and signals of an active job. The Ack says whether the token still holds the
+// job, as in Report.
 func (c *Store) LoadSaved(ctx context.Context, queue, id, token string) (Saved, Ack, error) {
 	r, err := c.Run(ctx, SaveScript, queue, id, token)
 	ack, err := ackOf(r, err)
 	return ParseSaved(r.Str(3)), ack, Wrap("load", queue, id, err)
 }
 
-// Save stores a value of an active job, unless the attempt has stored one with this name and at least
-// this number. It works on a full Redis. ErrBadInput and ErrTooLarge: a repeat would fail too.
+// Save stores a value of an active job. number rises with each save of an attempt. Save changes nothing if
+// the attempt has already stored this name with the same or a higher number. isNew says that the value
+// differs from the one before. Save works on a full Redis. After ErrBadInput or ErrTooLarge, a repeat would
+// fail too.
 func (c *Store) Save(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
 	line, err := encodeValue(json.RawMessage(value), errValuesSize)
 	if err = cmp.Or(CheckName("name", name), err); err != nil {
@@ -243,7 +248,8 @@ func (c *Store) sendSignal(ctx context.Context, queue string, args ...any) (r Re
 	return r, err
 }
 
-// WaitsFor returns, by id, the signals that delayed jobs wait for. Their headers must have Saved.
+// WaitsFor returns, by job id, the name of the signal that each delayed job waits for. Pass only jobs whose
+// Header.Saved is true.
 func (c *Store) WaitsFor(ctx context.Context, queue string, ids []string) (map[string]string, error) {
 	if len(ids) == 0 {
 		return nil, nil

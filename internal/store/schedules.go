@@ -30,7 +30,7 @@ type ScheduleDefinition struct {
 	Missed  string `json:"missed"`
 	Overlap string `json:"overlap"`
 	Queue   string `json:"queue"`
-	Header  string `json:"header"` // of its jobs, with a newline in place of the times
+	Header  string `json:"header"` // of its jobs; a newline stands in for their times
 	Payload []byte `json:"payload,omitempty"`
 }
 
@@ -50,7 +50,8 @@ type ScheduleRecord struct {
 	From     int64  `json:"from"`  // ms; only later ticks fire
 }
 
-// Define replaces the definition. With other times or another queue, ticks count from now.
+// Define replaces the definition. If the cron expression, the zone or the queue changes, ticks count from
+// now (in ms).
 func (r *ScheduleRecord) Define(d ScheduleDefinition, app, revision string, now int64) {
 	if r.Cron != d.Cron || r.Zone != d.Zone || r.Queue != d.Queue {
 		r.Start, r.From = now, now
@@ -125,9 +126,9 @@ func (c *Store) ScheduleVersion(ctx context.Context) (string, time.Time, error) 
 	return version.Val(), now.Val(), WrapError("read schedules", err)
 }
 
-// ChangeSchedule reads a record, lets change edit it, and writes it. It starts again after a
-// concurrent change. now is the time of Redis in ms. A schedule that leaves its queue loses its
-// history.
+// ChangeSchedule reads a record, lets change edit it, and writes it. It starts again after a concurrent
+// change. now is the time of Redis in ms. A schedule that is removed or gets another queue loses its history
+// (see Fired).
 func (c *Store) ChangeSchedule(ctx context.Context, name string, change func(r *ScheduleRecord, now int64) error) error {
 	for {
 		pipe := c.Redis.Pipeline()
@@ -160,7 +161,7 @@ func (c *Store) ChangeSchedule(ctx context.Context, name string, change func(r *
 
 // ScheduleSet is all schedules of one version of an app.
 type ScheduleSet struct {
-	ID   string // "<app> <hash>"; equal sets of an app have the same
+	ID   string // "<app> <hash>"; equal sets of one app have the same ID
 	text []byte
 }
 

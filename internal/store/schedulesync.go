@@ -25,15 +25,17 @@ func (r *ScheduleRecord) DefineSynced(d ScheduleDefinition, app, revision string
 	r.Define(d, "", app+" "+revision, now)
 }
 
-// SyncedApp is the field "synced APP" of the shared meta. It stays when the app has no schedules.
+// SyncedApp is the state of an app after its last sync. Redis has it as JSON in the field "synced APP" of
+// the shared hash meta. It stays when the app has no schedules.
 type SyncedApp struct {
 	Revision string   `json:"revision"`
 	Set      string   `json:"set"`              // ScheduleSet.ID
-	Paused   []string `json:"paused,omitempty"` // removed while they were paused
+	Paused   []string `json:"paused,omitempty"` // names of schedules that were removed while paused
 }
 
-// SyncPlan edits the state of an app, and returns the records to write by name. A zero record
-// removes a schedule. With nil nothing is written. now is the time of Redis in ms.
+// SyncPlan decides what a sync changes. It gets all schedules, edits the state of the app, and returns the
+// records to write, by name. A zero record removes a schedule. If the map is nil, nothing is written, not
+// even the state. now is the time of Redis in ms.
 type SyncPlan func(app *SyncedApp, all map[string]ScheduleRecord, now int64) (map[string]ScheduleRecord, error)
 
 // SyncSchedules reads all schedules, and writes the changes of a plan in one step. It starts again

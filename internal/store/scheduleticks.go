@@ -10,12 +10,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Tick is one item of Fire. Times are in ms.
+// Tick asks Fire to record one tick of a schedule and to start its job. Times are in ms.
 type Tick struct {
 	ScheduleDefinition
 	After   int64  // the last tick of the schedule, as the caller knows it; 0 if none
-	At      int64  // the new last tick
-	GivenUp int    // missed ticks to count
+	At      int64  // the time of this tick, which becomes the last tick
+	GivenUp int    // missed ticks that get no job; added to Fired.Missed
 	JobID   string // "" records the tick without a job
 }
 
@@ -27,7 +27,7 @@ const (
 	TickFired   TickOutcome = "O" // the job is stored
 	TickEmpty   TickOutcome = "G" // no job was wanted
 	TickSkipped TickOutcome = "S" // the last job has not ended
-	TickBlocked TickOutcome = "B" // the caller must cancel the last job, and then allow the overlap
+	TickBlocked TickOutcome = "B" // the caller must cancel the last job, then fire again with Overlap "allow"
 	TickStale   TickOutcome = "E" // Tick.After is not the last tick
 	TickEarly   TickOutcome = "N" // not due by the clock of Redis
 )
@@ -46,7 +46,8 @@ const (
 	ManualRun = 0
 )
 
-// Fire starts the jobs of ticks in one queue. It creates a removed queue again.
+// Fire records ticks of schedules in one queue, and enqueues their jobs. If the queue was removed, Fire
+// creates it again.
 func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick) ([]TickResult, error) {
 	args := []any{epoch}
 	for _, t := range ticks {
@@ -77,7 +78,7 @@ func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tic
 // runsSuffix follows the name of a schedule in the field of fired that has its last jobs.
 const runsSuffix = " runs"
 
-// Fired is what a queue knows about a schedule.
+// Fired is the history of a schedule, as the hash fired of its queue has it.
 type Fired struct {
 	Last            int64 // the last tick in ms; 0 if none
 	Missed, Skipped int64
@@ -97,8 +98,8 @@ type ScheduleRun struct {
 	Duration time.Duration
 }
 
-// ReadFired returns the state of each schedule, with at most this many runs. A run has a State
-// only if Fire has recorded one.
+// ReadFired returns the history of each schedule in records, in the same order. runs limits the length of
+// each Fired.Runs. A run has a State only if Fire has recorded one.
 func (c *Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs int) (out []Fired) {
 	for some := range slices.Chunk(records, 500) {
 		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))

@@ -14,9 +14,9 @@ const (
 	MaxSearchText = 256       // bytes; the worst case of a step grows with it
 )
 
-// Search is one step of a search. It reads the jobs of ids from the first on, at least one, and
-// returns how many. hits are the indices of those whose payload contains text, and whose header
-// contains the marks of all pairs of meta. The caller compares the metadata of these jobs.
+// Search is one step of a search. It reads jobs from the start of ids, at least one, and returns their
+// number in read. hits are the indices in ids of the jobs whose payload contains text, and whose header
+// contains the MetaMark of each pair of meta. The caller must still compare the metadata of these jobs.
 func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids []string) (read int, hits []int, err error) {
 	var marks []string
 	for key, value := range meta.pairs() {
@@ -51,7 +51,8 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 
 type searchProgressKey struct{}
 
-// WithSearchProgress makes each step of a search call report with the number of jobs that it has read.
+// WithSearchProgress returns a context under which each Search calls report with the number of jobs that it
+// has read.
 func WithSearchProgress(ctx context.Context, report func(jobs int)) context.Context {
 	return context.WithValue(ctx, searchProgressKey{}, report)
 }

@@ -20,7 +20,7 @@ type Server struct {
 	Cluster  bool
 	AOF      bool
 	Fsync    string // appendfsync, "" where CONFIG is not allowed
-	RDB      bool   // snapshots are taken, or NoConfig
+	RDB      bool   // snapshots are taken; also true if NoConfig is set
 	NoConfig bool   // CONFIG is not allowed: whether snapshots are taken is not known
 	Eviction string // maxmemory-policy
 	MaxBytes int64  // maxmemory, 0: none
@@ -154,7 +154,8 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	return s, nil
 }
 
-// Namespace names prefix and database, for a message that nothing is there. A node may use other ones.
+// Namespace describes the key prefix and the database, such as "prefix kelpie, database 0". It is for
+// messages that say that nothing was found, since a node may use another prefix or database.
 func (c *Store) Namespace() string {
 	text := "prefix " + c.Keys.Prefix
 	if rdb, ok := c.Redis.(interface{ Options() *redis.Options }); ok && c.Cluster == nil {

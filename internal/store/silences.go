@@ -11,7 +11,7 @@ import (
 
 // Silence hides a problem for some time.
 type Silence struct {
-	Key   string    `json:"key"` // names the rule and what it is about
+	Key   string    `json:"key"` // of the problem: the rule that reports it, and its subject
 	Who   string    `json:"who"`
 	Until time.Time `json:"until"` // by Redis's clock
 }
@@ -43,7 +43,8 @@ func (c *Store) silence(ctx context.Context, key string, d time.Duration) error 
 	}))
 }
 
-// IsSilenced reports whether Silence with 0 would show a problem again.
+// IsSilenced reports whether a problem with this key is hidden, so that Silence with d = 0 would show it
+// again.
 func (c *Store) IsSilenced(ctx context.Context, key string) (bool, error) {
 	now, err := c.Now(ctx)
 	if err != nil {

@@ -12,9 +12,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// Streaks has the streaks of one kind: see package blame. Redis has them as JSON in the hash rows:KIND.
-// A write is not atomic with the read before it. A lost write costs a few points, or the next
-// completion repeats it.
+// Streaks has the streak of each taker for one kind. A taker is a node or a pull worker. Its streak adds up
+// points for its failures since its last completed job: see package blame. Redis has the streaks as JSON in
+// the hash rows:KIND.
+//
+// A write is not atomic with the read before it, so an update can be lost. Then either a few points are
+// missing, or the next completed job repeats the write.
 type Streaks map[blame.Taker]blame.Streak
 
 // streaksKept is how long the hash outlives its last write.
@@ -22,7 +25,8 @@ const streaksKept = 24 * time.Hour
 
 func (c *Store) streaksKey(kind string) string { return c.Keys.Shared("rows:" + kind) }
 
-// StreakClock returns the time by which streaks count, without a call.
+// StreakClock returns the current time for streaks, without a call to Redis. It estimates Redis's time from
+// the last reading, and uses the local clock if there is none.
 func (c *Store) StreakClock() blame.Millis {
 	if r := c.ClockOf(SharedName).last.Load(); r != nil {
 		return r.now().UnixMilli()
@@ -49,7 +53,7 @@ func (c *Store) readStreaks(ctx context.Context, pipe redis.Pipeliner) error {
 	return Wrap("read failures", "", "", err)
 }
 
-// AllStreaks returns the streaks of a kind. One that has expired is there, and is empty.
+// AllStreaks returns the streaks of a kind. An expired streak is included, as an empty one.
 func (c *Store) AllStreaks(ctx context.Context, kind string) (Streaks, error) {
 	all, err := c.StreaksOfKinds(ctx, []string{kind})
 	return all[kind], err
@@ -118,8 +122,9 @@ func (c *Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error 
 // crashSample is how many jobs of a queue show which kinds a dead node has run.
 const crashSample = 32
 
-// CountCrash adds a crash to a node's streak of each kind that it has run, and to that of the newcomers. held lists the jobs of its
-// dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
+// CountCrash records the crash of a node, for each kind that the node was running. It adds the crash to the
+// node's streak, and to the shared streak blame.Newcomers if that counts the node. held lists the jobs of
+// the dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
 func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
 	misses := map[string]blame.Miss{}
 	for queue, ids := range held {
@@ -165,7 +170,8 @@ func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]s
 	return c.WriteStreaks(ctx, all)
 }
 
-// LeftBy returns the takers that leave a waiting job to others, sorted.
+// LeftBy returns the nodes and pull workers that do not run this waiting job, because it is at risk and
+// others do better with its kind: see package blame. The result is sorted.
 func (c *Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Taker, _ error) {
 	claims, err := c.Resume(ctx, queue, []string{id}, []string{""})
 	if err != nil || !RiskOf(claims[0]).IsAtRisk() {

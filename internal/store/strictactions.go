@@ -15,11 +15,11 @@ import (
 // a strict group, jobs behind the gaps would start. So it ends these jobs from the last to the
 // first, and the head at the very end. Wherever it stops, the first jobs of the group are left.
 
-// SetAside has the strict jobs that an action has selected in one queue. The action ends them after
-// all other jobs.
+// SetAside collects the jobs of strict groups that a bulk operation (an action) has selected in one queue.
+// The action ends them after all other jobs.
 type SetAside struct {
-	States []State           // from which the action takes jobs
-	Groups map[string]string // of these jobs, by id
+	States []State           // the states from which the action takes jobs
+	Groups map[string]string // the group of each job that is set aside, by job id
 
 	// Takes says which jobs the action sets aside, and Sort in which order it then changes them.
 	Takes func(Order, State) bool
@@ -29,11 +29,11 @@ type SetAside struct {
 	Finish func(ctx context.Context) iter.Seq2[Ended, error]
 }
 
-// Ended is one step of an action on many jobs.
+// Ended is the result of one step of a bulk operation.
 type Ended struct {
-	Looked int64
+	Looked int64    // the number of jobs that it has examined
 	IDs    []string // the jobs that it has ended
-	States []State  // that these had
+	States []State  // the states that those jobs had before
 	Left   []string // jobs that have moved to a state that the action does not cover
 }
 
@@ -43,8 +43,9 @@ func NewSetAside(states ...State) *SetAside {
 	return &SetAside{States: states, Groups: map[string]string{}, Takes: isStrict, Sort: (*Store).LastFirst}
 }
 
-// InDueOrder returns the ids of delayed jobs in the order in which they would become due. A listing sorts
-// equal times by id instead. It leaves out the jobs that are no longer delayed.
+// InDueOrder returns the ids of delayed jobs, the keys of groupOf, in the order in which they would become
+// due. This differs from a listing, which sorts jobs with equal times by id. It leaves out the jobs that are
+// no longer delayed.
 func (c *Store) InDueOrder(ctx context.Context, queue string, groupOf map[string]string) ([]string, error) {
 	type job struct {
 		id          string
@@ -77,8 +78,8 @@ func (c *Store) InDueOrder(ctx context.Context, queue string, groupOf map[string
 	return ids, nil
 }
 
-// LastFirst returns the ids of jobs in the order in which an action must end them. groupOf has
-// their groups, by id.
+// LastFirst returns the ids of jobs in the order in which an action must end them: within each group, from
+// the last job to the first. groupOf has the group of each job, by id.
 func (c *Store) LastFirst(ctx context.Context, queue string, groupOf map[string]string) (ids []string, err error) {
 	var groups []string // with several jobs
 	sizes := map[string]int{}
@@ -97,11 +98,12 @@ func (c *Store) LastFirst(ctx context.Context, queue string, groupOf map[string]
 	return append(ids, slices.Sorted(maps.Keys(others))...), err
 }
 
-// FindLastFirst returns the wanted jobs among the heads of some groups and the jobs that wait for
-// them or are delayed, in the order in which an action must end them.
+// FindLastFirst searches the delayed jobs, the waiting jobs and the heads of some groups. It returns the ids
+// that wanted accepts, in the order in which an action must end them: the last job of a group first.
 //
-// Jobs move from delayed to the inbox and on to their lanes, and keep their order. The search takes
-// the same way, so it misses none. The last place where it has seen a job counts.
+// Jobs move from delayed to the inbox (the waiting jobs that are in no lane yet) and on to their lanes, and
+// keep their order. The search visits these places in the same order, so it misses no job. If it sees a job
+// twice, the later place counts.
 func (c *Store) FindLastFirst(ctx context.Context, queue string, groups []string, wanted func(id string) bool) ([]string, error) {
 	inbox := WholeState(Waiting)
 	inbox[len(inbox)-1].To = fmt.Sprint(int64(LanesStart - 1))

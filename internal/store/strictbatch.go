@@ -8,9 +8,9 @@ import (
 	"sync"
 )
 
-// Stops keeps a batch from leaving a gap in a strict group. After a job of a group was not stored,
-// it refuses the later jobs of that group, if either of the two is strict. If the group of the
-// first job is not known, it refuses all later strict jobs. The zero value is ready.
+// Stops keeps a batch of enqueues from leaving a gap in a strict group. After a job was not stored, Stops
+// refuses a later job of the same group if either of the two jobs is strict. If the group of the failed job
+// is not known, it refuses all later strict jobs. The zero value is ready to use.
 type Stops struct {
 	mu    sync.Mutex
 	first map[stopKey]stop
@@ -18,12 +18,13 @@ type Stops struct {
 
 type withoutStopsKey struct{}
 
-// WithoutStops says that each job of a batch has its own caller, so that none stops another.
+// WithoutStops returns a context for a batch whose jobs each come from a different caller. A job that is not
+// stored then stops no later job: see Stops.
 func WithoutStops(ctx context.Context) context.Context {
 	return context.WithValue(ctx, withoutStopsKey{}, true)
 }
 
-// HasStops reports whether ctx does not come from WithoutStops.
+// HasStops reports whether Stops applies to a batch. It does, unless ctx comes from WithoutStops.
 func HasStops(ctx context.Context) bool { return ctx.Value(withoutStopsKey{}) == nil }
 
 // BatchJob is what Stops must know of a job.

@@ -12,8 +12,9 @@ import (
 // The operations of the sweeper. Each one carries its epoch; a queue that has seen a
 // higher one answers with a FencedError.
 
-// NewEpoch gives the holder of the sweeper lock a new epoch: higher than the last
-// one and than seen. ErrLockLost: lockValue is not what the lock holds.
+// NewEpoch gives the holder of the sweeper lock a new epoch, a number by which queues refuse earlier
+// sweepers. It is higher than both the last epoch and seen. NewEpoch returns ErrLockLost if the value of the
+// lock is not lockValue.
 func (c *Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int64, error) {
 	r, err := c.Run(ctx, RaiseScript, SharedName, lockValue, seen)
 	if err != nil {
@@ -25,7 +26,8 @@ func (c *Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int
 	return r.Int(1), nil
 }
 
-// RunAsSweeper calls a script whose reply may be FENCED.
+// RunAsSweeper runs a script that checks the sweeper's epoch. If the queue has seen a higher epoch, the
+// script replies FENCED, and RunAsSweeper returns a FencedError.
 func (c *Store) RunAsSweeper(ctx context.Context, s *Script, queue string, args []any) (Reply, error) {
 	r, err := c.Run(ctx, s, queue, args...)
 	return c.checkFence(s, queue, r, err)
@@ -98,8 +100,8 @@ func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 	return out
 }
 
-// QueuesJoined returns the queues that a session has joined, in one round trip. It holds no
-// job in the others. Unreadable queues count as joined.
+// QueuesJoined returns those of the queues whose hash holders lists the session, in one round trip. The
+// session holds no job in the other queues. A queue that cannot be read is returned too.
 func (c *Store) QueuesJoined(ctx context.Context, session string, queues []string) (known []string) {
 	pipe := c.Redis.Pipeline()
 	joined := make([]*redis.BoolCmd, len(queues))
@@ -132,7 +134,7 @@ func (c *Store) HeldBy(ctx context.Context, queue, session string) iter.Seq2[str
 type Reclaimed struct {
 	Waiting, Delayed, Dead, Cancelled int
 	DeadIDs                           []string
-	Known                             bool // the session was marked gone there before
+	Known                             bool // the queue had already marked the session as gone
 }
 
 // Jobs returns how many moved.
@@ -149,8 +151,8 @@ func (c *Store) Reclaim(ctx context.Context, queue string, epoch int64, session,
 	return c.ReclaimBlaming(ctx, JobRef{}, queue, epoch, session, node, ids)
 }
 
-// ReclaimBlaming is Reclaim with the job that killed the session. This crash and earlier ones
-// count as attempts of that job only.
+// ReclaimBlaming is Reclaim for a crash whose cause is known: culprit is the job that killed the session.
+// This crash and earlier ones count as attempts of the culprit, but not of the other jobs.
 func (c *Store) ReclaimBlaming(ctx context.Context, culprit JobRef, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
 	if culprit.Queue != queue {
 		culprit.ID = ""
@@ -192,7 +194,8 @@ func (r *Reclaimed) add(moved Reply) {
 	}
 }
 
-// MaxDead is the default limit of dead jobs in a queue. lua/trim.lua says which go above it.
+// MaxDead is the default limit of dead jobs in a queue. lua/trim.lua says which jobs are deleted when a
+// queue has more.
 const MaxDead = 100_000
 
 // TrimCursor says how far a trim has come through the queue's small hashes. The
@@ -201,12 +204,12 @@ type TrimCursor [3]string
 
 // Trimmed is the result of Trim.
 type Trimmed struct {
-	Forgotten  int      // expired jobs, and those in Dropped
-	Dropped    []string // ids removed because dead was full
+	Forgotten  int      // jobs deleted after their retention, plus those in Dropped
+	Dropped    []string // ids of dead jobs that were deleted because the queue had too many
 	Young      int      // of them, those that were dead for less than 7 days
 	Excess     int      // dead jobs over the limit that the next Trim must look at
-	Swept      int      // expired marks, senders, per-minute counters and unique keys
-	UniqueKeys int      // that the queue had; a Trim checks about 200 of them
+	Swept      int      // old entries deleted, such as gone sessions, senders, minute counters, unique keys
+	UniqueKeys int      // unique keys that the queue had; a Trim checks about 200 of them
 	Next       TrimCursor
 }
 

@@ -10,7 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A transfer moves jobs to another queue. No script can reach both queues, so it has four steps:
+// A transfer is what users call moving jobs to another queue. It is unrelated to the move of a long job in
+// yield.go. No script can reach both queues, so a transfer has four steps:
 //
 //  1. edit.lua takes the jobs out of the source, into its hash transfers. They can no longer run there.
 //  2. arrive.lua stores them in the target, unless their ids are taken. It keeps a receipt of each outcome.
@@ -109,7 +110,8 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 	return args, ids, err
 }
 
-// Receipts returns the receipts that arrive.lua has kept for its outcomes.
+// Receipts returns the receipts that arrive.lua has stored in the target queue, one for each id. outcomes is
+// the reply of that script, with one letter for each id.
 func (t Transfer) Receipts(ids []string, outcomes string) []string {
 	receipts := make([]string, len(ids))
 	for i, id := range ids {

@@ -10,8 +10,8 @@ import (
 // UnfinishedStates are the states between which a job moves until it ends.
 var UnfinishedStates = []State{Waiting, Delayed, Active}
 
-// JoinUnfinished splits states into the sets that an operation takes at a time: first the
-// unfinished states together, then each other state alone.
+// JoinUnfinished divides states into sets that an operation handles one after the other. The first set has
+// all unfinished states among them, if there are any. Each other state is a set of its own.
 func JoinUnfinished(states []State) (sets [][]State) {
 	var unfinished []State
 	for _, s := range states {
@@ -42,9 +42,9 @@ type Located struct {
 	Place
 }
 
-// ScanUnfinished yields the waiting, delayed and active jobs of a queue in steps, in no order. It
-// finds each job that exists from its start to its end, however the job moves, and rarely one twice.
-// With a group it may leave out the jobs of others.
+// ScanUnfinished yields the waiting, delayed and active jobs of a queue in steps, in no order. It finds each
+// job that is unfinished during the whole scan, even if the job changes its state. In rare cases it yields a
+// job twice. If group is not empty, it may leave out the jobs of other groups.
 func (c *Store) ScanUnfinished(ctx context.Context, queue, group string) iter.Seq2[[]Located, error] {
 	return func(yield func([]Located, error) bool) {
 		for cursor := "0"; ; {

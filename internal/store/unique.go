@@ -6,14 +6,17 @@ import (
 	"errors"
 )
 
-// ErrUniqueNotAllowed explains a refusal to a user who may enqueue only other jobs.
+// ErrUniqueNotAllowed says that the ACL of a Redis user allows it to enqueue ordinary jobs, but not unique
+// ones.
 var ErrUniqueNotAllowed = errors.New("unique jobs are not allowed for this user of Redis: it needs the keys unique and tries, and ZSCORE")
 
-// UniqueKey is the key of a unique job as its header has it: a hash of kind and key, which is
-// the job's field in the hash unique, and then the key itself. Both are in base64.
+// UniqueKey is the key of a unique job, in the form that the job's header has. It has two parts, both in
+// base64: a hash of kind and key, and then the key itself. The first part is the job's field in the Redis
+// hash unique.
 //
-// The header option o has the policy for duplicates (n refuse, r replace, u update), w if the
-// job holds the key only until its first attempt, and for how long the key is held in any case.
+// The header option o has the rules for the key: the policy for duplicates (n refuse, r replace, u update),
+// the letter w if the job holds the key only until its first attempt, and the time for which the key is held
+// in any case.
 type UniqueKey string
 
 // uniqueHashLength is the length of 16 bytes in base64. The scripts have the same number.

@@ -41,7 +41,7 @@ func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
 	return queues
 }
 
-// Expedite makes the jobs of these kinds wait that were postponed for lack of a handler.
+// Expedite moves jobs of these kinds from delayed to waiting, if they were postponed for lack of a handler.
 func (c *Store) Expedite(ctx context.Context, queue string, kinds []string) error {
 	now, err := c.NowOf(ctx, queue)
 	names, to := " "+strings.Join(kinds, " ")+" ", now.Add(maxUnservedDelay).UnixMilli()+1

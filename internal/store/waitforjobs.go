@@ -9,25 +9,25 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// WaitForJobs blocks until a queue has a job for a node with free slots, or until wait is
-// over. It returns that queue, or "".
+// WaitForJobs blocks until a queue has a job for a node with free slots, or until wait is over. It returns
+// that queue, or "".
 //
-// It takes the wake token of the queue. The caller must then send a Fetch, even if it
-// wants no job, so that the next token is pushed. WaitForJobs holds a connection; to
-// cancel it, close the Redis client. queues must not be empty. wait is in whole seconds,
-// at least one.
+// It takes the queue's wake token, a list entry that wakes one idle node. The caller must then send a Fetch,
+// even if it wants no job, so that the next token is pushed. WaitForJobs holds a connection; to cancel it,
+// close the Redis client. queues must not be empty. wait is in whole seconds, at least one.
 func (c *Store) WaitForJobs(ctx context.Context, queues []string, wait time.Duration) (string, error) {
 	return c.waitFor(ctx, "wake", queues, wait)
 }
 
-// WaitForJobs is Store.WaitForJobs with a connection of the client on. EndWait ends it early. On a
-// cluster the end of ctx does that.
+// WaitForJobs is like Store.WaitForJobs, and blocks a connection of the Store passed as on. To end it early,
+// call EndWait. On a cluster, cancel ctx instead.
 func (s *Session) WaitForJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (string, error) {
 	return on.waitFor(ctx, "wake", queues, wait, s.waitKey())
 }
 
-// WaitForAllJobs is WaitForJobs, but also takes the tokens that the other queues have by then. It is
-// not for a cluster, and wait must be shorter than the read time-out of the client on.
+// WaitForAllJobs is like WaitForJobs, but when the wait ends it also takes the wake tokens of the other
+// queues. It returns all queues whose token it took. Do not use it on a cluster. wait must be shorter than
+// the read timeout of on.Redis.
 func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (woken []string, _ error) {
 	keys := make([]string, len(queues), len(queues)+1)
 	for i, q := range queues {
@@ -50,8 +50,8 @@ func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string
 	return woken, Wrap("wait for wake", "", "", first.Err())
 }
 
-// EndWait ends the present WaitForJobs of the session, or else its next one. Closing the connection
-// would do that too, but could lose a token.
+// EndWait ends the running WaitForJobs of the session, or else one that starts within a second. Closing the
+// connection would end the wait too, but could lose a wake token.
 func (s *Session) EndWait(ctx context.Context) error {
 	return Wrap("end a wait", "", "", s.c.Force(ctx, func(pipe redis.Pipeliner) {
 		pipe.LPush(ctx, s.waitKey(), "1")

@@ -43,8 +43,8 @@ func (c *Store) UnmarkWorkerKinds(ctx context.Context, queue string, left []Work
 // leavingKey is the sorted set of the workers that have said that they take no more jobs, and when.
 const leavingKey = "leaving"
 
-// MarkLeaving notes that the worker of a lease stops or pauses. It counts for no kind of the queue
-// until it polls again.
+// MarkLeaving notes that the pull worker that holds this lease is stopping or pausing. WorkersOfKind leaves
+// the worker out, for all kinds of the queue, until it polls again.
 func (c *Store) MarkLeaving(ctx context.Context, lease HeldJob) error {
 	reports, _, err := c.LastReports(ctx, lease.Queue, []string{lease.ID})
 	r := reports[lease.ID]
@@ -86,9 +86,9 @@ func (c *Store) withoutLeaving(ctx context.Context, queue string, names []string
 	return names, Wrap("list workers", queue, "", err)
 }
 
-// Run is an active job.
+// Run describes the current attempt of an active job.
 type Run struct {
-	Taker   blame.Taker // a job that was leased a moment ago may count for its node
+	Taker   blame.Taker // node or pull worker; just after a lease began, it may name the worker's node
 	Start   blame.Millis
 	IsRetry bool
 }

@@ -7,8 +7,10 @@ import (
 	"time"
 )
 
-// This file decides when a job moves: its attempt ends without a failure, and a new one goes on from
-// the saved values. The clients have the same rule. clients/conformance/moves.json has the cases.
+// This file decides when a long job moves. A job that moves ends its attempt between two steps, without a
+// failure, and goes on from its saved values in a new attempt. It stays in its queue; for moving jobs to
+// another queue, see transfer.go. The clients have the same rule. clients/conformance/moves.json has the
+// cases.
 
 // ErrMove ends an attempt between two steps, so that the job goes on in a new one.
 var ErrMove error = &handlerResult{verb: OutcomeRelease, err: errors.New("the job moves, and goes on from its saved values")}
@@ -24,16 +26,19 @@ type Runner interface {
 	Warn(text string) // in the runner's own log
 }
 
-// TestRunner is a Runner in a user's test. It refuses a result of Once that cannot be stored.
+// TestRunner is implemented by a Runner in a user's test. With such a runner, Once fails if its result
+// cannot be stored.
 type TestRunner interface {
-	MovesAtSave() bool // the job moves after each new value, also that of a Once
+	MovesAtSave() bool // whether the job moves after each newly saved value, including the result of a Once
 }
 
-// SetRunner must be called before the handler starts. Without it the job never moves.
+// SetRunner sets the runner of a claim. Call it before the handler starts. Without a runner the job never
+// moves.
 func SetRunner(c *Claim, r Runner) { c.runner = r }
 
-// RenewAtSave makes each new value start the timeout again, so the job never reaches half time. That is
-// for programs. A Go handler must move all the same: contexts and streams copy its deadline.
+// RenewAtSave makes each newly saved value start the timeout again, so the job does not move at half of its
+// timeout. It is for handlers that are external programs. A Go handler must still move, because contexts and
+// streams copy its deadline.
 func RenewAtSave(a Attempt) { a.info().change(func(o *output) { o.renews = true }) }
 
 // Timing says how much time an attempt has.
@@ -41,8 +46,8 @@ type Timing struct {
 	Age       time.Duration
 	Left      time.Duration // until its timeout
 	IsLeaving bool          // the node drains or stops
-	Grace     time.Duration // that a stop gives
-	GraceLeft time.Duration // until a stop ends the handler; all of it before a stop
+	Grace     time.Duration // how long a handler may go on after the node begins to stop
+	GraceLeft time.Duration // until the stop ends the handler; equal to Grace before a stop
 }
 
 // situation is all that decides about a move.
