@@ -86,7 +86,8 @@ var rights = []right{
 	{"exec", nil},
 }
 
-// Probes returns a call of each command that nodes need where replies are confirmed, for ACL DRYRUN.
+// Probes returns a sample call of each command that nodes need, for use with ACL DRYRUN. It includes
+// PUBLISH and WAIT, which nodes need where replicas must confirm their writes.
 func Probes(prefix string) [][]any {
 	keys := Keys{prefix}
 	all := [][]any{{"publish", "kelpie", ""}, {"wait", 0, 1}}
@@ -96,7 +97,8 @@ func Probes(prefix string) [][]any {
 	return all
 }
 
-// OptionalCommand measures queues. A node can work without it. It is in ACL SETUSER syntax.
+// OptionalCommand is MEMORY USAGE in ACL SETUSER syntax. It measures the memory of queues. A node can
+// work without it.
 const OptionalCommand = "memory|usage"
 
 // feature is something that a node can work without.
@@ -128,7 +130,7 @@ func (c *Store) CheckOptional(ctx context.Context) error {
 	return c.checkFeatures(ctx, measuring, streaming)
 }
 
-// CheckStreams is CheckOptional for the stream of ends.
+// CheckStreams is like CheckOptional, but checks only the stream commands that announce ended jobs (see End).
 func (c *Store) CheckStreams(ctx context.Context) error { return c.checkFeatures(ctx, streaming) }
 
 func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
@@ -156,7 +158,7 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 
 // CheckRights checks in one round trip that the Redis user may run every command that nodes
 // and administrators need, and may write the keys of the namespace. A missing permission could
-// otherwise stop a script halfway. Its only write creates the key format if that is missing.
+// otherwise stop a script halfway. Its only write creates the key "format" if that is missing.
 // ErrRefused lists the missing permissions in ACL SETUSER syntax. ErrBusy: try again later.
 func (c *Store) CheckRights(ctx context.Context) error {
 	if c.Cluster != nil { // each server has its own users, and checks rights before it redirects

@@ -30,6 +30,7 @@ import (
 // Older releases accept no further count. So a job that snoozes has 0<s> in place of unserved, with
 // the time of the first snooze since its last failure, and 00<s> from the second snooze on.
 
+// A job keeps its last MaxErrors errors. The text of each is cut to MaxErrorText.
 const (
 	MaxErrors    = 10
 	MaxErrorText = 4 << 10 // bytes, before encoding
@@ -57,10 +58,14 @@ const (
 	ReasonReplaced    = "replaced" // lua/transitions.lua writes it
 )
 
-// Reasons lists all of them.
+// Reasons lists the reasons of failed attempts. It does not include ReasonInterrupted.
 var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired, ReasonReplaced}
 
-// AttemptHistory is the parsed record of a job's earlier attempts.
+// AttemptHistory is the parsed record of a job's earlier attempts, as the hash "tries" stores it.
+//
+// Spent counts the attempts that the job has used up, and Stalls the crashes during its attempts. NoHandler
+// counts how often in a row a node had no handler for it. Errors counts all errors, also those whose
+// text was dropped.
 type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
 	Snoozes                          int   // since its last failure: 0, 1, or 2 for more
@@ -127,8 +132,8 @@ func (t AttemptHistory) snoozed() string {
 	return t.withoutRow().String()
 }
 
-// Starts returns when the failed attempts began, by the time (ms) of their failure. Older releases
-// do not note that, and neither does the sweeper after a crash.
+// Starts maps the time (ms) of each failure to the start of its attempt. A failure is missing if an older
+// release recorded it, or the sweeper did after a crash: neither stores the start.
 func (t AttemptHistory) Starts() map[int64]time.Time {
 	starts := map[int64]time.Time{}
 	for _, line := range t.lines {
@@ -177,8 +182,9 @@ func (t AttemptHistory) String() string {
 	return strings.Join(slices.Concat([]string{s}, t.lines, t.interruptions), "\n")
 }
 
-// Failures reads the lines; one that cannot be read is shown as it is. A crash that spent its
-// attempt only with a later crash is stored with too low a number, and gets the right one here.
+// Failures returns the stored failures, the newest first. A line that cannot be parsed becomes the error
+// text of its Failure. A crash may cost no attempt at first, and be charged after a later crash. Its stored
+// attempt number is then too low, and Failures corrects it.
 func (t AttemptHistory) Failures() []Failure {
 	out := make([]Failure, 0, len(t.lines))
 	for _, line := range t.lines {

@@ -10,14 +10,18 @@ import (
 
 // This file describes claims and results in the terms of package blame.
 
-// AtRisk returns the key of Fetch.Kinds for the jobs of a kind that are at risk: see blame.Job. With
-// an owner it means only those that have mostly missed there. Its limit must be 0.
+// AtRisk returns a key for Fetch.Kinds that makes a claim skip the jobs of a kind that are at risk. A job is
+// at risk if it has crashed, or has failed and has one attempt left: see blame.Job. If owner is not empty,
+// the key covers only jobs that had most of their misses on that node or worker. The limit for the key
+// must be 0.
 func AtRisk(kind string, owner blame.Taker) string { return kind + "!" + string(owner) }
 
-// AnyOwner makes AtRisk mean the jobs of blame.LeavesAny.
+// AnyOwner is an owner for AtRisk. The key then covers all jobs at risk that can wait for another node or
+// worker, wherever they had their misses: see blame.LeavesAny.
 const AnyOwner blame.Taker = "!"
 
-// LeavesAtRisk reports whether the limits of a request make a taker pass over any jobs at risk of a kind.
+// LeavesAtRisk reports whether limits, a value of Fetch.Kinds, has an AtRisk key that makes this node or
+// worker skip some jobs of a kind.
 func LeavesAtRisk(limits map[string]int, kind string, taker blame.Taker) bool {
 	return slices.ContainsFunc([]blame.Taker{"", AnyOwner, taker}, func(owner blame.Taker) bool {
 		_, leaves := limits[AtRisk(kind, owner)]
@@ -30,7 +34,8 @@ var missPoints = map[string]int8{
 	ReasonFailed: blame.ErrorPoints, ReasonPanic: blame.ErrorPoints, ReasonTimeout: blame.CrashPoints, ReasonStalled: blame.CrashPoints,
 }
 
-// RiskOf describes the job of a claim as it was before this attempt.
+// RiskOf returns what package blame needs to decide whether the job of a claim is at risk. It describes
+// the job as it was before this attempt.
 func RiskOf(c *Claim) blame.Job {
 	j := blame.Job{Spent: c.tries.Spent, MaxAttempts: c.header.MaxAttempts, Crashes: c.tries.Stalls, Expires: c.header.Expires > 0}
 	if j.IsAtRisk() {
@@ -39,7 +44,8 @@ func RiskOf(c *Claim) blame.Job {
 	return j
 }
 
-// HasMissedOn reports whether an earlier attempt of the job has missed on a taker.
+// HasMissedOn reports whether an earlier attempt of the job ended on this node or worker with an error,
+// a panic, a timeout or a crash.
 func HasMissedOn(c *Claim, taker blame.Taker) bool {
 	takers, _ := c.tries.misses()
 	return slices.Contains(takers, taker)
@@ -65,11 +71,12 @@ func SetWorker(c *Claim, name string) { c.tries.worker = name }
 // WorkerOf returns what SetWorker has noted.
 func WorkerOf(c *Claim) string { return c.tries.worker }
 
-// IsFailure reports an error, a panic or a timeout. Discard and an undecodable input are none:
-// the job gets no further attempt.
+// IsFailure reports whether the attempt ended with an error, a panic or a timeout. It is false after
+// Discard and for an undecodable input, since the job then gets no further attempt.
 func (s *Result) IsFailure() bool { return s.isFailure }
 
-// MissOf returns what a result adds to the row of its taker. Only its points and its sort are set.
+// MissOf returns what a result adds to the blame.Streak of the node or worker that ran the attempt. It sets
+// only Points, IsCrash and IsDiscard.
 func MissOf(s *Result) blame.Miss {
 	m := blame.Miss{Points: int(s.points)}
 	if !s.isFailure {
@@ -78,7 +85,8 @@ func MissOf(s *Result) blame.Miss {
 	return m
 }
 
-// Crashed returns the result of a job whose process has died, as its pull worker reports. shared is that of stall.
+// Crashed returns the result of a job whose process has died, as its pull worker reports. shared says that
+// another job of the worker has been in a crash before, and so may be the cause: see stall.
 func Crashed(c *Claim, node string, shared bool, why error) *Result {
 	s := stall(c, c.history(), node, shared, why)
 	s.points = blame.CrashPoints

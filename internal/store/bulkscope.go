@@ -2,18 +2,19 @@ package store
 
 import "time"
 
-// Scope binds a listing, a count or a bulk operation to the plan of an operator. The zero value binds nothing.
+// Scope ties together the calls of one action of an operator. Such an action first lists or counts jobs, and
+// then changes only those jobs with bulk operations. The zero value restricts and records nothing.
 type Scope struct {
 	States []State   // narrows queue.Unfinished to some of UnfinishedStates
 	Start  *Snapshot // later jobs are skipped; nil: the call takes its own
 
 	// For a page of ended jobs.
 	NewestFirst bool
-	Cursors     *[]string // gets the cursor behind each job
+	Cursors     *[]string // receives, for each job, the cursor that continues after it
 
 	// For a count.
-	Record *IDSet          // gets the jobs
-	Sizes  map[State]int64 // gets their number in each state
+	Record *IDSet          // receives the counted jobs
+	Sizes  map[State]int64 // receives their number in each state
 
 	// For an operation.
 	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with
@@ -22,7 +23,8 @@ type Scope struct {
 	Due    *DueTime  // makes queue.Client.EditAll a reschedule
 }
 
-// DueTime is when rescheduled jobs are due: at At, or if that is zero, after Delay. Over spreads them from then on.
+// DueTime says when rescheduled jobs are due: at At, or after Delay if At is zero. If Over is set, their due
+// times are spread over a period of that length, which begins at that time.
 type DueTime struct {
 	Delay, Over time.Duration
 	At          time.Time

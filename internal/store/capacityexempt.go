@@ -2,13 +2,15 @@ package store
 
 import "context"
 
-// Exempt stands before the terms of jobs for enqueue.lua that a full queue must take: Kelpie has
-// accepted them before, and nobody could handle the refusal.
+// Exempt marks jobs that a queue must accept even if it is at its capacity. Kelpie has accepted these jobs
+// earlier, and no caller could handle a refusal. Exempt is a prefix of the argument of enqueue.lua that holds
+// their priority, due time and options.
 const Exempt = "!"
 
 type exemptKey struct{}
 
-// WithExemption makes the jobs with a chosen id that are enqueued with ctx Exempt.
+// WithExemption returns a context whose enqueues ignore the capacity of the queue: see Exempt. It affects
+// only jobs whose id the caller has chosen.
 func WithExemption(ctx context.Context) context.Context {
 	return context.WithValue(ctx, exemptKey{}, true)
 }

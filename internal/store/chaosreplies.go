@@ -7,7 +7,8 @@ import (
 
 // The functions of this file let a chaos run change the reply to an exchange on its way to a node.
 
-// ClaimsOf returns the claims in the reply to an exchange of a session. c can settle them.
+// ClaimsOf parses a reply of the exchange script to a session, and returns its claims. The caller can
+// report their results through c.
 func ClaimsOf(c *Store, queue, session string, r Reply) ([]*Claim, error) {
 	if r.Str(replyAgain) != "" {
 		c.grouped.Store(queue, true) // so that Unstarted returns the tokens of rates
@@ -29,8 +30,8 @@ func WithFirstClaims(r Reply, n int) Reply {
 	return r
 }
 
-// WithStaleClaim returns the reply with one claim in place of its own: the first claim of from,
-// with a lower fence. Redis does not know that attempt, and treats it as stale.
+// WithStaleClaim returns a copy of r whose only claim is the first claim of from, with a lower fence.
+// Redis does not know that attempt, and treats it as stale.
 func WithStaleClaim(r, from Reply) Reply {
 	r = slices.Clone(r)
 	for len(r) <= replyTries {

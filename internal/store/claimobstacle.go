@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Obstacle is a place where a claim with a free worker could not pass over jobs of another kind.
-// note_obstacle in lua/exchange/bookmarks.lua stores the last one of a queue.
+// Obstacle describes waiting jobs that stopped a claim. The caller had a free worker, but could not take
+// their kind, and the claim could not skip them to reach later jobs. note_obstacle in
+// lua/exchange/bookmarks.lua stores the last obstacle of a queue.
 type Obstacle struct {
 	Kind  string // of a job that the caller could not take
 	Group string // whose order holds later jobs back; "" if the claim has given up for another cause
@@ -17,7 +18,8 @@ type Obstacle struct {
 // obstacleKept is how long an obstacle counts after a claim has met it.
 const obstacleKept = 30 * time.Second
 
-// ObstacleOf returns the obstacle that claims have lately met in a queue. now is by Redis's clock.
+// ObstacleOf returns the last obstacle of a queue, if a claim met it within obstacleKept. now is by
+// Redis's clock.
 func ObstacleOf(q QueueInfo, now time.Time) (o Obstacle, found bool) {
 	parts := strings.Fields(q.obstacle)
 	if len(parts) < 3 || now.Sub(time.UnixMilli(ParseInt(parts[0]))) > obstacleKept {
@@ -26,7 +28,7 @@ func ObstacleOf(q QueueInfo, now time.Time) (o Obstacle, found bool) {
 	return Obstacle{cause: parts[1], Kind: parts[2], Group: strings.Join(parts[3:], "")}, true
 }
 
-// String completes "Jobs wait behind".
+// String returns the rest of a sentence that begins with "Jobs wait behind".
 func (o Obstacle) String() string {
 	switch o.cause {
 	case "order":

@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Holders are the sessions that may claim jobs from a queue or still hold one, even if they
-// are marked gone.
+// Holders lists the sessions that may claim jobs from a queue, and those that hold one of its jobs. A
+// session that is marked gone is listed as long as it holds a job.
 type Holders struct {
 	Queue    string
 	Sessions []string
@@ -110,7 +110,7 @@ func (c *Store) Registry(ctx context.Context) (queues []string, condemned map[st
 
 // Features tell the sweeper which optional work it has.
 type Features struct {
-	Schedules string // their version
+	Schedules string // the version of the stored schedules
 	Flows     bool   // a flow was started at some time
 }
 

@@ -44,13 +44,14 @@ func (c *Store) MasterOf(tag string) string {
 	return c.Cluster.MasterOf(tag)
 }
 
-// Mark checks and raises a marker under a hash tag. Heartbeat does that for the shared keys.
+// Mark checks and raises a marker on the master that has a hash tag. Heartbeat does the same on the master
+// that has the shared keys.
 func (c *Store) Mark(ctx context.Context, tag string, m Marker) (MarkerReply, error) {
 	r, err := c.Run(ctx, MarkScript, tag, m.Owner, m.Confirmed)
 	return MarkerReply{r.Int(2), r.Int(3) == 1}, Wrap("mark", "", "", err)
 }
 
-// LossRule is the first part of the key of a loss.
+// LossRule names the rule that reports a loss of data as a problem. Loss.Key begins with it.
 const LossRule = "data-loss"
 
 // Loss is a loss of data that a node has noticed. Redis keeps the last 100.
@@ -63,14 +64,14 @@ type Loss struct {
 	member string
 }
 
-// Key names the loss as a problem.
+// Key returns the key of the problem that reports this loss. An operator silences the problem by that key.
 func (l Loss) Key() string { return LossRule + ":" + strconv.FormatInt(l.At.UnixMilli(), 10) }
 
 // isLossKey reports whether the key of a problem names one loss or all.
 func isLossKey(key string) bool { return key == LossRule || strings.HasPrefix(key, LossRule+":") }
 
-// RecordLoss stores a loss, unless another node has. since is when the caller sent its last
-// confirmed marker to that master, by the clock of the shared keys.
+// RecordLoss stores a loss, unless another node has stored it already. since is when the caller sent its
+// last confirmed marker to l.Master, by the clock of the master that has the shared keys.
 func (c *Store) RecordLoss(ctx context.Context, l Loss, since time.Time) error {
 	_, err := c.Run(ctx, LossScript, SharedName, l.Master, l.Back.Milliseconds(), since.UnixMilli())
 	return Wrap("record a loss of data", "", "", err)

@@ -23,15 +23,17 @@ type Death struct {
 	Dead        int       `json:"dead,omitempty"`        // those of Jobs that had no attempt left
 }
 
-// The values of Death.Why.
+// The values of Death.Why. In both cases the heartbeats had stopped. The witness is a second failure
+// detector, which lets a node be declared dead before its lease ends.
 const (
 	DeathWitnessed = "silent, and a witness"
 	DeathLease     = "silent for a whole lease"
 )
 
-// SilentLeases bounds the wait for a silent node or pull worker, whose lease starts again after each
-// stall of Redis. It counts as dead once Redis has worked for so many leases in total without its heartbeat.
-// One lease would be too little: a worker sends only three heartbeats in it, and each could meet a stall.
+// SilentLeases bounds the wait for a silent node or pull worker. Its lease starts again each time Redis
+// hangs, so repeated hangs could keep it alive forever. It therefore counts as dead once Redis has worked
+// for this many leases in total without its heartbeat. One lease would be too little: a worker sends only
+// three heartbeats in a lease, and Redis could hang during each of them.
 const SilentLeases = 3
 
 // Node returns the name of the dead node.

@@ -11,10 +11,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Package limits describes how nodes declare limits.
+// See package limits for how nodes declare limits.
 
-// DeclaredLimit is a setting of a queue that an app declares, or whose override has outlived the
-// declaration. Values are as users write them, such as 100 or 50/s.
+// DeclaredLimit is a setting of a queue that an app declares. Somebody can override it with another value.
+// The setting is still a DeclaredLimit if the app removes its declaration and the override remains. Values
+// are as users write them, such as 100 or 50/s.
 type DeclaredLimit struct {
 	Setting   string // limit, rate, group_active, group_rate, capacity, dead_limit or retention
 	App       string // "" if the declaration was removed
@@ -37,14 +38,15 @@ func (q QueueInfo) DeclaredLimits() (all []DeclaredLimit) {
 	return all
 }
 
-// Declaration changes the field Setting.DeclaredField. "" stands for a missing one.
+// Declaration is a change of the declared value of one setting. Old and New are values of the hash field
+// that Setting.DeclaredField names. "" means that the field is missing.
 type Declaration struct {
 	Setting  Setting
 	Old, New string
 }
 
-// Declare changes declared values of a queue, and the effective ones that are not overridden. It
-// changes nothing and returns false if one of the fields is not the old one any more.
+// Declare changes declared values of a queue, and the effective values that are not overridden. If a
+// stored value differs from its Declaration.Old, Declare changes nothing and returns false.
 func (c *Store) Declare(ctx context.Context, queue string, all []Declaration) (bool, error) {
 	var changes []any
 	for _, d := range all {
@@ -65,8 +67,8 @@ type Declarations struct {
 	Removed bool // the queue was removed, and has had no job since
 }
 
-// Declarations reads those of some queues. It leaves out a queue that it cannot read, and returns
-// the first such error. A meta of the wrong type is no error: the overview reports it.
+// Declarations reads the declared fields of some queues. It leaves out a queue that it cannot read, and
+// returns the first such error. A key "meta" of the wrong type causes no error: package overview reports it.
 func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declarations, failed error) {
 	fields := []string{"retired"}
 	for _, s := range Settings {
@@ -96,8 +98,8 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 	return all, failed
 }
 
-// DeclaredChange is a schedule or limit that was changed to agree with a node. Its other fields are
-// those of AuditEntry.
+// DeclaredChange describes a change that made a schedule or limit agree with the declaration of the node
+// Node. The other fields mean the same as in AuditEntry.
 type DeclaredChange struct{ Node, What, Queue, Target, Detail string }
 
 // RecordDeclared adds changes to the audit log. Beyond the first 20 it only counts them, so that a
@@ -115,7 +117,8 @@ func (c *Store) RecordDeclared(ctx context.Context, changes []DeclaredChange) er
 	return nil
 }
 
-// LimitsStamp returns the stamp of an app's limits, or "".
+// LimitsStamp returns the stamp of an app's limits, or "" if there is none. The stamp is a hash of the limits
+// that were written last: see package limits.
 func (c *Store) LimitsStamp(ctx context.Context, app string) (string, error) {
 	stamp, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), "limits "+app).Result()
 	if IsNil(err) {

@@ -15,7 +15,8 @@ import (
 // its first job there: see AdmitQueue.
 const devRetention = "dev_retention"
 
-// SetDevRetention makes all queues keep their finished jobs, also the queues that come later.
+// SetDevRetention makes all queues keep their finished jobs for d, including queues that are created later.
+// It works like a default retention for queues that have none. Only "kelpie dev" uses it.
 func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
 	err := c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, Millis(d)) })
 	if err != nil {

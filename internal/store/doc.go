@@ -9,43 +9,66 @@
 //	           reschedule                          └─ released, stalled ───┘
 //
 // Each arrow is one script in lua/, one atomic step of Redis. A script reads and checks
-// everything before its first write, since Redis does not roll back. A script only decides.
-// lua/transitions.lua has a function for each change of state, which writes the new place of a job
-// before it removes the old one.
+// everything before its first write, since Redis does not roll back. A script decides which change of
+// state to make, and calls the function for that change in lua/transitions.lua. That function adds
+// the job to its new place before it removes it from the old one.
 //
 // The header of a script lists its KEYS, its arguments (ARGV) and its possible replies (REPLY),
-// says what a repeated call returns (AGAIN), and gives the reasons for its form (WHY). A turn is
-// a sequence number, and a place is one of the keys that hold the ids of jobs.
+// says what a repeated call returns (AGAIN), and gives the reasons for its form (WHY).
+//
+// # Terms
+//
+// docs/glossary.md explains the words that users meet. This package also uses these:
+//
+//   - A place is one of the Redis keys that hold the ids of a queue's jobs, such as delayed or dead.
+//   - The body of a job is its header, one line with its kind and options, and then its payload.
+//   - A chosen id is a job id that the caller supplied.
+//   - To claim a job is to take it from the waiting jobs for one attempt. To settle it is to report
+//     the result. To revive a dead job is to retry it.
+//   - The exchange is the script that settles and claims jobs in one call: see Session.Fetch.
+//   - A token names one attempt, and proves that a session holds the job.
+//   - A turn is the sequence number of a command.
+//   - An epoch is a number that rises with each election of a sweeper. A queue refuses a sweeper
+//     whose epoch is lower than one that it has seen.
+//   - The shared keys belong to the whole namespace instead of one queue. Each queue and the shared
+//     keys have a hash named meta for settings and counters.
+//   - A full Redis is one that has reached maxmemory. It refuses a script only at its first write.
+//     An opener is a first write that Redis always allows: a delete that finds nothing.
+//   - A marker is a rising number that a node keeps on each master. If the node finds a lower one,
+//     Redis has lost data: see Marker.
+//   - A taker is a node or a pull worker. A miss is an attempt that counts against its taker: an
+//     error, a discard, a timeout or a crash. See package blame.
 //
 // # Writing a script
 //
 //   - A script gets a variable for each key of its header, and the functions that it uses from
 //     prelude.lua, header.lua, transitions.lua, plan.lua, lanes.lua, values.lua and notes.lua.
-//     Each call pays for creating them, unless a block asks for them with "-- Define here:".
+//     Lua creates these functions on every call. If a block names some after "-- Define here:",
+//     they are created only when that block runs.
 //   - Give letters and numbers a name, outside of any block: local VERB_DEAD = 'D'. A name in
 //     capitals with an underscore is replaced by its value when the script is loaded.
 //   - Lua allows 200 local variables in a function. A test keeps 30 of them free in the exchange.
-//   - Planted bugs quote lines of the scripts. After a change of such a line, the tests of queue,
-//     node, chaos/selftest and test/model fail until the quote is updated.
+//   - Some tests plant a bug by replacing a line of a script, which they quote. After a change of such
+//     a line, the tests of queue, node, chaos/selftest and test/model fail until the quote is updated.
 //
 // # Claims and sequence numbers
 //
 // A claim gives a job a token, "<fence> <session>". The fence rises with every claim of the
-// queue. A result shows the whole token, so a node that lost its job cannot change it any
+// queue. A result must carry the whole token, so a node that lost its job cannot change it any
 // more. A session that was declared dead is marked gone in a queue before its jobs move, and
 // claims nothing after that.
 //
 // Each client and session is a sender and numbers its commands to a queue. Redis refuses a
 // number that is not higher than the last one, so a late or copied command does nothing. A
 // session may have two requests of a queue in flight. If they arrive out of order, Redis
-// refuses the older one and records in holders that it was never applied (ErrOvertaken). A
-// long poll (Session.Poll) has a number far above theirs that Redis does not keep. When a
-// poll is given up, later requests continue above its number.
+// refuses the older one and records in the hash holders that it was never applied (ErrOvertaken).
+// A long poll (Session.Poll) has a number far above those of the other requests, and Redis does
+// not store it. When a session gives up a poll, its later requests continue above that number.
 //
-// A client repeats a command without a reply, with the same number and content, and gets the
-// outcomes of the first time. Redis keeps them for 20 minutes. A command carries the Redis
-// time of the reply before it, and does nothing when that is more than 5 minutes old. So
-// neither a late copy nor a client that was suspended is applied twice.
+// If a client gets no reply, it repeats the command with the same number and content. It then gets
+// the outcomes of the first call, which Redis keeps for 20 minutes. A command carries the Redis
+// time of the reply before it, and does nothing when that is more than 5 minutes old. So a command
+// is never applied twice, even if a copy arrives late or the client was suspended.
 //
 // Only Redis's clock counts. Nodes send durations, and the scripts add them to Redis's time.
 //
@@ -57,10 +80,10 @@
 // completed or cancelled until 10 minutes after the end or the removal, and cannot be enqueued
 // again before.
 //
-// An edit changes a job in its place. A transfer takes it to another queue: see transfer.go.
+// An edit changes a job within its queue. A transfer takes it to another queue: see transfer.go.
 //
-// Bulk operations walk one place behind the last id that they have seen, in steps bounded by
-// count and bytes. After a stop or a lost reply the next call continues with what is left.
+// A bulk operation reads one place in steps that are bounded by count and bytes. Each step starts
+// after the last id seen. After a stop or a lost reply the next call continues with what is left.
 //
 // A claim reads the pause and the limit of a queue in its own step, so the claim in flight
 // when Pause returns is the last one.
@@ -88,8 +111,8 @@
 // A list cannot remove an id from its middle without a search. So a job that leaves fifo early
 // (cancelled, removed, rescheduled) leaves its id in the set gaps, and a claim drops the id when
 // it gets there. A job with a body that is in no other place and has no gap is in fifo. The
-// field lined of meta counts all ids that were ever added, which gives each place in fifo a
-// stable number for lists and bulk operations.
+// field "lined" of meta counts all ids that were ever added to fifo. That gives each entry of fifo
+// a stable number for listings and bulk operations.
 //
 // # Log
 //
@@ -99,26 +122,28 @@
 //
 // # Versions
 //
-// The key format has the version of the data, MAJOR or MAJOR.MINOR. A program accepts each
+// The key "format" holds the version of the data, MAJOR or MAJOR.MINOR. A program accepts each
 // minor of its major and refuses every other major (ErrFormat), so two releases can share a
 // namespace. Each brings its own scripts. A minor may add a key, a field, an option of a header,
 // or an argument or reply of a script; older releases ignore it, so no job may depend on it.
-// Everything else needs a new major: stop all nodes and clients, set format, then convert. The
-// text is "1" until no program is left that compares it whole.
+// Everything else needs a new major: stop all nodes and clients, set "format", then convert the
+// data. The value stays "1", without a minor, as long as any program compares the whole text.
 //
 // # Details
 //
-//   - The script writes the time into a new failure: the sender writes "@" in its place.
-//   - Results that are sent again have a lower-case letter: a refusal is not counted as stale.
-//   - A retention below 10 minutes counts as 10 for a chosen id. A chosen id that was dropped
-//     from a full dead leaves its header too.
+//   - In the record of a new failure the sender writes "@" for the time, and the script fills it in.
+//   - A result that is sent again has the letter of its Outcome in lower case. If Redis refuses it,
+//     it is not counted as stale.
+//   - A retention below 10 minutes counts as 10 for a chosen id. If a job with a chosen id is dropped
+//     because the queue has too many dead jobs, its header is kept too.
 //   - A client registers its queue again once a minute, since go-redis replaces a broken idle
 //     connection without an error.
-//   - A repeat that waits for replicas writes something, since WAIT counts from the last write
-//     of its own connection.
+//   - A repeated command that waits for replicas makes a write of its own, since WAIT covers only
+//     the writes of its own connection.
 //   - A job that was rescheduled out of fifo and is due again runs before the jobs in fifo.
 //     Reschedule leaves a waiting job where it is if the new time is not later than now.
 //   - The log shows a job that revive delays as two moves, revive and reschedule.
-//   - A full Redis refuses new jobs, flows and schedules, signals, revive, reschedule, edit and arrive. Other scripts
-//     begin their writes with an opener, and other writes go through Store.Force: see fullredis.go.
+//   - A full Redis refuses new jobs, flows, schedules and signals, and the scripts revive, reschedule,
+//     edit and arrive. Other scripts begin their writes with an opener, and other writes go through
+//     Store.Force: see fullredis.go.
 package store

@@ -7,13 +7,14 @@ import (
 )
 
 // Spread gives the jobs of a retry or a reschedule evenly spaced due times, over many calls of a script.
-// With a nil one they are all due at the same time. It is for one goroutine.
+// With a nil Spread they are all due at the same time. A Spread is not safe for concurrent use.
 type Spread struct {
 	step, offset int64            // µs: between two jobs, and from the start to the next job
 	starts       map[string]int64 // ms, by queue: each master has its own clock
 }
 
-// NewSpread returns a spread of so many jobs, or nil for the duration 0.
+// NewSpread returns a Spread that distributes the given number of jobs over a duration. It returns nil if
+// the duration is 0 or less.
 func NewSpread(over time.Duration, jobs int64) *Spread {
 	if over <= 0 {
 		return nil
@@ -29,7 +30,8 @@ func (s *Spread) Args(queue string) []any {
 	return []any{s.step, s.starts[queue], s.offset}
 }
 
-// Advance notes how far a call has come, and returns the letters of its outcomes.
+// Advance reads the outcomes in a reply of revive.lua or reschedule.lua. It stores where the next call must
+// continue the spread, and returns the rest: one letter for the outcome of each job.
 func (s *Spread) Advance(queue, outcomes string) string {
 	parts := strings.Split(outcomes, " ")
 	if s != nil && len(parts) >= 3 {
@@ -40,7 +42,8 @@ func (s *Spread) Advance(queue, outcomes string) string {
 
 type spreadKey struct{}
 
-// WithSpread makes several calls by id share s.
+// WithSpread returns a context that carries s. Calls that retry or reschedule jobs by id with this context
+// share s, so each continues the due times of the one before.
 func WithSpread(ctx context.Context, s *Spread) context.Context {
 	return context.WithValue(ctx, spreadKey{}, s)
 }

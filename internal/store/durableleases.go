@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// LeaseTerms make a lease durable. They say all that a node needs to watch a lease that it has
-// not given out. They are stored behind the worker in progress.
+// LeaseTerms make the lease of a pull worker durable: it outlives the session that claimed the job. They hold
+// all that another node needs to watch the lease. The hash "progress" stores them after the worker's name.
 type LeaseTerms struct {
 	Silence  time.Duration // after which the worker counts as crashed
 	Deadline time.Time     // the timeout of the attempt, by Redis's clock
 }
 
-// ClaimTerms let a Fetch store the LeaseTerms of its claims, which saves a Report.
+// ClaimTerms make a Fetch store LeaseTerms for the jobs that it claims, so no separate Report is needed.
 type ClaimTerms struct {
 	Lessees []Lessee      // at most MaxLessees
 	Order   []int         // for each of the first claims, the index of its lessee; further claims get no terms
-	Late    time.Duration // a deadline is so long after the timeout of its job
+	Late    time.Duration // is added to the timeout of a job to get its deadline
 }
 
 // Lessee is a pull worker that asks for durable leases.
@@ -30,7 +30,8 @@ type Lessee struct {
 	Silence time.Duration
 }
 
-// MaxLessees bounds the size of a request for many idle workers. The script names each by a letter.
+// MaxLessees is how many lessees one Fetch may name. It bounds the size of a request when many workers are
+// idle. The exchange script identifies each lessee by a letter.
 const MaxLessees = 26
 
 // encode returns the end of the mode in lua/exchange/start.lua. t may be nil.
@@ -83,8 +84,8 @@ type Reported struct {
 	At            time.Time   // zero if there is no report of this attempt
 }
 
-// LastReports returns, by id, those of the jobs that are active. now is Redis's time before it
-// read the first one.
+// LastReports returns the last report of each of the given jobs, by id. It leaves out jobs that are not
+// active. now is Redis's time before the first report was read.
 func (c *Store) LastReports(ctx context.Context, queue string, ids []string) (all map[string]Reported, now time.Time, err error) {
 	all = make(map[string]Reported, len(ids))
 	for some := range slices.Chunk(ids, 1000) {

@@ -18,7 +18,7 @@ func EditVersion(h Header, s State, payload []byte) string {
 	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
-// ErrChanged refuses an edit for another version of a job.
+// ErrChanged is the ErrWrongState of an edit whose job does not have the version given to WithVersion.
 var ErrChanged = fmt.Errorf("%w: the job has changed meanwhile", ErrWrongState)
 
 type versionKey struct{}

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// End says that a job has ended. It is an entry of the stream ends: see announce in
+// End says that a job has ended. It is an entry of the queue's stream "ends": see announce in
 // lua/transitions.lua.
 type End struct {
 	Queue, ID string
@@ -18,10 +18,10 @@ type End struct {
 	At        time.Time // by Redis's clock
 }
 
-// Removed is the state in an End of an awaited job that an operator has removed.
+// Removed is the value of End.State if an operator has removed a job that a caller waits for.
 const Removed State = "removed"
 
-// EndsFrom returns the position in a stream of ends before all entries from t on.
+// EndsFrom returns the stream position from which ReadEnds reads the jobs that ended at t or later.
 func EndsFrom(t time.Time) string {
 	return fmt.Sprintf("%d-%d", max(t.UnixMilli()-1, 0), int64(math.MaxInt64))
 }
@@ -88,7 +88,8 @@ func (c *Store) Listen(ctx context.Context, queue string) error {
 	return Wrap("listen", queue, "", err)
 }
 
-// Unlisten undoes Listen if no sweeper will, because the queue does not exist.
+// Unlisten undoes Listen for a queue that is not registered, since the sweeper never cleans up such a
+// queue. For a registered queue it does nothing.
 func (c *Store) Unlisten(ctx context.Context, queue string) {
 	if known, err := c.Redis.SIsMember(ctx, c.Keys.Shared("queues"), queue).Result(); err == nil && !known {
 		c.Redis.HDel(ctx, c.Keys.Of(queue, "meta"), "ends")

@@ -50,13 +50,15 @@ var (
 // AdviceShards says what to do about ErrShards.
 const AdviceShards = "use a redis+cluster:// address; if a managed service refuses that, choose its OSS cluster policy or a database without clustering"
 
-// ErrShards is an ErrCluster that also comes from a proxy which hides the cluster.
+// ErrShards is the ErrCluster for a CROSSSLOT reply. A proxy that hides the cluster can also send that reply.
 var ErrShards = fmt.Errorf("Redis keeps the keys in several shards (%s)%w", AdviceShards, silent{ErrCluster})
 
-// ErrSentinel is an ErrReadOnly that no failover ends.
+// ErrSentinel means that the address names a Sentinel instead of a Redis server. It is an ErrReadOnly, but
+// waiting for a failover does not help.
 var ErrSentinel = fmt.Errorf("it is a Sentinel, which needs an address such as redis+sentinel://host:port/MASTER%w", silent{ErrReadOnly})
 
-// ErrScriptTime is an ErrRefused that no right can correct.
+// ErrScriptTime means that the server forbids TIME in scripts. It is an ErrRefused, but granting an ACL
+// permission does not help.
 var ErrScriptTime = fmt.Errorf("this Redis does not allow TIME in scripts, which Kelpie needs%w", silent{ErrRefused})
 
 // Causes of a handler's context, found with context.Cause.

@@ -21,7 +21,7 @@ type Session struct {
 	turns map[string]*Sequence
 }
 
-// Sequence counts the commands to one queue.
+// Sequence numbers the commands of a session to one queue. N is the last number used.
 type Sequence struct {
 	head []any // the start of each command
 
@@ -83,22 +83,22 @@ type Fetch struct {
 	Bye    bool // the last one of this session
 	Bytes  int  // bound of the bodies claimed, at least one job; default 1 MiB
 
-	// Suspects limits the jobs that ran when two nodes died. Those over the limit are
+	// Suspects limits the claims of jobs that ran during two crashes. Those over the limit are
 	// postponed; with the zero value all of them are.
 	Suspects Room
-	// Deprecated: use Suspects. Risky is a room with one place.
+	// Deprecated: use Suspects. Risky means Room{Free: 1, All: 1}, unless Suspects.All is set.
 	Risky bool
 
 	// Kinds limits the claims of some kinds. Redis passes over the jobs of a kind at its limit,
-	// and they keep their place. AnyKind with the limit 0 excludes all kinds that are not named,
-	// and AtRisk only some jobs of a kind.
+	// and they keep their position. With the limit 0, the key AnyKind excludes all kinds that are
+	// not named, and a key from AtRisk excludes only some jobs of a kind.
 	Kinds map[string]int
 
-	// Ahead asks for further jobs, which will wait for a slot. They follow the
-	// first Want claims. ahead_rules in lua/exchange/claim.lua says which jobs may wait. A grouped
-	// queue gives none.
+	// Ahead is how many further jobs to prefetch. They follow the first Want claims, and wait on
+	// the node for a free slot. ahead_rules in lua/exchange/claim.lua says which jobs may wait. A
+	// queue with groups gives none.
 	Ahead    int
-	NotAhead []string // kinds that must not wait
+	NotAhead []string // kinds that must not be prefetched
 
 	Terms *ClaimTerms // of durable leases; may be nil
 }
@@ -276,6 +276,7 @@ func (x Fetch) bounds() string {
 	return b.String()
 }
 
+// Flag encodes a boolean as an argument of a script.
 func Flag(b bool) string {
 	if b {
 		return "1"
@@ -395,5 +396,5 @@ func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]
 	return held, nil
 }
 
-// Token returns the token of a claim, as Held has it.
+// Token returns "<fence> <session>", which proves ownership of the job. Held returns the same form.
 func (c *Claim) Token() string { return c.token }

@@ -9,11 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// FirstPollKept is how long the first poll of a worker outlives the last call of ShareFirstPolls.
+// FirstPollKept is how long Redis keeps the time of a worker's first poll after the last call of
+// ShareFirstPolls that named the worker.
 const FirstPollKept = 10 * time.Minute
 
-// ShareFirstPolls stores when pull workers first called this node, unless another node has stored
-// a time before. 0 stores no time. It returns the times that Redis has, and works on a full Redis.
+// ShareFirstPolls lets the nodes agree on when each pull worker first polled. here has the times at which
+// workers first called this node, by name. A time is stored unless it is 0 or Redis has one for that worker
+// already. ShareFirstPolls returns the times that Redis has for these workers. It works on a full Redis.
 func (c *Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis) (map[string]blame.Millis, error) {
 	key := func(worker string) string { return c.Keys.Shared("firstpoll:" + worker) }
 	err := c.Force(ctx, func(pipe redis.Pipeliner) {

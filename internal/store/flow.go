@@ -27,7 +27,8 @@ var (
 // keysOfOneFlow exist for each flow. The other keys under FlowsName are shared by all flows.
 var keysOfOneFlow = []string{"record", "entries", "open", "errors", "failures", "retrying"}
 
-// Flow returns a key under FlowsName.
+// Flow returns the Redis key with the name what for the flow uid. If all flows share that key, uid is
+// ignored. Every such key has the hash tag FlowsName.
 func (k Keys) Flow(uid, what string) string {
 	if slices.Contains(keysOfOneFlow, what) {
 		what = uid + ":" + what
@@ -54,17 +55,18 @@ func FlowOfJob(id string) (uid, rest string, ok bool) {
 	return strings.Cut(rest, ":")
 }
 
-// FlowMark is the header option f of a job of a flow:
+// FlowMark says to which flow and step a job belongs. The job's header stores it as the option f:
 //
 //	f<round>/<step>/[i]/<steps to which it may add, with commas>/<flow id>
 //
-// A job with i or with such steps needs a node that knows flows. That node writes the hash adds
-// with the completion, also if the job has added nothing:
+// i stands for Inputs: the job reads the results of earlier steps. A job that has i or may add jobs needs a
+// node that supports flows. That node writes the hash "adds" when the job completes, even if the job has
+// added nothing:
 //
 //	adds  <enqueued ms> <fence>, then for each added job: a newline, <step> <size>, a newline and the payload
 type FlowMark struct {
 	Flow, Step string
-	Round      int64 // the last retry of the flow before this job was enqueued
+	Round      int64 // the time of the flow's last retry before this job was enqueued
 	Inputs     bool
 	AddsTo     []string
 }
@@ -72,8 +74,8 @@ type FlowMark struct {
 // keepFlowJobs is how long a queue keeps a job of a flow, unless the flow is deleted earlier.
 const keepFlowJobs = 30 * 24 * time.Hour
 
-// Options returns the header options of a job with this mark. Its retention and e make older nodes
-// keep its result and announce its end.
+// Options returns the header options of a job with this mark. Beside f they include a retention (r) and the
+// option e, which make nodes of older releases keep the job's result and announce its end.
 func (m FlowMark) Options() string {
 	inputs := ""
 	if m.Inputs {
@@ -122,8 +124,8 @@ func IsAwaited(a Attempt) bool {
 	return c != nil && c.header.Await && c.header.Flow == nil
 }
 
-// SourceOf returns the namespace of a job and the uid of its flow. The namespace is nil if the job
-// belongs to no flow.
+// SourceOf returns the Store from which a job was claimed, and the uid of its flow. The Store is nil if the
+// job belongs to no flow.
 func SourceOf(a Attempt) (*Store, string) {
 	c := a.info().claim
 	if c == nil || c.header.Flow == nil {
@@ -145,7 +147,8 @@ type AddedJob struct {
 	Payload []byte
 }
 
-// AddJob adds a job, which counts if this attempt completes. An error is a Discard.
+// AddJob adds a job to a step of the attempt's flow. The job is created only if the attempt completes.
+// An error is wrapped with Discard, so a handler that returns it is not retried.
 func AddJob(a Attempt, step string, payload []byte) (err error) {
 	mark := MarkOf(a)
 	switch {
@@ -189,7 +192,8 @@ func encodeAdds(fence int64, added []AddedJob) string {
 	return strconv.Itoa(len(b)) + " " + string(b)
 }
 
-// ParseAdds reads a value of adds without its first word.
+// ParseAdds parses a value of the hash "adds" (see FlowMark). The caller has removed its first word, the
+// time of the enqueue.
 func ParseAdds(value string) (fence string, added []AddedJob, ok bool) {
 	fence, rest, more := strings.Cut(value, "\n")
 	for more {

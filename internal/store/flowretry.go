@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 )
 
-// This file has what a retry of dead jobs does for their flows. rules/undo.go has the rule.
+// This file has what a retry of dead jobs does for their flows. internal/rules/flowrules/undo.go has the rule.
 
 // ErrFlowRefuses is an ErrWrongState for the retry of a job that its flow does not allow.
 var ErrFlowRefuses = fmt.Errorf("%w", ErrWrongState)
@@ -73,7 +73,8 @@ func (all FlowJobs) find(id string) (*jobsFlow, int) {
 	return nil, 0
 }
 
-// Level is that of the job's step: see flowrules.Plan.Levels. It is 0 for a job of no flow.
+// Level returns how many steps with "when: failed" lead to the job's step: see flowrules.Plan.Levels. It is 0
+// for a job that belongs to no flow.
 func (all FlowJobs) Level(id string) int {
 	if f, step := all.find(id); f != nil {
 		return f.levels[step]
@@ -81,9 +82,11 @@ func (all FlowJobs) Level(id string) int {
 	return 0
 }
 
-// HandOver decides about the retry of some jobs of a queue, which must have one level. It returns a
-// result, by id, for each job that must not be revived: nil if its flow takes care of it, ErrNoJob, or
-// an ErrFlowRefuses.
+// HandOver is called before a retry revives dead jobs of a queue. It passes to their flows those jobs that
+// only the flow can retry. All jobs must have the same FlowJobs.Level.
+//
+// The map has an entry, by id, for each job that the caller must not revive. The entry is nil if the flow
+// takes care of the job. Otherwise it is ErrNoJob or an ErrFlowRefuses.
 func (c *Store) HandOver(ctx context.Context, queue string, ids []string) (map[string]error, error) {
 	all, err := c.FlowsOfJobs(ctx, ids)
 	if err != nil || all == nil {
@@ -193,8 +196,9 @@ func (c *Store) markFlow(ctx context.Context, f *flowrules.Flow, act string, ite
 	return nil, err
 }
 
-// RequestOnFlow runs a script of a client, whose first argument is its age. It repeats a call with an
-// unknown result for as long as an enqueue would.
+// RequestOnFlow runs a client's script on the keys of a flow. It puts a recent Redis time and uid before
+// args. By that time the script refuses a command that is more than 5 minutes old. If the result of a call is
+// unknown, RequestOnFlow repeats it for as long as an enqueue would.
 func (c *Store) RequestOnFlow(ctx context.Context, script *Script, uid string, args ...any) (Reply, error) {
 	age, err := RepeatRead(ctx, c, func() (int64, error) { return c.ServerTime(ctx, FlowsName) })
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// UndoJobs are the jobs of undo steps that a retry of many jobs leaves for its end. Their flows then
-// know whether the work is retried too, in whichever queue and order it came.
+// UndoJobs collects the jobs of undo steps during a bulk retry, which retries them last. An undo step runs
+// after earlier steps of its flow have failed ("when: failed"). By the end of the retry, the flow knows
+// whether those earlier steps are retried too, whatever the queues and the order of their jobs.
 type UndoJobs struct {
 	ids     map[int]map[string][]string // by level and queue
 	has     map[string]bool
@@ -51,7 +52,7 @@ func (u *UndoJobs) Len() int64 { return int64(len(u.has)) }
 // undoPage is how many jobs All yields at a time.
 const undoPage = 100
 
-// All yields queues with some of their jobs, the lowest level first.
+// All yields the kept jobs in pages, each with the name of its queue. The lowest FlowJobs.Level comes first.
 func (u *UndoJobs) All() iter.Seq2[string, []string] {
 	return func(yield func(string, []string) bool) {
 		for _, level := range slices.Sorted(maps.Keys(u.ids)) {
@@ -66,7 +67,8 @@ func (u *UndoJobs) All() iter.Seq2[string, []string] {
 	}
 }
 
-// ResumedFlows has the flows that the retries with one context have changed.
+// ResumedFlows records which flows were changed by retries of dead jobs. It covers all retries that use the
+// context from WithResumedFlows.
 type ResumedFlows struct {
 	mu      sync.Mutex
 	uids    []string // the first ones
@@ -79,7 +81,8 @@ type resumedKey struct{}
 
 const maxResumed = 200
 
-// WithResumedFlows returns a context that collects them. It keeps those that ctx collects already.
+// WithResumedFlows returns a context whose retries record the flows that they change, and that record. If
+// ctx has a record already, the new context shares it.
 func WithResumedFlows(ctx context.Context) (context.Context, *ResumedFlows) {
 	r := resumedOf(ctx)
 	return context.WithValue(ctx, resumedKey{}, r), r
@@ -92,7 +95,7 @@ func resumedOf(ctx context.Context) *ResumedFlows {
 	return &ResumedFlows{retried: map[string]bool{}}
 }
 
-// UIDs returns the first ones so far.
+// UIDs returns the uids of the flows that were changed so far, at most the first maxResumed.
 func (r *ResumedFlows) UIDs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,7 +120,8 @@ func (r *ResumedFlows) note(uid string, retried bool) {
 	}
 }
 
-// Deferred returns how many of the retried jobs belong to undo steps and do not wait in their queues.
+// Deferred returns how many of the retried jobs belong to undo steps and were not put back in their queues.
+// Their flow decides about them when the steps that they undo have ended.
 func (r *ResumedFlows) Deferred() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

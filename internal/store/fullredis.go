@@ -103,7 +103,7 @@ var ForcedEnqueueScript = EnqueueScript.withOpener()
 // ForceEnqueues lets the client of this store enqueue jobs with a chosen id on a full Redis.
 func (c *Store) ForceEnqueues() { c.forces.Store(true) }
 
-// Variant returns the script that this store sends in place of s.
+// Variant returns ForcedEnqueueScript for EnqueueScript if ForceEnqueues was called. Otherwise it returns s.
 func (c *Store) Variant(s *Script) *Script {
 	if s == EnqueueScript && c.forces.Load() {
 		return ForcedEnqueueScript
