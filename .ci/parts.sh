@@ -185,7 +185,10 @@ part_browser() { need chromium:chromium; need_packages fonts-liberation; sh .ci/
 part_masters() {
 	need_packages libfaketime
 	go_test ./internal/redis/rediscluster
-	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/internal/session ./node/api ./node/dashboard ./internal/ops/overview ./cmd/kelpie
+	local call='testkit.NeedsCluster(t)' files tests
+	files=$(git grep -lF "$call" -- '*_test.go')
+	tests=$(awk -F '[ (]' -v call="$call" '$1 == "func" { name = $2 } index($0, call) { print name }' $(echo "$files") | paste -sd '|')
+	go_test -p 3 -run "^($tests)\$" $(sed 's,^,./,; s,/[^/]*$,,' <<<"$files" | sort -u)
 }
 # the tests of queue, node and sweeper on a Redis Cluster
 part_on-cluster() { make test-cluster ARGS="-p 2 -skip '$searches|Simulat'"; }

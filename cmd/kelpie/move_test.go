@@ -184,7 +184,7 @@ func (m *move) wantEachOnce() {
 }
 
 func TestTheManualsMoveWithoutAPause(t *testing.T) {
-	testkit.Slow(t)
+	testkit.NeedsCluster(t)
 	m, steps := newClusterMove(t, "## Without a pause")
 	m.step(steps[0])
 
@@ -205,7 +205,7 @@ func TestTheManualsMoveWithoutAPause(t *testing.T) {
 }
 
 func TestTheManualsMoveWithAPause(t *testing.T) {
-	testkit.Slow(t)
+	testkit.NeedsCluster(t)
 	m, steps := newClusterMove(t, "## With a pause")
 	m.step(steps[0])
 	m.old()

@@ -25,6 +25,13 @@ func Slow(t testing.TB) {
 	}
 }
 
+// NeedsCluster is Slow for a test that starts a Redis Cluster. The suite cluster of .ci/run finds its
+// tests by this call, so put it into the test function itself.
+func NeedsCluster(t testing.TB) {
+	t.Helper()
+	Slow(t)
+}
+
 // Gate leaves a test out of plain "make test". The gate and all other commands run it. Use it for
 // a short test that costs much, if a cheaper one covers the same promise.
 func Gate(t testing.TB) {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestPagesAndAPIOnARedisCluster(t *testing.T) {
-	testkit.Slow(t)
+	testkit.NeedsCluster(t)
 	t.Parallel()
 	s, servers := newSite(t), redistest.Cluster(t, redisserver.ClusterOptions{})
 	rdb := must(queue.Open(servers.URL()))

@@ -37,7 +37,7 @@ func TestAHotMasterGetsTheBestMove(t *testing.T) {
 
 // The first master has queue b, the second c, and the third a and the shared keys.
 func TestAClusterWithDifferentClocksAndAMasterThatIsAway(t *testing.T) {
-	testkit.Slow(t)
+	testkit.NeedsCluster(t)
 	t.Parallel()
 	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "no"}, Each: func(i int, o *redisserver.Options) error {
 		return o.ShiftClock([]time.Duration{-2 * time.Hour, 10 * time.Minute, 0}[i])

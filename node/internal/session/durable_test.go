@@ -120,7 +120,7 @@ func TestDurableLeasesBeginAnewAfterAnOutage(t *testing.T) {
 }
 
 func TestDurableLeasesBeginAnewWhenTheirMasterIsBack(t *testing.T) {
-	testkit.Slow(t)
+	testkit.NeedsCluster(t)
 	t.Parallel()
 	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "always"}})
 	h, masters := spaceAt(t, c.URL(), "kelpie"), c.Servers() // the first one has queue b
