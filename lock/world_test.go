@@ -22,7 +22,14 @@ import (
 
 const testKey = "kelpie:{cluster}:sweeper"
 
-// world is a Redis in virtual time, where every duration is exact.
+// world is a Redis in virtual time, where every duration is exact. For example, inside inWorld:
+//
+//	a := w.peer("a").run()
+//	a.next() // waits until a holds the lock
+//	b := w.peer("b").run()
+//	a.stop()
+//	b.Nudge()
+//	two := b.next() // two.began says when b took over
 type world struct {
 	t       *testing.T
 	redis   *miniredis.Miniredis

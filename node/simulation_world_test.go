@@ -22,6 +22,11 @@ import (
 )
 
 // world is Redis and the way to it in the life of one seed.
+// simulate uses it like this, with further fields of run:
+//
+//	p := newPlan(seed, bad.rough)
+//	r := &run{world: newWorld(p, bad), places: make([]*process, p.nodes)}
+//	out = r.live(t) // starts the nodes, enqueues jobs, causes faults, and judges the result
 type world struct {
 	plan  *plan
 	redis *miniredis.Miniredis

@@ -23,7 +23,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// world is a Redis with some nodes.
+// world is a Redis with some nodes. For example, inside inBubble:
+//
+//	n := w.node("n1-a").start()
+//	w.enqueue("q", 3, queue.JobOptions{})
+//	w.claim("n3-c", "q", 3) // by a session that sends no heartbeat
+//	w.pass(30 * time.Second)
+//	got := n.Stats().Reclaimed // 3
 type world struct {
 	t      *testing.T
 	ctx    context.Context

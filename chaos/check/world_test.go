@@ -13,7 +13,14 @@ import (
 const clockOffset = 1_700_000_000_000_000 // µs
 
 // world makes histories: each of its calls does what a correct cluster would do, and
-// step, call, mark and strike write whatever they are told.
+// step, call, mark and strike write whatever they are told. For example:
+//
+//	w := newWorld()
+//	w.enqueue("x", 0)
+//	w.pass(time.Second)
+//	w.claim("x", "n2-b")
+//	w.finish("x", "C") // the job completes
+//	v := Judge(w.history())
 type world struct {
 	h       *history.History
 	t       int64 // now

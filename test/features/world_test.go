@@ -35,7 +35,14 @@ var (
 
 const epoch = 1
 
-// world is one run of the model.
+// world is one run of the model. For example:
+//
+//	w := newWorld(t, seed)
+//	for moves, left := w.moves(), 150; left > 0; left-- {
+//		w.pass(oneOf(w, 0, time.Millisecond, 2*time.Second))
+//		oneOf(w, moves...)() // such as w.enqueue or w.startFlow
+//	}
+//	w.mendAll()
 type world struct {
 	t       *testing.T
 	random  *rand.Rand

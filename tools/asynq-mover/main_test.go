@@ -87,7 +87,14 @@ func (h *hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Process
 	return func(ctx context.Context, cmds []redis.Cmder) error { h.see(cmds[0]); return next(ctx, cmds) }
 }
 
-// world is a real asynq and a Kelpie.
+// world is a real asynq and a Kelpie. For example:
+//
+//	w := newWorld(t)
+//	w.add("a")              // a task in asynq
+//	w.mustKill("settle", 1) // run the mover, and kill it at its first "settle"
+//	w.mover(0, nil, "--yes")
+//	w.wantEnqueued("default", 1)
+//	w.wantInAsynq(0)
 type world struct {
 	*testing.T
 	from, to  string

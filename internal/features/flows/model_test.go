@@ -68,7 +68,12 @@ const (
 
 var modelQueues = []string{"a", "b"}
 
-// world is the run of one seed.
+// world is the run of one seed. bench.run sets it up, and then uses it like this:
+//
+//	w.plan(false)  // makes a random graph of steps
+//	w.storm()      // runs random events and faults
+//	w.settleDown() // ends the faults, and works until the flow is deleted
+//	return w.wrong // the first thing that went wrong, or ""
 type world struct {
 	random    *rand.Rand
 	redis     *redis.Client // without the hook

@@ -19,7 +19,13 @@ import (
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// world is a Scheduler on a Redis whose clock the test sets.
+// world is a Scheduler on a Redis whose clock the test sets. For example:
+//
+//	w := newWorld(t)
+//	w.set(minutely("s"))
+//	w.at(1) // minutes after noon
+//	w.at(2)
+//	w.want("jobs", w.waiting(), "[1 2]")
 type world struct {
 	*Scheduler
 	t     *testing.T

@@ -19,7 +19,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// world is a space with the queue mail, a node, and a clock that jumps.
+// world is a space with the queue mail, a node, and a clock that jumps. For example:
+//
+//	w.add(1, queue.JobOptions{ID: "long"})
+//	for range 3 {
+//		c := w.exchange(store.Fetch{Want: 1})[0]
+//		w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+//	}
+//	w.want("stuck:mail:interrupted", "was interrupted 3 times") // the key of the problem, and a part of its text
 type world struct {
 	*space
 	redis *miniredis.Miniredis

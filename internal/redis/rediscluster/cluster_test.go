@@ -33,7 +33,12 @@ var on = []string{"b", "c", "a"}
 
 const home, patience = 2, 30 * time.Second
 
-// world is a cluster with a client.
+// world is a cluster with a client. For example:
+//
+//	w := newWorld(t, redisserver.ClusterOptions{Replicas: true})
+//	w.enqueue("quick", queue.JobOptions{Queue: on[0]})
+//	w.replaceFirstMaster()
+//	w.enqueue("quick", queue.JobOptions{Queue: on[0]}) // fails the test unless the client finds the new master
 type world struct {
 	*redisserver.Cluster
 	t     *testing.T
