@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -9,215 +8,314 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
 )
 
-var (
-	older   = deb.Package{Path: "old.deb", Version: "1.7.0", Arch: "amd64", Sum: "old", CanTLS: true}
-	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.6.0", Arch: "amd64"}
-	current = deb.Package{Path: "new.deb", Version: "1.8.0", Arch: "amd64", Sum: "new", CanTLS: true}
-	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.8.0"}
-)
-
-func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.8.0"} }
-
-func bare(n int) Host {
-	address := fmt.Sprint("10.0.0.", n)
-	return Host{Name: fmt.Sprint("vm", n), IsServer: n <= Servers, Facts: Facts{
-		Connection: address, Addresses: []string{address}, IsSupported: true, HasTimeService: true, Arch: "amd64", MemoryMB: 4000, FreeMB: 20000,
-	}}
-}
-
-// installed has the master on vm1.
-func installed(n int) Host {
-	h := bare(n)
-	h.Version, h.Kept, h.Installed, h.Machines = current.Version, current.Sum, h.Connection, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
-	h.IsConfigured, h.HTTP, h.Nodes = true, h.Connection+":9746", []Node{{"kelpie", "kelpie.yaml", h.Name, "running"}}
-	h.IsMaster, h.CanTLS = n == 1, true
-	h.HasRedis, h.HasData, h.IsReplica = h.IsServer, h.IsServer, h.IsServer && n > 1
-	return h
-}
-
-// hosts makes a host for each letter: i is installed, and b is bare.
-func hosts(letters string, changes ...func(Hosts)) (all Hosts) {
-	for i, letter := range letters {
-		all = append(all, map[rune]func(int) Host{'i': installed, 'b': bare}[letter](i+1))
-	}
-	for _, change := range changes {
-		change(all)
-	}
-	return all
-}
-
-func each(change func(*Host)) func(Hosts) {
-	return func(all Hosts) {
-		for i := range all {
-			change(&all[i])
-		}
-	}
-}
-
-// brief returns a word such as "2:install_kelpie<new.deb" for each step that is shown.
-func brief(p Plan) string {
-	var words []string
-	for _, s := range slices.DeleteFunc(slices.Clone(p.Steps), func(s Step) bool { return s.IsQuiet }) {
-		word := map[Action]string{AwaitReserve: "reserve", AwaitOthers: "others", Reboot: "reboot", Watch: "watch"}[s.Action]
-		if s.Call != nil {
-			word = s.Call[0]
-		}
-		if from := s.Input.File + s.Input.Host; from != "" {
-			word += "<" + from
-		}
-		words = append(words, strings.TrimPrefix(s.Host, "vm")+":"+word)
-	}
-	return strings.Join(words, " ")
-}
-
-type wanted struct{ steps, refusal, warning, question string }
-
-// check takes "..." in the steps for any others.
-func (w wanted) check(t *testing.T, p Plan, err error) {
-	t.Helper()
-	if err != nil || w.refusal != "" {
-		if err == nil || w.refusal == "" || !strings.Contains(err.Error(), w.refusal) {
-			t.Errorf("refusal %v, want %q", err, w.refusal)
-		}
-		return
-	}
-	rest, parts := brief(p), strings.Split(w.steps, "...")
-	ok := strings.HasPrefix(rest, parts[0]) && strings.HasSuffix(rest, parts[len(parts)-1]) && (len(parts) > 1 || rest == w.steps)
-	for _, part := range parts {
-		var found bool
-		_, rest, found = strings.Cut(rest, part)
-		ok = ok && found
-	}
-	if !ok {
-		t.Errorf("steps\n%s\nwant\n%s", brief(p), w.steps)
-	}
-	for got, want := range map[string]string{"warnings: " + strings.Join(p.Warnings, "\n"): w.warning, "question: " + p.Question: w.question} {
-		if !strings.Contains(got, want) || want == "" && !strings.HasSuffix(got, ": ") {
-			t.Errorf("%s, want %q", got, want)
-		}
-	}
-}
-
-const (
-	runAll      = "1:run_redis 2:run_redis 3:run_redis 1:reserve 1:run_nodes 2:run_nodes 3:run_nodes"
-	newReplicas = "1:run_redis 2:init_redis 2:run_redis 3:init_redis 3:run_redis 1:reserve 1:run_nodes 2:run_nodes 3:run_nodes"
-)
-
-func upgradeOf(n int, file string) string {
-	return fmt.Sprintf("%d:drain %[1]d:upgrade<%s %[1]d:restart_nodes %[1]d:await_node %[1]d:watch ", n, file)
-}
-
 func TestThePlanOfApply(t *testing.T) {
 	t.Parallel()
 	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
-	runsOld := each(func(h *Host) { h.Version, h.Kept = older.Version, "" })
-	ofOneRedis := each(func(h *Host) {
-		h.Version, h.CanTLS, h.HasOtherNode, h.Nodes = current.Version, true, true, installed(1).Nodes
-	})
 	oldRedis := func(state string) *Host { return &Host{Name: "db", Facts: Facts{OldRedis: state}} }
+	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
 		hosts Hosts
 		apply Apply
-		wanted
+		want  wanted
 	}{
-		"an installation": {hosts("bbb"), Apply{Packages: nearby}, wanted{steps: "1:install_kelpie<new.deb 1:install_redis 2:install_kelpie<new.deb 2:install_redis " +
-			"3:install_kelpie<new.deb 3:install_redis 1:configure_first 2:copy_settings<vm1 3:copy_settings<vm1 1:init_redis " + newReplicas}},
-		"the script takes the newest package": {hosts("bbb"), Apply{Packages: Packages{Nearby: nearby.Nearby}, Plain: true}, wanted{steps: "1:install_kelpie<old.deb ..."}},
-		"a repeat":                            {hosts("iii"), Apply{Packages: nearby}, wanted{steps: runAll}},
-		"a further node":                      {hosts("iiib"), Apply{}, wanted{steps: "4:install_kelpie<vm1 4:copy_settings<vm1 " + runAll + " 4:run_nodes"}},
-		"a new master asks the Sentinels": {hosts("bii"), Apply{}, wanted{
-			steps: "1:install_kelpie<vm2 1:install_redis 1:copy_settings<vm2 1:run_redis 2:run_redis 3:run_redis 2:reserve ..."}},
-		"a new machine gets the release of the others": {hosts("iib", func(h Hosts) { runsOld(h[:2]) }), Apply{Packages: nearby}, wanted{steps: "3:install_kelpie<old.deb ..."}},
-		"or else this one": {hosts("iib", func(h Hosts) { runsOld(h[:2]) }), Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.8.0"}},
-			wanted{steps: "3:install_kelpie<new.deb ...", warning: "vm3 gets version 1.8.0, while others run 1.7.0"}},
-		"after a purge": {hosts("iii", each(func(h *Host) { h.Version, h.Kept, h.IsConfigured = "", "", false })), Apply{Packages: nearby},
-			wanted{steps: "1:install_kelpie<new.deb ... 1:configure_first 2:copy_settings<vm1 3:copy_settings<vm1 " + runAll}},
+		// Installations.
+		"bare hosts get a new installation": {
+			hosts: hosts(bare, bare, bare),
+			apply: Apply{Packages: nearby},
+		},
+		"the install script takes the first of the nearby packages": {
+			hosts: hosts(bare, bare, bare),
+			apply: Apply{Packages: Packages{Nearby: nearby.Nearby}, Plain: true},
+		},
+		"a repeated apply only makes sure that everything runs": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{Packages: nearby},
+		},
+		"a further node gets the package and the settings of vm1": {
+			hosts: hosts(installed, installed, installed, bare),
+		},
+		"an empty vm1 beside two copies of the data is not made the master": {
+			hosts: hosts(bare, installed, installed),
+		},
+		"a new machine gets the release that the others run": {
+			hosts: hosts(installed, installed, bare).with(on("vm1", runsOldRelease), on("vm2", runsOldRelease)),
+			apply: Apply{Packages: nearby},
+		},
+		"a new machine gets the program's release if that of the others is not at hand": {
+			hosts: hosts(installed, installed, bare).with(on("vm1", runsOldRelease), on("vm2", runsOldRelease)),
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.8.0"}},
+			want:  wanted{warning: "vm3 gets version 1.8.0, while others run 1.7.0"},
+		},
+		"purged hosts are installed again and keep their data": {
+			hosts: hosts(installed, installed, installed).with(onAll(isPurged)),
+			apply: Apply{Packages: nearby},
+		},
 
-		"no upgrade unasked":     {hosts("iii", runsOld), Apply{Packages: nearby}, wanted{steps: runAll}},
-		"nor by the script":      {hosts("iii", runsOld), Apply{Packages: Packages{Given: &current}}, wanted{steps: runAll}},
-		"an upgrade":             {hosts("iii", runsOld), Apply{Packages: given(current)}, wanted{steps: upgradeOf(1, "new.deb") + upgradeOf(2, "new.deb") + upgradeOf(3, "new.deb") + runAll}},
-		"the way back":           {hosts("iii"), Apply{Packages: given(older)}, wanted{steps: upgradeOf(1, "old.deb") + "..."}},
-		"while no master serves": {hosts("iii", func(h Hosts) { h[0].IsMaster = false }), Apply{Packages: given(older)}, wanted{refusal: "no master serves"}},
-		"then all at once": {hosts("iii", func(h Hosts) { h[0].IsMaster = false }), Apply{Packages: given(older), IgnoreFailing: true},
-			wanted{steps: "1:upgrade<old.deb 1:restart_silent_redis 1:restart_nodes 2:upgrade<old.deb ... 3:restart_nodes " + runAll}},
-		"the same package":     {hosts("iii"), Apply{Packages: given(current)}, wanted{steps: runAll}},
-		"another build of it":  {hosts("iii", func(h Hosts) { h[1].Kept = "other" }), Apply{Packages: given(current)}, wanted{steps: upgradeOf(2, "new.deb") + runAll}},
-		"a release is skipped": {hosts("iii", runsOld), Apply{Packages: given(deb.Package{Version: "1.9.0", Arch: "amd64", CanTLS: true})}, wanted{refusal: "Skip no release"}},
-		"another architecture": {hosts("iii", func(h Hosts) { h[2].Arch = "arm64" }), Apply{Packages: given(older)}, wanted{refusal: "vm3: it needs a package for arm64"}},
-		"no package":           {hosts("bbb"), Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.8.0"}}, wanted{refusal: "there is no package for it"}},
-		"a stopped rollout is judged again, and first": {hosts("iii", func(h Hosts) { runsOld(h[:1]); h[1].IsUnproven = true }), Apply{Packages: given(current)},
-			wanted{steps: "2:drain 2:restart_nodes 2:await_node 2:watch " + upgradeOf(1, "new.deb") + runAll}},
+		// Upgrades.
+		"a newer nearby package causes no upgrade": {
+			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
+			apply: Apply{Packages: nearby},
+		},
+		"a package that the install script names causes no upgrade": {
+			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
+			apply: Apply{Packages: Packages{Given: &current}},
+		},
+		"an upgrade drains, upgrades and watches one host after the other": {
+			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
+			apply: Apply{Packages: given(current)},
+		},
+		"an older package downgrades one host after the other": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{Packages: given(older)},
+		},
+		"a change of the package is refused while no master serves": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", isNotMaster)),
+			apply: Apply{Packages: given(older)},
+			want:  wanted{refusal: "no master serves"},
+		},
+		"without a master, --ignore-failing changes the package without draining or waiting": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", isNotMaster)),
+			apply: Apply{Packages: given(older), IgnoreFailing: true},
+		},
+		"the package that all hosts run causes no upgrade": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{Packages: given(current)},
+		},
+		"only the host with another build of the same version is upgraded": {
+			hosts: hosts(installed, installed, installed).with(on("vm2", func(h *Host) { h.Kept = "other" })),
+			apply: Apply{Packages: given(current)},
+		},
+		"an upgrade that skips a release is refused": {
+			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
+			apply: Apply{Packages: given(deb.Package{Version: "1.9.0", Arch: "amd64", CanTLS: true})},
+			want:  wanted{refusal: "Skip no release"},
+		},
+		"a package for another architecture is refused": {
+			hosts: hosts(installed, installed, installed).with(on("vm3", func(h *Host) { h.Arch = "arm64" })),
+			apply: Apply{Packages: given(older)},
+			want:  wanted{refusal: "vm3: it needs a package for arm64"},
+		},
+		"an installation is refused if no package has the program's release": {
+			hosts: hosts(bare, bare, bare),
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.8.0"}},
+			want:  wanted{refusal: "there is no package for it"},
+		},
+		"the host where an upgrade stopped is watched again before another host is upgraded": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", runsOldRelease), on("vm2", hasUnfinishedUpgrade)),
+			apply: Apply{Packages: given(current)},
+		},
 
-		"a foreign Redis":                 {hosts("bbb", func(h Hosts) { h[1].HasOtherRedis = true }), Apply{}, wanted{refusal: "vm2: has a Redis that Kelpie did not set up"}},
-		"beside a further node":           {hosts("iiib", func(h Hosts) { h[3].HasOtherRedis = true }), Apply{}, wanted{steps: "4:install_kelpie<vm1 ..."}},
-		"another system":                  {hosts("bbb", func(h Hosts) { h[1].IsSupported = false }), Apply{}, wanted{refusal: "vm2: needs Debian 12"}},
-		"one host twice":                  {hosts("bbb", func(h Hosts) { h[2].Facts = h[0].Facts }), Apply{}, wanted{refusal: "vm3: another host has the address 10.0.0.1"}},
-		"a public address":                {hosts("bbb", func(h Hosts) { h[0].Connection = "192.0.2.1" }), Apply{}, wanted{refusal: "is no private IPv4 address"}},
-		"one that was chosen":             {hosts("bbb", func(h Hosts) { h[0].Chosen, h[0].Addresses = "192.0.2.1", []string{"192.0.2.1"} }), Apply{Packages: nearby}, wanted{steps: "...", warning: "192.0.2.1 is no private address"}},
-		"the changed one is named":        {hosts("iib", func(h Hosts) { h[2].Facts = bare(9).Facts }), Apply{}, wanted{refusal: "vm3: its address is 10.0.0.9, but vm1 knows"}},
-		"an address has changed":          {hosts("iii", func(h Hosts) { h[1].Addresses = []string{"10.0.0.8"} }), Apply{}, wanted{refusal: "vm2: it was installed with the address 10.0.0.2, and has 10.0.0.8"}},
-		"a small disk":                    {hosts("bbb", func(h Hosts) { h[1].FreeMB = 3024 }), Apply{Packages: nearby}, wanted{steps: "...", warning: "so maxmemory will be 450 MB"}},
-		"a tiny disk":                     {hosts("bbb", func(h Hosts) { h[1].FreeMB = 1100 }), Apply{}, wanted{refusal: "needs at least 1280 MB"}},
-		"a small disk later":              {hosts("iii", func(h Hosts) { h[1].FreeMB = 1100 }), Apply{}, wanted{steps: runAll, warning: "maxmemory 1600 MB needs 7424 MB"}},
-		"a value that was raised by hand": {hosts("iii", each(func(h *Host) { h.ChosenLimitMB, h.MaxMemoryMB = 900, 9000 })), Apply{}, wanted{steps: runAll, warning: "maxmemory 9000 MB needs"}},
-		"more memory":                     {hosts("iii"), Apply{MaxMemoryMB: 2000}, wanted{steps: "... 1:set_maxmemory 2:set_maxmemory 3:set_maxmemory 1:reserve ..."}},
-		"less than is used":               {hosts("iii", func(h Hosts) { h[0].UsedMemoryMB = 500 }), Apply{MaxMemoryMB: 400}, wanted{refusal: "its Redis uses 500 MB"}},
-		"more than there is":              {hosts("iii"), Apply{MaxMemoryMB: 5000}, wanted{refusal: "it has only 4000 MB"}},
-		"a new machine gets it":           {hosts("iib", func(h Hosts) { h[0].ChosenLimitMB, h[1].ChosenLimitMB = 900, 900 }), Apply{}, wanted{steps: "... 1:reserve 3:set_maxmemory 1:run_nodes ..."}},
+		// Systems, addresses, disks and memory.
+		"a foreign Redis on one of the three machines is refused": {
+			hosts: hosts(bare, bare, bare).with(on("vm2", hasForeignRedis)),
+			want:  wanted{refusal: "vm2: has a Redis that Kelpie did not set up"},
+		},
+		"a foreign Redis on a further node is accepted": {
+			hosts: hosts(installed, installed, installed, bare).with(on("vm4", hasForeignRedis)),
+		},
+		"an unsupported operating system is refused": {
+			hosts: hosts(bare, bare, bare).with(on("vm2", func(h *Host) { h.IsSupported = false })),
+			want:  wanted{refusal: "vm2: needs Debian 12"},
+		},
+		"two names for one machine are refused": {
+			hosts: hosts(bare, bare, bare).with(on("vm3", func(h *Host) { h.Facts = bare(1).Facts })),
+			want:  wanted{refusal: "vm3: another host has the address 10.0.0.1"},
+		},
+		"a public address is refused": {
+			hosts: hosts(bare, bare, bare).with(on("vm1", func(h *Host) { h.Connection = "192.0.2.1" })),
+			want:  wanted{refusal: "is no private IPv4 address"},
+		},
+		"a public address that the operator chose causes a warning": {
+			hosts: hosts(bare, bare, bare).with(on("vm1", func(h *Host) {
+				h.Chosen, h.Addresses = "192.0.2.1", []string{"192.0.2.1"}
+			})),
+			apply: Apply{Packages: nearby},
+			want:  wanted{warning: "192.0.2.1 is no private address"},
+		},
+		"a new machine with an address that the others do not know is refused": {
+			hosts: hosts(installed, installed, bare).with(on("vm3", leadsToUnknownMachine)),
+			want:  wanted{refusal: "vm3: its address is 10.0.0.9, but vm1 knows"},
+		},
+		"an installed host whose address has changed is refused": {
+			hosts: hosts(installed, installed, installed).with(on("vm2", func(h *Host) { h.Addresses = []string{"10.0.0.8"} })),
+			want:  wanted{refusal: "vm2: it was installed with the address 10.0.0.2, and has 10.0.0.8"},
+		},
+		"a small disk lowers the maxmemory of a new installation": {
+			hosts: hosts(bare, bare, bare).with(on("vm2", hasFreeDiskMB(3024))),
+			apply: Apply{Packages: nearby},
+			want:  wanted{warning: "so maxmemory will be 450 MB"},
+		},
+		"a tiny disk is refused for a new installation": {
+			hosts: hosts(bare, bare, bare).with(on("vm2", hasFreeDiskMB(1100))),
+			want:  wanted{refusal: "needs at least 1280 MB"},
+		},
+		"a tiny disk on an installed host causes a warning": {
+			hosts: hosts(installed, installed, installed).with(on("vm2", hasFreeDiskMB(1100))),
+			want:  wanted{warning: "maxmemory 1600 MB needs 7424 MB"},
+		},
+		"a maxmemory that was raised by hand beyond the disk causes a warning": {
+			hosts: hosts(installed, installed, installed).with(
+				onAll(hasChosenMaxMemoryMB(900), func(h *Host) { h.MaxMemoryMB = 9000 }),
+			),
+			want: wanted{warning: "maxmemory 9000 MB needs"},
+		},
+		"a new maxmemory is set on all three machines before the wait for the reserve": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{MaxMemoryMB: 2000},
+		},
+		"a maxmemory below what Redis uses is refused": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", func(h *Host) { h.UsedMemoryMB = 500 })),
+			apply: Apply{MaxMemoryMB: 400},
+			want:  wanted{refusal: "its Redis uses 500 MB"},
+		},
+		"a maxmemory above the memory of a host is refused": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{MaxMemoryMB: 5000},
+			want:  wanted{refusal: "it has only 4000 MB"},
+		},
+		"a new machine gets the chosen maxmemory after the wait for the reserve": {
+			hosts: hosts(installed, installed, bare).with(on("vm1", hasChosenMaxMemoryMB(900)), on("vm2", hasChosenMaxMemoryMB(900))),
+		},
 
-		"only the master is left":                      {hosts("ibb"), Apply{}, wanted{steps: "... 3:copy_settings<vm1 " + newReplicas}},
-		"only a replica is left":                       {hosts("bib"), Apply{}, wanted{refusal: "vm2 has the only copy"}},
-		"and shall be the master":                      {hosts("bib"), Apply{FromLastCopy: true}, wanted{steps: "... 2:make_master 1:init_redis 1:run_redis 2:run_redis 3:init_redis ...", question: "may lack the last writes"}},
-		"no empty master after an interrupted restore": {hosts("iii", each(func(h *Host) { h.HasData, h.HasFormerData = false, true })), Apply{}, wanted{refusal: "keeps former ones"}},
+		// Lost machines.
+		"if only the master is left, both new machines become its replicas": {
+			hosts: hosts(installed, bare, bare),
+		},
+		"if only a replica is left, apply is refused": {
+			hosts: hosts(bare, installed, bare),
+			want:  wanted{refusal: "vm2 has the only copy"},
+		},
+		"--from-last-copy makes the last replica the master before any Redis starts": {
+			hosts: hosts(bare, installed, bare),
+			apply: Apply{FromLastCopy: true},
+			want:  wanted{question: "may lack the last writes"},
+		},
+		"an empty master is refused after an interrupted restore": {
+			hosts: hosts(installed, installed, installed).with(onAll(func(h *Host) { h.HasData, h.HasFormerData = false, true })),
+			want:  wanted{refusal: "keeps former ones"},
+		},
 
-		"a restore": {hosts("iiii"), Apply{Restore: backup}, wanted{question: "back to the time of a.rdb", steps: "1:check_backup<a.rdb 1:stop_units 2:stop_units 3:stop_units 4:stop_units 1:last_backup " +
-			"1:stop_units 2:stop_units 3:stop_units 2:set_data_aside 3:set_data_aside 1:set_data_aside 1:restore_master " + newReplicas + " 4:run_nodes 1:check_installation"}},
-		"on empty hosts":               {hosts("bbb"), Apply{Packages: nearby, Restore: backup}, wanted{steps: "... 3:install_redis 1:check_backup<a.rdb 1:configure_first ... 3:copy_settings<vm1 1:restore_master " + newReplicas + "..."}},
-		"a repeat has the file":        {hosts("iii", func(h Hosts) { h[0].Restore = "checked a" }), Apply{Restore: backup}, wanted{steps: "1:stop_units ...", question: "Restore it?"}},
-		"a late repeat keeps new jobs": {hosts("iii", func(h Hosts) { h[0].Restore = "placed a" }), Apply{Restore: backup}, wanted{steps: runAll + " 1:check_installation", warning: "is restored already"}},
-		"but not for another backup":   {hosts("iii", func(h Hosts) { h[0].Restore = "placed b" }), Apply{Restore: backup}, wanted{steps: "1:check_backup<a.rdb ...", question: "Restore it?"}},
-		"without room":                 {hosts("iii", func(h Hosts) { h[2].FreeMB = 300 }), Apply{Restore: backup}, wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"}},
-		"by the script":                {hosts("iii"), Apply{Restore: &Restore{}}, wanted{refusal: "has data, so nothing was restored"}},
-		"nodes of one Redis":           {hosts("bbb", ofOneRedis), Apply{}, wanted{refusal: "has a node of another Redis"}},
-		"a move": {hosts("bbb", ofOneRedis), Apply{MoveFrom: oldRedis("running")}, wanted{question: "stops the Redis on db for good",
-			steps: "... 3:drain 3:stop_units db:stop_old_redis 1:check_backup<db 1:configure_first ... 1:restore_master " + newReplicas + " 1:resume_restored"}},
-		"from a Redis that would forget":            {hosts("bbb", ofOneRedis), Apply{MoveFrom: oldRedis("")}, wanted{refusal: "a stop would lose jobs"}},
-		"into an installation":                      {hosts("iii"), Apply{MoveFrom: oldRedis("stopped")}, wanted{refusal: "has data already"}},
-		"its end":                                   {hosts("iii", func(h Hosts) { h[0].IsMoving = true }), Apply{MoveFrom: oldRedis("stopped")}, wanted{steps: runAll + " 1:resume_restored", warning: "have moved already"}},
-		"no empty master after an interrupted move": {hosts("bbb", func(h Hosts) { h[0].IsMoving = true }), Apply{}, wanted{refusal: "repeat it with --move-from"}},
+		// Restores.
+		"a restore checks the backup, stops the nodes, and sets the master's data aside last": {
+			hosts: hosts(installed, installed, installed, installed),
+			apply: Apply{Restore: backup},
+			want:  wanted{question: "back to the time of a.rdb"},
+		},
+		"a restore on bare hosts checks the backup before it configures them": {
+			hosts: hosts(bare, bare, bare),
+			apply: Apply{Packages: nearby, Restore: backup},
+		},
+		"a repeated restore does not check the same backup again": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", hasCheckedBackup("a"))),
+			apply: Apply{Restore: backup},
+			want:  wanted{question: "Restore it?"},
+		},
+		"a repeated restore keeps the new jobs if its backup is in place": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", hasPlacedBackup("a"))),
+			apply: Apply{Restore: backup},
+			want:  wanted{warning: "is restored already"},
+		},
+		"a restore starts from the beginning if another backup is in place": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", hasPlacedBackup("b"))),
+			apply: Apply{Restore: backup},
+			want:  wanted{question: "Restore it?"},
+		},
+		"a restore without enough free disk is refused": {
+			hosts: hosts(installed, installed, installed).with(on("vm3", hasFreeDiskMB(300))),
+			apply: Apply{Restore: backup},
+			want:  wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"},
+		},
+		"a restore by the install script is refused on hosts with data": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{Restore: &Restore{}},
+			want:  wanted{refusal: "has data, so nothing was restored"},
+		},
+
+		// Moves from a single Redis.
+		"nodes of another Redis are refused without --move-from": {
+			hosts: hosts(bare, bare, bare).with(onAll(runsNodeOfSingleRedis)),
+			want:  wanted{refusal: "has a node of another Redis"},
+		},
+		"a move stops the nodes, then the old Redis, and resumes the queues last": {
+			hosts: hosts(bare, bare, bare).with(onAll(runsNodeOfSingleRedis)),
+			apply: Apply{MoveFrom: oldRedis("running")},
+			want:  wanted{question: "stops the Redis on db for good"},
+		},
+		"a move from a Redis without an append-only file is refused": {
+			hosts: hosts(bare, bare, bare).with(onAll(runsNodeOfSingleRedis)),
+			apply: Apply{MoveFrom: oldRedis("")},
+			want:  wanted{refusal: "a stop would lose jobs"},
+		},
+		"a move into an installation with data is refused": {
+			hosts: hosts(installed, installed, installed),
+			apply: Apply{MoveFrom: oldRedis("stopped")},
+			want:  wanted{refusal: "has data already"},
+		},
+		"a repeated move only resumes the queues if the data have moved": {
+			hosts: hosts(installed, installed, installed).with(on("vm1", hasUnfinishedMove)),
+			apply: Apply{MoveFrom: oldRedis("stopped")},
+			want:  wanted{warning: "have moved already"},
+		},
+		"an empty master is refused after an interrupted move": {
+			hosts: hosts(bare, bare, bare).with(on("vm1", hasUnfinishedMove)),
+			want:  wanted{refusal: "repeat it with --move-from"},
+		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			p, err := tt.apply.Plan(tt.hosts)
-			tt.check(t, p, err)
-		})
+		p, err := tt.apply.Plan(tt.hosts)
+		plans.checkCase(t, name, tt.want, p, err)
 	}
+	plans.checkSteps(t, "apply.txt")
 }
 
 func TestThePlanOfRestart(t *testing.T) {
 	t.Parallel()
-	turn := func(n, observer int) string {
-		return fmt.Sprintf("%d:others %d:drain %[2]d:restart_machine %[2]d:reserve %[2]d:await_node %[2]d:watch", observer, n)
-	}
 	whole := Reserve{IsWhole: true}
+	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
 		hosts   Hosts
 		restart Restart
 		reserve Reserve
-		wanted
+		want    wanted
 	}{
-		"the master is last": {hosts("iiii"), Restart{}, whole, wanted{steps: turn(2, 1) + " " + turn(3, 1) + " 4:drain 4:restart_machine 4:await_node 4:watch " + turn(1, 2)}},
-		"one host":           {hosts("iii"), Restart{Only: "vm3", Reboots: true, IgnoreFailing: true}, whole, wanted{steps: "1:others 3:drain 3:reboot 3:reserve 3:await_node"}},
-		"a sick one first":   {hosts("iii"), Restart{}, Reserve{Blocked: []string{"10.0.0.3"}}, wanted{steps: turn(3, 1) + " " + turn(2, 1) + " " + turn(1, 2)}},
-		"a repeat":           {hosts("iii", func(h Hosts) { h[1].Restarted = "restart" }), Restart{}, whole, wanted{steps: turn(3, 1) + " " + turn(1, 2), warning: "has done vm2"}},
-		"was no reboot":      {hosts("iii", func(h Hosts) { h[1].Restarted = "restart" }), Restart{Reboots: true}, whole, wanted{steps: "1:others 2:drain 2:reboot ..."}},
-		"an unknown host":    {hosts("iii"), Restart{Only: "vm9"}, whole, wanted{refusal: "vm9 is none of the hosts"}},
-		"an empty machine":   {hosts("iib"), Restart{}, whole, wanted{refusal: "vm3: it is not installed"}},
+		"the master restarts last": {
+			hosts:   hosts(installed, installed, installed, installed),
+			reserve: whole,
+		},
+		"one named host reboots, and with --ignore-failing it is not watched": {
+			hosts:   hosts(installed, installed, installed),
+			restart: Restart{Only: "vm3", Reboots: true, IgnoreFailing: true},
+			reserve: whole,
+		},
+		"a host that keeps the reserve from being whole restarts first": {
+			hosts:   hosts(installed, installed, installed),
+			reserve: Reserve{Blocked: []string{"10.0.0.3"}},
+		},
+		"a repeated restart skips the host that has restarted": {
+			hosts:   hosts(installed, installed, installed).with(on("vm2", wasRestarted)),
+			reserve: whole,
+			want:    wanted{warning: "has done vm2"},
+		},
+		"a reboot does not skip a host that has only restarted": {
+			hosts:   hosts(installed, installed, installed).with(on("vm2", wasRestarted)),
+			restart: Restart{Reboots: true},
+			reserve: whole,
+		},
+		"a restart of an unknown host is refused": {
+			hosts:   hosts(installed, installed, installed),
+			restart: Restart{Only: "vm9"},
+			reserve: whole,
+			want:    wanted{refusal: "vm9 is none of the hosts"},
+		},
+		"a restart is refused if a host is not installed": {
+			hosts:   hosts(installed, installed, bare),
+			reserve: whole,
+			want:    wanted{refusal: "vm3: it is not installed"},
+		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			p, err := tt.restart.Plan(tt.hosts, tt.reserve)
-			tt.check(t, p, err)
-		})
+		p, err := tt.restart.Plan(tt.hosts, tt.reserve)
+		plans.checkCase(t, name, tt.want, p, err)
 	}
+	plans.checkSteps(t, "restart.txt")
 }
 
 func TestAMachineStopsOnlyIfTheOthersCanDoWithoutIt(t *testing.T) {
@@ -231,46 +329,77 @@ func TestAMachineStopsOnlyIfTheOthersCanDoWithoutIt(t *testing.T) {
 
 func TestThePlanOfRemove(t *testing.T) {
 	t.Parallel()
+	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
 		hosts Hosts
-		host  string
-		wanted
+		only  string // the host to remove; "" removes all
+		want  wanted
 	}{
-		"a further node":           {hosts("iiii"), "vm4", wanted{steps: "4:try_drain 4:stop_units 4:remove_kelpie", question: "jobs of vm4"}},
-		"one of the three":         {hosts("iii"), "vm2", wanted{refusal: "is one of the three machines"}},
-		"also under another name":  {append(hosts("iii"), Host{Name: "alias", Facts: installed(2).Facts}), "alias", wanted{refusal: "is one of the three machines"}},
-		"all":                      {hosts("iii"), "", wanted{steps: "1:try_drain ... 3:stop_units 1:last_backup 1:stop_units 2:stop_units 3:stop_units 1:remove_kelpie 2:remove_kelpie 3:remove_kelpie", question: "vm1, vm2, vm3"}},
-		"a repeat":                 {hosts("bbi"), "", wanted{steps: "3:try_drain ... 3:remove_kelpie", question: "Remove it?"}},
-		"a part of the three":      {hosts("iib", func(h Hosts) { h[2].Facts = bare(9).Facts }), "", wanted{refusal: "10.0.0.3, which is none of the hosts"}},
-		"a node of something else": {hosts("iiib", func(h Hosts) { h[3].HasOtherNode = true }), "vm4", wanted{refusal: "did not set up"}},
+		"a further node is drained and stopped before its removal": {
+			hosts: hosts(installed, installed, installed, installed),
+			only:  "vm4",
+			want:  wanted{question: "jobs of vm4"},
+		},
+		"removing one of the three machines is refused": {
+			hosts: hosts(installed, installed, installed),
+			only:  "vm2",
+			want:  wanted{refusal: "is one of the three machines"},
+		},
+		"removing one of the three machines under another name is refused": {
+			hosts: append(hosts(installed, installed, installed), Host{Name: "alias", Facts: installed(2).Facts}),
+			only:  "alias",
+			want:  wanted{refusal: "is one of the three machines"},
+		},
+		"removing all hosts stops the nodes, makes a last backup, and then stops the Sentinels": {
+			hosts: hosts(installed, installed, installed),
+			want:  wanted{question: "vm1, vm2, vm3"},
+		},
+		"a repeated removal drains only the host that still has a node": {
+			hosts: hosts(bare, bare, installed),
+			want:  wanted{question: "Remove it?"},
+		},
+		"removing all hosts is refused if one of the three machines is not among them": {
+			hosts: hosts(installed, installed, bare).with(on("vm3", leadsToUnknownMachine)),
+			want:  wanted{refusal: "10.0.0.3, which is none of the hosts"},
+		},
+		"removing a node that the command did not set up is refused": {
+			hosts: hosts(installed, installed, installed, bare).with(on("vm4", func(h *Host) { h.HasOtherNode = true })),
+			only:  "vm4",
+			want:  wanted{refusal: "did not set up"},
+		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			p, err := Remove(tt.hosts, tt.host)
-			tt.check(t, p, err)
-		})
+		p, err := Remove(tt.hosts, tt.only)
+		plans.checkCase(t, name, tt.want, p, err)
 	}
+	plans.checkSteps(t, "remove.txt")
 }
 
 func TestNotesNameWhatIsUnfinished(t *testing.T) {
 	t.Parallel()
-	for want, change := range map[string]func(*Host){
-		"": func(*Host) {},
-		`vm4: a restore has not ended; repeat "kelpie machines restore"`: func(h *Host) { h.Restore = "placed a" },
-		"vm4: an upgrade has not ended":                                  func(h *Host) { h.IsUnproven = true },
-		"vm4: its node vm4 does not run":                                 func(h *Host) { h.Nodes[0].State = "stopped" },
-		"vm4: it is not installed":                                       func(h *Host) { *h = bare(4) },
+	for name, tt := range map[string]struct {
+		change hostChange
+		want   string // the beginning of the notes
+	}{
+		"a healthy host has no note": {change: func(*Host) {}},
+		"an unfinished restore": {
+			change: hasPlacedBackup("a"),
+			want:   `vm4: a restore has not ended; repeat "kelpie machines restore"`,
+		},
+		"an unfinished upgrade": {change: hasUnfinishedUpgrade, want: "vm4: an upgrade has not ended"},
+		"a stopped node":        {change: func(h *Host) { h.Nodes[0].State = "stopped" }, want: "vm4: its node vm4 does not run"},
+		"a bare host":           {change: func(h *Host) { *h = bare(4) }, want: "vm4: it is not installed"},
 	} {
 		h := installed(4)
-		change(&h)
-		if got := strings.Join(h.notes(), "\n"); !strings.HasPrefix(got, want) || want == "" && got != "" {
-			t.Errorf("got %q, want %q", got, want)
+		tt.change(&h)
+		if got := strings.Join(h.notes(), "\n"); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
 }
 
 func TestApplicationsGetHTTPSFromNodesWithACertificate(t *testing.T) {
 	t.Parallel()
-	p, _ := Apply{}.Plan(hosts("iii", each(func(h *Host) { h.HasTLS = true })))
+	p, _ := Apply{}.Plan(hosts(installed, installed, installed).with(onAll(func(h *Host) { h.HasTLS = true })))
 	if !slices.ContainsFunc(p.Steps, func(s Step) bool { return slices.Equal(s.Call, []string{"print_variables", "https"}) }) {
 		t.Errorf("steps %+v", p.Steps)
 	}
