@@ -21,7 +21,7 @@ type (
 	//
 	//	Jobs  int
 	//	Per   time.Duration // whole milliseconds; default 1 s
-	//	Burst int           // default 1 plus the whole jobs of 100 ms
+	//	Burst int           // attempts that may start at once; default 1 plus the jobs of 100 ms, rounded down
 	//
 	//	func String() string
 	Rate = store.Rate

@@ -277,28 +277,32 @@ type (
 	//	Name                                                 string
 	//	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
 	//	Paused                                               bool
-	//	Limit                                                int64         // active jobs at a time, over all nodes; 0: none
-	//	OldestWaiting                                        time.Duration // since it was enqueued, due, resumed or last throttled; without throttled jobs
-	//	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
-	//	Totals                                               Totals
-	//	LastMinute                                           Flow
-	//	PausedAt                                             time.Time     // zero if an older release paused it
-	//	PausedBy                                             string        // as in the audit log; "" if a Go program or an older release paused it
-	//	RefusedAt                                            time.Time     // when it last refused a job because it was full; zero if never
-	//	Grouped                                              bool          // it has jobs with a group, settings of groups, or a rate
-	//	Rate                                                 Rate          // of all its attempts
-	//	GroupActive                                          int64         // default limit of each group; 0: none
-	//	GroupRate                                            Rate          // default rate of each group
-	//	Throttled                                            int64         // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
-	//	OldestThrottled                                      time.Duration // since the oldest of them was enqueued or first due
-	//	BlockedGroups                                        int64         // whose head is dead
-	//	PausedGroups                                         int64
-	//	Lanes, MaxLanes                                      int64         // each group with jobs needs a lane. Lanes is an estimate of those in use
-	//	Unsorted                                             int64         // waiting jobs that have found no room in a lane
-	//	NoFreeLane                                           bool          // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
-	//	Capacity                                             int64         // of waiting, delayed and active jobs together; 0: none
-	//	DeadLimit                                            int64         // dead jobs that it keeps; 0: the default, 100,000
-	//	Retention                                            time.Duration // of the jobs that have none of their own; 0: none
+	//	Limit                                                int64 // active jobs at a time, over all nodes; 0: none
+	//	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due, was
+	//	// resumed or was last throttled. Jobs that are throttled now do not count.
+	//	OldestWaiting time.Duration
+	//	NextDue       time.Duration // until the first delayed job is due, negative if overdue; 0 without any
+	//	Totals        Totals
+	//	LastMinute    Flow
+	//	PausedAt      time.Time // zero if an older release paused it
+	//	PausedBy      string    // as in the audit log; "" if a Go program or an older release paused it
+	//	RefusedAt     time.Time // when it last refused a job because it was full; zero if never
+	//	Grouped       bool      // it has jobs with a group, settings of groups, or a rate
+	//	Rate          Rate      // of all its attempts
+	//	GroupActive   int64     // default limit of each group; 0: none
+	//	GroupRate     Rate      // default rate of each group
+	//	// Throttled is the number of waiting jobs that their group or the rate holds back. It can lag, since
+	//	// nodes count the jobs of 100 groups a second.
+	//	Throttled       int64
+	//	OldestThrottled time.Duration // since the oldest throttled job was enqueued or first due
+	//	BlockedGroups   int64         // groups that wait because their head is dead
+	//	PausedGroups    int64
+	//	Lanes, MaxLanes int64         // each group with jobs needs a lane. Lanes is an estimate of those in use
+	//	Unsorted        int64         // waiting jobs that have found no room in a lane
+	//	NoFreeLane      bool          // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
+	//	Capacity        int64         // of waiting, delayed and active jobs together; 0: none
+	//	DeadLimit       int64         // dead jobs that it keeps; 0: the default, 100,000
+	//	Retention       time.Duration // of the jobs that have none of their own; 0: none
 	//
 	//	func DeclaredLimits() (all []DeclaredLimit)
 	//	func EmptyIn() (time.Duration, bool)

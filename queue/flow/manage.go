@@ -38,25 +38,28 @@ type (
 	//	Batch                   bool
 	//	State                   State
 	//	Jobs, Completed, Failed int
-	//	Held                    int       // those of Failed that wait behind a dead strict job of this flow
-	//	Skipped                 int       // jobs that a user has given up
+	//	Held                    int       // how many of Failed wait behind this flow's dead job in a strict group
+	//	Skipped                 int       // failed jobs that a user has skipped: see Flow.Skip
 	//	Outdated                bool      // a step before it has run again since its start
 	//	WaitsFor                string    // always ""
-	//	StartedAt, FinishedAt   time.Time // zero until then
+	//	StartedAt, FinishedAt   time.Time // zero until the step has started, or ended
 	StepInfo = flows.StepInfo
 
 	// JobInfo is a job of a flow.
 	//
 	// It has:
 	//
-	//	Step    string
-	//	Index   int // within the step, from 0
-	//	ID      string
-	//	State   State  // Open, Completed or Failed
-	//	Result  []byte // of a completed job
-	//	Error   string // of a failed job
-	//	Held    bool   // it counts as failed, since it waits behind a dead strict job of its flow
-	//	Skipped bool   // it is Failed and a user has given it up, or it is Open and its step is skipped. It does not fail its step
+	//	Step   string
+	//	Index  int // within the step, from 0
+	//	ID     string
+	//	State  State  // Open, Completed or Failed
+	//	Result []byte // of a completed job
+	//	Error  string // of a failed job
+	//	// Held means that the job counts as failed because it waits behind a dead job of its flow in a strict group.
+	//	Held bool
+	//	// Skipped means that a user has skipped the job (State is Failed), or that its whole step is skipped
+	//	// (State is Open). A skipped job does not make its step fail.
+	//	Skipped bool
 	JobInfo = flows.Job
 )
 

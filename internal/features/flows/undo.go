@@ -7,7 +7,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 )
 
-// This file takes the jobs of deferred undo steps out of their queues. rules/undo.go has the rule.
+// This file takes the jobs of deferred undo steps out of their queues. flowrules/undo.go has the rule.
 
 // DeferredSteps returns the names of the undo steps that a retry has deferred, and that have not
 // started again.

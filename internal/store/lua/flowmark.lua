@@ -9,7 +9,7 @@
 -- AGAIN OK: the record keeps the token of the last call of each act
 -- WHY   It needs no revision, or a client would never win against a busy sweeper. It changes the revision, so the
 --       sweeper reads the mark before its next save. The sweeper ends the jobs of a removed failed flow at once, as after a
---       cancel. rules/holds.go has the marks in the errors of jobs. A rerun is a retry that includes the outdated steps.
+--       cancel. flowrules/holds.go has the marks in the errors of jobs. A rerun is a retry that includes the outdated steps.
 local uid, act, token = ARGV[2], ARGV[3], ARGV[4]
 if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 local state, id, order, round, cancelling, last = unpack(call('HMGET', record, 'state', 'id', 'order', 'round', 'cancel', act))
