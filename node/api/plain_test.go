@@ -102,7 +102,8 @@ func TestOnePortServesTLSAndPlainHTTP(t *testing.T) {
 			}
 			defer s.serve()()
 			reported := func() bool { return slices.Equal(s.source.Guard.Report(time.Now()).Plain, []string{"shop"}) }
-			if s.want("https", "/docs", 200, "https://"+s.Addr()); reported() {
+			s.want("https", "/docs", 200, "https://"+s.Addr())
+			if reported() {
 				t.Error("a token over TLS is reported")
 			}
 			for _, path := range []string{"/docs", "/"} {

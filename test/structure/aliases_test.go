@@ -18,7 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
-var update = flag.Bool("update", false, "write the fields and methods of aliased types into their comments")
+var update = flag.Bool("update", false, "write the comments of aliased types, and shorten the list of hidden effects")
 
 // membersTitle begins the generated end of an alias's comment.
 const membersTitle = "// It has:\n"

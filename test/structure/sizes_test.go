@@ -10,9 +10,12 @@ import (
 	"testing"
 )
 
-// A longer file or function is a sign that a second concept wants a place of
-// its own.
-const maxFile, maxFunc = 400, 60
+// A longer file or function is a sign that a second concept wants a place of its own. A function
+// is measured in statements, so that joining two of them on a line gains nothing.
+const (
+	maxFile = 400 // lines
+	maxFunc = 60  // statements
+)
 
 // allowed lists what may be longer, with the reason: "dir/file.go" or
 // "dir/file.go:Func". An entry that is not needed any more is an error too.
@@ -35,12 +38,24 @@ func tooLong(f file) map[string]int {
 		if !ok {
 			continue
 		}
-		lines := f.fset.Position(fn.End()).Line - f.fset.Position(fn.Pos()).Line + 1
-		if lines > maxFunc {
-			found[f.path+":"+fn.Name.Name] = lines
+		if n := statements(fn); n > maxFunc {
+			found[f.path+":"+fn.Name.Name] = n
 		}
 	}
 	return found
+}
+
+// statements also counts those that begin an if or a for, each case, and those of function literals.
+func statements(fn *ast.FuncDecl) (count int) {
+	ast.Inspect(fn, func(n ast.Node) bool {
+		switch n.(type) {
+		case *ast.BlockStmt:
+		case ast.Stmt:
+			count++
+		}
+		return true
+	})
+	return count
 }
 
 func TestFilesAndFunctionsAreShort(t *testing.T) {
@@ -59,7 +74,7 @@ func judge(long map[string]int, allowed map[string]string) []string {
 	var words []string
 	for _, name := range slices.Sorted(maps.Keys(long)) {
 		if allowed[name] == "" {
-			words = append(words, fmt.Sprintf("%s has %d lines; more than %d in a file or %d in a function hide a second concept: give it its own place, or allow it in test/structure with the reason",
+			words = append(words, fmt.Sprintf("%s has the size %d; more than %d lines in a file or %d statements in a function hide a second concept: give it its own place, or allow it in test/structure with the reason",
 				name, long[name], maxFile, maxFunc))
 		}
 	}
@@ -91,16 +106,17 @@ func emptyName(f file) string {
 
 func TestTheSizesCanBreak(t *testing.T) {
 	t.Parallel()
-	fn := func(lines int) string { return "func long() {\n" + strings.Repeat("\t_ = 1\n", lines-2) + "}\n" }
+	fn := func(n int, line string) string { return "func long() {\n" + strings.Repeat(line+"\n", n) + "}\n" }
 	for name, tt := range map[string]struct {
 		path, text string
 		want       string
 	}{
-		"60 lines are a function":         {"queue/a.go", "package queue\n" + fn(60), ""},
-		"61 are too many":                 {"queue/a.go", "package queue\n" + fn(61), "queue/a.go:long has 61 lines"},
+		"the most statements":             {"queue/a.go", "package queue\n" + fn(maxFunc, "f()\n// why"), ""},
+		"one more is too many":            {"queue/a.go", "package queue\n" + fn(maxFunc+1, "f()"), "queue/a.go:long has the size"},
+		"also if they share lines":        {"queue/a.go", "package queue\n" + fn(maxFunc/2+1, "if f(); ok {}"), "queue/a.go:long has the size"},
 		"400 lines are a file":            {"queue/a.go", "package queue\n" + strings.Repeat("\n", 399), ""},
-		"401 are too many":                {"queue/a.go", "package queue\n" + strings.Repeat("\n", 400), "queue/a.go has 401 lines"},
-		"tests may be long":               {"queue/a_test.go", "package queue\n" + fn(500), ""},
+		"401 are too many":                {"queue/a.go", "package queue\n" + strings.Repeat("\n", 400), "queue/a.go has the size 401"},
+		"tests may be long":               {"queue/a_test.go", "package queue\n" + fn(500, "f()"), ""},
 		"what is allowed may be long":     {"queue/allowed.go", "package queue\n" + strings.Repeat("\n", 400), ""},
 		"a package util says nothing":     {"queue/util/a.go", "package util\n", `named "util" says nothing`},
 		"nor in a folder of another name": {"queue/x/a.go", "package common\n", `named "common" says nothing`},

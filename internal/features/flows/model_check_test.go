@@ -66,10 +66,21 @@ func (w *world) fail(format string, args ...any) {
 
 func firstJob(step string, index int) string { return fmt.Sprint(step, ".", index) }
 func stepOf(job string) string               { return job[:2] }
-func (w *world) step(name string) *modelStep { return &w.steps[name[1]-'0'] }
+func (w *world) step(name string) *modelStep { return &w.steps[stepIndex(name)] }
+
+// stepIndex returns 3 for the step s3. A flow of the model has at most ten steps.
+func stepIndex(name string) int { return int(name[1] - '0') }
 
 // lost reports whether the shard of a hash tag has lost writes.
 func (w *world) lost(tag string) bool { return w.lostWrites && (w.victim == tag || w.victim == "*") }
+
+// The positions of some arguments of the scripts, as their headers list them, but counted from 0.
+const (
+	startTotal = 3 // flowstart.lua
+	markVerb   = 2 // flowmark.lua
+	saveState  = 3 // flowsave.lua
+	saveItems  = 6
+)
 
 // observe checks a call that Redis has run.
 func (w *world) observe(by *task, script *store.Script, args []any, reply store.Reply) {
@@ -83,30 +94,35 @@ func (w *world) observe(by *task, script *store.Script, args []any, reply store.
 			w.checkEnqueue(args[3:], reply.Str(2))
 		}
 	case store.FlowStartScript:
-		if w.started = w.started || args[3] != ""; w.started && w.refused {
+		isLastCall := args[startTotal] != ""
+		w.started = w.started || isLastCall
+		if w.started && w.refused {
 			w.fail("the flow has started after a definite error")
 		}
 	case store.FlowMarkScript:
-		if args[2] == "rerun" {
+		verb := args[markVerb]
+		if verb == "rerun" {
 			w.reruns.asked, w.retried = true, true
 			w.free()
 		}
-		w.retried = w.retried || args[2] == "retry"
-		if w.skipped = w.skipped || args[2] == "skip"; args[2] == "retry" || args[2] == "skip" {
+		w.retried = w.retried || verb == "retry"
+		w.skipped = w.skipped || verb == "skip"
+		if verb == "retry" || verb == "skip" {
 			w.free()
 		}
-		w.cancelled = w.cancelled || args[2] == "cancel"
+		w.cancelled = w.cancelled || verb == "cancel"
 		w.state = State(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "state").Val())
 	case store.FlowSaveScript:
-		w.noteHeld(by, args[6].([]byte))
-		w.noteDeferred(args[6].([]byte))
-		w.checkSave(by, State(args[3].(string)))
+		w.noteHeld(by, args[saveItems].([]byte))
+		w.noteDeferred(args[saveItems].([]byte))
+		w.checkSave(by, State(args[saveState].(string)))
 	}
 }
 
 func (w *world) checkSave(by *task, state State) {
 	before := w.state
-	if w.state = state; state == before {
+	w.state = state
+	if state == before {
 		return
 	}
 	w.meet(string(state), "")
@@ -135,7 +151,8 @@ func (w *world) checkEnqueue(items []any, outcomes string) {
 			continue
 		}
 		if outcomes[0] == 'O' && current {
-			if w.stored[id+round]++; w.stored[id+round] > 1 && !w.lostWrites && !w.excused[id] {
+			w.stored[id+round]++
+			if w.stored[id+round] > 1 && !w.lostWrites && !w.excused[id] {
 				w.fail("%s is enqueued again without a retry", id)
 			}
 		}
@@ -262,7 +279,8 @@ func (w *world) audit() {
 			if j.Skipped && j.State == Failed {
 				j.State = Skipped
 			}
-			if count[j.State]++; j.Held {
+			count[j.State]++
+			if j.Held {
 				count[Blocked]++
 			}
 			if job := w.results[string(j.Result)].job; j.State == Completed && j.Index >= want && !added[job] {
@@ -293,7 +311,7 @@ func (w *world) checkState(f *Flow, s StepInfo, count map[State]int) {
 	}
 	parents := map[State]int{}
 	for _, name := range s.After {
-		parents[f.Steps[name[1]-'0'].State]++
+		parents[f.Steps[stepIndex(name)].State]++
 	}
 	isNeedless := len(w.workOf(w.step(s.Name))) > 0 && slices.Contains(f.DeferredSteps(), s.Name)
 	if f.State == Completed && s.State == Skipped && !isNeedless && (s.When == Ended || s.When == Completed && parents[Skipped] == 0) {
@@ -310,7 +328,8 @@ func (w *world) allJobs(f *Flow, step string, onlyFailed bool) (all []Job) {
 		if err != nil {
 			w.fail("jobs of %s: %v", step, err)
 		}
-		if all, from = append(all, page...), next; next == 0 || err != nil {
+		all, from = append(all, page...), next
+		if next == 0 || err != nil {
 			return all
 		}
 	}

@@ -139,7 +139,7 @@ func (w *world) checkUndo(c *store.Claim) {
 	w.meet("undo runs again", c.ID)
 	f, err := Get(background, w.client, "model")
 	isFailed := func(step string) bool {
-		return len(w.jobsIn(step, "dead", "cancelled")) > 0 || err != nil || f.Steps[step[1]-'0'].Held > 0
+		return len(w.jobsIn(step, "dead", "cancelled")) > 0 || err != nil || f.Steps[stepIndex(step)].Held > 0
 	}
 	if !slices.ContainsFunc(work, isFailed) && !w.operated && !w.skipped && !w.rollback {
 		w.fail("%s runs again, but no job of its work has failed", c.Payload)

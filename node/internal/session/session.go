@@ -223,17 +223,7 @@ func (s *Session) run(ctx, life context.Context, isFirst bool, leftovers *sync.W
 	}
 	loops, stopLoops := context.WithCancel(hard)
 	var looping sync.WaitGroup
-	for _, l := range s.loops {
-		looping.Go(func() { l.start(loops, l.name == s.env.Stuck) })
-	}
-	looping.Go(func() { s.env.Metrics.SendActivity(loops, s.env.Redis.Data.Store(), &s.log) })
-	looping.Go(func() { s.env.Breakers.Run(loops) })
-	looping.Go(func() { s.countLoop(loops) })
-	looping.Go(func() { s.markMasters(loops) })
-	looping.Go(func() { s.failoverLoop(loops) })
-	looping.Go(func() { s.reportLoop(loops) })
-	looping.Go(func() { s.expediteOwn(loops) })
-	looping.Go(func() { s.limitsLoop(loops) })
+	s.startLoops(loops, &looping)
 	s.acceptPolls(loops, hard, &looping, &fetching)
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})
@@ -259,6 +249,21 @@ func (s *Session) run(ctx, life context.Context, isFirst bool, leftovers *sync.W
 	stopHard()
 	fetching.Wait()
 	return err
+}
+
+// startLoops starts the session's background work, which lasts until ctx ends.
+func (s *Session) startLoops(ctx context.Context, running *sync.WaitGroup) {
+	for _, l := range s.loops {
+		running.Go(func() { l.start(ctx, l.name == s.env.Stuck) })
+	}
+	running.Go(func() { s.env.Metrics.SendActivity(ctx, s.env.Redis.Data.Store(), &s.log) })
+	running.Go(func() { s.env.Breakers.Run(ctx) })
+	running.Go(func() { s.countLoop(ctx) })
+	running.Go(func() { s.markMasters(ctx) })
+	running.Go(func() { s.failoverLoop(ctx) })
+	running.Go(func() { s.reportLoop(ctx) })
+	running.Go(func() { s.expediteOwn(ctx) })
+	running.Go(func() { s.limitsLoop(ctx) })
 }
 
 // register waits until Redis has taken the first heartbeat. A permanent error ends only the
