@@ -79,10 +79,9 @@ part_clients-quick() {
 	local code=0
 	make build
 	export KELPIE_TEST_BINARY=$PWD/bin/kelpie
-	clients python & # each of the two keeps less than one core busy
-	clients typescript || code=1
-	wait $! || code=1
-	clients quick-rules && return "$code"
+	clients python & # each step keeps less than one core busy, and this one is the longest
+	clients typescript quick-rules || code=1
+	wait $! && return "$code"
 }
 # a short run of the chaos scenario
 part_kills() { scenario kills --nodes 3 --jobs 3000 --duration 20s; }
