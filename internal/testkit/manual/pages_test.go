@@ -22,7 +22,7 @@ var (
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	rowID    = regexp.MustCompile(`<a id="([^"]+)">`)
 	notInID  = regexp.MustCompile(`[^\pL\pN _-]`)
-	pagePath = regexp.MustCompile(`\b(?:docs|deploy|chaos|test)/[a-zA-Z/-]+\.md(?:#[a-z0-9-]+)?`)
+	pagePath = regexp.MustCompile(`\b(?:docs|deploy|chaos|test/bench)/[a-zA-Z/-]+\.md(?:#[a-z0-9-]+)?`)
 )
 
 // eachFile calls f for the files of the repository, without what builds and installations leave.

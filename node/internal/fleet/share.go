@@ -1,8 +1,8 @@
 // Package fleet lets the nodes of a queue share their precautions.
 //
-// Some requests are sent only in case something has failed: a wake token may be lost, the sweeper
-// late, or the keeper of an alarm dead. If each node sent them for each queue, their cost would grow
-// with nodes times queues. So the nodes take turns, and together ask as often as three would.
+// A precaution is a request that is sent only in case something has failed: a wake token may be lost,
+// the sweeper late, or the keeper of an alarm dead. If each node sent them for each queue, their
+// cost would grow with nodes times queues. So the nodes take turns, and together ask as often as three would.
 //
 // They need no agreement. Each finds its rank in the descriptions of the nodes, and its turns on
 // its own clock. If views or clocks differ, the turns are only spread less evenly.
