@@ -70,8 +70,8 @@ part_lint() { make lint; }
 part_test() { KELPIE_TEST_QUICK=0 make test; }
 # the alerts and the dashboard's queries, with promtool
 part_alerts() { need_promtool; go_test -run TestPromtoolAgrees ./test/structure; }
-# each planted bug still fits the code that it quotes; the part test does that for the other packages
-part_bugs-fit() { go_test -short -p 2 -run 'FitsTheCode|FindsPlantedBugs' ./chaos/selftest ./test/{features,hosts}; }
+# each planted bug and each model still fits the code that it quotes; the part test does that for the other packages
+part_bugs-fit() { go_test -short -p 2 -run 'FitsTheCode|FindsPlantedBugs|IsInTheCode' ./chaos/selftest ./test/{features,hosts,model}; }
 # the quick tests of node, its parts, sweeper and lock with the race detector
 part_race-short() { RACE=1 KELPIE_TEST_QUICK=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./node/internal/... ./sweeper ./lock; }
 # the clients' unit tests, the types of the manual's samples, and the quick conformance rules

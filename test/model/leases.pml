@@ -14,7 +14,7 @@
  *   SPARE   the sweeper does not reclaim a job that has terms
  *   WATCH   the node of the sweeper watches such a job, and takes it back from a silent worker
  *   BEATS   it does so only if the last heartbeat is overdue
- *   ANEW    after an outage of Redis the lease begins anew
+ *   ANEW    after an outage of Redis the lease begins anew. The code bounds how often (store.SilentLeases); the model does not
  *   AGAIN   each new sweeper looks for the jobs of dead sessions, also if an earlier one has handled them
  *   TOKEN   a result counts only with the token of the current attempt
  */

@@ -31,7 +31,7 @@ var places = map[string]map[string][][2]string{
 		"SPARE":  {{"sweeper/recover.go", "ids, err = t.takeOver(ctx, q, session, ids)"}},
 		"WATCH":  {{"node/internal/session/durable.go", "go s.watchTaken(name, leases)"}},
 		"BEATS":  {{"node/internal/session/durable.go", "now.Sub(cmp.Or(last.At, l.At))"}},
-		"ANEW":   {{"node/internal/session/durable.go", "back := min(time.Since(outage)"}, {"node/internal/session/puller.go", "case back < r.Silence:"}},
+		"ANEW":   {{"node/internal/session/durable.go", "back := min(time.Since(outage)"}, {"node/internal/session/puller.go", "case back < r.Silence &&"}},
 		"AGAIN":  {{"sweeper/audit.go", "soon := !c.surveyed"}},
 		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 	},
