@@ -9,8 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
-// mostRepeats bounds the time that a change costs if it breaks many tests.
-const mostRepeats = 10
+const (
+	mostRepeats    = 10  // bounds the time that a change costs if it breaks many tests
+	longestSeconds = 300 // of a test that is repeated. Those of planted bugs and of hosts can take an hour
+)
 
 // repeatFailures runs each failed test once more, alone and undisturbed. args are those of the first run.
 func (r *report) repeatFailures(args []string) {
@@ -20,7 +22,7 @@ func (r *report) repeatFailures(args []string) {
 		if f.why != "" { // a skip, or a whole package
 			continue
 		}
-		if repeats == mostRepeats {
+		if repeats == mostRepeats || f.seconds > longestSeconds {
 			f.why = "(not repeated)"
 			continue
 		}

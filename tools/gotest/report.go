@@ -18,12 +18,16 @@ const module = "github.com/kelpiehq/kelpie"
 func folder(pkg string) string { return strings.Replace(pkg, module, ".", 1) }
 
 // event is a line of "go test -json".
-type event struct{ Action, Package, Test, Output, FailedBuild string }
+type event struct {
+	Action, Package, Test, Output, FailedBuild string
+	Elapsed                                    float64 // seconds
+}
 
 // failure is that of a test, or of a whole package if test is "".
 type failure struct {
 	pkg, test, why string
-	isFlaky        bool // it has passed alone
+	seconds        float64 // that it ran
+	isFlaky        bool    // it has passed alone
 }
 
 type report struct {
@@ -136,7 +140,7 @@ func (r *report) fail(e event, why string) {
 		return f.pkg == e.Package && (e.Test == "" || strings.HasPrefix(f.test+"/", e.Test+"/"))
 	}
 	if !slices.ContainsFunc(r.failures, inside) {
-		r.failures = append(r.failures, failure{pkg: e.Package, test: e.Test, why: why})
+		r.failures = append(r.failures, failure{pkg: e.Package, test: e.Test, why: why, seconds: e.Elapsed})
 	}
 }
 

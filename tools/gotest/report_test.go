@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os/exec"
 	"strings"
 	"testing"
@@ -75,5 +76,16 @@ func TestATestThatPassesAloneIsFlakyAndFailsTheRun(t *testing.T) {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in:\n%s", want, out)
 		}
+	}
+}
+
+func TestALongTestIsNotRepeated(t *testing.T) {
+	var printed strings.Builder
+	r := &report{out: &printed, ran: io.Discard}
+	testkit.Check(t, r.read(strings.NewReader(`{"Action":"fail","Package":"./long","Test":"TestLong","Elapsed":1800}`)))
+	r.repeatFailures(nil)
+	r.summarize()
+	if out := printed.String(); strings.Contains(out, "Repeating") || !strings.Contains(out, "FAILED ./long TestLong (not repeated)") {
+		t.Errorf("the output is:\n%s", out)
 	}
 }
