@@ -117,7 +117,7 @@ func (j *judge) checkAccepted(c *call) {
 // checkMissing judges an accepted job that is not in the log.
 func (j *judge) checkMissing(c *call, k key, st *stored) {
 	if j.h.Final == nil {
-		j.undecided(Lost, "the run did not finish, so the log may be incomplete")
+		j.undecided(Lost, logMayEndEarly)
 		return
 	}
 	b, at := j.faults.lossAfter(c.ended)
@@ -209,7 +209,7 @@ func (j *judge) checkCallCounts() {
 		for _, k := range sorted(byJob) {
 			b := byJob[k]
 			if n := moves[k]; n < b.least && what != history.Store { // which is checked by rule lost
-				j.violated(Linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
+				j.notInLog(Linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
 			}
 		}
 	}
@@ -247,7 +247,7 @@ func (j *judge) checkPauses() {
 			return h.what == c.Verb && h.max == c.Max && h.t >= c.T-clockSlop && h.t <= c.ended+clockSlop
 		})
 		if !found {
-			j.violated(Linearizing, "%s was told that %s of queue %s is done, but it is not in the log", c, c.Verb, c.Queue)
+			j.notInLog(Linearizing, "%s was told that %s of queue %s is done, but it is not in the log", c, c.Verb, c.Queue)
 		}
 	}
 }

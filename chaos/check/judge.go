@@ -135,6 +135,9 @@ func (j *judge) checked(rule string, n int) { j.rules[rule].Checked += n }
 // violated records a violation of a rule.
 func (j *judge) violated(rule, text string, args ...any) {
 	r := j.rules[rule]
+	if r.Verdict == Unknown { // the details of a failure are its violations
+		r.Details = nil
+	}
 	r.Verdict = Fail
 	r.Count++
 	if len(r.Details) < MostDetails {
@@ -145,12 +148,26 @@ func (j *judge) violated(rule, text string, args ...any) {
 // undecided records that the history does not show whether a rule holds.
 func (j *judge) undecided(rule, why string) {
 	r := j.rules[rule]
-	if r.Verdict == Pass {
-		r.Verdict = Unknown
+	if r.Verdict == Fail {
+		return
 	}
+	r.Verdict = Unknown
 	if len(r.Details) < MostDetails {
 		r.Details = append(r.Details, why)
 	}
+}
+
+// logMayEndEarly is why a missing entry proves nothing. The recorder reads the log from Redis, and
+// is sure to have all of it only at the end of a run.
+const logMayEndEarly = "the run did not finish, so the log may be incomplete"
+
+// notInLog records that the log lacks an entry that a rule requires.
+func (j *judge) notInLog(rule, text string, args ...any) {
+	if j.h.Final == nil {
+		j.undecided(rule, logMayEndEarly)
+		return
+	}
+	j.violated(rule, text, args...)
 }
 
 // conclude decides the verdict of the run.

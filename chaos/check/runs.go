@@ -104,7 +104,7 @@ func (j *judge) checkClaim(r *run) {
 	a := r.claim
 	switch {
 	case a == nil && j.h.Final == nil:
-		j.undecided(Phantom, "the run did not finish, so the log may be incomplete")
+		j.undecided(Phantom, logMayEndEarly)
 		return
 	case a == nil:
 		_, emptied := j.log.whole[r.Queue]

@@ -111,7 +111,7 @@ func (j *judge) checkFullRedis() {
 		j.checked(Full, 1)
 		j.checkRestartsWhileFull(from, to)
 		if ended, stuck := j.unsettled(from, to); 10*stuck > ended {
-			j.violated(Full, "Redis was full for %d ms (fault %d): of %d handlers that ended, %d could not be settled until it had memory again",
+			j.notInLog(Full, "Redis was full for %d ms (fault %d): of %d handlers that ended, %d could not be settled until it had memory again",
 				(to-from)/1000, b.n, ended, stuck)
 		}
 	}

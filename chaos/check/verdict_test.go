@@ -40,6 +40,39 @@ func TestAHistoryThatProvesNothingIsUnknown(t *testing.T) {
 	}
 }
 
+// The recorder reads the log from Redis, so it may lack the last entries if the run did not finish.
+func TestALogThatEndsEarlyBreaksNoRule(t *testing.T) {
+	t.Parallel()
+	for name, do := range sound {
+		w := newWorld()
+		w.once("before", "n3-c")
+		do(w)
+		if w.h.Final == nil {
+			w.history()
+		}
+		for length := range w.h.Steps {
+			cut := *w.h
+			cut.Final, cut.Steps = nil, cut.Steps[:length]
+			if v := Judge(&cut); v.Verdict != Unknown {
+				t.Errorf("%s, with %d entries: the verdict is %s: %s", name, length, v.Verdict, v.Why[0])
+			}
+		}
+	}
+}
+
+func TestAFailureIsExplainedByAViolation(t *testing.T) {
+	t.Parallel()
+	j := &judge{rules: map[string]*Invariant{Lost: {Verdict: Pass}}}
+	for range MostDetails {
+		j.undecided(Lost, "a doubt")
+	}
+	j.violated(Lost, "a violation")
+	j.undecided(Lost, "a later doubt")
+	if got := j.rules[Lost].Details; len(got) != 1 || got[0] != "a violation" {
+		t.Errorf("the details are %q", got)
+	}
+}
+
 func TestABarIsHeldAgainstItsMeasure(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
