@@ -12,6 +12,14 @@
  *   -DOLD    it compares offsets that it read before the failover began, as SENTINEL FAILOVER does
  *   -DBLIND  the better replica is away, or has just restarted
  *
+ * The keeper makes a lagging replica catch up by closing its link, which only delays a copy here.
+ * CLIENT PAUSE would be quicker, but a Redis forgets its offset if its link breaks in a pause:
+ *
+ *   -DPAUSES=1  the keeper pauses a replica only while the other has more, and checks that again
+ *               in the pause. That loses a write: the link can break before the second check ends it
+ *   -DPAUSES=2  the same, if Redis could check and pause in one step, which it cannot
+ *   -DPAUSES=3  it pauses without a check
+ *
  * The old master never stops, which covers a freeze and a cut. Only the leader shows the
  * failover: that is the worst case. Not modelled: time, disks, a second failover.
  */
@@ -29,6 +37,10 @@
 #define ALL 1
 #endif
 
+#ifndef PAUSES
+#define PAUSES 0
+#endif
+
 #define WRITES 3
 #define NOBODY 9
 
@@ -37,12 +49,30 @@ byte copy[2];            /* the last write that each replica has */
 byte leader = NOBODY;    /* a Sentinel; number 0 shares the master's machine */
 byte promoted = NOBODY;  /* a replica */
 
+bool paused, forgot;     /* of replica 0 */
+
 active [2] proctype replica() {
 end:
   do
-  :: atomic { promoted != _pid && copy[_pid] < written -> copy[_pid]++ }
+  :: atomic { promoted != _pid && copy[_pid] < written && !(_pid == 0 && (paused || forgot)) -> copy[_pid]++ }
+  :: atomic { _pid == 0 && paused && !forgot -> forgot = true }
   od
 }
+
+#if PAUSES
+active proctype keeper() {
+end:
+  do
+#if PAUSES == 1
+  :: copy[0] < copy[1] -> paused = true; paused = false
+#elif PAUSES == 2
+  :: atomic { copy[0] < copy[1] -> paused = true }; paused = false
+#else
+  :: paused = true; paused = false
+#endif
+  od
+}
+#endif
 
 active proctype failover() {
   byte seen[2], best;
@@ -51,7 +81,7 @@ active proctype failover() {
 #endif
   if :: leader = 0 :: leader = 1 :: leader = 2 fi;
 #ifndef OLD
-  seen[0] = copy[0]; seen[1] = copy[1];
+  seen[0] = (forgot -> 0 : copy[0]); seen[1] = copy[1];
 #endif
 #ifdef BLIND
   seen[0] = 0;
