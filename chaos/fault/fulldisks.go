@@ -92,10 +92,12 @@ func (f *fullFault) whileBraking(ctx context.Context) (err error) {
 		_ = m.Do(ctx, "bgrewriteaof") // it is refused while one runs
 		err = errors.Join(err, m.Do(ctx, "config", "set", "auto-aof-rewrite-percentage", 0))
 	}
-	err = errors.Join(err, history.Sleep(ctx, 5*time.Second))
+	// The next keeper would end the refusals too, until it has heard of the other disks.
+	err = errors.Join(err, history.Sleep(ctx, 5*time.Second), f.master.Hold(machines.UnitKeeper, true))
 	f.since = time.Now()
 	f.master.Signal(machines.UnitKeeper, syscall.SIGKILL)
 	f.until(ctx, "the keeper's death has ended the refusals", 10*time.Second, func() bool { return !f.isRefused(ctx) })
+	err = errors.Join(err, f.master.Hold(machines.UnitKeeper, false))
 	f.until(ctx, "the next keeper refuses new jobs", healedWithin, func() bool { return f.isRefused(ctx) })
 	return err
 }

@@ -31,6 +31,7 @@ const unitScript = `while :; do
 	[ $EXIT_STATUS -lt 128 ] || EXIT_CODE=killed EXIT_STATUS=$(kill -l $EXIT_STATUS)
 	[ "$2" = sentinel ] || "$1" machines redis after "$2"
 	sleep 1
+	while [ -e "$MACHINE_ROOT/$2.held" ]; do sleep 0.1; done
 done`
 
 func (m *Machine) unit(g *process.Group, name, command string, failed func(error)) *process.Service {
@@ -78,6 +79,15 @@ func (m *Machine) Signal(unit string, s syscall.Signal) {
 	if group, err := syscall.Getpgid(pid); pid > 0 && err == nil && group == service.PID() { // else it has ended
 		_ = syscall.Kill(pid, s)
 	}
+}
+
+// Hold keeps a unit from starting its program again, or lets it.
+func (m *Machine) Hold(unit string, holds bool) error {
+	path := filepath.Join(m.root, unit+".held")
+	if holds {
+		return os.WriteFile(path, nil, 0o600)
+	}
+	return os.RemoveAll(path)
 }
 
 // run runs a program on the machine, and returns its standard output.
