@@ -11,22 +11,85 @@ import (
 	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 )
 
-// A Sentinel loads its certificate only when it starts, so a short life would need unattended restarts.
-const lifeInYears = 10
+// noEnd is how RFC 5280 says that a certificate does not expire. An end would stop all three machines at once.
+var noEnd = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)
+
+// WarnBefore is how early an operator learns that a certificate of release 1.7 ends.
+const WarnBefore = 365 * 24 * time.Hour
+
+const namePrefix = "Kelpie "
 
 // NewAuthority returns a new authority. Its name is unique, since OpenSSL finds an issuer by name.
 func NewAuthority(purpose string) (string, error) {
 	return create(&x509.Certificate{
-		Subject:  pkix.Name{CommonName: fmt.Sprintf("Kelpie %s CA %.8s", purpose, rand.Text())},
-		NotAfter: time.Now().AddDate(lifeInYears, 0, 0),
+		Subject:  pkix.Name{CommonName: fmt.Sprintf("%s%s CA %.8s", namePrefix, purpose, rand.Text())},
+		NotAfter: noEnd,
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, MaxPathLenZero: true,
 	}, nil)
+}
+
+// Renew returns an authority as it is, or without an end if it has expired. Its name and its key stay, so
+// what it has signed still counts.
+func Renew(authority string) (string, error) {
+	pair, err := tls.X509KeyPair([]byte(authority), []byte(authority))
+	if err != nil || time.Now().Before(pair.Leaf.NotAfter) {
+		return authority, err
+	}
+	template := *pair.Leaf
+	template.NotAfter, template.SerialNumber = noEnd, nil
+	certificate, err := x509.CreateCertificate(rand.Reader, &template, &template, pair.Leaf.PublicKey, pair.PrivateKey)
+	if err != nil {
+		return "", err
+	}
+	secret, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	return encode("CERTIFICATE", certificate) + encode("PRIVATE KEY", secret), err
+}
+
+// Verify checks a certificate with its key against the trusted authorities, and returns its end. The address
+// is "" for an authority.
+func Verify(certificate, trusted, address string) (end time.Time, _ error) {
+	pair, err := tls.X509KeyPair([]byte(certificate), []byte(certificate))
+	if err != nil {
+		return end, errors.New("its file is damaged")
+	}
+	end = pair.Leaf.NotAfter
+	if time.Now().After(end) {
+		return end, errors.New("it has expired on " + end.Format(time.DateOnly))
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(trusted)) {
+		return end, errors.New("the file with the trusted authorities is damaged")
+	}
+	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: address})
+	return end, err
+}
+
+// IsForeign reports that a text begins with a certificate that Kelpie has not made.
+func IsForeign(text string) bool {
+	all := certificates(text)
+	if len(all) == 0 {
+		return false
+	}
+	first, err := x509.ParseCertificate([]byte(all[0]))
+	return err == nil && !strings.HasPrefix(first.Issuer.CommonName, namePrefix)
+}
+
+// Valid is Public without the certificates that are damaged or have expired.
+func Valid(text string) (public string) {
+	for _, der := range certificates(text) {
+		if c, err := x509.ParseCertificate([]byte(der)); err == nil && time.Now().Before(c.NotAfter) {
+			public += encode("CERTIFICATE", []byte(der))
+		}
+	}
+	return public
 }
 
 // Issue returns a certificate for an IP address. It expires with its authority.
@@ -93,4 +156,14 @@ func Inline(text string) string {
 		all = append(all, der...)
 	}
 	return base64.RawURLEncoding.EncodeToString(all)
+}
+
+// FromInline is the reverse of Inline. It returns "" for any other text.
+func FromInline(word string) (text string) {
+	der, _ := base64.RawURLEncoding.DecodeString(word) // a part does not parse
+	all, _ := x509.ParseCertificates(der)
+	for _, c := range all {
+		text += encode("CERTIFICATE", c.Raw)
+	}
+	return text
 }

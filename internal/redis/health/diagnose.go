@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -11,8 +10,13 @@ import (
 )
 
 const (
+	script = "/usr/share/kelpie/kelpie-redis"
+
 	// CLI is the command that talks to the Redis of a machine.
-	CLI = "/usr/share/kelpie/kelpie-redis cli"
+	CLI = script + " cli"
+
+	// RenewCertificates is the advice for a certificate that is damaged or has expired.
+	RenewCertificates = `run "kelpie machines apply", which issues it anew`
 
 	// DataDir is the folder of Redis's data.
 	DataDir = "/var/lib/kelpie-redis"
@@ -21,7 +25,8 @@ const (
 	redisLog     = "journalctl -u kelpie-redis -u kelpie-keeper -n 30"
 	kernelLog    = "journalctl -k -n 30"
 	largestFiles = "du -xhd 3 $(findmnt -no TARGET -T " + DataDir + ") | sort -h | tail"
-	makeRoom     = "delete other files, enlarge the disk, or purge jobs"
+	mostFiles    = "du --inodes -xd 3 $(findmnt -no TARGET -T " + DataDir + ") | sort -n | tail"
+	makeRoom     = "delete other files, enlarge the disk, purge jobs, or move the backups in " + DataDir + "/backups elsewhere"
 	manual       = "docs/troubleshoot/sick-machines.md"
 
 	manyCrashes  = 3
@@ -37,11 +42,14 @@ type diagnosis struct {
 
 // troubles lists causes before symptoms. A cause replaces a symptom that would only say less.
 func (d diagnosis) troubles() []Trouble {
-	all := present(d.disk(), d.boot(), d.unit(), d.crashes(), d.pace())
+	all := present(d.disk(), d.badCertificate(), d.boot(), d.unit(), d.crashes(), d.pace())
 	isExplained := len(all) > 0
 	redis, sentinel := d.symptom("Redis", "kelpie-redis", d.Redis), d.symptom("Sentinel", "kelpie-sentinel", d.Sentinel)
 	if d.Redis.Cause == Silent && d.Sentinel.Cause == Silent && !isExplained {
 		redis, sentinel = d.silent(), Trouble{}
+	}
+	if sentinel.Cause == BadCertificate && redis.Cause == BadCertificate { // they share it
+		sentinel = Trouble{}
 	}
 	if isExplained && isVague(redis.Cause) {
 		all[0].Level, redis = Blocks, Trouble{}
@@ -55,7 +63,7 @@ func (d diagnosis) troubles() []Trouble {
 	if d.waitsForMaster() {
 		redis = Trouble{}
 	}
-	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake(), d.backup())...)
+	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake(), d.backup(), d.endingCertificate())...)
 	if i := slices.IndexFunc(all, func(t Trouble) bool { return t.Level == Blocks }); i >= 0 {
 		d.adviseSuccessor(&all[i])
 	}
@@ -107,12 +115,41 @@ func (d diagnosis) symptom(process, unit string, s Symptom) Trouble {
 		t.Advice, t.Command = d.adviseSwitch("look at its disk, its CPU and its network", "")
 	case s.Cause == Stopped && process == "Sentinel" && d.SentinelUnit != "":
 		return stoppedUnit(unit, d.SentinelUnit)
+	case s.Cause == Stopped && process == "Sentinel" && d.NoSentinelConf:
+		return d.noSentinelConf()
 	}
 	return t
 }
 
+// noSentinelConf ends by itself, unless a second Sentinel is missing too.
+func (d diagnosis) noSentinelConf() Trouble {
+	const text = "its Sentinel has no settings, and waits until its Redis has the data"
+	if !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Sentinel.IsDown() }) {
+		return trouble(Starting, Blocks, text, "wait: this ends by itself", "")
+	}
+	const advice = "start the other machines; if one is gone for good, copy the settings of the remaining Sentinel, although it may have missed a failover"
+	return trouble(Damaged, Blocks, text, advice, script+" copy-sentinel")
+}
+
+func (d diagnosis) badCertificate() Trouble {
+	if d.Certificate.Error == "" {
+		return Trouble{}
+	}
+	return trouble(BadCertificate, Blocks, "the certificate of its Redis is not valid: "+d.Certificate.Error, RenewCertificates, "")
+}
+
+func (d diagnosis) endingCertificate() Trouble {
+	if d.Certificate.Ends == "" {
+		return Trouble{}
+	}
+	const advice = `run "kelpie machines rotate", give applications the new variables, and run "kelpie machines rotate --finish"; the new certificates never end`
+	return trouble(BadCertificate, Problem, "its certificates end on "+d.Certificate.Ends+", and then all work stops", advice, "")
+}
+
 func (d diagnosis) disk() Trouble {
 	switch err := d.Disk.Error; {
+	case d.Disk.NoInodes:
+		return trouble(DiskShort, Blocks, "its disk has no inodes left, so no file can be created", "delete files that are not needed, however small", mostFiles)
 	case err == syscall.ENOSPC.Error():
 		return trouble(DiskShort, Blocks, "its disk is full", makeRoom, largestFiles)
 	case err != "":
@@ -159,6 +196,8 @@ func (d diagnosis) boot() Trouble {
 		return trouble(Doubt, Blocks, "its files lack the last writes of both replicas, and nothing shows which copy is newer", "see "+manual, "")
 	case WaitsEmpty:
 		return trouble(Starting, Blocks, "it has no data, and waits for a master", "start the other machines", "")
+	case WaitsRole:
+		return trouble(Damaged, Blocks, "its redis.conf is damaged, and it asks the Sentinels for its role", "start the other machines, and wait", "")
 	case WaitsSentinels:
 		return trouble(Starting, Blocks, "it was the master, and asks the Sentinels whether it still is", "start the other machines, and wait", "")
 	case WaitsCopies:
@@ -207,7 +246,7 @@ var slowness = map[Cause]Trouble{
 func (d diagnosis) pace() Trouble {
 	cause := d.Pace.Sickness()
 	seenLate := !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Late[d.Address] < Often })
-	if seenLate && d.Pace.IsQuick() && !d.Pace.Excused {
+	if seenLate && !d.Gone && d.Pace.IsQuick() && !d.Pace.Excused {
 		cause = SlowNetwork
 	}
 	t := slowness[cause]
@@ -298,7 +337,7 @@ func (d diagnosis) adviseSuccessor(t *Trouble) {
 		return
 	}
 	best := slices.MaxFunc(d.others, func(a, b Seen) int { return cmp.Compare(a.Successor, b.Successor) })
-	comesBack := d.Waits == WaitsSentinels || d.Waits == WaitsCopies || d.RedisUnit != ""
+	comesBack := d.Waits == WaitsRole || d.Waits == WaitsSentinels || d.Waits == WaitsCopies || d.RedisUnit != ""
 	if best.Successor < Readable || comesBack || d.Waits.StandsBack() && best.Successor == Newest {
 		return
 	}
@@ -313,42 +352,4 @@ func (d diagnosis) adviseSuccessor(t *Trouble) {
 		choice = "bring it back, since the others wait for it; if it is gone for good, " + choice
 	}
 	t.Advice, t.Command, t.On = choice, CLI+" config set replica-priority 100", best.name()
-}
-
-// lacksKeeper is false for a machine that is off, and while no keeper can store facts in Redis.
-func (d diagnosis) lacksKeeper() bool {
-	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
-	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
-	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
-	return d.Gone && !isOff && (isHeard || allRun)
-}
-
-// keptName guards a command for root. The user of the nodes could write other facts into Redis.
-var keptName = regexp.MustCompile(`^kept-[0-9a-f-]+$`)
-
-func (d diagnosis) warnings() (all []Trouble) {
-	if d.lacksKeeper() {
-		all = append(all, trouble(NoKeeper, Warning, "no keeper checks its disk, its speed and its users", "start the keeper",
-			"systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper"))
-	}
-	if t, ok := slowness[d.GaveWay]; ok && d.pace().Cause != t.Cause {
-		t.Level, t.Text = Warning, "it gave way as the master within the last hour, when the keeper found that "+t.Text
-		all = append(all, t)
-	}
-	if d.isSlowReplica() {
-		text := fmt.Sprintf("it is a slow replica: its disk syncs in %d ms, so calls do not wait for it", d.Pace.SyncMS)
-		all = append(all, trouble(SlowDisk, Warning, text, slowness[SlowDisk].Advice, kernelLog))
-	}
-	for _, name := range d.Kept {
-		if keptName.MatchString(name) {
-			all = append(all, trouble(KeptCopy, Warning, "it keeps files of Redis that were damaged, were replaced by a restore, or may have been newer than the master's", "delete them if no jobs are missing", "rm -r "+DataDir+"/"+name))
-		}
-	}
-	if d.OldProgram {
-		all = append(all, trouble(OldProgram, Warning, "its Redis still runs the program from before an update", "restart it while a machine may fail", "systemctl restart kelpie-sentinel kelpie-redis"))
-	}
-	if d.NoOvercommit {
-		all = append(all, trouble(Settings, Warning, "vm.overcommit_memory is not 1, so Redis may fail to rewrite its file", "set it, also in /etc/sysctl.d", "sysctl vm.overcommit_memory=1"))
-	}
-	return all
 }

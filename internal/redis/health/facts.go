@@ -22,7 +22,10 @@ type Facts struct {
 	Copies  int      `json:"copies,omitempty"`  // whole copies that the master has begun since this replica lost its link
 	Kept    []string `json:"kept,omitempty"`    // names of the folders with copies that were set aside
 
-	Backup Backup `json:"backup,omitzero"`
+	Backup      Backup      `json:"backup,omitzero"`
+	Certificate Certificate `json:"certificate,omitzero"`
+
+	CatchUps int `json:"catch_ups,omitempty"` // how often the keeper has closed this replica's link within the window
 
 	Pace    Pace           `json:"pace,omitzero"`
 	GaveWay Cause          `json:"gave_way,omitempty"` // why the keeper has stopped this master within the last hour
@@ -38,6 +41,8 @@ type Facts struct {
 	RedisUnit    string `json:"redis_unit,omitempty"`    // masked or stopped
 	SentinelUnit string `json:"sentinel_unit,omitempty"`
 
+	NoSentinelConf bool `json:"no_sentinel_conf,omitempty"` // the Sentinel does not run, and its settings are missing or damaged
+
 	Lacks        []string `json:"lacks,omitempty"` // commands that the user of the nodes may not run
 	Users        []string `json:"users,omitempty"` // that can log in at the master, but not here
 	OldProgram   bool     `json:"old_program,omitempty"`
@@ -50,6 +55,14 @@ type Disk struct {
 	Free   int64  `json:"free"`            // with the temporary files of Redis
 	Needed int64  `json:"needed"`          // free, for a rewrite and a whole copy
 	Error  string `json:"error,omitempty"` // of a test write
+
+	NoInodes bool `json:"no_inodes,omitempty"`
+}
+
+// Certificate describes the one that Kelpie has made for a machine's Redis. It is zero if all is well.
+type Certificate struct {
+	Error string `json:"error,omitempty"` // why the other machines would refuse it
+	Ends  string `json:"ends,omitempty"`  // the date, if that is within a year
 }
 
 // Backup describes the daily backups of a machine.
@@ -57,6 +70,8 @@ type Backup struct {
 	Count int    `json:"count,omitempty"`
 	Hours int    `json:"hours,omitempty"` // the age of the newest; without one, how long there has been none
 	Error string `json:"error,omitempty"` // of the last attempt
+
+	Deleted string `json:"deleted,omitempty"` // why some were deleted early
 }
 
 // DiskHangs is the error of a test write that does not end.
@@ -74,6 +89,7 @@ type Pace struct {
 	CPU          int  `json:"cpu,omitempty"`           // percent of the window that it ran
 	CPUWait      int  `json:"cpu_wait,omitempty"`      // percent that it waited for a CPU
 	Excused      bool `json:"excused,omitempty"`       // it loads, copies or rewrites, or just has
+	Unmeasured   int  `json:"unmeasured,omitempty"`    // seconds of which nothing is known, as before its start
 }
 
 const (
@@ -107,8 +123,8 @@ func (p Pace) Sickness() Cause {
 	return ""
 }
 
-// IsQuick reports that disk and answers were rarely slow.
-func (p Pace) IsQuick() bool { return p.SlowishSyncs <= Rarely && p.SlowAnswers <= Rarely }
+// IsQuick reports that disk and answers were measured, and were rarely slow.
+func (p Pace) IsQuick() bool { return max(p.SlowishSyncs, p.SlowAnswers, p.Unmeasured) <= Rarely }
 
 // Wait is a reason why Redis does not start.
 type Wait string
@@ -117,6 +133,7 @@ type Wait string
 const (
 	WaitsEmpty     Wait = "empty"     // it has no data, and no other master serves
 	WaitsDamaged   Wait = "damaged"   // its files are, and no other master serves
+	WaitsRole      Wait = "role"      // redis.conf is, and fewer than two Sentinels answer
 	WaitsDisk      Wait = "disk"      // it cannot write
 	WaitsRoom      Wait = "room"      // a replica rests before it copies the data
 	WaitsSentinels Wait = "sentinels" // a former master asks whether it was replaced

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // Files of "kelpie machines". Each of the certificates has its key in the same file.
@@ -23,7 +24,7 @@ const (
 	redisCertificate = machinesFolder + "/redis.pem"
 )
 
-const adviceRotate = `run "kelpie machines rotate"`
+const adviceRotate = `before it ends, run "kelpie machines rotate" and then with --finish; afterwards, "kelpie machines apply" issues it anew`
 
 // plainAdvice says how to begin the change to TLS, and how to finish it.
 func (d *doctor) plainAdvice() (begin, finish string) {
@@ -93,7 +94,7 @@ func (d *doctor) checkRedisCertificate(context.Context) []finding {
 	}
 	pair, err := tls.X509KeyPair(text, text)
 	if err != nil {
-		return []finding{bad(cli.ExitConfig, adviceRotate, "%s must have a certificate and its key: %v", path, err)}
+		return []finding{bad(cli.ExitConfig, health.RenewCertificates, "%s must have a certificate and its key: %v", path, err)}
 	}
 	return []finding{judgeDates(path, adviceRotate, pair.Leaf, time.Now())}
 }
@@ -117,6 +118,9 @@ func judgeDates(path, renew string, c *x509.Certificate, now time.Time) finding 
 		return bad(cli.ExitConfig, renew, "%s expired at %s", path, end)
 	case left < warningTime(c.NotAfter.Sub(c.NotBefore)):
 		return warn(renew, "%s expires at %s", path, end)
+	}
+	if c.NotAfter.Year() == 9999 { // RFC 5280
+		return fine("%s never expires", path)
 	}
 	return fine("%s is valid until %s", path, end)
 }

@@ -102,7 +102,9 @@ func TestTheCertificatesOfThreeMachinesAreRotatedAYearAhead(t *testing.T) {
 	t.Parallel()
 	testkit.Bubble(t, func(t *testing.T) {
 		d := newSecureDoctor(t)
-		pem := string(testkit.Must(os.ReadFile(d.Config.HTTPCert)))
+		ofLastRelease := testkit.EndingAt(testkit.Must(certs.NewAuthority("test")), time.Now().AddDate(10, 0, 0))
+		pem := testkit.Must(certs.Issue(ofLastRelease, "192.0.2.1"))
+		writeFile(t, d.Config.HTTPCert, pem)
 		writeFile(t, d.root+redisCertificate, pem)
 		time.Sleep(time.Until(time.Now().AddDate(8, 11, 0)))
 		wantAdvice(t, d)
@@ -111,6 +113,6 @@ func TestTheCertificatesOfThreeMachinesAreRotatedAYearAhead(t *testing.T) {
 		d.Config.HTTPCert = d.root + "/own.pem"
 		writeFile(t, d.Config.HTTPCert, pem)
 		writeFile(t, d.root+redisCertificate, "damaged")
-		wantAdvice(t, d, "renew it", adviceRotate)
+		wantAdvice(t, d, "renew it", "kelpie machines apply")
 	})
 }

@@ -1,0 +1,73 @@
+package health
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// lacksKeeper is false for a machine that is off, and while no keeper can store facts in Redis.
+func (d diagnosis) lacksKeeper() bool {
+	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
+	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
+	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
+	return d.Gone && !isOff && (isHeard || allRun)
+}
+
+// keptName guards a command for root. The user of the nodes could write other facts into Redis.
+var keptName = regexp.MustCompile(`^kept-[0-9a-f-]+$`)
+
+func (d diagnosis) warnings() (all []Trouble) {
+	if d.lacksKeeper() {
+		all = append(all, trouble(NoKeeper, Warning, "no keeper checks its disk, its speed and its users", "start the keeper",
+			"systemctl unmask kelpie-keeper && systemctl enable --now kelpie-keeper"))
+	}
+	if t, ok := slowness[d.GaveWay]; ok && d.pace().Cause != t.Cause {
+		t.Level, t.Text = Warning, "it gave way as the master within the last hour, when the keeper found that "+t.Text
+		all = append(all, t)
+	}
+	if d.isSlowReplica() {
+		text := fmt.Sprintf("it is a slow replica: its disk syncs in %d ms, so calls do not wait for it", d.Pace.SyncMS)
+		all = append(all, trouble(SlowDisk, Warning, text, slowness[SlowDisk].Advice, kernelLog))
+	} else if d.CatchUps >= Rarely {
+		text := fmt.Sprintf("it is slower than the master, so its keeper has made it catch up %d times in %d s", d.CatchUps, Window)
+		all = append(all, trouble(SlowDisk, Warning, text, "nothing is needed while the reserve is whole; a disk like the master's ends this", ""))
+	}
+	if d.Backup.Deleted != "" {
+		text := fmt.Sprintf("it has deleted daily backups early, since %s, and has %d left", d.Backup.Deleted, d.Backup.Count)
+		all = append(all, trouble(NoBackup, Warning, text, "give its disk room for seven", largestFiles))
+	}
+	for _, name := range d.Kept {
+		if keptName.MatchString(name) {
+			all = append(all, trouble(KeptCopy, Warning, "it keeps "+name+", with files of Redis that were damaged, were replaced by a restore, or may have been newer than the master's", "delete them if no jobs are missing", "rm -r "+DataDir+"/"+name))
+		}
+	}
+	if d.OldProgram {
+		all = append(all, trouble(OldProgram, Warning, "its Redis still runs the program from before an update", "restart it while a machine may fail", "systemctl restart kelpie-sentinel kelpie-redis"))
+	}
+	if d.NoOvercommit {
+		all = append(all, trouble(Settings, Warning, "vm.overcommit_memory is not 1, so Redis may fail to rewrite its file", "set it, also in /etc/sysctl.d", "sysctl vm.overcommit_memory=1"))
+	}
+	return all
+}
+
+// nodeName guards a command for root, as keptName does.
+var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+
+// WithNodeTrouble adds a warning if the machine's node, which has this name, takes no jobs. It never
+// blocks, since the commands that repair nodes need a whole reserve.
+func (m Machine) WithNodeTrouble(name string) Machine {
+	t := trouble(NoNode, Warning, "its node does not run", "start it", "systemctl start kelpie")
+	switch {
+	case m.Node == "running", slices.ContainsFunc(m.Troubles, func(t Trouble) bool { return t.Cause == Silent }):
+		return m
+	case m.Node == "draining":
+		t = trouble(NoNode, Warning, "its node is drained, and takes no jobs", "resume it, unless a restart is under way", "")
+		if nodeName.MatchString(name) {
+			t.Command = "kelpie nodes resume " + name
+		}
+	}
+	t.On = m.Name
+	m.Troubles = append(slices.Clone(m.Troubles), t)
+	return m
+}
