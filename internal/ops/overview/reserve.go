@@ -1,7 +1,9 @@
 package overview
 
 import (
+	"cmp"
 	"context"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -58,19 +60,33 @@ func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 	for i := range with.Machines {
 		m := &with.Machines[i]
 		m.Node = "none"
+		name := ""
 		for _, n := range nodes {
 			isHere := n.Name == m.Name || strings.HasPrefix(n.Gossip, m.Address+":")
 			if isHere && m.Node != string(Running) {
-				m.Node = string(n.State)
+				m.Node, name = string(n.State), n.Name
 			}
 			if isHere && m.Name == m.Address {
 				*m = m.Named(n.Name)
 			}
 		}
+		*m = m.WithNodeTrouble(name)
 	}
 	slices.SortFunc(with.Machines, func(a, b health.Machine) int { return strings.Compare(a.Name, b.Name) })
 	with.Lacks = append(append([]string{}, with.LacksOfMachines()...), r.OtherLacks()...)
 	return &with
+}
+
+// SurvivesLossOfNode reports that nodes work on at least two hosts.
+func SurvivesLossOfNode(nodes []Node) bool {
+	hosts := map[string]bool{}
+	for _, n := range nodes {
+		if n.State == Running {
+			host, _, _ := net.SplitHostPort(n.Gossip) // "" without gossip
+			hosts[cmp.Or(host, n.Name)] = true
+		}
+	}
+	return len(hosts) >= 2
 }
 
 // readReserve inspects the replicas and Sentinels in the background, since a silent machine would
@@ -98,6 +114,13 @@ func (s *Snapshot) reserveProblems() (all []Problem) {
 		all = append(all, Problem{
 			Rule: RuleReserve, Action: ActionNodes, Advice: AdviceReserve(s.Reserve),
 			Title: "The reserve of Redis is not whole, so no further machine may fail.", Detail: DescribeLacks(s.Reserve),
+		})
+	}
+	if len(s.Reserve.Machines) > 0 && s.Reserve.Machines[0].Node != "unknown" && !SurvivesLossOfNode(s.Nodes) {
+		all = append(all, Problem{
+			Key: string(RuleMachine) + ":all:" + string(health.NoNode), Rule: RuleMachine, Action: ActionNodes,
+			Title:  "Nodes work on fewer than two hosts, so no machine may fail.",
+			Advice: `start or resume the other nodes; "kelpie machines" has the commands`,
 		})
 	}
 	for _, m := range s.Reserve.Machines {

@@ -23,7 +23,7 @@ func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
 	})}
 	got := []string{DescribeMachines(s.Reserve.Machines)}
 	for _, m := range s.Reserve.Machines {
-		got = append(got, m.Name+" "+m.Node)
+		got = append(got, m.Name+" "+m.Node+": "+m.Troubles[len(m.Troubles)-1].Command)
 	}
 	for _, p := range s.reserveProblems() {
 		got = append(got, fmt.Sprintf("%s|%s|%s|%s", p.Key, p.Title, p.Detail, p.Advice))
@@ -32,10 +32,11 @@ func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
 		}
 	}
 	const want = `vm1 master (disk-short), vm2 replica, vm3 down (stopped)
-vm1 running
-vm2 none
-vm3 draining
+vm1 running: du -xhd 3 $(findmnt -no TARGET -T /var/lib/kelpie-redis) | sort -h | tail
+vm2 none: systemctl start kelpie
+vm3 draining: kelpie nodes resume vm3
 |The reserve of Redis is not whole, so no further machine may fail.|vm3: its Redis does not run.|restart no other machine; for vm3, its log says why; on vm3: journalctl -u kelpie-redis -u kelpie-keeper -n 30
+machine:all:no-node|Nodes work on fewer than two hosts, so no machine may fail.||start or resume the other nodes; "kelpie machines" has the commands
 machine:vm1:disk-short|vm1: its disk has 1.0 GiB free, and Redis needs 2.0 GiB.||delete other files`
 	if text := strings.Join(got, "\n"); !strings.HasPrefix(text, want) || r.Machines[0].Name != "10.0.0.3" {
 		t.Errorf("got\n%s\nand the original has %+v", text, r.Machines[0])

@@ -16,7 +16,7 @@ import (
 
 const (
 	inspectTimeout = 1500 * time.Millisecond // a scrape of the metrics has 2 s
-	catchUpMS      = 1000                    // a replica that needs longer is behind
+	catchUp        = time.Second             // a replica that needs longer is behind
 )
 
 // fields are those of INFO, or those that a Sentinel has about an instance.
@@ -37,6 +37,8 @@ type serverReport struct {
 	err    error
 	info   fields
 	offset int64 // of a master, before it has waited for its replicas
+
+	isCutShort bool // the replicas have not had all of catchUp to reach the offset
 
 	ahead *time.Duration // its clock, against ours
 	facts []health.Facts // that the keepers have stored
@@ -115,7 +117,9 @@ func (h *Handle) inspectServer(ctx context.Context, addr, prefix string) serverR
 		return serverReport{err: err}
 	}
 	defer l.close()
+	asked := time.Now()
 	text, err := l.Info(ctx).Result()
+	roundTrip := time.Since(asked)
 	r := serverReport{err: err, info: parseFields(text, "\r\n", ":")}
 	if !h.Confirms() || err != nil {
 		return r
@@ -129,12 +133,22 @@ func (h *Handle) inspectServer(ctx context.Context, addr, prefix string) serverR
 	if r.info["role"] != "master" {
 		return r
 	}
+	r.offset = number(r.info["master_repl_offset"])
+	deadline, _ := ctx.Deadline()
+	wait := waitFor(time.Until(deadline), roundTrip)
 	after := redis.NewStringCmd(ctx, "info")
-	l.send(ctx, redis.NewIntCmd(ctx, "publish", channel, ""), redis.NewIntCmd(ctx, "wait", r.info["connected_slaves"], catchUpMS), after)
+	l.send(ctx, redis.NewIntCmd(ctx, "publish", channel, ""), redis.NewIntCmd(ctx, "wait", Machines-1, wait.Milliseconds()), after)
+	r.isCutShort = wait < catchUp || after.Err() != nil
 	if after.Err() == nil {
-		r.offset, r.info = number(r.info["master_repl_offset"]), parseFields(after.Val(), "\r\n", ":")
+		r.info = parseFields(after.Val(), "\r\n", ":")
 	}
 	return r
+}
+
+// waitFor returns how long a master may wait for its replicas, so that its reply still arrives in time.
+func waitFor(left, roundTrip time.Duration) time.Duration {
+	const timerOfRedis = 150 * time.Millisecond                               // it ends a wait up to 100 ms late
+	return min(max(left-timerOfRedis-2*roundTrip, time.Millisecond), catchUp) // 0 would wait for ever
 }
 
 // parseFields reads a list of names and values.
@@ -158,6 +172,8 @@ func troubleOf(err error) health.Symptom {
 		return symptom(health.Other, "does not know this master")
 	case isWrongAuthority(err):
 		return health.Symptom{Cause: health.Other, Text: "has a certificate that is not from an authority in ca of the Redis address", Advice: "take the current address"}
+	case isExpired(err):
+		return health.Symptom{Cause: health.BadCertificate, Text: "has a certificate that has expired", Advice: health.RenewCertificates}
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return symptom(health.Stopped, "does not run")
 	case errors.As(err, new(net.Error)), errors.Is(err, net.ErrClosed):

@@ -58,6 +58,11 @@ func TestTheReserveNamesMachines(t *testing.T) {
 			in.servers[replica3].err = syscall.ECONNREFUSED
 			in.local = []health.Facts{{Address: "10.0.0.3", Name: "here", Disk: health.Disk{Error: "read-only file system"}}}
 		},
+		"vm3: its Redis may be behind: that is unknown, since the check has run out of time": func(in *inspection) {
+			master := in.servers[master1]
+			master.offset, master.isCutShort = 700, true
+			master.info["slave0"] += ",offset=700"
+		},
 		"sentinel 10.0.0.1:26379 does not reach both replicas": func(in *inspection) { in.sentinels[0].replicas[0]["flags"] = "s_down" },
 	} {
 		in := onMachines()

@@ -46,6 +46,11 @@ func answersPing(conn net.Conn) bool {
 
 func isWrongAuthority(err error) bool { return errors.As(err, new(x509.UnknownAuthorityError)) }
 
+func isExpired(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
+}
+
 // hungUp reports that a Sentinel closed the connection, as a TLS port does to a plain client.
 func (a answer) hungUp() bool {
 	return errors.Is(a.err, io.EOF) || errors.Is(a.err, syscall.ECONNRESET)

@@ -97,6 +97,8 @@ func linkTrouble(own, master *serverReport, link fields) health.Symptom {
 		return symptom(health.Behind, "does not follow the master")
 	case link["state"] != "online":
 		return symptom(health.Starting, "is copying the data")
+	case master.isCutShort:
+		return symptom(health.Behind, "may be behind: that is unknown, since the check has run out of time")
 	}
 	return symptom(health.Behind, "is behind")
 }

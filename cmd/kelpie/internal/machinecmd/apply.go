@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,8 +26,9 @@ applications need.
 
 Run it again to see the variables, after an interruption, with a further host, or after you have
 replaced a machine by an empty one with the same address. It keeps the data, passwords and settings
-that exist. If the new machine has another address, turn the old one off, and add --replace. Then give
-applications the new variables, and correct your list of hosts.
+that exist, and issues a damaged or expired certificate anew. If the new machine has another
+address, turn the old one off, and add --replace. Then give applications the new variables, and correct
+your list of hosts.
 
 An empty host gets the package that the others run. For the first installation, put the .deb of this
 release into the working folder or beside this program. Only --package upgrades or goes back: host
@@ -183,8 +185,8 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 	if f.Replace != nil {
 		return f.withVariables(f.replacedText(results), results)
 	}
-	if f.Upgrades && f.all.IsComplete() && !f.json {
-		return fmt.Sprintf("\nKelpie %s runs on %d machines, and any one may fail.", f.Given.Version, len(f.all)), nil, nil
+	if f.Upgrades && f.all.IsComplete() && !f.json && !f.RenewsCertificates(f.all) {
+		return fmt.Sprintf("\nKelpie %s runs on %d machines, %s.", f.Given.Version, len(f.all), f.verdict()), nil, nil
 	}
 	return f.withVariables(f.installedText(results), results)
 }
@@ -208,6 +210,17 @@ func variablesOf(results []hosts.Done) map[string]string {
 	return all
 }
 
+// verdict asks the machines, and returns the end of a sentence.
+func (o *operation) verdict() string {
+	for range 3 { // a node or a replica may have a slow moment
+		if r, err := o.operator.Reserve(o.cmd.Context(), o.all[0].Name); err == nil && r.MayFail {
+			return "and any one may fail"
+		}
+		_ = hosts.Sleep(o.cmd.Context(), time.Second)
+	}
+	return `but none may fail now: "kelpie machines" says why`
+}
+
 // installedText ends with the variables.
 func (o *operation) installedText(results []hosts.Done) string {
 	if len(results) == 0 {
@@ -219,9 +232,9 @@ func (o *operation) installedText(results []hosts.Done) string {
 		traffic = `The traffic is not encrypted: "kelpie machines apply --tls" changes that.`
 	}
 	return fmt.Sprintf(`
-Kelpie runs on %d machines, and any one may fail. %s
+Kelpie runs on %d machines, %s. %s
 For the dashboard, run "ssh -L 9746:%s:9746 %s" and open http://127.0.0.1:9746/.
-%s`, len(o.all), traffic, source.Address(), source.Name, variablesText(results))
+%s`, len(o.all), o.verdict(), traffic, source.Address(), source.Name, variablesText(results))
 }
 
 // variablesText ends the output of a command.

@@ -76,11 +76,11 @@ func (f *applyFlags) replacedText(results []hosts.Done) string {
 		remedy = `finish the open change, whose secrets it has too, and then ` + remedy
 	}
 	return fmt.Sprintf(`
-%s is one of the three machines now, and any one may fail. Your list of hosts is:
+%s is one of the three machines now, %s. Your list of hosts is:
   export KELPIE_MACHINES=%s
 Give applications the new addresses. Until then, Go programs stop if one of the other two fails.
 The disk of the old machine has secrets that still work: wipe it, or %s.
-%s`, f.Replace.New, strings.Join(list, ","), remedy, variablesText(results))
+%s`, f.Replace.New, f.verdict(), strings.Join(list, ","), remedy, variablesText(results))
 }
 
 const rotateHelp = `Change all secrets that "kelpie machines" has made, while Kelpie works: the passwords of Redis, the

@@ -23,7 +23,8 @@ import (
 
 const machinesHelp = `Show each of the three machines: the role of its Redis, its Sentinel, its node, its disk and its
 clock. Then come the troubles, each with its cause and a command for root. The last line says
-whether a machine may fail now. The commands below install and run the machines.
+whether a machine may fail now. That needs a whole reserve of Redis, and working nodes on two hosts.
+The commands below install and run the machines.
 
 All of them run on your computer, and reach the hosts by ssh. Name these by --hosts or in
 KELPIE_MACHINES. A command that changes hosts first looks at all of them, has --dry-run, and continues
@@ -33,15 +34,16 @@ The status works while Redis is down, and needs no hosts on one of the machines.
 change the exit code. It does not look at jobs: "kelpie top" on a machine does. The settings of each
 host's node are in its /etc/kelpie/kelpie.yaml, and the manual is in its /usr/share/doc/kelpie.
 
-The JSON is {whole, lacks, machines, plain_tokens}. A machine is {name, address, redis, sentinel, node,
-keeper, disk: {size, free, needed, error}, clock_ms, troubles}. A trouble is {cause, level, text,
-advice, command, on}. Its level is blocks (no machine may fail), problem or warning. plain_tokens are
-those that still arrive in clear at a node with TLS. With --report the JSON is {file, hosts, missing}.`
+The JSON is {may_fail, whole, lacks, machines, plain_tokens}. may_fail is the last line, and whole is
+only about the reserve. A machine is {name, address, redis, sentinel, node, keeper, disk: {size, free,
+needed, error, no_inodes}, clock_ms, troubles}. A trouble is {cause, level, text, advice, command, on}.
+Its level is blocks (the reserve is not whole), problem or warning. plain_tokens are those that still
+arrive in clear at a node with TLS. With --report the JSON is {file, hosts, missing}.`
 
 const machinesExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                     # install
   kelpie machines                           # the status
-  kelpie machines --json | jq .whole
+  kelpie machines --json | jq .may_fail
   kelpie machines --report report.tar.gz    # for support`
 
 type machinesFlags struct {
@@ -73,6 +75,7 @@ func New() *cobra.Command {
 }
 
 type machinesJSON struct {
+	MayFail  bool             `json:"may_fail"`
 	Whole    bool             `json:"whole"`
 	Lacks    []string         `json:"lacks"`
 	Machines []health.Machine `json:"machines"`
@@ -96,20 +99,20 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 		return cli.Errorf(cli.ExitConfig, `add --hosts vm1,vm2,vm3, or run this as root on one of them; "kelpie doctor" checks any other Redis`,
 			"the Redis at %s is not one of three machines", f.Address())
 	}
-	r, plain := inspectWithNodes(cmd.Context(), c)
+	r, nodes := inspectWithNodes(cmd.Context(), c)
 	if err := context.Cause(cmd.Context()); err != nil {
 		return err
 	}
-	text := machinesText(r)
+	text, plain := machinesText(r, nodes), plainTokens(nodes)
 	if len(plain) > 0 {
 		text = cli.OneLine("These tokens still arrive in clear: "+strings.Join(plain, ", ")) + ". Their programs need https:// and KELPIE_CA.\n\n" + text
 	}
-	return cli.NewOutput(cmd, f.json).Result(machinesJSON{r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain}, text)
+	mayFail := r.Whole && overview.SurvivesLossOfNode(nodes)
+	return cli.NewOutput(cmd, f.json).Result(machinesJSON{mayFail, r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain}, text)
 }
 
-// inspectWithNodes leaves the state of the nodes unknown if no master answers soon. It also returns
-// the names of the tokens that arrive in clear.
-func inspectWithNodes(ctx context.Context, c *queue.Client) (_ *sentinel.Reserve, plain []string) {
+// inspectWithNodes returns nil for the nodes if no master answers soon.
+func inspectWithNodes(ctx context.Context, c *queue.Client) (*sentinel.Reserve, []overview.Node) {
 	const patience = 2 * time.Second
 	inspected := make(chan *sentinel.Reserve, 1)
 	go func() { inspected <- c.Store().Reserve(ctx) }()
@@ -119,36 +122,46 @@ func inspectWithNodes(ctx context.Context, c *queue.Client) (_ *sentinel.Reserve
 	if err != nil {
 		return <-inspected, nil
 	}
+	return overview.WithNodes(<-inspected, nodes), append([]overview.Node{}, nodes...)
+}
+
+// plainTokens returns the names of the tokens that arrive in clear.
+func plainTokens(nodes []overview.Node) (plain []string) {
 	for _, n := range nodes {
 		plain = append(plain, n.PlainTokens...)
 	}
 	slices.Sort(plain)
-	return overview.WithNodes(<-inspected, nodes), slices.Compact(plain)
+	return slices.Compact(plain)
 }
 
-func machinesText(r *sentinel.Reserve) string {
+func machinesText(r *sentinel.Reserve, nodes []overview.Node) string {
 	var text strings.Builder
 	if r.Machines == nil {
 		fmt.Fprintln(&text, cli.OneLine(r.Summary()))
 	} else {
 		writeMachines(&text, r.Machines)
 	}
-	return text.String() + verdictOn(r)
+	return text.String() + verdictOn(r, nodes)
 }
 
 // verdictOn begins with the lacks that belong to no machine.
-func verdictOn(r *sentinel.Reserve) string {
+func verdictOn(r *sentinel.Reserve, nodes []overview.Node) string {
 	var text strings.Builder
 	for _, lack := range r.OtherLacks() {
 		fmt.Fprintf(&text, "\n! %s\n", cli.OneLine(lack))
 	}
-	if r.Machines != nil && !slices.ContainsFunc(r.Machines, func(m health.Machine) bool { return m.Redis == "master" }) {
-		return text.String() + "\nNo master serves, so no job runs. No further machine may fail now."
+	const no = "No further machine may fail now."
+	switch {
+	case r.Machines != nil && !slices.ContainsFunc(r.Machines, func(m health.Machine) bool { return m.Redis == "master" }):
+		return text.String() + "\nNo master serves, so no job runs. " + no
+	case !r.Whole:
+		return text.String() + "\n" + no
+	case nodes == nil:
+		return text.String() + "\nThe nodes could not be read in time, so it is unknown whether a machine may fail now."
+	case !overview.SurvivesLossOfNode(nodes):
+		return text.String() + "\nNodes work on fewer than two hosts. " + no
 	}
-	if r.Whole {
-		return text.String() + "\nAny one machine may fail now."
-	}
-	return text.String() + "\nNo further machine may fail now."
+	return text.String() + "\nAny one machine may fail now."
 }
 
 func writeMachines(text *strings.Builder, machines []health.Machine) {

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
@@ -36,8 +38,30 @@ warning: 10.0.0.2: no keeper checks its disk, its speed and its users
 ! the number of replicas is 3, and must be 2
 
 No further machine may fail now.`
-	if got := machinesText(r); got != want {
+	if got := machinesText(r, nil); got != want {
 		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestAMachineMayFailOnlyWithNodesOnTwoHosts(t *testing.T) {
+	t.Parallel()
+	on := func(host string, state overview.NodeState) overview.Node {
+		return overview.Node{NodeInfo: queue.NodeInfo{Name: "node", Gossip: host + ":7946"}, State: state}
+	}
+	const tooFew = "Nodes work on fewer than two hosts. No further machine may fail now."
+	for name, tt := range map[string]struct {
+		nodes []overview.Node
+		want  string
+	}{
+		"two hosts":          {[]overview.Node{on("10.0.0.1", overview.Running), on("10.0.0.4", overview.Running)}, "Any one machine may fail now."},
+		"two on one host":    {[]overview.Node{on("10.0.0.1", overview.Running), on("10.0.0.1", overview.Running)}, tooFew},
+		"one is drained":     {[]overview.Node{on("10.0.0.1", overview.Running), on("10.0.0.2", overview.Draining)}, tooFew},
+		"none runs":          {[]overview.Node{}, tooFew},
+		"they were not read": {nil, "it is unknown whether a machine may fail now."},
+	} {
+		if got := verdictOn(&sentinel.Reserve{Whole: true}, tt.nodes); !strings.HasSuffix(got, tt.want) {
+			t.Errorf("%s: %q", name, got)
+		}
 	}
 }
 

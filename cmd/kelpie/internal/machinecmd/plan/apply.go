@@ -49,9 +49,9 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 	}
 	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
 	// So does one that replaces a machine.
-	parts := []func() error{s.check, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
+	parts := []func() error{s.check, s.installPackages, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
 	if len(s.withData) == Servers && s.source.IsConfigured || a.Replace != nil {
-		parts = []func() error{s.check, s.upgrade, s.installPackages, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
+		parts = []func() error{s.check, s.upgrade, s.installPackages, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
 	}
 	for _, part := range parts {
 		if err := part(); err != nil {
@@ -120,7 +120,7 @@ func (s *applyPlanner) checkCopies() error {
 }
 
 func (s *applyPlanner) upgrade() error {
-	isDown := len(s.withData) == Servers && !slices.ContainsFunc(s.servers, func(h Host) bool { return h.IsMaster })
+	isDown := s.all.isDown()
 	due := s.dueForUpgrade(s.all)
 	if isDown && len(due) > 0 && !s.IgnoreFailing {
 		return errors.New(`no master serves, so no node can show that it works; "kelpie machines" says why. If the release is the cause, add --ignore-failing`)

@@ -161,6 +161,12 @@ func (h Host) notes() (notes []string) {
 	case !h.IsConfigured || h.Version == "":
 		note(`it is not installed; "kelpie machines apply" does that`)
 	}
+	if h.HasNoInodes { // then systemd cannot start the keeper, which would say so
+		note(`its disk has no inodes left, so no unit can start; "du --inodes -xd 3 / | sort -n | tail" there shows what to delete`)
+	}
+	if h.HasBadRedisCert || h.HasBadNodeCert {
+		note(`a certificate is damaged or has expired; "kelpie machines apply" issues it anew`)
+	}
 	for _, n := range h.Nodes {
 		if n.State == "outdated" && !h.IsUnproven {
 			note("its node " + n.Name + ` still runs the former package; "kelpie machines restart" ends that`)

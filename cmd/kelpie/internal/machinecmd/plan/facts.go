@@ -44,7 +44,11 @@ type Facts struct {
 	Nodes        []Node
 	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
 
-	IsSecure, HasPeer bool           // its Redis uses TLS; it has the user peer
+	IsSecure, HasPeer bool // its Redis uses TLS; it has the user peer
+	ChecksCerts       bool // release 1.7 does not, and has none of the next three
+	HasAuthorities    bool // whole files of both, which may have expired
+	HasBadRedisCert   bool // a certificate or an authority is damaged, or has expired
+	HasBadNodeCert    bool
 	Tokens            []access.Token // of its first token file
 	OtherTokens       []access.Token
 	PlainTokens       []string // names of those that arrive in clear, during a move to TLS
@@ -57,6 +61,7 @@ type Facts struct {
 	UsedMemoryMB       int64
 	HasFormerData      bool  // backups, or files that were set aside
 	FreeMB, UsedMB     int64 // of the disk for Redis
+	HasNoInodes        bool
 	MaxMemoryMB        int64 // in redis.conf, or 0
 	DiskLimitMB        int64 // for maxmemory, from the installation, or 0
 	ChosenLimitMB      int64 // by --maxmemory, or 0
@@ -105,7 +110,8 @@ func (h *Host) ReadFacts(output string) error {
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
 		"data": &f.HasData, "master": &f.IsMaster, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
 		"other-node": &f.HasOtherNode, "unmovable": &f.IsUnmovable, "unproven": &f.IsUnproven, "moving": &f.IsMoving, "looked": &isWhole,
-		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer,
+		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer, "no-inodes": &f.HasNoInodes,
+		"checks-certs": &f.ChecksCerts, "authorities": &f.HasAuthorities, "bad-redis-cert": &f.HasBadRedisCert, "bad-node-cert": &f.HasBadNodeCert,
 	}
 	numbers := map[string]*int64{
 		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,

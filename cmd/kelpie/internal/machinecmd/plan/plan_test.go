@@ -355,7 +355,7 @@ func TestThePlanOfRemove(t *testing.T) {
 			want:  wanted{question: "vm1, vm2, vm3"},
 		},
 		"a repeated removal drains only the host that still has a node": {
-			hosts: hosts(bare, bare, installed),
+			hosts: hosts(bare, bare, installed).with(on("vm1", func(h *Host) { h.Backups = []Backup{{Name: "before-remove-1.rdb"}} })),
 			want:  wanted{question: "Remove it?"},
 		},
 		"removing all hosts is refused if one of the three machines is not among them": {

@@ -3,7 +3,10 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
+
+const noLastBackup = "no master answers, so no backup of the present jobs is made; they stay only as files in /var/lib/kelpie-redis/kept-*"
 
 // Remove returns the plan that takes away one further node, or with the name "" the whole installation.
 func Remove(all Hosts, name string) (p Plan, _ error) {
@@ -26,7 +29,9 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		p.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
 	}
 	if running := due.where(func(h Host) bool { return h.IsMaster && h.Installed != "" }); len(running) > 0 {
-		p.add(running[0].step("make a last backup", "last_backup", "before-remove"))
+		p.add(running[0].step("make a last backup", "last_backup", "before-remove").printing(Messages))
+	} else if len(due.Servers().where(Host.hasCopy)) > 0 && !all.hasFinalBackup() {
+		p.warn(noLastBackup)
 	}
 	for _, h := range due.Servers() {
 		p.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))
@@ -35,6 +40,12 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		p.add(h.step("remove Kelpie", "remove_kelpie"), h.step("list what is left", "print_leftovers").printing(Result).quiet())
 	}
 	return p, nil
+}
+
+// hasFinalBackup reports that an interrupted removal has made the newest backup.
+func (all Hosts) hasFinalBackup() bool {
+	backups := all.Backups()
+	return len(backups) > 0 && strings.HasPrefix(backups[0].Name, "before-remove-")
 }
 
 // checkRemoval refuses what belongs to something else, and a part of the three machines.

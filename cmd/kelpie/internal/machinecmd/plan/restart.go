@@ -9,6 +9,7 @@ import (
 // Reserve is what a machine says about the reserve.
 type Reserve struct {
 	IsWhole bool
+	MayFail bool // any one machine; that also needs nodes on two hosts
 	Lacks   []string
 	Blocked []string // addresses of the machines that keep it from being whole
 }

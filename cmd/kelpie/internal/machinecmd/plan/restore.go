@@ -50,7 +50,7 @@ func (s *applyPlanner) checkRestore() error {
 			return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", h.Name, h.FreeMB, needed)
 		}
 		if len(h.Backups) > 0 && h.FreeMB < needed+2*h.UsedMemoryMB+512 { // as the keeper reckons
-			s.plan.warn("%s has so little disk free that its keeper may delete daily backups. First copy those that you may need", h.Name)
+			s.plan.warn("%s has so little disk free that its keeper may delete older daily backups. First copy those that you may need", h.Name)
 		}
 	}
 	if len(s.withData) > 0 {
@@ -74,12 +74,16 @@ func (s *applyPlanner) stopForRestore() {
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
 		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
 	}
-	for _, h := range s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() }) {
+	masters := s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() })
+	if len(masters) == 0 && len(s.servers.where(Host.hasCopy)) > 0 && !s.servers.Knows(s.Restore.ID) { // a repeat has stopped the master
+		s.plan.warn(noLastBackup)
+	}
+	for _, h := range masters {
 		if h.FreeMB < s.Restore.neededMB()+2*h.UsedMemoryMB {
 			s.plan.warn("%s has no room for a backup of the present jobs, so only their files will stay", h.Name)
 			continue
 		}
-		s.plan.add(h.step("back up the present jobs", "last_backup", "before-restore"))
+		s.plan.add(h.step("back up the present jobs", "last_backup", "before-restore").printing(Messages))
 	}
 	installed := s.servers.where(func(h Host) bool { return h.Installed != "" || h.hasCopy() })
 	for _, h := range installed {

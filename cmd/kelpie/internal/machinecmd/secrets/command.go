@@ -43,10 +43,28 @@ func (h Host) Run(args []string, in io.Reader, out io.Writer) error {
 			return err
 		}
 		return json.NewEncoder(out).Encode(n)
-	case "set-node":
+	case "check":
+		_, err := fmt.Fprintln(out, strings.Join(append(h.Check(arg(1)), "checks-certs"), "\n"))
+		return err
+	case "authorities":
+		all, err := h.Authorities()
+		if err != nil {
+			return err
+		}
+		return json.NewEncoder(out).Encode(all)
+	case "renew":
+		var sound map[string]Authority
+		if err := json.NewDecoder(in).Decode(&sound); err != nil {
+			return fmt.Errorf("the authorities: %w", err)
+		}
+		return h.Renew(arg(1), sound)
+	case "set-node", "renew-node":
 		var n Node
 		if err := json.NewDecoder(in).Decode(&n); err != nil {
 			return fmt.Errorf("the secrets of the node: %w", err)
+		}
+		if arg(0) == "renew-node" {
+			return h.RenewNode(arg(1), n)
 		}
 		return h.SetNode(n, arg(1), arg(2) == "finish")
 	}

@@ -1,9 +1,10 @@
 # The files of this folder are sent to a host as one script, followed by the call of one function.
 # It runs as root, with "set -eu". Each function can be repeated after an interruption. It works with
-# the package of release 1.6 too, unless its file says otherwise.
+# the package of release 1.7 too, unless it says otherwise.
 # shellcheck shell=sh disable=SC2034 # the other files use the variables
 umask 077
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+PATH=/usr/sbin:/usr/bin:/sbin:/bin:$PATH # the programs of the packages come before those in /usr/local
 unset KELPIE_MACHINES # "kelpie machines" shall look at this machine
 trap 'exit 1' HUP INT PIPE TERM
 

@@ -106,6 +106,7 @@ look_at_data() {
 	disk=$DATA
 	[ -d "$disk" ] || disk=/var/lib
 	echo "free $(df -Pm "$disk" | awk 'END { print $4 }')"
+	[ "$(df -Pi "$disk" | awk 'END { print ($2 > 0 && $4 == 0) }')" = 0 ] || echo no-inodes
 	echo "used $(du -sm "$DATA" 2>/dev/null | cut -f 1)"
 	echo "memory $(awk '/^MemTotal:/ { print int($2 / 1024) }' /proc/meminfo)"
 	echo "maxmemory $(sed -n 's/^maxmemory //p' "$DATA/redis.conf" 2>/dev/null | tail -n 1 | tr -d bB | tr kmg KMG |
@@ -129,6 +130,7 @@ look_at_old_redis() {
 look_at_secrets() {
 	if_true secure test -e "$ETC/secure"
 	if_true peer test -e "$ETC/peer.password"
+	secrets check "$(cat "$ETC/address" 2>/dev/null)" 2>/dev/null || : # release 1.7 has no such command
 	change=$(sed -n 's/^{"id":"\([^"]*\)".*/\1/p' "$ETC/next.json" 2>/dev/null || :)
 	echo "change $change"
 	echo "replacing $(cat "$ETC/replacing" 2>/dev/null)"

@@ -5,13 +5,16 @@ print_snapshot() { "$KELPIE_REDIS_SCRIPT" backup; }
 
 print_backup() { cat "$DATA/backups/$1"; }
 
-# last_backup NAME replaces the previous one of that name. It goes on if Redis is gone.
+# last_backup NAME goes on if Redis is gone. Only an operator deletes these backups.
 last_backup() {
 	install -d -m 700 -o redis -g redis "$DATA/backups"
 	cd "$DATA/backups" || exit
-	if "$KELPIE_REDIS_SCRIPT" backup >.last; then
-		rm -f "$1"-*.rdb
+	if why=$("$KELPIE_REDIS_SCRIPT" backup 2>&1 >.last); then
+		sync .last
 		mv .last "$1-$(date +%F-%H%M%S).rdb"
+		sync .
+	else
+		echo "warning: no backup was made, so the present jobs stay only as files in $DATA/kept-*: $(echo "$why" | tail -n 1)" >&2
 	fi
 	rm -f .last
 }
@@ -33,9 +36,13 @@ load() {
 # that leaves them enough memory.
 check_backup() {
 	rm -f "$STATE/restore"
-	found=$(redis-check-rdb "$INPUT") || fail "it is no whole snapshot that this Redis can read"
-	memory=$(echo "$found" | sed -n "s/.*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
-	if [ "$((${memory:-0} / 512))" -lt "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" ]; then
+	unreadable="it is no whole snapshot that this Redis can read"
+	"$KELPIE_REDIS_SCRIPT" check "$INPUT" 2>/dev/null || [ $? = 2 ] || fail "$unreadable" # release 1.7 has no such command
+	head -c 256 "$INPUT" >"$STATE/header" # redis-check-rdb needs the memory of the largest key
+	memory=$(redis-check-rdb "$STATE/header" | sed -n "s/.*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
+	rm "$STATE/header"
+	[ -n "$memory" ] || fail "$unreadable"
+	if [ "$((memory / 512))" -lt "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" ]; then
 		load "$STATE/socket" redis-server --dir "$STATE" --dbfilename input
 		KELPIE_REDIS=unix://$STATE/socket kelpie queues --json | grep -q '"queue"' ||
 			{ rm "$INPUT" && fail "it has no queue in database 0 under the prefix of $YAML"; }

@@ -63,6 +63,21 @@ reload_tls() {
 	systemctl restart kelpie-sentinel
 }
 
+# renew_certificates needs release 1.8. Redis still has the old certificate, which redis-cli would refuse.
+# One that does not run reads the new one when it starts.
+renew_certificates() {
+	secrets renew "$(cat "$ETC/address")" <"$INPUT"
+	rm "$INPUT"
+	for seconds in 301 300; do cli --insecure config set tls-session-cache-timeout $seconds || :; done
+	systemctl restart kelpie-sentinel
+}
+
+# renew_node_certificates needs release 1.8.
+renew_node_certificates() {
+	secrets renew-node "$(cat "$ETC/address")" <"$INPUT"
+	rm "$INPUT"
+}
+
 sign_anew() {
 	secrets sign "$(cat "$ETC/address")"
 	reload_tls

@@ -1,0 +1,67 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+)
+
+// isDown reports that all three machines have data, and none answers as the master.
+func (all Hosts) isDown() bool {
+	return len(all.Servers().where(Host.hasCopy)) == Servers && !slices.ContainsFunc(all.Servers(), func(h Host) bool { return h.IsMaster })
+}
+
+// withSuspectedCertificates returns the hosts as they would be if all certificates had expired, in case an
+// upgrade shall revive release 1.7. That does not tell, and a renewal leaves valid certificates alone.
+func (a Apply) withSuspectedCertificates(all Hosts) Hosts {
+	if !a.Upgrades || strings.HasPrefix(a.Given.Version, "1.7.") || !all.isDown() || !all.Servers()[0].IsSecure {
+		return all
+	}
+	all = slices.Clone(all)
+	for i, h := range all {
+		if !h.ChecksCerts && h.IsConfigured {
+			all[i].HasAuthorities, all[i].HasBadRedisCert, all[i].HasBadNodeCert = h.IsServer, h.IsServer, true
+		}
+	}
+	return all
+}
+
+func (h Host) hasBadCertificate() bool {
+	return h.IsConfigured && (h.HasBadRedisCert || h.HasBadNodeCert)
+}
+
+// RenewsCertificates reports that the plan may change the variables of applications.
+func (a Apply) RenewsCertificates(all Hosts) bool {
+	return slices.ContainsFunc(a.withSuspectedCertificates(all), Host.hasBadCertificate)
+}
+
+// renewCertificates waits for no reserve, since a bad certificate keeps that from being whole.
+func (s *applyPlanner) renewCertificates() error {
+	all := s.withSuspectedCertificates(s.all)
+	due, sources := all.where(Host.hasBadCertificate), all.where(func(h Host) bool { return h.HasAuthorities })
+	if len(due) == 0 {
+		return nil
+	}
+	if len(sources) == 0 {
+		s.plan.warn(`%s: a certificate is not valid, and no machine has whole authorities to issue one. "kelpie machines rotate" makes new ones`, due.names())
+		return nil
+	}
+	source := sources[0]
+	if len(due.where(func(h Host) bool { return h.HasBadRedisCert })) == Servers {
+		s.plan.warn("if the authorities have expired, applications need the variables that this prints")
+	}
+	// The source comes first, so that all get the same renewed authorities.
+	for _, h := range slices.Concat(Hosts{source}, all.where(func(h Host) bool { return h.Name != source.Name })) {
+		if h.IsConfigured && h.HasBadRedisCert {
+			s.plan.add(h.step("renew the certificates of Redis, and restart the Sentinel", "renew_certificates").reading(source.output("secrets", "authorities")))
+		}
+	}
+	for _, h := range due.where(func(h Host) bool { return h.HasBadNodeCert }) {
+		s.plan.add(h.step("renew the certificates of the node", "renew_node_certificates").reading(source.output("secrets", "for-node", h.Address())))
+		if len(h.Nodes) > 0 {
+			drains, undo := h.drains("try_drain")
+			s.plan.addWithUndo(undo, drains...)
+			s.plan.add(h.step("restart the node", append([]string{"restart_units"}, h.units()...)...))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package secrets
+
+import (
+	"errors"
+	"net/url"
+
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
+)
+
+// Authority has the files of one, for a machine whose own are damaged.
+type Authority struct{ Signer, Trusted string }
+
+// Authorities returns those of this machine by their purpose, renewed if they have expired.
+func (h Host) Authorities() (map[string]Authority, error) {
+	all := map[string]Authority{}
+	for _, a := range authorities {
+		signer, err := certs.Renew(h.read(a.signer))
+		if err != nil {
+			return nil, err
+		}
+		all[a.purpose] = Authority{signer, certs.Valid(h.read(a.trusted) + signer)}
+	}
+	return all, nil
+}
+
+// Check returns facts for package plan.
+func (h Host) Check(address string) (facts []string) {
+	if h.has(secureFile) {
+		if _, err := h.Authorities(); err == nil {
+			facts = append(facts, "authorities")
+		}
+		if !h.isValid(forRedis.signer, forRedis.trusted, "") || !h.isValid(forHTTP.signer, forHTTP.trusted, "") ||
+			!h.isValid(redisCertificate, forRedis.trusted, address) {
+			facts = append(facts, "bad-redis-cert")
+		}
+	}
+	usesOurs := setting(h.read(nodeConfig), "http_cert") == nodeCertificate.path
+	if usesOurs && !h.isValid(nodeCertificate, nodeAuthorities, address) || h.hasExpiredAddress() {
+		facts = append(facts, "bad-node-cert")
+	}
+	return facts
+}
+
+// isValid is true for any certificate of the operator, which Kelpie never replaces.
+func (h Host) isValid(certificate, trusted file, address string) bool {
+	_, err := certs.Verify(h.read(certificate), h.read(trusted), address)
+	return err == nil || certs.IsForeign(h.read(certificate))
+}
+
+// hasExpiredAddress reports that the address of Redis has an authority of ours, and none that is valid.
+func (h Host) hasExpiredAddress() bool {
+	parts := addressParts.FindStringSubmatch(h.read(nodeAddress))
+	if parts == nil {
+		return false
+	}
+	options, _ := url.ParseQuery(parts[6]) // the node reports a wrong address
+	trusted := certs.FromInline(options.Get("ca"))
+	return trusted != "" && !certs.IsForeign(trusted) && certs.Valid(trusted) == ""
+}
+
+// Renew replaces the authorities and the certificate of Redis where they are not valid.
+func (h Host) Renew(address string, sound map[string]Authority) error {
+	for _, a := range authorities {
+		if h.isValid(a.signer, a.trusted, "") {
+			continue
+		}
+		from := sound[a.purpose]
+		if _, err := certs.Verify(from.Signer, from.Trusted, ""); err != nil {
+			return errors.New("the authorities have not arrived whole")
+		}
+		if err := errors.Join(h.write(a.trusted, certs.Valid(h.read(a.trusted)+from.Trusted)), h.write(a.signer, from.Signer)); err != nil {
+			return err
+		}
+	}
+	if h.isValid(redisCertificate, forRedis.trusted, address) {
+		return nil
+	}
+	return h.issue(forRedis, address, h, redisCertificate)
+}
+
+// RenewNode gives the nodes and the variables the present authorities, and replaces a certificate that is not valid.
+func (h Host) RenewNode(ip string, n Node) error {
+	if n.Certificate == "" {
+		return errors.New("the machine that was asked has no authority")
+	}
+	err := h.write(nodeAuthorities, n.HTTPCAs)
+	if err == nil && !h.isValid(nodeCertificate, nodeAuthorities, ip) {
+		err = h.write(nodeCertificate, n.Certificate)
+	}
+	if err == nil && h.has(variablesFile) {
+		err = h.edit(variablesFile, h.withVariables(Node{HTTPCAs: n.HTTPCAs}))
+	}
+	if err != nil || !h.hasExpiredAddress() {
+		return err
+	}
+	return h.editAddresses(func(a *address, _ bool) { a.options.Set("ca", certs.Inline(n.RedisCAs)) })
+}
