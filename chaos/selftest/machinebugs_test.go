@@ -44,7 +44,7 @@ func machineBugs() []Bug {
 	}, {
 		Name: "machine-empty-master", Says: "a master without data starts as the master",
 		Scenario: "machine-boots", Invariants: undone,
-		Edits: []Edit{{bootRules, "if !aof.Exists(b.aofDir()) && !b.hasFollowed() || !hasContent(b.redisConf()) {", "if !aof.Exists(b.aofDir()) && hasContent(b.redisConf()) {\nreturn \"\", nil\n} else if !hasContent(b.redisConf()) {"}},
+		Edits: []Edit{{bootRules, "if !aof.Exists(b.aofDir()) && !b.hasFollowed() {", "if !aof.Exists(b.aofDir()) && b.hasRedisConf() {\nreturn \"\", nil\n} else if !b.hasRedisConf() {"}},
 	}, {
 		Name: "machine-former-master", Says: "a master that was replaced while it was away starts as a master",
 		Scenario: "machine-boots", Invariants: undone,
@@ -76,7 +76,7 @@ func keeperBugs(undone []string) []Bug {
 		bug("blind", "a Sentinel whose clock was set back runs on", "repairs", sick,
 			Edit{keeperRules, "case own.isBlind:", "case false:"}),
 		bug("replaced", "a full master stays one after it was replaced", "repairs", sick,
-			Edit{keeperRules, "case s.replacedFor > replacedAfter:", "case s.replacedFor < 0:"}),
+			Edit{keeperRules, "case s.wrongRoleFor > wrongRoleAfter:", "case s.wrongRoleFor < 0:"}),
 		bug("no-file", "a replica goes on without a file of its data", "repairs", sick,
 			Edit{keeperRules, "s.own.isLinked() && s.own.rewriteFailed()", "s.own.isLinked() && s.own.isMaster()"}),
 		bug("no-brake", "new jobs are accepted until the disks are full", "disks", sick,

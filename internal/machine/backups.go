@@ -3,14 +3,13 @@ package machine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
@@ -19,8 +18,7 @@ const (
 	keptBackups  = 7
 	backupPrefix = "kelpie-"
 	sourceWithin = 10 * time.Minute // as after a boot
-
-	noteBackup = "backup" // when the last backup has failed, and why
+	shortFor     = time.Minute      // then Redis gets the room of older backups
 )
 
 func (h *host) backupDir() string { return filepath.Join(h.data, "backups") }
@@ -56,8 +54,8 @@ func (h *host) makeBackup(ctx context.Context) error {
 	if err := h.fetchFromAny(ctx, unfinished); err != nil {
 		return err
 	}
-	if err := exec.CommandContext(ctx, "redis-check-rdb", unfinished).Run(); err != nil {
-		return fmt.Errorf("redis-check-rdb has refused the snapshot: %w", err)
+	if _, err := aof.CheckSnapshot(unfinished); err != nil {
+		return err
 	}
 	made := filepath.Join(h.backupDir(), backupPrefix+time.Now().Format("2006-01-02-1504")+".rdb")
 	if err := errors.Join(os.Rename(unfinished, made), syncDir(h.backupDir())); err != nil {
@@ -79,20 +77,66 @@ func (h *host) fetchFromAny(ctx context.Context, path string) error {
 		if err != nil {
 			return err
 		}
-		room := func() int64 { return h.disk().Free - neededFor(usedMemory) }
-		for old := h.backups(); len(old) > 1 && room() < usedMemory; old = old[1:] { // a snapshot is smaller than that
-			h.deleteBackup(old[0], "the next needs its room")
-		}
-		err = h.fetchSnapshot(ctx, source, path, room())
-		if err == nil || errors.Is(err, errNoRoom) || try == len(order) || !sleep(ctx, time.Second) {
+		err = h.fetchBackup(ctx, h.link(source, redisPort, ownTimeout), path, func() int64 { return h.roomBeside(usedMemory) })
+		if err == nil || errors.As(err, new(noRoomError)) || try == len(order) || !sleep(ctx, time.Second) {
 			return err
 		}
 		h.say("has got no snapshot from %s, and tries again: %v", source, err)
-		if err := remove(path); err != nil {
-			return err
-		}
 		order = append(slices.DeleteFunc(order, func(address string) bool { return address == source }), source)
 	}
+}
+
+// roomBeside returns how much of the disk a Redis of this size does not need.
+func (h *host) roomBeside(usedMemory int64) int64 { return h.disk().Free - neededFor(usedMemory) }
+
+// fetchBackup deletes older backups only after a first snapshot has shown that the source works, and
+// how much room it takes.
+func (h *host) fetchBackup(ctx context.Context, source *link, path string, room func() int64) error {
+	save := func() error {
+		f, err := os.Create(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(source.saveSnapshot(ctx, f, room()), f.Close()); err != nil {
+			return errors.Join(err, remove(path))
+		}
+		return nil
+	}
+	err := save()
+	if size, ok := errors.AsType[noRoomError](err); ok && h.freeFromBackups(int64(size)-room(), "the next backup needed the room") {
+		return save()
+	}
+	return err
+}
+
+// spareBackups returns the nightly backups that are older than the newest one that passes its check now. One
+// from the future does not count as the newest, since a clock was wrong.
+func (h *host) spareBackups() []string {
+	all, today := h.backups(), backupPrefix+time.Now().Format(time.DateOnly)+"-9999"
+	for i, path := range slices.Backward(all) {
+		if _, err := aof.CheckSnapshot(path); err == nil && filepath.Base(path) < today {
+			return all[:i]
+		}
+	}
+	return nil
+}
+
+// freeFromBackups deletes the oldest backups if that frees so many bytes, and else none. It reports whether it has.
+func (h *host) freeFromBackups(bytes int64, why string) bool {
+	all := h.backups()
+	if len(all) == 0 || sizeOfAll(all[:len(all)-1]) < bytes { // this spares the reading
+		return false
+	}
+	spare := h.spareBackups()
+	if sizeOfAll(spare) < bytes {
+		return false
+	}
+	for ; bytes > 0 && len(spare) > 0; spare = spare[1:] {
+		bytes -= sizeOf(spare[0])
+		h.deleteBackup(spare[0], why)
+		h.writeNote(noteDeletedBackups, noteLine(why))
+	}
+	return true
 }
 
 func (h *host) deleteBackup(path, why string) {
@@ -158,38 +202,19 @@ func backupSource(addresses []string, infos []fields, master string) int {
 	return -1
 }
 
-var errNoRoom = errors.New("it would take room on the disk that Redis needs")
-
-// fetchSnapshot writes at most room bytes.
-func (h *host) fetchSnapshot(ctx context.Context, source, path string, room int64) error {
-	const block = 512 // of ulimit
-	if room < block {
-		return errNoRoom
-	}
-	as, limited := h.peerLogin(), []string{"-c", `ulimit -c 0 && ulimit -f "$0" && exec "$@"`, fmt.Sprint(room / block), "redis-cli"}
-	fetch := exec.CommandContext(ctx, "/bin/sh", append(limited, as.cliArgs(source, "--rdb", path)...)...)
-	fetch.Env = as.cliEnv()
-	out, err := fetch.CombinedOutput()
-	switch lines := strings.Split(strings.TrimSpace(string(out)), "\n"); {
-	case err == nil:
-		return nil
-	case sizeOf(path) > room-block:
-		return errNoRoom
-	default:
-		return fmt.Errorf("redis-cli: %w: %s", err, lines[len(lines)-1])
+// watchBackups has a goroutine of its own, since it may read whole backups.
+func (k *keeper) watchBackups(ctx context.Context) {
+	var short streak
+	for sleep(ctx, time.Second) {
+		k.tendBackups(&short, k.latest().facts.Disk, uptime())
 	}
 }
 
-// givesUpBackup reports that the oldest backup must make room for Redis. The last one stays until
-// a single rewrite or copy would not fit, so the alert about the disk comes first.
-func givesUpBackup(d health.Disk, backups int) bool {
-	return backups > 1 && d.IsShort() || backups == 1 && d.Free < d.Needed/2
-}
-
-// tendBackups deletes at most one, since the facts are older than that.
-func (k *keeper) tendBackups(d health.Disk) {
-	if all := k.backups(); d.Size > 0 && givesUpBackup(d, len(all)) {
-		k.deleteBackup(all[0], "Redis needs its room")
+// tendBackups gives Redis the room of older backups after each minute of a short disk.
+func (h *host) tendBackups(short *streak, d health.Disk, now time.Duration) {
+	if short.add(d.Size > 0 && d.IsShort(), now) >= shortFor {
+		h.freeFromBackups(d.Needed-d.Free, "Redis needed the room")
+		*short = streak{}
 	}
 }
 
@@ -203,6 +228,9 @@ func (h *host) backupFacts() (b health.Backup) {
 	newest := filepath.Join(h.data, "backups-since")
 	if all := h.backups(); all != nil {
 		newest, b.Count = all[len(all)-1], len(all)
+	}
+	if b.Count < keptBackups {
+		_, b.Deleted = h.note(noteDeletedBackups)
 	}
 	if info, err := os.Stat(newest); err == nil {
 		b.Hours = int(time.Since(info.ModTime()).Hours())

@@ -22,6 +22,7 @@ const allowFailover = 12 * time.Second
 var waitTexts = map[health.Wait]string{
 	health.WaitsEmpty:     "this machine has no data; waiting until both other Sentinels name another master",
 	health.WaitsDamaged:   "the files are damaged; do not repair them; waiting until another master serves",
+	health.WaitsRole:      "redis.conf is damaged or missing; waiting until two Sentinels name the master",
 	health.WaitsDisk:      "the disk cannot be written; waiting until it can",
 	health.WaitsRoom:      "a copy of the data may not fit on the disk; resting for a minute",
 	health.WaitsSentinels: "this machine was the master; waiting until two Sentinels say whether it still is",
@@ -41,13 +42,16 @@ type boot struct {
 	infos  []fields // of servers
 	waits  health.Wait
 
-	failoverUntil time.Duration // by uptime, as the next two
-	comparesSince time.Duration
+	failoverUntil time.Duration // by uptime, as the next one
 	restsSince    time.Duration
+	comparing     streak
 	lastingWait   health.Wait // an answer has shown that this copy must not serve
 }
 
 func (h *host) runServer(ctx context.Context) error {
+	if err := h.awaitAddress(ctx); err != nil {
+		return err
+	}
 	h.removeTemporaryFiles()
 	b := &boot{host: h, sentinels: h.links(sentinelPort, askTimeout), copy: aof.Read(h.aofDir()), failoverUntil: uptime() + allowFailover}
 	for _, address := range h.others {
@@ -64,7 +68,7 @@ func (h *host) runServer(ctx context.Context) error {
 	} else if cut {
 		h.say("has cut null bytes or a partial write from the end of its file")
 	}
-	if err := errors.Join(h.setServerLogin(), h.releaseInConf(), h.startRaiser(ctx)); err != nil {
+	if err := errors.Join(h.endFirstStart(), h.setServerLogin(), h.releaseInConf(), h.startRaiser(ctx)); err != nil {
 		return err
 	}
 	return become(os.Environ(), "redis-server", h.redisConf(), "--replica-priority", "0")
@@ -94,10 +98,10 @@ func (b *boot) wait(ctx context.Context) error {
 // step returns why Redis must not start yet, or "".
 func (b *boot) step() (health.Wait, error) {
 	if b.testWrite() != nil {
-		b.failoverUntil, b.comparesSince = uptime()+allowFailover, 0 // a replica may have been allowed to take over
+		b.failoverUntil, b.comparing = uptime()+allowFailover, streak{} // a replica may have been allowed to take over
 		return health.WaitsDisk, nil
 	}
-	if !aof.Exists(b.aofDir()) && !b.hasFollowed() || !hasContent(b.redisConf()) {
+	if !aof.Exists(b.aofDir()) && !b.hasFollowed() {
 		master := b.survey.namedBy(b.others)
 		if master == "" || master == b.self {
 			return health.WaitsEmpty, nil
@@ -106,12 +110,27 @@ func (b *boot) step() (health.Wait, error) {
 			return "", err
 		}
 	}
+	if waits, err := b.repairRole(); waits != "" || err != nil {
+		return waits, err
+	}
 	if b.wasMaster() {
 		if waits, err := b.asFormerMaster(); waits != "" || err != nil || b.wasMaster() {
 			return waits, err
 		}
 	}
 	return b.asReplica()
+}
+
+// repairRole applies rule 6.
+func (b *boot) repairRole() (health.Wait, error) {
+	master, _ := b.survey.newest()
+	switch {
+	case master != b.self && b.hasRedisConf():
+		return "", nil
+	case master == "":
+		return health.WaitsRole, nil
+	}
+	return "", b.setMaster(master)
 }
 
 // hasFollowed reports that this replica has found its master, and only rests.
@@ -126,7 +145,7 @@ func (b *boot) asFormerMaster() (health.Wait, error) {
 		return "", b.setMaster(master)
 	case b.copy.Damage != "":
 		return health.WaitsDamaged, nil
-	case !hasContent(b.sentinelConf()): // the first master of an installation
+	case b.isFirstStart():
 		return "", nil
 	case master == "" || uptime() < b.failoverUntil && mayFailOver(b.infos):
 		return cmp.Or(b.lastingWait, health.WaitsSentinels), nil
@@ -138,7 +157,7 @@ func (b *boot) asFormerMaster() (health.Wait, error) {
 func (b *boot) compare(epoch int64) (health.Wait, error) {
 	others := b.otherCopies(b.survey)
 	if tails := unsearched(b.copy, others); tails != nil {
-		b.copy, b.comparesSince = aof.Read(b.aofDir(), tails...), 0
+		b.copy, b.comparing = aof.Read(b.aofDir(), tails...), streak{}
 		return cmp.Or(b.lastingWait, health.WaitsCopies), nil // the survey is too old now
 	}
 	if mayBeLost(b.copy, others, epoch) {
@@ -146,12 +165,11 @@ func (b *boot) compare(epoch int64) (health.Wait, error) {
 			return "", err
 		}
 	}
-	b.comparesSince = cmp.Or(b.comparesSince, uptime())
 	replicas := map[string]post{}
 	for _, address := range b.others {
 		replicas[address] = b.survey.keepers[address]
 	}
-	v := judge(b.copy, replicas, epoch, uptime()-b.comparesSince)
+	v := judge(b.copy, replicas, epoch, b.comparing.add(true, uptime()))
 	if v.waits == health.WaitsBehind || v.waits == health.WaitsDoubt && b.lastingWait == "" {
 		b.lastingWait = v.waits
 	}
@@ -244,41 +262,4 @@ func (h *host) raisePriority(ctx context.Context, pid string) error {
 		}
 	}
 	return nil
-}
-
-// runSentinel starts a new Sentinel last. Started before, it would win elections without knowing a replica.
-func (h *host) runSentinel(ctx context.Context) error {
-	if !hasContent(h.sentinelConf()) {
-		h.say("waiting until Redis on this machine has the data")
-		master, err := h.ownMaster(ctx)
-		if err != nil {
-			return err
-		}
-		if err := h.writeSentinelConf(master); err != nil {
-			return err
-		}
-	}
-	if err := h.awaitAdmission(ctx); err != nil {
-		return err
-	}
-	if err := errors.Join(h.setSentinelLogin(), h.forgetReplaced()); err != nil {
-		return err
-	}
-	return become(os.Environ(), "redis-server", h.sentinelConf(), "--sentinel")
-}
-
-// ownMaster waits until this machine's Redis has the data, and returns its master.
-func (h *host) ownMaster(ctx context.Context) (string, error) {
-	own := h.link(h.self, redisPort, askTimeout)
-	defer own.close()
-	for {
-		switch info := own.info(ctx); {
-		case info.isMaster():
-			return h.self, nil
-		case info.isLinked():
-			return info["master_host"], nil
-		case !sleep(ctx, tick):
-			return "", ctx.Err()
-		}
-	}
 }

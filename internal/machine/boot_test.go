@@ -68,7 +68,7 @@ func (b *boot) outcome(t *testing.T) string {
 		starts = "serves"
 	}
 	kept := ""
-	if dirs := filesIn(b.data, keptPattern); len(dirs) == 1 && hasContent(filepath.Join(dirs[0], "1.aof")) {
+	if dirs := filesIn(b.data, keptPattern); len(dirs) == 1 && sizeOf(filepath.Join(dirs[0], "1.aof")) > 0 {
 		kept = ", keeps a copy"
 	}
 	return cmp.Or(string(waits), starts) + kept
@@ -90,7 +90,11 @@ func TestRulesOneToFour(t *testing.T) {
 		"the higher epoch counts":              {sets(1, 20), "a", "a", func(b *boot) { b.survey.views["c"] = view{master: "b", epoch: 1} }, "follows b"},
 		"it gives a failover time":             {sets(1, 20), "a", "a", func(b *boot) { b.infos[0]["slave_priority"] = "100" }, "sentinels"},
 		"but not for ever":                     {sets(1, 20), "a", "a", func(b *boot) { b.infos[0], b.failoverUntil = nil, 0 }, "copies"},
-		"the first master has no Sentinel":     {sets(1, 20), "a", "", func(b *boot) { os.Remove(b.sentinelConf()) }, "serves"},
+		"a new master needs nobody":            {sets(1, 20), "a", "", func(b *boot) { b.markFirstStart() }, "serves"},
+		"but only once":                        {sets(1, 20), "a", "", func(b *boot) { b.markFirstStart(); b.endFirstStart() }, "sentinels"},
+		"and only with its first files":        {sets(1, 20), "a", "", func(b *boot) { b.markFirstStart(); writeData(t, b.aofDir(), sets(1, 9)) }, "sentinels"},
+		"a lost sentinel.conf grants nothing":  {sets(1, 20), "a", "", func(b *boot) { os.Remove(b.sentinelConf()) }, "sentinels"},
+		"nor does a lost redis.conf":           {sets(1, 20), "b", "", func(b *boot) { os.Remove(b.redisConf()) }, "role"},
 		"a damaged master waits":               {damaged, "a", "a", nil, "damaged"},
 		"a damaged replica waits":              {damaged, "b", "b", func(b *boot) { b.infos[0] = nil }, "damaged"},
 		"until a master serves":                {damaged, "b", "c", nil, "follows c, keeps a copy"},
@@ -132,7 +136,7 @@ func TestRuleFive(t *testing.T) {
 			}
 		}
 		now := b.outcome(t)
-		b.comparesSince = uptime() - waitForCopies
+		b.comparing.length = waitForCopies
 		if tt.now != "serves" {
 			clear(b.survey.keepers) // an answer that stops the master still counts
 		}
@@ -153,7 +157,7 @@ func TestTheMasterWaitsLongerForAKeeperThatReads(t *testing.T) {
 func TestAReplicaThatCameTooLateKeepsItsFiles(t *testing.T) {
 	t.Parallel()
 	master := newBoot(t, sets(1, 20), "a", "a")
-	master.comparesSince = uptime() - waitForCopies
+	master.comparing.length = waitForCopies
 	master.outcome(t)
 	started := master.readUnproven()["b"]
 	for writes, want := range map[string]string{sets(1, 25): "follows b, keeps a copy", sets(1, 20): "follows b"} {
@@ -206,5 +210,20 @@ func TestANewRedisFitsItsMachine(t *testing.T) {
 		if words := strings.Fields(memorySettings(in[0], in[1])); words[1]+" "+words[4] != want {
 			t.Errorf("memory and limit %v: %q, want %s", in, words, want)
 		}
+	}
+}
+
+func TestADamagedRedisConfIsKeptAndItsMemoryLimitStays(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	testkit.Check(t, writeFile(h.redisConf(), "port 6379\ntimeout 3"))
+	testkit.Check(t, writeFile(h.savedMaxmemory(), "4294967296"))
+	testkit.Check(t, h.setMaster("b"))
+	if !h.hasRedisConf() || setting(h.redisConf(), "maxmemory") != "4294967296" || setting(h.redisConf()+".damaged", "timeout") != "3" {
+		t.Errorf("redis.conf has %q", readText(h.redisConf()))
+	}
+	testkit.Check(t, writeFile(h.savedMaxmemory(), "42949"))
+	if got := h.operatorsMaxmemory(); !strings.HasSuffix(got, "mb") {
+		t.Errorf("a cut file gives the limit %s", got)
 	}
 }

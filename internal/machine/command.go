@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
 const help = `Usage: kelpie-redis COMMAND
@@ -19,11 +21,13 @@ Manages Redis on one of the three machines that the installer has set up. Run it
   cli ARGS...           redis-cli as the user admin; with "-p 26379" it talks to the Sentinel
   wait [SECONDS]        wait until the reserve is whole (default: at most 600 s)
   backup >FILE          write a snapshot of the master
+  copy-sentinel         give a Sentinel that has lost its settings the master that another one names
 
 The installer and the units use these:
 
   init MASTER           prepare an empty machine as the master, or as its replica
   restore <FILE         make this empty machine the master, with a snapshot and its queues paused
+  check FILE            verify the checksum of a snapshot
   server, sentinel      run Redis, or the Sentinel
   daily-backup          make the backup of today in /var/lib/kelpie-redis/backups
   keep                  run the keeper, which watches and heals this machine
@@ -47,7 +51,7 @@ func Run(ctx context.Context, args []string, probes Probes, stdout, stderr io.Wr
 		return 2
 	}
 	err := h.load()
-	if err == nil {
+	if err == nil || args[0] == "check" { // a restore checks its backup before it configures a machine
 		err = command(ctx)
 	}
 	if err != nil {
@@ -64,17 +68,19 @@ func (h *host) command(args []string) func(context.Context) error {
 	}
 	argument := strings.Join(args[1:], " ")
 	commands := map[string]func(context.Context) error{
-		"cli":          func(context.Context) error { return h.cli(args[1:]) },
-		"wait":         func(ctx context.Context) error { return h.waitForReserve(ctx, argument) },
-		"backup":       h.backup,
-		"daily-backup": h.dailyBackup,
-		"init":         func(ctx context.Context) error { return h.initialize(ctx, argument, nil) },
-		"restore":      func(ctx context.Context) error { return h.restore(ctx, argument) },
-		"server":       h.runServer,
-		"sentinel":     h.runSentinel,
-		"keep":         h.keep,
-		"raise":        func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
-		"after":        map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
+		"cli":           func(context.Context) error { return h.cli(args[1:]) },
+		"wait":          func(ctx context.Context) error { return h.waitForReserve(ctx, argument) },
+		"backup":        h.backup,
+		"daily-backup":  h.dailyBackup,
+		"check":         func(context.Context) error { _, err := aof.CheckSnapshot(argument); return err },
+		"copy-sentinel": h.copySentinel,
+		"init":          func(ctx context.Context) error { return h.initialize(ctx, argument, nil) },
+		"restore":       func(ctx context.Context) error { return h.restore(ctx, argument) },
+		"server":        h.runServer,
+		"sentinel":      h.runSentinel,
+		"keep":          h.keep,
+		"raise":         func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
+		"after":         map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
 	}
 	return commands[args[0]]
 }

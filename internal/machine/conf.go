@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -71,10 +73,37 @@ func (h *host) memorySettings() string {
 	return memorySettings(kernelNumber("/proc/meminfo", "MemTotal:")>>10, number(readText(h.etc, "maxmemory-mb")))
 }
 
+// isWhole reports that a configuration has the lines that each one has, and does not end within a line.
+// One that is not whole counts as missing.
+func isWhole(path string, names ...string) bool {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrPermission) { // that is no damage, and set names the cause
+		return true
+	}
+	lacks := func(name string) bool { return setting(path, name) == "" }
+	return bytes.HasSuffix(text, []byte("\n")) && !bytes.Contains(text, []byte{0}) &&
+		!slices.ContainsFunc(append(names, "bind", "dir", "aclfile"), lacks)
+}
+
+func (h *host) hasRedisConf() bool    { return isWhole(h.redisConf(), "appendonly") }
+func (h *host) hasSentinelConf() bool { return isWhole(h.sentinelConf(), "sentinel monitor") }
+
+// writeConf writes a configuration anew. It keeps a damaged one, which may have changes of the operator.
+func (h *host) writeConf(path, text string) error {
+	if sizeOf(path) > 0 {
+		h.say("%s is damaged, and is written anew; the old one is now %[1]s.damaged", path)
+		if err := os.Rename(path, path+".damaged"); err != nil {
+			return err
+		}
+	}
+	return writeFile(path, text)
+}
+
 // setMaster writes the role into redis.conf, and keeps what an operator has changed there.
 func (h *host) setMaster(master string) error {
-	if !hasContent(h.redisConf()) {
-		if err := writeFile(h.redisConf(), shipped("redis.conf")+h.sharedSettings("users.acl")+h.memorySettings()); err != nil {
+	if !h.hasRedisConf() {
+		err := h.writeConf(h.redisConf(), shipped("redis.conf")+h.sharedSettings("users.acl")+h.memorySettings())
+		if err := errors.Join(err, set(h.redisConf(), "maxmemory", h.operatorsMaxmemory())); err != nil {
 			return err
 		}
 	}
@@ -85,11 +114,9 @@ func (h *host) setMaster(master string) error {
 }
 
 // wasMaster reports the role in redis.conf.
-func (h *host) wasMaster() bool { return setting(h.redisConf(), "replicaof") == "" }
+func (h *host) wasMaster() bool { return h.hasRedisConf() && setting(h.redisConf(), "replicaof") == "" }
 
 func (h *host) writeSentinelConf(master string) error {
 	text := strings.Replace(shipped("sentinel.conf"), " MASTER ", " "+master+" ", 1)
-	return writeFile(h.sentinelConf(), text+h.sharedSettings("sentinel.acl"))
+	return h.writeConf(h.sentinelConf(), text+h.sharedSettings("sentinel.acl"))
 }
-
-func hasContent(path string) bool { return sizeOf(path) > 0 }

@@ -80,6 +80,16 @@ func rank(own *aof.Copy, other post, epoch int64, waited time.Duration) health.R
 	return health.Readable
 }
 
+// successor returns the rank of this replica's copy. others are the addresses of the other two machines.
+func (s survey) successor(others []string, own *aof.Copy, waited time.Duration) health.Rank {
+	master, epoch := s.newest()
+	i := slices.Index(others, master)
+	if i < 0 {
+		return 0
+	}
+	return rank(own, s.keepers[others[1-i]], epoch, waited)
+}
+
 // unsearched returns the tails of all copies if own has not searched for one of them, and else nil.
 func unsearched(own *aof.Copy, others []*aof.Copy) (tails []aof.Tail) {
 	for _, c := range others {

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	giveWayEvery  = time.Hour
-	replacedAfter = 15 * time.Second
-	rewriteEvery  = 30 * time.Second
-	idleCPU       = 10 // percent
+	giveWayEvery   = time.Hour
+	wrongRoleAfter = 15 * time.Second
+	rewriteEvery   = 30 * time.Second
+	idleCPU        = 10 // percent
 )
 
 // observation is all that the keeper knows at one moment. Its methods decide, and do no I/O.
@@ -27,7 +27,7 @@ type observation struct {
 	dump   dumpState
 
 	wasBusy      bool          // a rewrite or a copy may have caused some of the slow seconds
-	replacedFor  time.Duration // how long isReplaced has held
+	wrongRoleFor time.Duration // how long hasWrongRole has held
 	sinceRewrite time.Duration // that the keeper has asked for
 }
 
@@ -42,11 +42,20 @@ func (s observation) isReplaced() bool {
 	return s.own.isMaster() && s.peers[s.namedBy(s.others)].serves()
 }
 
+// isDemoted reports that the master that the Sentinels name runs as a replica, as with an older redis.conf.
+func (s observation) isDemoted() bool {
+	master, _ := s.newest()
+	return master == s.self && s.own.answers() && !s.own.isMaster() && !s.own.isLinked()
+}
+
+func (s observation) hasWrongRole() bool { return s.isReplaced() || s.isDemoted() }
+
 // stopReason says why the keeper stops Redis.
 type stopReason string
 
 const (
 	stopReplaced stopReason = "it is still a master, although it was replaced"
+	stopDemoted  stopReason = "it is a replica, although the Sentinels name it as the master"
 	stopNoFile   stopReason = "it cannot write the data that it has copied"
 	stopNoRoom   stopReason = "its copies of the data keep failing, and its disk is short"
 	stopSlow     stopReason = "it is a slow master, and both replicas are quick"
@@ -55,7 +64,9 @@ const (
 // stopsRedis returns "" if Redis goes on.
 func (s observation) stopsRedis() stopReason {
 	switch {
-	case s.replacedFor > replacedAfter:
+	case s.wrongRoleFor > wrongRoleAfter && s.isDemoted():
+		return stopDemoted
+	case s.wrongRoleFor > wrongRoleAfter:
 		return stopReplaced
 	case s.dump == notRewritten && s.own.isLinked() && s.own.rewriteFailed() && s.own["aof_rewrite_in_progress"] != "1":
 		// With priority 0 it would still confirm writes, and a replica that lacks them would be elected.

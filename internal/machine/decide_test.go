@@ -97,10 +97,10 @@ func TestOtherReasonsToStopRedis(t *testing.T) {
 			s.dump, s.own["aof_last_bgrewrite_status"], s.own["aof_rewrite_in_progress"] = notRewritten, "err", "1"
 		}, ""},
 		"a later one, beside an old dump": {func(s *observation) { s.dump, s.own["aof_last_bgrewrite_status"] = leftOver, "err" }, ""},
-		"it was replaced 16 s ago":        {func(s *observation) { s.replacedFor = 16 * time.Second }, stopReplaced},
+		"it was replaced 16 s ago":        {func(s *observation) { s.wrongRoleFor = 16 * time.Second }, stopReplaced},
 		"its copies fail on a short disk": {func(s *observation) { s.facts.Copies, s.facts.Disk.Free = 4, mb }, stopNoRoom},
 		"one copy takes long":             {func(s *observation) { s.facts.Copies, s.facts.Disk.Free = 1, mb }, ""},
-		"the Sentinels still have time":   {func(s *observation) { s.replacedFor = 10 * time.Second }, ""},
+		"the Sentinels still have time":   {func(s *observation) { s.wrongRoleFor = 10 * time.Second }, ""},
 	} {
 		s := healthy("b")
 		tt.change(&s)

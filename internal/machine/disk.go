@@ -62,17 +62,20 @@ func sizeOfAll(paths []string) (size int64) {
 	return size
 }
 
-func (h *host) space() (free, size int64) {
+func (h *host) space() health.Disk {
 	var s syscall.Statfs_t
 	if syscall.Statfs(h.data, &s) != nil {
-		return 0, 0
+		return health.Disk{}
 	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize)
+	return health.Disk{
+		Free: int64(s.Bavail) * int64(s.Bsize), Size: int64(s.Blocks) * int64(s.Bsize),
+		NoInodes: s.Files > 0 && s.Ffree == 0, // some file systems count none
+	}
 }
 
 // disk counts temporary files as free, so that a rewrite changes no verdict.
-func (h *host) disk() (d health.Disk) {
-	d.Free, d.Size = h.space()
+func (h *host) disk() health.Disk {
+	d := h.space()
 	d.Free += sizeOfAll(h.temporaryFiles())
 	return d
 }
@@ -124,8 +127,7 @@ func (h *host) limitRewrite(info fields) {
 		if child > 0 && redisPID > 0 && kernelNumber(fmt.Sprintf("/proc/%d/status", child), "PPid:") == redisPID {
 			h.emptyDump(info)
 			written := sizeOf(path)
-			free, _ := h.space()
-			if err := limitFileSize(child, rewriteLimit(written+free)); !errors.Is(err, syscall.ESRCH) {
+			if err := limitFileSize(child, rewriteLimit(written+h.space().Free)); !errors.Is(err, syscall.ESRCH) {
 				h.report("limit the rewrite", err)
 			}
 		}
@@ -170,9 +172,9 @@ func (h *host) releaseInConf() error {
 	return set(h.redisConf(), "maxmemory", h.operatorsMaxmemory())
 }
 
-// operatorsMaxmemory falls back to the value of a new machine.
+// operatorsMaxmemory falls back to the value of a new machine. A cut file has far too small a number.
 func (h *host) operatorsMaxmemory() string {
-	if saved := readText(h.savedMaxmemory()); saved != "" {
+	if saved := readText(h.savedMaxmemory()); saved == "0" || number(saved) > health.Brake {
 		return saved
 	}
 	return strings.Fields(h.memorySettings())[1]

@@ -21,14 +21,15 @@ type keeper struct {
 	own *link // to this machine's Redis
 
 	// These belong to the goroutine of keep.
-	runID                      string
-	redisPID                   int64 // of that run
-	meter                      paceMeter
-	replacedSince, lastRewrite time.Duration
-	copiesAtLoss               int64 // the master's count of whole copies when the link was lost; -1 with a link
-	oomKills                   int64
-	lastOOMKill                time.Duration
-	names                      map[string]string // of all machines, also of those that are gone
+	runID        string
+	redisPID     int64 // of that run
+	meter        paceMeter
+	wrongRole    streak
+	lastRewrite  time.Duration
+	copiesAtLoss int64 // the master's count of whole copies when the link was lost; -1 with a link
+	oomKills     int64
+	lastOOMKill  time.Duration
+	names        map[string]string // of all machines, also of those that are gone
 }
 
 // ownTimeout is long, since a slow answer tells more than none.
@@ -48,7 +49,7 @@ func (h *host) keep(ctx context.Context) error {
 	for _, address := range h.all {
 		loops.Go(func() { k.watchSentinel(ctx, address) })
 	}
-	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.storeFacts} {
+	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.storeFacts, k.watchLag, k.watchBackups} {
 		loops.Go(func() { loop(ctx) })
 	}
 	h.say("the keeper looks after %s", h.self)
@@ -73,18 +74,20 @@ func (k *keeper) look(ctx context.Context, due time.Duration) observation {
 	s := k.collected()
 	s.self, s.others, s.own, s.config = k.self, k.others, infoOf(replies[0]), pairsOf(replies[4])
 	s.dump, s.sinceRewrite = k.dumpState(dump, s.own), now-k.lastRewrite
-	if !s.isReplaced() || k.replacedSince == 0 {
-		k.replacedSince = now
-	}
-	s.replacedFor = now - k.replacedSince
+	s.wrongRoleFor = k.wrongRole.add(s.hasWrongRole(), now)
 	if s.own.answers() && s.own["run_id"] != k.runID {
 		k.runID, k.redisPID, k.meter = s.own["run_id"], s.own.number("process_id"), paceMeter{}
 	}
-	if clock, _ := replies[1].StringSlice(); s.own.answers() && len(clock) > 0 {
-		s.facts.Pace = k.meter.add(paceSample{
-			at: now, took: now - due, cpu: s.own.cpuTime(), cpuWait: cpuWait(k.redisPID), needsOnlyCPU: neededCPU, movesAllData: s.own.movesAllData(),
-			syncs: historyOf(replies[2], replies[3]), redisNow: time.Duration(number(clock[0])) * time.Second,
-		})
+	sample := paceSample{at: now, took: now - due, cpuWait: cpuWait(k.redisPID), needsOnlyCPU: neededCPU}
+	switch clock, _ := replies[1].StringSlice(); {
+	case s.own.answers() && len(clock) > 0:
+		sample.cpu, sample.movesAllData = s.own.cpuTime(), s.own.movesAllData()
+		sample.syncs, sample.redisNow = historyOf(replies[2], replies[3]), time.Duration(number(clock[0]))*time.Second
+		s.facts.Pace = k.meter.add(sample)
+	case isTimeout(replies[0].Err()):
+		s.facts.Pace = k.meter.addSilence(sample)
+	default:
+		s.facts.Pace = unmeasured
 	}
 	s.wasBusy = k.meter.wasBusyWithin(health.Slow*time.Second, now)
 	k.addFacts(ctx, &s)
@@ -96,7 +99,7 @@ func (k *keeper) addFacts(ctx context.Context, s *observation) {
 	master, _ := s.newest()
 	f.Address, f.Name = k.self, hostName()
 	disk := k.disk()
-	f.Disk.Free, f.Disk.Size = disk.Free, disk.Size
+	f.Disk.Free, f.Disk.Size, f.Disk.NoInodes = disk.Free, disk.Size, disk.NoInodes
 	f.Disk.Needed = neededFor(max(s.own.number("used_memory"), s.peers[master].number("used_memory")))
 	f.Braking = s.own.number("maxmemory") == health.Brake
 	f.Stale, f.Fsync = s.dump == notRewritten, s.config["appendfsync"]
@@ -106,7 +109,7 @@ func (k *keeper) addFacts(ctx context.Context, s *observation) {
 	f.Copies = k.countCopies(s.own, s.peers[master])
 	f.OldProgram = runsDeletedProgram(s.own.number("process_id")) || runsDeletedProgram(s.views[k.self].pid)
 	f.NoOvercommit = lacksOvercommit()
-	f.Backup = k.backupFacts()
+	f.Backup, f.Certificate = k.backupFacts(), k.certificateFacts()
 	k.addCrashes(f)
 	if age, cause := k.note(noteGaveWay); age < giveWayEvery {
 		f.GaveWay = health.Cause(cause)
@@ -117,7 +120,7 @@ func (k *keeper) addFacts(ctx context.Context, s *observation) {
 		f.RedisUnit = unitState(ctx, "kelpie-redis")
 	}
 	if s.views[k.self].master == "" {
-		f.SentinelUnit = unitState(ctx, "kelpie-sentinel")
+		f.SentinelUnit, f.NoSentinelConf = unitState(ctx, "kelpie-sentinel"), !k.hasSentinelConf()
 	}
 }
 
@@ -170,7 +173,6 @@ func (k *keeper) act(ctx context.Context, s observation) {
 		k.say("stops the Sentinel: %s", why)
 		k.report("stop the Sentinel", stopProcess(ctx, s.views[k.self].pid, k.forgetOwnView))
 	}
-	k.tendBackups(s.facts.Disk) // also for a Redis that waits for room
 	if !s.own.answers() {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -112,4 +113,24 @@ func TestWrongCallsChangeNothing(t *testing.T) {
 	check(map[string]string{"wait soon": "1 kelpie-redis: wait soon: must be", "init 127.0.0.4": `1 kelpie-redis: "127.0.0.4" is none`, "restore FILE": "1 kelpie-redis: restore reads"})
 	writeData(t, filepath.Join(root, "var/lib/kelpie-redis/appendonlydir"), sets(1, 1))
 	check(map[string]string{"init 127.0.0.1": "1 kelpie-redis: " + root + "/var/lib/kelpie-redis has data already"})
+}
+
+func TestTheKeeperJudgesTheCertificateOfRedis(t *testing.T) {
+	t.Parallel()
+	h, inAMonth := newHost(t), time.Now().UTC().AddDate(0, 1, 0)
+	h.self = "10.0.0.1"
+	authority := testkit.Must(certs.NewAuthority("Redis"))
+	for signer, want := range map[string]health.Certificate{
+		authority: {},
+		testkit.EndingAt(authority, time.Now().AddDate(1, 0, 5)): {},
+		testkit.EndingAt(authority, inAMonth):                    {Ends: inAMonth.Format(time.DateOnly)},
+		testkit.EndingAt(authority, time.Unix(86400, 0)):         {Error: "it has expired on 1970-01-02"},
+	} {
+		for name, text := range map[string]string{"secure": "", "ca.pem": certs.Public(signer), "redis.pem": testkit.Must(certs.Issue(signer, h.self))} {
+			testkit.Check(t, os.WriteFile(filepath.Join(h.etc, name), []byte(text), 0o600))
+		}
+		if got := h.certificateFacts(); got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	}
 }

@@ -114,6 +114,12 @@ func (l *link) dial(ctx context.Context, as login) (net.Conn, error) {
 	return (&tls.Dialer{NetDialer: dialer, Config: as.tlsConfig()}).DialContext(ctx, l.network, l.addr)
 }
 
+// isTimeout reports that the other side is there, but has not answered in time.
+func isTimeout(err error) bool {
+	failure, ok := errors.AsType[net.Error](err)
+	return ok && failure.Timeout()
+}
+
 // fields are those of INFO, or of a reply with names and values. They are empty without an answer.
 type fields map[string]string
 

@@ -8,6 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // The ACL rules of the user "peer", with which the machines log in to each other's Redis and Sentinel. Replicas
@@ -80,6 +84,24 @@ func (l login) cliEnv() []string {
 // isRefusal reports that the other side answers, but has other passwords or authorities.
 func isRefusal(err error) bool {
 	return err != nil && (strings.HasPrefix(err.Error(), "WRONGPASS") || errors.As(err, new(x509.UnknownAuthorityError)))
+}
+
+// certificateFacts judges the certificate of Redis as the other machines would.
+func (h *host) certificateFacts() (c health.Certificate) {
+	if !h.isSecure() {
+		return c
+	}
+	own := readText(h.etc, "redis.pem")
+	if certs.IsForeign(own) {
+		return c
+	}
+	end, err := certs.Verify(own, readText(h.etc, "ca.pem"), h.self)
+	if err != nil {
+		c.Error = err.Error()
+	} else if time.Until(end) < certs.WarnBefore {
+		c.Ends = end.Format(time.DateOnly)
+	}
+	return c
 }
 
 // setTLS writes the settings of TLS into the configuration of a secure machine.

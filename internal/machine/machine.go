@@ -15,14 +15,20 @@
 //     replica. Rule 3 cannot protect a master: it reports no priority, so it can always be elected.
 //  5. A former master compares its files with those of both replicas. If its files are damaged or have lost
 //     writes, it does not start, and the replica with the newest copy may be elected. See the function judge.
+//  6. A missing or damaged file grants nothing. Without a whole redis.conf, or if the Sentinels name a
+//     replica as the master, it takes its role from two Sentinels. Rules 4 and 5 then apply as usual.
 //
-// test/model/boot.pml shows what is lost without each of them.
+// Only the first start of a new master skips rules 4 and 5: see firststart.go. test/model/boot.pml shows
+// what is lost without each of the first five rules, and damage_test.go tries all damage.
 //
 // # The keeper
 //
 // The keeper watches its machine and reports its health, as health.Facts. It repairs faults by stopping its
 // own Redis or Sentinel. Their systemd units start them again, by the rules above. The keeper is not their
 // parent process, so they keep running if it dies. Its decisions are the pure functions of decide.go.
+//
+// It also keeps a slow replica from falling ever further behind (catchup.go), and deletes older backups
+// if Redis needs their room (backups.go).
 //
 // To move the master to another machine, the keeper stops it. The ways that keep it running lose writes, or
 // leave it refusing writes if the program that switches dies: CLIENT PAUSE, min-replicas-to-write, and Redis's

@@ -17,6 +17,10 @@ const (
 	noteRest    = "rest"     // when it last stopped a replica that could not write its copy, and why
 	noteCrashes = "crashes"  // a line for each: when, and how Redis ended
 
+	noteBackup         = "backup"          // when the last backup has failed, and why
+	noteDeletedBackups = "deleted-backups" // when it last deleted backups early, and why
+	noteFirstStart     = "first-start"     // the files with which a new master may start at once
+
 	never = time.Duration(math.MaxInt64)
 )
 

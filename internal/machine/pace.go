@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,11 +25,16 @@ const (
 // span is something that took time, by any one clock.
 type span struct{ end, took time.Duration }
 
-// slowSeconds counts the seconds of the window that a span of at least this length has touched.
+// slowSeconds counts the seconds of the window that a span of at least this length has touched. One very
+// long span counts as its last second, since a pause of the machine looks the same.
 func slowSeconds(spans []span, least, now time.Duration) int {
 	touched := map[time.Duration]bool{}
 	for _, s := range spans {
-		for second := (s.end - s.took).Truncate(time.Second); s.took >= least && second <= s.end; second += time.Second {
+		begin := s.end - s.took
+		if s.took > longestLook {
+			begin = s.end
+		}
+		for second := begin.Truncate(time.Second); s.took >= least && second <= s.end; second += time.Second {
 			if age := now - second; age >= 0 && age < window {
 				touched[second] = true
 			}
@@ -84,11 +90,29 @@ type paceSample struct {
 // paceMeter follows one run of Redis.
 type paceMeter struct {
 	samples             []paceSample // within the window
+	began               time.Duration
 	busySince, busyLast time.Duration
+	stalls              []span // in which Redis gave no answer although it needed no CPU, by its own clock
 }
+
+// addSilence notes a question that has timed out. A Redis that needs no CPU then waits for its disk.
+func (m *paceMeter) addSilence(s paceSample) health.Pace {
+	if len(m.samples) == 0 {
+		return unmeasured
+	}
+	last := m.samples[len(m.samples)-1]
+	s.cpu, s.syncs, s.movesAllData, s.redisNow = last.cpu, last.syncs, last.movesAllData, last.redisNow+s.at-last.at
+	if !s.needsOnlyCPU {
+		m.stalls = addAnswer(m.stalls, s.redisNow, s.took)
+	}
+	return m.add(s)
+}
+
+var unmeasured = health.Pace{Unmeasured: health.Window}
 
 func (m *paceMeter) add(s paceSample) health.Pace {
 	m.samples = append(slices.DeleteFunc(m.samples, func(old paceSample) bool { return s.at-old.at > window }), s)
+	m.began = cmp.Or(m.began, s.at)
 	if s.movesAllData {
 		if m.busyLast == 0 || s.at-m.busyLast > excuseAfter {
 			m.busySince = s.at
@@ -99,10 +123,11 @@ func (m *paceMeter) add(s paceSample) health.Pace {
 	for _, old := range m.samples {
 		answers = append(answers, span{old.at, old.took})
 	}
+	syncs := slices.Concat(s.syncs, m.stalls)
 	p := health.Pace{
-		SlowSyncs: slowSeconds(s.syncs, slow, s.redisNow), SlowishSyncs: slowSeconds(s.syncs, slowish, s.redisNow),
-		SyncMS: usualMS(s.syncs, s.redisNow), SlowAnswers: slowSeconds(answers, slow, s.at),
-		Excused: m.wasBusyWithin(excuseAfter, s.at),
+		SlowSyncs: slowSeconds(syncs, slow, s.redisNow), SlowishSyncs: slowSeconds(syncs, slowish, s.redisNow),
+		SyncMS: usualMS(syncs, s.redisNow), SlowAnswers: slowSeconds(answers, slow, s.at),
+		Excused: m.wasBusyWithin(excuseAfter, s.at), Unmeasured: int(max(0, window-(s.at-m.began)).Seconds()),
 	}
 	if first := m.samples[0]; s.at > first.at {
 		p.CPU = int(100 * (s.cpu - first.cpu) / (s.at - first.at))

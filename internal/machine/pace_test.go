@@ -18,11 +18,12 @@ func TestSlowSeconds(t *testing.T) {
 		spans []span
 		want  int
 	}{
-		"two in one second count once":      {[]span{{99300 * ms, 150 * ms}, {99800 * ms, 150 * ms}}, 1},
-		"a quick one does not count":        {[]span{{99300 * ms, 99 * ms}}, 0},
-		"a long one counts for each second": {[]span{{99500 * ms, 2000 * ms}}, 3},
-		"but only within the window":        {[]span{{99500 * ms, time.Minute}}, 19},
-		"the clock was set back":            {[]span{{time.Hour, 150 * ms}}, 0},
+		"two in one second count once":       {[]span{{99300 * ms, 150 * ms}, {99800 * ms, 150 * ms}}, 1},
+		"a quick one does not count":         {[]span{{99300 * ms, 99 * ms}}, 0},
+		"a long one counts for each second":  {[]span{{99500 * ms, 2000 * ms}}, 3},
+		"but only within the window":         {[]span{{83500 * ms, 9 * time.Second}}, 3},
+		"a pause of the machine counts once": {[]span{{99500 * ms, 2 * time.Minute}}, 1},
+		"the clock was set back":             {[]span{{time.Hour, 150 * ms}}, 0},
 	} {
 		if got := slowSeconds(tt.spans, slow, now); got != tt.want {
 			t.Errorf("%s: %d, want %d", name, got, tt.want)
@@ -89,6 +90,36 @@ func TestARedisThatIsHeldDuringItsSyncsHasNoSlowDisk(t *testing.T) {
 		}
 		if got := p.Sickness(); got != want {
 			t.Errorf("held in %d of 10 samples: %q, want %q (%+v)", heldOf10, got, want, p)
+		}
+	}
+}
+
+func TestARedisThatStopsAnsweringGetsItsCause(t *testing.T) {
+	t.Parallel()
+	for needsOnlyCPU, want := range map[bool]health.Cause{false: health.SlowDisk, true: health.Starved} {
+		var m paceMeter
+		p := m.add(paceSample{at: time.Second, redisNow: time.Hour})
+		if p.IsQuick() {
+			t.Errorf("one answer counts as quick: %+v", p)
+		}
+		for look := range time.Duration(4) {
+			p = m.addSilence(paceSample{at: time.Second + (look+1)*(ownTimeout+tick), took: ownTimeout, needsOnlyCPU: needsOnlyCPU})
+		}
+		if got := p.Sickness(); got != want {
+			t.Errorf("%q, want %q (%+v)", got, want, p)
+		}
+	}
+}
+
+func TestAStreakLeavesOutAPauseOfTheMachine(t *testing.T) {
+	t.Parallel()
+	var s streak
+	for _, look := range []struct {
+		holds    bool
+		at, want time.Duration
+	}{{true, 10, 0}, {true, 14, 4000}, {true, 134, 4500}, {true, 135, 5500}, {false, 136, 0}, {true, 137, 0}} {
+		if got := s.add(look.holds, look.at*time.Second); got != look.want*time.Millisecond {
+			t.Errorf("after %d s: %v", look.at, got)
 		}
 	}
 }

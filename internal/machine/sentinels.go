@@ -76,20 +76,25 @@ type survey struct {
 // newest returns the master with the highest epoch, if two Sentinels answer. A write is confirmed
 // only after two have named its master, so one of any two knows that master.
 func (s survey) newest() (master string, epoch int64) {
-	answers := 0
+	v, answers := s.highest()
+	if answers < 2 {
+		return "", 0
+	}
+	return v.master, v.epoch
+}
+
+// highest returns the view with the highest epoch, and how many Sentinels have answered.
+func (s survey) highest() (best view, answers int) {
 	for _, v := range s.views {
 		if v.master == "" {
 			continue
 		}
 		answers++
-		if master == "" || v.epoch > epoch {
-			master, epoch = v.master, v.epoch
+		if best.master == "" || v.epoch > best.epoch {
+			best = v
 		}
 	}
-	if answers < 2 {
-		return "", 0
-	}
-	return master, epoch
+	return best, answers
 }
 
 // namedBy returns the master that both these Sentinels name, or "".

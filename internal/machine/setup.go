@@ -67,7 +67,10 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 	if err := errors.Join(remove(h.aofDir()), os.Rename("appendonlydir", h.aofDir()), syncDir(h.data)); err != nil {
 		return err
 	}
-	return os.RemoveAll(dir)
+	if master == h.self {
+		err = h.markFirstStart()
+	}
+	return errors.Join(err, os.RemoveAll(dir))
 }
 
 // giveToRedis changes the owner of a folder and of all in it. The keeper may delete files meanwhile.
@@ -218,20 +221,31 @@ func (h *host) backup(ctx context.Context) error {
 	if master == "" {
 		return errors.New("fewer than two Sentinels answer")
 	}
+	source := h.link(master, redisPort, ownTimeout)
+	defer source.close()
+	room := h.roomBeside(source.info(ctx).number("used_memory"))
+	if err := h.copyByDisk(ctx, source, room); !errors.As(err, new(noRoomError)) {
+		return err
+	}
+	return source.fetchSnapshot(ctx, h.stdout)
+}
+
+// copyByDisk stores a snapshot before it prints it. While the master sends one, it can neither rewrite its file
+// nor fill a replica, and the reader may be behind a slow network.
+func (h *host) copyByDisk(ctx context.Context, source *link, room int64) error {
+	if room <= 0 {
+		return noRoomError(0)
+	}
 	snapshot, err := os.CreateTemp(h.data, "backup.*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(snapshot.Name())
 	defer snapshot.Close()
-	as := h.peerLogin()
-	fetch := exec.CommandContext(ctx, "redis-cli", as.cliArgs(master, "--rdb", snapshot.Name())...)
-	fetch.Env, fetch.Stdout, fetch.Stderr = as.cliEnv(), h.stderr, h.stderr
-	if err := fetch.Run(); err != nil {
-		return fmt.Errorf("redis-cli: %w", err)
+	if err := errors.Join(os.Remove(snapshot.Name()), source.saveSnapshot(ctx, snapshot, room)); err != nil {
+		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = snapshot.Close() })() // ends the copy
-	_, err = io.Copy(h.stdout, snapshot)
+	_, err = io.Copy(h.stdout, io.NewSectionReader(snapshot, 0, room))
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -56,6 +57,23 @@ func hostName() string {
 		return cmp.Or(readText(health.Root(), "/etc/hostname"), name)
 	}
 	return name
+}
+
+// awaitAddress waits until the machine has its address, without which Redis would exit.
+func (h *host) awaitAddress(ctx context.Context) error {
+	for {
+		socket, err := new(net.ListenConfig).ListenPacket(ctx, "udp", net.JoinHostPort(h.self, "0"))
+		if err == nil {
+			return socket.Close()
+		}
+		if !errors.Is(err, syscall.EADDRNOTAVAIL) { // Redis will report any other fault
+			return nil
+		}
+		h.say("waiting until this machine has its address %s", h.self)
+		if !sleep(ctx, tick) {
+			return ctx.Err()
+		}
+	}
 }
 
 // unitState returns "masked" or "stopped" for a unit that systemd will not start, and else "".

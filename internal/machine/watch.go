@@ -22,6 +22,7 @@ type shared struct {
 	writeError   string
 	writingSince time.Duration // of the test write that runs, or 0
 	lacks, users []string
+	catchUps     []time.Duration // when this replica's link was closed
 
 	readsSince time.Duration // when this replica first found that no master serves
 	reading    bool
@@ -69,10 +70,8 @@ func (k *keeper) collected() observation {
 	if k.writingSince != 0 && now-k.writingSince > hangsAfter {
 		s.facts.Disk.Error = health.DiskHangs
 	}
-	if master, epoch := s.newest(); slices.Contains(k.others, master) {
-		other := k.others[1-slices.Index(k.others, master)]
-		s.facts.Successor = rank(k.copy, s.keepers[other], epoch, now-k.readsSince)
-	}
+	s.facts.Successor = s.successor(k.others, k.copy, now-k.readsSince)
+	s.facts.CatchUps = len(slices.DeleteFunc(slices.Clone(k.catchUps), func(at time.Duration) bool { return now-at > window }))
 	return s
 }
 

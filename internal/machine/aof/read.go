@@ -129,6 +129,9 @@ func (c *Copy) read(dir string, log *writes) error {
 	if err != nil {
 		return err
 	}
+	if files.Increments == nil { // Redis always has one open
+		return errors.New(manifestName + " has lost its end")
+	}
 	var baseSize int64
 	if files.Base != "" {
 		if baseSize, err = checkBase(files.Base); err != nil {

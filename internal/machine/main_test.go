@@ -1,0 +1,9 @@
+package machine
+
+import (
+	"testing"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+)
+
+func TestMain(m *testing.M) { redistest.Main(m) }
