@@ -17,7 +17,7 @@ import (
 //	READY      the node has joined the cluster, or has waited 10 s for Redis
 //	STATUS     one line for people, when it changes
 //	WATCHDOG   every second, unless a loop of the node is stuck. It continues without Redis,
-//	           since a restart would not help
+//	           since a restart would not help. After 30 checks with a stuck loop, it asks for the restart
 //	STOPPING   when the context of Run ends, with the time that the drain may take
 type supervision struct {
 	*systemd.Notifier
@@ -28,7 +28,11 @@ type supervision struct {
 	began    time.Time
 	stopping bool   // was sent
 	last     string // STATUS
+	stuckFor int    // checks in a row
 }
+
+// These count checks and not seconds, since each loop looks stuck just after a pause of the machine.
+const stuckAfter, restartAfter = 3, 30
 
 // supervise reports the status of the node until end is called, if Config.Systemd asks for it.
 // ctx is cancelled when the node has to stop.
@@ -76,6 +80,13 @@ func (s *supervision) updates(now Status, stops bool, at time.Time) (lines []str
 		s.Ready.Store(true)
 		lines = append(lines, "READY=1")
 	}
+	s.stuckFor++
+	if now.Stuck == "" {
+		s.stuckFor = 0
+	}
+	if s.stuckFor < stuckAfter {
+		now.Stuck = ""
+	}
 	if line := s.line(now, stops); line != s.last {
 		s.last = line
 		lines = append(lines, "STATUS="+line)
@@ -83,8 +94,12 @@ func (s *supervision) updates(now Status, stops bool, at time.Time) (lines []str
 			s.log.Error().Str("loop", now.Stuck).Dur("watchdog_ms", s.Watchdog).Msg("a loop of the node is stuck: no watchdog message until it continues")
 		}
 	}
-	if s.Watchdog > 0 && now.Stuck == "" {
+	switch {
+	case s.Watchdog <= 0:
+	case now.Stuck == "":
 		lines = append(lines, "WATCHDOG=1")
+	case s.stuckFor == restartAfter:
+		lines = append(lines, "WATCHDOG=trigger")
 	}
 	return lines
 }

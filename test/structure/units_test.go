@@ -97,7 +97,7 @@ func TestTheUnitsOfProgramsAreSound(t *testing.T) {
 	t.Parallel()
 	for _, unit := range []string{"examples/shop/shop.service", "examples/django/deploy/shop-worker.service", "examples/nestjs/shop-worker.service", "deploy/systemd/kelpie-python-worker.service", "deploy/systemd/kelpie-node-worker.service"} {
 		text, file := document(t, unit), filepath.Join(t.TempDir(), filepath.Base(unit))
-		for _, want := range []string{"Type=notify", "WatchdogSec=30", "KillMode=mixed", "OOMPolicy=continue", "Restart=always", "StartLimitIntervalSec=0"} {
+		for _, want := range []string{"Type=notify", "WatchdogSec=180", "KillMode=mixed", "OOMPolicy=continue", "Restart=always", "StartLimitIntervalSec=0"} {
 			if !slices.Contains(directives(text), want) {
 				t.Errorf("%s lacks %s", unit, want)
 			}
