@@ -60,15 +60,15 @@ keep_archive() (
 )
 
 # machine prints the name of an image: a Debian with systemd, SSH, a Redis and a
-# Prometheus, all of them off. It is made once.
+# Prometheus, all of them off. It is made once. KELPIE_TEST_DEBIAN names the release.
 machine() {
 	local packages=systemd,systemd-sysv,dbus,openssh-server,redis-server,prometheus,sudo,python3,curl,procps,iproute2,ca-certificates
-	local name
-	name=kelpie-test/host:$(echo "$packages and an archive" | cksum | cut -d' ' -f1)
+	local name release=${KELPIE_TEST_DEBIAN:-bookworm}
+	name=kelpie-test/$release:$(echo "$packages and an archive" | cksum | cut -d' ' -f1)
 	if ! docker image inspect "$name" >/dev/null 2>&1; then
 		tools debootstrap:debootstrap
 		rm -rf "$own/root"
-		quietly debootstrap debootstrap --variant=minbase --include="$packages" bookworm "$own/root" || return
+		quietly debootstrap debootstrap --variant=minbase --include="$packages" "$release" "$own/root" || return
 		chroot "$own/root" systemctl disable redis-server prometheus ssh >/dev/null 2>&1
 		mkdir -p "$own/root/var/log/journal"
 		keep_archive "$own/root"

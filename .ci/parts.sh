@@ -8,13 +8,14 @@ go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
 chaos      crash-loop delayed-kills machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
+chaos      machine-files machine-slow-replica
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
-deploy     three-commands three-interrupts three-secure three-cuts
+deploy     three-commands three-interrupts three-secure three-cuts three-hazards debian-13
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -43,7 +44,7 @@ owners='
 '
 
 # These parts judge real time, so they refuse to start on a busy machine. None is in the gate.
-timed='slow|harness|conformance|planted-bugs|delayed-kills|pull.*|machine-.*|hosts-.*|three-.*'
+timed='slow|harness|conformance|planted-bugs|delayed-kills|pull.*|machine-.*|hosts-.*|three-.*|debian-13'
 
 source .ci/tools.sh
 seed=${KELPIE_TEST_SEED:-1}
@@ -149,6 +150,10 @@ part_machine-full-boots() { on_machines machine-full-boots; }
 part_machine-stops() { on_machines machine-stops; }
 # healthy machines that only look sick
 part_machine-calm() { on_machines machine-calm; }
+# after power cuts, any one or two files of a machine are damaged
+part_machine-files() { on_machines machine-files; }
+# a replica with a slow disk keeps up, and then each other machine dies
+part_machine-slow-replica() { on_machines machine-slow-replica; }
 # one minute of make soak
 part_soak() {
 	# That is too short to judge growth, or to be sure that a kill meets a job. There must be no other doubt.
@@ -246,3 +251,10 @@ part_three-secure() {
 }
 # those commands are killed at each step, and the power fails
 part_three-cuts() { make_as_root test-deploy ARGS="-three cuts"; }
+# other programs and locales, a late address, a pause of all machines, bad certificates, and the last release's commands
+part_three-hazards() { make_as_root test-deploy ARGS="-three hazards"; }
+# three-install and three-keeper on Debian 13, with its Redis 8.0
+part_debian-13() {
+	make_as_root test-deploy KELPIE_TEST_DEBIAN=trixie ARGS="-three install" &&
+		make_as_root test-deploy KELPIE_TEST_DEBIAN=trixie ARGS="-three keeper"
+}

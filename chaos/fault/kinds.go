@@ -56,7 +56,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds, sickKinds, powerCutKinds, fullDiskKinds, twinKinds)
+	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds, sickKinds, powerCutKinds, fullDiskKinds, slowReplicaKinds, twinKinds)
 }
 
 // Find returns the kind of that name.

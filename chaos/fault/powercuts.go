@@ -19,6 +19,8 @@ var powerCutKinds = []Kind{
 	powerCut("machine-power-padded", "one file gets null bytes after its end", machines.AddNulls, false),
 	powerCut("machine-power-damage", "one file is damaged in the middle", machines.Damage, false),
 	powerCut("machine-power-snapshot", "one snapshot is damaged in the middle", machines.Damage, true),
+	sickKind("machine-power-sentinel", "all lose their power, and one machine loses the end of its file and its sentinel.conf", (*machineFault).loseSentinelConf),
+	sickKind("machine-power-files", "all lose their power, and one or two of any machine's files are missing, empty, null bytes, cut or older", (*machineFault).damageFiles),
 	sickKind("machine-power-gone", "all lose their power, the master is gone for good, and the operator follows the advice", (*machineFault).masterGone),
 	sickKind("machine-power-doubt", "a master without a keeper rewrites its file, all lose their power, and the operator follows the advice", (*machineFault).doubt),
 	sickKind("machine-damage", "one machine boots with a file that is damaged in the middle", (*machineFault).bootDamaged),
@@ -26,20 +28,54 @@ var powerCutKinds = []Kind{
 
 func powerCut(name, says string, harm machines.Harm, snapshot bool) Kind {
 	return sickKind(name, "all lose their power, and "+says, func(f *machineFault, ctx context.Context) error {
-		last := f.replicas[1] // the first one may have lagged
 		err := errors.Join(f.powerOffAll(ctx), f.target.HarmFile(harm, snapshot))
-		for _, m := range f.w.Machines.All {
-			if m != last {
-				err = errors.Join(err, m.Boot(ctx))
-			}
-		}
-		f.wait(ctx)
-		f.since = time.Now()
-		err = errors.Join(err, f.repair(ctx))
-		f.until(ctx, "a master confirms calls", afterPowerCutIn, func() bool { return f.w.Machines.Serving(ctx) != nil })
-		f.becomesWhole(ctx, afterPowerCutIn)
-		return errors.Join(err, f.deleteKeptCopies(ctx))
+		return errors.Join(err, f.bootAll(ctx, func(m *machines.Machine) bool { return m != f.replicas[1] })) // the first one may have lagged
 	})
+}
+
+// bootAll boots some machines at once and the others after For, and checks that all heal.
+func (f *machineFault) bootAll(ctx context.Context, isEarly func(*machines.Machine) bool) (err error) {
+	for _, m := range f.w.Machines.All {
+		if isEarly(m) {
+			err = errors.Join(err, m.Boot(ctx))
+		}
+	}
+	f.wait(ctx)
+	f.since = time.Now()
+	err = errors.Join(err, f.repair(ctx))
+	f.until(ctx, "a master confirms calls", afterPowerCutIn, func() bool { return f.w.Machines.Serving(ctx) != nil })
+	f.becomesWhole(ctx, afterPowerCutIn)
+	return errors.Join(err, f.deleteKeptCopies(ctx))
+}
+
+func (f *machineFault) loseSentinelConf(ctx context.Context) error {
+	err := errors.Join(f.powerOffAll(ctx), f.target.HarmFile(machines.CutEnd, false), f.target.DamageFile("sentinel.conf", "empty"))
+	return errors.Join(err, f.bootAll(ctx, func(*machines.Machine) bool { return true }))
+}
+
+// damageFiles draws the machine, the files, the harms, and whether that machine boots first or last. An
+// older file is one from the end of an earlier fault, when the roles may have been others.
+func (f *machineFault) damageFiles(ctx context.Context) error {
+	roles, all := []string{"the master", "the replica that lagged", "the current replica"}, append([]*machines.Machine{f.master}, f.replicas...)
+	role, isFirst := f.rand.IntN(len(all)), f.rand.IntN(2) == 0
+	f.target = all[role]
+	if err := f.powerOffAll(ctx); err != nil {
+		return err
+	}
+	paths, err := f.target.Files()
+	f.rand.Shuffle(len(paths), func(i, j int) { paths[i], paths[j] = paths[j], paths[i] })
+	for _, path := range paths[:min(1+min(f.rand.IntN(4), 1), len(paths))] { // mostly two
+		harm := machines.FileHarms[f.rand.IntN(len(machines.FileHarms))]
+		f.note("%s of %s is: %s; it boots first: %v", path, roles[role], harm, isFirst)
+		err = errors.Join(err, f.target.DamageFile(path, harm))
+	}
+	err = errors.Join(err, f.bootAll(ctx, func(m *machines.Machine) bool { return (m == f.target) == isFirst }))
+	for _, m := range all {
+		if f.rand.IntN(3) == 0 {
+			err = errors.Join(err, m.RememberFiles())
+		}
+	}
+	return err
 }
 
 // powerOffAll freezes all machines first, so that they stop at the same moment.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -23,6 +24,7 @@ var sickKinds = []Kind{
 	sickKind("machine-lossy", "a machine loses a fifth of its packets, and the operator follows the advice", (*machineFault).losePackets),
 	sickKind("machine-crashes", "Redis is killed again and again", (*machineFault).crashes),
 	sickKind("machine-disk-full", "a disk has no room left", (*machineFault).diskFull),
+	sickKind("machine-no-inodes", "a disk has no inodes left", (*machineFault).noInodes),
 	sickKind("machine-read-only", "a disk becomes read-only", (*machineFault).readOnly),
 	sickKind("machine-no-file", "a Redis copies the data, but cannot write its file of them", (*machineFault).noFile),
 	sickKind("machine-clock", "the clock of a machine jumps by a minute, back or ahead", (*machineFault).shiftClock),
@@ -239,6 +241,17 @@ func (f *machineFault) diskFull(ctx context.Context) error {
 	defer f.treats(ctx, health.DiskShort)
 	defer f.wait(ctx)
 	return retry(ctx, func() error { return f.target.LeaveFree(ctx, 0) })
+}
+
+func (f *machineFault) noInodes(ctx context.Context) error {
+	f.fallsSick()
+	if err := retry(ctx, func() error { return f.target.UseUpInodes(ctx) }); err != nil {
+		return err
+	}
+	if found := f.names(ctx, health.DiskShort); found.Cause != "" && !strings.Contains(found.Text, "inodes") {
+		f.wrong("the status does not name the inodes: %s", found.Text)
+	}
+	return nil
 }
 
 func (f *machineFault) readOnly(ctx context.Context) error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 // twinKinds last For, and look like a sickness, but a switch would not help. No Redis or Sentinel may end.
@@ -23,11 +24,21 @@ var twinKinds = []Kind{
 	twin("machine-keeper-kills", "one keeper after the other is killed", (*machineFault).killKeeper),
 }
 
-// twin repeats a step.
+// twin repeats a step, on disks of unequal speed.
 func twin(name, says string, step func(*machineFault, context.Context) error) Kind {
 	return sickKind(name, says, func(f *machineFault, ctx context.Context) (err error) {
+		for i, m := range f.w.Machines.All { // the first is the master
+			err = errors.Join(err, m.SetHealthySync([]time.Duration{2, 3, 6}[i]*time.Millisecond))
+		}
 		f.fallsSick()
 		defer f.stopsNothing()()
+		defer f.copiesNothing(ctx)()
+		f.onHeal(func(ctx context.Context) error {
+			err := f.repair(ctx)
+			f.since = time.Now()
+			f.until(ctx, "no problem is left", healedWithin, func() bool { return !f.statusHas(ctx, health.Problem) })
+			return err
+		})
 		for err == nil && ctx.Err() == nil && time.Since(f.since) < f.fault.For {
 			err = step(f, ctx)
 		}

@@ -39,7 +39,7 @@ var (
 		onMaster("slow-disk", 40*sec).by(900 * ms), onReplica("slow-disk", 20*sec).by(300 * ms), onReplica("starve", 22*sec), onMaster("lossy", 35*sec),
 		onMaster("crashes", 18*sec), onReplica("crashes", 16*sec),
 		onMaster("disk-full", 18*sec).lasting(8 * sec), onReplica("disk-full", 14*sec).lasting(8 * sec),
-		onMaster("read-only", 14*sec), onReplica("read-only", 10*sec), onReplica("no-file", 12*sec),
+		onMaster("read-only", 14*sec), onReplica("read-only", 10*sec), onReplica("no-file", 12*sec), onReplica("no-inodes", 6*sec),
 		onReplica("clock", 12*sec).lasting(5 * sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
 		onMaster("damage", 15*sec), onReplica("damage", 10*sec),
 	}
@@ -51,6 +51,9 @@ var (
 		step{history.Fault{Kind: "machine-power-gone", Aim: "master", Times: 1, Delay: sec}, 35 * sec},
 		step{history.Fault{Kind: "machine-power-doubt", Aim: "master", Times: 2, Delay: sec / 2}, 25 * sec},
 	)
+	// One replica lags for a second, and some machines boot 5 s after the others.
+	anyFiles = step{history.Fault{Kind: "machine-power-files", Aim: "master", Times: 1, Delay: sec, For: 5 * sec}, 22 * sec}
+
 	twins = []string{"scripts", "rewrites", "slow-disks", "bursts", "backups", "busy-core", "keeper-kills"}
 )
 
@@ -67,18 +70,28 @@ var sickScenarios = []Scenario{
 		inOrder, onMaster("disks-fill", 60*sec)),
 	onSickMachines("machine-full-boots", "jobs fill all three disks, and then the power fails: a replica makes room for its copy, and a purge works",
 		inOrder, onMaster("power-full", 130*sec)),
+	onSickMachines("machine-files", "after each of 21 power cuts, any files of one machine are damaged: nothing confirmed is undone, and it heals by itself",
+		inOrder, append([]step{onMaster("power-sentinel", 20*sec)}, slices.Repeat([]step{anyFiles}, 20)...)...),
+	slowReplica(),
 	masterStops(),
 	calmMachines(),
 }
 
 func calmMachines() Scenario {
-	s := onMachines("machine-calm", "three healthy machines meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
+	s := onMachines("machine-calm", "three healthy machines with disks of 2, 3 and 6 ms meet long scripts, rewrites, equally slow disks, bursts, backups, a busy core and killed keepers: no Redis or Sentinel is stopped",
 		3*time.Minute, func(p *planner) {
 			for i := 0; p.next(0, sec); i++ {
 				p.addAndWait(onMaster(twins[i%len(twins)], 0).lasting(24 * sec).Fault)
 			}
 		})
 	s.Bars = append(s.Bars, none("machine_restarts", "all machines were healthy"))
+	return s
+}
+
+func slowReplica() Scenario {
+	s := onSickMachines("machine-slow-replica", "for a minute one replica syncs in 6 ms and the others in 2 ms, and then each other machine dies: the lag stays under 2 s, and work goes on within 10 s",
+		inOrder, onReplica("slow-replica", 80*sec).lasting(time.Minute).by(6*ms), onMaster("slow-replica", 85*sec).lasting(time.Minute).by(6*ms))
+	s.jobsPerSecond = 130
 	return s
 }
 

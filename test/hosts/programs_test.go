@@ -203,6 +203,8 @@ func (b *testbed) brokenWorker(ctx context.Context) {
 	first.sh(ctx, "systemctl restart "+pythonUnit)
 }
 
+const watchdog = 3 * time.Minute // WatchdogSec of the units
+
 // freezePrograms freezes all programs of one host. Those of another host must run on.
 func (b *testbed) freezePrograms(ctx context.Context) {
 	other, h := b.nodes[1], b.nodes[2]
@@ -211,7 +213,7 @@ func (b *testbed) freezePrograms(ctx context.Context) {
 		h.sh(ctx, "systemctl kill --signal STOP "+p.unit)
 	}
 	for _, p := range userPrograms {
-		await(ctx, "restart of "+p.unit, 2*time.Minute, time.Second, func() bool {
+		await(ctx, "restart of "+p.unit, 90*time.Second+watchdog, time.Second, func() bool {
 			return h.property(ctx, p.unit, "NRestarts") != "0" && h.property(ctx, p.unit, "ActiveState") == "active"
 		})
 		b.info("a frozen "+p.unit+" until it is ready again", round(time.Since(start)))

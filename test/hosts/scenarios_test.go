@@ -365,7 +365,6 @@ func (b *testbed) faults(ctx context.Context) {
 	h = b.nodes[1]
 	const hook, dir = "stuck.conf", "/etc/systemd/system/kelpie.service.d/"
 	h.put(ctx, dir+hook, "root:root", "0644", "[Service]\nEnvironment=KELPIE_CHAOS_STUCK=beat\n")
-	h.put(ctx, dir+"watchdog.conf", "root:root", "0644", "[Service]\nWatchdogSec=5\n") // a loop counts as stuck after 30 s, then systemd waits so long
 	start = time.Now()
 	h.sh(ctx, "systemctl daemon-reload; systemctl restart kelpie; rm %s; systemctl daemon-reload", dir+hook)
 	restarts := "0"

@@ -26,10 +26,10 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
 	part := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
-		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts,
+		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts, "hazards": t.hazards,
 	}[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands, interrupts, secure or cuts", b.three))
+		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands, interrupts, secure, cuts or hazards", b.three))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)

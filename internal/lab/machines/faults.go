@@ -115,6 +115,16 @@ func (m *Machine) Follows(ctx context.Context) bool {
 	return strings.Contains(info, "master_link_status:up")
 }
 
+// Info returns a number from the INFO of its Redis, or -1.
+func (m *Machine) Info(ctx context.Context, name string) (n int64) {
+	info, _ := m.do(ctx, "6379", "info").Text()
+	_, rest, _ := strings.Cut(info, "\n"+name+":")
+	if _, err := fmt.Sscan(rest, &n); err != nil {
+		return -1
+	}
+	return n
+}
+
 func (m *Machine) do(ctx context.Context, port string, command ...any) *redis.Cmd {
 	rdb := redis.NewClient(&redis.Options{Addr: m.IP + ":" + port, Username: "admin", Password: m.password, TLSConfig: m.tlsConfig(), Protocol: 2, MaxRetries: -1})
 	defer rdb.Close()

@@ -41,6 +41,7 @@ type Machine struct {
 	kelpie, prefix, shim string
 	authority            string // of TLS, or ""
 	sync                 time.Duration
+	olderFiles           map[string][]byte // see RememberFiles
 }
 
 // Options of three machines.

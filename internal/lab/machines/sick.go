@@ -149,7 +149,7 @@ func (m *Machine) Cure(ctx context.Context) error {
 	if m.shim == "" {
 		return nil
 	}
-	err := errors.Join(m.remount(ctx, fmt.Sprint("rw,size=", diskSize)), m.SlowDisk(0), m.ShiftClock(0, UnitRedis, UnitSentinel), m.turn(childrenFail, 0, UnitRedis))
+	err := errors.Join(m.remount(ctx, fmt.Sprint("rw,nr_inodes=1m,size=", diskSize)), m.SlowDisk(0), m.ShiftClock(0, UnitRedis, UnitSentinel), m.turn(childrenFail, 0, UnitRedis))
 	for _, note := range []string{"gave-way", "rest", "crashes"} {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(m.runDir(), note)))
 	}
@@ -186,4 +186,19 @@ func (m *Machine) HarmFile(harm Harm, snapshot bool) error {
 		return err
 	}
 	return os.WriteFile(path, harm(content), 0o600)
+}
+
+// UseUpInodes leaves the disk no inode for a new file.
+func (m *Machine) UseUpInodes(ctx context.Context) error {
+	var s syscall.Statfs_t
+	if err := syscall.Statfs(m.disk(), &s); err != nil {
+		return err
+	}
+	return m.remount(ctx, fmt.Sprint("nr_inodes=", s.Files-s.Ffree))
+}
+
+// SetHealthySync sets the time of a sync on the machine's disk for the rest of the run.
+func (m *Machine) SetHealthySync(d time.Duration) error {
+	m.sync = d
+	return m.SlowDisk(0)
 }
