@@ -22,7 +22,6 @@ type bench struct {
 	options
 	progress io.Writer
 
-	kelpie    string     // path of the program that runs the three machines
 	checkouts []checkout // this one first
 	peers     []peer     // that were found
 	report    report
@@ -36,9 +35,12 @@ func (b *bench) measure(ctx context.Context) error {
 			fmt.Fprintf(b.progress, "run %d of %d, sync %v\n", run+1, b.runs, sync)
 			t := turn{}
 			b.report.Runs = append(b.report.Runs, runFigures{Sync: sync, Systems: t})
-			if slices.Contains(b.systems, kelpieName) {
-				if err := b.withHosts(ctx, sync, func(h *hosts) error { return b.measureKelpie(ctx, h, t) }); err != nil {
-					return fmt.Errorf("kelpie: %w", err)
+			for _, version := range b.checkouts {
+				if !slices.Contains(b.systems, kelpieName) {
+					break
+				}
+				if err := b.withHosts(ctx, sync, func(h *hosts) error { return b.measureKelpie(ctx, h, version, t) }); err != nil {
+					return fmt.Errorf("%s: %w", version.label, err)
 				}
 			}
 			for _, p := range b.peers {
@@ -87,26 +89,27 @@ func (b *bench) measurePeer(ctx context.Context, h *hosts, p peer, t turn) error
 	return ctx.Err()
 }
 
-// measureKelpie runs each case with all checkouts, one after the other, on the same three machines.
-func (b *bench) measureKelpie(ctx context.Context, h *hosts, t turn) error {
+// measureKelpie runs each case with one checkout, on three machines of that checkout.
+func (b *bench) measureKelpie(ctx context.Context, h *hosts, version checkout, t turn) error {
 	three, err := machines.Start(ctx, h.group, h.servers, machines.Options{
-		Kelpie: b.kelpie, Prefix: kelpieName, Sync: h.sync, Plain: true, Failed: func(err error) { fmt.Fprintln(b.progress, err) },
+		Kelpie: version.kelpie, Prefix: kelpieName, Sync: h.sync, Plain: version.isPlain, Failed: func(err error) { fmt.Fprintln(b.progress, err) },
 	})
 	if err != nil {
 		return err
 	}
 	defer three.Close()
+	if !three.HasTLS() && !version.isPlain {
+		return errors.New("this Redis was built without TLS")
+	}
 	for _, c := range b.cases {
-		for _, version := range b.checkouts {
-			if c.trial == serveTrial && version.worker == "" {
-				continue
-			}
-			if err := reset(ctx, three, c.slowReplica); err != nil {
-				return err
-			}
-			f, err := h.kelpieTrial(ctx, version, c, three.URL)
-			b.keep(t, version.label, c, f, err)
+		if c.trial == serveTrial && version.worker == "" {
+			continue
 		}
+		if err := reset(ctx, three, c.slowReplica); err != nil {
+			return err
+		}
+		f, err := h.kelpieTrial(ctx, version, c, three.URL)
+		b.keep(t, version.label, c, f, err)
 	}
 	return ctx.Err()
 }

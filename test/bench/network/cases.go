@@ -13,6 +13,7 @@ type benchCase struct {
 	trial       string
 
 	workers, queues, callers int
+	clients, bytes           int // 0: one client, and payloads of 200 bytes
 	handler                  time.Duration
 	backlog                  int // a trial ends early if it is nearly used up
 	warmUp, window           time.Duration
@@ -32,6 +33,8 @@ const (
 var cases = []benchCase{
 	{name: callCase, title: "one caller enqueues", trial: "enqueue", callers: 1, warmUp: 300 * ms, window: 1500 * ms, withPeers: true},
 	{name: "enqueue-50", title: "50 callers enqueue", trial: "enqueue", callers: 50, warmUp: 300 * ms, window: 1500 * ms, withPeers: true},
+	{name: "clients-20", title: "20 clients enqueue", trial: "enqueue", callers: 20, clients: 20, warmUp: 600 * ms, window: 2000 * ms},
+	{name: "clients-20-10k", title: "the same with 10 KB", trial: "enqueue", callers: 20, clients: 20, bytes: 10_000, warmUp: 600 * ms, window: 2000 * ms},
 	{name: "start", title: "start at 200 jobs a second", trial: "start", workers: 10, warmUp: 600 * ms, window: 4000 * ms, withPeers: true},
 	{name: "start-20q", title: "the same with 20 queues", trial: "start", workers: 10, queues: 20, warmUp: 600 * ms, window: 4000 * ms},
 	{name: "busy-10", title: "10 workers, jobs of 10 ms", trial: "drain", workers: 10, handler: shortJob, backlog: 4000, warmUp: 600 * ms, window: 2000 * ms, withPeers: true},
@@ -72,6 +75,7 @@ func (c benchCase) loadArgs() []string {
 	return []string{
 		"-trial", c.trial, "-workers", strconv.Itoa(max(c.workers, 1)), "-queues", strconv.Itoa(max(c.queues, 1)),
 		"-callers", strconv.Itoa(c.callers), "-handler", c.handler.String(), "-backlog", strconv.Itoa(c.backlog),
+		"-clients", strconv.Itoa(max(c.clients, 1)), "-bytes", strconv.Itoa(max(c.bytes, 200)),
 		"-warm-up", c.warmUp.String(), "-window", c.window.String(),
 	}
 }

@@ -43,6 +43,7 @@ type options struct {
 	syncs      []time.Duration
 	roundTrip  time.Duration
 	runs       int
+	plain      bool // also without TLS
 	json, list bool
 }
 
@@ -58,6 +59,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	})
 	f.DurationVar(&o.roundTrip, "rtt", time.Millisecond, "time of a round trip between two hosts")
 	f.IntVar(&o.runs, "runs", 3, "runs of each case with each system")
+	f.BoolVar(&o.plain, "plain", false, "also measure Kelpie without TLS")
 	f.BoolVar(&o.json, "json", false, "write the figures of all runs as JSON, instead of tables")
 	f.BoolVar(&o.list, "list", false, "list the cases")
 	if err := f.Parse(args); err != nil {

@@ -24,8 +24,11 @@ var workerSource []byte
 // checkout is a version of Kelpie under test.
 type checkout struct {
 	label  string
+	kelpie string // path of the program that runs the three machines
 	load   string // path of the program
 	worker string // path of the TypeScript worker; "": there is none
+
+	isPlain bool // its machines have no TLS
 }
 
 // cannotRun says what this machine lacks, or nothing.
@@ -51,11 +54,7 @@ func (b *bench) prepare(ctx context.Context) error {
 		return err
 	}
 	b.report = report{Machine: measure.ThisMachine(), RoundTrip: b.roundTrip}
-	b.kelpie = filepath.Join(root, ".cache/bench/kelpie")
 	fmt.Fprintln(b.progress, "building")
-	if _, err := output(ctx, root, "go", "build", "-o", b.kelpie, "./cmd/kelpie"); err != nil {
-		return err
-	}
 	for i, dir := range append([]string{root}, b.against...) {
 		c, err := b.build(ctx, root, dir, filepath.Join(root, ".cache/bench", fmt.Sprint(i)))
 		if err != nil {
@@ -65,6 +64,11 @@ func (b *bench) prepare(ctx context.Context) error {
 		if i > 0 {
 			c.label += " in " + filepath.Base(dir)
 		}
+		b.checkouts = append(b.checkouts, c)
+	}
+	if b.plain {
+		c := b.checkouts[0]
+		c.label, c.isPlain = kelpieName+" without TLS", true
 		b.checkouts = append(b.checkouts, c)
 	}
 	redis, err := output(ctx, root, "redis-server", "--version")
@@ -103,15 +107,16 @@ func findRoot() (string, error) {
 	return "", errors.Join(err, errors.New("run it inside a checkout of Kelpie"))
 }
 
-// build builds the program load of root with the Kelpie in dir, and the TypeScript client of dir.
+// build builds the program load of root with the Kelpie in dir, and the program and the TypeScript client of dir.
 func (b *bench) build(ctx context.Context, root, dir, to string) (c checkout, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return c, err
 	}
 	module, modFile := filepath.Join(root, "test/bench"), filepath.Join(to, "go.mod")
-	c.load = filepath.Join(to, "load")
+	c.load, c.kelpie = filepath.Join(to, "load"), filepath.Join(to, "kelpie")
 	for _, command := range [][]string{
 		{"mkdir", "-p", to},
+		{"go", "build", "-C", dir, "-o", c.kelpie, "./cmd/kelpie"},
 		{"cp", "go.mod", "go.sum", to},
 		{"go", "mod", "edit", "-replace", "github.com/kelpiehq/kelpie=" + dir, modFile},
 		{"go", "build", "-mod=mod", "-modfile", modFile, "-buildvcs=false", "-o", c.load, "./network/load"},

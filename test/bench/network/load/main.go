@@ -22,6 +22,8 @@ var (
 	handler    = flag.Duration("handler", 0, "mean time of a handler")
 	queues     = flag.Int("queues", 1, "queues that get the jobs; only Kelpie")
 	callers    = flag.Int("callers", 1, "concurrent callers of enqueue, or concurrent flows")
+	clients    = flag.Int("clients", 1, "clients that the callers of enqueue share; only Kelpie")
+	size       = flag.Int("bytes", 200, "size of a payload")
 	backlog    = flag.Int("backlog", 0, "jobs that wait at the start")
 	warmUp     = flag.Duration("warm-up", time.Second, "time before the window")
 	window     = flag.Duration("window", 2*time.Second, "measured time")
@@ -48,6 +50,7 @@ func main() {
 	if open == nil || trial == nil {
 		log.Fatalf("there is no trial %q of a system %q", *trialName, *systemName)
 	}
+	pad = strings.Repeat("k", *size-35) // the rest is JSON
 	m := newMeter()
 	trial(open(), m)
 	writeFigures(m.measure())
@@ -58,13 +61,13 @@ func writeFigures(figures map[string]float64) {
 	check(os.Rename(*out+".new", *out))
 }
 
-// payload has 200 bytes as JSON.
+// payload has the size of -bytes as JSON.
 type payload struct {
 	At  int64  `json:"at"` // when the enqueue began, in Unix nanoseconds
 	Pad string `json:"pad"`
 }
 
-var pad = strings.Repeat("k", 165)
+var pad string
 
 func newPayload() payload { return payload{time.Now().UnixNano(), pad} }
 

@@ -10,11 +10,15 @@ const startsPerSecond = 200
 
 // enqueues lets each caller enqueue one job after the other.
 func enqueues(s system, m *meter) {
+	all := []system{s}
+	for len(all) < *clients {
+		all = append(all, openKelpie())
+	}
 	for caller := range *callers {
 		go func() {
 			for {
 				began := time.Now()
-				s.enqueue(caller % *queues)
+				all[caller%len(all)].enqueue(caller % *queues)
 				m.add(time.Since(began))
 			}
 		}()
