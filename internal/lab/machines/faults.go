@@ -61,8 +61,10 @@ func (m *Machine) CutLink(ctx context.Context, other *Machine) error {
 
 var localPort = regexp.MustCompile(`laddr=\S+:(\d+)`)
 
-// Lag makes a replica miss what its master sends. All other connections go on.
+// Lag makes a replica miss what its master sends. All other connections go on. Its keeper stands still
+// until the next Boot, since it would open a new link.
 func (m *Machine) Lag(ctx context.Context) error {
+	m.Keeper.Pause()
 	link, err := m.do(ctx, "6379", "client", "list", "type", "master").Text()
 	port := localPort.FindStringSubmatch(link)
 	if port == nil {

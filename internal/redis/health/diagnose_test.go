@@ -66,7 +66,7 @@ func TestEachTroubleHasOneCauseAndBlamesOneMachine(t *testing.T) {
 		"nor without its keeper":        {func(m []Seen) { lossy(m); m[0].Gone = true }, "vm1 no-keeper warning", ""},
 		"a replica often catches up":    {func(m []Seen) { m[1].CatchUps = 12 }, "vm2 slow-disk warning", "nothing is needed"},
 		"no inodes are left":            {func(m []Seen) { m[1].Disk.NoInodes, m[1].Disk.Error = true, "no space left on device" }, "vm2 disk-short blocks", "du --inodes"},
-		"backups were deleted early":    {func(m []Seen) { m[1].Backup = Backup{Count: 3, Deleted: "Redis needed the room"} }, "vm2 backup warning", "room for seven"},
+		"backups were deleted early":    {func(m []Seen) { m[1].Backup = Backup{Count: 3, Deleted: "Redis needed the room"} }, "vm2 few-backups warning", "room for seven"},
 		"a certificate ends":            {func(m []Seen) { m[1].Certificate.Ends = "2036-11-01" }, "vm2 certificate problem", "rotate --finish"},
 		"one is damaged":                {func(m []Seen) { m[1].Redis, m[1].Certificate.Error = stopped, "its file is damaged" }, "vm2 certificate blocks", "kelpie machines apply"},
 		"a Sentinel has no settings":    {func(m []Seen) { m[1].Sentinel, m[1].NoSentinelConf = stopped, true }, "vm2 starting blocks", "ends by itself"},

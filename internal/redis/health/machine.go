@@ -69,6 +69,7 @@ const (
 	Replaced       Cause = "replaced"
 	Rights         Cause = "rights"
 	NoBackup       Cause = "backup"
+	FewBackups     Cause = "few-backups"
 	BadCertificate Cause = "certificate"
 	NoNode         Cause = "no-node"
 	Settings       Cause = "settings"

@@ -35,7 +35,7 @@ func (d diagnosis) warnings() (all []Trouble) {
 	}
 	if d.Backup.Deleted != "" {
 		text := fmt.Sprintf("it has deleted daily backups early, since %s, and has %d left", d.Backup.Deleted, d.Backup.Count)
-		all = append(all, trouble(NoBackup, Warning, text, "give its disk room for seven", largestFiles))
+		all = append(all, trouble(FewBackups, Warning, text, "give its disk room for seven", largestFiles))
 	}
 	for _, name := range d.Kept {
 		if keptName.MatchString(name) {
