@@ -29,10 +29,6 @@ func machineBugs() []Bug {
 		Edits: []Edit{{"internal/redis/sentinel/rule.go", "for _, a := range answers {\n\t\tswitch {", "for _, a := range answers {\nswitch {\ncase len(agreeing) == 2:\nreturn stands"},
 			{"internal/redis/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)", "silent > 0 && len(agreeing) < 2"}},
 	}, {
-		Name: "machine-no-publish", Says: "WAIT covers only the writes of its own connection, so a repeat is confirmed at once",
-		Scenario: "machine-failovers", Invariants: undone,
-		Edits: []Edit{{"internal/redis/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))`, ""}},
-	}, {
 		Name: "machine-shared-unconfirmed", Says: "only a call that is alone in its pipeline waits for the replicas",
 		Scenario: "machine-loss", Invariants: undone,
 		Edits: []Edit{{"internal/redis/sentinel/confirm.go", "{ c.confirm(ctx, cmds, c.sendPipeline) }",

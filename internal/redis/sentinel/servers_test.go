@@ -149,6 +149,24 @@ func (s *servers) count(command string) int {
 	return n
 }
 
+// WAIT covers only the writes of its own connection. A repeated call writes nothing, but its reply
+// rests on the write of the first one, which may have used another connection.
+func TestACallThatWritesNothingWaitsForAReplicaToo(t *testing.T) {
+	s, ctx := start(t, confirmed), t.Context()
+	c := s.client(s.URL(), time.Minute)
+	s.waitForReserve(c, "")
+	testkit.Check(t, enqueue(ctx, c, "first"))
+	rdb := c.Store().Redis
+	testkit.Eventually(t, "a read is confirmed", func() bool { return rdb.Exists(ctx, "none").Err() == nil })
+	for _, replica := range s.replicas {
+		replica.Pause()
+		defer replica.Resume()
+	}
+	if err := rdb.Exists(ctx, "none").Err(); !errors.As(err, new(sentinel.LostError)) {
+		t.Errorf("a read without replicas: %v", err)
+	}
+}
+
 func TestConcurrentCallsShareConfirmationsButNoErrors(t *testing.T) {
 	s, ctx := start(t, confirmed), t.Context()
 	c := s.client(s.URL(), time.Minute)
