@@ -85,9 +85,21 @@ func (j *judge) checkSilentWorkers() {
 func (j *judge) pollTimedOut(a *attempt) bool {
 	claimed := j.at(history.Step{US: a.us})
 	return slices.ContainsFunc(j.h.Marks, func(m history.Mark) bool {
-		isItsPoll := m.E == "timeout" && m.Node == nodeOf(a.session) && m.Sent-clockSlop <= claimed && claimed <= m.T+clockSlop
-		return isItsPoll && j.faults.during(m.Sent, m.T, func(*fault) bool { return true }) != nil
+		if m.E != "timeout" || m.Node != nodeOf(a.session) || claimed < m.Sent-clockSlop {
+			return false
+		}
+		return j.faults.during(m.Sent, m.T, func(b *fault) bool { return claimed <= b.lastClaimOf(m)+clockSlop }) != nil
 	})
+}
+
+// lastClaimOf returns until when a node may claim jobs for a poll that timed out during this fault. If the
+// node's machine had no network, TCP delivers the poll afterwards, and it doubles its pause with each try.
+func (b *fault) lastClaimOf(poll history.Mark) int64 {
+	if !b.is("machine-cut") || b.hits[0].Target != poll.Node || b.end == never || b.end < poll.Sent {
+		return poll.T
+	}
+	arrives := b.end + (b.end - poll.Sent)
+	return arrives + (poll.T - poll.Sent)
 }
 
 // checkDurable checks that the end of a node took no durable lease from a worker.

@@ -60,6 +60,25 @@ func (s pullStory) timeOut(node string, after time.Duration) {
 	delete(s.Run.Needs, LostLeases)
 }
 
+func TestAPollMayArriveAfterTheCutInWhichItTimedOut(t *testing.T) {
+	t.Parallel()
+	poll := history.Mark{Node: "n1", Sent: 10, T: 14}
+	for name, tt := range map[string]struct {
+		kind, target string
+		end, want    int64
+	}{
+		"its machine was cut off": {"machine-cut", "n1", 15, 24},
+		"another machine was":     {"machine-cut", "n2", 15, 14},
+		"the cut had ended":       {"machine-cut", "n1", 9, 14},
+		"its machine was killed":  {"machine-kill", "n1", 15, 14},
+	} {
+		b := &fault{kind: tt.kind, end: tt.end, hits: []history.FaultEvent{{Target: tt.target}}}
+		if got := b.lastClaimOf(poll); got != tt.want {
+			t.Errorf("%s: %d, want %d", name, got, tt.want)
+		}
+	}
+}
+
 func TestPullWorkersAreJudged(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
