@@ -40,6 +40,8 @@ for dir in $engines; do
 	echo "On $name:"
 	KELPIE_TEST_BACKEND=process KELPIE_TEST_REDIS=$dir/redis-server \
 		sh .ci/test.sh -p 2 -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
+	# Only from Redis 7.2 on does WAIT ignore the writes of other connections.
+	PATH=$dir:$PATH sh .ci/test.sh -run WritesNothing ./internal/redis/sentinel || exit
 	finish || exit
 	report=.cache/chaos/smoke-$name log=.cache/chaos/smoke-$name.log
 	rm -rf "$report" && mkdir -p .cache/chaos || exit

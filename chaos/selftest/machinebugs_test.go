@@ -44,7 +44,7 @@ func machineBugs() []Bug {
 	}, {
 		Name: "machine-former-master", Says: "a master that was replaced while it was away starts as a master",
 		Scenario: "machine-boots", Invariants: undone,
-		Edits: []Edit{{bootRules, `return "", b.setMaster(master)`, `return "", nil`}},
+		Edits: []Edit{{bootRules, "master != b.self:\n\t\treturn \"\", b.setMaster(master)", "master != b.self:\nreturn \"\", nil"}},
 	}}...)
 }
 
