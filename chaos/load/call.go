@@ -49,6 +49,7 @@ func (p *producer) call(ctx context.Context, items []Item) ([]ending, error) {
 	out := make([]ending, len(items))
 	for i, end := range ends {
 		out[i] = ending{called: true, phase: end.Phase, final: finals != nil && finals[i] || end.Error == Exists}
+		p.repeating.Store(items[i].N, p.shouldRepeat(items[i], out[i]))
 		if end.Phase != history.Fail {
 			p.remember(items[i], end.ID)
 		}
@@ -138,8 +139,9 @@ func (p *producer) change(ctx context.Context, it Item) (ending, error) {
 	if err := p.calls.Write(op); err != nil {
 		return ending{}, err
 	}
+	mayStillCome, _ := p.repeating.Load(it.Of)
 	end := do(ctx, op)
-	final := end.Error == Exists || strings.Contains(end.Error, queue.ErrNoJob.Error())
+	final := end.Error == Exists || strings.Contains(end.Error, queue.ErrNoJob.Error()) && mayStillCome != true
 	return ending{called: true, phase: end.Phase, final: final}, p.calls.Write(end)
 }
 

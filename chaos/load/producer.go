@@ -53,6 +53,8 @@ type producer struct {
 	tries map[int]int    // by item: calls so far
 	done  map[int]bool   // by item: by an earlier process of this number
 
+	repeating sync.Map // by item: whether its enqueue is being repeated, so that its job may still come
+
 	failed context.CancelCauseFunc // ends everything: the history cannot be written
 }
 
