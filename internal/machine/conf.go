@@ -116,7 +116,10 @@ func (h *host) setMaster(master string) error {
 // wasMaster reports the role in redis.conf.
 func (h *host) wasMaster() bool { return h.hasRedisConf() && setting(h.redisConf(), "replicaof") == "" }
 
+func (h *host) newSentinelConf(master string) string {
+	return strings.Replace(shipped("sentinel.conf"), " MASTER ", " "+master+" ", 1) + h.sharedSettings("sentinel.acl")
+}
+
 func (h *host) writeSentinelConf(master string) error {
-	text := strings.Replace(shipped("sentinel.conf"), " MASTER ", " "+master+" ", 1)
-	return h.writeConf(h.sentinelConf(), text+h.sharedSettings("sentinel.acl"))
+	return h.writeConf(h.sentinelConf(), h.newSentinelConf(master))
 }

@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 
 	"github.com/kelpiehq/kelpie/internal/redis/health"
@@ -51,11 +52,22 @@ func (h *host) copySentinel(ctx context.Context) error {
 	}
 	all := h.links(sentinelPort, askTimeout)
 	defer all.close()
-	known, _ := h.askSentinels(ctx, all, nil).highest()
+	survey := h.askSentinels(ctx, all, nil)
+	known, _ := survey.highest()
 	if known.master == "" {
 		return errors.New("no other Sentinel answers")
 	}
-	if err := h.writeSentinelConf(known.master); err != nil || health.Root() != "" {
+	text := h.newSentinelConf(known.master)
+	for _, address := range h.all {
+		if address != known.master {
+			text += fmt.Sprintf("sentinel known-replica %s %s %s\n", masterName, address, redisPort)
+		}
+		// Calls are confirmed only if both Sentinels know the third as down. Its first message corrects its id.
+		if address != h.self && survey.views[address].master == "" {
+			text += fmt.Sprintf("sentinel known-sentinel %s %s %s %040d\n", masterName, address, sentinelPort, 0)
+		}
+	}
+	if err := h.writeConf(h.sentinelConf(), text); err != nil || health.Root() != "" {
 		return err
 	}
 	return giveToRedis(h.data)

@@ -139,6 +139,7 @@ func (t *three) loneSentinel(ctx context.Context) {
 	const command = "/usr/share/kelpie/kelpie-redis copy-sentinel"
 	t.says(ctx, hosts[0], command)
 	hosts[0].sh(ctx, command)
+	pause(ctx, time.Minute) // for which the master waits for the other replica
 	t.waitForWork(ctx)
 	powerOn(ctx, hosts[2])
 	t.whole(ctx)
