@@ -65,7 +65,7 @@ func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[st
 			j.violated(Place, "%s/%s is in %s, but by the log it is %s", name, id, where[id], want)
 		} else if want == life.Nowhere && job.Over() {
 			j.violated(Place, "%s/%s is in %s, but by the log it was forgotten at its end", name, id, where[id])
-		} else if want == life.Nowhere && j.log.stored[key{name, id}] == nil {
+		} else if want == life.Nowhere && j.log.stored[key{name, id}] == nil && !j.log.reserved[key{name, id}] {
 			j.violated(Phantom, "%s/%s is in %s, and the log has no such job", name, id, where[id])
 		}
 		if tries, kept := q.Tries[id]; kept && job.Place == where[id] && spentOf(tries) != job.Spent {

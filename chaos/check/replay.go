@@ -83,6 +83,7 @@ type replay struct {
 	last        map[string][]record // queue -> its last steps, so that they can be undone
 	backs       map[string]int
 	whole       map[string]int64 // queue -> T from which its log is complete again after Redis was emptied
+	reserved    map[key]bool     // ids that a cancelled flow has blocked
 	promoted    map[key]int64    // ms, due
 	ready       map[key]int64    // US at which the job last became waiting
 	removed     map[key]bool     // by an operator
@@ -138,7 +139,8 @@ func (j *judge) replay() *replay {
 		space: life.New(mostClaims(j.h.Run.Settings)), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},
 		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, ready: map[key]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
-		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
+		reserved: map[key]bool{},
+		n:        map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
 		changes: map[string]map[key]int{}, when: map[string]map[key][]int64{}, holds: map[string][]hold{},
 		keys: map[key]keyUse{}, ticks: map[key]tick{},
 	}
@@ -230,6 +232,8 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		if m.ID != history.NoJob {
 			r.ticks[k] = tick{m.Key, m.Due}
 		}
+	case history.Reserve:
+		r.reserved[k] = true
 	case history.Orphan:
 		r.of(k).bare = true
 	case history.Bye, history.Condemn, history.Gone, history.Raise:

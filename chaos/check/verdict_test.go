@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
 func TestAHistoryThatProvesNothingIsUnknown(t *testing.T) {
@@ -57,6 +58,20 @@ func TestALogThatEndsEarlyBreaksNoRule(t *testing.T) {
 				t.Errorf("%s, with %d entries: the verdict is %s: %s", name, length, v.Verdict, v.Why[0])
 			}
 		}
+	}
+}
+
+func TestAReservedIDMayEndAfterTheFinalStateWasRead(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	w.once("before", "n3-c")
+	w.step("q", "flowlook", "", history.Move{What: history.Reserve, ID: "x", To: life.Cancelled, Until: 1})
+	h := w.history()
+	h.Final.Queues["q"].Places[life.Cancelled], h.Final.Queues["q"].Bodies["x"] = []string{"x"}, "1 chaos.work 2 5 0"
+	w.pass(time.Second)
+	w.step("q", "trim", "", history.Move{What: history.Forget, ID: "x", From: life.Cancelled})
+	if got := ruled(t, Judge(h), Phantom); got.Verdict != Pass {
+		t.Errorf("the verdict is %s: %q", got.Verdict, got.Details)
 	}
 }
 
