@@ -91,7 +91,7 @@ func (h *host) hasSentinelConf() bool { return isWhole(h.sentinelConf(), "sentin
 // writeConf writes a configuration anew. It keeps a damaged one, which may have changes of the operator.
 func (h *host) writeConf(path, text string) error {
 	if sizeOf(path) > 0 {
-		h.say("%s is damaged, and is written anew; the old one is now %[1]s.damaged", path)
+		h.say("%s has null bytes, or lacks a fixed line or its last line break; it is written anew, and the old one is now %[1]s.damaged", path)
 		if err := os.Rename(path, path+".damaged"); err != nil {
 			return err
 		}
