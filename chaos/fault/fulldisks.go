@@ -58,6 +58,12 @@ func (f *fullFault) isRefused(ctx context.Context) bool {
 	return errors.Is(f.enqueue(ctx, nil), queue.ErrFull)
 }
 
+func ballastPayload() []byte {
+	payload := make([]byte, 300<<10)
+	_, _ = rand.Read(payload) // it never fails
+	return payload
+}
+
 // fill reports whether new jobs are refused in the end.
 func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	const free = 580 << 20
@@ -69,8 +75,7 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	}
 	f.fallsSick()
 	defer f.stopsNothing()()
-	payload, wasWarned := make([]byte, 300<<10), false
-	_, _ = rand.Read(payload) // it never fails
+	payload, wasWarned := ballastPayload(), false
 	full = f.until(ctx, "new jobs are refused", 3*time.Minute, func() bool {
 		for range 10 {
 			_ = f.enqueue(ctx, payload) // isRefused tells
@@ -98,7 +103,10 @@ func (f *fullFault) whileBraking(ctx context.Context) (err error) {
 	f.master.Signal(machines.UnitKeeper, syscall.SIGKILL)
 	f.until(ctx, "the keeper's death has ended the refusals", 10*time.Second, func() bool { return !f.isRefused(ctx) })
 	err = errors.Join(err, f.master.Hold(machines.UnitKeeper, false))
-	f.until(ctx, "the next keeper refuses new jobs", healedWithin, func() bool { return f.isRefused(ctx) })
+	payload := ballastPayload()
+	f.until(ctx, "the next keeper refuses new jobs", healedWithin, func() bool {
+		return errors.Is(f.enqueue(ctx, payload), queue.ErrFull) // a rewrite may have freed some room
+	})
 	return err
 }
 

@@ -98,8 +98,8 @@ func (t *three) pauseAll(ctx context.Context) {
 func (t *three) damagedCertificates(ctx context.Context) {
 	h := t.whole(ctx)[1]
 	variables := t.nodes[0].sh(ctx, "cat /etc/kelpie-redis/application.env")
-	h.sh(ctx, "cd /etc; : >kelpie-redis/redis.pem; : >kelpie-redis/authority-http.pem; truncate -s 300 kelpie/node.pem; systemctl restart kelpie-redis")
-	t.says(ctx, t.nodes[0], "its file is damaged")
+	h.sh(ctx, "cd /etc; : >kelpie-redis/redis.pem; : >kelpie-redis/authority-http.pem; truncate -s 300 kelpie-redis/ca.pem; truncate -s 300 kelpie/node.pem; systemctl restart kelpie-redis")
+	t.says(ctx, h, "its file is damaged")
 	t.operate(ctx, "kelpie machines apply")
 	t.whole(ctx)
 	t.holds("apply issues damaged certificates anew, and the variables stay", t.nodes[0].sh(ctx, "cat /etc/kelpie-redis/application.env") == variables, "")

@@ -82,14 +82,18 @@ func IsForeign(text string) bool {
 	return err == nil && !strings.HasPrefix(first.Issuer.CommonName, namePrefix)
 }
 
-// Valid is Public without the certificates that are damaged or have expired.
-func Valid(text string) (public string) {
-	for _, der := range certificates(text) {
-		if c, err := x509.ParseCertificate([]byte(der)); err == nil && time.Now().Before(c.NotAfter) {
-			public += encode("CERTIFICATE", []byte(der))
+// Valid is Public for some texts, without the certificates that are damaged or have expired. It reads each
+// text alone, since a damaged end would hide the beginning of the next.
+func Valid(texts ...string) string {
+	var public string
+	for _, text := range texts {
+		for _, der := range certificates(text) {
+			if c, err := x509.ParseCertificate([]byte(der)); err == nil && time.Now().Before(c.NotAfter) {
+				public += encode("CERTIFICATE", []byte(der))
+			}
 		}
 	}
-	return public
+	return Public(public)
 }
 
 // Issue returns a certificate for an IP address. It expires with its authority.

@@ -69,6 +69,7 @@ func TestEachTroubleHasOneCauseAndBlamesOneMachine(t *testing.T) {
 		"backups were deleted early":    {func(m []Seen) { m[1].Backup = Backup{Count: 3, Deleted: "Redis needed the room"} }, "vm2 few-backups warning", "room for seven"},
 		"a certificate ends":            {func(m []Seen) { m[1].Certificate.Ends = "2036-11-01" }, "vm2 certificate problem", "rotate --finish"},
 		"one is damaged":                {func(m []Seen) { m[1].Redis, m[1].Certificate.Error = stopped, "its file is damaged" }, "vm2 certificate blocks", "kelpie machines apply"},
+		"its keeper hears no other":     {func(m []Seen) { m[0].Gone, m[1].Certificate.Error, m[2].Gone = true, "damaged", true }, "vm2 certificate blocks", ""},
 		"a Sentinel has no settings":    {func(m []Seen) { m[1].Sentinel, m[1].NoSentinelConf = stopped, true }, "vm2 starting blocks", "ends by itself"},
 		"and another machine is gone": {func(m []Seen) {
 			m[1].Sentinel, m[1].NoSentinelConf = stopped, true

@@ -11,7 +11,8 @@ func (d diagnosis) lacksKeeper() bool {
 	isHeard := slices.ContainsFunc(d.others, func(m Seen) bool { return !m.Gone })
 	allRun := !d.Redis.IsDown() && !slices.ContainsFunc(d.others, func(m Seen) bool { return m.Redis.IsDown() })
 	isOff := d.Redis.Cause == Silent && d.Sentinel.Cause == Silent
-	return d.Gone && !isOff && (isHeard || allRun)
+	cannotHear := slices.ContainsFunc(d.others, func(m Seen) bool { return m.Certificate.Error != "" }) // the keeper that reports
+	return d.Gone && !isOff && !cannotHear && (isHeard || allRun)
 }
 
 // keptName guards a command for root. The user of the nodes could write other facts into Redis.
@@ -57,7 +58,7 @@ var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 // WithNodeTrouble adds a warning if the machine's node, which has this name, takes no jobs. It never
 // blocks, since the commands that repair nodes need a whole reserve.
 func (m Machine) WithNodeTrouble(name string) Machine {
-	t := trouble(NoNode, Warning, "its node does not run", "start it", "systemctl start kelpie")
+	t := trouble(NoNode, Warning, "its node does not run", `start it; if that fails, "journalctl -u kelpie" says why`, "systemctl start kelpie")
 	switch {
 	case m.Node == "running", slices.ContainsFunc(m.Troubles, func(t Trouble) bool { return t.Cause == Silent }):
 		return m

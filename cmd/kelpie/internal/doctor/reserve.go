@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
@@ -16,7 +17,21 @@ func (d *doctor) checkReserve(ctx context.Context) []finding {
 	if r == nil {
 		return nil
 	}
-	return append(judgeReserve(r), of("confirmation", judgeConfirmation(r.Confirmed))...)
+	return append(judgeReserve(d.withNodes(ctx, r)), of("confirmation", judgeConfirmation(r.Confirmed))...)
+}
+
+// withNodes adds the troubles of the nodes on three machines, if a master answers soon.
+func (d *doctor) withNodes(ctx context.Context, r *sentinel.Reserve) *sentinel.Reserve {
+	if r.Machines == nil || d.client == nil {
+		return r
+	}
+	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(ctx), 2*time.Second)
+	defer cancel()
+	nodes, err := overview.ReadNodes(ctx, d.client)
+	if err != nil {
+		return r
+	}
+	return overview.WithNodes(r, nodes)
 }
 
 func judgeReserve(r *sentinel.Reserve) []finding {

@@ -45,7 +45,7 @@ func (s *applyPlanner) renewCertificates() error {
 		s.plan.warn(`%s: a certificate is not valid, and no machine has whole authorities to issue one. "kelpie machines rotate" makes new ones`, due.names())
 		return nil
 	}
-	source := sources[0]
+	source := slices.Concat(sources.where(func(h Host) bool { return !h.HasBadRedisCert }), sources)[0]
 	if len(due.where(func(h Host) bool { return h.HasBadRedisCert })) == Servers {
 		s.plan.warn("if the authorities have expired, applications need the variables that this prints")
 	}

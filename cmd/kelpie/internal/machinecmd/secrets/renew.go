@@ -18,7 +18,7 @@ func (h Host) Authorities() (map[string]Authority, error) {
 		if err != nil {
 			return nil, err
 		}
-		all[a.purpose] = Authority{signer, certs.Valid(h.read(a.trusted) + signer)}
+		all[a.purpose] = Authority{signer, certs.Valid(h.read(a.trusted), signer)}
 	}
 	return all, nil
 }
@@ -68,7 +68,7 @@ func (h Host) Renew(address string, sound map[string]Authority) error {
 		if _, err := certs.Verify(from.Signer, from.Trusted, ""); err != nil {
 			return errors.New("the authorities have not arrived whole")
 		}
-		if err := errors.Join(h.write(a.trusted, certs.Valid(h.read(a.trusted)+from.Trusted)), h.write(a.signer, from.Signer)); err != nil {
+		if err := errors.Join(h.write(a.trusted, certs.Valid(h.read(a.trusted), from.Trusted)), h.write(a.signer, from.Signer)); err != nil {
 			return err
 		}
 	}

@@ -34,9 +34,11 @@ func newSecureHost(t *testing.T, end time.Time) Host {
 }
 
 func (h Host) renewFrom(t *testing.T, source Host) {
-	twice(t,
-		func() error { return h.Renew(ownAddress, testkit.Must(source.Authorities())) },
-		func() error { return h.RenewNode(ownAddress, testkit.Must(source.ForNode(ownAddress))) })
+	for range 2 { // as after an interruption
+		testkit.Check(t, h.Renew(ownAddress, testkit.Must(source.Authorities())))
+		testkit.Check(t, h.RenewNode(ownAddress, testkit.Must(source.ForNode(ownAddress))))
+		h.wantFacts(t, "authorities")
+	}
 }
 
 func (h Host) wantFacts(t *testing.T, want string) {
@@ -62,7 +64,6 @@ func TestExpiredCertificatesAreIssuedAnew(t *testing.T) {
 	h := newSecureHost(t, time.Now().Add(-time.Hour))
 	h.wantFacts(t, "authorities bad-redis-cert bad-node-cert")
 	h.renewFrom(t, h)
-	h.wantFacts(t, "authorities")
 	for _, a := range authorities {
 		if trusted := h.read(a.trusted); !strings.Contains(h.read(variablesFile), certs.Inline(trusted)) || trusted != certs.Valid(trusted) {
 			t.Errorf("the variables lack the valid authority of %s", a.purpose)
@@ -83,8 +84,11 @@ func TestADamagedCertificateIsIssuedAnewAndNoVariableChanges(t *testing.T) {
 			testkit.Check(t, os.CopyFS(string(h), os.DirFS(string(source))))
 			testkit.Check(t, h.write(f, damaged))
 			h.wantFacts(t, want)
-			h.renewFrom(t, source)
-			h.wantFacts(t, "authorities")
+			if f == forRedis.signer {
+				h.renewFrom(t, source)
+			} else {
+				h.renewFrom(t, h)
+			}
 			if h.read(variablesFile) != source.read(variablesFile) || h.read(nodeAddress) != source.read(nodeAddress) {
 				t.Errorf("the renewal of %s has changed the variables", f.path)
 			}
