@@ -36,7 +36,7 @@ func (b *bench) withHosts(ctx context.Context, sync time.Duration, use func(*hos
 	defer func() { err = errors.Join(err, g.Close()) }()
 	// Only the network of this cluster is used. Its nodes never start.
 	c, err := cluster.New(cluster.Spec{
-		Group: g, Kelpie: b.kelpie, Dir: g.Dir(), RedisURL: func(int) string { return "" },
+		Group: g, Kelpie: b.checkouts[0].kelpie, Dir: g.Dir(), RedisURL: func(int) string { return "" },
 		Netns: true, Settings: history.Settings{Nodes: 5, RoundTrip: b.roundTrip},
 	})
 	if err != nil {

@@ -64,7 +64,7 @@ func TestKelpieBenchFindsTheDelaysOfThreeMachines(t *testing.T) {
 	}
 	var r *measure.Report
 	err := b.withHosts(t.Context(), syncMS*ms, func(h *hosts) error {
-		three, err := machines.Start(t.Context(), h.group, h.servers, machines.Options{Kelpie: b.kelpie, Prefix: kelpieName, Sync: h.sync, Failed: func(err error) { t.Error(err) }})
+		three, err := machines.Start(t.Context(), h.group, h.servers, machines.Options{Kelpie: b.checkouts[0].kelpie, Prefix: kelpieName, Sync: h.sync, Failed: func(err error) { t.Error(err) }})
 		if err != nil {
 			return err
 		}
