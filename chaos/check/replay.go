@@ -355,22 +355,6 @@ func (r *replay) remove(s history.Step, m history.Move, k key) {
 	r.note(s, record{attempt: a, end: a.end, key: k})
 }
 
-func (r *replay) session(s history.Step, m history.Move, t int64) {
-	c := condemnation{m.ID, s.US, t, s.Queue}
-	switch {
-	case m.What == history.Raise:
-		r.raised[m.ID], r.terms = true, append(r.terms, term{m.ID, t})
-		r.epochs[s.Epoch] = s.US
-	case m.What == history.Gone:
-		r.gone = append(r.gone, c)
-	case s.Queue == life.Cluster:
-		r.over[m.ID] = s.US
-		if m.What == history.Condemn {
-			r.condemned = append(r.condemned, c)
-		}
-	}
-}
-
 // takeBack undoes the steps that Redis has lost.
 func (r *replay) takeBack(s history.Step, clock *history.Clock) {
 	r.backs[s.Queue]++

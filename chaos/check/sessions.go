@@ -310,3 +310,20 @@ func (j *judge) lives() (ticks []slotChange) {
 	}
 	return ticks
 }
+
+// session records a move that ends a session, or that begins the term of a sweeper.
+func (r *replay) session(s history.Step, m history.Move, t int64) {
+	c := condemnation{m.ID, s.US, t, s.Queue}
+	switch {
+	case m.What == history.Raise:
+		r.raised[m.ID], r.terms = true, append(r.terms, term{m.ID, t})
+		r.epochs[s.Epoch] = s.US
+	case m.What == history.Gone:
+		r.gone = append(r.gone, c)
+	case s.Queue == life.Cluster:
+		r.over[m.ID] = s.US
+		if m.What == history.Condemn {
+			r.condemned = append(r.condemned, c)
+		}
+	}
+}
