@@ -55,7 +55,6 @@ binary() {
 
 # common stages what .deb, .rpm and tarballs share; the kelpie of this machine writes most of it.
 common() {
-	tar --version 2>/dev/null | grep -q GNU || fail 'GNU tar and coreutils are needed: build on Linux, or with --only "server here"'
 	kelpie=$(binary "$(go env GOHOSTOS)" "$(go env GOHOSTARCH)")
 	mkdir -p "$stage/man" "$stage/completion"
 	"$kelpie" man "$stage/man"
@@ -70,8 +69,9 @@ common() {
 		printf '\nFiles: *\n%s\nLicense: MIT\n' "$(sed -n 's/^Copyright (c) /Copyright: /p' LICENSE)"
 		sed '1,/^Copyright/d; 1,/^$/{/^$/d;}; s/^$/./; s/^/ /' LICENSE
 	} >"$stage/copyright"
+	changed_at=$(date -u -R -d "@$SOURCE_DATE_EPOCH" 2>/dev/null || date -u -R -r "$SOURCE_DATE_EPOCH") # GNU, or macOS
 	printf 'kelpie (%s) unstable; urgency=medium\n\n  * What changed is in the history of the repository.\n\n -- %s  %s\n' \
-		"$version" "$(sed -n 's/^maintainer: //p' deploy/package/nfpm.yaml)" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" >"$stage/changelog"
+		"$version" "$(sed -n 's/^maintainer: //p' deploy/package/nfpm.yaml)" "$changed_at" >"$stage/changelog"
 	gzip -9n "$stage/changelog" "$stage/man"/*
 }
 
@@ -122,7 +122,9 @@ build() {
 	wanted=$all
 	for word in $(echo "$only" | sed "s/here/$(go env GOHOSTOS) $(go env GOHOSTARCH)/"); do wanted=$(echo "$wanted" | grep -w -e "$word") || fail "--only $only: must be words of one of these lines:
 $all"; done
-	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y go.mod)}
+	! echo "$wanted" | grep -q '^tar ' || tar --version 2>/dev/null | grep -q GNU ||
+		fail 'the tarballs need GNU tar: build on Linux, or choose other packages, as in --only "deb amd64"'
+	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date -r go.mod +%s)}
 	export SOURCE_DATE_EPOCH
 
 	mkdir -p "$to" .cache

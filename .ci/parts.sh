@@ -16,6 +16,7 @@ databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 deploy     three-commands three-interrupts three-secure three-cuts three-hazards debian-13
+deploy     three-settings three-hangups
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -242,7 +243,7 @@ part_three-keeper() { make_as_root test-deploy ARGS="-three keeper"; }
 part_three-large() { make_as_root test-deploy ARGS="-three large"; }
 # each command of "kelpie machines" under load, from a folder with only the program and the package
 part_three-commands() { make_as_root test-deploy ARGS="-three commands"; }
-# apply, restart and restore are killed at each of their steps, and repeated
+# an installation, an upgrade and a restore are killed at each of their steps, and repeated
 part_three-interrupts() { make_as_root test-deploy ARGS="-three interrupts"; }
 # under load, three plain machines of the last release get TLS, new secrets and new addresses
 part_three-secure() {
@@ -253,6 +254,10 @@ part_three-secure() {
 part_three-cuts() { make_as_root test-deploy ARGS="-three cuts"; }
 # other programs and locales, a late address, a pause of all machines, bad certificates, and the last release's commands
 part_three-hazards() { make_as_root test-deploy ARGS="-three hazards"; }
+# one file of settings, a rollback and the loss of all machines, by an SSH that is set up for people
+part_three-settings() { make_as_root test-deploy ARGS="-three settings"; }
+# apply --settings and restart get SIGHUP and SIGKILL at each of their steps
+part_three-hangups() { make_as_root test-deploy ARGS="-three hangups"; }
 # three-install and three-keeper on Debian 13, with its Redis 8.0
 part_debian-13() {
 	make_as_root test-deploy KELPIE_TEST_DEBIAN=trixie ARGS="-three install" &&

@@ -97,7 +97,7 @@ func (h *host) fetchBackup(ctx context.Context, source *link, path string, room 
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(source.saveSnapshot(ctx, f, room()), f.Close()); err != nil {
+		if err := errors.Join(source.saveSnapshot(ctx, f, room(), h.nodeSettings()), f.Close()); err != nil {
 			return errors.Join(err, remove(path))
 		}
 		return nil
@@ -107,6 +107,16 @@ func (h *host) fetchBackup(ctx context.Context, source *link, path string, room 
 		return save()
 	}
 	return err
+}
+
+// nodeSettings returns nil after an error: a backup without them is better than none.
+func (h *host) nodeSettings() []byte {
+	if h.Settings == nil {
+		return nil
+	}
+	settings, err := h.Settings()
+	h.report("add the settings to the backup", err)
+	return settings
 }
 
 // spareBackups returns the nightly backups that are older than the newest one that passes its check now. One

@@ -16,6 +16,7 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -164,11 +165,11 @@ func TestASnapshotEndsAtItsMarkInAnyPieces(t *testing.T) {
 	const mark, data = "0123456789", "REDIS 012 0123456 jobs 0"
 	for _, pieces := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.HalfReader, iotest.DataErrReader} {
 		var got strings.Builder
-		err := copyUntil(&got, bufio.NewReaderSize(pieces(strings.NewReader(data+mark)), 16), []byte(mark))
+		err := netio.CopyUntil(&got, bufio.NewReaderSize(pieces(strings.NewReader(data+mark)), 16), []byte(mark))
 		if err != nil || got.String() != data {
 			t.Errorf("%q, %v", got.String(), err)
 		}
-		if copyUntil(io.Discard, bufio.NewReaderSize(pieces(strings.NewReader(data+mark[:9])), 16), []byte(mark)) == nil {
+		if netio.CopyUntil(io.Discard, bufio.NewReaderSize(pieces(strings.NewReader(data+mark[:9])), 16), []byte(mark)) == nil {
 			t.Error("a snapshot without its end was accepted")
 		}
 	}

@@ -34,17 +34,22 @@ The installer and the units use these:
   after server|keep     clean up after Redis or the keeper has ended
 `
 
-// Probes returns a sample call of each Redis command that nodes need in the namespace with this key prefix.
-// The keeper passes them to ACL DRYRUN, to find permissions that the nodes' user lacks.
-type Probes func(prefix string) [][]any
+// Program has what only the higher layers of the program know.
+type Program struct {
+	// Probes returns a sample call of each Redis command that nodes need in the namespace with this key prefix.
+	// The keeper passes them to ACL DRYRUN, to find permissions that the nodes' user lacks.
+	Probes func(prefix string) [][]any
+	// Settings returns those of this machine's node, for a backup.
+	Settings func() ([]byte, error)
+}
 
 // Run runs a command of kelpie-redis, and returns its exit code. Some commands replace the process.
-func Run(ctx context.Context, args []string, probes Probes, stdout, stderr io.Writer) int {
+func Run(ctx context.Context, args []string, program Program, stdout, stderr io.Writer) int {
 	if len(args) > 0 && (args[0] == "-h" || args[0] == "--help") {
 		fmt.Fprint(stdout, help)
 		return 0
 	}
-	h := &host{probes: probes, stdout: stdout, stderr: stderr}
+	h := &host{Program: program, stdout: stdout, stderr: stderr}
 	command := h.command(args)
 	if command == nil {
 		fmt.Fprint(stderr, help)
@@ -81,6 +86,9 @@ func (h *host) command(args []string) func(context.Context) error {
 		"keep":          h.keep,
 		"raise":         func(ctx context.Context) error { return h.raisePriority(ctx, argument) },
 		"after":         map[string]func(context.Context) error{"server": h.afterServer, "keep": h.afterKeeper}[argument],
+	}
+	if args[0] == "check" && argument == "" {
+		return nil
 	}
 	return commands[args[0]]
 }

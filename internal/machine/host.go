@@ -29,7 +29,7 @@ const (
 
 // host is this machine.
 type host struct {
-	probes         Probes
+	Program
 	stdout, stderr io.Writer
 	said           sync.Map // when each line was last logged
 

@@ -94,7 +94,7 @@ func TestWrongCallsChangeNothing(t *testing.T) {
 	t.Setenv("MACHINE_ROOT", root)
 	run := func(line string) string {
 		var out bytes.Buffer
-		code := Run(t.Context(), strings.Fields(line), nil, &out, &out)
+		code := Run(t.Context(), strings.Fields(line), Program{}, &out, &out)
 		return fmt.Sprint(code, " ", out.String())
 	}
 	check := func(wants map[string]string) {

@@ -159,7 +159,7 @@ func lastLines(path string) string {
 	return strings.Join(lines[max(len(lines)-3, 0):], "\n")
 }
 
-// pauseQueues notes which queues of a snapshot were running, and pauses them.
+// pauseQueues notes which queues of a snapshot were running, and pauses them. It also ends the sessions of its nodes.
 func (h *host) pauseQueues(ctx context.Context) error {
 	env := []string{"KELPIE_REDIS=unix://" + filepath.Join(h.data, "new", "socket")}
 	listed, err := kelpie(ctx, env, "queues", "--json")
@@ -182,7 +182,7 @@ func (h *host) pauseQueues(ctx context.Context) error {
 	if err := writeFile(filepath.Join(h.data, "paused-by-restore"), running.String()); err != nil {
 		return err
 	}
-	for _, args := range [][]string{{"queues"}, {"queues", "pause", "--all"}} {
+	for _, args := range [][]string{{"machines", "forget-nodes"}, {"queues"}, {"queues", "pause", "--all"}} {
 		out, err := kelpie(ctx, env, args...)
 		if err != nil {
 			return err
@@ -227,7 +227,7 @@ func (h *host) backup(ctx context.Context) error {
 	if err := h.copyByDisk(ctx, source, room); !errors.As(err, new(noRoomError)) {
 		return err
 	}
-	return source.fetchSnapshot(ctx, h.stdout)
+	return source.fetchSnapshot(ctx, h.stdout, h.nodeSettings())
 }
 
 // copyByDisk stores a snapshot before it prints it. While the master sends one, it can neither rewrite its file
@@ -241,7 +241,7 @@ func (h *host) copyByDisk(ctx context.Context, source *link, room int64) error {
 		return err
 	}
 	defer snapshot.Close()
-	if err := errors.Join(os.Remove(snapshot.Name()), source.saveSnapshot(ctx, snapshot, room)); err != nil {
+	if err := errors.Join(os.Remove(snapshot.Name()), source.saveSnapshot(ctx, snapshot, room, h.nodeSettings())); err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = snapshot.Close() })() // ends the copy

@@ -2,7 +2,6 @@ package machine
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +10,21 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
 // silenceLimit ends a transfer. A Redis that prepares a snapshot sends an empty line each second.
 const silenceLimit = time.Minute
 
-// fetchSnapshot asks a server for a snapshot as a replica would. It needs constant memory.
-func (l *link) fetchSnapshot(ctx context.Context, to io.Writer) error {
+// fetchSnapshot writes a snapshot with the settings of the nodes in it.
+func (l *link) fetchSnapshot(ctx context.Context, to io.Writer, settings []byte) error {
+	return aof.AddNote(to, settings, func(w io.Writer) error { return l.sync(ctx, w) })
+}
+
+// sync asks a server for a snapshot as a replica would. It needs constant memory.
+func (l *link) sync(ctx context.Context, to io.Writer) error {
 	as := l.login()
 	conn, err := l.dial(ctx, as)
 	if err != nil {
@@ -33,7 +40,7 @@ func (l *link) fetchSnapshot(ctx context.Context, to io.Writer) error {
 		}
 	}
 	if mark, ok := strings.CutPrefix(reply, "$EOF:"); ok {
-		return copyUntil(to, in, []byte(mark))
+		return netio.CopyUntil(to, in, []byte(mark))
 	}
 	_, err = io.CopyN(to, in, number(strings.TrimPrefix(reply, "$"))) // with repl-diskless-sync no
 	return err
@@ -54,27 +61,6 @@ func exchange(out io.Writer, in *bufio.Reader, command []string) (line string, _
 		return "", errors.New(refusal)
 	}
 	return line, err
-}
-
-// copyUntil copies what comes before a mark.
-func copyUntil(to io.Writer, in *bufio.Reader, mark []byte) error {
-	for {
-		if _, err := in.Peek(len(mark)); err != nil {
-			return fmt.Errorf("the snapshot has ended early: %w", err)
-		}
-		block, _ := in.Peek(in.Buffered()) // they are in the buffer
-		length := bytes.Index(block, mark)
-		if length == 0 {
-			return nil
-		}
-		if length < 0 {
-			length = len(block) - len(mark) + 1 // the rest may be the mark's beginning
-		}
-		if _, err := to.Write(block[:length]); err != nil {
-			return err
-		}
-		_, _ = in.Discard(length) // they are in the buffer
-	}
 }
 
 // patientReader fails after silenceLimit without data.
@@ -123,9 +109,9 @@ type noRoomError int64
 func (noRoomError) Error() string { return "it would take room on the disk that Redis needs" }
 
 // saveSnapshot writes at most room bytes into an empty file, and syncs it.
-func (l *link) saveSnapshot(ctx context.Context, f *os.File, room int64) error {
+func (l *link) saveSnapshot(ctx context.Context, f *os.File, room int64, settings []byte) error {
 	g := &gentleFile{file: f, room: room}
-	if err := l.fetchSnapshot(ctx, g); err != nil {
+	if err := l.fetchSnapshot(ctx, g, settings); err != nil {
 		return err
 	}
 	if !g.fits() {

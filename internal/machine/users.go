@@ -44,7 +44,7 @@ func (k *keeper) watchUsers(ctx context.Context) {
 
 // missingRights returns the commands that the user of the nodes may not run. Without that user it finds none.
 func (h *host) missingRights(ctx context.Context, own *link) (lacks []string) {
-	probes := h.probes(h.prefix())
+	probes := h.Probes(h.prefix())
 	var commands [][]any
 	for _, probe := range probes {
 		commands = append(commands, append([]any{"acl", "dryrun", nodeUser}, probe...))

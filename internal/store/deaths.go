@@ -98,3 +98,18 @@ func parseDeaths(list []string) (out []Death) {
 	slices.Reverse(out)
 	return out
 }
+
+// ForgetNodes ends all sessions of a restored backup, without reporting their nodes as lost. The sweeper
+// then recovers their jobs.
+func (c *Store) ForgetNodes(ctx context.Context) error {
+	live, _, err := c.Sessions(ctx)
+	for session, beat := range live {
+		if err == nil {
+			_, err = c.MarkDead(ctx, session, beat)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return Wrap("forget nodes", "", "", c.Redis.Del(ctx, c.Keys.Shared("lost")).Err())
+}

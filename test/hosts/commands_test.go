@@ -37,7 +37,7 @@ func (t *three) commands(ctx context.Context) {
 	t.changeRelease(ctx, t.current, "9.0.1")
 	master := t.whole(ctx)[0]
 	said := t.follow(ctx, "Restart or reboot", 0, "--reboot", "--reboot 2>&1")
-	reboots := regexp.MustCompile(`(?m)^(\S+) +reboot$`).FindAllStringSubmatch(said, -1)
+	reboots := regexp.MustCompile(`(?m)^(\S+) +let the jobs .* and reboot$`).FindAllStringSubmatch(said, -1)
 	t.holds("three reboots, and the master is last", len(reboots) == 3 && reboots[2][1] == master.name, fmt.Sprint(len(reboots)))
 	t.none("jobs that the upgrades, TLS and the reboots made run twice", t.calls.repeated(began))
 	t.info("longest pause of work meanwhile", round(t.calls.longestPause(began)))
@@ -152,9 +152,9 @@ func (t *three) dailyBackups(ctx context.Context) {
 	advice := t.trouble(ctx, hosts[0], sick, health.NoBackup)
 	t.holds("an old backup is a problem", strings.Contains(hosts[0].sh(ctx, "kelpie top --json || :"), "its newest daily backup is"), "")
 
-	sick.sh(ctx, "mv /usr/bin/redis-cli /root; ! systemctl start kelpie-backup; mv /root/redis-cli /usr/bin")
+	sick.sh(ctx, "chmod a-w %[1]s; systemctl start kelpie-backup || :; chmod u+w %[1]s", folder)
 	await(ctx, "failed backup", time.Minute, time.Second, func() bool {
-		return strings.Contains(t.operate(ctx, "kelpie machines"), "its daily backup has failed: redis-cli")
+		return strings.Contains(t.operate(ctx, "kelpie machines"), "its daily backup has failed: open ")
 	})
 	t.obey(ctx, advice)
 	await(ctx, "status without troubles", time.Minute, time.Second, func() bool { return !strings.Contains(t.operate(ctx, "kelpie machines"), "backup") })

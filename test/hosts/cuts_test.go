@@ -21,7 +21,7 @@ func (t *three) cuts(ctx context.Context) {
 	}
 	t.killAtEachStep(ctx, "apply --tls --yes", 25, "vm2 +accept the", "vm2 +switch Redis")
 	goOn()
-	t.killAtEachStep(ctx, "apply --tls --finish --yes", 12, "vm2 +restart the node")
+	t.killAtEachStep(ctx, "apply --tls --finish --yes", 12, "vm2 +let the jobs")
 	goOn()
 	old := t.secrets(ctx)
 	t.killAtEachStep(ctx, "rotate", 25, "vm2 +log in with them")
@@ -51,7 +51,7 @@ func (t *three) cuts(ctx context.Context) {
 
 // killTokenCommands kills them before each host, by an ssh that counts its calls.
 func (t *three) killTokenCommands(ctx context.Context) {
-	const killing = `rm -f calls; printf '%%s\n' 'echo >>calls; [ $(wc -l <calls) != %d ] || { kill -9 $PPID; exit 1; }; exec ssh "$@"' >killing
+	const killing = `rm -f calls; printf '%%s\n' 'echo >>calls; [ $(wc -l <calls) -lt %d ] || { kill -9 $PPID; exit 1; }; exec ssh "$@"' >killing
 		! kelpie token %s --ssh 'sh killing'`
 	began := time.Now()
 	for call := 4; call <= 6; call++ { // the first three only look

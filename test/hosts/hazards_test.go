@@ -30,7 +30,7 @@ func (t *three) hazards(ctx context.Context) {
 // says waits until the status on a host has a text.
 func (t *three) says(ctx context.Context, h *host, text string) {
 	await(ctx, "status with "+text, time.Minute, time.Second, func() bool {
-		status := h.sh(ctx, "kelpie machines")
+		status := h.sh(ctx, "kelpie machines 2>&1")
 		if !strings.Contains(status, text) {
 			check(errors.New(status))
 		}
@@ -66,6 +66,9 @@ func (t *three) tooFewNodes(ctx context.Context) {
 	}
 	status := t.nodes[2].sh(ctx, "/usr/share/kelpie/kelpie-redis wait 60; kelpie machines --json")
 	t.holds("the reserve is whole, but no machine may fail", strings.HasPrefix(status, `{"may_fail":false,"whole":true`), status[:40])
+	t.holds("the doctor names the stopped node", strings.Contains(t.nodes[2].sh(ctx, "kelpie doctor || :"), "vm1: its node does not run"), "")
+	codes := t.operate(ctx, "kelpie machines --check >/dev/null || echo $?") + t.nodes[2].sh(ctx, "kelpie machines --check >/dev/null || echo $?")
+	t.holds("--check exits with 1, by ssh and on a machine", codes == "11", codes)
 	t.nodes[0].sh(ctx, "systemctl start kelpie; kelpie nodes resume vm2")
 	t.says(ctx, t.nodes[2], "Any one machine may fail now.")
 }
@@ -73,12 +76,7 @@ func (t *three) tooFewNodes(ctx context.Context) {
 // pauseAll lets the monotonic clock run on, as some hypervisors do. It then freezes one node alone.
 func (t *three) pauseAll(ctx context.Context) {
 	t.whole(ctx)
-	processes := func() (all string) {
-		for _, h := range t.nodes {
-			all += h.unit(ctx, "MainPID") + " "
-		}
-		return all + t.redisProcesses(ctx)
-	}
+	processes := func() string { return t.nodeProcesses(ctx) + t.redisProcesses(ctx) }
 	before := processes()
 	tryAll(t.nodes, func(h *host) { docker(ctx, "pause", h.container()) })
 	pause(ctx, 2*time.Minute)

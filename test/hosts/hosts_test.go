@@ -52,7 +52,7 @@ func init() {
 	flag.StringVar(&flags.current, "package", "", "the .deb under test; without it no host is started")
 	flag.StringVar(&flags.previous, "previous", "", "the .deb of the last release, for scenario 3 and -three keeper")
 	flag.StringVar(&flags.scenarios, "scenarios", "", "only these, such as 1,4")
-	flag.StringVar(&flags.three, "three", "", "test three machines instead: install, failovers, procedures, production, keeper, large, commands, interrupts, secure or cuts")
+	flag.StringVar(&flags.three, "three", "", "test three machines instead: a part such as install or settings")
 	flag.StringVar(&flags.typeScript, "client", "", "the .tgz of the client for TypeScript, for -three failovers, production and secure")
 	flag.BoolVar(&flags.full, "full", false, "five rounds of rolling restarts, outages of 30 and 60 s")
 	flag.BoolVar(&flags.keep, "keep", false, "leave the hosts running at the end")

@@ -12,28 +12,19 @@ import (
 	"time"
 )
 
-// interrupts kills apply, restart and restore at each of their steps.
+// interrupts kills an installation, an upgrade and a restore at each of their steps.
 func (t *three) interrupts(ctx context.Context) {
 	t.killAtEachStep(ctx, "apply --plain --package "+t.previous, 15)
 	t.startLoad(ctx)
 	t.park(ctx, 100)
 	t.whole(ctx)
 	began := time.Now()
-	t.killAtEachStep(ctx, "apply --package "+t.current, 15)
+	t.killAtEachStep(ctx, "apply --package "+t.current, 12)
 	for _, n := range must(t.client.Nodes(ctx)) {
 		t.holds(n.Name+" is upgraded, and takes jobs", n.Version == "9.0.1" && !n.Draining, n.Version)
 	}
 	t.secondOperator(ctx)
 
-	servers := strings.Fields(t.redisProcesses(ctx))
-	t.killAtEachStep(ctx, "restart", 18)
-	same := 0
-	for i, pid := range strings.Fields(t.redisProcesses(ctx)) {
-		if pid == servers[i] {
-			same++
-		}
-	}
-	t.none("servers and Sentinels that have not restarted", same)
 	t.whole(ctx)
 	t.none("jobs that all this made run twice", t.calls.repeated(began))
 	t.nothingLost(ctx)
@@ -49,6 +40,10 @@ func (t *three) interrupts(ctx context.Context) {
 
 var stepLine = regexp.MustCompile(`^vm\d {14}[a-z]`)
 
+func isStep(line string) bool {
+	return stepLine.MatchString(line) && !strings.Contains(line, "interrupted command") && !strings.Contains(line, "still waiting")
+}
+
 // killAtEachStep repeats a command until it ends. Each time it is killed within the first step that it has not shown before.
 // All hosts that run also lose their power within the first step that matches each of cuts.
 func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts ...string) {
@@ -56,7 +51,7 @@ func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts
 	for kills := 0; ; kills++ {
 		isCut := false
 		ended := t.runUntil(ctx, args, func(line string) bool {
-			isNew := stepLine.MatchString(line) && !seen[line] && !strings.Contains(line, "interrupted command") && !strings.Contains(line, "still waiting")
+			isNew := isStep(line) && !seen[line]
 			seen[line] = true
 			if isNew {
 				pause(ctx, rand.N(600*time.Millisecond))
@@ -82,6 +77,10 @@ func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts
 // runUntil runs a command of "kelpie machines", and kills it after a line for which isLast holds. Half of
 // the time its ssh goes on alone. It reports whether the command has succeeded, and fails if it fails.
 func (t *three) runUntil(ctx context.Context, args string, isLast func(line string) bool) (ended bool) {
+	return t.signalAfter(ctx, args, syscall.SIGKILL, isLast)
+}
+
+func (t *three) signalAfter(ctx context.Context, args string, signal syscall.Signal, isLast func(line string) bool) (ended bool) {
 	cmd := exec.CommandContext(ctx, "sh", t.shell("exec kelpie machines "+args)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	progress := must(cmd.StderrPipe())
@@ -90,7 +89,7 @@ func (t *three) runUntil(ctx context.Context, args string, isLast func(line stri
 	for lines := bufio.NewScanner(progress); lines.Scan(); {
 		said = append(said, lines.Text())
 		if isLast(lines.Text()) {
-			_ = syscall.Kill(cmd.Process.Pid*(1-2*rand.IntN(2)), syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(cmd.Process.Pid*(1-2*rand.IntN(2)), signal) // it may have ended
 			return cmd.Wait() == nil
 		}
 	}
@@ -109,7 +108,6 @@ func (t *three) secondOperator(ctx context.Context) {
 		}
 		return isDraining
 	})
-	t.operate(ctx, "for node in vm1 vm2 vm3; do ssh vm1 kelpie nodes resume $node; done")
 	hosts := t.whole(ctx)
 	hosts[1].sh(ctx, "systemctl stop kelpie-redis")
 	pid := hosts[2].property(ctx, "kelpie-redis", "MainPID")

@@ -102,7 +102,8 @@ func (t *three) localCauses(ctx context.Context) {
 	}
 
 	sick.sh(ctx, "cp -p /usr/bin/redis-check-rdb /usr/bin/new && mv /usr/bin/new /usr/bin/redis-check-rdb") // as apt does; redis-server is a link to it
-	t.obey(ctx, t.trouble(ctx, hosts[0], sick, health.OldProgram))
+	t.says(ctx, hosts[0], `run "kelpie machines restart" once`)
+	t.operate(ctx, "kelpie machines restart "+sick.name)
 	t.whole(ctx)
 
 	for range 3 {

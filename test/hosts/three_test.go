@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,12 +25,14 @@ type three struct {
 // runThree runs one part of the test on three machines.
 func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
-	part := map[string]func(context.Context){
+	parts := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
 		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts, "hazards": t.hazards,
-	}[b.three]
+		"settings": t.settings, "hangups": t.hangups,
+	}
+	part := parts[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers, procedures, production, keeper, large, commands, interrupts, secure, cuts or hazards", b.three))
+		check(fmt.Errorf("-three %s: must be one of %q", b.three, slices.Sorted(maps.Keys(parts))))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)

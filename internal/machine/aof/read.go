@@ -216,6 +216,9 @@ func checkBase(path string) (int64, error) {
 	return CheckSnapshot(path)
 }
 
+// A snapshot ends with a mark and a checksum.
+const endMark, sumSize = 0xff, 8
+
 // CheckSnapshot verifies the checksum of an RDB file, if it has one, and returns the size of the file.
 func CheckSnapshot(path string) (int64, error) {
 	f, err := os.Open(path)
@@ -223,7 +226,6 @@ func CheckSnapshot(path string) (int64, error) {
 		return 0, err
 	}
 	defer f.Close()
-	const endMark, sumSize = 0xff, 8
 	in, size := bufio.NewReaderSize(f, 1<<20), int64(sumSize)
 	if name, _ := in.Peek(6); len(name) == 6 && !bytes.HasPrefix(name, []byte("REDIS")) && string(name) != "VALKEY" {
 		return 0, fmt.Errorf("%s is no snapshot of Redis", path)

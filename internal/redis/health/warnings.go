@@ -44,7 +44,7 @@ func (d diagnosis) warnings() (all []Trouble) {
 		}
 	}
 	if d.OldProgram {
-		all = append(all, trouble(OldProgram, Warning, "its Redis still runs the program from before an update", "restart it while a machine may fail", "systemctl restart kelpie-sentinel kelpie-redis"))
+		all = append(all, trouble(OldProgram, Warning, "its Redis still runs the program from before an update", `run "kelpie machines restart" once, which takes all machines in turn`, ""))
 	}
 	if d.NoOvercommit {
 		all = append(all, trouble(Settings, Warning, "vm.overcommit_memory is not 1, so Redis may fail to rewrite its file", "set it, also in /etc/sysctl.d", "sysctl vm.overcommit_memory=1"))

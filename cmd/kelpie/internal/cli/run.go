@@ -83,14 +83,18 @@ type runError struct{ error }
 
 func (r runError) Unwrap() error { return r.error }
 
-// Run makes the body of a command. The first SIGINT or SIGTERM cancels its context, the
-// second ends the process.
+// Run makes the body of a command. The first SIGINT, SIGTERM or SIGHUP cancels its context. A
+// second SIGINT or SIGTERM ends the process.
 func Run(do RunFunc) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancelCause(cmd.Context())
 		defer cancel(nil)
 		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+		if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+			signal.Notify(signals, syscall.SIGHUP)
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // a terminal that closes may send two
+		}
 		defer signal.Stop(signals)
 		stop := Background(func(running context.Context) {
 			select {

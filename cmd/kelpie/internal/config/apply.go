@@ -55,7 +55,7 @@ func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 	for _, e := range c.entries {
 		f := SettingOf(trial, e.key)
 		switch first, twice := seen[e.key]; {
-		case hasNoFlag(e.key): // see Schedules and Limits
+		case HasNoFlag(e.key): // see Schedules and Limits
 			continue
 		case f == nil && len(only) == 0:
 			c.unknownSetting(e, trial)

@@ -52,6 +52,7 @@ type entry struct {
 type File struct {
 	Path     string
 	Revision string // of its schedules and limits: the time of its last change
+	Source   string // its text
 	Warnings Faults
 	entries  []entry
 	faults   Faults
@@ -136,7 +137,7 @@ func readFile(path string, most int) ([]byte, error) {
 
 // Parse finds the settings of a file. Their values are checked by Apply.
 func Parse(path string, text []byte) *File {
-	c := &File{Path: path}
+	c := &File{Path: path, Source: string(text)}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		if err := plaintext.Check(line); err != nil {
 			c.fault(position{i + 1, 1}, "", err.Error())

@@ -22,7 +22,8 @@ import (
 // The settings that have no flag.
 const appKey, schedulesKey, limitsKey = "app", "schedules", "limits"
 
-func hasNoFlag(key string) bool { return key == appKey || key == schedulesKey || key == limitsKey }
+// HasNoFlag reports a setting that only a file can have.
+func HasNoFlag(key string) bool { return key == appKey || key == schedulesKey || key == limitsKey }
 
 // ScheduleFlags returns new flags for one schedule, and a function that builds the schedule from
 // their values. The keys of a schedule in a file are these flags, name and payload.
@@ -31,7 +32,7 @@ type ScheduleFlags func() (flags *pflag.FlagSet, build func(name string, payload
 // Schedules returns the app of the file and its valid schedules, and records the faults of the
 // others. The app is "" if the file has no app, no schedules and no limits.
 func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedule) {
-	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !hasNoFlag(e.key) })
+	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !HasNoFlag(e.key) })
 	limitsApp := ""
 	for _, e := range c.distinct(own, "") {
 		switch err := queue.CheckName("app", e.value.Value); {

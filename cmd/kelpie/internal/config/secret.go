@@ -25,6 +25,14 @@ func IsReference(s string) bool {
 	return strings.HasPrefix(s, "file:") || strings.HasPrefix(s, "cred:")
 }
 
+// PathOf returns the file of a reference, as root finds it outside of a unit.
+func PathOf(reference string) string {
+	if name, isCredential := strings.CutPrefix(reference, "cred:"); isCredential {
+		return filepath.Join(credstore, name)
+	}
+	return strings.TrimPrefix(reference, "file:")
+}
+
 // resolveSecret reads the secret at a reference, without a byte-order mark and the end of
 // the line.
 func resolveSecret(reference string) (string, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
@@ -30,21 +31,29 @@ that exist, and issues a damaged or expired certificate anew. If the new machine
 address, turn the old one off, and add --replace. Then give applications the new variables, and correct
 your list of hosts.
 
+--settings gives all nodes the settings of one file, in the format of kelpie.yaml. It checks the file on
+each host, and shows what changes. Then the nodes reload in turn, or restart after their jobs if a
+setting needs that. One that gets worse goes back, and the command stops. Each host keeps its addresses
+and certificates, and what was changed by hand on it alone. Before it replaces an edit by hand, it asks.
+
 An empty host gets the package that the others run. For the first installation, put the .deb of this
 release into the working folder or beside this program. Only --package upgrades or goes back: host
 by host, each node finishes its jobs and restarts, while Redis keeps running. That stops if a node
-then keeps crashing, or fails every job of a kind that others complete.
+then keeps crashing, or fails every job of a kind that others complete. It changes no host unless the
+program of the package accepts the settings and the tokens of all.
 
 An upgrade leaves a plain installation plain. --tls moves it while it works, and prints new variables.
 Go programs need them at once. Other applications may use plain HTTP until you add --finish.
 
-The hosts need Debian 12 or later, and a login by ssh as root or with --sudo. Each listens on the
-private IPv4 address that ssh connects to; HOST=ADDRESS chooses another.
+The hosts need Debian 12 or later. ssh chooses the user, so write root@vm1, or add --sudo. Each listens
+on the private IPv4 address that ssh connects to; HOST=ADDRESS chooses another.
 
-The JSON is {` + outcomeHelp + `, variables}.`
+The JSON is {` + outcomeHelp + `, variables}. With --settings it also has
+changes: [{host, setting, from, to}].`
 
 const applyExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                                     # install, or fill a replaced machine
+  kelpie machines apply --settings kelpie.yaml              # change the settings of all nodes
   kelpie machines apply --hosts vm1,vm2,vm3,vm4             # add a node
   kelpie machines apply --package kelpie_1.8.1_amd64.deb    # upgrade, or go back
   kelpie machines apply --replace vm2=vm5                   # vm2 is gone, and vm5 has another address
@@ -55,19 +64,21 @@ type applyFlags struct {
 	operation
 	plan.Apply
 	packageFile, moveFrom, replace string
+	settingsFile                   string
 	finishes                       bool
 }
 
 func newApply() *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
-		Use: "apply", Short: "Install or upgrade Kelpie, replace a machine, add nodes, or move to TLS",
+		Use: "apply", Short: "Install or upgrade Kelpie, change settings, replace or add a machine, or move to TLS",
 		Long: applyHelp, Example: applyExample, Args: noHostArgs, RunE: f.run(f.apply),
 	}
 	f.addFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.packageFile, "package", "", "give all hosts the .deb in this `FILE`, also if that upgrades them or goes back")
-	flags.BoolVar(&f.IgnoreFailing, "ignore-failing", false, "go on although an upgraded node fails or crashes, or no master serves")
+	flags.StringVar(&f.settingsFile, "settings", "", "give all nodes the settings in this `FILE`")
+	flags.BoolVar(&f.IgnoreFailing, "ignore-failing", false, "go on although a changed node fails or crashes, or no master serves")
 	flags.Var(cli.ValueFlag(&f.MaxMemoryMB, "SIZE", "", parseMemory), "maxmemory", "let Redis use this much memory, such as 4gb (default: 40 % of a new machine's)")
 	flags.BoolVar(&f.FromLastCopy, "from-last-copy", false, "after the loss of two machines, go on with the data of the third")
 	flags.StringVar(&f.moveFrom, "move-from", "", "take over the jobs and the nodes of the one Redis on this `HOST`, and stop it")
@@ -75,7 +86,7 @@ func newApply() *cobra.Command {
 	flags.BoolVar(&f.TLS, "tls", false, "move a plain installation to TLS; a new one has it anyway")
 	flags.BoolVar(&f.finishes, "finish", false, "with --tls: turn plain HTTP off, once all applications have the new variables")
 	flags.BoolVar(&f.Plain, "plain", false, "give a new installation no TLS")
-	cli.CommandLineOnly(cmd, "package", "ignore-failing", "maxmemory", "from-last-copy", "move-from", "replace", "tls", "finish", "plain")
+	cli.CommandLineOnly(cmd, "package", "settings", "ignore-failing", "maxmemory", "from-last-copy", "move-from", "replace", "tls", "finish", "plain")
 	return cmd
 }
 
@@ -145,6 +156,8 @@ func (f *applyFlags) checkFlags() error {
 	switch {
 	case has("package") && f.packageFile == "":
 		return cli.Usagef("--package: the name of the file is empty")
+	case has("settings") && (f.settingsFile == "" || f.settingsFile == config.Off):
+		return cli.Usagef("--settings: must be the name of a file")
 	case f.finishes && !f.TLS:
 		return cli.Usagef(`--finish needs --tls; a rotation ends by "kelpie machines rotate --finish"`)
 	}
@@ -159,6 +172,10 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 		return "", nil, err
 	}
 	f.Upgrades = f.Given != nil
+	next, err := f.readSettings()
+	if err != nil {
+		return "", nil, err
+	}
 	var more []*plan.Host
 	if f.cmd.Flags().Changed("move-from") {
 		if !remote.IsName(f.moveFrom) {
@@ -178,17 +195,34 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 	if f.TLS && f.all.MovesToTLS() {
 		return f.moveToTLS()
 	}
-	text, results, err := f.carryOut(f.Plan(f.all))
+	f.chooseKind()
+	text, results, err := f.carryOut(f.planWith(next))
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
 	}
 	if f.Replace != nil {
 		return f.withVariables(f.replacedText(results), results)
 	}
-	if f.Upgrades && f.all.IsComplete() && !f.json && !f.RenewsCertificates(f.all) {
+	switch {
+	case !f.all.IsComplete() || f.json || f.RenewsCertificates(f.all):
+	case f.Upgrades:
 		return fmt.Sprintf("\nKelpie %s runs on %d machines, %s.", f.Given.Version, len(f.all), f.verdict()), nil, nil
+	case f.settingsFile != "":
+		return fmt.Sprintf("\nThe settings are in force on %d machines, %s.", len(f.all), f.verdict()), nil, nil
 	}
 	return f.withVariables(f.installedText(results), results)
+}
+
+// chooseKind keeps a plain apply from ending the note of one that had more to do.
+func (f *applyFlags) chooseKind() {
+	const ofUpgrade = "upgrade"
+	f.kind, f.alsoEnds = plan.OfApply, []string{plan.OfApply}
+	if f.Upgrades {
+		f.kind, f.alsoEnds = ofUpgrade, append(f.alsoEnds, ofUpgrade)
+	}
+	if f.settingsFile != "" {
+		f.kind = plan.OfSettings
+	}
 }
 
 // result is the JSON of a dry run. After an error, run makes it.

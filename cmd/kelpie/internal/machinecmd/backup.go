@@ -14,7 +14,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/settings"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
@@ -23,8 +25,8 @@ The default is kelpie-DATE.rdb. Work goes on meanwhile. One machine that answers
 machine it needs no hosts.
 
 Each machine also makes a backup of its own each night, and keeps up to seven. --list shows them.
-"kelpie machines restore" takes such a name, or a file. A backup has all payloads, but no passwords,
-tokens or settings.
+"kelpie machines restore" takes such a name, or a file. A backup is a snapshot of Redis, with all
+payloads. It also has the settings of the nodes, but no passwords, tokens or other secrets.
 
 The JSON is {dry_run, file, host, size}. With --list it is an array of {name, host, size, time}.`
 
@@ -68,7 +70,9 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if all, err = answering(cmd, o, all.Servers()); err != nil {
+	defer o.Close()
+	all, err = answering(cmd, o, all, func(h plan.Host) bool { return h.Installed != "" || h.HasFormerData })
+	if err != nil {
 		return err
 	}
 	out := cli.NewOutput(cmd, f.json)
@@ -84,10 +88,11 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	if f.dryRun {
 		return out.Result(result, fmt.Sprintf("%-16s would fetch a snapshot of the master into %s", result.Host, cli.OneLine(file)))
 	}
+	saved := savedSettings(cmd, all)
 	err = writeWhole(file, func(w *os.File) (failures error) {
-		for _, h := range all { // the disk of one may be full
+		for _, h := range all.Servers() { // the disk of one may be full
 			result.Host = hostName(h.Name)
-			if result.Size, err = fetchSnapshot(cmd.Context(), o, h.Name, w); err == nil || cmd.Context().Err() != nil {
+			if result.Size, err = fetchSnapshot(cmd.Context(), o, h.Name, w, saved); err == nil || cmd.Context().Err() != nil {
 				return err
 			}
 			failures = errors.Join(failures, fmt.Errorf("%s: could not fetch a snapshot: %w", result.Host, err))
@@ -100,14 +105,32 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), sizeText(result.Size)))
 }
 
+// savedSettings returns those of all hosts for a backup. A file with a mistake does not keep the jobs from being saved.
+func savedSettings(cmd *cobra.Command, all plan.Hosts) []byte {
+	var readable settings.Hosts
+	for _, h := range all {
+		h.Name = hostName(h.Name)
+		if one, err := settings.Read(plan.Hosts{h}); err != nil {
+			printWarnings(cmd, "the backup lacks the settings of "+err.Error())
+		} else if h.IsConfigured {
+			readable = append(readable, one...)
+		}
+	}
+	saved := readable.Save()
+	if len(saved) > aof.MaxNote {
+		printWarnings(cmd, "the backup has the settings of one machine at most, since those of all are too large")
+	}
+	return saved
+}
+
 // fetchSnapshot replaces the content of a file, and checks it.
-func fetchSnapshot(ctx context.Context, o *hosts.Operator, host string, w *os.File) (size int64, _ error) {
+func fetchSnapshot(ctx context.Context, o *hosts.Operator, host string, w *os.File, saved []byte) (size int64, _ error) {
 	o.Say(hostName(host), "fetch a snapshot of the master")
 	_, err := w.Seek(0, io.SeekStart)
 	if err := errors.Join(err, w.Truncate(0)); err != nil {
 		return 0, err
 	}
-	if err := o.Call(ctx, host, w, "print_snapshot"); err != nil {
+	if err := aof.AddNote(w, saved, func(w io.Writer) error { return o.Call(ctx, host, w, scripts.PrintSnapshot) }); err != nil {
 		return 0, err
 	}
 	return aof.CheckSnapshot(w.Name())
@@ -119,27 +142,31 @@ func hostName(name string) string {
 	return cmp.Or(name, own, "localhost")
 }
 
-// answering returns the installed machines that answer, and warns of the others.
-func answering(cmd *cobra.Command, o *hosts.Operator, servers plan.Hosts) (found plan.Hosts, _ error) {
-	var failures []error
-	for _, h := range servers {
-		err := o.Look(cmd.Context(), &h)
-		if err == nil && h.Installed == "" && !h.HasFormerData {
-			err = fmt.Errorf("%s: it is not installed", hostName(h.Name))
-		}
-		if err != nil {
-			failures = append(failures, err)
-		} else {
+// answering returns the installed hosts that answer, and warns of the others. It needs one of the three machines.
+func answering(cmd *cobra.Command, o *hosts.Operator, all plan.Hosts, isInstalled func(plan.Host) bool) (found plan.Hosts, _ error) {
+	reached, failures := o.LookAtOnce(cmd.Context(), all)
+	for _, h := range reached {
+		if isInstalled(h) {
 			found = append(found, h)
+		} else {
+			failures = append(failures, fmt.Errorf("%s: it is not installed", hostName(h.Name)))
 		}
 	}
-	if len(found) == 0 || cmd.Context().Err() != nil {
-		return nil, errors.Join(failures...)
+	if len(found.Servers()) == 0 || cmd.Context().Err() != nil {
+		return nil, cmp.Or(context.Cause(cmd.Context()), errors.Join(failures...))
 	}
 	for _, err := range failures {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(err.Error()))
+		if err != nil {
+			printWarnings(cmd, err.Error())
+		}
 	}
 	return found, nil
+}
+
+func printWarnings(cmd *cobra.Command, warnings ...string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(warning))
+	}
 }
 
 func listBackups(cmd *cobra.Command, out *cli.Output, all plan.Hosts) error {
@@ -151,7 +178,12 @@ func listBackups(cmd *cobra.Command, out *cli.Output, all plan.Hosts) error {
 	return l.End(cmd.ErrOrStderr(), "no daily backups yet: each machine makes its first within 5 hours of its installation")
 }
 
-func sizeText(bytes int64) string { return fmt.Sprintf("%.1f MB", float64(bytes)/(1<<20)) }
+func sizeText(bytes int64) string {
+	if bytes < 1<<20 {
+		return fmt.Sprintf("%.1f kB", float64(bytes)/(1<<10))
+	}
+	return fmt.Sprintf("%.1f MB", float64(bytes)/(1<<20))
+}
 
 // writeWhole replaces a file only if write succeeds. Only its owner can read it.
 func writeWhole(name string, write func(*os.File) error) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
@@ -23,14 +24,19 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	defer o.Close()
 	var failures error
 	for _, h := range all.Servers() {
 		var status strings.Builder
-		err := o.Call(cmd.Context(), h.Name, &status, "status", fmt.Sprint("--json=", f.json))
+		err := o.Call(cmd.Context(), h.Name, &status, scripts.Status, fmt.Sprint("--json=", f.json))
 		if err == nil {
 			err = cli.NewOutput(cmd, false).PrintAll(status.String())
 			f.warnOfHosts(cmd, o, all)
-			return err
+			if err != nil || !f.check {
+				return err
+			}
+			reserve, err := o.Reserve(cmd.Context(), h.Name) // the status of release 1.7 does not look at the nodes
+			return cmp.Or(err, f.checked(reserve.MayFail))
 		}
 		if exit, ok := errors.AsType[*remote.Error](err); ok && exit.Code == hasNoStatus {
 			err = plan.ErrOldRelease
@@ -48,16 +54,17 @@ func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all p
 	ctx, cancel := context.WithTimeout(cmd.Context(), 8*time.Second)
 	defer cancel()
 	reached, failures := o.LookAtOnce(ctx, all)
-	for _, note := range append(reached.Notes(), unreadHosts(all, failures)...) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(note))
+	for i := range reached {
+		reached[i].Name = hostName(reached[i].Name)
 	}
+	printWarnings(cmd, append(reached.Notes(), unreadHosts(all, failures)...)...)
 }
 
 // unreadHosts has a note for each host that has failed. The status may call such a machine healthy,
 // since it does not need ssh for that.
 func unreadHosts(all plan.Hosts, failures []error) (notes []string) {
 	for i, h := range all {
-		if failures[i] != nil {
+		if failures[i] != nil && h.Name != "" {
 			notes = append(notes, h.Name+": it does not answer by ssh in time, so its tokens and unfinished changes were not checked")
 		}
 	}

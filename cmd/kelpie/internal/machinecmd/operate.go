@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
@@ -27,6 +29,14 @@ type operation struct {
 	all      plan.Hosts
 	out      outcome
 	warnAs   string // begins a warning
+
+	// For the note that the hosts keep until the command has ended: see plan.Track.
+	kind     string // default: the name of the command
+	alsoEnds []string
+	next     plan.Unfinished
+	args     []string
+
+	isHeld bool // a restore has left the nodes stopped
 }
 
 // outcome is the JSON of an operation.
@@ -35,6 +45,8 @@ type outcome struct {
 	Warnings []string   `json:"warnings"`
 	Steps    []stepJSON `json:"steps"` // that were done, or would be
 	Error    string     `json:"error,omitempty"`
+
+	Changes []differenceJSON `json:"changes,omitzero"` // of the settings
 }
 
 type stepJSON struct {
@@ -55,10 +67,11 @@ func (o *operation) addFlags(cmd *cobra.Command) {
 // run returns the body of a command. do returns the result for people and for --json; the latter embeds o.out.
 func (o *operation) run(do func(args []string) (text string, result any, err error)) cli.RunFunc {
 	return cli.Run(func(cmd *cobra.Command, args []string) error {
+		o.args = args
 		o.cmd, o.out = cmd, outcome{DryRun: o.DryRun, Warnings: []string{}, Steps: []stepJSON{}}
 		text, result, err := do(args)
 		if o.operator != nil {
-			o.operator.Unlock()
+			o.operator.Close()
 		}
 		if err != nil && result == nil {
 			o.out.Error = err.Error()
@@ -104,7 +117,7 @@ func (o *operation) look(more ...*plan.Host) (err error) {
 }
 
 func explainLogin(err error) error {
-	if remote.IsLost(err) {
+	if remote.IsLost(err) && !hosts.IsRefused(err) {
 		return cli.WithHint(`all hosts must answer, and nothing was changed; if one is gone for good, see "kelpie machines apply --help"`, err)
 	}
 	return unchanged(err)
@@ -122,12 +135,42 @@ func (o *operation) who() string {
 	return fmt.Sprintf("%s runs %q on %s", name, o.cmd.CommandPath(), computer)
 }
 
-// announce prints the warnings and asks. With --dry-run it returns the steps as text instead.
-func (o *operation) announce(p plan.Plan) (text string, _ error) {
-	for _, warning := range p.Warnings {
+func (o *operation) warn(warnings ...string) {
+	for _, warning := range warnings {
 		o.out.Warnings = append(o.out.Warnings, warning)
 		fmt.Fprintln(o.cmd.ErrOrStderr(), o.warnAs+"warning:", cli.OneLine(warning))
 	}
+}
+
+// track lets the hosts note the line that continues the command. The script deploy/install leaves no note.
+func (o *operation) track(p *plan.Plan) {
+	if o.cmd.Hidden {
+		return
+	}
+	words := []string{o.cmd.Name()}
+	o.cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch {
+		case slices.Contains([]string{"hosts", "sudo", "ssh", "json", "yes"}, f.Name):
+		case f.NoOptDefVal == f.Value.String():
+			words = append(words, "--"+f.Name)
+		default:
+			words = append(words, "--"+f.Name+"="+f.Value.String())
+		}
+	})
+	p.Track(o.all, plan.Unfinished{Kind: cmp.Or(o.kind, o.cmd.Name()), Line: o.line(append(words, o.args...)...)}, o.alsoEnds...)
+	if o.next.Kind != "" {
+		p.Announce(o.all, o.next)
+	}
+}
+
+// line returns a command for the same hosts.
+func (o *operation) line(words ...string) string {
+	return cli.OneLine(remote.Quote(slices.Concat([]string{"kelpie", "machines"}, words, o.HostFlags())...))
+}
+
+// announce prints the warnings and asks. With --dry-run it returns the steps as text instead.
+func (o *operation) announce(p plan.Plan) (text string, _ error) {
+	o.warn(p.Warnings...)
 	if o.DryRun {
 		return o.describe(p.Steps), nil
 	}
@@ -160,7 +203,14 @@ func (o *operation) carryOut(p plan.Plan, planErr error) (text string, results [
 	if text, err = o.announce(p); err != nil || o.DryRun {
 		return text, nil, err
 	}
+	o.track(&p)
 	done, err := o.operator.Run(o.cmd.Context(), p.Steps...)
+	o.isHeld = p.Held != nil && errors.As(err, new(hosts.BadSettings))
+	if o.isHeld {
+		var rest []hosts.Done
+		rest, err = o.operator.Run(o.cmd.Context(), p.Held...)
+		done = append(done, rest...)
+	}
 	for _, d := range done {
 		if !d.IsQuiet {
 			o.out.Steps = append(o.out.Steps, stepJSON{d.Host, d.What, d.Took.Milliseconds()})
@@ -170,6 +220,7 @@ func (o *operation) carryOut(p plan.Plan, planErr error) (text string, results [
 		}
 	}
 	switch {
+	case cli.HintOf(err) != "":
 	case errors.As(err, new(hosts.BadRelease)):
 		err = cli.WithHint("mend it or go back; to accept the fault, repeat the command with --ignore-failing", err)
 	case err != nil:

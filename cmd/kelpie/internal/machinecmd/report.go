@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/report"
 )
 
@@ -19,6 +20,7 @@ func (f *machinesFlags) writeReport(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	defer o.Close()
 	result := struct {
 		File    string   `json:"file"`
 		Hosts   []string `json:"hosts"`
@@ -31,7 +33,7 @@ func (f *machinesFlags) writeReport(cmd *cobra.Command) error {
 			name := hostName(h.Name)
 			o.Say(name, "collect the status, settings, versions and logs")
 			var collected bytes.Buffer
-			err := hosts.Explain(h.Name, o.Call(cmd.Context(), h.Name, &collected, "print_report"))
+			err := hosts.Explain(h.Name, o.Call(cmd.Context(), h.Name, &collected, scripts.PrintReport))
 			if err == nil {
 				result.Hosts, err = append(result.Hosts, name), archive.AddHost(name, &collected)
 			} else {

@@ -8,12 +8,13 @@ import (
 )
 
 const restartHelp = `Restart Redis, the Sentinel, the keeper and the node on all hosts, or on one. Do that after you
-have changed settings, or updated Redis. With --reboot it reboots the hosts, as after a new kernel.
+have updated Redis, or edited settings by hand. With --reboot it reboots the hosts, as after a new kernel.
 
 The hosts take turns, and the master is last. Each node first finishes its jobs, however long they
 may take. Work pauses for a few seconds when the master stops. A machine stops only while the other
 two can do without it, and the next follows when it is ready again. The command stops if a restarted
-node keeps crashing, or fails every job of a kind that others complete.
+node keeps crashing, or fails every job of a kind that others complete. If you interrupt it, a node that
+is finishing its jobs still restarts.
 
 A repeat within an hour leaves out the hosts that an interrupted run has done, unless their packages
 or the files in /etc/kelpie or /etc/systemd have changed.
@@ -40,8 +41,11 @@ func newRestart() *cobra.Command {
 }
 
 func (f *restartFlags) restart(args []string) (string, any, error) {
+	const ofOneHost = "restart-host" // the kind of its note
 	if len(args) > 0 {
-		f.Only = args[0]
+		f.Only, f.kind = args[0], ofOneHost
+	} else {
+		f.alsoEnds = []string{ofOneHost}
 	}
 	if err := f.look(); err != nil {
 		return "", nil, err

@@ -1,18 +1,25 @@
 package machinecmd
 
 import (
+	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/settings"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
 const restoreHelp = `Take all jobs back to the time of a backup. FILE is on this computer, or is a name from "kelpie
@@ -22,13 +29,17 @@ jobs that come before Redis has stopped are lost too.
 
 It loads the backup on trial before it stops anything. Then it stops the nodes, and backs up the
 present jobs as before-restore-DATE.rdb, so that you can undo the restore. The files of Redis move to
-/var/lib/kelpie-redis/kept-*. Empty hosts are installed as by "kelpie machines apply".
+/var/lib/kelpie-redis/kept-*.
+
+Empty hosts are installed as by "kelpie machines apply", and get the settings that the backup has. Hosts
+with settings keep them. A backup has no secrets and no programs. If the settings need some that are
+missing, the command lists them, and the nodes stay stopped until --resume finds them.
 
 Jobs that were running at the backup count as interrupted. Those with one attempt become dead,
 although they may have finished. Cancel the jobs that must not run again, and then use --resume.
 
-The JSON is {` + outcomeHelp + `, variables}. With --resume it has resumed
-(the names of queues) in place of variables.`
+The JSON is {` + outcomeHelp + `, variables, missing}. missing has those lines.
+With --resume it has resumed (the names of queues) in place of the last two.`
 
 const restoreExample = `  kelpie machines restore kelpie.rdb
   kelpie machines restore kelpie-2027-01-15-0213.rdb    # a daily backup on a machine
@@ -84,12 +95,13 @@ func readBackup(file string) (*plan.Restore, error) {
 func dailyBackup(all plan.Hosts, name string) (*plan.Restore, error) {
 	backups := all.Backups()
 	i := slices.IndexFunc(backups, func(b plan.Backup) bool { return b.Name == name })
-	if i < 0 && all.Knows(name) { // the keeper has deleted it meanwhile
-		return &plan.Restore{Name: name, ID: name}, nil
+	if all.Knows(name) { // the keeper may have deleted it, or it was on another computer
+		return &plan.Restore{Name: name, ID: name, From: all[0].Copy(scripts.CheckedBackup)}, nil
 	} else if i < 0 {
 		return nil, cli.Errorf(cli.ExitData, `"kelpie machines backup --list" shows the daily backups; nothing was changed`, "%s: no such file, and no daily backup has that name", name)
 	}
-	return &plan.Restore{Name: name, ID: name, From: plan.Source{Host: backups[i].Host, Call: []string{"print_backup", name}}, Size: backups[i].Size}, nil
+	host, _ := all.Named(backups[i].Host)
+	return &plan.Restore{Name: name, ID: name, From: host.Copy(health.DataDir + "/backups/" + name), Size: backups[i].Size}, nil
 }
 
 func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
@@ -114,6 +126,10 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 		}
 	}
 	a.Restore.Replaces = true
+	if err := f.restoreSettings(&a); err != nil {
+		return "", nil, err
+	}
+	f.kind, f.args, f.next = plan.OfApply, []string{a.Restore.ID}, plan.Unfinished{Kind: plan.OfResume, Line: f.line("restore", "--resume")}
 	text, results, err := f.carryOut(a.Plan(f.all))
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
@@ -121,14 +137,102 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 	if !f.all.IsComplete() { // the passwords may be new
 		text = f.installedText(results) + "\n"
 	}
-	text += "\nThe backup is restored, and its queues are paused. Cancel the jobs that must not run again. Then run:\n  kelpie machines restore --resume"
-	return text, applyJSON{f.out, variablesOf(results)}, nil
+	text += "\nThe backup is restored, and its queues are paused."
+	var missing byHosts
+	if f.isHeld {
+		if missing, err = f.findMissing(); err != nil {
+			return "", nil, err
+		}
+		text += " No node runs yet, since the settings need:\n" + missing.list() + cli.Capitalize(missingAdvice) + "."
+	}
+	text += "\nCancel the jobs that must not run again. Then run:\n  " + f.next.Line
+	return text, struct {
+		applyJSON
+		Missing []string `json:"missing"`
+	}{applyJSON{f.out, variablesOf(results)}, append([]string{}, missing.lines()...)}, nil
+}
+
+const missingAdvice = `put each secret on its hosts with "install -D -m 640 -g kelpie FILE PATH", and install the programs. ` +
+	`Or save the output of "kelpie machines settings", delete a setting there, and give the file to "kelpie machines apply --settings"`
+
+// restoreSettings gives the settings of the backup to new machines. Beside one that is installed, they copy that.
+func (o *operation) restoreSettings(a *plan.Apply) error {
+	all, err := settings.Read(o.all)
+	if err != nil || slices.ContainsFunc(o.all.Servers(), func(h plan.Host) bool { return h.IsConfigured }) {
+		a.Settings = all.ForNewHosts()
+		return nil
+	}
+	saved, err := o.readSaved(a.Restore.From)
+	var warnings []string
+	if err == nil && saved != nil {
+		a.Settings, warnings, err = all.Restore(saved)
+	}
+	if err != nil {
+		return unchanged(fmt.Errorf("%s: %w", a.Restore.Name, err))
+	}
+	if saved == nil && slices.ContainsFunc(all, func(h settings.Host) bool { return !h.HasSettings() }) {
+		warnings = append(warnings, a.Restore.Name+` has no settings, so the nodes get the defaults, with which jobs may die. `+
+			`Before you resume the queues, run "kelpie machines apply --settings FILE"`)
+	}
+	o.warn(warnings...)
+	return nil
+}
+
+func (o *operation) readSaved(backup plan.Source) ([]byte, error) {
+	if backup.File == "" {
+		var head bytes.Buffer
+		if err := o.operator.Call(o.cmd.Context(), backup.Host, &head, "head", "-c", strconv.Itoa(aof.NoteWithin), backup.Call[1]); err != nil {
+			return nil, err
+		}
+		return aof.ReadNote(&head)
+	}
+	file, err := os.Open(backup.File)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return aof.ReadNote(file)
+}
+
+// findMissing returns what keeps the nodes from starting after a restore.
+func (f *restoreFlags) findMissing() (missing byHosts, _ error) {
+	ctx := f.cmd.Context()
+	now, failures := f.operator.LookAtOnce(ctx, cli.Map(f.all, func(h plan.Host) plan.Host { return plan.Host{Name: h.Name} }))
+	if err := errors.Join(failures...); err != nil {
+		return nil, err
+	}
+	for _, h := range now.HeldByRestore() {
+		named := map[string]bool{}
+		one, _ := settings.Read(plan.Hosts{h}) // the check below names the mistake
+		for _, secret := range one.Secrets() {
+			if f.operator.Call(ctx, h.Name, nil, "test", "-s", secret.Path) != nil {
+				missing.add(h.Name, fmt.Sprintf("the secret of %s, in %s", secret.Setting, secret.Path))
+				named[secret.Setting] = true
+			}
+		}
+		var faults hosts.BadSettings
+		if err := f.operator.CheckSettings(ctx, h.Name, plan.File{Path: scripts.SettingsFile}); err != nil && !errors.As(err, &faults) {
+			return nil, hosts.Explain(h.Name, err)
+		}
+		for _, fault := range faults {
+			if !named[fault.Setting] {
+				missing.add(h.Name, fault.Fault)
+			}
+		}
+	}
+	return missing, nil
 }
 
 func (f *restoreFlags) resume() (string, any, error) {
 	if err := f.look(); err != nil {
 		return "", nil, err
 	}
+	if missing, err := f.findMissing(); err != nil {
+		return "", nil, unchanged(err)
+	} else if len(missing) > 0 {
+		return "", nil, cli.Errorf(cli.ExitConfig, missingAdvice, "the queues stay paused, since the settings need:\n%s", strings.TrimSuffix(missing.list(), "\n"))
+	}
+	f.kind = plan.OfResume
 	_, results, err := f.carryOut(plan.Resume(f.all))
 	if err != nil || f.DryRun {
 		return "would let the queues run that a restore has paused", f.result(err), err

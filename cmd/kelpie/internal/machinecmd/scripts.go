@@ -1,8 +1,13 @@
 package machinecmd
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -10,17 +15,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/secrets"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/settings"
 	"github.com/kelpiehq/kelpie/internal/machine"
+	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // forScripts returns the hidden commands that the scripts of deploy and of package hosts call.
 func forScripts() []*cobra.Command {
-	return []*cobra.Command{newInstall(), newWatch(), {
+	return []*cobra.Command{newInstall(), newWatch(), newReload(), newForgetNodes(), {
 		Use: "secrets", Short: "Change the secrets in the files of this host", Hidden: true, DisableFlagParsing: true,
 		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
 			return secrets.Host("").Run(args, cmd.InOrStdin(), cmd.OutOrStdout())
@@ -28,12 +39,53 @@ func forScripts() []*cobra.Command {
 	}, {
 		Use: "redis", Short: "Run a command of the script kelpie-redis", Hidden: true, DisableFlagParsing: true,
 		RunE: cli.RunOwnSignals(func(cmd *cobra.Command, args []string) error {
-			if code := machine.Run(cmd.Context(), args, store.Probes, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != cli.ExitOK {
+			program := machine.Program{Probes: store.Probes, Settings: ownSettings}
+			if code := machine.Run(cmd.Context(), args, program, cmd.OutOrStdout(), cmd.ErrOrStderr()); code != cli.ExitOK {
 				return cli.Printed(cli.Errorf(code, "", "kelpie-redis has failed"))
 			}
 			return nil
 		}),
 	}}
+}
+
+// ownSettings returns those of this machine for a backup. The unit of the daily one gets the file as a credential.
+func ownSettings() ([]byte, error) {
+	text, err := os.ReadFile(filepath.Join(cmp.Or(os.Getenv("CREDENTIALS_DIRECTORY"), health.Root()+filepath.Dir(config.DefaultPath)), "kelpie.yaml"))
+	if err != nil {
+		return nil, err
+	}
+	all, err := settings.Read(plan.Hosts{{Name: hostName(""), Facts: plan.Facts{Settings: string(text)}}})
+	if saved := all.Save(); err != nil || len(saved) <= aof.MaxNote {
+		return saved, err
+	}
+	return nil, errors.New("they are too large")
+}
+
+func newReload() *cobra.Command {
+	return &cobra.Command{
+		Use: "reload", Short: "Let the node of this host read its settings, and print whether all are in force", Hidden: true, Args: cobra.NoArgs,
+		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := context.WithTimeout(cmd.Context(), 15*time.Second)
+			defer cancel()
+			answer, err := config.AskForReload(ctx, "/var/lib/kelpie", exec.CommandContext(ctx, "systemctl", "reload", "kelpie").Run)
+			if err != nil {
+				return err
+			}
+			return cli.NewOutput(cmd, true).Result(answer, "")
+		}),
+	}
+}
+
+func newForgetNodes() *cobra.Command {
+	var c connect.Connection
+	cmd := &cobra.Command{
+		Use: "forget-nodes", Short: "End the sessions in a backup that is being restored", Hidden: true, Args: cobra.NoArgs,
+		RunE: c.Run(connect.Write, nil, func(cmd *cobra.Command, client *queue.Client, _ []string) error {
+			return client.Store().ForgetNodes(cmd.Context())
+		}),
+	}
+	c.AddFlags(cmd)
+	return cmd
 }
 
 // installFlags are the options of deploy/install.
@@ -98,10 +150,15 @@ func (f *installFlags) install(cmd *cobra.Command, targets []string) (err error)
 	if f.operator, f.all, err = f.Open(cmd); err != nil {
 		return err
 	}
-	defer f.operator.Unlock()
+	defer f.operator.Close()
 	f.operator.Progress = cmd.OutOrStdout()
 	if err := f.look(); err != nil {
 		return err
+	}
+	if a.Restore != nil {
+		if err := f.restoreSettings(&a); err != nil {
+			return err
+		}
 	}
 	text, results, err := f.carryOut(a.Plan(f.all))
 	if err != nil {

@@ -37,7 +37,7 @@ func (o *operation) withVariables(text string, results []hosts.Done) (string, an
 }
 
 func (f *applyFlags) moveToTLS() (string, any, error) {
-	if f.Given != nil || f.MoveFrom != nil || f.MaxMemoryMB > 0 || f.FromLastCopy {
+	if f.Given != nil || f.MoveFrom != nil || f.MaxMemoryMB > 0 || f.FromLastCopy || f.settingsFile != "" {
 		return "", nil, cli.Errorf(cli.ExitUsage, "run the command without --tls first; nothing was changed", "--tls moves this installation, and does nothing else")
 	}
 	done := `Redis uses TLS, and the nodes speak both TLS and plain HTTP. Give Go programs the new address now.
@@ -46,6 +46,7 @@ When all other applications have the new variables, run "kelpie machines apply -
 		done = `All traffic is encrypted now. The passwords and tokens have crossed the network in clear before,
 so change them: "kelpie machines rotate" and "kelpie token".`
 	}
+	f.kind = "tls"
 	p, err := plan.MoveToTLS(f.all, f.finishes, fresh())
 	return f.change(p, err, done)
 }

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +17,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
@@ -30,12 +34,13 @@ All of them run on your computer, and reach the hosts by ssh. Name these by --ho
 KELPIE_MACHINES. A command that changes hosts first looks at all of them, has --dry-run, and continues
 when you repeat it. It keeps other operators' commands away while it runs.
 
-The status works while Redis is down, and needs no hosts on one of the machines. Troubles do not
-change the exit code. It does not look at jobs: "kelpie top" on a machine does. The settings of each
-host's node are in its /etc/kelpie/kelpie.yaml, and the manual is in its /usr/share/doc/kelpie.
+The status works while Redis is down, and needs no hosts on one of the machines. It names a command
+that is not finished, with the line that continues it. Troubles change the exit code only with --check.
+It does not look at jobs: "kelpie top" on a machine does. The manual is in /usr/share/doc/kelpie there.
 
-The JSON is {may_fail, whole, lacks, machines, plain_tokens}. may_fail is the last line, and whole is
-only about the reserve. A machine is {name, address, redis, sentinel, node, keeper, disk: {size, free,
+The JSON is {may_fail, whole, lacks, machines, plain_tokens, unfinished}. may_fail is the last line,
+whole is only about the reserve, and unfinished has those lines.
+A machine is {name, address, redis, sentinel, node, keeper, disk: {size, free,
 needed, error, no_inodes}, clock_ms, troubles}. A trouble is {cause, level, text, advice, command, on}.
 Its level is blocks (the reserve is not whole), problem or warning. plain_tokens are those that still
 arrive in clear at a node with TLS. With --report the JSON is {file, hosts, missing}.`
@@ -43,13 +48,14 @@ arrive in clear at a node with TLS. With --report the JSON is {file, hosts, miss
 const machinesExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply                     # install
   kelpie machines                           # the status
-  kelpie machines --json | jq .may_fail
+  kelpie machines --check                   # for a monitor
   kelpie machines --report report.tar.gz    # for support`
 
 type machinesFlags struct {
 	connect.Connection
 	hosts.Login
 	json   bool
+	check  bool
 	report string
 }
 
@@ -67,9 +73,11 @@ func New() *cobra.Command {
 	f.Connection.AddFlags(cmd)
 	f.Login.AddFlags(cmd)
 	cmd.Flags().StringVar(&f.report, "report", "", "write an archive for support to this `FILE`: status, settings, versions and logs, without secrets or payloads")
-	cli.CommandLineOnly(cmd, "report")
+	cmd.Flags().BoolVar(&f.check, "check", false, "exit with 1 unless any one machine may fail now")
+	cli.CommandLineOnly(cmd, "report", "check")
+	cmd.MarkFlagsMutuallyExclusive("report", "check")
 	cli.JSONFlag(cmd, &f.json, "one JSON object")
-	cmd.AddCommand(newApply(), newRestart(), newRotate(), newBackup(), newRestore(), newDrill(), newRemove())
+	cmd.AddCommand(newApply(), newSettings(), newRestart(), newRotate(), newBackup(), newRestore(), newDrill(), newRemove())
 	cmd.AddCommand(forScripts()...)
 	return cmd
 }
@@ -81,9 +89,27 @@ type machinesJSON struct {
 	Machines []health.Machine `json:"machines"`
 
 	PlainTokens []string `json:"plain_tokens,omitempty"`
+	Unfinished  []string `json:"unfinished,omitempty"`
 }
 
+// show gives a monitor one exit code, also if nothing answers.
 func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
+	err := f.showStatus(cmd)
+	if f.check && err != nil && cli.CodeOf(err) != cli.ExitUsage {
+		return cli.WithCode(cli.ExitFailed, err)
+	}
+	return err
+}
+
+// checked returns the error of --check.
+func (f *machinesFlags) checked(mayFail bool) error {
+	if f.check && !mayFail {
+		return cli.Failedf("no machine may fail now")
+	}
+	return nil
+}
+
+func (f *machinesFlags) showStatus(cmd *cobra.Command) error {
 	switch flags := cmd.Flags(); {
 	case flags.Changed("report"):
 		return f.writeReport(cmd)
@@ -108,7 +134,23 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 		text = cli.OneLine("These tokens still arrive in clear: "+strings.Join(plain, ", ")) + ". Their programs need https:// and KELPIE_CA.\n\n" + text
 	}
 	mayFail := r.Whole && overview.SurvivesLossOfNode(nodes)
-	return cli.NewOutput(cmd, f.json).Result(machinesJSON{mayFail, r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain}, text)
+	err = cli.NewOutput(cmd, f.json).Result(machinesJSON{mayFail, r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain, unfinishedLines()}, text)
+	if hosts.IsOnHost() {
+		f.warnOfHosts(cmd, new(hosts.Operator), plan.Hosts{{}})
+	}
+	return cmp.Or(err, f.checked(mayFail))
+}
+
+// unfinishedLines reads the notes of this host.
+func unfinishedLines() (lines []string) {
+	paths, _ := filepath.Glob(filepath.Join(scripts.StateDir, scripts.UnfinishedPrefix+"*")) // the pattern is valid
+	for _, path := range paths {
+		note, _ := os.ReadFile(path) // the command may just have ended
+		for _, u := range plan.ParseUnfinished(string(note)) {
+			lines = append(lines, u.Line)
+		}
+	}
+	return lines
 }
 
 // inspectWithNodes returns nil for the nodes if no master answers soon.
@@ -172,14 +214,19 @@ func writeMachines(text *strings.Builder, machines []health.Machine) {
 		cells := []string{m.Name, m.Address, m.Redis, m.Sentinel, m.Node, m.DiskText(), m.ClockText(), cmp.Or(causes, "-")}
 		fmt.Fprintln(w, strings.Join(cli.Map(cells, cli.OneLine), "\t"))
 	}
-	_ = w.Flush() // into memory
+	_ = w.Flush()      // into memory
+	isAdvised := false // of the one command for all machines with an old program
 	for _, m := range machines {
 		for _, t := range m.Troubles {
 			mark := "!"
 			if t.Level == health.Warning {
 				mark = "warning:"
 			}
-			fmt.Fprintf(text, "\n%s %s\n  > %s\n", mark, cli.OneLine(m.Describe(t)), cli.OneLine(t.Advice))
+			fmt.Fprintf(text, "\n%s %s\n", mark, cli.OneLine(m.Describe(t)))
+			if t.Cause != health.OldProgram || !isAdvised {
+				fmt.Fprintf(text, "  > %s\n", cli.OneLine(t.Advice))
+			}
+			isAdvised = isAdvised || t.Cause == health.OldProgram
 			if t.Command != "" {
 				fmt.Fprintf(text, "  on %s: %s\n", cli.OneLine(t.On), cli.OneLine(t.Command))
 			}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/rs/zerolog"
 
@@ -96,13 +94,13 @@ func parseProgram(s string, lenient bool) (p program, warning string, err error)
 	if strings.HasPrefix(text, "[") {
 		err = json.Unmarshal([]byte(text), &p.line)
 	} else {
-		p.line, warning, err = splitWords(text)
+		p.line, warning, err = cli.SplitWords(text)
 	}
-	if lenient && errors.Is(err, errQuote) {
+	if lenient && errors.Is(err, cli.ErrQuote) {
 		p.line, warning, err = strings.Fields(text), err.Error()+": all quotes and backslashes are passed on as they are", nil
 	}
 	switch {
-	case errors.Is(err, errQuote):
+	case errors.Is(err, cli.ErrQuote):
 		return p, "", err
 	case err != nil, len(p.line) == 0, p.line[0] == "":
 		return p, "", errProgram
@@ -131,64 +129,4 @@ func (p *programs) kinds() []string {
 		kinds = append(kinds, one.kind)
 	}
 	return kinds
-}
-
-var errQuote = errors.New("a quote or a backslash at the end is not closed")
-
-// shellSyntax has the operators and expansions of a shell that lines of a crontab use.
-const shellSyntax = "|&;<>$`*"
-
-const (
-	warnShell     = `no shell runs it, so the program gets %s as text; for a shell write [sh, -c, '...'] in the file or sh -c '...', else put it in quotes`
-	warnBackslash = `a backslash outside quotes is dropped; write \\ to pass one on`
-)
-
-// splitWords splits a command line at spaces. Quotes and backslashes group words as in a
-// shell; nothing is expanded. The warning names the first probable mistake outside quotes: syntax
-// of a shell, or a backslash before a letter or a digit.
-func splitWords(s string) (words []string, warning string, err error) {
-	var word strings.Builder
-	var quote rune
-	begun, escaped := false, false
-	for len(s) > 0 {
-		r, size := utf8.DecodeRuneInString(s)
-		char := s[:size] // as it is, also where it is not UTF-8
-		s = s[size:]
-		switch {
-		case escaped:
-			if quote != 0 && !strings.ContainsRune("\"\\$`", r) {
-				word.WriteByte('\\')
-			}
-			if warning == "" && quote == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
-				warning = warnBackslash
-			}
-			word.WriteString(char)
-			escaped = false
-		case r == '\\' && quote != '\'':
-			begun, escaped = true, true
-		case r == quote:
-			quote = 0
-		case quote == 0 && (r == '"' || r == '\''):
-			begun, quote = true, r
-		case quote == 0 && unicode.IsSpace(r):
-			if begun {
-				words = append(words, word.String())
-				word.Reset()
-				begun = false
-			}
-		default:
-			if warning == "" && quote == 0 && (strings.ContainsRune(shellSyntax, r) || r == '~' && !begun) {
-				warning = fmt.Sprintf(warnShell, char)
-			}
-			begun = true
-			word.WriteString(char)
-		}
-	}
-	if quote != 0 || escaped {
-		return nil, "", errQuote
-	}
-	if begun {
-		words = append(words, word.String())
-	}
-	return words, warning, nil
 }

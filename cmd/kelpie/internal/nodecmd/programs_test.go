@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 )
 
 func TestACommandLineIsSplitAsInAShell(t *testing.T) {
@@ -20,12 +22,12 @@ func TestACommandLineIsSplitAsInAShell(t *testing.T) {
 		"a\u00a0b M\xfcller":            {"a", "b", "M\xfcller"},
 		"":                              nil,
 	} {
-		if got, _, err := splitWords(text); err != nil || !slices.Equal(got, want) {
+		if got, _, err := cli.SplitWords(text); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %q, %v, want %q", text, got, err, want)
 		}
 	}
 	for _, text := range []string{`a "b`, `a 'b`, `a b\`, `a "b\"`} {
-		if got, _, err := splitWords(text); err == nil {
+		if got, _, err := cli.SplitWords(text); err == nil {
 			t.Errorf("%s: %q, want an error", text, got)
 		}
 	}

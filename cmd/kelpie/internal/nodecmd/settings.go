@@ -183,12 +183,18 @@ func parseGossipKey(s string) (string, error) {
 // secret can be a reference.
 func parseHookSecret(s string) (string, error) {
 	parse := config.ParseSecret(cli.ParseText("a secret"))
-	host, secret, found := strings.Cut(s, "=")
-	if !found || config.IsReference(s) || strings.HasPrefix(s, "whsec_") { // base64 can end in "="
+	host, secret, found := CutHookHost(s)
+	if !found {
 		return parse(s)
 	}
 	secret, err := parse(secret)
 	return host + "=" + secret, err
+}
+
+// CutHookHost splits HOST=SECRET of --webhook-secret.
+func CutHookHost(s string) (host, secret string, found bool) {
+	host, secret, found = strings.Cut(s, "=")
+	return host, secret, found && !config.IsReference(s) && !strings.HasPrefix(s, "whsec_") // base64 can end in "="
 }
 
 func parseHoldHost(s string) (string, error) {

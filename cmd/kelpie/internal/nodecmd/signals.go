@@ -176,6 +176,8 @@ func valueOf(f *pflag.Flag) string {
 // reload reads all settings again, as a start does. If there is any fault nothing changes.
 // It logs the faults, or which settings have changed and which need a restart.
 func (r *reloader) reload() error {
+	var answer config.Reloaded
+	defer func() { answer.Leave(os.Getenv("STATE_DIRECTORY")) }()
 	flags, f, p, err := buildAgain(r.root, r.args, r.path) // the path is given, so that a missing file is a fault
 	for _, warning := range p.Warnings {
 		r.log.Warn().Msg(warning)
@@ -212,7 +214,7 @@ func (r *reloader) reload() error {
 		changed = append(changed, "limits")
 	}
 	r.app, r.schedules, r.limits = app, f.Config.Schedules, f.Config.Limits
-	r.logChanges(flags, changed, needRestart)
+	answer.IsComplete = r.logChanges(flags, changed, needRestart)
 	return nil
 }
 
@@ -263,8 +265,8 @@ func queueNames(queues []node.Queue, strict bool) []string {
 }
 
 // logChanges logs which settings differ from those that were in force. changed has the
-// settings without a flag.
-func (r *reloader) logChanges(flags *pflag.FlagSet, changed, needRestart []string) {
+// settings without a flag. It reports whether all are in force now.
+func (r *reloader) logChanges(flags *pflag.FlagSet, changed, needRestart []string) bool {
 	var waiting []string
 	for _, f := range config.Settings(flags) {
 		value := valueOf(f)
@@ -281,4 +283,5 @@ func (r *reloader) logChanges(flags *pflag.FlagSet, changed, needRestart []strin
 	if len(waiting) > 0 {
 		r.log.Warn().Strs("settings", waiting).Msg("these settings have changed in the file, and need a restart")
 	}
+	return len(waiting) == 0
 }

@@ -85,15 +85,21 @@ func (*urlsFlag) TakesPairs() bool { return false }
 // nextURL finds a comma between two values. Other commas belong to a password or to a list of hosts.
 var nextURL = regexp.MustCompile(`,\s*(?:[a-z][a-z0-9+]*://|file:|cred:)`)
 
-func (f *urlsFlag) Set(s string) error {
+// SplitURLs returns the values in one text of --outbox.
+func SplitURLs(s string) []string {
 	if at := nextURL.FindStringIndex(s); at != nil {
-		if err := f.Set(s[:at[0]]); err != nil {
+		return append([]string{s[:at[0]]}, SplitURLs(s[at[0]+1:])...)
+	}
+	return []string{s}
+}
+
+func (f *urlsFlag) Set(s string) error {
+	for _, url := range SplitURLs(s) {
+		if _, err := config.ParseSecret(f.add)(url); err != nil {
 			return err
 		}
-		return f.Set(s[at[0]+1:])
 	}
-	_, err := config.ParseSecret(f.add)(s)
-	return err
+	return nil
 }
 
 func (f *urlsFlag) add(url string) (string, error) {

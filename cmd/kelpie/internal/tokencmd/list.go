@@ -71,6 +71,7 @@ func (p *place) list(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
+	defer r.close()
 	list := cli.NewOutput(cmd, p.json).Listing("ID", "NAME", "ROLES", "QUEUES", "EXPIRES", "ON")
 	for _, t := range r.tokens() {
 		on := strings.Join(t.Hosts, ",")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
@@ -135,18 +136,19 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	if err != nil {
 		return err
 	}
+	defer r.close()
 	for _, h := range r.hosts {
 		if !f.caller.Expires.IsZero() && !h.KnowsExpiry() {
 			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it, with the program and the package of 1.7; nothing was changed`,
 				"%s: a node of release 1.6 does not start with a token that expires", h.Name)
 		}
 	}
-	if r.change(cmd.Context(), "add_token", made.Line); len(r.hosts) == 0 {
+	if r.change(cmd.Context(), scripts.AddToken, made.Line); len(r.hosts) == 0 {
 		return cli.WithHint("no host has the token", r.failures)
 	}
 	var printed strings.Builder
 	lines := []string{"KELPIE_TOKEN=" + made.Token}
-	if r.operator.Call(cmd.Context(), r.hosts[0].Name, &printed, "print_variables", r.hosts.Scheme()) == nil { // only the three machines have them
+	if r.operator.Call(cmd.Context(), r.hosts[0].Name, &printed, scripts.PrintVariables, r.hosts.Scheme()) == nil { // only the three machines have them
 		isForHTTP := regexp.MustCompile(`(?m)^KELPIE_(API|CA)=.*`)
 		lines = append(isForHTTP.FindAllString(printed.String(), -1), lines...)
 	}
@@ -161,7 +163,7 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	if !f.json {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Save the token now: it is shown only once. Its id is %s, and the nodes of %s accept it.\n", made.ID, r.names())
 	}
-	r.warnOfOtherNodes(cmd.Context())
+	r.warnOfOtherNodes(cmd)
 	return r.failed("its nodes refuse the token until you add this line to its token file, usually /etc/kelpie/tokens: " + made.Line)
 }
 

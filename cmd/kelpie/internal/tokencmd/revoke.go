@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
@@ -45,24 +46,23 @@ func newRevoke() *cobra.Command {
 
 func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	const repeat = "its nodes may still accept the token; repeat the command when all hosts can take part"
-	r, err := f.reach(cmd)
+	var due []listed
+	r, err := f.reachInGroups(cmd, func(group *reached) (err error) {
+		due, err = f.revokeOn(cmd, group, strings.TrimSpace(args[0]), due)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	which := strings.TrimSpace(args[0])
-	due := slices.DeleteFunc(r.tokens(), func(t listed) bool { return t.Name != which && t.ID != which && t.hash != access.HashOf(which) })
+	defer r.close()
 	if len(due) == 0 && r.failures != nil {
 		return r.failed("the other hosts have no such token; " + repeat)
 	} else if len(due) == 0 {
 		return cli.Errorf(cli.ExitNotFound, `it may be revoked already; "kelpie token list" shows the tokens`, "there is no such token on %s", r.names())
 	}
-	if err := f.confirm(cmd, due); err != nil {
-		return err
-	}
 	did := "Would revoke"
 	if !f.DryRun {
 		did = "Revoked"
-		r.revoke(cmd.Context(), cli.Map(due, func(t listed) string { return t.hash }))
 		time.Sleep(access.LookEvery) // then busy nodes refuse it too
 	}
 	if len(r.hosts) == 0 {
@@ -75,8 +75,32 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	if err := cli.NewOutput(cmd, f.json).Result(due, strings.Join(lines, "\n")); err != nil {
 		return err
 	}
-	r.warnOfOtherNodes(cmd.Context())
+	r.warnOfOtherNodes(cmd)
 	return r.failed(repeat)
+}
+
+// revokeOn revokes the tokens that a group of hosts has, and adds them to those of the groups before.
+func (f *revokeFlags) revokeOn(cmd *cobra.Command, group *reached, which string, due []listed) ([]listed, error) {
+	found := slices.DeleteFunc(group.tokens(), func(t listed) bool { return t.Name != which && t.ID != which && t.hash != access.HashOf(which) })
+	known := len(due)
+	for _, t := range found {
+		if i := slices.IndexFunc(due, func(d listed) bool { return d.hash == t.hash }); i >= 0 {
+			due[i].Hosts = append(due[i].Hosts, t.Hosts...)
+		} else {
+			due = append(due, t)
+		}
+	}
+	if len(due) > known {
+		if err := f.confirm(cmd, due); err != nil && known > 0 {
+			return nil, fmt.Errorf("%w; %s is revoked on the hosts that answered first", err, due[0].ID)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if len(found) > 0 && !f.DryRun {
+		group.revoke(cmd.Context(), cli.Map(found, func(t listed) string { return t.hash }))
+	}
+	return due, nil
 }
 
 func (f *revokeFlags) confirm(cmd *cobra.Command, due []listed) error {
@@ -96,7 +120,7 @@ func (r *reached) revoke(ctx context.Context, hashes []string) {
 		r.keep(func(h plan.Host) error { return deleteLines(h.Name, hashes) })
 		return
 	}
-	r.change(ctx, append([]string{"delete_tokens"}, hashes...)...)
+	r.change(ctx, append([]string{scripts.DeleteTokens}, hashes...)...)
 	r.keep(func(h plan.Host) error {
 		now := plan.Host{Name: h.Name}
 		err := r.operator.Look(ctx, &now)

@@ -3,11 +3,14 @@
 package tokencmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,37 +68,93 @@ type reached struct {
 	failures error // of the others
 }
 
-// reach reads the tokens. It fails only if it finds no file at all.
+// reach reads the tokens. It fails only if it finds no file at all. The caller calls close.
 func (p *place) reach(cmd *cobra.Command) (*reached, error) {
+	return p.reachInGroups(cmd, func(*reached) error { return nil })
+}
+
+// lateAfter is how long the hosts that have answered wait for the next one.
+const lateAfter = 2 * time.Second
+
+// reachInGroups calls do for the hosts that answer together, so that a frozen one holds up no other.
+func (p *place) reachInGroups(cmd *cobra.Command, do func(group *reached) error) (*reached, error) {
 	switch usesHosts, err := p.usesHosts(cmd); {
 	case err != nil:
 		return nil, err
 	case !usesHosts && p.file == "":
 		return nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, set KELPIE_MACHINES, or add --file /etc/kelpie/tokens", "%s: the hosts are missing", cmd.CommandPath())
 	case !usesHosts:
-		return p.readFile(cmd)
+		r, err := p.readFile(cmd)
+		if err != nil {
+			return nil, err
+		}
+		return r, do(r)
 	}
 	o, all, err := p.OpenAny(cmd)
 	if err != nil {
 		return nil, err
 	}
-	found, failures := o.LookAtOnce(cmd.Context(), all)
-	r := &reached{o, found, errors.Join(failures...)}
-	if len(found) == 0 {
-		return nil, cli.WithHint("nothing was changed", r.failures)
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	r, answered := &reached{operator: o}, 0
+	for answers, isOpen := o.LookAtEach(ctx, all), true; isOpen && err == nil; {
+		group := &reached{operator: o}
+		isOpen = group.collect(answers)
+		sortLike(all, group.hosts)
+		answered += len(group.hosts)
+		if len(group.hosts) > 0 {
+			err = do(group)
+		}
+		r.hosts, r.failures = append(r.hosts, group.hosts...), errors.Join(r.failures, group.failures)
 	}
-	if r.failures == nil {
-		r.failures = found.CheckNamed()
+	if answered == 0 {
+		err = cli.WithHint("nothing was changed", r.failures)
 	}
+	if err != nil {
+		r.close()
+		return nil, err
+	}
+	sortLike(all, r.hosts)
+	r.failures = cmp.Or(r.failures, r.hosts.CheckNamed())
 	return r, nil
 }
 
-// warnOfOtherNodes names the nodes of three machines that have missed a change, if Redis answers soon.
-func (r *reached) warnOfOtherNodes(ctx context.Context) {
-	if r.failures == nil && len(r.hosts[0].Machines) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		_, _ = r.operator.Run(ctx, r.hosts.NameOtherNodes())
+// collect takes answers until the next is late. It reports whether more will come.
+func (r *reached) collect(answers <-chan hosts.Answer) bool {
+	var late <-chan time.Time
+	for {
+		select {
+		case <-late:
+			return true
+		case a, isOpen := <-answers:
+			if !isOpen {
+				return false
+			}
+			r.failures = errors.Join(r.failures, a.Err)
+			if a.Err == nil {
+				r.hosts, late = append(r.hosts, a.Host), time.After(lateAfter)
+			}
+		}
+	}
+}
+
+func sortLike(all, some plan.Hosts) {
+	place := func(h plan.Host) int {
+		return slices.IndexFunc(all, func(o plan.Host) bool { return o.Name == h.Name })
+	}
+	slices.SortStableFunc(some, func(a, b plan.Host) int { return place(a) - place(b) })
+}
+
+func (r *reached) close() {
+	if r.operator != nil {
+		r.operator.Close()
+	}
+}
+
+// warnOfOtherNodes names the nodes of three machines that have missed a change.
+func (r *reached) warnOfOtherNodes(cmd *cobra.Command) {
+	if warning := r.hosts.LeftAlone(); r.failures == nil && warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(warning))
 	}
 }
 
@@ -116,16 +175,21 @@ func (r *reached) change(ctx context.Context, call ...string) {
 	r.keep(func(h plan.Host) error { return hosts.Explain(h.Name, r.operator.Call(ctx, h.Name, nil, call...)) })
 }
 
+// keep tries all hosts at once, and drops those that fail.
 func (r *reached) keep(try func(plan.Host) error) {
+	failures := make([]error, len(r.hosts))
+	var tries sync.WaitGroup
+	for i, h := range r.hosts {
+		tries.Go(func() { failures[i] = try(h) })
+	}
+	tries.Wait()
 	var kept plan.Hosts
-	for _, h := range r.hosts {
-		if err := try(h); err != nil {
-			r.failures = errors.Join(r.failures, err)
-		} else {
+	for i, h := range r.hosts {
+		if failures[i] == nil {
 			kept = append(kept, h)
 		}
 	}
-	r.hosts = kept
+	r.hosts, r.failures = kept, errors.Join(r.failures, errors.Join(failures...))
 }
 
 func (r *reached) names() string {

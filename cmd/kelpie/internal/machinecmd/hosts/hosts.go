@@ -1,44 +1,30 @@
 // Package hosts looks at hosts, locks them, and carries out plans. What runs on a host is a function
-// of the files in scripts.
+// of package scripts.
 package hosts
 
 import (
 	"bytes"
 	"cmp"
 	"context"
-	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-//go:embed scripts/*.sh
-var scripts embed.FS
-
-var functions = sync.OnceValue(func() string {
-	var all []byte
-	names, _ := fs.Glob(scripts, "scripts/*.sh") // they are part of the program
-	for _, name := range names {
-		text, _ := scripts.ReadFile(name)
-		all = append(all, text...)
-	}
-	return string(all)
-})
-
-// Operator reaches hosts by their names. The name "" is this computer.
+// Operator reaches hosts by their names. The name "" is this computer. Its user calls Close.
 type Operator struct {
-	SSH      []string
+	SSH      *remote.SSH
 	Sudo     bool
 	Progress io.Writer
 
@@ -57,7 +43,7 @@ func (o *Operator) Say(host, what string) {
 
 // Call runs a function of the scripts. stdout may be nil.
 func (o *Operator) Call(ctx context.Context, host string, stdout io.Writer, call ...string) error {
-	return o.host(host).Run(ctx, functions()+remote.Quote(call...), stdout, nil)
+	return o.host(host).Run(ctx, scripts.Text()+remote.Quote(call...), stdout, nil)
 }
 
 // Dial connects to an address as a host sees it.
@@ -68,6 +54,10 @@ func (o *Operator) Dial(host, address string, stderr io.Writer) (net.Conn, error
 // Explain names the host in the error of its first call.
 func Explain(host string, err error) error {
 	switch {
+	case IsRefused(err):
+		return fmt.Errorf("%s: cannot log in: %w\nssh chooses the user, by default yours. Name one as in root@vm1, or as in admin@vm1 with --sudo", host, err)
+	case err != nil && strings.Contains(err.Error(), "sudo: "):
+		return fmt.Errorf("%s: %w\n--sudo needs a sudo that asks for no password: give the user NOPASSWD in /etc/sudoers.d", host, err)
 	case remote.IsLost(err):
 		return fmt.Errorf("%s: cannot log in: %w", host, err)
 	case err != nil && host != "":
@@ -76,33 +66,60 @@ func Explain(host string, err error) error {
 	return err
 }
 
+// IsRefused reports a host that answers, but does not let this user in. Only the message of ssh tells that.
+func IsRefused(err error) bool {
+	return remote.IsLost(err) && strings.Contains(err.Error(), "Permission denied")
+}
+
 // Look fills in the facts of a host.
 func (o *Operator) Look(ctx context.Context, h *plan.Host) error {
 	var out bytes.Buffer
-	err := o.Call(ctx, h.Name, &out, "look")
+	err := o.Call(ctx, h.Name, &out, scripts.Look)
 	if err == nil {
 		err = h.ReadFacts(out.String())
 	}
 	return Explain(h.Name, err)
 }
 
-// LookAtOnce is Look for all hosts. It returns those that have answered, and an error for each in the order of all.
-func (o *Operator) LookAtOnce(ctx context.Context, all plan.Hosts) (reached plan.Hosts, failures []error) {
-	all, failures = slices.Clone(all), make([]error, len(all))
+// Answer is a host with its facts, or with the reason why it has none.
+type Answer struct {
+	plan.Host
+	Err error
+}
+
+// LookAtEach is Look for all hosts at once. The answers come as they arrive, and then the channel is closed.
+func (o *Operator) LookAtEach(ctx context.Context, all plan.Hosts) <-chan Answer {
+	answers := make(chan Answer, len(all))
 	var looks sync.WaitGroup
-	for i := range all {
-		looks.Go(func() { failures[i] = o.Look(ctx, &all[i]) })
+	for _, h := range all {
+		looks.Go(func() {
+			err := o.Look(ctx, &h)
+			answers <- Answer{h, err}
+		})
 	}
-	looks.Wait()
-	for i, h := range all {
-		if failures[i] == nil {
-			reached = append(reached, h)
+	go func() {
+		looks.Wait()
+		close(answers)
+	}()
+	return answers
+}
+
+// LookAtOnce waits for LookAtEach. It returns the hosts that have answered, and an error for each, in the order of all.
+func (o *Operator) LookAtOnce(ctx context.Context, all plan.Hosts) (reached plan.Hosts, failures []error) {
+	answers := map[string]Answer{}
+	for a := range o.LookAtEach(ctx, all) {
+		answers[a.Name] = a
+	}
+	for _, h := range all {
+		failures = append(failures, answers[h.Name].Err)
+		if answers[h.Name].Err == nil {
+			reached = append(reached, answers[h.Name].Host)
 		}
 	}
 	return reached, failures
 }
 
-// Lock keeps other operators away from some hosts until Unlock, or until this program ends. It
+// Lock keeps other operators away from some hosts until Close, or until this program ends. It
 // takes them in the order of their names, so that one of two operators wins.
 func (o *Operator) Lock(ctx context.Context, who string, names []string) error {
 	o.who, o.locks = who, map[string]*remote.Session{}
@@ -115,20 +132,23 @@ func (o *Operator) Lock(ctx context.Context, who string, names []string) error {
 }
 
 func (o *Operator) lock(ctx context.Context, name string) error {
-	session, err := o.host(name).Open(ctx, functions()+remote.Quote("lock", o.who), func(line string) { o.Say(name, line) })
+	session, err := o.host(name).Open(ctx, scripts.Text()+remote.Quote(scripts.Lock, o.who), func(line string) { o.Say(name, line) })
 	if err == nil {
 		o.locks[name] = session
 	}
 	return err
 }
 
-// Unlock ends Lock.
-func (o *Operator) Unlock() {
+// Close ends Lock, and the connections.
+func (o *Operator) Close() {
 	var closing sync.WaitGroup
 	for _, session := range o.locks {
 		closing.Go(session.Close)
 	}
 	closing.Wait()
+	if o.SSH != nil {
+		o.SSH.Close()
+	}
 }
 
 // checkLocks fails if another operator may have come in between.
@@ -144,7 +164,7 @@ func (o *Operator) checkLocks() error {
 // Reserve asks a machine about the reserve.
 func (o *Operator) Reserve(ctx context.Context, host string) (plan.Reserve, error) {
 	var out bytes.Buffer
-	if err := o.Call(ctx, host, &out, "reserve"); err != nil {
+	if err := o.Call(ctx, host, &out, scripts.Reserve); err != nil {
 		return plan.Reserve{}, err
 	}
 	return parseReserve(out.Bytes()), nil
@@ -162,7 +182,7 @@ func parseReserve(output []byte) plan.Reserve {
 		reserve
 		Reserve *reserve
 	}
-	if json.Unmarshal(output[max(bytes.IndexByte(output, '{'), 0):], &status) != nil {
+	if json.Unmarshal(output, &status) != nil {
 		return plan.Reserve{Lacks: []string{`"kelpie machines" there gives no answer`}}
 	}
 	if status.Reserve != nil {

@@ -1,10 +1,11 @@
 package hosts
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,15 +17,16 @@ import (
 )
 
 // newOperator reaches hosts that are folders of dir. As ssh does, it gives its last argument to a shell.
+// The login prints a text before and after that.
 func newOperator(t *testing.T, dir string) *Operator {
 	if runtime.GOOS != "linux" {
 		t.Skip("the scripts are for Linux hosts")
 	}
 	ssh := filepath.Join(t.TempDir(), "ssh")
-	script := "cd " + remote.Quote(dir) + `/"$1" 2>/dev/null || { echo no route >&2; exit 255; }; MACHINE_ROOT=$PWD exec sh -c "$2"`
+	script := "cd " + remote.Quote(dir) + `/"$1" 2>/dev/null || { echo no route >&2; exit 255; }; printf 'Welcome\nlooked'; MACHINE_ROOT=$PWD sh -c "$2"; code=$?; echo Goodbye; exit $code`
 	testkit.Check(t, os.WriteFile(ssh, []byte(script), 0o600))
-	o := &Operator{SSH: []string{"sh", ssh}, Progress: t.Output()}
-	t.Cleanup(o.Unlock)
+	o := &Operator{SSH: remote.NewSSH([]string{"sh", ssh}), Progress: t.Output()}
+	t.Cleanup(o.Close)
 	return o
 }
 
@@ -84,7 +86,7 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 	}
 	kill()
 	testkit.Check(t, second.Lock(t.Context(), "Bob", []string{"vm1", "vm2"}))
-	first.Unlock()
+	first.Close()
 	if _, err := first.Run(t.Context(), plan.Step{Host: "vm1", What: "go on", Call: []string{"true"}}); err == nil || !strings.Contains(err.Error(), "was lost") {
 		t.Errorf("the first went on without its lock: %v", err)
 	}
@@ -109,28 +111,58 @@ func TestAFailedStepIsUndoneAndEndsThePlan(t *testing.T) {
 	}
 }
 
-func TestEachFunctionThatAPlanNamesExists(t *testing.T) {
+func TestOutputArrivesWholeAndAlone(t *testing.T) {
 	t.Parallel()
-	found := 0
-	for _, file := range testkit.Must(filepath.Glob("../plan/*.go")) {
-		for _, m := range regexp.MustCompile(`"([a-z]+(?:_[a-z]+)+)"`).FindAllStringSubmatch(string(testkit.Must(os.ReadFile(file))), -1) {
-			found++
-			if !strings.Contains(functions(), "\n"+m[1]+"() ") {
-				t.Errorf("%s names %s", file, m[1])
-			}
+	dir := newHosts(t, "vm1")
+	o := newOperator(t, dir)
+	for _, size := range []int{0, 1, 3 << 20} {
+		content := make([]byte, size)
+		rand.Read(content)
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, "vm1", "from"), content, 0o600))
+		var out bytes.Buffer
+		testkit.Check(t, o.Call(t.Context(), "vm1", &out, "cat", "from"))
+		if !bytes.Equal(out.Bytes(), content) {
+			t.Errorf("%d bytes came as %d", size, out.Len())
 		}
 	}
-	if found < 30 {
-		t.Errorf("found only %d", found)
+	o.SSH = remote.NewSSH([]string{"sh", "-c", "echo This account is for sftp only"})
+	if err := o.Call(t.Context(), "vm1", nil, "true"); err == nil || err.Error() != "the login runs no shell commands: This account is for sftp only" {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestATurnThatFailsRunsItsRescue(t *testing.T) {
+	t.Parallel()
+	for fails, want := range map[string]string{"true": "drained restarted ", "false": "drained resumed "} {
+		var out strings.Builder
+		say := func(text string) []string { return []string{"printf", "%s ", text} }
+		script := turnScript(plan.Step{Calls: [][]string{say("drained"), {fails}, say("restarted")}, Rescue: [][]string{{"false"}, say("resumed")}})
+		err := newOperator(t, newHosts(t, "vm1")).host("vm1").Run(t.Context(), script, &out, nil)
+		if out.String() != want || (err == nil) != (fails == "true") {
+			t.Errorf("with %s: %q, %v", fails, &out, err)
+		}
+	}
+}
+
+func TestAFileThatWasJustEditedIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	dir := newHosts(t, "vm1")
+	path := filepath.Join(dir, "kelpie.yaml")
+	testkit.Check(t, os.WriteFile(path, []byte("edited"), 0o640))
+	for _, tt := range [][2]string{{"seen", "edited"}, {"edited", "next"}} {
+		_, err := newOperator(t, dir).Run(t.Context(), plan.Step{Host: "vm1", Action: plan.Write, File: plan.File{Path: path, Text: "next", Before: tt[0]}})
+		if got := string(testkit.Must(os.ReadFile(path))); got != tt[1] || (err == nil) != (got == "next") || testkit.Must(os.Stat(path)).Mode() != 0o640 {
+			t.Errorf("after %q: %q, %v", tt[0], got, err)
+		}
 	}
 }
 
 func TestTheReserveOfBothCommands(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]plan.Reserve{
-		`Welcome!` + "\n" + `{"whole":true,"lacks":[],"machines":[{"address":"a","troubles":[{"level":"warning"}]}]}`: {IsWhole: true},
-		`{"whole":false,"lacks":["x"],"machines":[{"address":"a","troubles":[{"level":"blocks"}]}]}`:                  {Lacks: []string{"x"}, Blocked: []string{"a"}},
-		`{"problems":[],"reserve":{"whole":true,"lacks":[]}}`:                                                         {IsWhole: true},
+		`{"whole":true,"lacks":[],"machines":[{"address":"a","troubles":[{"level":"warning"}]}]}`:    {IsWhole: true},
+		`{"whole":false,"lacks":["x"],"machines":[{"address":"a","troubles":[{"level":"blocks"}]}]}`: {Lacks: []string{"x"}, Blocked: []string{"a"}},
+		`{"problems":[],"reserve":{"whole":true,"lacks":[]}}`:                                        {IsWhole: true},
 		``: {Lacks: []string{`"kelpie machines" there gives no answer`}},
 	} {
 		if got := parseReserve([]byte(text)); got.IsWhole != want.IsWhole || !slices.Equal(got.Lacks, want.Lacks) || !slices.Equal(got.Blocked, want.Blocked) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,7 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
-const hostsVariable = "KELPIE_MACHINES"
+const (
+	hostsVariable = "KELPIE_MACHINES"
+	machinesFile  = "/etc/kelpie-redis/machines"
+)
 
 // Login holds the flags that say how to reach the hosts.
 type Login struct {
@@ -40,8 +44,11 @@ func (l *Login) Targets() []string {
 	return strings.FieldsFunc(cmp.Or(l.Hosts, os.Getenv(hostsVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n", r) })
 }
 
-// Open checks the flags. Nothing is sent yet.
+// Open checks the flags. Nothing is sent yet. On a host of an installation, its three machines are the default.
 func (l *Login) Open(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
+	if known, err := os.ReadFile(machinesFile); err == nil && len(l.Targets()) == 0 {
+		l.Hosts = string(known)
+	}
 	return l.open(cmd, ParseHosts)
 }
 
@@ -58,11 +65,14 @@ func (l *Login) open(cmd *cobra.Command, parse func([]string) (plan.Hosts, error
 	if err != nil {
 		return nil, nil, cli.Usagef("%w", err)
 	}
-	ssh := strings.Fields(cmp.Or(strings.TrimSpace(l.ssh), remote.DefaultSSH))
+	ssh, _, err := cli.SplitWords(cmp.Or(strings.TrimSpace(l.ssh), "ssh"))
+	if err != nil {
+		return nil, nil, cli.Usagef("--ssh: %w", err)
+	}
 	if _, err := exec.LookPath(ssh[0]); err != nil {
 		return nil, nil, cli.Errorf(cli.ExitUsage, "install the client of OpenSSH, or correct --ssh", "the program %s is missing", ssh[0])
 	}
-	return &Operator{SSH: ssh, Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
+	return &Operator{SSH: remote.NewSSH(ssh), Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
 }
 
 // OpenOrLocal returns this computer as the only host if none is named.
@@ -70,8 +80,23 @@ func (l *Login) OpenOrLocal(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	if len(l.Targets()) > 0 {
 		return l.Open(cmd)
 	}
-	if _, err := os.Stat("/etc/kelpie-redis"); err != nil || os.Geteuid() != 0 {
+	if !IsOnHost() {
 		return nil, nil, cli.Errorf(cli.ExitUsage, "add --hosts vm1,vm2,vm3, set "+hostsVariable+", or run this as root on one of them", "%s: the hosts are missing", cmd.CommandPath())
 	}
 	return &Operator{Progress: cmd.ErrOrStderr()}, plan.Hosts{{IsServer: true}}, nil
+}
+
+// IsOnHost reports that this program runs as root on a host of an installation.
+func IsOnHost() bool {
+	_, err := os.Stat(filepath.Dir(machinesFile))
+	return err == nil && os.Geteuid() == 0
+}
+
+// HostFlags returns those with which another computer reaches the same hosts.
+func (l *Login) HostFlags() []string {
+	flags := []string{"--hosts", strings.Join(l.Targets(), ",")}
+	if l.sudo {
+		flags = append(flags, "--sudo")
+	}
+	return flags
 }

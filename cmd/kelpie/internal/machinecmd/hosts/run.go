@@ -10,17 +10,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
 )
 
 const (
-	inputFile = "/var/lib/kelpie-machines/input" // INPUT of the scripts
-
 	wholeWithin  = 10 * time.Minute // a large copy takes minutes
 	othersWithin = time.Minute      // a Sentinel rests for 30 s after a pause
-	rebootWithin = 15 * time.Minute
 	undoWithin   = time.Minute
 )
 
@@ -32,28 +31,52 @@ type Done struct {
 }
 
 // Run carries out steps, up to the first that fails.
-func (o *Operator) Run(ctx context.Context, steps ...plan.Step) (done []Done, _ error) {
-	restarted := map[string][]rollout.Restart{} // by unit
+func (o *Operator) Run(ctx context.Context, steps ...plan.Step) ([]Done, error) {
+	r := &run{Operator: o, restarted: map[string][]rollout.Restart{}}
+	err := r.all(ctx, steps)
+	return r.done, err
+}
+
+// run is the state of Run.
+type run struct {
+	*Operator
+	restarted map[string][]rollout.Restart // by unit
+	done      []Done
+}
+
+func (r *run) all(ctx context.Context, steps []plan.Step) error {
 	for _, s := range steps {
-		if !s.IsQuiet {
-			o.Say(s.Host, s.What)
+		if err := r.one(ctx, s); err != nil {
+			r.undo(ctx, s.Undo)
+			return r.revert(ctx, s, err)
 		}
-		began := time.Now()
-		var result bytes.Buffer
-		err := o.checkLocks()
-		if err == nil && s.Action == plan.Watch {
-			err = o.watchNode(ctx, s, restarted)
-		} else if err == nil {
-			err = o.act(ctx, s, &result)
-		}
-		if err != nil {
-			o.undo(ctx, s.Undo)
-			return done, failure(ctx, s, err)
-		}
-		lines := strings.FieldsFunc(result.String(), func(r rune) bool { return r == '\n' })
-		done = append(done, Done{s, time.Since(began), lines})
 	}
-	return done, nil
+	return nil
+}
+
+func (r *run) one(ctx context.Context, s plan.Step) error {
+	if !s.IsQuiet {
+		r.Say(s.Host, s.What)
+	}
+	began := time.Now()
+	var result bytes.Buffer
+	var next []plan.Step
+	err := r.checkLocks()
+	switch {
+	case err != nil:
+	case s.Action == plan.Watch:
+		err = r.watchNode(ctx, s, r.restarted)
+	case s.Action == plan.Reload:
+		next, err = r.reload(ctx, s)
+	default:
+		err = r.act(ctx, s, &result)
+	}
+	if err != nil {
+		return failure(ctx, s, err)
+	}
+	lines := strings.FieldsFunc(result.String(), func(r rune) bool { return r == '\n' })
+	r.done = append(r.done, Done{s, time.Since(began), lines})
+	return r.all(ctx, next)
 }
 
 func failure(ctx context.Context, s plan.Step, err error) error {
@@ -63,7 +86,26 @@ func failure(ctx context.Context, s plan.Step, err error) error {
 	case errors.As(err, new(BadRelease)):
 		return err
 	}
-	return fmt.Errorf("%s: could not %s: %w", s.Host, s.What, err)
+	err = fmt.Errorf("%s: could not %s: %w", s.Host, s.What, err)
+	if s.Remedy == "" || remote.IsLost(err) {
+		return err
+	}
+	return cli.WithHint(s.Remedy, err)
+}
+
+// revert does nothing if the step may still run on its host.
+func (r *run) revert(ctx context.Context, s plan.Step, cause error) error {
+	if s.Revert == nil || ctx.Err() != nil || remote.IsLost(cause) || r.checkLocks() != nil {
+		return cause
+	}
+	if err := r.all(ctx, s.Revert); err != nil {
+		return errors.Join(cause, err)
+	}
+	hint := s.Host + " has its former settings again, but the hosts before it keep the new ones; correct the file, and repeat the command"
+	if errors.As(cause, new(BadRelease)) {
+		hint += ", or accept the fault with --ignore-failing"
+	}
+	return cli.WithHint(hint, cause)
 }
 
 // undo also runs after Ctrl-C.
@@ -85,14 +127,20 @@ func (o *Operator) act(ctx context.Context, s plan.Step, result io.Writer) error
 	case plan.AwaitOthers:
 		return o.awaitReserve(ctx, s.Host, othersWithin, func(r plan.Reserve) bool { return r.MayStop(s.Address) })
 	case plan.Reboot:
-		return o.reboot(ctx, s.Host)
+		return o.reboot(ctx, s)
+	case plan.Turn:
+		return o.turn(ctx, s)
+	case plan.Write:
+		return o.write(ctx, s.Host, s.File)
+	case plan.CheckSettings:
+		return o.CheckSettings(ctx, s.Host, s.File)
 	}
 	if err := o.upload(ctx, s.Input, s.Host); err != nil {
 		return err
 	}
-	script := functions() + remote.Quote(s.Call...)
+	script := scripts.Text() + remote.Quote(s.Call...)
 	if s.Action == plan.Change {
-		script = functions() + "begin_step\n" + remote.Quote(s.Call...)
+		script = asStep(remote.Quote(s.Call...))
 	}
 	stdout := map[plan.Output]io.Writer{plan.Shown: o.Progress, plan.Result: result}[s.Output]
 	stderr := map[plan.Output]io.Writer{plan.Messages: o.Progress}[s.Output]
@@ -102,6 +150,11 @@ func (o *Operator) act(ctx context.Context, s plan.Step, result io.Writer) error
 	return o.host(s.Host).Run(ctx, script, stdout, stderr)
 }
 
+// asStep returns a script for which the next command waits, even if this one is interrupted.
+func asStep(lines ...string) string {
+	return scripts.Text() + scripts.BeginStep + "\n" + strings.Join(lines, "\n")
+}
+
 func (o *Operator) upload(ctx context.Context, from plan.Source, host string) error {
 	if from.File != "" {
 		f, err := os.Open(from.File)
@@ -109,7 +162,7 @@ func (o *Operator) upload(ctx context.Context, from plan.Source, host string) er
 			return err
 		}
 		defer f.Close()
-		return o.host(host).Upload(ctx, f, inputFile)
+		return o.host(host).Upload(ctx, f, scripts.InputFile)
 	}
 	if from.Call == nil {
 		return nil
@@ -117,10 +170,10 @@ func (o *Operator) upload(ctx context.Context, from plan.Source, host string) er
 	r, w := io.Pipe()
 	uploaded := make(chan error, 1)
 	go func() {
-		uploaded <- o.host(host).Upload(ctx, r, inputFile)
+		uploaded <- o.host(host).Upload(ctx, r, scripts.InputFile)
 		_ = r.Close() // a failed upload ends the source
 	}()
-	err := o.host(from.Host).Run(ctx, functions()+"begin_step\n"+remote.Quote(from.Call...), w, nil)
+	err := o.host(from.Host).Run(ctx, asStep(remote.Quote(from.Call...)), w, nil)
 	_ = w.Close() // it never fails
 	if uploadErr := <-uploaded; uploadErr != nil || err == nil {
 		return uploadErr
@@ -149,30 +202,6 @@ func (o *Operator) awaitReserve(ctx context.Context, host string, limit time.Dur
 			return err
 		}
 	}
-}
-
-// reboot takes the lock of the host again. Meanwhile those of the others keep other operators away.
-func (o *Operator) reboot(ctx context.Context, host string) error {
-	if err := o.Call(ctx, host, nil, "begin_reboot"); err != nil {
-		return err
-	}
-	const goesDown = 3
-	err := o.Call(ctx, host, nil, "reboot_once")
-	if refusal, ok := errors.AsType[*remote.Error](err); ok && refusal.Code != goesDown && refusal.Stderr != "" && !remote.IsLost(err) {
-		return err
-	}
-	if session := o.locks[host]; session != nil {
-		session.Close()
-	}
-	for began := time.Now(); err != nil; err = o.Call(ctx, host, nil, "reboot_once") {
-		if time.Since(began) > rebootWithin {
-			return fmt.Errorf("it is not back after 15 minutes: %w", err)
-		}
-		if err := Sleep(ctx, 2*time.Second); err != nil {
-			return err
-		}
-	}
-	return o.lock(ctx, host)
 }
 
 // Sleep returns an error if ctx ends first.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
@@ -54,12 +55,12 @@ func (o *Operator) watchNode(ctx context.Context, s plan.Step, earlier map[strin
 }
 
 func (o *Operator) sample(ctx context.Context, host, config, unit string) (s rollout.Sample, _ error) {
-	script := functions()
+	script := scripts.Text()
 	if config != "" {
 		script += "export KELPIE_CONFIG=" + remote.Quote(config) + "\n"
 	}
 	var out bytes.Buffer
-	if err := o.host(host).Run(ctx, script+remote.Quote("sample", unit), &out, nil); err != nil {
+	if err := o.host(host).Run(ctx, script+remote.Quote(scripts.Sample, unit), &out, nil); err != nil {
 		return s, err
 	}
 	counts, nodes, _ := strings.Cut(out.String(), "\n")

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Apply makes the hosts a whole installation.
@@ -17,7 +19,8 @@ type Apply struct {
 	Restore       *Restore
 	MoveFrom      *Host // of the old Redis
 	Replace       *Replace
-	Plain, TLS    bool // what a new installation must be; without either it gets TLS
+	Settings      map[string]Settings // by host; the others keep theirs
+	Plain, TLS    bool                // what a new installation must be; without either it gets TLS
 }
 
 // applyPlanner is the state of Apply.Plan.
@@ -49,11 +52,12 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 	}
 	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
 	// So does one that replaces a machine.
-	parts := []func() error{s.check, s.installPackages, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.upgrade, s.finish}
+	parts := []func() error{s.checkSettings, s.installPackages, s.writeIdleSettings, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes}
+	upgradeAt := len(parts)
 	if len(s.withData) == Servers && s.source.IsConfigured || a.Replace != nil {
-		parts = []func() error{s.check, s.upgrade, s.installPackages, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes, s.finish}
+		upgradeAt = 0
 	}
-	for _, part := range parts {
+	for _, part := range slices.Concat([]func() error{s.check}, slices.Insert(parts, upgradeAt, s.upgrade), []func() error{s.finish}) {
 		if err := part(); err != nil {
 			return Plan{}, err
 		}
@@ -92,7 +96,7 @@ func (s *applyPlanner) check() (err error) {
 	for _, h := range s.all.where(func(h Host) bool { return h.Installed == "" && !isPrivate(h.Address()) }) {
 		s.plan.warn("%s is no private address: close the ports of %s to all but your own machines", h.Address(), h.Name)
 	}
-	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.setsMaxMemory, s.source.Installed == "" && !s.hasNewMaster)
+	s.limitMB, err = s.plan.checkSizes(s.servers, s.chosenMB, s.setsMaxMemory, s.source.Installed == "")
 	return err
 }
 
@@ -129,6 +133,11 @@ func (s *applyPlanner) upgrade() error {
 		if err := checkPackage(h, *s.Given); err != nil {
 			return err
 		}
+		if !isDown && s.needsTrial(h) {
+			s.plan.add(s.trial(h))
+		}
+	}
+	for _, h := range due {
 		if isDown {
 			s.upgradeAtOnce(&s.plan, h)
 		} else {
@@ -150,7 +159,7 @@ func (s *applyPlanner) installPackages() error {
 			s.plan.add(step)
 		}
 		if h.IsServer && !h.HasRedis {
-			s.plan.add(h.step("install Redis", "install_redis"))
+			s.plan.add(h.step("install Redis", scripts.InstallRedis))
 		}
 	}
 	if len(s.withData) == Servers { // their versions differ during an upgrade of Debian
@@ -185,7 +194,7 @@ func (s *applyPlanner) checkTLS() error {
 }
 
 func (s *applyPlanner) compareRedis(h Host, operator string, other Host, advice string) {
-	s.plan.add(h.step("use its Redis", "compare_redis", operator, other.Name, advice).reading(other.output("print_redis_series")).quiet())
+	s.plan.add(h.step("use its Redis", scripts.CompareRedis, operator, other.Name, advice).reading(other.output(scripts.PrintRedisSeries)).quiet())
 }
 
 // replaceData configures the hosts. A restore and a move also make a new master on the first.
@@ -218,12 +227,12 @@ func (s *applyPlanner) configure() {
 		if s.source.Installed != "" {
 			what = "keep the passwords, and configure " + address
 		}
-		s.plan.add(s.source.step(what, "configure_first", machines, address, fmt.Sprint(s.limitMB), mode))
+		s.plan.add(s.source.step(what, scripts.ConfigureFirst, machines, address, fmt.Sprint(s.limitMB), mode))
 	}
 	for _, h := range s.all.where(func(h Host) bool { return !h.IsConfigured && h.Name != s.source.Name }) {
 		what := fmt.Sprintf("copy the passwords and settings of %s, and configure %s", s.source.Name, h.Address())
-		settings := s.source.output(append([]string{"print_settings", h.role(), h.Address()}, s.servers.disputedTokens(s.source)...)...)
-		s.plan.add(h.step(what, "copy_settings", machines, h.Address(), h.role()).reading(settings))
+		settings := s.source.output(append([]string{scripts.PrintSettings, h.role(), h.Address()}, s.servers.disputedTokens(s.source)...)...)
+		s.plan.add(h.step(what, scripts.CopySettings, machines, h.Address(), h.role()).reading(settings))
 	}
 }
 
@@ -232,21 +241,21 @@ func (s *applyPlanner) startRedis() error {
 	master := slices.Concat(s.withData, s.servers)[0]
 	switch {
 	case s.hasNewMaster:
-		s.plan.add(master.step("create a master from "+s.origin(), "restore_master", s.backupID()).printing(Shown))
+		s.plan.add(master.step("create a master from "+s.origin(), scripts.RestoreMaster, s.backupID()).printing(Shown))
 	case len(s.withData) == 0:
-		s.plan.add(master.step("create an empty master", "init_redis", master.Address()))
+		s.plan.add(master.step("create an empty master", scripts.InitRedis, master.Address()))
 	case len(s.withData) == 1 && master.IsReplica:
-		s.plan.add(master.step("make its Redis the master", "make_master"))
+		s.plan.add(master.step("make its Redis the master", scripts.MakeMaster))
 	}
 	for _, h := range s.servers {
 		if len(s.withData) < 2 && h.Name != master.Name {
-			s.plan.add(h.step("prepare a replica of "+master.Address(), "init_redis", master.Address()))
+			s.plan.add(h.step("prepare a replica of "+master.Address(), scripts.InitRedis, master.Address()))
 		}
-		s.plan.add(h.step("run Redis, the Sentinel and the keeper", "run_redis"))
+		s.plan.add(h.step("run Redis, the Sentinel and the keeper", scripts.RunRedis))
 	}
 	limit := func(hosts Hosts) {
 		for _, h := range hosts.where(s.setsMaxMemory) {
-			s.plan.add(h.step(fmt.Sprintf("set maxmemory to %d MB", s.chosenMB), "set_maxmemory", fmt.Sprint(s.chosenMB)))
+			s.plan.add(h.step(fmt.Sprintf("set maxmemory to %d MB", s.chosenMB), scripts.SetMaxmemory, fmt.Sprint(s.chosenMB)))
 		}
 	}
 	// Full servers may need the memory to get well. A new one does not answer yet.
@@ -262,23 +271,37 @@ func (s *applyPlanner) startRedis() error {
 	return nil
 }
 
+// startNodes comes last to the running nodes that get other settings, so that new hosts have accepted theirs before.
 func (s *applyPlanner) startNodes() error {
-	for _, h := range s.all {
-		s.plan.add(h.step("run the node", append([]string{"run_nodes"}, h.units()...)...))
+	for _, h := range s.all.where(func(Host) bool { return s.Restore != nil }) {
+		s.plan.add(Step{Host: h.Name, What: "start a node with its settings", Action: CheckSettings, File: File{Path: scripts.SettingsFile}}.quiet())
+	}
+	for _, h := range s.all.where(func(h Host) bool { return !s.reloads(h) }) {
+		s.plan.add(h.runNodes())
+	}
+	for _, h := range s.all.where(s.reloads) {
+		s.rollOutSettings(h)
+		s.plan.add(h.runNodes().quiet())
 	}
 	return nil
+}
+
+func (h Host) runNodes() Step { return h.step("run the node", h.onUnits(scripts.RunNodes)...) }
+
+func (h Host) checkInstallation(all Hosts) Step {
+	return h.step("check the installation", scripts.CheckInstallation, fmt.Sprint(len(all))).as(Wait)
 }
 
 // finish deletes the notes last, so that a repeat knows what it continues.
 func (s *applyPlanner) finish() error {
 	first, moves := s.servers[0], s.MoveFrom != nil || s.all.isMoving()
 	if moves {
-		s.plan.add(first.step("let the moved queues run", "resume_restored"))
+		s.plan.add(first.step("let the moved queues run", scripts.ResumeRestored))
 	}
 	if s.Replace != nil {
-		s.plan.add(s.source.step("forget the old node", "forget_lost_node", s.Replace.Old[strings.LastIndex(s.Replace.Old, "@")+1:]).quiet())
+		s.plan.add(s.source.step("forget the old node", scripts.ForgetLostNode, s.Replace.Old[strings.LastIndex(s.Replace.Old, "@")+1:]).quiet())
 	}
-	check := s.source.step("check the installation", "check_installation", fmt.Sprint(len(s.all))).as(Wait)
+	check := s.source.checkInstallation(s.all)
 	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for
 		check = check.printing(Shown).quiet()
 	}
@@ -287,20 +310,24 @@ func (s *applyPlanner) finish() error {
 		scheme = "https"
 	}
 	s.plan.add(check, s.source.printVariables(scheme))
-	if s.Upgrades && s.all.IsComplete() {
-		s.plan.add(s.all.NameOtherNodes())
+	if (s.Upgrades || slices.ContainsFunc(s.all, s.reloads)) && s.all.IsComplete() {
+		s.plan.warnOfOtherNodes(s.all)
 	}
+	endRestore := first.step("end the restore", scripts.Forget, "restore", "backup.rdb").quiet()
 	if s.Restore != nil || first.Restore != "" {
-		s.plan.add(first.step("end the restore", "end_restore").quiet())
+		s.plan.add(endRestore)
+	}
+	if s.Restore != nil && s.Restore.Replaces {
+		s.plan.Held = []Step{s.source.printVariables(scheme), endRestore}
 	}
 	for _, h := range s.servers.where(func(Host) bool { return moves }) {
-		s.plan.add(h.step("end the move", "end_move").quiet())
+		s.plan.add(h.step("end the move", scripts.Forget, moving).quiet())
 	}
 	return nil
 }
 
 func (h Host) printVariables(scheme string) Step {
-	return h.step("read the variables", "print_variables", scheme).as(Wait).printing(Result).quiet()
+	return h.step("read the variables", scripts.PrintVariables, scheme).as(Wait).printing(Result).quiet()
 }
 
 // Scheme returns that of the nodes' HTTP.

@@ -3,6 +3,8 @@ package plan
 import (
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // isDown reports that all three machines have data, and none answers as the master.
@@ -52,15 +54,13 @@ func (s *applyPlanner) renewCertificates() error {
 	// The source comes first, so that all get the same renewed authorities.
 	for _, h := range slices.Concat(Hosts{source}, all.where(func(h Host) bool { return h.Name != source.Name })) {
 		if h.IsConfigured && h.HasBadRedisCert {
-			s.plan.add(h.step("renew the certificates of Redis, and restart the Sentinel", "renew_certificates").reading(source.output("secrets", "authorities")))
+			s.plan.add(h.step("renew the certificates of Redis, and restart the Sentinel", scripts.RenewCertificates).reading(source.output(scripts.Secrets, "authorities")))
 		}
 	}
 	for _, h := range due.where(func(h Host) bool { return h.HasBadNodeCert }) {
-		s.plan.add(h.step("renew the certificates of the node", "renew_node_certificates").reading(source.output("secrets", "for-node", h.Address())))
+		s.plan.add(h.step("renew the certificates of the node", scripts.RenewNodeCertificates).reading(source.output(scripts.Secrets, "for-node", h.Address())))
 		if len(h.Nodes) > 0 {
-			drains, undo := h.drains("try_drain")
-			s.plan.addWithUndo(undo, drains...)
-			s.plan.add(h.step("restart the node", append([]string{"restart_units"}, h.units()...)...))
+			s.plan.add(h.afterJobs(scripts.TryDrain, "restart it", h.onUnits(scripts.RestartUnits)))
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Fresh has the random values of one run. A repeat keeps the id that the hosts have.
@@ -124,7 +126,7 @@ func (c *change) jointStage(name string, steps ...Step) {
 }
 
 func (c *change) mark(h Host, stage string) Step {
-	return h.step("note the progress", "mark_done", c.id, stage).quiet()
+	return h.step("note the progress", scripts.MarkDone, c.id, stage).quiet()
 }
 
 // each returns one step for each of some hosts.
@@ -147,13 +149,13 @@ func (c *change) awaitWhole() Step {
 func (c *change) shareSecrets(what string) {
 	source := c.source()
 	if !c.isBegun() {
-		c.add(source.step("make "+what, "secrets", "begin", kindOf(c.id), c.id))
+		c.add(source.step("make "+what, scripts.Secrets, "begin", kindOf(c.id), c.id))
 	}
 	for _, h := range c.servers.where(func(h Host) bool { return h.Change != c.id && h.Name != source.Name }) {
-		c.add(h.step("copy them from "+source.Name, "put_change").reading(source.output("print_change")))
+		c.add(h.step("copy them from "+source.Name, scripts.PutChange).reading(source.Copy(scripts.ChangeFile)))
 	}
 	for _, h := range c.servers {
-		c.stage(h, "accepts", h.step("accept "+what, "accept_secrets"))
+		c.stage(h, "accepts", h.step("accept "+what, scripts.AcceptSecrets))
 	}
 }
 
@@ -161,9 +163,9 @@ func (c *change) shareSecrets(what string) {
 // so that no machine that has left knows them.
 func (c *change) changeOwnPasswords() {
 	c.jointStage(ownPasswords, slices.Concat(
-		c.servers.each("accept new passwords between the machines", "allow_own", c.fresh.Admin, c.fresh.Peer),
-		c.servers.each("log in with them", "use_own", c.fresh.Admin, c.fresh.Peer),
-		c.servers.each("refuse the old passwords between the machines", "refuse_others", c.fresh.Admin, c.fresh.Peer),
+		c.servers.each("accept new passwords between the machines", scripts.AllowOwn, c.fresh.Admin, c.fresh.Peer),
+		c.servers.each("log in with them", scripts.UseOwn, c.fresh.Admin, c.fresh.Peer),
+		c.servers.each("refuse the old passwords between the machines", scripts.RefuseOthers, c.fresh.Admin, c.fresh.Peer),
 	)...)
 }
 
@@ -172,18 +174,13 @@ func (h Host) restartNodes() []Step {
 	if len(h.Nodes) == 0 {
 		return nil
 	}
-	var p Plan
-	drains, undo := h.drains("drain")
-	p.add(h.configChecks()...)
-	p.addWithUndo(undo, drains...)
-	p.add(h.step("restart the node", append([]string{"restart_units"}, h.units()...)...))
-	return append(p.Steps, h.AwaitNodes()...)
+	return append(h.configChecks(), h.restartAfterJobs()...)
 }
 
 // setNodes gives the nodes their files for the begin or the finish, host by host.
 func (c *change) setNodes(what, phase string) {
 	for _, h := range c.all {
-		set := h.step(what, "set_node", kindOf(c.id), phase).reading(c.source().output("secrets", "for-node", h.Address()))
+		set := h.step(what, scripts.SetNode, kindOf(c.id), phase).reading(c.source().output(scripts.Secrets, "for-node", h.Address()))
 		c.stage(h, "node-"+phase, append([]Step{set}, h.restartNodes()...)...)
 	}
 }
@@ -191,7 +188,7 @@ func (c *change) setNodes(what, phase string) {
 func (c *change) end(scheme string) {
 	c.add(c.source().printVariables(scheme))
 	for _, h := range c.servers {
-		c.add(h.step("end the change", "end_change").quiet())
+		c.add(h.step("end the change", scripts.EndChange).quiet())
 	}
 }
 
@@ -211,15 +208,7 @@ func (all Hosts) programs() string {
 
 // otherNodes names the live nodes that a change does not reach, and says what follows. It returns "" if there is none.
 func (all Hosts) otherNodes(consequence string) string {
-	var names []string
-	for _, h := range all {
-		names = append(names, h.LiveNodes...)
-	}
-	for _, h := range all {
-		for _, n := range h.Nodes {
-			names = slices.DeleteFunc(names, func(name string) bool { return name == n.Name })
-		}
-	}
+	names := all.otherNodeNames()
 	if len(names) == 0 {
 		return ""
 	}

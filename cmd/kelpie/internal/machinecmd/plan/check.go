@@ -141,6 +141,7 @@ func (all Hosts) Notes() (notes []string) {
 	for _, h := range all {
 		notes = append(notes, h.notes()...)
 	}
+	notes = append(notes, all.commandNotes()...)
 	if open := all.openChange(); open != "" {
 		notes = append(notes, open)
 	}
@@ -149,11 +150,12 @@ func (all Hosts) Notes() (notes []string) {
 
 func (h Host) notes() (notes []string) {
 	note := func(text string) { notes = append(notes, h.Name+": "+text) }
-	switch {
+	switch _, backup, _ := strings.Cut(h.Restore, " "); {
+	case len(h.Unfinished) > 0: // the program of release 1.7 leaves no such note
 	case h.IsMoving:
 		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)
 	case h.Restore != "":
-		note(`a restore has not ended; repeat "kelpie machines restore"`)
+		note(`a restore has not ended; continue it with "kelpie machines restore ` + backup + `"`)
 	case h.Replacing != "":
 		note(openReplacement)
 	case h.IsUnproven:

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Drill has the steps on the hosts. Package drill runs its jobs between them.
@@ -27,21 +29,21 @@ func NewDrill(all Hosts, token string) (d Drill, _ error) {
 	servers := all.Servers()
 	slices.SortStableFunc(servers, func(a, b Host) int { return cmp.Compare(turnOf(a, Reserve{}), turnOf(b, Reserve{})) })
 	check := servers[0].step("make sure that any one machine may fail").as(AwaitOthers)
-	d.Prepare = []Step{check, servers[0].step("delete the jobs of an earlier drill", "purge_drill_queue").quiet()}
+	d.Prepare = []Step{check, servers[0].step("delete the jobs of an earlier drill", scripts.PurgeDrillQueue).quiet()}
 	for _, h := range servers {
 		if h.HTTP == "" || !slices.ContainsFunc(h.Nodes, func(n Node) bool { return n.Unit == "kelpie" && n.State != "stopped" }) {
 			return d, fmt.Errorf("%s: a drill needs a node that runs, and has the setting http", h.Name)
 		}
-		d.Prepare = append(d.Prepare, h.step("add the token of the drill", "set_drill_token", token))
-		d.CleanUp = append(d.CleanUp, h.step("delete the token of the drill", "set_drill_token"))
+		d.Prepare = append(d.Prepare, h.step("add the token of the drill", scripts.SetDrillToken, token))
+		d.CleanUp = append(d.CleanUp, h.step("delete the token of the drill", scripts.SetDrillToken))
 		d.Rounds = append(d.Rounds, Round{
 			Host: h, Check: check.quiet(),
-			Silence: h.step("freeze Redis, the Sentinel and the node, until work goes on without them", "silence_machine"),
-			Kill:    h.step("kill them, so that they start again", "kill_machine"),
+			Silence: h.step("freeze Redis, the Sentinel and the node, until work goes on without them", scripts.SilenceMachine),
+			Kill:    h.step("kill them, so that they start again", scripts.KillMachine),
 			Return:  append([]Step{h.AwaitReserve()}, h.AwaitNodes()...),
 		})
 	}
-	d.CleanUp = append(d.CleanUp, servers[0].step("remove the queue of the drill, which takes a minute", "remove_drill_queue"))
+	d.CleanUp = append(d.CleanUp, servers[0].step("remove the queue of the drill, which takes a minute", scripts.RemoveDrillQueue))
 	return d, nil
 }
 

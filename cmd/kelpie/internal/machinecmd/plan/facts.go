@@ -5,6 +5,7 @@ package plan
 import (
 	"cmp"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -42,6 +43,9 @@ type Facts struct {
 	HTTP         string   // address of its node
 	HasTLS       bool     // its node has a certificate
 	Nodes        []Node
+	Settings     string   // the text of its kelpie.yaml
+	Applied      string   // the settings that it has last got from the operator's file
+	CanReload    bool     // its program tells whether a reload was enough; that of release 1.7 does not
 	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
 
 	IsSecure, HasPeer bool // its Redis uses TLS; it has the user peer
@@ -76,6 +80,10 @@ type Facts struct {
 	Restore    string // "checked ID" or "placed ID", if the restore of a backup has come so far
 	Restarted  string // restart or reboot, if such a command has done this host and has not ended
 
+	HasPausedQueues bool // from a restore
+	Unfinished      []Unfinished
+	Operator        string // who holds its lock, and since when
+
 	Change    string   // the id of a move to TLS or of a rotation that is not finished
 	Replacing string   // "ID OLD NEW", with both addresses, until a replacement has ended
 	Done      []string // "ID STAGE" for each stage of those that this host has passed
@@ -98,26 +106,26 @@ type Backup struct {
 	Time time.Time `json:"time"`
 }
 
-// ReadFacts parses the output of look. It passes over other lines, such as a greeting of the login.
+// ReadFacts parses the output of look.
 func (h *Host) ReadFacts(output string) error {
 	f, isWhole, tokens := &h.Facts, false, &h.Tokens
 	texts := map[string]*string{
 		"connection": &f.Connection, "arch": &f.Arch, "version": &f.Version, "kept": &f.Kept, "address": &f.Installed,
-		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore, "change": &f.Change, "replacing": &f.Replacing,
-		"login": &f.Login,
+		"http": &f.HTTP, "old-redis": &f.OldRedis, "restarted": &f.Restarted, "restore": &f.Restore, "replacing": &f.Replacing,
+		"login": &f.Login, "operator": &f.Operator,
 	}
 	flags := map[string]*bool{
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
 		"data": &f.HasData, "master": &f.IsMaster, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
 		"other-node": &f.HasOtherNode, "unmovable": &f.IsUnmovable, "unproven": &f.IsUnproven, "moving": &f.IsMoving, "looked": &isWhole,
-		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer, "no-inodes": &f.HasNoInodes,
+		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer, "no-inodes": &f.HasNoInodes, "paused": &f.HasPausedQueues, "can-reload": &f.CanReload,
 		"checks-certs": &f.ChecksCerts, "authorities": &f.HasAuthorities, "bad-redis-cert": &f.HasBadRedisCert, "bad-node-cert": &f.HasBadNodeCert,
 	}
 	numbers := map[string]*int64{
 		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,
 		"maxmemory": &f.MaxMemoryMB, "disk-limit": &f.DiskLimitMB, "chosen-limit": &f.ChosenLimitMB,
 	}
-	lists := map[string]*[]string{"done": &f.Done, "own-address": &f.OwnAddress, "live-node": &f.LiveNodes}
+	lists := map[string]*[]string{"done": &f.Done, "own-address": &f.OwnAddress}
 	for line := range strings.Lines(output) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch words := strings.Fields(value); {
@@ -135,22 +143,53 @@ func (h *Host) ReadFacts(output string) error {
 			f.Nodes = append(f.Nodes, Node{words[0], words[1], words[2], words[3]})
 		case lists[name] != nil:
 			*lists[name] = append(*lists[name], value)
-		case name == "plain-tokens":
-			f.PlainTokens = words
 		case name == "client" && len(words) == 2:
 			f.Clients = append(f.Clients, Client{words[0], words[1]})
 		case name == "tokens":
-			text, _ := base64.StdEncoding.DecodeString(value)
-			valid, _ := access.ParseTokens(text) // a node skips wrong lines too
+			valid, _ := access.ParseTokens(decode(value)) // a node skips wrong lines too
 			*tokens, tokens = append(*tokens, valid...), &f.OtherTokens
 		case name == "backup" && len(words) == 3:
 			f.Backups = append(f.Backups, Backup{words[0], h.Name, number(words[1]), time.Unix(number(words[2]), 0).UTC()})
+		default:
+			f.readEncoded(name, decode(value))
 		}
 	}
 	if !isWhole {
-		return errors.New("the login runs no shell commands")
+		return errors.New("its facts have not arrived whole")
 	}
 	return nil
+}
+
+func decode(value string) []byte {
+	text, _ := base64.StdEncoding.DecodeString(value)
+	return text
+}
+
+// readEncoded reads the facts that are whole files, or the JSON of a command. A host may lack each.
+func (f *Facts) readEncoded(name string, text []byte) {
+	switch name {
+	case "settings":
+		f.Settings = string(text)
+	case "applied":
+		f.Applied = string(text)
+	case "unfinished":
+		f.Unfinished = ParseUnfinished(string(text))
+	case "change":
+		f.Change = fromJSON[struct{ ID string }](text).ID
+	case "status":
+		f.PlainTokens = fromJSON[struct {
+			Tokens []string `json:"plain_tokens"`
+		}](text).Tokens
+	case "live-nodes":
+		for _, n := range fromJSON[[]struct{ Name string }](text) {
+			f.LiveNodes = append(f.LiveNodes, n.Name)
+		}
+	}
+}
+
+func fromJSON[T any](text []byte) (v T) {
+	_ = json.Unmarshal(text, &v)
+	return v
 }
 
 // number returns 0 for text that is none.

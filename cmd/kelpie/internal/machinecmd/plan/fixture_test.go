@@ -51,7 +51,7 @@ func bare(n int) Host {
 func installed(n int) Host {
 	h := bare(n)
 	h.Version, h.Kept, h.CanTLS = current.Version, current.Sum, true
-	h.Installed, h.IsConfigured = h.Connection, true
+	h.Installed, h.IsConfigured, h.CanReload = h.Connection, true, true
 	h.Machines = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	h.HTTP = h.Connection + ":9746"
 	h.Nodes = []Node{{Unit: "kelpie", Config: "kelpie.yaml", Name: h.Name, State: "running"}}
@@ -209,7 +209,7 @@ func (g goldenPlans) checkSteps(t *testing.T, file string) {
 var actionNames = map[Action]string{
 	AwaitReserve: "wait until the reserve is whole",
 	AwaitOthers:  "wait until the other machines are ready",
-	Reboot:       "reboot",
+	Reload:       "reload, or else restart",
 	Watch:        "watch the node",
 }
 
@@ -218,6 +218,12 @@ func describeStep(s Step) string {
 	what := actionNames[s.Action]
 	if s.Call != nil {
 		what = s.Call[0]
+	}
+	for _, call := range s.Calls {
+		what = strings.TrimPrefix(what+", "+call[0], ", ")
+	}
+	if s.File.Path != "" {
+		what = map[Action]string{Write: "write ", CheckSettings: "check "}[s.Action] + s.File.Path
 	}
 	if from := s.Input.File + s.Input.Host; from != "" {
 		what += ", with input from " + from

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Packages are those that a host can get.
@@ -28,8 +29,8 @@ func release(version string) int64 {
 	return 1000*number(m[1]) + number(m[2])
 }
 
-func installing(h Host, function string, p deb.Package) Step {
-	return h.step("install "+filepath.Base(p.Path), function).reading(Source{File: p.Path})
+func installing(h Host, p deb.Package) Step {
+	return h.step("install "+filepath.Base(p.Path), scripts.InstallKelpie).reading(Source{File: p.Path})
 }
 
 func checkPackage(h Host, p deb.Package) error {
@@ -61,7 +62,7 @@ func (c Packages) install(p *Plan, h Host, all Hosts) (Step, error) {
 		chosen = nearby(func(p deb.Package) bool { return c.Program == "" || p.Version == running })
 	}
 	if keepers := all.where(func(k Host) bool { return k.Kept != "" && k.Version == running && k.Arch == h.Arch }); chosen == nil && len(keepers) > 0 {
-		return h.step("install the package of "+keepers[0].Name, "install_kelpie").reading(keepers[0].output("print_package")), nil
+		return h.step("install the package of "+keepers[0].Name, scripts.InstallKelpie).reading(keepers[0].Copy(scripts.KeptPackage)), nil
 	}
 	if chosen == nil {
 		chosen = nearby(func(p deb.Package) bool { return release(p.Version) == release(c.Program) })
@@ -72,8 +73,7 @@ func (c Packages) install(p *Plan, h Host, all Hosts) (Step, error) {
 	if running != "" && chosen.Version != running && !c.Upgrades {
 		p.warn("%s gets version %s, while others run %s", h.Name, chosen.Version, running)
 	}
-	return installing(h, "install_kelpie", *chosen), checkPackage(h, *chosen)
-
+	return installing(h, *chosen), checkPackage(h, *chosen)
 }
 
 // differs reports a host that has another package than Given, even another build of its version.
@@ -90,29 +90,50 @@ func (c Packages) dueForUpgrade(all Hosts) Hosts {
 	return slices.Concat(due.where(isBegun), due.where(func(h Host) bool { return !isBegun(h) }))
 }
 
+// needsTrial is false if dpkg was interrupted, since the program may be missing, and its files too.
+func (c Packages) needsTrial(h Host) bool { return h.Version != "" && c.differs(h) }
+
+// trial lets the program of the package check the settings and the tokens of a host. The package stays
+// there as the input of upgradeInTurn.
+func (c Packages) trial(h Host) Step {
+	call := []string{scripts.TryPackage}
+	for _, n := range h.Nodes {
+		call = append(call, n.Config)
+	}
+	s := h.step("check the settings and the tokens with version "+c.Given.Version, call...).reading(Source{File: c.Given.Path}).as(Wait)
+	s.Remedy = `no host has got that version; take out what it refuses, with "kelpie machines apply --settings" or "kelpie token revoke", and repeat the command`
+	return s
+}
+
+// unproven is the note that stays until the upgraded nodes have shown that they work.
+const unproven = "unproven"
+
 // upgradeInTurn interrupts no job, and Redis keeps running.
 func (c Packages) upgradeInTurn(p *Plan, h Host, watches bool) {
-	steps, undo := h.drains("drain")
-	if h.Version == "" { // dpkg was interrupted, and the program may be missing
-		p.add(installing(h, "upgrade", *c.Given))
-	} else if c.differs(h) {
-		steps = append(steps, installing(h, "upgrade", *c.Given))
+	what, calls := "restart it", [][]string{{scripts.Note, unproven}}
+	if h.Version == "" {
+		p.add(h.step("begin the upgrade", scripts.Note, unproven).quiet(), installing(h, *c.Given))
+	} else if c.needsTrial(h) {
+		what, calls = "restart it with "+filepath.Base(c.Given.Path), append(calls, []string{scripts.InstallKelpie})
 	}
-	p.addWithUndo(undo, slices.Concat(steps, h.configChecks())...)
-	p.add(h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...))
+	for _, n := range h.Nodes {
+		calls = append(calls, []string{scripts.CheckConfig, n.Config})
+	}
+	p.add(h.afterJobs(scripts.Drain, what, append(calls, h.onUnits(scripts.RestartUnits))...))
 	p.add(h.AwaitNodes()...)
 	if watches {
 		p.add(h.watches()...)
 	}
-	p.add(h.step("end the upgrade", "end_upgrade").quiet())
+	p.add(h.step("end the upgrade", scripts.Forget, unproven).quiet())
 }
 
 // upgradeAtOnce waits for nothing, since no master serves.
 func (c Packages) upgradeAtOnce(p *Plan, h Host) {
 	p.add(
-		installing(h, "upgrade", *c.Given),
-		h.step("restart Redis if it does not answer", "restart_silent_redis"),
-		h.step("restart the node", append([]string{"restart_nodes"}, h.units()...)...),
-		h.step("end the upgrade", "end_upgrade").quiet(),
+		h.step("begin the upgrade", scripts.Note, unproven).quiet(),
+		installing(h, *c.Given),
+		h.step("restart Redis if it does not answer", scripts.RestartSilentRedis),
+		h.step("restart the node", h.onUnits(scripts.RestartUnits)...),
+		h.step("end the upgrade", scripts.Forget, unproven).quiet(),
 	)
 }

@@ -383,7 +383,7 @@ func TestNotesNameWhatIsUnfinished(t *testing.T) {
 		"a healthy host has no note": {change: func(*Host) {}},
 		"an unfinished restore": {
 			change: hasPlacedBackup("a"),
-			want:   `vm4: a restore has not ended; repeat "kelpie machines restore"`,
+			want:   `vm4: a restore has not ended; continue it with "kelpie machines restore a"`,
 		},
 		"an unfinished upgrade": {change: hasUnfinishedUpgrade, want: "vm4: an upgrade has not ended"},
 		"a stopped node":        {change: func(h *Host) { h.Nodes[0].State = "stopped" }, want: "vm4: its node vm4 does not run"},

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 const noLastBackup = "no master answers, so no backup of the present jobs is made; they stay only as files in /var/lib/kelpie-redis/kept-*"
@@ -24,20 +26,18 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		return p, err
 	}
 	for _, h := range due.where(func(h Host) bool { return len(h.Nodes) > 0 }) {
-		drains, undo := h.drains("try_drain")
-		p.addWithUndo(undo, drains...)
-		p.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
+		p.add(h.afterJobs(scripts.TryDrain, "stop it", h.onUnits(scripts.StopUnits)))
 	}
 	if running := due.where(func(h Host) bool { return h.IsMaster && h.Installed != "" }); len(running) > 0 {
-		p.add(running[0].step("make a last backup", "last_backup", "before-remove").printing(Messages))
+		p.add(running[0].step("make a last backup", scripts.LastBackup, "before-remove").printing(Messages))
 	} else if len(due.Servers().where(Host.hasCopy)) > 0 && !all.hasFinalBackup() {
 		p.warn(noLastBackup)
 	}
 	for _, h := range due.Servers() {
-		p.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))
+		p.add(h.step("stop the Sentinel", scripts.StopUnits, "kelpie-keeper", "kelpie-sentinel"))
 	}
 	for _, h := range due {
-		p.add(h.step("remove Kelpie", "remove_kelpie"), h.step("list what is left", "print_leftovers").printing(Result).quiet())
+		p.add(h.step("remove Kelpie", scripts.RemoveKelpie), h.step("list what is left", scripts.PrintLeftovers).printing(Result).quiet())
 	}
 	return p, nil
 }

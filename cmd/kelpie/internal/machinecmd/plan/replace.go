@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Replace puts an empty machine with a new address in the place of one that is gone.
@@ -105,10 +107,10 @@ func (s *applyPlanner) shutOutOld() error {
 		r.beginReplacement()
 	}
 	for _, h := range r.all {
-		set := h.step(fmt.Sprintf("put %s in the place of %s", r.address, r.old), append([]string{"set_machines"}, s.all.machines()...)...)
+		set := h.step(fmt.Sprintf("put %s in the place of %s", r.address, r.old), append([]string{scripts.SetMachines}, s.all.machines()...)...)
 		switch {
 		case s.Replace == nil: // no master may serve
-			r.stage(h, "addresses", set, h.step("restart the node", append([]string{"restart_without_waiting"}, h.units()...)...))
+			r.stage(h, "addresses", set, h.step("restart the node", h.onUnits(scripts.RestartWithoutWaiting)...))
 		case !r.onlyLists || slices.Contains(h.Machines, r.old):
 			r.stage(h, "addresses", append([]Step{set}, h.restartNodes()...)...)
 		}
@@ -122,16 +124,16 @@ func (r *replacement) beginReplacement() {
 		r.warn("these programs use Redis, and work only while both other machines do until they have the new address: %s", programs)
 	}
 	if !r.servers.havePassed(r.id, ownPasswords) {
-		r.add(first.step("make sure that "+r.old+" is off", "check_gone", r.old).as(Wait))
+		r.add(first.step("make sure that "+r.old+" is off", scripts.CheckGone, r.old).as(Wait))
 	}
-	awaitMaster := first.step("wait for a master", "await_master").as(Wait)
+	awaitMaster := first.step("wait for a master", scripts.AwaitMaster).as(Wait)
 	if slices.ContainsFunc(r.all, func(h Host) bool { return h.Replacing != "" }) {
 		r.add(awaitMaster)
 	} else {
 		r.add(Step{Host: first.Name, What: "make sure that both other machines are well", Action: AwaitOthers, Address: r.old})
 	}
 	for _, h := range r.servers {
-		r.add(h.step("begin the replacement", "begin_replacement", r.id, r.old, r.address).quiet())
+		r.add(h.step("begin the replacement", scripts.BeginReplacement, r.id, r.old, r.address).quiet())
 	}
 	r.changeOwnPasswords()
 	r.add(awaitMaster.quiet())
@@ -146,16 +148,16 @@ func (s *applyPlanner) forgetOld() {
 	due := r.servers.where(func(Host) bool { return !r.onlyLists || s.Replace == nil })
 	awaitOthers := func(h Host) Step {
 		others := slices.DeleteFunc(s.all.machines(), func(address string) bool { return address == h.Address() })
-		return h.step("wait until the Sentinel knows "+r.address, append([]string{"await_known"}, others...)...).as(Wait)
+		return h.step("wait until the Sentinel knows "+r.address, append([]string{scripts.AwaitKnown}, others...)...).as(Wait)
 	}
 	for _, h := range due {
 		r.add(awaitOthers(h))
 	}
 	for _, h := range due {
-		r.stage(h, "forgot", h.step("restart the Sentinel, so that it forgets "+r.old, "restart_units", "kelpie-sentinel"), awaitOthers(h).quiet())
+		r.stage(h, "forgot", h.step("restart the Sentinel, so that it forgets "+r.old, scripts.RestartUnits, "kelpie-sentinel"), awaitOthers(h).quiet())
 	}
 	for _, h := range s.servers {
-		r.add(h.step("end the replacement", "end_replacement").quiet())
+		r.add(h.step("end the replacement", scripts.EndReplacement).quiet())
 	}
 }
 

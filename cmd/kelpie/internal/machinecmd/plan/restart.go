@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Reserve is what a machine says about the reserve.
@@ -47,18 +49,21 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 		due = Hosts{only}
 	} else if done := all.where(func(h Host) bool { return h.Restarted == r.how() }); len(done) > 0 {
 		p.warn("this continues an interrupted %s, which has done %s", r.how(), done.names())
+		for _, h := range done.where(func(Host) bool { return r.Reboots }) { // it may have been this computer
+			r.awaitReturn(&p, h)
+		}
 	}
 	slices.SortStableFunc(due, func(a, b Host) int { return cmp.Compare(turnOf(a, reserve), turnOf(b, reserve)) })
 	for _, h := range due {
 		p.add(h.configChecks()...)
 	}
 	for _, h := range due {
-		r.addHost(&p, h, all.Servers())
+		r.addHost(&p, h, all.Servers(), reserve)
 	}
 	if r.Only == "" {
-		p.add(all.NameOtherNodes())
+		p.warnOfOtherNodes(all)
 		for _, h := range all {
-			p.add(h.step("end the "+r.how(), "end_restart").quiet())
+			p.add(h.step("end the "+r.how(), scripts.Forget, restarted).quiet())
 		}
 	}
 	return p, nil
@@ -77,31 +82,51 @@ func turnOf(h Host, reserve Reserve) int {
 	return 2
 }
 
-func (r Restart) addHost(p *Plan, h Host, servers Hosts) {
-	observer := servers.where(func(other Host) bool { return other.Name != h.Name })[0]
-	steps, undo := h.drains("drain")
+// restarted is the note with which a repeat of the command skips a host.
+const restarted = "restarted"
+
+func (r Restart) addHost(p *Plan, h Host, servers Hosts, reserve Reserve) {
 	if h.IsServer {
-		check := Step{Host: observer.Name, What: "make sure that " + h.Name + " may stop", Action: AwaitOthers, Address: h.Address()}
-		p.add(check)
-		steps = append(steps, check.quiet()) // the jobs may have taken long
+		observer := servers.where(func(other Host) bool { return other.Name != h.Name })[0]
+		p.add(Step{Host: observer.Name, What: "make sure that " + h.Name + " may stop", Action: AwaitOthers, Address: h.Address()})
 	}
-	p.addWithUndo(undo, steps...)
-	switch restart := append([]string{"restart_machine"}, h.units()...); {
-	case r.Reboots:
-		p.addWithUndo(undo, h.step("reboot").as(Reboot))
-	case h.IsServer:
-		p.add(h.step("restart Redis, the Sentinel, the keeper and the node", restart...))
-	default:
-		p.add(h.step("restart the node", restart...))
+	if r.Reboots {
+		p.add(r.reboot(h, reserve))
+		r.awaitReturn(p, h)
+		return
 	}
+	if h.IsServer {
+		p.add(h.step("restart Redis, the Sentinel and the keeper", scripts.RestartMachine), h.AwaitReserve())
+	}
+	p.add(h.restartAfterJobs()...)
+	if !r.IgnoreFailing {
+		p.add(h.watches()...)
+	}
+	if r.Only == "" {
+		p.add(h.step("note the restart", scripts.Note, restarted, r.how()).quiet())
+	}
+}
+
+// reboot looks at the reserve once more, since the jobs may take long. It does not wait for a machine that is no part of it.
+func (r Restart) reboot(h Host, reserve Reserve) Step {
+	var calls [][]string
+	if h.IsServer && !slices.Contains(reserve.Blocked, h.Address()) {
+		calls = append(calls, []string{scripts.AwaitReserve})
+	}
+	if r.Only == "" {
+		calls = append(calls, []string{scripts.Note, restarted, r.how()})
+	}
+	s := h.afterJobs(scripts.Drain, "reboot", append(calls, []string{"systemctl", "reboot"})...).as(Reboot)
+	s.Rescue = append(s.Rescue, []string{scripts.Forget, restarted})
+	return s
+}
+
+func (r Restart) awaitReturn(p *Plan, h Host) {
 	if h.IsServer {
 		p.add(h.AwaitReserve())
 	}
 	p.add(h.AwaitNodes()...)
 	if !r.IgnoreFailing {
 		p.add(h.watches()...)
-	}
-	if r.Only == "" {
-		p.add(h.step("note the "+r.how(), "note_restart", r.how()).quiet())
 	}
 }

@@ -3,6 +3,8 @@ package plan
 import (
 	"fmt"
 	"slices"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Restore is a backup that becomes the data of the installation.
@@ -64,15 +66,16 @@ func (s *applyPlanner) checkRestore() error {
 
 func (s *applyPlanner) tryBackup() {
 	if !s.servers.Knows(s.Restore.ID) {
-		s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", "check_backup", s.Restore.ID).reading(s.Restore.From))
+		s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", scripts.CheckBackup, s.Restore.ID).reading(s.Restore.From))
 	}
+	s.plan.begunAt = len(s.plan.Steps) // from here on, the id of the backup is enough to continue
 }
 
 // stopForRestore stops all Sentinels before any Redis, since they would promote a replica with the present data.
 // It does so after an interruption too, when some hosts may have restored data, and others the former ones.
 func (s *applyPlanner) stopForRestore() {
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
-		s.plan.add(h.step("stop the node", append([]string{"stop_units"}, h.units()...)...))
+		s.plan.add(h.step("stop the node", h.onUnits(scripts.StopUnits)...))
 	}
 	masters := s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() })
 	if len(masters) == 0 && len(s.servers.where(Host.hasCopy)) > 0 && !s.servers.Knows(s.Restore.ID) { // a repeat has stopped the master
@@ -83,26 +86,41 @@ func (s *applyPlanner) stopForRestore() {
 			s.plan.warn("%s has no room for a backup of the present jobs, so only their files will stay", h.Name)
 			continue
 		}
-		s.plan.add(h.step("back up the present jobs", "last_backup", "before-restore").printing(Messages))
+		s.plan.add(h.step("back up the present jobs", scripts.LastBackup, "before-restore").printing(Messages))
 	}
 	installed := s.servers.where(func(h Host) bool { return h.Installed != "" || h.hasCopy() })
 	for _, h := range installed {
-		s.plan.add(h.step("stop the Sentinel", "stop_units", "kelpie-keeper", "kelpie-sentinel"))
+		s.plan.add(h.step("stop the Sentinel", scripts.StopUnits, "kelpie-keeper", "kelpie-sentinel"))
 	}
 	// The master comes last. So if only one copy is left after an interruption, it has all writes.
 	isReplica := func(h Host) bool { return h.IsReplica }
 	for _, h := range slices.Concat(installed.where(isReplica), installed.where(func(h Host) bool { return !h.IsReplica })) {
-		s.plan.add(h.step("stop Redis, and set its files aside", "set_data_aside"))
+		s.plan.add(h.step("stop Redis, and set its files aside", scripts.SetDataAside))
 	}
+}
+
+// HeldByRestore returns the hosts whose nodes must start before the restored queues may run.
+func (all Hosts) HeldByRestore() Hosts {
+	isPaused := slices.ContainsFunc(all, func(h Host) bool { return h.HasPausedQueues })
+	return all.where(func(h Host) bool { return isPaused && h.IsConfigured && !h.runsNode() })
 }
 
 // Resume returns the plan that ends the pause of a restore.
 func Resume(all Hosts) (p Plan, _ error) {
+	if held := all.HeldByRestore(); len(held) > 0 {
+		for _, h := range held {
+			p.add(h.runNodes())
+		}
+		p.add(all[0].checkInstallation(all))
+	}
 	for _, h := range all.Servers() { // the hosts of the restore may have had another order
-		p.add(h.step("let the restored queues run", "resume_restored").printing(Result).quiet())
+		p.add(h.step("let the restored queues run", scripts.ResumeRestored).printing(Result).quiet())
 	}
 	return p, all.CheckInstalled()
 }
+
+// moving is the note that keeps an empty master from being made during a move.
+const moving = "moving"
 
 func (all Hosts) isMoving() bool {
 	return slices.ContainsFunc(all, func(h Host) bool { return h.IsMoving })
@@ -130,23 +148,22 @@ func (s *applyPlanner) leaveOldRedis() {
 	s.compareRedis(first, "ge", old, "use a newer release of Debian")
 	var steps, undo []Step
 	for _, h := range s.all.where(func(h Host) bool { return h.HasOtherNode && len(h.Nodes) > 0 }) {
-		drains, resumes := h.drains("drain")
-		steps = slices.Concat(steps, drains, []Step{h.step("stop the node", append([]string{"stop_units"}, h.units()...)...)})
-		undo = slices.Concat(undo, []Step{h.step("start the node again", append([]string{"start_units"}, h.units()...)...)}, resumes)
+		steps = append(steps, h.afterJobs(scripts.Drain, "stop it", h.onUnits(scripts.StopUnits)))
+		undo = append(undo, h.step("end the wait for the jobs", scripts.StopUnits, scripts.DetachedUnit), h.step("start the node again", h.onUnits(scripts.StartUnits)...))
 	}
-	undo = slices.Insert(undo, 0, old.step("start the old Redis again", "start_old_redis"))
+	undo = slices.Insert(undo, 0, old.step("start the old Redis again", scripts.StartOldRedis))
 	for _, h := range s.servers {
-		steps = append(steps, h.step("begin the move", "begin_move").quiet())
-		undo = append(undo, h.step("give up the move", "end_move"))
+		steps = append(steps, h.step("begin the move", scripts.Note, moving).quiet())
+		undo = append(undo, h.step("give up the move", scripts.Forget, moving))
 	}
 	if s.all.isMoving() { // some nodes may have left the old Redis already
 		undo = nil
 	}
 	s.plan.addWithUndo(undo, append(steps,
-		old.step("stop the old Redis", "stop_old_redis"),
-		first.step("load the data of "+old.Name+" on trial", "check_backup", s.backupID()).reading(old.output("print_old_data")),
+		old.step("stop the old Redis", scripts.StopOldRedis),
+		first.step("load the data of "+old.Name+" on trial", scripts.CheckBackup, s.backupID()).reading(old.output(scripts.PrintOldData)),
 	)...)
 	for _, h := range s.all {
-		s.plan.add(h.step("forget the old Redis", "leave_old_redis").quiet())
+		s.plan.add(h.step("forget the old Redis", scripts.LeaveOldRedis).quiet())
 	}
 }

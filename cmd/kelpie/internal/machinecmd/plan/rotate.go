@@ -3,6 +3,8 @@ package plan
 import (
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // Rotate returns the plan that adds new secrets to the present ones, or that finishes by dropping the old.
@@ -31,7 +33,7 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	c.changeOwnPasswords()
 	c.add(c.source().AwaitReserve().quiet())
 	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
-		c.stage(h, "trusts", h.step("trust the new authority too, and restart the Sentinel", "reload_tls"), h.AwaitReserve())
+		c.stage(h, "trusts", h.step("trust the new authority too, and restart the Sentinel", scripts.ReloadTLS), h.AwaitReserve())
 	}
 	c.setNodes("give the node the new secrets", "begin")
 	c.jointStage(handedOver)
@@ -55,14 +57,14 @@ func (c *change) finishRotation() {
 	c.jointStage(finishing)
 	c.setNodes("give the node the new secrets", "begin") // on hosts that the first run has not named
 	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
-		c.stage(h, "signs", h.step("take a new certificate, and restart the Sentinel", "sign_anew"), h.AwaitReserve())
+		c.stage(h, "signs", h.step("take a new certificate, and restart the Sentinel", scripts.SignAnew), h.AwaitReserve())
 	}
 	for _, h := range c.servers {
-		c.stage(h, "refuses", h.step("refuse the old secrets", "drop_secrets"), h.AwaitReserve())
+		c.stage(h, "refuses", h.step("refuse the old secrets", scripts.DropSecrets), h.AwaitReserve())
 	}
 	c.jointStage("gossip", append( // only now: the old password of the nodes could read it
-		c.servers.each("change the key of the gossip, if it is the master", "set_gossip_key"),
-		c.source().step("find the new key of the gossip", "await_gossip_key").as(Wait).quiet())...)
+		c.servers.each("change the key of the gossip, if it is the master", scripts.SetGossipKey),
+		c.source().step("find the new key of the gossip", scripts.AwaitGossipKey).as(Wait).quiet())...)
 	c.setNodes("take the old secrets from the node", "finish")
 	c.end(c.all.Scheme())
 }

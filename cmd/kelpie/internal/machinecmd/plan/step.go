@@ -1,12 +1,21 @@
 package plan
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
+)
 
 // Plan is what a command does.
 type Plan struct {
 	Warnings []string
 	Question string // the operator must agree first, unless it is ""
 	Steps    []Step
+	Held     []Step // of a restore: they take the place of the rest if a step CheckSettings finds faults
+
+	begunAt int // the first step that the status reports as unfinished; see Track
 }
 
 // Action is a sort of step.
@@ -14,12 +23,16 @@ type Action int
 
 // The actions.
 const (
-	Change       Action = iota // runs Call
-	Wait                       // runs Call, which may take long and is harmless after an interruption
-	AwaitReserve               // until it is whole
-	AwaitOthers                // until the reserve needs nothing but the machine of Address
-	Reboot
-	Watch // judges the rollout at Node
+	Change        Action = iota // runs Call
+	Wait                        // runs Call, which may take long and is harmless after an interruption
+	AwaitReserve                // until it is whole
+	AwaitOthers                 // until the reserve needs nothing but the machine of Address
+	Turn                        // the host runs Calls by itself, and Rescue if one fails
+	Reboot                      // a Turn after which the host boots
+	Watch                       // judges the rollout at Node
+	Write                       // replaces File
+	CheckSettings               // fails if a node would not start with File; without a text, with the one that is there
+	Reload                      // lets the node read its settings, and runs Otherwise if they need a restart
 )
 
 // Output says who gets what a step prints.
@@ -44,7 +57,19 @@ type Step struct {
 	Output  Output
 	Address string
 	Node    Node
-	Undo    []Step // after its failure
+	File    File
+	Remedy  string // after its failure, if a repeat alone does not help
+
+	Calls, Rescue [][]string
+	Otherwise     []Step
+	Undo          []Step // after its failure, or Ctrl-C
+	Revert        []Step // only after its failure
+}
+
+// File is a text for a host.
+type File struct {
+	Path, Text string
+	Before     string // what the host must still have there, unless it is ""
 }
 
 // Source is a file of this computer, or the output of a function on a host.
@@ -65,6 +90,9 @@ func (s Step) printing(o Output) Step   { s.Output = o; return s }
 
 func (h Host) output(call ...string) Source { return Source{Host: h.Name, Call: call} }
 
+// Copy returns a file of a host as a source.
+func (h Host) Copy(path string) Source { return h.output("cat", path) }
+
 func (p *Plan) add(steps ...Step) { p.Steps = append(p.Steps, steps...) }
 
 // addWithUndo adds steps after whose failure the undo steps run.
@@ -84,19 +112,35 @@ func (h Host) AwaitReserve() Step {
 	return h.step("wait until both replicas and all Sentinels are ready").as(AwaitReserve)
 }
 
-// drains returns a step for each node, and the steps that let them take jobs again.
-func (h Host) drains(function string) (steps, undo []Step) {
+// afterJobs returns the step that lets the jobs of a host finish, and then runs calls. It goes on without
+// the operator, so no node stays drained. drain is scripts.Drain or scripts.TryDrain.
+func (h Host) afterJobs(drain, what string, calls ...[]string) Step {
+	s := Step{Host: h.Name, What: what, Action: Turn, Output: Messages}
+	var names []string
 	for _, n := range h.Nodes {
-		steps = append(steps, h.step("let the jobs of node "+n.Name+" finish", function, n.Unit, n.Config, n.Name).as(Wait).printing(Messages))
-		undo = append(undo, h.step("let node "+n.Name+" take jobs again", "resume", n.Config, n.Name))
+		names = append(names, n.Name)
+		s.Calls = append(s.Calls, []string{drain, n.Unit, n.Config, n.Name})
+		s.Rescue = append(s.Rescue, []string{scripts.Resume, n.Config, n.Name})
 	}
-	return steps, undo
+	if names != nil {
+		s.What = "let the jobs of node " + strings.Join(names, " and ") + " finish, and " + what
+	}
+	s.Calls = slices.Concat(s.Calls, calls)
+	return s
+}
+
+// onUnits returns the call of a function with the units of the nodes.
+func (h Host) onUnits(function string) []string { return append([]string{function}, h.units()...) }
+
+// restartAfterJobs restarts the nodes of a host without interrupting a job.
+func (h Host) restartAfterJobs() []Step {
+	return append([]Step{h.afterJobs(scripts.Drain, "restart it", h.onUnits(scripts.RestartUnits))}, h.AwaitNodes()...)
 }
 
 // AwaitNodes returns the steps that wait until the nodes of a host take jobs.
 func (h Host) AwaitNodes() (steps []Step) {
 	for _, n := range h.Nodes {
-		steps = append(steps, h.step("wait until node "+n.Name+" takes jobs", "await_node", n.Unit, n.Config, n.Name).as(Wait))
+		steps = append(steps, h.step("wait until node "+n.Name+" takes jobs", scripts.AwaitNode, n.Unit, n.Config, n.Name).as(Wait))
 	}
 	return steps
 }
@@ -110,18 +154,34 @@ func (h Host) watches() (steps []Step) {
 
 func (h Host) configChecks() (steps []Step) {
 	for _, n := range h.Nodes {
-		steps = append(steps, h.step("accept "+n.Config, "check_config", n.Config).as(Wait).quiet())
+		steps = append(steps, h.step("accept "+n.Config, scripts.CheckConfig, n.Config).as(Wait).quiet())
 	}
 	return steps
 }
 
-// NameOtherNodes returns the step that warns of live nodes on none of the hosts.
-func (all Hosts) NameOtherNodes() Step {
-	call := []string{"name_other_nodes"}
+// otherNodeNames returns the names of the live nodes that run on none of the hosts.
+func (all Hosts) otherNodeNames() (names []string) {
+	for _, h := range all {
+		names = append(names, h.LiveNodes...)
+	}
 	for _, h := range all {
 		for _, n := range h.Nodes {
-			call = append(call, n.Name)
+			names = slices.DeleteFunc(names, func(name string) bool { return name == n.Name })
 		}
 	}
-	return all[0].step("list the nodes", call...).as(Wait).printing(Messages).quiet()
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// LeftAlone returns the warning of a command that does not reach those nodes, or "".
+func (all Hosts) LeftAlone() string {
+	if names := all.otherNodeNames(); len(names) > 0 {
+		return "these nodes are left alone, since they run on other hosts or in your own programs: " + strings.Join(names, " ")
+	}
+	return ""
+}
+
+func (p *Plan) warnOfOtherNodes(all Hosts) {
+	if warning := all.LeftAlone(); warning != "" {
+		p.warn("%s", warning)
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
 // MovesToTLS reports that --tls has an installation to move, or a move to continue.
@@ -31,7 +33,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	if !c.isBegun() {
 		c.add(c.awaitWhole())
 		for _, h := range c.servers {
-			c.add(h.step("use TLS", "check_tls").as(Wait).quiet())
+			c.add(h.step("use TLS", scripts.CheckTLS).as(Wait).quiet())
 		}
 	}
 	if c.isSwitching() {
@@ -45,7 +47,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.switchRedis()
 	}
 	c.add(c.source().AwaitReserve())
-	addresses := []string{"close_connections"}
+	addresses := []string{scripts.CloseConnections}
 	for _, h := range all {
 		addresses = append(addresses, h.Address())
 	}
@@ -53,7 +55,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.stage(h, "reconnected", h.step("close the plain connections of the hosts", addresses...), h.AwaitReserve())
 	}
 	for _, h := range all { // Go programs copy that address
-		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", "secrets", "end-move").quiet())
+		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", scripts.Secrets, "end-move").quiet())
 	}
 	c.jointStage(handedOver)
 	c.add(c.source().printVariables("https"))
@@ -67,8 +69,8 @@ func (c *change) isSwitching() bool { return c.servers.havePassed(c.id, "switchi
 // speaks TLS to all or to none, so none runs meanwhile. After a failure the only way is forward.
 func (c *change) switchRedis() {
 	var p Plan
-	forward := slices.Concat(c.servers.each("switch Redis to TLS", "switch_to_tls"), c.servers.each("start the Sentinel", "start_units", "kelpie-sentinel"))
-	p.addWithUndo(forward, append(c.servers.each("stop the Sentinel", "stop_units", "kelpie-sentinel"), forward...)...)
+	forward := slices.Concat(c.servers.each("switch Redis to TLS", scripts.SwitchToTLS), c.servers.each("start the Sentinel", scripts.StartUnits, "kelpie-sentinel"))
+	p.addWithUndo(forward, append(c.servers.each("stop the Sentinel", scripts.StopUnits, "kelpie-sentinel"), forward...)...)
 	c.jointStage("switched", p.Steps...)
 }
 
@@ -86,7 +88,7 @@ func (c *change) finishTLS() {
 	c.setNodes("let the node speak TLS too", "begin") // on hosts that the first run has not named
 	c.setNodes("let the node speak only TLS", "finish")
 	for _, h := range c.servers {
-		c.stage(h, "closed", h.step("close the last plain connections", "log_out", "kelpie", "enqueue"))
+		c.stage(h, "closed", h.step("close the last plain connections", scripts.LogOut, "kelpie", "enqueue"))
 	}
 	c.end("https")
 }

@@ -1,10 +1,14 @@
 // Package remote runs shell scripts as root on a host, with the system's ssh.
 //
-// A script travels by standard input, so that no other user of either computer sees its secrets.
+// A script travels by standard input, so that no other user of either computer sees its secrets. Its
+// output stands between two random marks, so that nothing that a login prints is taken for data.
 package remote
 
 import (
+	"bufio"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -14,16 +18,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// DefaultSSH notices a host that does not answer, or no longer does.
-const DefaultSSH = "ssh -o ConnectTimeout=15 -o ServerAliveInterval=15"
-
 // Host is a way to log in. The zero value is this computer.
 type Host struct {
-	Name string   // as ssh takes it
-	SSH  []string // the command, with its options
+	Name string // as ssh takes it
+	SSH  *SSH
 	Sudo bool
 }
 
@@ -55,24 +57,13 @@ func (e *Error) Error() string {
 	return e.Stderr
 }
 
+// lostCode is the exit code of ssh for its own failures.
+const lostCode = 255
+
 // IsLost reports that ssh could not log in, or has lost its connection.
 func IsLost(err error) bool {
 	failed, ok := errors.AsType[*Error](err)
-	return ok && failed.Code == 255
-}
-
-// command returns the process that runs a command line on the host.
-func (h Host) command(ctx context.Context, line string) *exec.Cmd {
-	if h.Sudo {
-		line = "sudo -n " + line
-	}
-	words := []string{"sh", "-c", line}
-	if h.Name != "" {
-		words = slices.Concat(h.SSH, []string{h.Name, line})
-	}
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.WaitDelay = time.Second // a shared connection of ssh may keep the output open
-	return cmd
+	return ok && failed.Code == lostCode
 }
 
 // shell gives a script the addresses of its connection as $1, since sudo hides that variable.
@@ -81,36 +72,108 @@ const shell = `sh -eus -- "$SSH_CONNECTION"`
 // whole keeps a script that arrives in part from running, and its commands from reading the rest.
 func whole(script string) string { return "{\n" + script + "\n} </dev/null\n" }
 
+// mark begins and ends the output of a script.
+type mark string
+
+func newMark() mark { return mark(rand.Text()) }
+
+// print returns a command that prints the mark. It has two halves, in case a terminal echoes the script.
+func (m mark) print() string { return fmt.Sprintf("printf %%s %s %s; ", m[:1], m[1:]) }
+
+// around adds the marks to a script. It adds no line, since not all login shells take one in an argument.
+func (m mark) around(script string) string {
+	return m.print() + "set +e; (set -e; " + script + "); code=$?; " + m.print() + "exit $code"
+}
+
 // Run runs a script. Either writer may be nil.
 func (h Host) Run(ctx context.Context, script string, stdout, stderr io.Writer) error {
-	return run(ctx, h.command(ctx, shell), strings.NewReader(whole(script)), stdout, stderr)
+	m := newMark()
+	c, err := h.start(ctx, shell, m, strings.NewReader(m.around(whole(script))+"\n"), stderr)
+	if err != nil {
+		return err
+	}
+	return c.finish(cmp.Or(stdout, io.Discard))
 }
 
 // Upload writes a file that only root can read.
 func (h Host) Upload(ctx context.Context, content io.Reader, path string) error {
 	const script = `umask 077; mkdir -p "${1%/*}"; rm -f "$1"; cat >"$1"`
+	m := newMark()
 	// A file would be passed to ssh itself, which would then outlive a kill of this program.
-	return run(ctx, h.command(ctx, Quote("sh", "-ec", script, "sh", path)), struct{ io.Reader }{content}, nil, nil)
-}
-
-func run(ctx context.Context, cmd *exec.Cmd, stdin io.Reader, stdout, stderr io.Writer) error {
-	var last tail
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &last
-	if stderr != nil {
-		cmd.Stderr = io.MultiWriter(&last, stderr)
+	c, err := h.start(ctx, Quote("sh", "-c", m.around(script), "sh", path), m, struct{ io.Reader }{content}, nil)
+	if err != nil {
+		return err
 	}
-	return explain(ctx, cmd.Run(), &last)
+	return c.finish(io.Discard)
 }
 
-func explain(ctx context.Context, err error, stderr *tail) error {
+// loginWithin is how long sshd waits for a password by default. It also bounds a wrapper without timeouts.
+const loginWithin = 2 * time.Minute
+
+// call is a command line that runs on a host.
+type call struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	cmd    *exec.Cmd
+	mark   mark
+	stdout *bufio.Reader
+	stderr tail
+}
+
+// start returns when the command line has printed its first mark.
+func (h Host) start(ctx context.Context, line string, m mark, stdin io.Reader, stderr io.Writer) (*call, error) {
+	if h.Sudo {
+		line = "sudo -n " + line
+	}
+	words := []string{"sh", "-c", line}
+	if h.Name != "" {
+		words = slices.Concat(h.SSH.to(h.Name), []string{h.Name, line})
+	}
+	c := &call{mark: m}
+	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.cmd = exec.CommandContext(c.ctx, words[0], words[1:]...)
+	c.cmd.Stdin, c.cmd.Stderr = stdin, io.MultiWriter(&c.stderr, cmp.Or(stderr, io.Discard))
+	c.cmd.WaitDelay = time.Second // a shared connection of ssh may keep the output open
+	stdout, err := c.cmd.StdoutPipe()
+	if err == nil {
+		err = c.cmd.Start()
+	}
+	if err != nil {
+		c.cancel(nil)
+		return nil, cmp.Or(context.Cause(ctx), err)
+	}
+	context.AfterFunc(c.ctx, func() { _ = stdout.Close() }) // ends a read
+	c.stdout = bufio.NewReaderSize(stdout, 64<<10)
+	late := time.AfterFunc(loginWithin, func() { c.cancel(&Error{lostCode, "no answer within two minutes"}) })
+	defer late.Stop()
+	var greeting tail
+	if netio.CopyUntil(&greeting, c.stdout, []byte(m)) == nil {
+		return c, nil
+	}
+	_, _ = c.stdout.WriteTo(&greeting) // the rest is in the buffer
+	return nil, cmp.Or(c.wait(), errors.New(strings.TrimSuffix("the login runs no shell commands: "+greeting.String(), ": ")))
+}
+
+// finish copies the output up to the second mark, and waits for the end.
+func (c *call) finish(stdout io.Writer) error {
+	err := netio.CopyUntil(stdout, c.stdout, []byte(c.mark))
+	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		c.cancel(err)
+	}
+	return cmp.Or(c.wait(), err)
+}
+
+func (c *call) wait() error {
+	defer c.cancel(nil)
+	err := c.cmd.Wait()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	if c.ctx.Err() != nil {
+		return context.Cause(c.ctx)
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return &Error{exit.ExitCode(), stderr.String()}
+		return &Error{exit.ExitCode(), c.stderr.String()}
 	}
 	return err
 }

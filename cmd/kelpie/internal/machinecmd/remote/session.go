@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -29,34 +30,33 @@ const (
 
 // Open runs a script, and keeps its open files open. say gets the lines that it prints.
 func (h Host) Open(ctx context.Context, script string, say func(string)) (*Session, error) {
-	var last tail
-	cmd := h.command(ctx, shell)
-	cmd.Stderr = &last
-	stdin, inErr := cmd.StdinPipe()
-	stdout, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr); err != nil {
+	theirs, stdin, err := os.Pipe()
+	if err != nil {
 		return nil, err
 	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
+	defer theirs.Close()
+	m := newMark()
+	go func() { // the pipe may be smaller than the script
+		_, _ = io.WriteString(stdin, "{\n"+m.print()+whole(script)+stay+"\nexit\n}\n") // the end of the process follows a failure
+	}()
+	c, err := h.start(ctx, shell, m, theirs, nil)
+	if err != nil {
+		return nil, cmp.Or(err, stdin.Close())
 	}
-	_, _ = io.WriteString(stdin, "{\n"+whole(script)+stay+"\nexit\n}\n") // Wait says why that has failed
-	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+	for lines := bufio.NewScanner(c.stdout); lines.Scan(); {
 		if lines.Text() == ready {
 			s := &Session{stdin, make(chan struct{})}
 			go s.beat(stdin)
 			go func() {
-				_ = cmd.Wait() // any end counts the same
+				_ = c.wait()      // any end counts the same
+				_ = stdin.Close() // the child of a wrapper may still read it
 				close(s.ended)
 			}()
 			return s, nil
 		}
 		say(lines.Text())
 	}
-	if err := explain(ctx, cmd.Wait(), &last); err != nil {
-		return nil, err
-	}
-	return nil, errors.New("the login runs no shell commands")
+	return nil, cmp.Or(c.wait(), stdin.Close(), io.ErrUnexpectedEOF)
 }
 
 func (s *Session) beat(stdin io.Writer) {
@@ -109,7 +109,8 @@ func (h Host) Dial(address string, stderr io.Writer) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(h.SSH[0], slices.Concat(h.SSH[1:], []string{"-W", address, h.Name})...)
+	words := slices.Concat(h.SSH.to(h.Name), []string{"-W", address, h.Name})
+	cmd := exec.Command(words[0], words[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = theirs, theirs, stderr, time.Second
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, conn.Close())

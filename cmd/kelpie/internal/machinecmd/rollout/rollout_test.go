@@ -1,9 +1,16 @@
 package rollout
 
 import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 var restart = time.Unix(1000, 0)
@@ -69,26 +76,88 @@ func TestTheVerdictOnARollout(t *testing.T) {
 		"the host of a worker does not reach Redis": {seconds: "nothing", isWorker: true, after: 5, note: "cannot check"},
 	} {
 		w := Watch{Unit: "kelpie", IsWorker: tt.isWorker}
-		for name := range strings.FieldsSeq(tt.restarted) {
+		for name := range strings.FieldsSeq(cmp.Or(tt.restarted, "vm1")) {
 			w.Restarted = append(w.Restarted, Restart{name, restart})
 		}
-		if w.Restarted == nil {
-			w.Restarted = []Restart{{"vm1", restart}}
-		}
-		seconds, crashes, second, notes := strings.Fields(tt.seconds), 0, -1, ""
-		var v Verdict
-		for !v.IsOver && second < 1000 {
-			second++
-			state, hasCrashed := strings.CutSuffix(seconds[min(second, len(seconds)-1)], "!")
-			if hasCrashed {
-				crashes++
+		samples := samplesOf(strings.Fields(tt.seconds))
+		for judge, run := range map[string]func(*testing.T, Watch, []Sample) (int, Verdict){"the program": inGo, "the script": inShell} {
+			second, v := run(t, w, samples)
+			matches := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
+			if second != tt.after || !matches(v.Fault, tt.fault) || !matches(v.Note, tt.note) {
+				t.Errorf("%s, by %s: after %d s, fault %q, notes %q", name, judge, second, v.Fault, v.Note)
 			}
-			w, v = Judge(w, Sample{restart.Add(time.Duration(second) * time.Second), crashes, states[state]})
-			notes += v.Note
-		}
-		matches := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
-		if second != tt.after || !matches(v.Fault, tt.fault) || !matches(notes, tt.note) {
-			t.Errorf("%s: after %d s, fault %q, notes %q", name, second, v.Fault, notes)
 		}
 	}
+}
+
+// samplesOf returns one for each second of the longest watch.
+func samplesOf(seconds []string) (all []Sample) {
+	crashes := 0
+	for second := range int(longest/time.Second) + 1 {
+		state, hasCrashed := strings.CutSuffix(seconds[min(second, len(seconds)-1)], "!")
+		if hasCrashed {
+			crashes++
+		}
+		all = append(all, Sample{restart.Add(time.Duration(second) * time.Second), crashes, states[state]})
+	}
+	return all
+}
+
+// inGo returns the second of the verdict, which has all notes.
+func inGo(_ *testing.T, w Watch, samples []Sample) (second int, v Verdict) {
+	notes := ""
+	for second = range samples {
+		w, v = Judge(w, samples[second])
+		notes += v.Note
+		if v.IsOver {
+			break
+		}
+	}
+	v.Note = notes
+	return second, v
+}
+
+// asPrinted returns nodes as "kelpie nodes --json" does, with one on each line.
+func asPrinted(nodes []Node) (text string) {
+	for _, n := range nodes {
+		var breakers, never []string
+		for _, b := range n.Breakers {
+			cause := map[bool]string{true: "the node died"}[b.Crashed]
+			breakers = append(breakers, fmt.Sprintf(`{"kind":%q,"worker":%q,"failed_at":%q,"error":%q,"open":%v,"completed_elsewhere":%v}`,
+				b.Kind, b.Worker, b.FailedAt.UTC().Format(time.RFC3339), cause, b.Open, b.CompletedElsewhere))
+		}
+		for _, k := range n.NeverCompleted {
+			never = append(never, fmt.Sprintf(`{"kind":"mail","worker":%q,"others_do_better":%v}`, k.Worker, k.OthersDoBetter))
+		}
+		text += fmt.Sprintf(`{"name":%q,"breakers":[%s],"never_completed":[%s]}`+"\n", n.Name, strings.Join(breakers, ","), strings.Join(never, ","))
+	}
+	return text
+}
+
+// inShell is inGo for the watch of deploy/rolling-restart, on a host whose kelpie cannot judge. Time passes only in
+// its sleeps, which skip the seconds in which no case ends.
+func inShell(t *testing.T, w Watch, samples []Sample) (second int, v Verdict) {
+	_, watch, _ := strings.Cut(string(testkit.Must(os.ReadFile("../../../../../deploy/rolling-restart"))), "# begin of watch\n")
+	watch, _, _ = strings.Cut(watch, "# end of watch\n")
+	script := fmt.Sprintf("unit=kelpie worker=%s second=0 restarted=\n", map[bool]string{true: "1"}[w.IsWorker])
+	for _, r := range w.Restarted {
+		script += fmt.Sprintf("restarted=\"$restarted %s=%d\"\n", r.Name, r.At.Unix())
+	}
+	for i, s := range samples {
+		script += fmt.Sprintf("nodes%d() { printf %%s '%s'; }; crashes%[1]d() { echo NRestarts=%[3]d; }\n", i, asPrinted(s.Nodes), s.Crashes)
+	}
+	script += fmt.Sprintf(`kelpie() { [ "$1" = nodes ] && nodes$second; }; systemctl() { crashes$second; }
+		date() { echo $((%d + second)); }; sleep() { case $second in 10) second=30 ;; 32) second=89 ;; *) second=$((second + 1)) ;; esac; }
+		trap 'echo $second' EXIT
+		`, restart.Unix())
+	var said strings.Builder
+	cmd := exec.Command("sh", "-c", script+watch)
+	cmd.Stderr = &said
+	out, err := cmd.Output()
+	v.Note = said.String()
+	if err != nil {
+		last := strings.LastIndex(v.Note, "rolling-restart: ")
+		v.Note, v.Fault = v.Note[:max(last, 0)], v.Note[max(last, 0):]
+	}
+	return testkit.Must(strconv.Atoi(strings.TrimSpace(string(out)))), v
 }

@@ -44,7 +44,7 @@ func (h Host) Run(args []string, in io.Reader, out io.Writer) error {
 		}
 		return json.NewEncoder(out).Encode(n)
 	case "check":
-		_, err := fmt.Fprintln(out, strings.Join(append(h.Check(arg(1)), "checks-certs"), "\n"))
+		_, err := fmt.Fprintln(out, strings.Join(append(h.Check(arg(1)), "checks-certs", "can-reload"), "\n"))
 		return err
 	case "authorities":
 		all, err := h.Authorities()

@@ -1,6 +1,6 @@
 # The files of this folder are sent to a host as one script, followed by the call of one function.
 # It runs as root, with "set -eu". Each function can be repeated after an interruption. It works with
-# the package of release 1.7 too, unless it says otherwise.
+# the package of release 1.7 too, unless it says otherwise. New steps belong into the program.
 # shellcheck shell=sh disable=SC2034 # the other files use the variables
 umask 077
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
@@ -22,12 +22,27 @@ fail() { echo "$*" >&2 && exit 1; }
 
 check_root() { [ "$(id -u)" = 0 ] || fail "the login is not root: add --sudo"; }
 
-has_unit() { [ -e "/usr/lib/systemd/system/$1" ]; }
+is_supported_release() { [ -e /usr/lib/systemd/system/kelpie-keeper.service ]; } # 1.6 has no keeper
 
 # setting FILE NAME prints a setting of a node.
 setting() {
 	kelpie config print --config "$1" --json 2>/dev/null | sed -n "s/^{\"setting\":\"$2\",\"value\":\"\([^\"]*\)\".*/\1/p"
 }
+
+# replace_file FILE [GROUP] moves FILE.new into its place, so that nobody reads half of it, even after
+# a power cut. It keeps the owner and the mode. The group may read a new file.
+replace_file() {
+	[ $# = 1 ] || { chgrp "$2" "$1.new"; chmod 640 "$1.new"; }
+	[ ! -e "$1" ] || { chown --reference "$1" "$1.new"; chmod --reference "$1" "$1.new"; }
+	sync "$1.new"
+	mv "$1.new" "$(realpath "$1")"
+	sync -f "$1"
+}
+
+# note NAME [TEXT] and forget NAME... keep the progress of a command.
+note() { mkdir -p "$STATE" && echo "${2:-}" >"$STATE/$1"; }
+
+forget() { for name; do rm -f "$STATE/$name"; done; }
 
 # lock WHO keeps other operators away while this shell runs.
 lock() {
@@ -37,7 +52,7 @@ lock() {
 	echo "$1, since $(date '+%H:%M %Z')" >"$LOCKS/kelpie-machines.lock"
 	if ! flock --nonblock 9; then
 		echo "wait for the last step of an interrupted command"
-		flock --wait 900 9 || fail "a step of an interrupted command still runs after 15 minutes"
+		flock --wait 900 9 || fail 'a step of an interrupted command still runs after 15 minutes; "systemctl stop kelpie-step" there gives it up'
 	fi
 	exec 9>&-
 }
@@ -48,12 +63,21 @@ begin_step() {
 	flock --shared 9
 }
 
+# run_detached FILE runs a script as a unit, which goes on without this connection. It shows the messages meanwhile.
+run_detached() {
+	: >"$1.log"
+	systemd-run --quiet --wait --collect --unit kelpie-step --property DefaultDependencies=no \
+		--property StandardOutput=null --property "StandardError=append:$1.log" sh -eu "$1" &
+	tail --lines +1 --follow --sleep-interval 0.1 --pid $! "$1.log" >&2
+	wait $!
+}
+
 # reserve prints JSON about the reserve.
 reserve() { kelpie machines --json 2>/dev/null || kelpie top --json || :; }
 
 status() {
 	check_root
 	[ -e "$ETC/admin.password" ] || fail 'Redis is not installed there; "kelpie machines apply" does that'
-	has_unit kelpie-keeper.service || exit 4 # release 1.6
+	is_supported_release || exit 4
 	kelpie machines "$@"
 }

@@ -1,9 +1,15 @@
 # The steps that install and configure a host.
 # shellcheck shell=sh
 
+# apt_get waits while another apt holds one of its locks, as after a boot.
 apt_get() (
 	umask 022
-	apt-get -yq -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold --no-install-recommends "$@"
+	for _ in $(seq 300); do
+		! said=$(apt-get -yq -o Dpkg::Options::=--force-confold --no-install-recommends "$@" 2>&1) || return 0
+		echo "$said" | grep -q '^E: Could not get lock' || break
+		sleep 2
+	done
+	fail "$said"
 )
 
 finish_interrupted_dpkg() (
@@ -11,7 +17,12 @@ finish_interrupted_dpkg() (
 	dpkg --force-confold --configure -a || :
 )
 
-print_package() { cat "$STATE/kelpie.deb"; }
+# try_package CONFIG... lets the program of the uploaded package check the settings and the tokens.
+try_package() {
+	trap 'rm -rf "$SHARE/trial"' EXIT
+	dpkg-deb --extract "$INPUT" "$SHARE/trial"
+	for config; do "$SHARE/trial/usr/bin/kelpie" config check "$config"; done
+}
 
 # install_kelpie keeps the package, so that a new machine can get the same.
 install_kelpie() {
@@ -165,9 +176,7 @@ init_redis() {
 
 run_redis() {
 	systemctl enable --now kelpie-redis kelpie-sentinel
-	# Release 1.6 has none of these, and they may be masked.
-	systemctl enable --now kelpie-keeper || :
-	systemctl enable --now kelpie-backup.timer || :
+	for unit in kelpie-keeper kelpie-backup.timer; do systemctl enable --now $unit || :; done # they may be masked
 }
 
 # make_master lets the last copy of the data serve.
@@ -175,11 +184,7 @@ make_master() {
 	systemctl stop kelpie-sentinel
 	rm -f "$DATA/sentinel.conf"
 	systemctl start kelpie-redis
-	tries=0
-	until "$KELPIE_REDIS_SCRIPT" cli replicaof no one; do
-		[ $((tries += 1)) -lt 600 ] || fail 'its Redis does not answer; "journalctl -u kelpie-redis" there says why'
-		sleep 1
-	done
+	await 600 'its Redis does not answer; "journalctl -u kelpie-redis" there says why' cli replicaof no one
 	"$KELPIE_REDIS_SCRIPT" cli config rewrite
 }
 

@@ -12,6 +12,9 @@ if_true() {
 	! "$@" >/dev/null 2>&1 || echo "$fact"
 }
 
+# encoded FACT prints its input as a fact.
+encoded() { echo "$1 $(base64 -w 0)"; }
+
 is_supported() {
 	command -v apt-get && [ -d /run/systemd/system ] &&
 		[ "$(systemctl --version | grep -Eom 1 '^systemd [0-9]+' | cut -c 9-)" -ge 251 ]
@@ -52,7 +55,7 @@ look_at_packages() {
 	is_installed kelpie && [ -e "$KELPIE_REDIS_SCRIPT" ] || return 0
 	version=$(dpkg-query -W -f '${Version}' kelpie)
 	echo "version $version"
-	if_true can-tls has_unit kelpie-keeper.service
+	if_true can-tls is_supported_release
 	if [ "$(dpkg-deb --field "$STATE/kelpie.deb" Version 2>/dev/null)" = "$version" ]; then
 		echo "kept $(sha256sum <"$STATE/kelpie.deb" | cut -d ' ' -f 1)"
 	fi
@@ -72,6 +75,10 @@ look_at_settings() {
 	fi
 	echo "http $(setting "$YAML" http)"
 	if_true tls has_certificate
+	cat "$YAML" 2>/dev/null | encoded settings
+	cat "$STATE/applied.yaml" 2>/dev/null | encoded applied
+	cat "$STATE"/unfinished-* 2>/dev/null | encoded unfinished
+	flock --nonblock --shared "$LOCKS/kelpie-machines.lock" true || echo "operator $(cat "$LOCKS/kelpie-machines.lock")"
 }
 
 look_at_nodes() {
@@ -100,6 +107,7 @@ look_at_data() {
 	if_true former-data has_former_data
 	if_true replica grep -q '^replicaof ' "$DATA/redis.conf"
 	if_true moving test -e "$STATE/moving"
+	if_true paused test -e "$DATA/paused-by-restore"
 	[ -z "$(find "$STATE/restore" -mtime -1 2>/dev/null)" ] || echo "restore $(cat "$STATE/restore")"
 	info=$(timeout 3 "$KELPIE_REDIS_SCRIPT" cli info memory replication 2>/dev/null | tr -d '\r')
 	echo "$info" | awk -F : '$0 == "role:master" { print "master" } $1 == "used_memory" { print "used-memory", int($2 / 1048576) }'
@@ -131,14 +139,11 @@ look_at_secrets() {
 	if_true secure test -e "$ETC/secure"
 	if_true peer test -e "$ETC/peer.password"
 	secrets check "$(cat "$ETC/address" 2>/dev/null)" 2>/dev/null || : # release 1.7 has no such command
-	change=$(sed -n 's/^{"id":"\([^"]*\)".*/\1/p' "$ETC/next.json" 2>/dev/null || :)
-	echo "change $change"
+	cat "$ETC/next.json" 2>/dev/null | encoded change
 	echo "replacing $(cat "$ETC/replacing" 2>/dev/null)"
 	sed 's/^/done /' "$ETC/done" 2>/dev/null || :
 	timeout 3 "$KELPIE_REDIS_SCRIPT" cli client list 2>/dev/null | sed -n 's/^id=[0-9]* addr=\([0-9.]*\):.* user=\([^ ]*\).*/client \1 \2/p' | sort -u
 	echo "login $(sed 's/@.*//; s/.*://' /etc/credstore/kelpie.redis 2>/dev/null | sha256sum | cut -c -12)"
-	! echo "$info" | grep -qx role:master || timeout 3 kelpie nodes --json 2>/dev/null | node_names | sed 's/^/live-node /'
-	case $change in tls-*)
-		echo "plain-tokens $(kelpie machines --json 2>/dev/null | sed -n 's/.*"plain_tokens":\[\([^]]*\)\].*/\1/p' | tr '",' '  ')" ;;
-	esac
+	! echo "$info" | grep -qx role:master || timeout 3 kelpie nodes --json 2>/dev/null | encoded live-nodes
+	[ ! -e "$ETC/next.json" ] || kelpie machines --json 2>/dev/null | encoded status
 }

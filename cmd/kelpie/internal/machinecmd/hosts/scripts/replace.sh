@@ -1,4 +1,4 @@
-# The steps that give one of the three machines a new address. They need release 1.7 on the host.
+# The steps that give one of the three machines a new address.
 # shellcheck shell=sh
 
 # check_gone ADDRESS
@@ -11,8 +11,7 @@ check_gone() {
 # begin_replacement ID OLD NEW
 begin_replacement() {
 	echo "$*" >"$ETC/replacing.new"
-	sync -f "$ETC"
-	mv "$ETC/replacing.new" "$ETC/replacing"
+	replace_file "$ETC/replacing"
 }
 
 end_replacement() { rm -f "$ETC/replacing" && sync -f "$ETC"; }

@@ -3,8 +3,6 @@
 
 print_snapshot() { "$KELPIE_REDIS_SCRIPT" backup; }
 
-print_backup() { cat "$DATA/backups/$1"; }
-
 # last_backup NAME goes on if Redis is gone. Only an operator deletes these backups.
 last_backup() {
 	install -d -m 700 -o redis -g redis "$DATA/backups"
@@ -35,11 +33,11 @@ load() {
 # check_backup ID tries the uploaded backup while the present data still serve. It loads it only if
 # that leaves them enough memory.
 check_backup() {
-	rm -f "$STATE/restore"
+	forget restore
 	unreadable="it is no whole snapshot that this Redis can read"
 	"$KELPIE_REDIS_SCRIPT" check "$INPUT" 2>/dev/null || [ $? = 2 ] || fail "$unreadable" # release 1.7 has no such command
-	head -c 256 "$INPUT" >"$STATE/header" # redis-check-rdb needs the memory of the largest key
-	memory=$(redis-check-rdb "$STATE/header" | sed -n "s/.*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
+	head -c 2000000 "$INPUT" >"$STATE/header" # redis-check-rdb needs the memory of the largest key
+	memory=$(redis-check-rdb "$STATE/header" | sed -n "s/^[^A]*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
 	rm "$STATE/header"
 	[ -n "$memory" ] || fail "$unreadable"
 	if [ "$((memory / 512))" -lt "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" ]; then
@@ -48,7 +46,7 @@ check_backup() {
 			{ rm "$INPUT" && fail "it has no queue in database 0 under the prefix of $YAML"; }
 	fi
 	mv "$INPUT" "$STATE/backup.rdb"
-	echo "checked $1" >"$STATE/restore"
+	note restore "checked $1"
 }
 
 # stop_units UNIT... passes over those that this host does not have.
@@ -71,7 +69,7 @@ set_data_aside() {
 # restore_master ID. With its note, a repeat keeps the jobs that have come since.
 restore_master() {
 	systemctl stop kelpie-sentinel kelpie-redis
-	echo "placed $1" >"$STATE/restore"
+	note restore "placed $1"
 	sync -f "$STATE"
 	echo "The backup has these queues:"
 	"$KELPIE_REDIS_SCRIPT" restore <"$STATE/backup.rdb"
@@ -87,18 +85,8 @@ resume_restored() {
 	done
 	kelpie silence data-loss >&2 || : # there may be no such problem
 	rm -f "$DATA/paused-by-restore"
-	end_restore
+	forget restore backup.rdb
 }
-
-end_restore() { rm -f "$STATE/restore" "$STATE/backup.rdb"; }
-
-# begin_move leaves a note, which keeps an empty master from being made.
-begin_move() {
-	mkdir -p "$STATE"
-	touch "$STATE/moving"
-}
-
-end_move() { rm -f "$STATE/moving"; }
 
 stop_old_redis() { systemctl disable --now redis-server; }
 

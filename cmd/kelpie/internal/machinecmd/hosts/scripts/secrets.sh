@@ -1,5 +1,5 @@
-# The steps of a move to TLS and of a rotation. They need release 1.7 on the host, whose package
-# secrets changes the files. The arguments of a function or of printf are visible to no other user.
+# The steps of a move to TLS and of a rotation. The package secrets changes the files.
+# The arguments of a function or of printf are visible to no other user.
 # shellcheck shell=sh
 
 secrets() { kelpie machines secrets "$@"; }
@@ -24,13 +24,10 @@ mark_done() {
 	sync -f "$ETC"
 }
 
-print_change() { cat "$ETC/next.json"; }
-
 put_change() {
 	grep -q '}$' "$INPUT" || fail "the new secrets have not arrived whole"
 	cp "$INPUT" "$ETC/next.json.new"
-	sync -f "$ETC"
-	mv "$ETC/next.json.new" "$ETC/next.json"
+	replace_file "$ETC/next.json"
 	rm "$INPUT"
 }
 
@@ -115,10 +112,8 @@ refuse_others() {
 
 # put_password USER PASSWORD
 put_password() {
-	echo "$2" | install -m 640 -g redis /dev/stdin "$ETC/$1.password.new"
-	sync -f "$ETC"
-	mv "$ETC/$1.password.new" "$ETC/$1.password"
-	sync -f "$ETC"
+	echo "$2" >"$ETC/$1.password.new"
+	replace_file "$ETC/$1.password" redis
 }
 
 gossip_key_name() { echo "$(setting "$YAML" prefix):{cluster}:gossip"; }
@@ -141,8 +136,6 @@ set_node() {
 	secrets set-node "$@" <"$INPUT"
 	rm "$INPUT"
 }
-
-restart_units() { systemctl restart "$@"; }
 
 restart_without_waiting() { [ $# = 0 ] || systemctl --no-block restart "$@"; }
 

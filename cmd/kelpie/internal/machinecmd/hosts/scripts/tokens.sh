@@ -16,7 +16,7 @@ token_files() (
 	} | grep . | xargs -d '\n' realpath -q -e | awk '!seen[$0]++'
 )
 
-look_at_tokens() { token_files | while read -r file; do echo "tokens $(base64 -w 0 <"$file")"; done; }
+look_at_tokens() { token_files | while read -r file; do encoded tokens <"$file"; done; }
 
 # add_token LINE
 add_token() {
@@ -25,7 +25,7 @@ add_token() {
 	[ -n "$file" ] || fail "it has no token file"
 	! head -c 2 "$file" | od -A n -t x1 | grep -Eq 'ff fe|fe ff' || fail "$file is UTF-16; save it as UTF-8"
 	{ cat "$file" && { [ -z "$(tail -c 1 "$file")" ] || echo; } && echo "$1"; } >"$file.new"
-	replace_tokens "$file"
+	replace_file "$file"
 }
 
 # delete_tokens HASH...
@@ -34,15 +34,6 @@ delete_tokens() {
 	token_files | while read -r file; do
 		grep -Fiq "$(printf 'sha256:%s\n' "$@")" "$file" || continue
 		sed -E 's/\r(.)/\n\1/g' "$file" | { grep -Fiv "$(printf 'sha256:%s\n' "$@")" || [ $? = 1 ]; } >"$file.new"
-		replace_tokens "$file"
+		replace_file "$file"
 	done
-}
-
-# replace_tokens FILE moves FILE.new into its place, so that a node reads no half of it.
-replace_tokens() {
-	chown --reference "$1" "$1.new"
-	chmod --reference "$1" "$1.new"
-	sync "$1.new"
-	mv "$1.new" "$1"
-	sync -f "$1"
 }

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// ErrQuote is the error of SplitWords.
+var ErrQuote = errors.New("a quote or a backslash at the end is not closed")
+
+// shellSyntax has the operators and expansions of a shell that lines of a crontab use.
+const shellSyntax = "|&;<>$`*"
+
+const (
+	warnShell     = `no shell runs it, so the program gets %s as text; for a shell write [sh, -c, '...'] in the file or sh -c '...', else put it in quotes`
+	warnBackslash = `a backslash outside quotes is dropped; write \\ to pass one on`
+)
+
+// SplitWords splits a command line at spaces. Quotes and backslashes group words as in a
+// shell; nothing is expanded. The warning names the first probable mistake outside quotes: syntax
+// of a shell, or a backslash before a letter or a digit.
+func SplitWords(s string) (words []string, warning string, err error) {
+	var word strings.Builder
+	var quote rune
+	begun, escaped := false, false
+	for len(s) > 0 {
+		r, size := utf8.DecodeRuneInString(s)
+		char := s[:size] // as it is, also where it is not UTF-8
+		s = s[size:]
+		switch {
+		case escaped:
+			if quote != 0 && !strings.ContainsRune("\"\\$`", r) {
+				word.WriteByte('\\')
+			}
+			if warning == "" && quote == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
+				warning = warnBackslash
+			}
+			word.WriteString(char)
+			escaped = false
+		case r == '\\' && quote != '\'':
+			begun, escaped = true, true
+		case r == quote:
+			quote = 0
+		case quote == 0 && (r == '"' || r == '\''):
+			begun, quote = true, r
+		case quote == 0 && unicode.IsSpace(r):
+			if begun {
+				words = append(words, word.String())
+				word.Reset()
+				begun = false
+			}
+		default:
+			if warning == "" && quote == 0 && (strings.ContainsRune(shellSyntax, r) || r == '~' && !begun) {
+				warning = fmt.Sprintf(warnShell, char)
+			}
+			begun = true
+			word.WriteString(char)
+		}
+	}
+	if quote != 0 || escaped {
+		return nil, "", ErrQuote
+	}
+	if begun {
+		words = append(words, word.String())
+	}
+	return words, warning, nil
+}
