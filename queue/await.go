@@ -72,6 +72,10 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return Record{}, err
 	}
+	return follow(ctx, c, queue, id, func(queue string) (Record, error) { return c.waitHere(ctx, queue, id) })
+}
+
+func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error) {
 	// The listener must come first. Otherwise the job could end unnoticed between both steps.
 	l, err := c.listen(ctx, queue, id)
 	if err != nil {

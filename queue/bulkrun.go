@@ -99,6 +99,9 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		r.from = r.states
 		scope := &r.filter.scope
 		err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed)
+		if err == nil && scope.Start == nil && (b.op == "cancel" || b.op == "remove") { // else the count has done it
+			err = c.store.FinishTransfers(ctx, b.queue)
+		}
 		if err == nil {
 			scope.Start, err = c.startOf(ctx, b.queue, *scope)
 		}

@@ -65,10 +65,12 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
-	return &Client{
+	c := &Client{
 		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
 		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
-	}, nil
+	}
+	s.Deliver = c.deliver
+	return c, nil
 }
 
 // senderID returns a short id, since each queue stores it for 20 minutes. 62 random bits

@@ -78,8 +78,8 @@ func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 func TestAMissingLineOfAnEditIsFound(t *testing.T) {
 	t.Parallel()
 	for name, bug := range map[string]scriptEdit{
-		"the new place of a new priority": {"edit", "record or is_reranked and state == 'waiting'", "record"},
-		"the unique key":                  {"edit", "unique_of(body) and (moves or renames)", "unique_of(body) and renames"},
+		"the new place of a new priority": {"edit", "state == 'waiting' and (is_reranked or", "state == 'waiting' and (false or"},
+		"the unique key":                  {"edit", "append(new_keys, hash, id .. ' ' .. int(ms + memory))", ""},
 		"the receipts":                    {"arrive", "ipairs({'O', 'I'})", "ipairs({})"},
 		"the age of a read":               {"arrive", "ms - ARGV[4] > 300000", "false"},
 		"the token of the transfer":       {"depart", "its_token == token", "its_token"},

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -35,7 +37,9 @@ var editRefusals = map[byte]error{
 	'V': store.ErrChanged,
 	'B': fmt.Errorf("%w: the stored job cannot be read", ErrWrongState),
 	'F': fmt.Errorf("%w: the job belongs to a flow, which would enqueue it again as it was; only its priority can change", ErrWrongState),
-	'U': fmt.Errorf("%w: the job has a unique key, which belongs to its kind and queue; copy the job, and remove it", ErrWrongState),
+	'U': fmt.Errorf("%w: another job holds its unique key under the new kind or in the new queue", ErrWrongState),
+	'S': fmt.Errorf("%w: the job is the last run of a schedule that allows no overlap, which would not see it in another queue", ErrWrongState),
+	'Y': fmt.Errorf("%w: too little memory is free to move the job", ErrFull),
 	'G': fmt.Errorf("%w: the job is in an ordered group, whose order a new queue or priority would break", ErrWrongState),
 	'I': fmt.Errorf("%w in the new queue", ErrExists),
 }
@@ -45,26 +49,31 @@ var editRefusals = map[byte]error{
 //
 // A waiting job keeps its place, unless its priority or its queue changes: then it goes to the end. A job that
 // was delayed for lack of a handler waits at once. The capacity of the new queue does not refuse a job.
-// A caller who awaits the job in its old queue gets ErrNoJob.
+// A unique job takes its key along, and a webhook in the group of its host gets that of its new URL.
 //
-// A move to another queue takes several steps. If they are interrupted, the job runs in neither queue. The
-// next call that moves a job between these queues finishes the move.
+// A call by id in the old queue follows a job that has moved. Only Job does not: its ErrNoJob names the new queue.
+// If a move is interrupted, the sweeper finishes it.
 //
 // ErrNoJob: there is no such job. ErrExists: the new queue has a job with this id. ErrUnknown: repeat the
 // call. ErrWrongState: the job is active, completed or cancelled, or the edit would break a promise:
 //
 //   - The job of a flow can only get another priority.
-//   - A unique job keeps its kind and queue.
+//   - A unique job keeps its kind and queue if another job holds its key there.
+//   - The last run of a schedule keeps its queue, unless the schedule allows overlaps.
 //   - An ordered job keeps its queue. It also keeps its priority, unless it is dead or the head of its group.
 func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, error) {
 	if err := e.check(c.opts.MaxPayload); err != nil {
 		return "", err
 	}
+	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.editOne(ctx, queue, id, e) })
+}
+
+func (c *Client) editOne(ctx context.Context, queue, id string, e Edit) (State, error) {
 	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) {
 		run := c.newEditor(ctx, queue, e)
 		finished, err := run.finishEarlier(ctx)
 		if e.Queue == queue {
-			err = run.finishArrival(ctx, id)
+			err = c.store.FinishTransfers(ctx, queue)
 		}
 		if i := slices.Index(finished.IDs, id); i >= 0 {
 			return letterOf(finished.States[i]), nil
@@ -143,6 +152,7 @@ type editor struct {
 	queue    string
 	edit     Edit           // its Queue is "" unless the jobs move
 	replicas map[string]int // by queue: how many each step of a transfer waits for
+	room     int64          // the bytes that the next step of a transfer may use, or 0
 }
 
 func (c *Client) newEditor(ctx context.Context, queue string, e Edit) *editor {
@@ -165,19 +175,58 @@ func (r *editor) send(ctx context.Context, from State, ids []string) (string, er
 	if r.edit.Queue != "" {
 		return r.move(ctx, from, ids)
 	}
-	return r.client.sender(r.queue).do(ctx, r.command(ctx, from, "", ids))
+	jobs, err := r.derive(ctx, ids)
+	if err != nil {
+		return "", err
+	}
+	return r.client.sender(r.queue).do(ctx, r.command(ctx, from, "", jobs))
+}
+
+// derive returns the arguments of edit.lua for some jobs: each id, and the options that an enqueue
+// would derive from the new kind or payload.
+func (r *editor) derive(ctx context.Context, ids []string) ([]string, error) {
+	if r.edit.Kind == "" && r.edit.Payload == nil {
+		return ids, nil
+	}
+	headers, err := r.headers(ctx, r.queue, ids)
+	jobs := slices.Clone(ids)
+	for i, h := range headers {
+		kind := cmp.Or(r.edit.Kind, h.Kind)
+		if h.Unique != "" && kind != h.Kind {
+			jobs[i] += fmt.Sprintf(" u%s u%s", h.Unique, h.Unique.ForKind(kind))
+		}
+		if kind != weburl.Kind || !strings.HasPrefix(h.Group, store.HostGroup) || h.Order != "" {
+			continue
+		}
+		old, err := r.client.read(ctx, r.queue, ids[i])
+		if err != nil && !errors.Is(err, ErrNoJob) {
+			return nil, err
+		}
+		if group := weburl.Regroup(h.Group, old.Payload, r.edit.Payload); group != h.Group {
+			jobs[i] += fmt.Sprintf(" g%s g%s", h.Group, group)
+		}
+	}
+	return jobs, err
+}
+
+func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]store.Header, error) {
+	s := r.client.store
+	return store.RepeatRead(ctx, s, func() ([]store.Header, error) { return s.Headers(ctx, queue, anys(ids)) })
 }
 
 // command returns the call of edit.lua. token is that of a transfer, or "".
 func (r *editor) command(ctx context.Context, from State, token string, ids []string) *command {
-	priority, payload := "", ""
+	priority, payload, room := "", "", ""
+	if r.room > 0 {
+		room = strconv.FormatInt(r.room, 10)
+	}
 	if r.edit.Priority != nil {
 		priority = strconv.Itoa(*r.edit.Priority)
 	}
 	if r.edit.Payload != nil {
 		payload = "=" + string(r.edit.Payload)
 	}
-	args := []any{string(from), r.edit.Kind, priority, payload, store.VersionOf(ctx), r.edit.Queue, token}
+	args := []any{string(from), r.edit.Kind, priority, payload, store.VersionOf(ctx), r.edit.Queue, token, r.queue, room}
 	return &command{script: store.EditScript, args: append(args, anys(ids)...), bytes: len(payload)}
 }
 

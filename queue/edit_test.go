@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func (s *space) edit(id string, e Edit) {
@@ -87,6 +88,8 @@ func TestAnEditIsRefusedWithItsReason(t *testing.T) {
 		_, err := s.c.Cancel(s.ctx, q, "cancelled")
 		s.ok(err)
 		unique := s.add(JobOptions{Unique: "key"})
+		s.add(JobOptions{Unique: "key", Queue: "other"})
+		testkit.Must(s.c.Enqueue(s.ctx, Request{Kind: "new", JobOptions: JobOptions{Queue: q, Unique: "key"}}))
 		s.add(JobOptions{ID: "ordered", Group: "g", Order: OrderSkipDead})
 		s.adds("twice", "step")
 		s.add(JobOptions{ID: "twice", Queue: "other"})

@@ -25,6 +25,7 @@ type Request struct {
 	ownSpan bool       // span was started for this request
 	span    trace.Span // stored with the job; may be nil
 	keyed   *store.Keyed
+	copied  store.Copied
 }
 
 // SetKeyed gives the job its identity under an idempotency key, or none. It is for Kelpie's own
@@ -58,7 +59,7 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := c.prepare(ctx, &r); err != nil {
 		return "", err
 	}
-	r.exempt = r.chosen && store.HasExemption(ctx)
+	r.exempt, r.copied = r.chosen && store.HasExemption(ctx), store.CopiedOf(ctx)
 	result := c.enqueuePrepared(ctx, &r)
 	return result.ID, result.Err
 }

@@ -20,7 +20,7 @@ type Filter struct {
 	Reasons      []string  // of the last error, as Failure.Reason has it
 	Error        string    // part of the last error's text; case does not matter
 	Cause        string    // of the last error: a code that DeadGroups returned
-	HasFailed    *bool     // whether the job has an error. Among delayed jobs that tells retries from planned ones
+	HasFailed    *bool     // whether the job has an error. A delayed job counts only if it waits for a retry, not for a time that was given to it
 	Since, Until time.Time // from and before: when the job ended (dead, completed, cancelled), is due (delayed) or was enqueued (waiting, active)
 	Payload      string    // part of the payload, also if JSON has escaped it; at most 256 bytes. See Client.Search
 	Meta         Meta      // the job has all these pairs
@@ -96,7 +96,8 @@ func (f *Filter) check() error {
 }
 
 // fitsSearched is Fits for a job whose payload Client.search has checked.
-func (f *Filter) fitsSearched(r *Record) bool {
+func (f *Filter) fitsSearched(m *match) bool {
+	r := &m.record
 	var last Failure
 	if len(r.Errors) > 0 {
 		last = r.Errors[0]
@@ -110,7 +111,7 @@ func (f *Filter) fitsSearched(r *Record) bool {
 		(f.Group == "" || f.Group == cmp.Or(r.Group, NoGroup)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || containsFold(last.Error, f.Error) || containsFold(store.Unescape(last.Error), f.Error)) &&
-		(f.HasFailed == nil || *f.HasFailed == (len(r.Errors) > 0)) &&
+		(f.HasFailed == nil || *f.HasFailed == (len(r.Errors) > 0 && !m.isPlanned)) &&
 		hasPairs(r.Meta, f.Meta) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&
 		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))

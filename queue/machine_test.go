@@ -202,7 +202,7 @@ func (a *machine) some(t *rapid.T) {
 func (a *machine) reschedule(t *rapid.T) {
 	a.some(t)
 	id, delay := a.id(t), pick(t, "delay", 0, time.Millisecond, 5*time.Second)
-	_, _ = a.s.c.Reschedule(a.s.ctx, q, id, delay, time.Time{})
+	_, _ = a.s.c.rescheduleOne(a.s.ctx, q, id, delay, time.Time{})
 	client := a.s.c.id
 	turn, age := a.command()
 	a.did(t, "reschedule", func() string { return join(a.m.reschedule(client, turn, age, id, delay.Milliseconds())) })
@@ -215,7 +215,7 @@ func (a *machine) revive(t *rapid.T) {
 		t.Skip("nothing to revive")
 	}
 	o := RetryOptions{Over: pick(t, "over", 0, time.Millisecond, time.Minute), Priority: pick(t, "priority", nil, Priority(5), Priority(1))}
-	a.s.c.RetryWith(a.s.ctx, q, ids, o)
+	a.s.c.retryHere(a.s.ctx, q, ids, o)
 	client := a.s.c.id
 	turn, age := a.command()
 	a.did(t, "revive", func() string { return join(a.m.revive(client, turn, age, ids, o)) })

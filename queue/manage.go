@@ -18,6 +18,19 @@ import (
 // ErrNoJob: there is no such job. ErrWrongState: the job has ended. ErrUnknown: as for
 // Enqueue.
 func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
+	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.cancelOne(ctx, queue, id) })
+}
+
+// follow makes a call by id, and repeats it in the new queue of a job that has moved.
+func follow[T any](ctx context.Context, c *Client, queue, id string, call func(queue string) (T, error)) (out T, _ error) {
+	err := c.store.Follow(ctx, queue, id, func(queue string) (err error) {
+		out, err = call(queue)
+		return err
+	})
+	return out, err
+}
+
+func (c *Client) cancelOne(ctx context.Context, queue, id string) (State, error) {
 	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) { return c.cancel(ctx, queue, "", ids) })
 	switch outcome {
 	case "W", "D":
@@ -39,6 +52,10 @@ func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
 // ErrNoJob: there is no such job. ErrWrongState: the job is active and force is false, or
 // only its reserved id is left. ErrUnknown: as for Enqueue.
 func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (State, error) {
+	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.removeOne(ctx, queue, id, force) })
+}
+
+func (c *Client) removeOne(ctx context.Context, queue, id string, force bool) (State, error) {
 	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) { return c.remove(ctx, queue, "", force, ids) })
 	switch outcome {
 	case "":
@@ -116,6 +133,9 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 			if err == nil {
 				err = c.checkBulk(ctx, queue, s, Filter{}, []State{Waiting, Delayed, Dead, Completed, Cancelled})
 			}
+		}
+		if err == nil {
+			err = c.store.FinishTransfers(ctx, queue)
 		}
 		if err == nil {
 			start, err = c.store.Snapshot(ctx, queue)

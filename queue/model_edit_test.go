@@ -18,6 +18,7 @@ type modelTransfer struct {
 	id, token   string
 	fence       int64 // of its old queue
 	old, edited modelJob
+	hasKey      bool
 }
 
 func (j modelJob) with(e Edit) modelJob {
@@ -39,6 +40,26 @@ func (m *model) lacksHandler(j *modelJob) bool {
 	return j.place == Delayed && j.tried && j.unserved[0] != '0' && (!j.hasDue || j.due <= m.ms())
 }
 
+// keepsFirstDue reports that a reschedule moves only the next attempt of a job.
+func (m *model) keepsFirstDue(j *modelJob) bool {
+	return j.due <= m.ms() && j.tried && (j.spent+j.stalls+j.count > 0 || strings.HasPrefix(j.unserved, "00"))
+}
+
+// setDue is what a reschedule does to the header and the tries of a job.
+func (m *model) setDue(j *modelJob, delay int64) {
+	own, late := j.expires-j.shift, m.ms()+delay-j.due
+	switch {
+	case !m.keepsFirstDue(j):
+		j.due, j.hasDue, j.shift = m.ms()+delay, true, 0
+	case own > 0 && (delay > 0 || late < j.shift):
+		j.shift = late
+	}
+	j.expires = own + j.shift
+	if j.tried && j.unserved[0] != '0' {
+		j.unserved = "0"
+	}
+}
+
 // edit changes jobs. With a token they leave for the other queue.
 func (m *model) edit(sender string, turn, age int64, from State, e Edit, token string, ids []string) (string, string) {
 	word, out, fresh := m.turnOf(sender, turn, age)
@@ -57,7 +78,7 @@ func (m *model) edit(sender string, turn, age int64, from State, e Edit, token s
 			out += "R"
 		case token == "" && j.with(e).content() == j.content():
 			out += strings.ToLower(letterOf(j.place))
-		case j.key != "" && (token != "" || j.with(e).kind != j.kind):
+		case token == "" && m.holder(j.field()) == id && cmp.Or(m.holder(j.with(e).field()), id) != id:
 			out += "U"
 		case token == "":
 			out += letterOf(j.place)
@@ -76,6 +97,12 @@ func (m *model) change(id string, e Edit) {
 	j := m.jobs[id]
 	old := *j
 	*j = old.with(e)
+	if field := old.field(); field != j.field() && m.owners[field] == id {
+		if m.holder(field) == id {
+			m.take(id)
+		}
+		m.free(field)
+	}
 	isServed, isReranked := j.kind != old.kind && m.lacksHandler(j), j.class != old.class
 	if isServed {
 		j.unserved = "0"
@@ -97,7 +124,13 @@ func (m *model) sendOff(id string, e Edit, token string) {
 	if m.lacksHandler(j) {
 		j.place, j.unserved = Waiting, "0"
 	}
-	m.transfers[id] = modelTransfer{id, token, m.fence, *j, j.with(e)}
+	hasKey := m.holder(j.field()) == id
+	if hasKey {
+		m.heldUntil[j.field()] = m.ms() + store.KeepIDFor.Milliseconds()
+	} else if m.owners[j.field()] == id {
+		m.free(j.field())
+	}
+	m.transfers[id] = modelTransfer{id, token, m.fence, *j, j.with(e), hasKey}
 	*j = modelJob{place: Cancelled, score: forEver, chosen: true, header: true, isRemoved: true, hasMoved: true}
 }
 
@@ -124,11 +157,14 @@ func (m *model) arrive(sender string, turn, age, readAt int64, jobs []modelTrans
 		_, isLeaving := m.transfers[job.id]
 		switch other := m.jobs[job.id]; {
 		case m.receipts[receipt] != "":
-		case other != nil && !other.isRemoved || isLeaving:
+		case other != nil && !other.isRemoved || isLeaving, job.hasKey && cmp.Or(m.holder(job.edited.field()), job.id) != job.id:
 			m.receipts[receipt] = "I"
 		default:
 			m.receipts[receipt] = "O"
 			m.enter(job.id, job.edited)
+			if job.hasKey {
+				m.take(job.id)
+			}
 		}
 		out += m.receipts[receipt]
 		m.fence = max(m.fence, job.fence)
@@ -145,11 +181,18 @@ func (m *model) depart(sender string, turn, age int64, token, outcomes string, i
 	}
 	for i, id := range ids {
 		job := m.transfers[id]
+		hasKey := job.hasKey && cmp.Or(m.owners[job.old.field()], id) == id
+		if job.token == token && hasKey {
+			m.free(job.old.field())
+		}
 		switch {
 		case job.token != token:
 			continue
 		case outcomes[i] != 'O':
 			m.enter(id, job.old)
+			if hasKey {
+				m.take(id)
+			}
 		case job.old.chosen || job.old.await:
 			m.jobs[id].score = m.ms() + store.KeepIDFor.Milliseconds()
 		default:
@@ -182,4 +225,16 @@ func contentOf(body string) string {
 	}
 	fields := strings.Fields(header)
 	return fields[1] + "/" + fields[3] + "/" + payload
+}
+
+// keysText lists the values of unique.
+func (m *model) keysText() string {
+	var list []string
+	for field, id := range m.owners {
+		if until := m.heldUntil[field]; until > 0 {
+			id += fmt.Sprint(" ", until)
+		}
+		list = append(list, id)
+	}
+	return strings.Join(slices.Sorted(slices.Values(list)), " ")
 }

@@ -101,7 +101,7 @@ func (m *model) trim(epoch int64) int {
 	}
 	n := 0
 	m.close()
-	maps.DeleteFunc(m.owners, func(_, id string) bool { return !m.lives(id) })
+	maps.DeleteFunc(m.owners, func(field, _ string) bool { return m.holder(field) == "" })
 	maps.DeleteFunc(m.senders, func(_ string, s modelSender) bool { return s.ms < m.ms()-1_200_000 })
 	for session, since := range m.gone {
 		if since < m.ms()-3_600_000 {

@@ -14,16 +14,17 @@ import (
 type model struct {
 	ahead int // of the exchange that runs
 
-	us      int64 // Redis's clock
-	jobs    map[string]*modelJob
-	holders map[string]int64 // last turn; -1 gone
-	missed  map[string]int64 // the turn before it, if that did not come
-	gone    map[string]int64 // since when (ms)
-	senders map[string]modelSender
-	beats   map[string]int64 // of the sessions
-	doomed  map[string]int64
-	owners  map[string]string // the job that took each unique key last
-	ends    []string          // what was announced: "id=state"
+	us        int64 // Redis's clock
+	jobs      map[string]*modelJob
+	holders   map[string]int64 // last turn; -1 gone
+	missed    map[string]int64 // the turn before it, if that did not come
+	gone      map[string]int64 // since when (ms)
+	senders   map[string]modelSender
+	beats     map[string]int64 // of the sessions
+	doomed    map[string]int64
+	owners    map[string]string // the job that took each unique key last, by modelJob.field
+	heldUntil map[string]int64  // ms: the keys of jobs that have left
+	ends      []string          // what was announced: "id=state"
 
 	transfers map[string]modelTransfer // by id
 	receipts  map[string]string        // the outcomes of arrivals, by token and id
@@ -55,6 +56,7 @@ type modelJob struct {
 	headerOnly           bool   // its retention does not keep the payload
 	key                  string // unique
 	due, expires         int64  // ms: its first due time, and how much later an attempt may start
+	shift                int64  // ms by which postponements have made expires longer
 	inLine               bool   // waits in fifo
 	rank                 int64  // else: in waiting, within its class
 	score                int64  // ms: due, end or until
@@ -87,7 +89,7 @@ func (j *modelJob) stands() int {
 func newModel(us int64) *model {
 	return &model{us: us, jobs: map[string]*modelJob{}, holders: map[string]int64{}, missed: map[string]int64{}, gone: map[string]int64{},
 		senders: map[string]modelSender{}, beats: map[string]int64{}, doomed: map[string]int64{}, count: map[string]int64{},
-		owners: map[string]string{}, transfers: map[string]modelTransfer{}, receipts: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
+		owners: map[string]string{}, heldUntil: map[string]int64{}, transfers: map[string]modelTransfer{}, receipts: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
 }
 
 func (m *model) ms() int64 { return m.us / 1000 }
@@ -172,9 +174,25 @@ func (m *model) expired(j *modelJob) bool { return j.expires > 0 && j.due+j.expi
 
 // take gives a job its unique key, if it has one.
 func (m *model) take(id string) {
-	if key := m.jobs[id].key; key != "" {
-		m.owners[key] = id
+	if j := m.jobs[id]; j.key != "" {
+		m.owners[j.field()], m.heldUntil[j.field()] = id, 0
 	}
+}
+
+// field tells the unique keys of different kinds apart.
+func (j modelJob) field() string { return j.kind + " " + j.key }
+
+// holder returns the job that holds a key, or "".
+func (m *model) holder(field string) string {
+	if owner := m.owners[field]; m.lives(owner) || m.heldUntil[field] > m.ms() {
+		return owner
+	}
+	return ""
+}
+
+func (m *model) free(field string) {
+	delete(m.owners, field)
+	delete(m.heldUntil, field)
 }
 
 // modelItem is a job to enqueue.
@@ -219,8 +237,11 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 	}
 	owners := ""
 	for _, i := range items {
-		if owner := m.owners[i.key]; m.lives(owner) {
+		if owner := m.holder("k " + i.key); m.lives(owner) {
 			out, owners = out+m.jobs[owner].share(i), owners+" "+owner
+			continue
+		} else if owner != "" { // it is on its way to the other queue
+			out, owners = out+map[bool]string{true: "L", false: "D"}[i.await], owners+" "+owner
 			continue
 		}
 		if j := m.jobs[i.id]; j != nil {
@@ -263,18 +284,20 @@ func (m *model) reschedule(sender string, turn, age int64, id string, delay int6
 		out = "R"
 	case j.place != Waiting && j.place != Delayed:
 		out = "E"
+	case m.keepsFirstDue(j) && m.expired(j):
+		out = "T"
 	case delay > 0:
 		out = letterOf(j.place)
 		m.leave(id)
 		j.to(Delayed, m.ms()+delay)
-		j.due, j.hasDue = j.score, true
+		m.setDue(j, delay)
 	default:
 		out = letterOf(j.place)
 		if j.place == Delayed {
 			j.urgent = false
 			m.toWaiting(id)
 		}
-		j.due, j.hasDue = m.ms(), true
+		m.setDue(j, 0)
 	}
 	out = fmt.Sprintf("%s %d 0 %[2]d", out, m.ms()+delay)
 	m.senders[sender] = modelSender{turn, m.ms(), out}
@@ -294,7 +317,7 @@ func (m *model) revive(sender string, turn, age int64, ids []string, o RetryOpti
 			out += "N"
 		case m.expired(j):
 			out += "X"
-		case m.lives(m.owners[j.key]):
+		case m.lives(m.owners[j.field()]):
 			out += "D"
 		case j.expires > 0 && j.due+j.expires < due:
 			out += "E"

@@ -67,20 +67,20 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 		err = c.checkBulk(ctx, queue, Waiting, f, States)
 	}
 	reads, steps, began, limit := 0, 0, time.Now(), cmp.Or(f.Limit, page)
-	take := func(p position, r *Record) bool {
-		if r == nil {
+	take := func(p position, m *match) bool {
+		if m == nil {
 			if at, steps = p, steps+1; len(jobs) == limit || steps == maxPageSteps || time.Since(began) > maxPageTime {
 				next = at.cursor()
 			}
 			return next == ""
 		}
-		fits := !f.reads() || f.fitsSearched(r)
+		fits := !f.reads() || f.fitsSearched(m)
 		if reads++; reads > maxPageReads || fits && len(jobs) == limit {
 			next = at.cursor()
 			return false
 		}
 		if at = p; fits {
-			jobs = append(jobs, *r)
+			jobs = append(jobs, m.record)
 			if all := f.scope.Cursors; all != nil {
 				*all = append(*all, at.cursor())
 			}
@@ -103,7 +103,7 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 
 // readSpan passes the jobs of a span after a position to take, until that returns false. After each
 // step of a search it passes the position of its end, without a job.
-func (c *Client) readSpan(ctx context.Context, queue string, from position, f *Filter, take func(position, *Record) bool) error {
+func (c *Client) readSpan(ctx context.Context, queue string, from position, f *Filter, take func(position, *match) bool) error {
 	s := States[from.state]
 	from.isBackwards = f.scope.NewestFirst
 	pages := c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, f)
@@ -118,7 +118,7 @@ func (c *Client) readSpan(ctx context.Context, queue string, from position, f *F
 			return err
 		}
 		for _, m := range p.ids {
-			if !take(from.behind(m), &m.record) {
+			if !take(from.behind(m), &m) {
 				return nil
 			}
 		}

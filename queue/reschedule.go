@@ -15,9 +15,18 @@ import (
 // Reschedule changes when a waiting or delayed job is due: at the time at, or if that is
 // zero, after delay by Redis's clock. It returns the new due time.
 //
-// ErrNoJob: there is no such job. ErrWrongState: the job is active or has ended.
-// ErrUnknown: as for Enqueue.
+// A job that has had an attempt, or comes from a schedule, keeps the DueAt that its handler sees.
+// If it is postponed, its expiry counts from the new time.
+//
+// ErrNoJob: there is no such job. ErrWrongState: the job is active or has ended, or it is such a job and
+// has expired. ErrUnknown: as for Enqueue.
 func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Duration, at time.Time) (time.Time, error) {
+	return follow(ctx, c, cmp.Or(queue, DefaultQueue), id, func(queue string) (time.Time, error) {
+		return c.rescheduleOne(ctx, queue, id, delay, at)
+	})
+}
+
+func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	o := JobOptions{Queue: queue, ID: id, Delay: delay, At: at}
 	if err := o.check(); err != nil {
 		return time.Time{}, err
@@ -38,7 +47,7 @@ func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Du
 	case "E":
 		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
 	default:
-		err = ErrNoJob
+		err = cmp.Or(rescheduleRefusals[outcome[0]], ErrNoJob)
 	}
 	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
 }
@@ -56,8 +65,10 @@ func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *store.Spr
 	return spread.Advance(o.Queue, outcomes), time.UnixMilli(due).UTC(), err
 }
 
-// rescheduleRefusals are the outcomes of reschedule.lua that leave a job of a bulk operation as it is.
+// rescheduleRefusals are the outcomes of reschedule.lua that leave a job as it is.
 var rescheduleRefusals = map[byte]error{
+	'T': fmt.Errorf("%w: the job has expired; a copy of it would run", ErrWrongState),
+	'Q': fmt.Errorf("%w: the job would expire before it is due; run it at once", ErrWrongState),
 	'G': fmt.Errorf("%w: the job waits in an ordered group, and others would overtake it; pause the group instead", ErrWrongState),
 }
 

@@ -161,12 +161,13 @@ func (c *Client) RunScheduleKeyed(ctx context.Context, name string, k *store.Key
 		r.Header = strings.Replace(r.Header, "\n", "\n c k"+k.Digest, 1)
 	}
 	if err == nil {
-		id, err = c.runSchedule(ctx, r.ScheduleDefinition, k)
+		id, err = c.runSchedule(ctx, r.ScheduleDefinition, k, false)
 	}
 	return id, store.WrapError("run schedule "+name, err)
 }
 
-func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition, k *store.Keyed) (string, error) {
+// runSchedule fires a manual run. anyway ignores the last one.
+func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition, k *store.Keyed, anyway bool) (string, error) {
 	if err := scheduleOf(d).Check(); err != nil {
 		return "", err
 	}
@@ -177,7 +178,7 @@ func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition, k 
 	if k != nil {
 		id = k.ID
 	}
-	results, err := c.store.Fire(ctx, d.Queue, store.ManualRun, []store.Tick{{ScheduleDefinition: d, JobID: id}})
+	results, err := c.store.Fire(ctx, d.Queue, store.ManualRun, []store.Tick{{ScheduleDefinition: d, JobID: id, Anyway: anyway}})
 	if err != nil {
 		return id, err
 	}
@@ -192,8 +193,7 @@ func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition, k 
 		if _, err := c.cancel(ctx, d.Queue, "", []string{r.LastJob}); err != nil {
 			return "", err
 		}
-		d.Overlap = string(OverlapAllow)
-		return c.runSchedule(ctx, d, k)
+		return c.runSchedule(ctx, d, k, true)
 	}
 	return id, nil
 }

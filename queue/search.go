@@ -43,7 +43,7 @@ func (f *Filter) pageSize() int {
 // Fits reports whether a job matches the filter. It ignores IDs and Limit. A job from a list has
 // no payload, so it never matches Filter.Payload: use Client.Search.
 func (f *Filter) Fits(r *Record) bool {
-	return store.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(r)
+	return store.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(&match{record: *r})
 }
 
 // hasPairs reports whether m has each pair of want.

@@ -25,7 +25,7 @@ func TestAFullRedisTakesNothingNewAndGoesOn(t *testing.T) {
 	s.calls(epoch, lock, got)["enqueue"]() // the script is known before the memory ends
 	server.Config("maxmemory", "1")
 	calls := s.calls(epoch, lock, got)
-	for _, name := range []string{"enqueue", "revive", "reschedule", "edit", "arrive"} {
+	for _, name := range []string{"enqueue", "revive", "reschedule", "edit", "link"} {
 		before := s.snapshot()
 		for range 2 {
 			if err := s.again(name, calls[name]); !errors.Is(err, ErrFull) || IsUnknown(err) {
@@ -35,7 +35,7 @@ func TestAFullRedisTakesNothingNewAndGoesOn(t *testing.T) {
 		s.unchanged(before)
 	}
 	for _, name := range []string{"cancel", "exchange", "beat", "promote", "reclaim", "repair", "trim", "raise", "condemn",
-		"purge", "remove", "pause", "retire"} {
+		"purge", "remove", "pause", "retire", "arrive"} {
 		before := fmt.Sprint(s.snapshot())
 		if err := calls[name](); err != nil {
 			t.Errorf("%s: %v, want it to go on", name, err)

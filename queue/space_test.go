@@ -90,7 +90,9 @@ func newSpace(t testing.TB, rdb redis.UniversalClient, kind string, edit map[str
 // reset empties the space and starts anew with another client.
 func (s *space) reset() {
 	s.t.Helper()
-	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(q, queueKeys)...).Err()) // one hash slot at a time
+	for _, queue := range []string{q, otherQueue, "third"} {
+		s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(queue, queueKeys)...).Err()) // one hash slot at a time
+	}
 	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(store.SharedName, clusterKeys)...).Err())
 	s.setTime(noon)
 	c, err := New(s.rdb, Options{Prefix: s.c.store.Prefix()})

@@ -53,7 +53,7 @@ func (m *model) state() map[string]string {
 	out["held"] = fmt.Sprint(m.paused, " ", m.limit)
 	out["gaps"] = m.gapText()
 	out["transfers"] = fmt.Sprint(len(m.transfers) > 0, slices.Sorted(maps.Keys(m.transfers)))
-	out["unique"] = strings.Join(slices.Sorted(maps.Values(m.owners)), " ")
+	out["unique"] = m.keysText()
 	out["ends"] = strings.Join(slices.Sorted(slices.Values(m.ends)), " ")
 	out["meta"] = fmt.Sprint("sequence ", m.sequence, " lined ", m.line.lined, " head ", m.head, " fence ", m.fence, " epoch ", m.epoch)
 	for _, f := range metaFields {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,58 +13,94 @@ import (
 
 // This file moves jobs to another queue. internal/store/transfer.go has the protocol.
 
+const (
+	spareMemory = 64 << 10 // a move leaves so many bytes of maxmemory to others
+	shortMemory = 64 << 20 // with less room it deletes its receipts at once
+	maxReads    = 10       // of the jobs of a transfer, while another move deletes receipts
+)
+
 // move is editor.send for jobs that go to another queue.
 func (r *editor) move(ctx context.Context, from State, ids []string) (string, error) {
-	taken, err := r.takenIDs(ctx, ids)
+	taken, err := r.taken(ctx, ids)
 	if err != nil {
 		return "", err
 	}
-	free := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return taken[id] })
+	jobs, err := r.derive(ctx, slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return taken[id] != 0 }))
+	if err == nil {
+		err = r.findRoom(ctx)
+	}
+	if err != nil {
+		return "", err
+	}
 	token := rand.Text()
-	outcomes, err := r.do(ctx, r.queue, r.command(ctx, from, token, free))
-	if err == nil && len(outcomes) != len(free) {
+	outcomes, err := r.do(ctx, r.queue, r.command(ctx, from, token, jobs))
+	if err == nil && len(outcomes) != len(jobs) {
 		err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
 	}
 	if err != nil {
 		return "", err
 	}
 	_, refused, err := r.finish(ctx, r.queue, func(t store.Transfer) bool { return t.Token == token })
-	all := make([]byte, len(ids))
-	for i, id := range ids {
-		if !taken[id] {
-			all[i], outcomes = outcomes[0], outcomes[1:]
-		}
-		if taken[id] || slices.Contains(refused, id) {
-			all[i] = 'I'
-		}
-	}
 	if err != nil {
 		return "", err
+	}
+	all := make([]byte, len(ids))
+	for i, id := range ids {
+		if all[i] = taken[id]; all[i] == 0 {
+			all[i], outcomes = outcomes[0], outcomes[1:]
+		}
+		if slices.Contains(refused, id) {
+			all[i] = 'I'
+		}
 	}
 	return string(all), nil
 }
 
-// takenIDs returns the ids of which both queues have a job. The target would refuse these jobs, and
-// they would lose their places.
-func (r *editor) takenIDs(ctx context.Context, ids []string) (map[string]bool, error) {
-	for _, name := range []string{r.edit.Queue, r.queue} {
-		headers, err := store.RepeatRead(ctx, r.client.store, func() ([]store.Header, error) {
-			return r.client.store.Headers(ctx, name, anys(ids))
-		})
-		if err != nil {
-			return nil, err
-		}
-		var stored []string
-		for i, h := range headers {
-			if h.Kind != "" && !h.Removed {
-				stored = append(stored, ids[i])
-			}
-		}
-		ids = stored
+// findRoom prepares both queues for the next step.
+func (r *editor) findRoom(ctx context.Context) error {
+	free, err := r.client.store.Link(ctx, r.queue, r.edit.Queue)
+	if r.room = free - spareMemory; err == nil && r.room <= 0 {
+		return fmt.Errorf("%w: a move needs more than %d KiB of free memory", ErrFull, spareMemory>>10)
 	}
-	taken := map[string]bool{}
-	for _, id := range ids {
-		taken[id] = true
+	return err
+}
+
+// taken returns the outcomes of the jobs whose id (I) or unique key (U) is taken in the target. The target
+// would refuse these jobs, and they would lose their places.
+func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, error) {
+	here, err := r.headers(ctx, r.queue, ids)
+	if err != nil {
+		return nil, err
+	}
+	there, err := r.headers(ctx, r.edit.Queue, ids)
+	if err != nil {
+		return nil, err
+	}
+	taken := map[string]byte{}
+	var oldKeys, newKeys []store.UniqueKey
+	var owners []string
+	for i, h := range here {
+		switch {
+		case h.Kind == "" || h.Removed:
+		case there[i].Kind != "" && !there[i].Removed:
+			taken[ids[i]] = 'I'
+		case h.Unique != "":
+			oldKeys, newKeys = append(oldKeys, h.Unique), append(newKeys, h.Unique.ForKind(cmp.Or(r.edit.Kind, h.Kind)))
+			owners = append(owners, ids[i])
+		}
+	}
+	if len(owners) == 0 {
+		return taken, nil
+	}
+	oldHolders, err1 := r.client.store.Keyholders(ctx, r.queue, oldKeys)
+	newHolders, err2 := r.client.store.Keyholders(ctx, r.edit.Queue, newKeys)
+	if err := cmp.Or(err1, err2); err != nil {
+		return nil, err
+	}
+	for i, id := range owners {
+		if oldHolders[i] == id && cmp.Or(newHolders[i], id) != id {
+			taken[id] = 'U'
+		}
 	}
 	return taken, nil
 }
@@ -80,18 +117,6 @@ func (r *editor) finishEarlier(ctx context.Context) (store.Ended, error) {
 	}
 	arrived, _, err := r.finish(ctx, r.queue, func(t store.Transfer) bool { return t.Target == r.edit.Queue })
 	return arrived, err
-}
-
-// finishArrival finishes the transfer of a job that may have arrived in the editor's queue already.
-func (r *editor) finishArrival(ctx context.Context, id string) error {
-	all, err := r.client.store.TransfersTo(ctx, r.queue)
-	for _, t := range all {
-		if slices.ContainsFunc(t.Jobs, func(job store.TransferJob) bool { return job.ID == id }) {
-			_, _, err = r.finish(ctx, t.Source, func(other store.Transfer) bool { return other.Token == t.Token })
-			break
-		}
-	}
-	return err
 }
 
 // finish carries out the wanted transfers of a queue, also if ctx ends. refused has the jobs that are back in that queue.
@@ -120,33 +145,50 @@ func (r *editor) finish(ctx context.Context, source string, wanted func(store.Tr
 	return arrived, refused, err
 }
 
+// deliver is store.Store.Deliver.
+func (c *Client) deliver(ctx context.Context, t store.Transfer) ([]string, error) {
+	return c.newEditor(ctx, t.Source, Edit{Queue: t.Target}).deliver(ctx, t)
+}
+
 // deliver takes the last three steps of a transfer, and returns the jobs that the target has refused.
 func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []string, _ error) {
-	s := r.client.store
-	args, ids, err := s.ArriveArgs(ctx, t)
+	ids, outcomes, err := r.arrive(ctx, t)
 	if err != nil || len(ids) == 0 {
-		return nil, err
-	}
-	if _, err := store.RepeatRead(ctx, s, func() (any, error) { return nil, s.AddQueues(ctx, t.Target) }); err != nil {
-		return nil, err
-	}
-	outcomes, err := r.do(ctx, t.Target, &command{script: store.ArriveScript, args: args, bytes: store.MaxBatchBytes})
-	if err == nil && len(outcomes) != len(ids) {
-		err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
-	}
-	if err != nil {
 		return nil, err
 	}
 	if _, err := r.do(ctx, t.Source, &command{script: store.DepartScript, args: append([]any{t.Token, outcomes}, anys(ids)...)}); err != nil {
 		return nil, err
 	}
-	_ = s.ShortenReceipts(ctx, t.Target, t.Receipts(ids, outcomes)) // else a few bytes stay until the queue is removed
+	endReceipts := r.client.store.ShortenReceipts
+	if r.room > 0 && r.room < shortMemory {
+		endReceipts = r.client.store.DropReceipts
+	}
+	_ = endReceipts(ctx, t.Target, t.Receipts(ids, outcomes)) // else a few bytes stay until the queue is removed
 	for i, id := range ids {
 		if outcomes[i] != 'O' {
 			refused = append(refused, id)
 		}
 	}
 	return refused, nil
+}
+
+// arrive stores the jobs of a transfer in the target. It returns those that were still on their way, and their outcomes.
+func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, outcomes string, _ error) {
+	s := r.client.store
+	for range maxReads {
+		args, ids, err := s.ArriveArgs(ctx, t)
+		if err != nil || len(ids) == 0 {
+			return nil, "", err
+		}
+		if _, err := store.RepeatRead(ctx, s, func() (any, error) { return nil, s.AddQueues(ctx, t.Target) }); err != nil {
+			return nil, "", err
+		}
+		outcomes, err := r.do(ctx, t.Target, &command{script: store.ArriveScript, args: args, bytes: store.MaxBatchBytes})
+		if err != nil || outcomes != "L" && len(outcomes) == len(ids) {
+			return ids, outcomes, err
+		}
+	}
+	return nil, "", fmt.Errorf("%w: the new queue has not taken the jobs", ErrUnknown)
 }
 
 // do sends one step. It waits until a replica has it, since a failover of one queue must not undo a step on
@@ -174,7 +216,7 @@ func (u *unfinishedMove) Unwrap() []error { return []error{ErrUnknown, u.cause} 
 func (c *Client) requireNoTransfer(ctx context.Context, queue string) error {
 	found, err := c.store.TransfersTo(ctx, queue)
 	if len(found) > 0 {
-		return fmt.Errorf(`%w: a move of jobs from queue %s is not finished; "kelpie top" has the command that finishes it`, ErrWrongState, found[0].Source)
+		return fmt.Errorf("%w: jobs of queue %s are on their way to it", ErrWrongState, found[0].Source)
 	}
 	return err
 }

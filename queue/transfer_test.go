@@ -15,7 +15,10 @@ const otherQueue = "other"
 func (s *space) beginMove(steps int, ids ...string) store.Transfer {
 	s.t.Helper()
 	run := s.c.newEditor(s.ctx, q, Edit{Queue: otherQueue, Kind: "new"})
-	_, err := run.do(s.ctx, q, run.command(s.ctx, "", "token", ids))
+	s.ok(run.findRoom(s.ctx))
+	jobs, err := run.derive(s.ctx, ids)
+	s.ok(err)
+	_, err = run.do(s.ctx, q, run.command(s.ctx, "", "token", jobs))
 	s.ok(err)
 	all, err := s.c.store.Transfers(s.ctx, q)
 	s.ok(err)

@@ -154,15 +154,20 @@ func (m *keyModel) remove(t *rapid.T) {
 	j.state = ""
 }
 
-// edit changes payload and priority, also in a full queue. The job keeps its key, its kind and its queue.
+// edit changes payload and priority, also in a full queue. The job may first take its key to another
+// kind and queue, and then brings it back.
 func (m *keyModel) edit(t *rapid.T) {
 	j := m.some(t, Waiting, Active, Dead)
 	e := Edit{
 		Payload: fmt.Append(nil, "edited ", rapid.Int().Draw(t, "payload")), Priority: Priority(pick(t, "priority", 5, 9)),
-		Kind: pick(t, "kind", "", j.Kind, "renamed"), Queue: pick(t, "queue", "", q, otherQueue),
+		Kind: j.Kind, Queue: q,
+	}
+	if there := (Edit{Kind: pick(t, "kind", j.Kind, "renamed"), Queue: pick(t, "queue", q, otherQueue)}); j.state != Active {
+		_, err := m.c.Edit(m.ctx, q, j.ID, there)
+		m.ok(err)
 	}
 	var want error
-	if j.state == Active || e.Kind == "renamed" || e.Queue == otherQueue {
+	if j.state == Active {
 		want = ErrWrongState
 	} else {
 		j.Payload, j.Priority = e.Payload, e.Priority

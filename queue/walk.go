@@ -166,7 +166,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
 		}
-		list = slices.DeleteFunc(list, func(one match) bool { return !f.fitsSearched(&one.record) || !predates(&one, b) })
+		list = slices.DeleteFunc(list, func(one match) bool { return !f.fitsSearched(&one) || !predates(&one, b) })
 	}
 	for _, one := range list {
 		out.fit = append(out.fit, one.id)

@@ -52,7 +52,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return err
 		},
 		"arrive": func() error {
-			args := []any{s.now.UnixMilli(), "token", 0, "moved", "waiting", 0, "1 k 3 5 1\n", "", "", ""}
+			args := []any{s.now.UnixMilli(), "token", 0, "", "moved", "waiting", 0, "", "1 k 3 5 1\n", "", "", ""}
 			_, err := s.c.sender(q).do(s.ctx, &command{script: store.ArriveScript, args: args})
 			return store.Wrap("arrive", q, "", err)
 		},
@@ -104,7 +104,12 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Run(s.ctx, store.FlowDropScript, q, "done")
 			return store.Wrap("delete results", q, "", err)
 		},
-		"receipts": func() error { return s.c.store.ShortenReceipts(s.ctx, q, []string{"row"}) },
+		"receipts":     func() error { return s.c.store.ShortenReceipts(s.ctx, q, []string{"row"}) },
+		"dropreceipts": func() error { return s.c.store.DropReceipts(s.ctx, q, []string{"row"}) },
+		"link": func() error {
+			_, err := s.c.store.Link(s.ctx, q, otherQueue)
+			return store.Wrap("link", q, "", err)
+		},
 		"expedite": func() error { return s.c.store.Expedite(s.ctx, q, []string{"k"}) },
 		"restore":  func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
 	}

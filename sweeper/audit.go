@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -31,6 +32,7 @@ type auditTasks struct {
 	full     bool      // the last trim could not take everything
 	trims    int       // since the last audit
 	cursor   store.TrimCursor
+	moving   atomic.Bool // finishMoves is at work
 }
 
 // auditor is the state of audit in one term. Only its goroutine uses it.
@@ -117,6 +119,9 @@ func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 	}
 	var unsound []string
 	for _, s := range a.s.o.Space.Store().CheckCounts(ctx, queues) {
+		if s.HasTransfers {
+			a.finishMoves(ctx, s.Queue)
+		}
 		switch {
 		case s.Err != nil:
 			a.s.recordIn(ctx, "audit", s.Queue, s.Err)

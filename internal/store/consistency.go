@@ -170,9 +170,10 @@ func (c *Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired,
 
 // CountCheck says whether a queue has as many bodies as ids in the six places.
 type CountCheck struct {
-	Queue string
-	Sound bool
-	Err   error // affects this queue only
+	HasTransfers bool // jobs are on their way to another queue
+	Queue        string
+	Sound        bool
+	Err          error // affects this queue only
 }
 
 // CheckCounts is the cheap check before an Audit: it counts the bodies and ids of some queues
@@ -181,7 +182,9 @@ type CountCheck struct {
 func (c *Store) CheckCounts(ctx context.Context, queues []string) []CountCheck {
 	pipe := c.Redis.Pipeline()
 	bodies, ids := make([]tally, len(queues)), make([]tally, len(queues))
+	moving := make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {
+		moving[i] = pipe.HExists(ctx, c.Keys.Of(q, "meta"), "transfers")
 		bodies[i] = tally{pipe.HLen(ctx, c.Keys.Of(q, "jobs")), pipe.SCard(ctx, c.Keys.Of(q, "gaps"))}
 		ids[i] = tally{pipe.HLen(ctx, c.Keys.Of(q, "active")), pipe.LLen(ctx, c.Keys.Of(q, FIFO))}
 		for _, p := range SortedSets {
@@ -193,7 +196,7 @@ func (c *Store) CheckCounts(ctx context.Context, queues []string) []CountCheck {
 	for i, q := range queues {
 		have, err := bodies[i].sum()
 		want, other := ids[i].sum()
-		out[i] = CountCheck{Queue: q, Sound: have == want, Err: Wrap("audit", q, "", cmp.Or(err, other))}
+		out[i] = CountCheck{Queue: q, Sound: have == want, HasTransfers: moving[i].Val(), Err: Wrap("audit", q, "", cmp.Or(err, other))}
 	}
 	return out
 }

@@ -66,6 +66,7 @@ type Header struct {
 	Priority    int
 	Enqueued    int64 // ms
 	Due         int64 // ms, 0 if none was given
+	Postponed   int64 // ms: the time that a reschedule has given to a job that keeps Due
 	Number      int64 // the order among delayed jobs with the same due time
 	ChosenID    bool
 	Timeout     time.Duration
@@ -73,6 +74,7 @@ type Header struct {
 	Backoff     Backoff
 	Expires     time.Duration
 	Unique      UniqueKey
+	Origins     string // the queues from which it has moved here, between commas; only with ChosenID
 	Traceparent string
 	Digest      string
 	Group       string
@@ -136,6 +138,8 @@ func (h *Header) option(o string) (err error) {
 	}
 	value := o[1:]
 	switch o[0] {
+	case 'a':
+		h.Postponed = ParseInt(value)
 	case 'd':
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
@@ -145,6 +149,8 @@ func (h *Header) option(o string) (err error) {
 		h.Saved = h.Saved || h.Flow != nil && h.Flow.Round > 0
 	case 'g':
 		h.Group = value
+	case 'h':
+		h.Origins = value
 	case 'q':
 		if h.Order = OrderSkipDead; value == OrderLetters[OrderStrict] {
 			h.Order = OrderStrict
@@ -203,6 +209,9 @@ func ParseInt(s string) int64 {
 
 // DueAt is the first due time.
 func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
+
+// PlannedAt is when the job is due by its enqueue or by a reschedule that has postponed it.
+func (h Header) PlannedAt() int64 { return cmp.Or(h.Postponed, h.DueAt()) }
 
 // KeepFor returns how long (ms) a completed job is kept, and whether only its header is kept.
 // lua/prelude.lua has the same rule for the other final states.

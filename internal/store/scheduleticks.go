@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ type Tick struct {
 	At      int64  // the time of this tick, which becomes the last tick
 	GivenUp int    // missed ticks that get no job; added to Fired.Missed
 	JobID   string // "" records the tick without a job
+	Anyway  bool   // it starts the job also while the last one has not ended
 }
 
 // TickOutcome says what Fire did with a Tick.
@@ -27,7 +29,7 @@ const (
 	TickFired   TickOutcome = "O" // the job is stored
 	TickEmpty   TickOutcome = "G" // no job was wanted
 	TickSkipped TickOutcome = "S" // the last job has not ended
-	TickBlocked TickOutcome = "B" // the caller must cancel the last job, then fire again with Overlap "allow"
+	TickBlocked TickOutcome = "B" // the caller must cancel the last job, then fire again with Anyway
 	TickStale   TickOutcome = "E" // Tick.After is not the last tick
 	TickEarly   TickOutcome = "N" // not due by the clock of Redis
 )
@@ -51,7 +53,12 @@ const (
 func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick) ([]TickResult, error) {
 	args := []any{epoch}
 	for _, t := range ticks {
-		args = append(args, t.Name, t.After, t.At, t.GivenUp, t.Overlap, t.JobID, t.Header, t.Payload)
+		overlap := cmp.Or(t.Overlap, "allow")
+		header := t.Header + " j" + overlap[:1] + t.Name
+		if t.Anyway {
+			overlap = "allow"
+		}
+		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload)
 	}
 	for {
 		r, err := c.RunAsSweeper(ctx, FireScript, queue, args)

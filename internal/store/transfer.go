@@ -18,9 +18,12 @@ import (
 //  3. depart.lua deletes them from transfers. It puts those back that the target has refused.
 //  4. receipts.lua lets the receipts expire.
 //
-// Anybody can finish a transfer from step 2 on, also several callers at once. For each job, transfers has:
+// Before step 1, link.lua notes each queue in the other: see follow.go. Anybody can finish a transfer
+// from step 2 on, also several callers at once. The sweeper does, and each call that looks for its jobs.
+// For each job, transfers has:
 //
 //	<id>          <token> <position> <target> <began ms> <state> <due or died ms> <fence of the source>
+//	              A job that holds a unique key has one more field: k[<held until ms>][w]
 //	<id> old      its body
 //	<id> body     its body with the edit
 //	<id> tries    its value of that hash, or an empty one; saved and lines follow in the same way
@@ -39,14 +42,9 @@ type TransferJob struct {
 	ID       string
 	State    State
 	time     string
+	held     string
 	position int64
 }
-
-// MovedError is ErrNoJob for a job that has left for another queue.
-type MovedError struct{ Queue string }
-
-func (m *MovedError) Error() string { return ErrNoJob.Error() + ": it was moved to queue " + m.Queue }
-func (m *MovedError) Unwrap() error { return ErrNoJob }
 
 // Transfers returns the unfinished transfers out of a queue, the oldest first.
 func (c *Store) Transfers(ctx context.Context, queue string) ([]Transfer, error) {
@@ -74,7 +72,8 @@ func parseTransfers(queue string, ids []string, heads Reply) (all []Transfer) {
 			at = len(all)
 			all = append(all, Transfer{Token: f[0], Source: queue, Target: f[2], Began: time.UnixMilli(ParseInt(f[3])).UTC(), fence: f[6]})
 		}
-		all[at].Jobs = append(all[at].Jobs, TransferJob{ID: id, State: State(f[4]), time: f[5], position: ParseInt(f[1])})
+		job := TransferJob{ID: id, State: State(f[4]), time: f[5], held: append(f, "")[7], position: ParseInt(f[1])}
+		all[at].Jobs = append(all[at].Jobs, job)
 	}
 	for _, t := range all {
 		slices.SortFunc(t.Jobs, func(a, b TransferJob) int { return cmp.Compare(a.position, b.position) })
@@ -98,13 +97,18 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 		if err != nil {
 			return nil, err
 		}
-		args = []any{before.UnixMilli(), t.Token, t.fence}
+		drops, err := c.Redis.HMGet(ctx, c.Keys.Of(t.Target, "meta"), "receipt_drops").Result()
+		if err != nil {
+			return nil, err
+		}
+		args = []any{before.UnixMilli(), t.Token, t.fence, Reply(drops).Str(0)}
 		return c.Redis.HMGet(ctx, c.Keys.Of(t.Source, "transfers"), fields...).Result()
 	})
 	for i, job := range t.Jobs {
 		if at := i * len(parts); strings.HasPrefix(values.Str(at), t.Token+" ") {
 			ids = append(ids, job.ID)
-			args = append(append(args, job.ID, string(job.State), job.time), values[at+1:at+len(parts)]...)
+			args = append(args, job.ID, string(job.State), job.time, job.held, withOwnRetention(values.Str(at+1)))
+			args = append(args, values[at+2:at+len(parts)]...)
 		}
 	}
 	return args, ids, err
@@ -127,10 +131,64 @@ func (c *Store) TransfersTo(ctx context.Context, target string) ([]Transfer, err
 }
 
 // AllTransfers returns the unfinished transfers of all queues. It skips the queues whose master is away.
-func (c *Store) AllTransfers(ctx context.Context) (found []Transfer, _ error) {
+func (c *Store) AllTransfers(ctx context.Context) ([]Transfer, error) {
 	queues, err := RepeatRead(ctx, c, func() ([]string, error) { return c.QueueNames(ctx) })
-	if err != nil || len(queues) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	return c.transfersOf(ctx, queues)
+}
+
+// FinishTransfers finishes the transfers out of a queue and into it, so that an action on all its jobs misses none.
+func (c *Store) FinishTransfers(ctx context.Context, queue string) error {
+	_, sources, err := c.links(ctx, queue)
+	if err != nil {
+		return err
+	}
+	return c.finish(ctx, append(sources, queue), func(t Transfer) bool { return t.Source == queue || t.Target == queue })
+}
+
+// FinishAbandoned finishes the transfers out of a queue that are older than age, and returns them.
+func (c *Store) FinishAbandoned(ctx context.Context, queue string, age time.Duration) (finished []Transfer, _ error) {
+	now, err := c.NowOf(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	err = c.finish(ctx, []string{queue}, func(t Transfer) bool {
+		isOld := now.Sub(t.Began).Abs() >= age
+		if isOld {
+			finished = append(finished, t)
+		}
+		return isOld
+	})
+	return finished, err
+}
+
+// finish finishes the wanted transfers out of some queues.
+func (c *Store) finish(ctx context.Context, sources []string, wanted func(Transfer) bool) error {
+	all, err := c.transfersOf(ctx, sources)
+	for _, t := range all {
+		if err == nil && wanted(t) {
+			_, err = c.Deliver(ctx, t)
+		}
+	}
+	return err
+}
+
+// DropReceipts deletes the receipts of a finished transfer at once.
+func (c *Store) DropReceipts(ctx context.Context, queue string, receipts []string) error {
+	args := make([]any, len(receipts))
+	for i, receipt := range receipts {
+		args[i] = receipt
+	}
+	_, err := c.Run(ctx, DropReceiptsScript, queue, args...)
+	return Wrap("drop receipts", queue, "", err)
+}
+
+// transfersOf skips the queues whose master is away.
+func (c *Store) transfersOf(ctx context.Context, queues []string) (found []Transfer, _ error) {
+	if len(queues) == 0 {
+		return nil, nil
 	}
 	pipe, marks := c.Redis.Pipeline(), make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
@@ -32,6 +33,21 @@ func AppendUniqueKey(to []byte, kind, key string) []byte {
 func (k UniqueKey) Text() string {
 	text, _ := base64.RawURLEncoding.DecodeString(string(k[min(len(k), uniqueHashLength):]))
 	return string(text)
+}
+
+// ForKind returns the same key for a job of another kind.
+func (k UniqueKey) ForKind(kind string) UniqueKey {
+	return UniqueKey(AppendUniqueKey(nil, kind, k.Text()))
+}
+
+// Keyholders returns the id of the job that holds each key in a queue, or "".
+func (c *Store) Keyholders(ctx context.Context, queue string, keys []UniqueKey) ([]string, error) {
+	hashes := make([]any, len(keys))
+	for i, key := range keys {
+		hashes[i] = key.hash()
+	}
+	r, err := RepeatRead(ctx, c, func() (Reply, error) { return c.Run(ctx, KeyholdersScript, queue, hashes...) })
+	return r.List(2).Strings(), err
 }
 
 func (k UniqueKey) hash() string { return string(k[:uniqueHashLength]) }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -107,6 +108,9 @@ func actionRoutes() []route {
 	}
 }
 
+// jobQueue returns the queue of the job of the path. That is another one if the call has followed the job.
+func (c *call) jobQueue() string { return cmp.Or(c.movedTo, c.queue()) }
+
 // jobProblem is the problem of a change of one job, with its present state after a conflict.
 func (c *call) jobProblem(id string, err error) error { return c.jobProblemIn(c.queue(), id, err) }
 
@@ -130,7 +134,7 @@ func cancelJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	return c.reply(http.StatusOK, jobState{id, c.queue(), state})
+	return c.reply(http.StatusOK, jobState{id, c.jobQueue(), state})
 }
 
 func retryJob(c *call) error {
@@ -151,7 +155,7 @@ func retryJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	return c.reply(http.StatusOK, jobState{id, c.queue(), queue.Waiting})
+	return c.reply(http.StatusOK, jobState{id, c.jobQueue(), queue.Waiting})
 }
 
 func (in newDueTime) parse(all *faults) (time.Duration, time.Time) {
@@ -194,7 +198,7 @@ func rescheduleJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due), Warning: view.WaitWarning(before)})
+	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.jobQueue(), DueAt: view.Time(due), Warning: view.WaitWarning(before)})
 }
 
 func removeJob(c *call) error {

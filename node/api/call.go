@@ -36,14 +36,15 @@ const (
 // valid, and the caller may use the queue in the path.
 type call struct {
 	*service
-	route  *route
-	w      http.ResponseWriter
-	r      *http.Request
-	ctx    context.Context
-	query  url.Values
-	caller *access.Caller
-	client *queue.Client
-	status int // of the answer; 0 until it begins
+	route   *route
+	w       http.ResponseWriter
+	r       *http.Request
+	ctx     context.Context
+	query   url.Values
+	caller  *access.Caller
+	client  *queue.Client
+	movedTo string // the queue to which the call has followed the job of its path
+	status  int    // of the answer; 0 until it begins
 }
 
 func (c *call) queue() string { return c.r.PathValue("queue") }

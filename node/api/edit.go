@@ -8,7 +8,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -44,7 +43,7 @@ func editRoutes() []route {
 		pattern: job + "/edit", id: "editJob", summary: "Edit a waiting, delayed or dead job",
 		doc: "The job keeps its id, state, options, metadata, errors and saved values. So a dead job also needs /retry. " +
 			"409: the job is active or has ended, the new queue has a job with its id, or the edit would break a promise of its flow, " +
-			"unique key or order. After a 5xx repeat the call: it finishes a move to another queue.",
+			"unique key, order or schedule. After a move, calls by id in the old queue follow the job.",
 		orAll: both, body: jobEdit{}, example: `{"set_payload":{"to":"a@example.org"}}`, answers: answers{200: jobState{}}, serve: editJob,
 	}, {
 		pattern: job + "/copy", id: "copyJob", summary: "Enqueue a copy of a stored job",
@@ -101,30 +100,12 @@ func editJob(c *call) error {
 	if err != nil {
 		return err
 	}
-	id, name := c.r.PathValue("id"), c.queue()
-	state, err := c.operator().ChangeJob(c.ctx, admin.EditWith(e), name, id)
-	if errors.Is(err, queue.ErrNoJob) && c.hasMovedTo(e.Queue, id) { // a repeat after a lost answer
-		name = e.Queue
-		state, err = c.operator().ChangeJob(c.ctx, admin.EditWith(e), name, id)
-	}
+	id := c.r.PathValue("id")
+	state, err := c.operator().ChangeJob(c.ctx, admin.EditWith(e), c.queue(), id)
 	if err != nil {
-		return c.jobProblemIn(name, id, err)
+		return c.jobProblem(id, err)
 	}
-	return c.reply(http.StatusOK, jobState{id, cmp.Or(e.Queue, name), state})
-}
-
-// hasMovedTo reports whether a job that is missing in the queue of the path is in the target now. A
-// generated id belongs to one job. A chosen one may be that of another, so the old queue must know of the move.
-func (c *call) hasMovedTo(target, id string) bool {
-	if target == "" || target == c.queue() {
-		return false
-	}
-	_, err := c.client.Job(c.ctx, c.queue(), id)
-	if moved, ok := errors.AsType[*store.MovedError](err); ok {
-		return moved.Queue == target
-	}
-	headers, err := c.client.Store().Headers(c.ctx, target, []any{id})
-	return err == nil && headers[0].Kind != "" && !headers[0].ChosenID
+	return c.reply(http.StatusOK, jobState{id, cmp.Or(e.Queue, c.jobQueue()), state})
 }
 
 func copyJob(c *call) error {

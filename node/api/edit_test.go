@@ -29,7 +29,7 @@ func TestAJobIsEditedAndCopied(t *testing.T) {
 	const payload = `{"id": 9007199254740993, "text":"<b>secret"}`
 	c.do("POST /v1/queues/mial/jobs/j/edit", `{}`).want(422, "empty")
 	c.do("POST /v1/queues/mial/jobs/j/edit", `{"set_queue":"mail","set_payload":`+payload+`}`).want(200, `"queue":"mail","state":"waiting"`)
-	c.do("GET /v1/queues/mial/jobs/j", "").want(404, "moved")
+	c.do("GET /v1/queues/mial/jobs/j", "").want(200, `"queue":"mail"`)
 	copied := c.do("POST /v1/queues/mail/jobs/j/copy", `{"set_priority":9}`).want(201).field("id")
 	c.do("GET /v1/jobs/"+copied, "").want(200, payload, `"priority":9`, "acme")
 	c.do("POST /v1/queues/mail/unfinished/edit", `{"kind":"a","set_kind":"b"}`).want(200, `"jobs":2`)

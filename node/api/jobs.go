@@ -125,7 +125,7 @@ func whyNoJob(id string, err error) error {
 		return notFound.errorf("no such job: %s has completed and is %s: %s", id, view.NotKept, view.WhyNotKept)
 	}
 	if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved {
-		return notFound.errorf("no such job: %s was moved to another queue; /v1/jobs/{id} finds it", id)
+		return notFound.errorf("no such job: %s was moved to another queue", id)
 	}
 	return noJob(id)
 }
@@ -135,7 +135,7 @@ var errOnlyID = fmt.Errorf("%w: only its id is left", queue.ErrNoJob)
 // readJob does not find a completed job of which only the id is left. Clients would take its
 // missing result for null.
 func (c *call) readJob(name, id string) (queue.Record, error) {
-	r, err := c.client.Job(c.ctx, name, id)
+	r, err := admin.ReadJob(c.ctx, c.client, name, id)
 	if err == nil && r.State == queue.Completed && view.HasOnlyID(r) {
 		return queue.Record{}, errOnlyID
 	}

@@ -101,10 +101,14 @@ func signalJob(c *call) error {
 		return signalExists.errorf("%v", err)
 	case errors.Is(err, queue.ErrNoJob):
 		p := notFound.errorf("no such job: %s has ended or expired, or is not in queue %s yet", out.ID, out.Queue)
+		if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved {
+			p = notFound.errorf("no such job: %s was moved to another queue", out.ID)
+		}
 		p.ID = out.ID // the 404 of a node without this route has none
 		return p
 	case err != nil:
 		return err
 	}
+	out.Queue = c.jobQueue()
 	return c.reply(http.StatusOK, out)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // route is one call of the API. The router, the checks of a request, the OpenAPI document and
@@ -191,6 +192,9 @@ func (c *call) run() (err error) {
 	}
 	if c.client, err = c.source.Client(); err != nil {
 		return err
+	}
+	if c.r.PathValue("id") != "" {
+		c.ctx = store.ReportQueue(store.WithinQueues(c.ctx, c.caller.MayUse), &c.movedTo)
 	}
 	return c.route.serve(c)
 }

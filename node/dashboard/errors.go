@@ -70,18 +70,10 @@ func withoutContext(err error) error {
 	return reworded{err, strings.TrimPrefix(text, queue.ErrWrongState.Error()+": ")}
 }
 
-// movedTo returns the queue to which the job of an error has moved, if the caller may use it.
-func (r *request) movedTo(err error) string {
-	if moved, ok := errors.AsType[*store.MovedError](err); ok && r.caller.MayUse(moved.Queue) {
-		return moved.Queue
-	}
-	return ""
-}
-
 // explain returns what a page says about an error. It logs the errors of the server.
 func (r *request) explain(err error) (status int, title, text string) {
 	if moved, ok := errors.AsType[*store.MovedError](err); ok && !r.caller.MayUse(moved.Queue) {
-		err = queue.ErrNoJob
+		err = &store.MovedError{}
 	}
 	status, title = classify(err)
 	text = sentence(err.Error())

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -69,7 +70,9 @@ func jobPage(r *request) error {
 	switch {
 	case errors.Is(err, queue.ErrNoJob):
 		v.Queue, v.ID, v.Gone = name, id, true
-		v.MovedTo = r.movedTo(err)
+		if moved, err := admin.ReadJob(r.ctx, r.client, name, id); err == nil && moved.Queue != name {
+			v.MovedTo = moved.Queue
+		}
 		if !r.hasNotice() && !r.isRefresh() { // otherwise the user saw it end
 			status = http.StatusNotFound
 		}

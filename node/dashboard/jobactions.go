@@ -48,7 +48,7 @@ func (a jobAction) serve(r *request) error {
 	if err != nil {
 		return err
 	}
-	note := r.leftOutNote(a.JobAction, slices.Collect(maps.Keys(ids)), skipped)
+	note := leftOutNote(skipped)
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
 		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: store.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
@@ -88,18 +88,12 @@ func (a jobAction) serve(r *request) error {
 	return a.apply(r, plan, note)
 }
 
-// leftOutNote returns sentences about the jobs that an action cannot reach, each behind a space.
-func (r *request) leftOutNote(a admin.JobAction, queues, skipped []string) (note string) {
-	if len(skipped) > 0 {
-		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
+// leftOutNote returns a sentence about the queues that an action cannot reach, behind a space.
+func leftOutNote(skipped []string) string {
+	if len(skipped) == 0 {
+		return ""
 	}
-	if !r.selectsAll() {
-		return note
-	}
-	if text := r.operator().MoveWarning(r.ctx, a, queues); text != "" {
-		note += " " + text
-	}
-	return note
+	return " Some jobs may be left out: " + store.AwayText(skipped) + "."
 }
 
 // withOptions returns the action with the options of the request, or without any if one is wrong.

@@ -158,14 +158,14 @@ func (r *request) refuseJobForm(f jobForm, err error) error {
 	switch {
 	case f.ID == "" || status >= http.StatusInternalServerError:
 	case errors.Is(err, queue.ErrNoJob):
-		if home := r.newHome(f.ID, err); home != "" { // a new job would double it
-			f.Error = "The job was moved to queue " + home + ", and nothing was saved. Open it there."
+		if _, hasMoved := errors.AsType[*store.MovedError](err); hasMoved { // a new job would double it
+			f.Error += " Nothing was saved."
 			break
 		}
 		f.State = ""
 		f.Error += " You can enqueue your input as a new job, without the options of the old one."
 	default:
-		j, readErr := r.client.Job(r.ctx, f.Home, f.ID)
+		j, readErr := admin.ReadJob(r.ctx, r.client, f.Home, f.ID)
 		if readErr != nil { // the next submit says why
 			break
 		}
@@ -176,17 +176,6 @@ func (r *request) refuseJobForm(f jobForm, err error) error {
 		f.describe(r, j)
 	}
 	return r.showJobForm(status, f)
-}
-
-// newHome returns the queue that has a job which its old queue lacks, if the caller may use it.
-func (r *request) newHome(id string, err error) string {
-	if home := r.movedTo(err); home != "" {
-		return home
-	}
-	if j, err := r.client.Find(r.ctx, id); err == nil && r.caller.MayUse(j.Queue) { // a generated id leaves no trace
-		return j.Queue
-	}
-	return ""
 }
 
 func isEditable(s queue.State) bool { return slices.Contains(editJobs.States, s) }

@@ -153,7 +153,8 @@ func TestAFormWhoseJobHasChangedKeepsItsInput(t *testing.T) {
 
 	form = c.get("/queues/mail/jobs/" + id + "/edit")
 	must(c.jobs.Edit(t.Context(), "mail", id, queue.Edit{Queue: "web"}))
-	form.submit("save", "text", "typed").want(404, "moved to queue web", "typed").without("as a new job")
+	form.submit("save", "text", "typed").want(200, "Edited the job.", "typed")
+	form = c.get("/queues/web/jobs/" + id + "/edit")
 	must(c.jobs.Edit(t.Context(), "web", id, queue.Edit{Queue: "mail"}))
 	must(c.jobs.Remove(t.Context(), "mail", id, false))
 	form.submit("save", "text", "typed").want(404, "as a new job").submit("new").want(200, "Enqueued this job.", "<h1>theirs", "typed")
@@ -180,7 +181,9 @@ func TestAFormThatIsSentTwiceEnqueuesOneJob(t *testing.T) {
 	id := c.addJobs(1, "send", "", queue.JobOptions{Queue: "mail", Unique: "ada"})[0]
 	form = c.get("/queues/mail/jobs/" + id + "/edit")
 	form.submit("copy").want(409, "job "+id+" holds the unique key")
-	form = form.submit("save", "kind", "other").want(409, "The job has a unique key")
+	rival := c.addJobs(1, "other", "", queue.JobOptions{Queue: "mail", Unique: "ada"})[0]
+	form = form.submit("save", "kind", "other").want(409, "Another job holds its unique key")
+	must(c.jobs.Remove(t.Context(), "mail", rival, false))
 	form.submit("copy").want(200, "Enqueued this job.", "<h1>other")
 	form.submit("copy").want(200, "was sent before")
 }

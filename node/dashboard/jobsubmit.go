@@ -87,7 +87,7 @@ func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bo
 	}
 	edits := e.Payload != nil || e.Kind != "" || e.Priority != nil || e.Queue != ""
 	if edits {
-		if _, err := r.operator().EditJob(ctx, f.Home, f.ID, e, f.Version); err != nil {
+		if _, err := r.operator().EditJob(store.ReportQueue(ctx, &f.Home), f.Home, f.ID, e, f.Version); err != nil {
 			return err
 		}
 	}
@@ -112,7 +112,7 @@ func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bo
 }
 
 func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
-	j, err := r.client.Job(ctx, f.Home, f.ID)
+	j, err := admin.ReadJob(ctx, r.client, f.Home, f.ID)
 	if err != nil {
 		return err
 	} else if admin.Version(j) != f.Version { // the copy would get values that the user has not seen

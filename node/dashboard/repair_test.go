@@ -50,6 +50,7 @@ func TestAnEditOfManyJobsSaysWhyItRefusedSome(t *testing.T) {
 	c := newSite(t).withNotices()
 	plain := c.addJobs(3, "old", "", queue.JobOptions{Queue: "mail"})
 	unique := c.addJobs(1, "old", "", queue.JobOptions{Queue: "mail", Unique: "a"})
+	c.addJobs(1, "old", "", queue.JobOptions{Queue: "other", Unique: "a"})
 	ordered := c.addJobs(2, "old", "", queue.JobOptions{Queue: "mail", Group: "g", Order: queue.OrderStrict})
 	c.post("/jobs/edit", "job", "mail/"+plain[0]).confirm("set_priority", "9").want(200, "Edited 1 job.")
 	c.post("/jobs/edit", "job", "mail/"+plain[0]).confirm("set_priority", "9").want(409, "has these values already")
@@ -57,7 +58,7 @@ func TestAnEditOfManyJobsSaysWhyItRefusedSome(t *testing.T) {
 	asked.confirm().want(400, "Give a new value.")
 	asked.confirm("set_kind", "new", "set_priority", "10").want(400, "0 to 9", `name="set_kind" value="new"`).without("More jobs match")
 	asked.confirm("set_queue", "other").want(200, "Edited 3 of 6 jobs",
-		"job "+unique[0]+" was refused (the job has a unique key", "job "+ordered[0]+" and 1 more were refused (the job is in an ordered group")
+		"job "+unique[0]+" was refused (another job holds its unique key", "job "+ordered[0]+" and 1 more were refused (the job is in an ordered group")
 	if first, second := c.job("other", plain[0]), c.job("other", plain[1]); first.Priority != 9 || second.Priority != 5 || second.Kind != "old" {
 		t.Errorf("the jobs are %+v and %+v", first, second)
 	}

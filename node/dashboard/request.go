@@ -51,6 +51,7 @@ func (r *request) run(rt route) (err error) {
 		_ = r.readForm(maxForm) // it only says where to go after the login
 		return r.askForLogin(err)
 	}
+	r.ctx = store.WithinQueues(r.ctx, r.caller.MayUse)
 	if err := r.readForm(rt.formLimit()); err != nil {
 		return err
 	}

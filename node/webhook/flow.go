@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -117,7 +118,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	case whole && len(bytes.TrimSpace(body)) == 0:
 		return nil, nil
 	case !json.Valid(body):
-		return nil, fmt.Errorf("it is cut off or not JSON; to add no jobs, answer with {} or 204: %q", clip(string(body), 200))
+		return nil, fmt.Errorf("it is cut off or not JSON; to add no jobs, answer with {} or 204: %q", weburl.Clip(string(body), 200))
 	}
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(body, &fields) == nil && fields["add"] != nil {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 )
 
 // special lists the networks that are not public, from the IANA registries and the
@@ -74,7 +76,7 @@ func (e *forbiddenError) Error() string {
 	if e.host == e.addr.String() {
 		return fmt.Sprintf("address %s is %s and its network is not allowed", e.addr, e.is)
 	}
-	return fmt.Sprintf("host %q has the address %s, which is %s, and its network is not allowed", clip(e.host, 100), e.addr, e.is)
+	return fmt.Sprintf("host %q has the address %s, which is %s, and its network is not allowed", weburl.Clip(e.host, 100), e.addr, e.is)
 }
 
 // judge returns why addr is forbidden, or "" if it is allowed. For a NAT64 address it
@@ -150,7 +152,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	case first != nil && passed == 0:
 		return nil, first
 	case errors.As(err, &refused): // but another address was tried too, and may answer next time
-		return nil, fmt.Errorf("%s does not answer at the addresses that are allowed", clip(hostport, 100))
+		return nil, fmt.Errorf("%s does not answer at the addresses that are allowed", weburl.Clip(hostport, 100))
 	}
 	return nil, err
 }

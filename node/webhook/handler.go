@@ -98,6 +98,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 	"golang.org/x/net/http/httpguts"
@@ -368,7 +369,7 @@ func (o *Options) check() error {
 		rule(network.IsValid(), "allowed network %d: is not a network", i+1)
 	}
 	for _, host := range o.Hold {
-		rule(host == "*" || isHost(host), "hold %q: must be * or a host without a port, such as api.shop.example", clip(host, 120))
+		rule(host == "*" || isHost(host), "hold %q: must be * or a host without a port, such as api.shop.example", weburl.Clip(host, 120))
 	}
 	rule(httpguts.ValidHeaderFieldName("v"+o.Version), "version %q: must fit into a User-Agent header", o.Version)
 	return errors.Join(faults...)

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -20,7 +19,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/net/http/httpguts"
-	"golang.org/x/net/idna"
+
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 )
 
 // Limits of the headers in a payload.
@@ -56,9 +56,9 @@ type plan struct {
 func (r Request) plan() (p plan, err error) {
 	p.method = cmp.Or(r.Method, http.MethodPost)
 	if !slices.Contains(methods, p.method) {
-		return p, fmt.Errorf("method %q: must be one of %s", clip(r.Method, 100), strings.Join(methods, ", "))
+		return p, fmt.Errorf("method %q: must be one of %s", weburl.Clip(r.Method, 100), strings.Join(methods, ", "))
 	}
-	if p.url, err = parseTarget(r.URL); err != nil {
+	if p.url, err = weburl.Parse(r.URL); err != nil {
 		return p, fmt.Errorf("url: %w", err)
 	}
 	p.host = hostPort(p.url)
@@ -107,71 +107,8 @@ func (r Request) content() (body []byte, contentType string, err error) {
 	return body, contentType, nil
 }
 
-// parseTarget parses and checks a URL. Its errors omit the URL, which may hold a password.
-func parseTarget(raw string) (*url.URL, error) {
-	raw = strings.TrimSpace(raw)
-	if raw == "" {
-		return nil, errors.New("is missing")
-	}
-	if scheme, _, _ := strings.Cut(strings.ToLower(raw), ":"); scheme != "http" && scheme != "https" && !strings.Contains(raw, "://") {
-		return nil, errors.New("must begin with https:// or http://")
-	}
-	u, err := url.Parse(raw)
-	if err != nil {
-		if where, ok := errors.AsType[*url.Error](err); ok {
-			err = where.Err
-		}
-		return nil, fmt.Errorf("cannot be read: %s", clip(err.Error(), 200))
-	}
-	switch port := u.Port(); {
-	case u.Scheme != "http" && u.Scheme != "https":
-		return nil, fmt.Errorf("scheme %q: must be http or https", clip(u.Scheme, 20))
-	case u.User != nil:
-		return nil, errors.New("must not contain a user or password; use an Authorization header")
-	case u.Hostname() == "":
-		return nil, errors.New("has no host")
-	case isNumber(u.Hostname()):
-		return nil, fmt.Errorf("host %q: an IPv4 address is written as four decimal numbers", clip(u.Hostname(), 100))
-	case port != "":
-		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return nil, fmt.Errorf("port %q: must be 1 to 65535", clip(port, 20))
-		}
-	}
-	u.RawQuery = escapeQuery(u.RawQuery)
-	return u, nil
-}
-
-// escapeQuery escapes bytes that are invalid in a request line. net/url does that only for the path.
-func escapeQuery(raw string) string {
-	var b strings.Builder
-	for _, c := range []byte(raw) {
-		if c <= ' ' || c >= 0x7F || strings.IndexByte(`"<>`, c) >= 0 {
-			fmt.Fprintf(&b, "%%%02X", c)
-		} else {
-			b.WriteByte(c)
-		}
-	}
-	return b.String()
-}
-
-// isNumber reports whether a resolver may take host for an IPv4 address although it
-// is not spelt like one: its last label is a decimal, octal or hex number.
-func isNumber(host string) bool {
-	if _, err := netip.ParseAddr(host); err == nil {
-		return false
-	}
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	label := host[strings.LastIndexByte(host, '.')+1:]
-	if hex, ok := strings.CutPrefix(label, "0x"); ok {
-		return strings.Trim(hex, "0123456789abcdef") == ""
-	}
-	return label != "" && strings.Trim(label, "0123456789") == ""
-}
-
-var defaultPorts = map[string]string{"http": "80", "https": "443"}
-
 func hostPort(u *url.URL) string {
-	port := cmp.Or(u.Port(), defaultPorts[u.Scheme])
+	port := cmp.Or(u.Port(), weburl.DefaultPorts[u.Scheme])
 	return net.JoinHostPort(strings.ToLower(strings.TrimSuffix(u.Hostname(), ".")), port)
 }
 
@@ -185,7 +122,7 @@ func parseHeaders(headers map[string]string) (http.Header, error) {
 		why, own := ownHeaders[key]
 		switch size += len(name) + len(value); {
 		case !httpguts.ValidHeaderFieldName(name):
-			return nil, fmt.Errorf("name %q: must consist of letters, digits and !#$%%&'*+-.^_`|~", clip(name, 100))
+			return nil, fmt.Errorf("name %q: must consist of letters, digits and !#$%%&'*+-.^_`|~", weburl.Clip(name, 100))
 		case own && why == "":
 			return nil, fmt.Errorf("%s: it belongs to the connection, not to the request", key)
 		case own:
@@ -236,7 +173,7 @@ func newSigner(secrets []string) (signer, error) {
 func parseSecret(secret string) (host string, key []byte, err error) {
 	if !strings.HasPrefix(secret, "whsec_") { // base64 may end in "=", too
 		name, rest, found := strings.Cut(secret, "=")
-		if host = plainHost(name); found && (host == "" || strings.ContainsAny(name, "/@")) {
+		if host = weburl.PlainHost(name); found && (host == "" || strings.ContainsAny(name, "/@")) {
 			return "", nil, errors.New(`the text before "=" must be the host of a receiver, such as shop.example`)
 		}
 		secret = rest
@@ -249,24 +186,8 @@ func parseSecret(secret string) (host string, key []byte, err error) {
 	return host, key, nil
 }
 
-// plainHost returns the form of a host by which secrets are chosen: without its port,
-// and the same for all spellings of one name or address.
-func plainHost(host string) string {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
-	}
-	host = strings.TrimSuffix(strings.Trim(strings.TrimSpace(host), "[]"), ".")
-	if addr, err := netip.ParseAddr(host); err == nil {
-		return addr.Unmap().String()
-	}
-	if ascii, err := idna.Lookup.ToASCII(host); err == nil {
-		return ascii
-	}
-	return strings.ToLower(host)
-}
-
 func (s signer) keys(host string) [][]byte {
-	if own := s[plainHost(host)]; own != nil {
+	if own := s[weburl.PlainHost(host)]; own != nil {
 		return own
 	}
 	return s[""]

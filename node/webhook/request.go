@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -99,7 +100,7 @@ func (r *Request) UnmarshalJSON(payload []byte) error {
 		case "timeout_ms":
 			got.TimeoutMS, err = decodeTimeout(value)
 		default:
-			return fmt.Errorf("unknown field %q", clip(name, 100))
+			return fmt.Errorf("unknown field %q", weburl.Clip(name, 100))
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
@@ -123,7 +124,7 @@ func decodeHeaders(value json.RawMessage) (map[string]string, error) {
 			return fmt.Errorf("over %d of them: must be at most %d", len(headers), maxHeaders)
 		}
 		if headers[name], err = decodeText(value); err != nil {
-			return fmt.Errorf("%q: %w", clip(name, 100), err)
+			return fmt.Errorf("%q: %w", weburl.Clip(name, 100), err)
 		}
 		return nil
 	})
@@ -145,7 +146,7 @@ func decodeBase64(value json.RawMessage) ([]byte, error) {
 func decodeTimeout(value json.RawMessage) (int64, error) {
 	ms, err := strconv.ParseInt(string(value), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("must be a whole number of milliseconds, not %s", clip(string(value), 100))
+		return 0, fmt.Errorf("must be a whole number of milliseconds, not %s", weburl.Clip(string(value), 100))
 	}
 	return ms, checkTimeout(ms)
 }
@@ -178,7 +179,7 @@ func eachField(data []byte, visit func(name string, value json.RawMessage) error
 			return notJSON(err)
 		}
 		if seen[name] {
-			return fmt.Errorf("field %q is given twice", clip(name, 100))
+			return fmt.Errorf("field %q is given twice", weburl.Clip(name, 100))
 		}
 		seen[name] = true
 		if err := visit(name, value); err != nil {
@@ -208,7 +209,7 @@ var errNotUTF8 = errors.New("must be UTF-8; use body_base64 for other bytes")
 func decodeText(value json.RawMessage) (text string, err error) {
 	switch {
 	case value[0] != '"':
-		return "", fmt.Errorf("must be a string, not %s", clip(string(value), 100))
+		return "", fmt.Errorf("must be a string, not %s", weburl.Clip(string(value), 100))
 	case !utf8.Valid(value):
 		return "", errNotUTF8
 	case hasLoneSurrogate(value):

@@ -19,6 +19,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"golang.org/x/text/encoding/htmlindex"
@@ -61,7 +62,7 @@ func (a answer) redirect() string {
 	if a.status <= 299 {
 		return ""
 	}
-	where := strings.TrimSpace(printable(clip(a.header.Get("Location"), 200)))
+	where := strings.TrimSpace(printable(weburl.Clip(a.header.Get("Location"), 200)))
 	if where == "" {
 		return "redirects are not followed"
 	}
@@ -189,13 +190,13 @@ func readExcerpt(a *http.Response) string {
 	first, _ := io.ReadAll(io.LimitReader(a.Body, excerptBytes+utf8.UTFMax))
 	more, _ := io.CopyN(io.Discard, a.Body, answerBytes)
 	if coding := a.Header.Get("Content-Encoding"); len(first) > 0 && coding != "" && !strings.EqualFold(coding, "identity") {
-		return fmt.Sprintf("(%s, %s)", printable(clip(coding, 50)), size(a.ContentLength, int64(len(first))+more))
+		return fmt.Sprintf("(%s, %s)", printable(weburl.Clip(coding, 50)), size(a.ContentLength, int64(len(first))+more))
 	}
 	text := printable(decodeCharset(first, a.Header.Get("Content-Type")))
 	if len(first) <= excerptBytes && len(text) <= excerptBytes {
 		return strings.TrimSpace(text)
 	}
-	return clip(text, excerptBytes) + " ... (cut at 1 KB)"
+	return weburl.Clip(text, excerptBytes) + " ... (cut at 1 KB)"
 }
 
 // takeResult makes a JSON body the result of the job, and any body if a step reads it. It returns an
@@ -254,17 +255,6 @@ func printable(text string) string {
 		}
 		return r
 	}, strings.ToValidUTF8(text, string(utf8.RuneError)))
-}
-
-// clip cuts text after at most n bytes, between two characters.
-func clip(text string, n int) string {
-	if len(text) <= n {
-		return text
-	}
-	for n > 0 && !utf8.RuneStart(text[n]) {
-		n--
-	}
-	return text[:n]
 }
 
 // phase is the stage that a request has reached. Errors name it.
@@ -340,6 +330,6 @@ type noAnswerError struct {
 }
 
 func (e *noAnswerError) Error() string {
-	return "while " + e.phase.String() + ": " + clip(printable(e.err.Error()), excerptBytes)
+	return "while " + e.phase.String() + ": " + weburl.Clip(printable(e.err.Error()), excerptBytes)
 }
 func (e *noAnswerError) Unwrap() error { return e.err }

@@ -49,6 +49,7 @@ type flowRun struct {
 	cancelled   bool // a cancel or a remove was accepted
 	closed      bool // it was seen as cancelled or gone after that
 	skipped     bool // a person has given up failed jobs
+	outdated    bool // a person has retried its outdated steps
 	compensated bool // undo has started
 	retried     bool // by a person, who thereby accepts work after the compensation
 	movedAt     time.Time
@@ -196,9 +197,12 @@ func (w *world) apply(q string, m store.LogMove) {
 	}
 }
 
-// isGivenUp reports whether a person has given up a job through its flow: by a cancel, or by
-// giving up the dead job that held it.
+// isGivenUp reports whether a person has given up a job through its flow: by a cancel, by
+// giving up the dead job that held it, or by a retry that removes the old job of an outdated undo step.
 func (w *world) isGivenUp(j *job) bool {
+	if j.step == "undo" && j.flow.outdated {
+		return true
+	}
 	return j.flow != nil && (j.flow.cancelled || j.flow.skipped && j.state == queue.Dead || slices.ContainsFunc(j.flow.jobs, func(e *job) bool {
 		return e.groupKey() == j.groupKey() && e.over && e.started && e.state != queue.Completed
 	}))

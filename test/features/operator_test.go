@@ -103,7 +103,7 @@ func (w *world) actOnFlow(run *flowRun, verb string) {
 			run.retried = true
 			return w.operator.RetryFlow(ctx, f)
 		case "outdated":
-			run.retried = true
+			run.retried, run.outdated = true, true
 			return w.operator.RetryOutdatedFlow(ctx, f)
 		case "skip":
 			run.retried, run.skipped = true, true

@@ -83,7 +83,7 @@ func (t *three) pauseAll(ctx context.Context) {
 	tryAll(t.nodes, func(h *host) { docker(ctx, "unpause", h.container()) })
 	pause(ctx, 3*time.Second)
 	status := t.nodes[0].sh(ctx, "kelpie machines; journalctl -u kelpie -o cat | grep 'is stuck' || :")
-	t.holds("a pause of two minutes blames no CPU and no loop", !strings.Contains(status, "starved") && !strings.Contains(status, "stuck"), "")
+	t.holds("a pause of two minutes blames no CPU and no loop", !strings.Contains(status, "starved") && !strings.Contains(status, "stuck"), status)
 	t.whole(ctx)
 	t.holds("and ends no process", processes() == before, before)
 

@@ -77,7 +77,7 @@ func (e *entry) plan(now time.Time) (ticks []store.Tick) {
 		add(next)
 	}
 	if e.cancelled { // its handler may still run
-		ticks[0].Overlap = string(queue.OverlapAllow)
+		ticks[0].Anyway = true
 	}
 	return ticks
 }

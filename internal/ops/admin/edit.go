@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -77,23 +78,13 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 	return n, store.Wrap("count", c.queue, "", err)
 }
 
-// MoveWarning returns a sentence if a cancel or a removal in these queues would miss the jobs of an unfinished
-// move, and else "". It is no refusal: a full Redis stops a move, and then a removal is the remedy.
-func (o Operator) MoveWarning(ctx context.Context, a JobAction, queues []string) string {
-	if a.Name != store.ActionCancel && a.Name != store.ActionRemove {
-		return ""
-	}
-	transfers, _ := o.Client.Store().AllTransfers(ctx) // the action reports a Redis that is away
-	jobs := 0
-	for _, t := range transfers {
-		if slices.Contains(queues, t.Source) || slices.Contains(queues, t.Target) {
-			jobs += len(t.Jobs)
-		}
-	}
-	if jobs == 0 {
-		return ""
-	}
-	return fmt.Sprintf(`Jobs that are between two queues are left out: %d. If their move was interrupted, "kelpie top" has the command that finishes it. Then repeat this action.`, jobs)
+// ReadJob is Client.Job, but follows a job that has moved to another queue.
+func ReadJob(ctx context.Context, c *queue.Client, q, id string) (r queue.Record, _ error) {
+	err := c.Store().Follow(ctx, q, id, func(q string) (err error) {
+		r, err = c.Job(ctx, q, id)
+		return err
+	})
+	return r, err
 }
 
 // CopyJob enqueues a new job like a stored one, with the changes of e, which may be empty. It returns the new
@@ -105,35 +96,36 @@ func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queu
 
 // CopyJobOnce is CopyJob under an idempotency key, which may be nil. A repeat gets queue.ErrExists or queue.ErrReserved.
 func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *store.Keyed) (queue.Request, error) {
-	old, err := o.Client.Job(ctx, q, id)
+	old, err := ReadJob(ctx, o.Client, q, id)
 	if err != nil {
 		return queue.Request{}, err
 	}
-	headers, err := o.Client.Store().Headers(ctx, q, []any{id})
-	if err != nil {
-		return queue.Request{}, err
+	q = old.Queue
+	stored, err := o.Client.Store().Peek(ctx, q, []any{id}, 0)
+	if err == nil && stored[0].PayloadSize < 0 {
+		err = queue.ErrNoJob
 	}
-	r, err := copyOf(old, headers[0], e)
+	var r queue.Request
+	if err == nil {
+		r, err = copyOf(old, e)
+	}
 	if err != nil {
 		return r, store.Wrap("copy", q, id, err)
 	}
 	r.SetKeyed(key)
-	r.ID, err = o.Client.Enqueue(ctx, r)
+	r.ID, err = o.Client.Enqueue(store.WithCopied(ctx, store.CopyOf(stored[0].Header)), r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
 	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Count: 1, Detail: detail})
 }
 
-func copyOf(old queue.Record, h store.Header, e queue.Edit) (queue.Request, error) {
+// copyOf returns the request for a copy. store.CopyOf adds the other options.
+func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 	r := queue.Request{Kind: cmp.Or(e.Kind, old.Kind), Payload: old.Payload, JobOptions: queue.JobOptions{
 		Queue: cmp.Or(e.Queue, old.Queue), Priority: cmp.Or(e.Priority, &old.Priority),
-		MaxAttempts: old.MaxAttempts, Backoff: old.Backoff, Timeout: old.Timeout, Expires: h.Expires,
-		Meta: old.Meta, Group: old.Group, Order: old.Order, Unique: old.Unique,
+		MaxAttempts: old.MaxAttempts, Meta: old.Meta, Group: old.Group, Order: old.Order, Unique: old.Unique,
 	}}
-	if old.Flow == "" { // a flow awaits and keeps its jobs for itself
-		r.Await = old.Await
-		if !h.HeaderOnly && !h.OnlyDefault {
-			r.Retention = old.Retention
-		}
+	if r.Kind == weburl.Kind {
+		r.Group = weburl.Regroup(old.Group, old.Payload, e.Payload)
 	}
 	switch {
 	case old.Broken != "":

@@ -103,7 +103,7 @@ func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, j
 
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
 func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
-	state, err := b.action.one(b.operator.Client, store.WithSpread(ctx, b.spread), q, id)
+	state, err := b.action.one(b.operator.Client, store.ReportQueue(store.WithSpread(ctx, b.spread), &q), q, id)
 	if err != nil {
 		return state, err
 	}
@@ -137,7 +137,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
 		due: &store.DueTime{Delay: delay, At: at, Over: over},
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			before, _ := c.Job(ctx, q, id) // Reschedule has the error
+			before, _ := ReadJob(ctx, c, q, id) // Reschedule has the error
 			_, err := c.Reschedule(ctx, q, id, delay, at)
 			return before.State, err
 		},
@@ -149,17 +149,18 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 
 // Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
-	due, err := o.Client.Reschedule(ctx, q, id, delay, at)
+	due, err := o.Client.Reschedule(store.ReportQueue(ctx, &q), q, id, delay, at)
 	return due, o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
 }
 
 // Signal sends a signal to a job. The audit log gets its name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
-	return o.finish(ctx, o.Client.Signal(ctx, q, id, name, value), store.AuditEntry{What: store.ActionSignal, Queue: q, Target: id, Count: 1, Detail: name})
+	err := o.Client.Signal(store.ReportQueue(ctx, &q), q, id, name, value)
+	return o.finish(ctx, err, store.AuditEntry{What: store.ActionSignal, Queue: q, Target: id, Count: 1, Detail: name})
 }
 
 // RunNow makes a job due at once.
 func (o Operator) RunNow(ctx context.Context, q, id string) error {
-	_, err := o.Client.Reschedule(ctx, q, id, 0, time.Time{})
+	_, err := o.Client.Reschedule(store.ReportQueue(ctx, &q), q, id, 0, time.Time{})
 	return o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
 }

@@ -3,7 +3,6 @@ package admin_test
 import (
 	"io"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,19 +46,25 @@ func TestAPlanFollowsItsJobsAsFarAsItsStatesAllow(t *testing.T) {
 	}
 }
 
-func TestACancelWarnsOfTheJobsOfAnUnfinishedMove(t *testing.T) {
+func TestACancelReachesTheJobsOfAnUnfinishedMove(t *testing.T) {
 	t.Parallel()
-	o, ctx := newOperator(t), t.Context()
-	ids := enqueue(t, o, 3, queue.JobOptions{Queue: "old"})
-	testkit.Must(o.Client.Store().Run(ctx, store.EditScript, "old", "killed", 1, time.Now().UnixMilli(), "", "", "", "", "", "new", "token", ids[0], ids[1]))
-	warns := func(a admin.JobAction, q string) bool {
-		return strings.Contains(o.MoveWarning(ctx, a, []string{q}), "left out: 2.")
-	}
-	if !warns(admin.Cancel, "old") || !warns(admin.Remove, "new") || warns(admin.Cancel, "other") || warns(admin.Retry, "old") {
-		t.Error("want a warning only for a cancel or a removal in the two queues")
-	}
-	testkit.Must(o.Client.Edit(ctx, "old", ids[0], queue.Edit{Queue: "new"}))
-	if text := o.MoveWarning(ctx, admin.Cancel, []string{"old", "new"}); text != "" {
-		t.Errorf("after the move: %s", text)
+	for _, isCounted := range []bool{true, false} {
+		o, ctx := newOperator(t), t.Context()
+		ids := enqueue(t, o, 3, queue.JobOptions{Queue: "old"})
+		enqueue(t, o, 1, queue.JobOptions{Queue: "new"})
+		testkit.Must(o.Client.Store().Link(ctx, "old", "new"))
+		testkit.Must(o.Client.Store().Run(ctx, store.EditScript, "old", "killed", 1, time.Now().UnixMilli(), "", "", "", "", "", "new", "token", "old", "", ids[0], ids[1]))
+		plan := admin.Plan{Action: admin.Cancel, Parts: admin.Parts([]string{"new"}, admin.Cancel.States...)}
+		if isCounted {
+			plan = testkit.Must(o.Count(ctx, plan))
+		}
+		var done []string
+		for step, err := range o.Apply(ctx, plan) {
+			testkit.Check(t, err)
+			done = append(done, step.IDs...)
+		}
+		if len(done) != 3 || !slices.Equal(done[1:], ids[:2]) {
+			t.Errorf("counted %v: cancelled %v, want one job and %v", isCounted, done, ids[:2])
+		}
 	}
 }

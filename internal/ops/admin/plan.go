@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"strings"
@@ -124,6 +125,12 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 		f, ok := p.filterOf(c, total)
 		if !ok {
 			break
+		}
+		if p.Action.Name == store.ActionCancel || p.Action.Name == store.ActionRemove {
+			err := o.Client.Store().FinishTransfers(ctx, c.queue)
+			if err != nil && !errors.Is(err, queue.ErrRefused) { // a user who may only read can count too
+				return Plan{}, store.Wrap("count", c.queue, "", err)
+			}
 		}
 		start, err := o.Client.Store().Snapshot(ctx, c.queue)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"regexp"
 )
 
 // BrokenJSON returns the fault of a payload that begins like a JSON object or array, and is none.
@@ -17,3 +18,32 @@ func BrokenJSON(payload []byte) error {
 	}
 	return json.Unmarshal(text, new(json.RawMessage))
 }
+
+// wrapping matches what people and editors put before JSON: comments, and the fence of a block of Markdown.
+var wrapping = regexp.MustCompile(`^(?s:\s*(?:(?://|#|` + "```" + `)[^\n]*\n|/\*.*?\*/))+`)
+
+// DamagedJSON is BrokenJSON, but also finds JSON in UTF-16, behind a comment or in a block of Markdown.
+// Other text is no damaged JSON, also if it begins with a bracket.
+func DamagedJSON(payload []byte) error {
+	text, hasBOM := bytes.CutPrefix(payload, []byte("\uFEFF"))
+	narrow := bytes.ReplaceAll(bytes.TrimLeft(payload, "\xff\xfe"), []byte{0}, nil)
+	inner := wrapping.ReplaceAll(text, nil)
+	switch {
+	case json.Valid(payload):
+		return nil
+	case hasBOM && json.Valid(text):
+		return errors.New("it begins with a byte order mark")
+	case bytes.IndexByte(payload, 0) >= 0 && beginsLikeJSON(narrow):
+		return errors.New("it is in UTF-16")
+	case !beginsLikeJSON(inner):
+		return nil
+	case len(inner) < len(text):
+		return errors.New("it begins with a comment or a fence of Markdown")
+	}
+	return BrokenJSON(payload)
+}
+
+// jsonStart matches the start of an object or an array, also with the mistakes of typed JSON.
+var jsonStart = regexp.MustCompile(`^\s*(?:\{\s*(?:$|["'“}/#]|\w+\s*:)|\[\s*(?:$|["'“{\[\]/#]|(?:-?\d[\d.]*|true|false|null)\s*(?:[,\]]|$)))`)
+
+func beginsLikeJSON(text []byte) bool { return jsonStart.Match(text) }

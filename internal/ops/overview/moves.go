@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	unfinishedAfter = 10 * time.Second // a move that goes on is done with its jobs much sooner
+	unfinishedAfter = time.Minute // the sweeper finishes a move sooner, unless it cannot reach a queue
 	movesPeriod     = 2 * time.Second
 )
 

@@ -148,7 +148,7 @@ func TestAnUnfinishedMoveIsNamedUntilItsRepeat(t *testing.T) {
 	w := newWorld(t)
 	w.add(1, queue.JobOptions{ID: "-a"})
 	w.add(1, queue.JobOptions{ID: "b"})
-	must(w.Store().Run(w.ctx, store.EditScript, "mail", "killed", 1, w.now.UnixMilli(), "", "", "", "", "", "secret", "token", "-a", "b"))
+	must(w.Store().Run(w.ctx, store.EditScript, "mail", "killed", 1, w.now.UnixMilli(), "", "", "", "", "", "secret", "token", "mail", "", "-a", "b"))
 	w.jump(unfinishedAfter - time.Second)
 	w.want("", "")
 	w.jump(time.Second)

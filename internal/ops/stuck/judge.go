@@ -118,7 +118,7 @@ func (s *scene) judge(j *job) Wait {
 
 // advanced returns when a job that does not run has last advanced by itself.
 func (j *job) advanced() time.Time {
-	at := latest(millis(j.DueAt()), j.lastError().At, j.resumed)
+	at := latest(millis(j.PlannedAt()), j.lastError().At, j.resumed)
 	if stops := j.tries.Interruptions(); len(stops) > 0 {
 		at = latest(at, stops[0].At)
 	}
@@ -138,7 +138,7 @@ func (s *scene) active(j *job) finding {
 }
 
 func (s *scene) delayed(j *job) finding {
-	asked := j.at.Equal(millis(j.DueAt())) // by its enqueue or a reschedule
+	asked := j.at.Equal(millis(j.PlannedAt())) // by its enqueue or a reschedule
 	switch {
 	case s.since(j.at) > time.Minute:
 		return finding{Overdue, "the sweeper, which has not promoted it at its due time", `"kelpie sweeper" says why`, j.at, After}
@@ -154,11 +154,11 @@ func (s *scene) delayed(j *job) finding {
 	case j.tries.Snoozes > 1:
 		return s.snoozes(j)
 	case j.tries.Snoozes == 1:
-		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
+		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j)}
 	case j.tries.Stalls >= 2 && j.at.Sub(s.now) <= reportWithin && j.lastError().Reason == queue.ReasonStalled:
 		return finding{Suspect, "a place among suspects, after two crashes", "it starts after other suspects; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
 	case j.tries.Spent > 0:
-		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
+		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j)}
 	}
 	if s.served.Queue(s.Name) && !s.served.Kind(s.Name, j.Kind) {
 		return finding{cause: Time, what: "its due time, and " + s.noHandler(j).what, since: millis(j.Enqueued)}
@@ -284,7 +284,7 @@ func (s *scene) outranked(j *job) bool {
 // to the front, since that would slow each claim. So it looks for signs.
 func (s *scene) advances(j *job) bool {
 	before := func(peer job) bool { // groups take turns, whatever the age of their jobs
-		return peer.Priority <= j.Priority && (peer.DueAt() <= max(j.DueAt(), j.resumed.UnixMilli()) || s.Grouped && peer.Kind == j.Kind)
+		return peer.Priority <= j.Priority && (peer.PlannedAt() <= max(j.PlannedAt(), j.resumed.UnixMilli()) || s.Grouped && peer.Kind == j.Kind)
 	}
 	above := func(front job) bool { // then the long waits are those of its priority
 		return front.Priority > j.Priority && s.since(latest(front.advanced(), front.freed)) >= waitsKept
@@ -364,13 +364,16 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 	}
 	f.advice = "to go on without it: " + s.command("cancel", head.id)
 	if head.state == queue.Delayed {
-		f.what, f.advice = fmt.Sprint(f.what, "; its next attempt is at ", view.Time(head.at)), s.runNow(head.id)+"; "+f.advice
+		f.what, f.advice = fmt.Sprint(f.what, "; its next attempt is at ", view.Time(head.at)), s.runNow(&head)+"; "+f.advice
 	}
 	return f, true
 }
 
-func (s *scene) runNow(id string) string {
-	return "to run it now: " + s.command("reschedule --delay 0s", id)
+func (s *scene) runNow(j *job) string {
+	if j.Expires > 0 && s.since(millis(j.DueAt())) > j.Expires {
+		return "it has expired, and will not run; to run a copy: " + s.command("copy", j.id)
+	}
+	return "to run it now: " + s.command("reschedule --delay 0s", j.id)
 }
 
 // command returns a command for one job. verb may have flags.

@@ -100,7 +100,7 @@ local function search_delayed()
     bytes = bytes + #record
     if i == 1 or i == #ids or stalls and (tonumber(stalls) >= 2 or unserved ~= '0') then
       local job, header = describe(id)
-      if (due_at(header) or 0) <= old or tonumber(stalls or 0) >= 2 then found[#found + 1] = job end
+      if (planned_at(header) or 0) <= old or tonumber(stalls or 0) >= 2 then found[#found + 1] = job end
     end
   end
 end
@@ -124,7 +124,7 @@ local function search_groups()
     local id = stopped and bytes < 8 * most and first_in_lane(record)
     if id then
       local job, header = describe(id)
-      if (due_at(header) or 0) <= old_behind_head then found[#found + 1] = job end
+      if (planned_at(header) or 0) <= old_behind_head then found[#found + 1] = job end
     end
   end
   return page[1]

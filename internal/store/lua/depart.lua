@@ -1,7 +1,7 @@
 -- depart: deletes the jobs that have arrived in another queue, and puts the others back; the third step of a transfer
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 cancelled ZSET  10 senders HASH  11 meta HASH  12 wake LIST  13 poke LIST  14 log LIST  15 lines HASH  16 saved HASH
---       17 transfers HASH
+--       17 transfers HASH  18 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 token  5 outcomes (of arrive.lua)  then per job: id
 -- REPLY OK ms O | STALE ms | OLD ms
 -- AGAIN nothing more to do
@@ -11,21 +11,24 @@ if refusal then return refusal end
 local token, outcomes = ARGV[4], ARGV[5]
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
 local running, poked = call('HLEN', active), call('LLEN', poke)
-check_keys('HLEN', jobs, tries, lines, saved, transfers)
+check_keys('HLEN', jobs, tries, lines, saved, transfers, unique)
 check_keys('ZCARD', waiting, delayed, dead, cancelled)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
 
-local done, has_delayed = {}, false
+local done, freed, has_delayed = {}, {}, false
 for i = 6, #ARGV do
   local id = ARGV[i]
   local fields = {id, id .. ' old', id .. ' tries', id .. ' saved', id .. ' lines', id .. ' body'}
   local head, body, its_tries, its_values, its_lines = unpack(call('HMGET', transfers, unpack(fields, 1, 5)))
-  local its_token, state, time = match(head or '', '^(%S+) %d+ %S+ %d+ (%S+) (%d+)')
+  local its_token, state, time, held = match(head or '', '^(%S+) %d+ %S+ %d+ (%S+) (%d+) %S+ ?(%S*)')
   if its_token == token then
     for _, field in ipairs(fields) do append(done, field) end
+    local hash = held ~= '' and unique_of(body)
+    local has_key = hash and match(call('HGET', unique, hash) or id, '^%S*') == id
     if string.sub(outcomes, i - 5, i - 5) == 'O' then
+      if has_key then append(freed, hash) end
       local reserved_until = end_reservation(id, body)
       if entry then note(entry, 'depart', id, reserved_until and 'cancelled' or '-', reserved_until or '-') end
     else
@@ -33,12 +36,14 @@ for i = 6, #ARGV do
       enter_queue(id, job, cancelled)
       has_delayed = has_delayed or state == 'delayed'
       if entry then note_arrival(entry, id, 'cancelled', job) end
+      if has_key then take_key(id, hash, held, entry) end
     end
   end
 end
 
 call('ZREM', waiting, '') -- opener
 write_moves()
+many('HDEL', unique, freed)
 many('HDEL', transfers, done)
 if call('HLEN', transfers) == 0 then call('HDEL', meta, 'transfers') end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' O')

@@ -1,24 +1,26 @@
 -- edit: gives waiting, delayed or dead jobs another kind, priority or payload, or begins their transfer to another queue
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 wake LIST  14 log LIST  15 groups HASH
---       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH
+--       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH  22 unique HASH
+--       23 fired HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind  6 priority
 --       7 payload (behind a '=')  8 version (see EditVersion)  9 target (a queue)  10 token (of the transfer)
---       then per job: id. Each of 5 to 10 may be ''
+--       11 source (this queue)  12 room (the bytes that a transfer may use)  then per job: id, and behind spaces pairs of an old option of its
+--       header and the one that replaces it. Each of 5 to 12 may be ''
 -- REPLY OK ms outcomes, one letter per id: W D X edited, it was waiting, delayed or dead; w d x it had these values already;
 --       R it is active; E it has ended; M it is elsewhere than asked; N no such job; V it has another version; B its body
---       cannot be read; F U G the edit would break a promise of its flow, unique key or order; L later (too many bytes for one
---       step) | STALE ms | OLD ms
+--       cannot be read; F U G S the edit would break a promise of its flow, unique key, order or schedule; Y it is too large
+--       for the room; L later (too many bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   Finds the job and changes it in one step, so no claim comes in between. A job keeps its place unless its priority
 --       changes. The first write adds data: if Redis is full it refuses this one, and nothing has changed.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from, new_kind, new_priority, new_payload = ARGV[4], ARGV[5], ARGV[6], ARGV[7]
-local version, target, token = ARGV[8], ARGV[9], ARGV[10]
+local version, target, token, source, room = ARGV[8], ARGV[9], ARGV[10], ARGV[11], tonumber(ARGV[12])
 local paused, limit, logged, fence = unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'fence'))
 local running = call('HLEN', active)
-check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers)
+check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers, unique, fired)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
@@ -40,11 +42,38 @@ local function version_of(body, state)
   return redis.sha1hex(match(body, HEADER_FIXED) .. (state == 'dead' and ' dead\n' or '\n') .. payload_of(body))
 end
 
-local function edited(body)
+-- edited returns the new body, or nothing if the job lacks an option that the caller has read.
+local function edited(body, replacements)
+  for old, new in string.gmatch(replacements, '(%S+) (%S+)') do body = body and with_option(body, old, new) end
+  if not body then return end
   if new_kind ~= '' then body = with_kind(body, new_kind) end
   if new_priority ~= '' then body = with_priority(body, new_priority) end
   if new_payload ~= '' then body = match(body, HEADER_LINE) .. '\n' .. string.sub(new_payload, 2) end
   return body
+end
+
+-- held_key returns the field of unique that names a job, and its value if the job still holds that key.
+local function held_key(id, body)
+  local hash = unique_of(body)
+  local value = hash and call('HGET', unique, hash)
+  if value and match(value, '^%S*') == id then return hash, keyholder(value) and value end
+end
+
+local new_keys, old_keys, is_new_key = {}, {}, {} -- what this call writes to unique and deletes there
+
+-- key_is_taken says whether another job holds the key that a job needs under its new kind. arrive.lua does that for a move.
+local function key_is_taken(id, body, new_body)
+  local hash = unique_of(new_body)
+  if target ~= '' or hash == unique_of(body) then return false end
+  local _, value = held_key(id, body)
+  if not value then return false end
+  return is_new_key[hash] or (keyholder(call('HGET', unique, hash) or '') or id) ~= id
+end
+
+-- is_last_run says whether the next tick of a schedule looks for this job, in order not to overlap it.
+local function is_last_run(id, body)
+  local name = match(options(body), READ_SCHEDULE_WITHOUT_OVERLAP)
+  return name and match(call('HGET', fired, name .. ' runs') or '', '^%d+ (%S+)') == id
 end
 
 -- broken_promise returns the outcome that refuses an edit, or nothing. A flow enqueues its jobs again from its own
@@ -52,7 +81,9 @@ end
 local function broken_promise(id, body, new_body, state)
   local moves, renames = target ~= '', match(body, HEADER_KIND) ~= match(new_body, HEADER_KIND)
   if string.find(options(body), OPT_FLOW, 1, true) and (moves or renames or payload_of(body) ~= payload_of(new_body)) then return 'F' end
-  if unique_of(body) and (moves or renames) then return 'U' end
+  if renames and unique_of(body) and unique_of(body) == unique_of(new_body) then return 'V' end -- the caller has read another job
+  if key_is_taken(id, body, new_body) then return 'U' end
+  if moves and is_last_run(id, body) then return 'S' end
   local name, order = group_of(body)
   if not order then return end
   local is_in_line = state ~= 'dead' and match(call('HGET', groups, name) or '', ' %a (%S+)$') ~= id
@@ -99,9 +130,10 @@ local renames_dead = false -- the overview groups dead jobs by kind, and must th
 
 local function change(id, body, new_body, state, place, score)
   local record, is_reranked = served_now(id, body, new_body, state), class(body) ~= class(new_body)
+  local hash, value = held_key(id, body)
   append(new_bodies, id, new_body)
   if record then append(new_tries, id, record) end
-  if record or is_reranked and state == 'waiting' then
+  if record or state == 'waiting' and (is_reranked or group_of(body) ~= group_of(new_body)) then
     withdraw(id, place)
     append(readmitted, id)
     append(classes, class(new_body))
@@ -112,13 +144,29 @@ local function change(id, body, new_body, state, place, score)
   end
   if state == 'dead' and new_kind ~= '' then renames_dead = true end
   if entry then note(entry, 'edit', id, state, record and 'waiting' or state) end
+  local new_hash = unique_of(new_body)
+  if not hash or hash == new_hash then return end
+  append(old_keys, hash)
+  if not value then return end
+  is_new_key[new_hash] = true
+  append(new_keys, new_hash, value)
+  if entry then note_key(entry, new_hash, value) end
 end
 
+-- A job keeps its key here until it has arrived, since it may have to come back.
 local leaving, count = {}, 0 -- the new fields of transfers, and the number of their jobs
 local function send_off(id, body, new_body, state, place, score)
-  local record = served_now(id, body, new_body, state)
+  local record, hash, value = served_now(id, body, new_body, state), held_key(id, body)
   count = count + 1
-  append(leaving, id, table.concat({token, count, target, int(ms), record and 'waiting' or state, int(floor(score or 0)), fence or '0'}, ' '))
+  local head = {token, count, target, int(ms), record and 'waiting' or state, int(floor(score or 0)), fence or '0'}
+  if value then
+    append(head, 'k' .. string.gsub(string.sub(value, #id + 1), ' ', ''))
+    append(new_keys, hash, id .. ' ' .. int(ms + memory))
+  elseif hash then
+    append(old_keys, hash)
+  end
+  if chosen(body) then new_body = with_origin(new_body, source) end
+  append(leaving, id, table.concat(head, ' '))
   append(leaving, id .. ' old', body)
   append(leaving, id .. ' body', new_body)
   append(leaving, id .. ' tries', record or call('HGET', tries, id) or '')
@@ -130,8 +178,9 @@ end
 
 local letters = {waiting = 'W', delayed = 'D', dead = 'X'}
 local seen, bytes = {}, 0
-local function edit(id)
-  if bytes >= most then return 'L' end
+local step_bytes = room and math.min(most, room / 8) or most -- for a moment a transfer has three copies of a job
+local function edit(id, replacements)
+  if bytes >= step_bytes then return 'L' end
   local body = not seen[id] and call('HGET', jobs, id)
   if not body then return 'N' end
   seen[id], bytes = true, bytes + #body
@@ -141,21 +190,29 @@ local function edit(id)
   if from ~= '' and not string.find(from, state, 1, true) then return 'M' end
   if not match(body, HEADER_FIXED) or not string.find(body, '\n', 1, true) then return 'B' end
   if version ~= '' and version ~= version_of(body, state) then return 'V' end
-  local new_body = edited(body)
+  local new_body = edited(body, replacements)
+  if not new_body then return 'V' end
   if new_body == body and target == '' then return string.lower(letters[state]) end
   local broken = broken_promise(id, body, new_body, state)
   if broken then return broken end
+  if room and 2 * (bytes - #body + #new_body) > room then return count > 0 and 'L' or 'Y' end
+  local first = #leaving + 1
   local apply = target == '' and change or send_off
   apply(id, body, new_body, state, place, score)
+  for i = first + 7, #leaving, 2 do bytes = bytes + #leaving[i] end -- its errors, values and lines
   return letters[state]
 end
 
 local outcomes = {}
-for i = 11, #ARGV do outcomes[#outcomes + 1] = edit(ARGV[i]) end
+for i = 13, #ARGV do
+  outcomes[#outcomes + 1] = outcomes[#outcomes] == 'L' and 'L' or edit(match(ARGV[i], '^(%S*)(.*)$'))
+end
 local all = table.concat(outcomes)
 
 many('HSET', jobs, new_bodies)
 many('HSET', transfers, leaving)
+many('HDEL', unique, old_keys)
+many('HSET', unique, new_keys)
 many('HSET', meta, new_bookmarks[meta])
 many('HSET', groups, new_bookmarks[groups])
 write_moves() -- the old and the new place can be the same key

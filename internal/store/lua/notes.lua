@@ -21,3 +21,9 @@ local function note_arrival(entry, id, reserved_as, job)
   local due = job.state == 'delayed' and job.time or '-'
   note(entry, 'arrive', id, reserved_as or '-', job.state, due, match(job.body, HEADER_MAX_ATTEMPTS), attempts(job.tries))
 end
+
+-- note_key adds to an entry of the log that a job has taken a key. value is that of the field hash of unique.
+local function note_key(entry, hash, value)
+  local id, until_, mark = match(value, '^(%S*) ?(%d*) ?(w?)')
+  note(entry, 'key', id, hash, until_ ~= '' and until_ or '-', mark ~= '' and 'W' or '-')
+end

@@ -10,9 +10,10 @@
 -- WHY   The registry is in another hash slot, so this script cannot change it. While the mark exists an enqueue stores
 --       nothing, so no job arrives before the queue has left the registry. The keys expire after an hour, which is
 --       longer than anything in them is needed: turns for 20 minutes, receipts for 10, gone sessions and the mark.
+--       If jobs have moved from here, meta stays: calls by id follow them through it.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local m = call('HMGET', meta, 'retired', 'log')
+local m = call('HMGET', meta, 'retired', 'log', 'moved_to')
 local holds = call('HLEN', jobs) + call('HLEN', active) + backlog(waiting, fifo, gaps) + call('ZCARD', delayed)
   + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
 call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', waiting) call('HLEN', tries) call('HLEN', holders) call('SCARD', cancels) call('HLEN', minutes) call('LLEN', wake) call('LLEN', poke)
@@ -36,7 +37,9 @@ if outcome == 'O' then
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. outcome)
 if outcome == 'O' then
-  for i = 1, #sets do call('EXPIRE', sets[i], 3600) end
+  for i = 1, #sets do
+    if sets[i] ~= meta or not m[3] then call('EXPIRE', sets[i], 3600) end
+  end
 end
 tell(entry, 'retire', ARGV[1], ARGV[2])
 return {'OK', int(ms), outcome}

@@ -50,10 +50,7 @@ end
 -- short_of_memory says whether Redis uses over 70 % of maxmemory, or else of its machine's memory.
 -- It says no if the server refuses INFO.
 local function short_of_memory()
-  local optional = redis.pcall
-  local info = optional('INFO', 'memory')
-  if type(info) ~= 'string' then return false end
-  local function field(name) return tonumber(match(info, '\n' .. name .. '%p(%d+)') or 0) end
+  local field = memory_info()
   local room = field('maxmemory') > 0 and field('maxmemory') or field('total_system_memory')
   return room > 0 and field('used_memory') * 10 > room * 7
 end

@@ -124,7 +124,7 @@ func (a *queueAction) one(cmd *cobra.Command, c *queue.Client, name string) (que
 
 func newQueuesPause() *cobra.Command {
 	a := &queueAction{do: admin.Operator.PauseQueue, except: notifier.Queue, describe: func(q queue.QueueInfo) string {
-		return "queue " + q.Name + " is paused: no job starts any more, " + cli.FormatCount(q.Active) + " still run"
+		return "queue " + q.Name + " is paused: nodes take no more jobs, " + cli.FormatCount(q.Active) + " still run"
 	}}
 	return a.commandWithAll(&cobra.Command{
 		Use:   "pause QUEUE...",

@@ -74,9 +74,6 @@ func (m *bulkAction) run(ctx context.Context) error {
 	for _, q := range m.queues {
 		m.warnOfCrashes(ctx, q, f)
 	}
-	if text := m.operator.MoveWarning(ctx, m.action, m.queues); text != "" {
-		m.say("warning:", text)
-	}
 	plan := admin.Plan{Action: m.action, Filter: f, Parts: admin.Parts(m.queues, m.states...), Words: m.filter.selection().Words()}
 	if !m.confirm.Yes && !m.confirm.DryRun {
 		plan.Counted = store.NewIDSet(math.MaxInt64)

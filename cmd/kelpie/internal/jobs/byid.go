@@ -212,9 +212,9 @@ func (n *actionByID) try(ctx context.Context, queues []string, id string) (q str
 		if err != nil {
 			return q, "", err
 		}
-		return q, r.State, n.checkState(r)
+		return r.Queue, r.State, n.checkState(r)
 	}
-	s, err = n.changes.ChangeJob(ctx, q, id)
+	s, err = n.changes.ChangeJob(store.ReportQueue(ctx, &q), q, id)
 	if concernsOneJob(err) && !errors.Is(err, store.ErrFlowRefuses) {
 		if r, e := findJob(ctx, n.client, n.queue, id); e != nil {
 			err = e

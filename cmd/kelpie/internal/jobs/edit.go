@@ -1,33 +1,38 @@
 package jobs
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
+	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 const editHelp = `Give waiting, delayed or dead jobs another payload, kind, priority or queue. A job keeps its
 id, state, options, metadata, errors and saved values. So a dead job also needs
-"kelpie dead retry". A payload is set for one job only, byte for byte. Only
---set-payload-file can replace JSON with something else.
+"kelpie dead retry". A payload is set for one job only, byte for byte. JSON is not
+replaced by an empty file or by damaged JSON. Only --set-payload-file can replace it with
+other bytes.
 
 A waiting job keeps its place, unless its priority or its queue changes: then it goes to the
-end. If a move to another queue is interrupted, up to 100 jobs run in neither queue until you
-repeat the command. "kelpie top" names them.
+end. Calls by id in the old queue follow a job that has moved. If a move is interrupted, the
+sweeper finishes it for the jobs that were on their way. Repeat the command for the rest.
 
 An edit that would break a promise is refused (exit 1). The job of a flow can only get another
-priority. A unique job keeps its kind and queue. An ordered job keeps its queue, and also its
-priority unless it is dead or the head of its group.
+priority. A unique job needs its key to be free under the new kind and in the new queue. The
+last run of a schedule without overlaps keeps its queue. So does an ordered job, which also
+keeps its priority unless it is dead or the head of its group.
 
 ` + actionHelp + "\n\n" + actionJSONHelp
 
@@ -35,8 +40,8 @@ const copyHelp = `Enqueue a new job like a stored one, and print its id. The old
 stays as it is. A completed job has its payload only if it has a retention.
 
 The copy has the options, the metadata and the unique key of the old job. It is due at once,
-has no errors or saved values, and belongs to no flow. While another job holds the unique key,
-the command fails (exit 1).
+has no errors or saved values, and belongs to no flow or schedule. While another job holds the
+unique key, the command fails (exit 1).
 
 The JSON is one object: id, queue.`
 
@@ -103,7 +108,16 @@ func newEdit() *cobra.Command {
 				return err
 			}
 			a.action = admin.EditWith(e.edit)
-			a.beforehand = func(ctx context.Context, r *actionRun) error { return e.keepJSON(ctx, r, ids) }
+			a.beforehand = func(ctx context.Context, r *actionRun) error {
+				if !setsPayload(cmd) {
+					return nil
+				}
+				old, err := findJob(ctx, r.client, r.queue, ids[0])
+				if err != nil { // the edit meets that error too
+					return nil
+				}
+				return e.keepPayload(cmd, old.Payload)
+			}
 			a.afterwards = func(ctx context.Context, r *actionRun) { e.advise(ctx, r, ids) }
 			return a.run(cmd, ids)
 		}),
@@ -114,18 +128,36 @@ func newEdit() *cobra.Command {
 	return cmd
 }
 
-// keepJSON refuses an argument that would replace JSON with something else. That is mostly a placeholder,
-// or the shell has eaten the quotes, and the old payload would be lost.
-func (e *editFlags) keepJSON(ctx context.Context, r *actionRun, ids []string) error {
-	if !r.cmd.Flags().Changed("set-payload") || json.Valid(e.edit.Payload) {
+// keepPayload refuses an edit that would destroy a payload by accident. An argument that is no JSON is mostly
+// a placeholder, or the shell has eaten its quotes.
+func (e *editFlags) keepPayload(cmd *cobra.Command, old []byte) error {
+	if cmd.Flags().Changed("set-payload") && json.Valid(old) && !json.Valid(e.edit.Payload) {
+		hint := `put JSON into single quotes, such as '{"to":"ada"}'; --set-payload-file takes other bytes`
+		return cli.WithHint(hint, cli.BadDataf("the job has a JSON payload, and the new one is not JSON; nothing was changed"))
+	}
+	return e.checkFile(cmd, old)
+}
+
+// checkFile refuses a file that is empty, as after a failed program in a pipe, and damaged JSON in place of JSON.
+func (e *editFlags) checkFile(cmd *cobra.Command, old []byte) error {
+	if !cmd.Flags().Changed("set-payload-file") {
 		return nil
 	}
-	old, err := findJob(ctx, r.client, r.queue, ids[0])
-	if err != nil || !json.Valid(old.Payload) { // the edit meets that error too
-		return nil
+	if len(bytes.TrimSpace(e.edit.Payload)) == 0 && len(bytes.TrimSpace(old)) > 0 {
+		return cli.BadDataf("the new payload is empty; nothing was changed")
 	}
-	hint := `put JSON into single quotes, such as '{"to":"ada"}'; --set-payload-file takes any bytes`
-	return cli.WithHint(hint, cli.BadDataf("the job has a JSON payload, and the new one is not JSON; nothing was changed"))
+	if err := input.DamagedJSON(e.edit.Payload); err != nil && json.Valid(old) {
+		hint := "save the file as UTF-8 without a byte order mark, with nothing but the JSON"
+		return cli.WithHint(hint, cli.BadDataf("the job has a JSON payload, and the new one is damaged JSON: %v; nothing was changed", err))
+	}
+	return nil
+}
+
+// warnOfWebhook warns of a webhook that cannot be sent, as an enqueue does.
+func warnOfWebhook(w io.Writer, job queue.Request) {
+	if err := input.PrepareWebhook(&job); err != nil {
+		fmt.Fprintln(w, "warning: the webhook cannot be sent:", cli.OneLine(err.Error()))
+	}
 }
 
 // advise says what may still keep the edited jobs from running.
@@ -135,6 +167,9 @@ func (e *editFlags) advise(ctx context.Context, r *actionRun, ids []string) {
 	if len(ids) == 1 {
 		if found, err := findJob(ctx, r.client, job.Queue, ids[0]); err == nil {
 			job.Kind, job.Queue = found.Kind, found.Queue
+			if e.edit.Payload != nil || e.edit.Kind != "" {
+				warnOfWebhook(r.cmd.ErrOrStderr(), queue.Request{Kind: found.Kind, Payload: found.Payload})
+			}
 			retry = "to run it: kelpie dead retry -q " + found.Queue + " " + view.LastArgument(found.ID)
 		}
 	}
@@ -182,6 +217,9 @@ func (j *copyFlags) copy(cmd *cobra.Command, c *queue.Client, ids []string) erro
 	if err != nil {
 		return j.Explain(err)
 	}
+	if err := j.changes.checkFile(cmd, old.Payload); err != nil {
+		return err
+	}
 	job, err := connect.Operator(cmd, c).CopyJob(cmd.Context(), old.Queue, old.ID, j.changes.edit)
 	switch {
 	case errors.Is(err, queue.ErrDuplicate):
@@ -197,6 +235,10 @@ func (j *copyFlags) copy(cmd *cobra.Command, c *queue.Client, ids []string) erro
 	}
 	if !oneStream(cmd) {
 		warnOfBrokenJSON(cmd.ErrOrStderr(), j.changes.edit.Payload)
+		warnOfWebhook(cmd.ErrOrStderr(), job)
+		if old.State == queue.Delayed {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning: the copy is due at once; job", old.ID, "is still due at", view.Time(old.DueAt))
+		}
 		WarnOfUnserved(cmd.Context(), cmd.ErrOrStderr(), c, []queue.Request{job})
 	}
 	return nil

@@ -273,10 +273,10 @@ func findJob(ctx context.Context, c *queue.Client, name, id string) (r queue.Rec
 	if name == "" {
 		r, err = c.Find(ctx, id)
 	} else {
-		r, err = c.Job(ctx, name, id)
+		r, err = admin.ReadJob(ctx, c, name, id)
 	}
 	if moved, ok := errors.AsType[*store.MovedError](err); ok {
-		return r, cli.NotFoundf(`if it is not there either, "kelpie top" names an unfinished move`, "job %s was moved to queue %s", id, moved.Queue)
+		return r, cli.NotFoundf("it is no longer there, or this user of Redis may not read that queue", "job %s: %v", id, moved)
 	}
 	if errors.Is(err, queue.ErrNoJob) {
 		return r, unknownJob(name, id)
