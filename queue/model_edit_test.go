@@ -200,6 +200,10 @@ func (m *model) depart(sender string, turn, age int64, token, outcomes string, i
 		}
 		delete(m.transfers, id)
 	}
+	for n := 0; n < 200 && len(m.line.ids) > 0 && m.line.gaps[m.line.ids[0]]; n++ {
+		delete(m.line.gaps, m.line.ids[0])
+		m.line.ids = m.line.ids[1:]
+	}
 	m.senders[sender] = modelSender{turn, m.ms(), "O"}
 	return word, "O"
 }

@@ -157,7 +157,7 @@ func TestAFormWhoseJobHasChangedKeepsItsInput(t *testing.T) {
 	form = c.get("/queues/web/jobs/" + id + "/edit")
 	must(c.jobs.Edit(t.Context(), "web", id, queue.Edit{Queue: "mail"}))
 	must(c.jobs.Remove(t.Context(), "mail", id, false))
-	form.submit("save", "text", "typed").want(404, "as a new job").submit("new").want(200, "Enqueued this job.", "<h1>theirs", "typed")
+	form.submit("save", "text", "again").want(404, "as a new job").submit("new").want(200, "Enqueued this job.", "<h1>theirs", "again")
 }
 
 func TestAFormThatIsSentTwiceEnqueuesOneJob(t *testing.T) {

@@ -41,7 +41,17 @@ for i = 6, #ARGV do
   end
 end
 
+-- close_gaps drops the gaps at the front of fifo. A claim would, but the old queue of a move often has no node.
+local function close_gaps()
+  local front, closed = call('LRANGE', fifo, 0, 199), {}
+  local gap = gapped(gaps, front)
+  while gap[front[#closed + 1]] do append(closed, front[#closed + 1]) end
+  shorten(#closed, closed)
+end
+
 call('ZREM', waiting, '') -- opener
+write_moves()
+close_gaps()
 write_moves()
 many('HDEL', unique, freed)
 many('HDEL', transfers, done)
