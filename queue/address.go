@@ -97,7 +97,7 @@ func wrongHost(rest string, err error) string {
 // Connect. Secrets stay in files, out of command lines and the environment.
 //
 // cert, key and password_file are read anew for each connection, so that they
-// can be changed while the program runs; ca is read once.
+// can be changed while the program runs. ca is read again after a certificate that it cannot verify.
 type identity struct {
 	ca, cert, key, serverName, passwordFile string
 }
@@ -139,35 +139,34 @@ func (id identity) check(address string) error {
 }
 
 // apply reads the files and puts the identity into o. Its errors are sentences
-// that name the file.
-func (id identity) apply(o *redis.Options) error {
+// that name the file. Without ca, trusted is nil.
+func (id identity) apply(o *redis.Options) (trusted *authorities, err error) {
 	if id.serverName != "" {
 		o.TLSConfig.ServerName = id.serverName
 	}
 	if id.ca != "" {
-		pool, err := readAuthorities(id.ca)
-		if err != nil {
-			return fileFault("ca", err)
+		if trusted, err = readAuthorities(id.ca); err != nil {
+			return nil, fileFault("ca", err)
 		}
-		o.TLSConfig.RootCAs = pool
+		o.TLSConfig.RootCAs = trusted.first
 	}
 	if id.cert != "" {
 		if _, err := id.certificate(nil); err != nil {
-			return err
+			return nil, err
 		}
 		o.TLSConfig.GetClientCertificate = id.certificate
 	}
 	if id.passwordFile != "" {
 		if o.Password != "" {
-			return fileFault("password_file", errors.New("the address has a password already"))
+			return nil, fileFault("password_file", errors.New("the address has a password already"))
 		}
 		user := o.Username
 		if _, _, err := id.login(user); err != nil {
-			return err
+			return nil, err
 		}
 		o.CredentialsProviderContext = func(context.Context) (string, string, error) { return id.login(user) }
 	}
-	return nil
+	return trusted, nil
 }
 
 // certificate loads the client certificate. It runs for each connection.
@@ -301,7 +300,8 @@ func printable(s string) bool {
 
 // connect returns a client that follows the master.
 func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
-	if err := f.id.apply(f.server); err != nil {
+	trusted, err := f.id.apply(f.server)
+	if err != nil {
 		return nil, err
 	}
 	for _, t := range tune {
@@ -310,6 +310,7 @@ func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	a := sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password, MovingToTLS: f.moving}
 	if c := f.server.TLSConfig; c != nil {
 		a.TLS = fmt.Sprint(f.id, c.InsecureSkipVerify)
+		a.DialTLS = trusted.dial
 	}
 	rdb := sentinel.NewClient(a, f.server)
 	addErrorHooks(rdb)

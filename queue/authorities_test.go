@@ -1,12 +1,19 @@
 package queue
 
 import (
+	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"errors"
+	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/certs"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -62,5 +69,66 @@ func TestOnlySentinelsWithTLSTakeMoving(t *testing.T) {
 		if err := CheckURL(address); err == nil || !strings.Contains(err.Error(), "no such parameter: moving") {
 			t.Errorf("%s: %v", address, err)
 		}
+	}
+}
+
+func TestCATakesTheUsualFormsOfACertificate(t *testing.T) {
+	t.Parallel()
+	first, second := certs.Public(testkit.Must(certs.NewAuthority("old"))), certs.Public(testkit.Must(certs.NewAuthority("new")))
+	both, want := first+second, x509.NewCertPool()
+	want.AppendCertsFromPEM([]byte(both))
+	der := testkit.Must(base64.RawURLEncoding.DecodeString(certs.Inline(both)))
+	file := func(content string) string {
+		name := filepath.Join(t.TempDir(), "ca")
+		testkit.Check(t, os.WriteFile(name, []byte(content), 0o600))
+		return name
+	}
+	for name, ca := range map[string]string{
+		"PEM":                             both,
+		"PEM, escaped":                    url.QueryEscape(both),
+		"PEM in one line":                 url.QueryEscape(strings.ReplaceAll(both, "\n", " ")),
+		"base64 of PEM":                   base64.StdEncoding.EncodeToString([]byte(both)),
+		"plain base64 of DER":             base64.StdEncoding.EncodeToString(der),
+		"a file in DER":                   file(string(der)),
+		"files joined without a line end": file(strings.TrimSpace(first) + second),
+		"a file with a damaged block":     file(first + first[:200] + "\n" + second),
+	} {
+		if o, err := ParseURL("rediss://h?ca=" + ca); err != nil || !o.TLSConfig.RootCAs.Equal(want) {
+			t.Errorf("%s gives other authorities: %v", name, err)
+		}
+	}
+	if _, err := ParseURL("rediss://h?ca=" + file(first[:200])); err == nil || !strings.Contains(err.Error(), "certificate 1 of") {
+		t.Errorf("a cut file: %v", err)
+	}
+}
+
+func TestARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
+	t.Parallel()
+	ours, old := testkit.Must(certs.NewAuthority("ours")), testkit.Must(certs.NewAuthority("old"))
+	pem := []byte(testkit.Must(certs.Issue(ours, "127.0.0.1")))
+	l := testkit.Must(tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{testkit.Must(tls.X509KeyPair(pem, pem))}}))
+	addr := newFront(t, l, redistest.Shared(t).Addr()).Addr().String()
+	for name, connect := range map[string]func(query string) *redis.Client{
+		"one server": func(query string) *redis.Client { return testkit.Must(Connect("rediss://" + addr + query)) },
+		"a server of a cluster": func(query string) *redis.Client {
+			c := testkit.Must(parseCluster("rediss+cluster://" + addr + query))
+			c.trusted = testkit.Must(c.id.apply(c.server))
+			return c.connect(addr, nil)
+		},
+	} {
+		file := filepath.Join(t.TempDir(), "ca.pem")
+		write := func(text string) { testkit.Check(t, os.WriteFile(file, []byte(text), 0o600)) }
+		write(certs.Public(old))
+		rdb := connect("?dial_timeout=1m&ca=" + file)
+		write(certs.Public(old) + certs.Public(ours)[:200])
+		if err := rdb.Ping(t.Context()).Err(); !errors.As(err, new(x509.UnknownAuthorityError)) || !strings.Contains(err.Error(), "certificate 2 of") {
+			t.Errorf("%s, with a cut file: %v", name, err)
+		}
+		write(certs.Public(old + ours))
+		testkit.Check(t, rdb.Ping(t.Context()).Err())
+
+		write("") // a file that is not needed does no harm
+		testkit.Check(t, testkit.Must(rdb.Options().Dialer(t.Context(), "tcp", addr)).Close())
+		testkit.Check(t, rdb.Close())
 	}
 }

@@ -29,7 +29,7 @@ func Open(address string, tune ...func(*redis.Options)) (redis.UniversalClient, 
 	}
 	c, err := parseCluster(address)
 	if err == nil {
-		err = c.id.apply(c.server)
+		c.trusted, err = c.id.apply(c.server)
 	}
 	if err != nil {
 		return nil, err
@@ -46,9 +46,10 @@ func isCluster(address string) bool {
 
 // clusterAddress is a parsed address of a Redis Cluster.
 type clusterAddress struct {
-	seeds  []string
-	server *redis.Options // of the first seed
-	id     identity
+	seeds   []string
+	server  *redis.Options // of the first seed
+	id      identity
+	trusted *authorities // nil without ca
 }
 
 func parseCluster(address string) (c clusterAddress, err error) {
@@ -99,6 +100,7 @@ func (c clusterAddress) connect(addr string, check func(context.Context, *redis.
 			o.TLSConfig.ServerName = host
 		}
 	}
+	c.trusted.setDialer(&o)
 	rdb := redis.NewClient(&o)
 	addErrorHooks(rdb)
 	return rdb

@@ -3,6 +3,7 @@ package sentinel
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
@@ -21,6 +22,9 @@ type Address struct {
 	Username, Password string   // of the Sentinels
 	TLS                string   // describes the settings of TLS; clients with different ones share no connection
 	MovingToTLS        bool     // each port may still be plain: see dialEither
+
+	// DialTLS surrounds each connection with TLS, and may change its settings or repeat it. It may be nil.
+	DialTLS func(config *tls.Config, connect func(*tls.Config) (net.Conn, error)) (net.Conn, error)
 }
 
 // Handle is the part of a client that knows the Sentinels.
@@ -54,7 +58,9 @@ const clientAddr = "Sentinel"
 func NewClient(a Address, server *redis.Options) *redis.Client {
 	h := &Handle{address: a, server: *server, watch: &watch{address: a}}
 	if server.Dialer == nil && server.OnConnect == nil { // a program's own may lead elsewhere, or log in
-		shared, _ := watches.LoadOrStore(fmt.Sprintf("%#v", a), h.watch)
+		key := a
+		key.DialTLS = nil
+		shared, _ := watches.LoadOrStore(fmt.Sprintf("%#v", key), h.watch)
 		h.watch = shared.(*watch)
 	}
 	o := *server

@@ -12,7 +12,11 @@ import (
 )
 
 func (h *Handle) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
-	return (&tls.Dialer{Config: h.server.TLSConfig}).DialContext(ctx, "tcp", addr)
+	connect := func(c *tls.Config) (net.Conn, error) { return (&tls.Dialer{Config: c}).DialContext(ctx, "tcp", addr) }
+	if h.address.DialTLS == nil {
+		return connect(h.server.TLSConfig)
+	}
+	return h.address.DialTLS(h.server.TLSConfig, connect)
 }
 
 // dialEither connects in plain if the port answers a plain PING, and otherwise with TLS. The PING

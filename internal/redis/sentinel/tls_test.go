@@ -157,3 +157,18 @@ func TestAWrongAuthorityAndAMissingTLSAreNamed(t *testing.T) {
 		t.Errorf("without TLS: %v", err)
 	}
 }
+
+func TestARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
+	s := newSite(t)
+	s.flipMaster()
+	s.startSentinel(true)
+	file, old := filepath.Join(t.TempDir(), "ca.pem"), testkit.Must(certs.NewAuthority("old"))
+	testkit.Check(t, os.WriteFile(file, []byte(certs.Public(old)), 0o600))
+	rdb := testkit.Must(queue.Connect(s.url("ca=" + file)))
+	defer rdb.Close()
+	if err := rdb.Ping(t.Context()).Err(); !errors.As(err, new(x509.UnknownAuthorityError)) {
+		t.Errorf("%v, want a wrong authority", err)
+	}
+	testkit.Check(t, os.WriteFile(file, []byte(certs.Public(old+s.authority)), 0o600))
+	testkit.Eventually(t, "a reply", func() bool { return rdb.Ping(t.Context()).Err() == nil })
+}
