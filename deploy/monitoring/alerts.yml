@@ -436,6 +436,14 @@ groups:
           summary: The node at {{ $labels.instance }} keeps getting tokens that it does not know.
           description: A program uses a revoked or expired token, or the token files of the nodes differ. Compare the files. "kelpie config check" on the host names wrong lines.
 
+      - alert: KelpieTokenExpires
+        expr: min by (job, token) (kelpie_http_token_left_seconds) < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The token {{ $labels.token }} expires soon, or has expired and is still used.
+          description: Make a new one with "kelpie token new", give it to the program, and revoke the old one. A worker exits when its token expires.
+
       - alert: KelpieCertificateExpires
         expr: kelpie_http_certificate_left_seconds < clamp_max(kelpie_http_certificate_lifetime_seconds / 5, 14 * 86400)
         for: 10m

@@ -884,6 +884,20 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieCertificateExpires",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
 
+  - name: a token on two nodes has a week left, and is then replaced
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_http_token_left_seconds{job="kelpie",instance="a",token="shop"}', values: '604800-60x59 stale'}
+      - {series: 'kelpie_http_token_left_seconds{job="kelpie",instance="b",token="shop"}', values: '604800-60x59 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieTokenExpires",alertstate="firing",severity="warning",job="kelpie",token="shop"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
+
   - name: Redis loses data, and somebody silences that
     interval: 1m
     input_series:

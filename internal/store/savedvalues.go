@@ -189,11 +189,21 @@ func (c *Store) LoadSaved(ctx context.Context, queue, id, token string) (Saved, 
 // differs from the one before. Save works on a full Redis. After ErrBadInput or ErrTooLarge, a repeat would
 // fail too.
 func (c *Store) Save(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
+	return c.saveValue(ctx, queue, id, token, number, name, value)
+}
+
+// SaveWithoutRenewal is like Save, but keeps the time of the last write. So it does not start the
+// timeout of a pull worker's job again: see RenewedAt.
+func (c *Store) SaveWithoutRenewal(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
+	return c.saveValue(ctx, queue, id, token, number, name, value, "keeps_time")
+}
+
+func (c *Store) saveValue(ctx context.Context, queue, id, token string, number int64, name string, value []byte, more ...any) (isNew bool, _ Ack, _ error) {
 	line, err := encodeValue(json.RawMessage(value), errValuesSize)
 	if err = cmp.Or(CheckName("name", name), err); err != nil {
 		return false, 0, fmt.Errorf("save %s: %w", Shorten(name, 120), err)
 	}
-	r, err := c.Run(ctx, SaveScript, queue, id, token, name, number, line)
+	r, err := c.Run(ctx, SaveScript, queue, append([]any{id, token, name, number, line}, more...)...)
 	if why := saveRefusals[r.Str(2)]; why != nil {
 		return false, 0, fmt.Errorf("save %s: %w", name, why)
 	}

@@ -42,6 +42,7 @@ type call struct {
 	ctx     context.Context
 	query   url.Values
 	caller  *access.Caller
+	expiry  *access.ExpiredError // of the caller's token; only with route.finishesLeases
 	client  *queue.Client
 	movedTo string // the queue to which the call has followed the job of its path
 	status  int    // of the answer; 0 until it begins

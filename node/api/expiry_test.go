@@ -48,3 +48,46 @@ func TestOpenCallsEndWithTheirToken(t *testing.T) {
 		})
 	}
 }
+
+func TestAnExpiredTokenOnlyFinishesItsLeases(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	secret, line := access.NewToken(access.Caller{Name: "shop", Roles: access.Roles, Queues: []string{"mail"}})
+	oldSecret, oldLine := access.NewToken(access.Caller{Name: "old", Roles: access.Roles, Queues: []string{"*"}, Expires: time.Now().Add(-time.Hour)})
+	others := string(must(os.ReadFile(s.tokenFile))) + oldLine + "\n"
+	write := func(line string) {
+		check(t, os.WriteFile(s.tokenFile+".new", []byte(others+line), 0o600))
+		check(t, os.Rename(s.tokenFile+".new", s.tokenFile))
+	}
+	write(line)
+	s.tokens["shop"], s.tokens["old"] = secret, oldSecret
+	a, b := s.startGateway("a"), s.startGateway("b")
+	for range 2 {
+		a.do("POST /v1/queues/mail/jobs", `{"kind":"send"}`).want(201)
+	}
+	a.do("POST /v1/queues/other/jobs", `{"kind":"send"}`).want(201)
+	first, second := a.as("shop").leaseMail(), a.as("shop").leaseMail()
+	foreign := a.do("POST /v1/lease", `{"queues":["other"],"wait":"30s","lease":"1h"}`).field("lease")
+
+	write(line + " expires=2020-03-01")
+	for _, c := range []client{a, b} {
+		shop, old := c.as("shop"), c.as("old")
+		shop.until("GET /v1/queues", "has expired")
+		shop.do("POST /v1/lease", leaseMail).want(401, "has expired")
+		shop.do("POST /v1/queues/mail/jobs", `{"kind":"send"}`).want(401, "has expired")
+		shop.do("POST /v1/lease/heartbeat", entry(first, "")).want(200, `"ok"`)
+		shop.save(first, 1, "page", "1").want(200, `"new":true`)
+		shop.load(first).want(200, `"page":1`)
+		shop.load(foreign).want(403, "queue other")
+
+		old.load(first).want(401, "has expired") // the lease is from after its expiry
+		old.do("POST /v1/lease/heartbeat", entry(first, "")).want(401, "has expired")
+		old.do("POST /v1/lease/settle", entry(first, `,"outcome":"completed"`)).want(401, "has expired")
+	}
+	b.as("shop").settleAs(first, `"completed"`)
+	a.until("GET /metrics", `kelpie_http_token_left_seconds{token="shop"} -`)
+
+	write("")
+	b.as("shop").until("GET /v1/queues", "not in the token file")
+	b.as("shop").do("POST /v1/lease/settle", entry(second, `,"outcome":"completed"`)).want(401, "not in the token file")
+}

@@ -103,17 +103,20 @@ func leaseRoutes() []route {
 		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
 		doc:   "The status is 409 if all leases are lost. While the worker stops or pauses, send the header Kelpie-Leaving: true, so that no job waits for it.",
 		roles: needs(access.Work), body: []leaseHeartbeat{}, example: `[{"lease":"` + example + `","progress":{"percent":40}}]`, answers: statuses, serve: heartbeat,
+		finishesLeases: true,
 	}, {
 		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
 		doc: "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted. " +
 			"A failure after the deadline gets the reason timeout. Released jobs keep their order and go before those of earlier calls, " +
 			"so release over 100 jobs in several calls, the newest first.",
 		roles: needs(access.Work), body: []leaseSettlement{}, example: `[{"lease":"` + example + `","outcome":"completed"}]`, answers: statuses, serve: settle,
-		maxBody: 3 << 20, // enough for the most that one attempt can add, as base64
+		finishesLeases: true,
+		maxBody:        3 << 20, // enough for the most that one attempt can add, as base64
 	}, {
 		pattern: "POST /v1/lease/inputs", id: "leaseInputs", summary: "Read the inputs of a leased job of a flow, up to 500 at a time",
 		doc:   "After 503, snooze the job. After flow-gone it is dead. 409 says that the lease is lost.",
 		roles: needs(access.Work), body: inputsRequest{}, example: `{"lease":"` + example + `"}`, answers: answers{200: inputList{}}, serve: leaseInputs,
+		finishesLeases: true,
 	}}
 }
 
@@ -202,7 +205,17 @@ func (c *call) parseLease(text string) (pull.Lease, error) {
 	if err != nil {
 		return l, badField("body.lease", "lease %.120q: %v", text, err)
 	}
-	return l, c.mayUse(l.Queue)
+	return l, c.mayHold(l)
+}
+
+// mayHold refuses a lease that the caller cannot have got: one of a queue that it may not use, or one
+// from after the expiry of its token.
+func (c *call) mayHold(l pull.Lease) error {
+	if c.expiry != nil && !l.GrantedAt().Before(c.expiry.LeasedBefore) {
+		c.metrics.countToken(nil, c.expiry)
+		return refuseExpired(c.expiry)
+	}
+	return c.mayUse(l.Queue)
 }
 
 // readLeases decodes the entries of a call, and returns the lease of each.
@@ -220,12 +233,12 @@ func readLeases[T any](c *call, body []byte, entries *[]T, text func(T) string) 
 	leases = make([]pull.Lease, len(*entries))
 	for i, entry := range *entries {
 		l, err := pull.ParseLease(text(entry))
-		if err == nil && c.hidden(l.Queue) {
-			return nil, c.mayUse(l.Queue)
-		}
-		if leases[i] = l; err != nil {
+		if err != nil {
 			wrong.check(fmt.Sprintf("body[%d]", i), "lease", text(entry), err)
+		} else if err := c.mayHold(l); err != nil {
+			return nil, err
 		}
+		leases[i] = l
 	}
 	return leases, wrong.err()
 }
@@ -264,7 +277,7 @@ func settle(c *call) error {
 }
 
 // plainCompletions reads the usual body of the clients: only completions, without a result and
-// without white space. It returns nil for any other body, and for one that must be refused.
+// without white space. It returns nil for any other body, and for one that may have to be refused.
 func (c *call) plainCompletions(body string) []pull.Settlement {
 	const before, after = `{"lease":"`, `","outcome":"completed"}`
 	list, hasStart := strings.CutPrefix(body, "["+before)
@@ -276,7 +289,7 @@ func (c *call) plainCompletions(body string) []pull.Settlement {
 	all := make([]pull.Settlement, 0, count)
 	for text := range strings.SplitSeq(list, after+","+before) {
 		l, err := pull.ParseLease(text)
-		if err != nil || c.hidden(l.Queue) {
+		if err != nil || c.hidden(l.Queue) || c.expiry != nil {
 			return nil
 		}
 		all = append(all, pull.Settlement{Lease: l})

@@ -43,6 +43,7 @@ func savedRoutes() []route {
 		doc:   "With number, name and value the call saves, and without them it reads. A repeat is safe at any node. After 413 or 422, settle the job as dead.",
 		roles: needs(access.Work), body: savedRequest{}, example: `{"lease":"` + exampleLease.String() + `","number":1,"name":"page","value":18}`,
 		answers: answers{200: savedAnswer{}, 409: savedAnswer{}}, serve: leaseSaved,
+		finishesLeases: true,
 	}, {
 		pattern: "POST /v1/queues/{queue}/jobs/{id}/signals/{signal}", id: "signalJob", summary: "Send a signal to a job",
 		doc:   "The body is any JSON but null, up to 64 KiB. Without one the signal is true. The job need not wait yet. A repeat is safe, but gets 404 if the job has completed after the first call.",
@@ -65,9 +66,13 @@ func leaseSaved(c *call) error {
 	case in.Number == 0 || in.Name == nil || in.Value == nil:
 		return badField("body", "a save needs number, name and value, and a read none of them")
 	}
-	isNew, ack, err := c.source.Workers.Save(c.ctx, l, in.Number, *in.Name, in.Value)
+	save, renews := c.source.Workers.Save, c.expiry == nil
+	if !renews {
+		save = c.source.Workers.SaveWithoutRenewal
+	}
+	isNew, ack, err := save(c.ctx, l, in.Number, *in.Name, in.Value)
 	out := savedAnswer{New: &isNew, Move: ack == store.AckSettled && c.source.Workers.Drains(l)}
-	if isNew && err == nil {
+	if isNew && renews && err == nil {
 		out.Deadline, err = c.source.Workers.Deadline(c.ctx, l)
 		out.Deadline = out.Deadline.UTC().Truncate(time.Millisecond)
 	}

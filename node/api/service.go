@@ -31,6 +31,7 @@ type route struct {
 	example          string          // of a body
 	emptyBody        string          // what an empty body stands for, if the route allows one; default {}
 	maxBody          int64           // bytes; default input.MaxLine
+	finishesLeases   bool            // an expired token may call it for the leases that it has
 	answers          answers
 	serve            func(*call) error // an error becomes a problem, so it must not follow a write
 }
@@ -201,17 +202,25 @@ func (c *call) run() (err error) {
 
 func (c *call) identify() (err error) {
 	c.caller, err = c.source.Guard.Identify(c.r)
+	expiry, expired := errors.AsType[*access.ExpiredError](err)
+	if expired && c.route.finishesLeases && expiry.Caller.Has(access.Work) {
+		c.caller, c.expiry = expiry.Caller, expiry
+		return nil
+	}
 	c.metrics.countToken(c.caller, err)
-	_, expired := errors.AsType[*access.ExpiredError](err)
 	switch {
 	case errors.Is(err, access.ErrNoRole):
 		return forbidden.errorf("%v", err)
 	case expired:
-		return unauthorized.errorf(`%v; "kelpie token new" makes a new one`, err)
+		return refuseExpired(expiry)
 	case err != nil:
 		return unauthorized.errorf(`%v; send the header "Authorization: Bearer klp_..." with a token from "kelpie token new"`, err)
 	}
 	return nil
+}
+
+func refuseExpired(expiry *access.ExpiredError) error {
+	return unauthorized.errorf(`%v; "kelpie token new" makes a new one`, expiry)
 }
 
 // checkNode refuses the calls of workers if there is no node, whose session would hold their jobs.

@@ -36,7 +36,14 @@ var (
 type ExpiredError struct {
 	Name string
 	At   time.Time
+
+	// Caller may still finish the leases that were granted before LeasedBefore, and do nothing else.
+	Caller       *Caller
+	LeasedBefore time.Time
 }
+
+// leaseMargin allows for a poll that was open at the expiry, and for clocks that differ.
+const leaseMargin = time.Minute
 
 func (e *ExpiredError) Error() string {
 	return fmt.Sprintf("token %s has expired on %s UTC", e.Name, e.At.UTC().Format("2006-01-02 at 15:04:05"))
@@ -68,6 +75,8 @@ type Guard struct {
 	file   watchedFile
 	tokens []Token
 	warner warner
+
+	backdated sync.Map // Token.Hash -> time.Time: when a change of the file made a valid token expired
 
 	sentPlain, sentExpired lastUses // for Report
 }
@@ -120,7 +129,9 @@ func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	case errors.Is(err, fs.ErrNotExist):
 		g.tokens, effect = nil, "the node accepts no token"
 	case err == nil:
+		before := g.tokens
 		g.tokens, err = ParseTokens(g.file.text)
+		g.noteBackdated(before)
 		effect = "the node accepts the tokens of the other lines"
 	}
 	if err != nil {
@@ -128,6 +139,26 @@ func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	}
 	g.warner.report(err)
 	return g.tokens
+}
+
+// noteBackdated records the tokens that were valid until the file got an expiry in the past for
+// them. They may have leases from after that time. The caller holds mu.
+func (g *Guard) noteBackdated(before []Token) {
+	now := time.Now()
+	for _, t := range g.tokens {
+		wasValid := func(old Token) bool { return old.Hash == t.Hash && !old.HasExpired(now) }
+		if t.HasExpired(now) && slices.ContainsFunc(before, wasValid) {
+			g.backdated.Store(t.Hash, now)
+		}
+	}
+}
+
+func (g *Guard) expiredError(t Token) *ExpiredError {
+	end := t.Expires
+	if at, ok := g.backdated.Load(t.Hash); ok && at.(time.Time).After(end) {
+		end = at.(time.Time)
+	}
+	return &ExpiredError{Name: t.Name, At: t.Expires, Caller: t.Caller, LeasedBefore: end.Add(leaseMargin)}
 }
 
 // On reports whether the API is on now: it is open or mounted, or the file has a token.
@@ -191,7 +222,7 @@ func (g *Guard) findIn(tokens []Token, hash []byte) (Token, error) {
 		}
 		if now := time.Now(); t.HasExpired(now) {
 			g.sentExpired.add(t.Hash, now)
-			return Token{}, &ExpiredError{t.Name, t.Expires}
+			return Token{}, g.expiredError(t)
 		}
 		return t, nil
 	}

@@ -62,6 +62,8 @@ type Service interface {
 	Inputs(ctx context.Context, l Lease, step, cursor string) (page []flows.Job, next string, err error)
 	LoadSaved(context.Context, Lease) (store.Saved, store.Ack, error)
 	Save(ctx context.Context, l Lease, number int64, name string, value []byte) (isNew bool, _ store.Ack, _ error)
+	// SaveWithoutRenewal is a Save that does not start the timeout again.
+	SaveWithoutRenewal(ctx context.Context, l Lease, number int64, name string, value []byte) (isNew bool, _ store.Ack, _ error)
 	// Deadline follows the save of a new value. It is zero unless that has started the timeout again.
 	Deadline(context.Context, Lease) (time.Time, error)
 	// Drains reports whether the node that holds a lease is known to drain or stop.
@@ -124,6 +126,12 @@ type Lease struct {
 
 // LeaseOf returns the lease of a claim.
 func LeaseOf(c *store.Claim) Lease { return Lease{c.Queue, c.ID, c.Token(), c.Span()} }
+
+// GrantedAt returns when the job was claimed, by the clock of Redis. That time is its fence.
+func (l Lease) GrantedAt() time.Time {
+	fence, _, _ := strings.Cut(l.Token, " ")
+	return time.UnixMicro(store.ParseInt(fence))
+}
 
 const leasePrefix = "klq_"
 
