@@ -8,7 +8,7 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const nodes = (process.env.KELPIE_API ?? "http://127.0.0.1:9746").split(",");
 const token = process.env.KELPIE_TOKEN;
 const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
-const worker = `${hostname().slice(0, 80)}:${process.pid}`;
+const worker = `${hostname().slice(0, 80)}:${process.pid}:${Math.floor(Math.random() * 1e8)}`;
 const poll = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker };
 
 // Your code. It returns the result, or throws to fail the attempt. Heartbeats need the event loop: do not block it.

@@ -4,7 +4,7 @@
 //   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... php worker.php
 $nodes = explode(',', getenv('KELPIE_API') ?: 'http://127.0.0.1:9746');
 $headers = ['Content-Type: application/json', ...(getenv('KELPIE_TOKEN') ? ['Authorization: Bearer ' . getenv('KELPIE_TOKEN')] : [])];
-$name = substr(gethostname(), 0, 80) . ':' . getmypid();
+$name = substr(gethostname(), 0, 80) . ':' . getmypid() . ':' . random_int(0, 99999999);
 $poll = ['queues' => ['texts'], 'kinds' => ['words.count'], 'max' => 1, 'wait' => '5s', 'lease' => '30s', 'worker' => $name];
 
 // Your code. It returns the result, or throws to fail the attempt.

@@ -6,7 +6,7 @@ import http.client, json, os, signal, socket, sys, threading, time, traceback, u
 NODES = os.environ.get("KELPIE_API", "http://127.0.0.1:9746").split(",")
 TOKEN = os.environ.get("KELPIE_TOKEN")
 HEADERS = {"Content-Type": "application/json", **({"Authorization": f"Bearer {TOKEN}"} if TOKEN else {})}
-NAME = f"{socket.gethostname()[:80]}:{os.getpid()}"
+NAME = f"{socket.gethostname()[:80]}:{os.getpid()}:{int.from_bytes(os.urandom(3), 'big')}"
 POLL = {"queues": ["texts"], "kinds": ["words.count"], "max": 1, "wait": "5s", "lease": "30s", "worker": NAME}
 
 def handle(job, progress):  # Your code. It returns the result, or raises to fail the attempt.

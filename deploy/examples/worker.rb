@@ -6,7 +6,7 @@
 NODES = ENV.fetch("KELPIE_API", "http://127.0.0.1:9746").split(",")
 HEADERS = { "Content-Type" => "application/json" }
 HEADERS["Authorization"] = "Bearer #{ENV["KELPIE_TOKEN"]}" if ENV["KELPIE_TOKEN"]
-NAME = "#{Socket.gethostname[0, 80]}:#{Process.pid}"
+NAME = "#{Socket.gethostname[0, 80]}:#{Process.pid}:#{rand(10**8)}"
 POLL = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker: NAME }
 
 def handle(job, progress) # Your code. It returns the result, or raises to fail the attempt.

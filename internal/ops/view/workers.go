@@ -69,7 +69,7 @@ func union(a, b []string) []string {
 
 func (w PullWorker) completed() PullWorker {
 	if host, isHost := strings.CutSuffix(blame.HostOf(w.Name), ":*"); isHost {
-		w.Host = strings.TrimSuffix(blame.HostOf(host), ":*") // further workers of a process are HOST:PID:N
+		w.Host = host
 	}
 	if w.Slots > 0 { // jobs that it has taken ahead wait for a slot
 		w.Busy = min(w.Busy, w.Slots)

@@ -71,7 +71,7 @@ func TestProbesDoubleWhileNoneMisses(t *testing.T) {
 
 func TestOnlyANameWithAProcessIDHasAHost(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{"web-1:4711": "web-1:*", "web-1": "web-1", "web:": "web:", "web:*": "web:*", "": ""} {
+	for name, want := range map[string]string{"web-1:4711": "web-1:*", "web-1:1:04821337": "web-1:*", "10.0.0.1:7:1": "10.0.0.1:*", "web-1": "web-1", "web:": "web:", "web:*": "web:*", "": ""} {
 		if got := HostOf(name); got != want || Worker(name).Worker() != name {
 			t.Errorf("%q has the host %q, want %q", name, got, want)
 		}

@@ -21,11 +21,22 @@ func (t Taker) Worker() string {
 	return name
 }
 
-// HostOf returns "HOST:*" for a pull worker with the name "HOST:PID", and any other name as it is.
+// HostOf returns "HOST:*" for a pull worker with the name "HOST:PID" or "HOST:PID:NUMBER", and any
+// other name as it is.
 func HostOf(worker string) string {
-	host := strings.TrimRight(worker, "0123456789")
-	if host == worker || !strings.HasSuffix(host, ":") {
+	host, hasNumber := cutNumber(worker)
+	if !hasNumber {
 		return worker
 	}
-	return host + "*"
+	host, _ = cutNumber(host)
+	return host + ":*"
+}
+
+// cutNumber removes a colon and digits from the end of a name.
+func cutNumber(name string) (rest string, found bool) {
+	rest = strings.TrimRight(name, "0123456789")
+	if rest == name || !strings.HasSuffix(rest, ":") {
+		return name, false
+	}
+	return strings.TrimSuffix(rest, ":"), true
 }
