@@ -68,3 +68,30 @@ def test_a_wrong_authority_is_named(address: str) -> None:
     for ca in (None, inline(new_certificate("other"))):
         with pytest.raises(kelpie.Unavailable, match=refusal):
             new_app(address, ca_file=ca).enqueue("a")
+
+
+def test_it_takes_the_usual_forms_of_a_certificate(ours: bytes, address: str) -> None:
+    pem, other = ssl.DER_cert_to_PEM_cert(ours), ssl.DER_cert_to_PEM_cert(new_certificate("other"))
+    Path("ca.der").write_bytes(ours)
+    Path("joined.pem").write_text(other.rstrip() + pem)
+    forms = (pem, other + pem, pem.replace("\n", " "), pem.replace("\n", "\\n"), "ca.der")
+    encoded = (base64.b64encode(ours), base64.encodebytes((other + pem).encode()))
+    for ca in (*forms, "joined.pem", *(text.decode() for text in encoded)):
+        assert new_app(address, ca_file=ca).enqueue("a").id == "1"
+    Path("cut.pem").write_text(other + pem[:200] + "\n" + other)
+    with pytest.raises(ValueError, match=r"^ca_file cut\.pem: certificate 2 is cut or damaged$"):
+        new_app(address, ca_file="cut.pem").enqueue("a")
+
+
+def test_a_damaged_new_file_is_named_and_read_again(
+    ours: bytes, address: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    new_certificate("other")
+    app = new_app(address, ca_file="other.pem")
+    for content in Path("other.pem").read_text(), "":
+        Path("other.pem").write_text(content)
+        with pytest.raises(kelpie.Unavailable, match="not from an authority"):
+            app.enqueue("a")
+    assert "holds no certificate" in caplog.text
+    Path("other.pem").write_text(ssl.DER_cert_to_PEM_cert(ours))
+    assert app.enqueue("a").id == "1"

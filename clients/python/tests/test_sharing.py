@@ -263,3 +263,12 @@ threading.Thread(target=late).start()
 @pytest.mark.usefixtures("project")
 def test_a_program_can_enqueue_during_its_exit_and_still_ends() -> None:
     assert python("-c", AT_EXIT) == "5\n"
+
+
+def test_enqueues_go_alone_after_green_threads_have_replaced_the_locks(
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = threading.Lock
+    monkeypatch.setattr(threading, "Lock", lambda: real())
+    assert len(gateway.together({}, {}, {})) == 3
+    assert gateway.requests == [("queues", 1)] * 3

@@ -206,3 +206,32 @@ def test_green_threads_are_refused(queue: str, project: Path, module: str, funct
 def test_a_broken_lifespan_ends_the_worker(queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BROKEN", "1")
     assert "OSError: no database" in burst("jobs", exit_code=1)
+
+
+LOGS = """
+import logging, logging.config
+from jobs import task
+
+logging.config.dictConfig({
+    "version": 1,
+    "disable_existing_loggers": False,
+    "handlers": {"own": {"class": "logging.StreamHandler", "level": "WARNING"}},
+    "loggers": {"shop": {"handlers": ["own"], "level": "INFO"}},
+})
+logging.getLogger("library").addHandler(logging.NullHandler())
+
+@task
+def talk():
+    logging.getLogger("shop.mail").warning("for its own handler")
+    logging.getLogger("shop").info("below the level of that handler")
+    logging.getLogger("library").info("from a library")
+    logging.getLogger("other").info("without a handler")
+"""
+
+
+def test_each_line_of_the_log_comes_once(queue: str, project: Path) -> None:
+    (project / "logs.py").write_text(LOGS)
+    kelpie.App().enqueue("talk", queue=queue)
+    output = burst("jobs", "logs")
+    for line in "for its own", "below the level", "from a library", "without a", "has stopped":
+        assert output.count(line) == 1, output

@@ -1,4 +1,4 @@
-"""Reads ca_file, which names a PEM file or holds the certificates themselves."""
+"""Reads ca_file, which names a file or holds the certificates themselves."""
 
 from __future__ import annotations
 
@@ -6,10 +6,13 @@ import base64
 import os
 import re
 import ssl
+from pathlib import Path
 
-# Certificates in base64url, also damaged ones, and no usual name of a file. Go and TypeScript have
-# the same rule.
-_LOOKS_INLINE = re.compile(r"^MII[^./\\]*$|.{256}", re.DOTALL)
+# Certificates in base64 or PEM, also damaged ones, and no usual name of a file. Go and TypeScript
+# have the same rule.
+_LOOKS_INLINE = re.compile(r"^MII[^./\\]*$|-----BEGIN|.{256}", re.DOTALL)
+# A certificate, also a cut one, and one that lacks its line ends.
+_PEM_BLOCK = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)")
 _DER_START = b"\x30\x82"  # a sequence whose length follows in two bytes
 _DER_HEAD = 4
 # The codes of OpenSSL for a missing issuer, a wrong signature and a self-signed certificate.
@@ -21,31 +24,54 @@ def trusting(ca_file: str | os.PathLike[str] | None) -> ssl.SSLContext:
     word = os.fsdecode(ca_file or "").strip("\"'` \t\r\n")
     if ca_file and _LOOKS_INLINE.search(word) and not os.path.exists(ca_file):
         try:
-            return ssl.create_default_context(cadata=_pem_of(word))
-        except (ValueError, ssl.SSLError):
+            text = word.encode()
+            return _context_of(text if _PEM_BLOCK.search(text) else _from_base64(text))
+        except ValueError:
             raise ValueError(
                 f"ca_file: the value of {len(word)} characters names no file, "
                 "and as a certificate it is cut or damaged; copy it again"
             ) from None
     try:
-        return ssl.create_default_context(cafile=ca_file)
-    except OSError as error:
+        try:
+            return ssl.create_default_context(cafile=ca_file)
+        except ssl.SSLError:  # OpenSSL reads neither DER nor PEM that lacks a line end
+            return _context_of(Path(ca_file or "").read_bytes())
+    except (OSError, ValueError) as error:
         raise ValueError(f"ca_file {ca_file}: {error}") from None
 
 
-def _pem_of(word: str) -> str:
-    """It checks each length, since ssl can overlook a cut certificate after a whole one."""
-    bare = word.rstrip("=")
-    if not re.fullmatch(r"[\w-]+", bare, re.ASCII):
-        raise ValueError("not base64url")
-    der, pem = base64.urlsafe_b64decode(bare + "=="), ""
+def _context_of(content: bytes) -> ssl.SSLContext:
+    """Take PEM or DER. Each certificate is loaded alone, since ssl can overlook a cut one."""
+    is_der = content.startswith(_DER_START)
+    blocks = _split_der(content) if is_der else _PEM_BLOCK.findall(content)
+    context = None
+    for number, block in enumerate(blocks, 1):
+        try:
+            pem = ssl.DER_cert_to_PEM_cert(block if is_der else _from_base64(block))
+            context = context or ssl.create_default_context(cadata=pem)
+            context.load_verify_locations(cadata=pem)
+        except (ValueError, ssl.SSLError):
+            raise ValueError(f"certificate {number} is cut or damaged") from None
+    if not context:
+        raise ValueError("holds no certificate in PEM or DER")
+    return context
+
+
+def _from_base64(text: bytes) -> bytes:
+    r"""Take both alphabets, and line ends that are written as \n."""
+    bare = re.sub(rb"\s|\\[nr]", b"", text).rstrip(b"=")
+    if not re.fullmatch(rb"[\w+/-]+", bare):
+        raise ValueError("not base64")
+    return base64.urlsafe_b64decode(bare + b"==")
+
+
+def _split_der(der: bytes) -> list[bytes]:
+    certificates = []
     while der:
         size = _DER_HEAD + int.from_bytes(der[len(_DER_START) : _DER_HEAD], "big")
-        if not der.startswith(_DER_START) or size > len(der):
-            raise ValueError("not a whole certificate")
-        pem += ssl.DER_cert_to_PEM_cert(der[:size])
+        certificates.append(der[:size])
         der = der[size:]
-    return pem
+    return certificates
 
 
 def explain(error: OSError) -> str:

@@ -13,6 +13,8 @@ def stop(job: Job, reason: str) -> None:
     if job._resume:
         job._resume.note_halt()
     _set_stop(job, reason)
+    for end_wait in job._waits.copy():
+        end_wait()
 
 
 def _set_stop(job: Job, reason: str) -> None:

@@ -16,6 +16,7 @@ from ._handle import deadline_of, wait_in_thread
 from ._request import Duration
 from ._threads import each_in_thread, in_thread
 from ._transport import Interrupt
+from ._waits import wait_here
 
 FlowState: TypeAlias = Literal["running", "completed", "failed", "cancelled"]
 
@@ -92,7 +93,7 @@ class FlowHandle:
 
     def wait(self, timeout: Duration | None = None) -> FlowInfo:
         """Return the flow when it has ended, also if it has failed. Raise TimeoutError before."""
-        return self._wait(deadline_of(timeout), Interrupt())
+        return wait_here(self._wait, deadline_of(timeout))
 
     async def async_wait(self, timeout: Duration | None = None) -> FlowInfo:
         """Like `wait`, for asyncio. Cancelling the wait does not cancel the flow."""

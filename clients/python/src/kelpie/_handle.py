@@ -20,6 +20,7 @@ from ._flow_job import result_of
 from ._request import Duration, Request, check_name, due_fields, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
+from ._waits import wait_here, warn_of_shared_slots
 from ._warnings import log
 
 if TYPE_CHECKING:
@@ -59,12 +60,15 @@ class JobHandle(Generic[R]):
     def result(self, timeout: Duration | None = None) -> R:
         """Wait for the end of the job, and return what its handler has returned.
 
-        Raises JobDead, JobCancelled, JobGone, ResultNotKept or TimeoutError.
+        Raises JobDead, JobCancelled, JobGone, ResultNotKept or TimeoutError. A handler keeps its
+        slot while it waits, and gets Stopped if it must end.
         """
-        return self._wait(deadline_of(timeout), Interrupt())
+        warn_of_shared_slots(self.queue)
+        return wait_here(self._wait, deadline_of(timeout))
 
     async def aresult(self, timeout: Duration | None = None) -> R:
         """Like `result`, for asyncio. Cancelling the wait does not cancel the job."""
+        warn_of_shared_slots(self.queue)
         return await wait_in_thread(self._wait, timeout, f"job {self.id}")
 
     def state(self) -> JobState:

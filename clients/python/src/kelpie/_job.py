@@ -95,6 +95,7 @@ class Job:
         "_stop",
         "_task",
         "_thread",
+        "_waits",
         "_watches_stop",
     )
     _is_test = False  # a helper of kelpie.testing runs it
@@ -111,11 +112,15 @@ class Job:
         self._is_halted = False  # by the worker, and not only by itself
         self._knows_stop = False  # then a return does not mean that the work is done
         self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
+        self._waits: list[Callable[[], None]] = []  # each ends a wait for another job or a flow
         self._thread: threading.Thread | None = None  # while Stopped may be raised in it
         self._task: asyncio.Task[Any] | None = None  # that runs the attempt, if it needs a loop
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
+
+    def _shares_slots_with(self, queue: str) -> bool:
+        return False
 
     @property
     def id(self) -> str:

@@ -43,6 +43,7 @@ class Sharing:
         self._transport = transport
         self._callers: set[object] = set()
         self._joining: set[int] = set()  # threads that may hold the lock
+        self._new_lock = threading.Lock  # gevent and eventlet replace it
         self._lock = threading.Lock()
         self._lines: dict[_Line, deque[_Call]] = {}  # each has a sender
 
@@ -52,6 +53,8 @@ class Sharing:
         """Return the first try of a job, or None if it goes alone. A cancel withdraws the job."""
         self._callers.add(caller)
         if len(self._callers) <= _ALONE or len(job.body) > _MAX_SHARED:
+            return None
+        if threading.Lock is not self._new_lock:  # our lock would block all green threads
             return None
         if b'"wait_replicas":' in job.body:
             return None

@@ -23,6 +23,7 @@ from ._digits import parse_records
 from ._errors import APIError, DecodeError, TooLarge, Unauthorized, refusal
 from ._http import Connection, encode_request
 from ._proxy import proxy_for
+from ._warnings import log, take_turn
 
 T = TypeVar("T")
 
@@ -153,7 +154,10 @@ class Node:
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError(f"api {address!r}: must be a URL such as http://127.0.0.1:9746")
         self.address = address
-        self._tls = _tls_context(settings) if url.scheme == "https" else None
+        self._settings = settings
+        ca = settings.ca_file or os.environ.get("KELPIE_CA") or None
+        self._tls = _tls_context(ca, settings) if url.scheme == "https" else None
+        self._ca_file = os.path.abspath(ca) if ca and os.path.isfile(ca) else None
         self._host, self._port = url.hostname, url.port or (443 if self._tls else 80)
         self._proxy = proxy_for(url, settings.proxy)
         base = url.path.rstrip("/")
@@ -223,7 +227,24 @@ class Node:
             if connection.is_usable():
                 return connection
             connection.close()
+        try:
+            return Connection(self._host, self._port, self._tls, timeout, self._proxy)
+        except ssl.SSLCertVerificationError:
+            if not self._read_authorities_again():
+                raise
         return Connection(self._host, self._port, self._tls, timeout, self._proxy)
+
+    def _read_authorities_again(self) -> bool:
+        """The file may have got a new authority. If it is damaged or gone, the old ones stay."""
+        if not self._ca_file:
+            return False
+        try:
+            self._tls = _tls_context(self._ca_file, self._settings)
+        except ValueError as error:
+            if take_turn("authorities"):
+                log.warning("the old authorities stay: %s", error)
+            return False
+        return True
 
     def _take_idle(self) -> Connection | None:
         try:
@@ -242,8 +263,8 @@ class Node:
             connection.close()
 
 
-def _tls_context(settings: Settings) -> ssl.SSLContext:
-    context = trusting(settings.ca_file or os.environ.get("KELPIE_CA") or None)
+def _tls_context(ca: str | os.PathLike[str] | None, settings: Settings) -> ssl.SSLContext:
+    context = trusting(ca)
     if settings.cert_file:
         try:  # without a password, OpenSSL would ask for one at the terminal
             context.load_cert_chain(settings.cert_file, settings.key_file, password="")

@@ -52,7 +52,7 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
     add("--preload", action="store_true", help="load the app once, and fork the processes")
     add("--no-ahead", dest="ahead", action="store_false", help="lease jobs only for free slots")
     add("--burst", action="store_true", help="exit when no job waits")
-    add("--name", help="the name that operators see (default HOST:PID)")
+    add("--name", help="the name that operators see (default HOST:PID:NUMBER)")
     add("--health", metavar="HOST:PORT", help="serve /livez and /readyz (or set KELPIE_HEALTH)")
     add("--log-level", choices=["debug", "info", "warning", "error"], default="info")
 

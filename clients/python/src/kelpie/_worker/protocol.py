@@ -71,3 +71,4 @@ class Setup:
     max_memory: int | None
     preload: bool
     grace: float
+    queues: tuple[str, ...] = ()  # known once the app is loaded

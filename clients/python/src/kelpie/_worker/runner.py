@@ -52,7 +52,9 @@ class Runner:
         self._pipe = pipe
         self._marks = marks
         self._outbox = Outbox(pipe)
-        self._host = Host(app._client.saved, self._outbox.note, self._outbox.note_now, setup.grace)
+        self._host = Host(
+            app._client.saved, self._outbox.note, self._outbox.note_now, setup.grace, setup.queues
+        )
         self._jobs: dict[int, RunningJob] = {}  # by cell
         self._lock = threading.Lock()  # for the next two
         self._waiting: deque[RunningJob] = deque()

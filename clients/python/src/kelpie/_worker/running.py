@@ -33,6 +33,7 @@ class Host:
     note: Callable[[str, object], None]  # to the parent
     note_now: Callable[[str, object], None]
     grace: float
+    queues: tuple[str, ...] = ()  # of the worker
     stopped_at: float | None = None  # the whole worker, not only this process
 
 
@@ -50,6 +51,9 @@ class RunningJob(Job):
     _is_stuck = False
     _is_signalled = False  # the next signal may raise Stopped
     _was_interrupted = False
+
+    def _shares_slots_with(self, queue: str) -> bool:
+        return queue in self.host.queues
 
     def stack(self) -> str:
         if self.task and not self._blocks_loop():

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import logging
 import math
 import os
+import secrets
 import signal
 import socket
 import threading
@@ -59,7 +61,7 @@ class Worker:
         lease: How long a silent worker keeps its jobs.
         heartbeat: The time between heartbeats.
         stuck_after: How long a handler may ignore its stop before its process is replaced.
-        name: The default is HOST:PID. Each worker needs its own.
+        name: The default is HOST:PID:NUMBER, with a random number. Each worker needs its own.
         log_level: Log to stderr, unless the app has set up logging. None changes nothing.
         ahead: While jobs are short, lease some more than there are free slots.
         max_jobs_per_process: Replace a process after so many jobs.
@@ -100,7 +102,7 @@ class Worker:
         self._concurrency, self._processes, self._burst = concurrency, processes, burst
         self._grace, self._lease = seconds(grace), seconds(lease)
         self._heartbeat, self._stuck_after = seconds(heartbeat), seconds(stuck_after)
-        self._name = name or f"{socket.gethostname():.90}:{os.getpid()}"
+        self._name = name or _default_name()
         rules = {
             f"concurrency {concurrency}: must be at least 1": concurrency >= 1,
             f"processes {processes}: must be at least 1": processes >= 1,
@@ -179,10 +181,12 @@ class Worker:
         self._ledger.has_error_hooks = bool(app._hooks.on_error)
         transport = Transport(app._settings)
         self._api = LeaseAPI(transport, self._lease, self._concurrency * self._processes)
+        request = self._poll_request(app, transport)
+        self._setup = dataclasses.replace(self._setup, queues=tuple(request["queues"]))
         loops = Loops(
             self._api,
             self._ledger,
-            self._poll_request(app, transport),
+            request,
             lease=self._lease,
             heartbeat=self._heartbeat,
             burst=self._burst,
@@ -374,3 +378,8 @@ def _health_address(address: str) -> str:
 
     parse_address(address)
     return address
+
+
+def _default_name() -> str:
+    """Containers can share both host name and process id. Nodes find a host only before numbers."""
+    return f"{socket.gethostname():.80}:{os.getpid()}:{secrets.randbelow(10**8):08}"

@@ -36,7 +36,26 @@ class Target:
             if not logger.hasHandlers():
                 layout = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
                 logging.basicConfig(level=self.log_level.upper(), format=layout)
+                for handler in logging.root.handlers:
+                    handler.addFilter(_has_no_other_handler)
         return app
+
+
+def _has_no_other_handler(record: logging.LogRecord) -> bool:
+    """Leave out a line that a handler of the app has written on its way to the root logger."""
+    logger: logging.Logger | None = logging.getLogger(record.name)
+    while logger and logger is not logging.root:
+        if any(_writes(handler, record) for handler in logger.handlers):
+            return False
+        logger = logger.parent
+    return True
+
+
+def _writes(handler: logging.Handler, record: logging.LogRecord) -> bool:
+    """Libraries add a NullHandler, and Django one that sends mails. Neither replaces a log."""
+    if isinstance(handler, logging.NullHandler) or type(handler).__name__ == "AdminEmailHandler":
+        return False
+    return record.levelno >= handler.level and bool(handler.filter(record))
 
 
 def _refuse_green_threads() -> None:
