@@ -8,8 +8,8 @@ export interface ConnectionOptions {
   /** Default: KELPIE_TOKEN. */
   token?: string | undefined;
   /**
-   * The certificates of private CAs, as PEM or as one word that begins with MII. They replace the usual authorities.
-   * Default: KELPIE_CA, which is such a word or the name of a PEM file.
+   * The certificates of private CAs, as PEM or as base64. They replace the usual authorities. Default: KELPIE_CA,
+   * which is such a text or the name of a file. That file is read again after a certificate that it cannot verify.
    */
   ca?: string | Uint8Array | undefined;
   /** A client certificate as PEM, for a gateway that demands one. It needs `key`. */
@@ -34,7 +34,7 @@ export function connectionOf(options: ConnectionOptions): Connection {
   }
   const token = (options.token ?? env.KELPIE_TOKEN)?.trim();
   if (token && !/^[!-~]+$/.test(token)) throw new TypeError("token or KELPIE_TOKEN: must be one word such as klp_...");
-  const ca = authoritiesOf(options.ca, env.KELPIE_CA);
+  const authorities = authoritiesOf(options.ca, env.KELPIE_CA);
   const cert = pemOf(options.cert, "cert: must be the content of a PEM file");
   const key = pemOf(options.key, "key: must be the content of a PEM file");
   if (!cert !== !key) throw new TypeError("cert and key: give both");
@@ -47,7 +47,7 @@ export function connectionOf(options: ConnectionOptions): Connection {
   if (requestTimeout === 0) throw new TypeError("requestTimeout 0: must be positive");
   const headers = headersOf(options.headers ?? {}, token);
   const nodes = [...new Set(urls.map((one) => one.replace(/(\/v1)?\/*$/, "")))];
-  return { urls: nodes, headers, ca, cert, key, proxy, requestTimeout };
+  return { urls: nodes, headers, ...authorities, cert, key, proxy, requestTimeout };
 }
 
 function pemOf(content: string | Uint8Array | undefined, rule: string): string | undefined {

@@ -16,6 +16,7 @@ import { parseJson, toJson, withinLimit } from "./json.js";
 import { type Nodes, Tries } from "./nodes.js";
 import { checkNames, jobFields, warnOfNames } from "./options.js";
 import { checkData, warnOnce } from "./values.js";
+import { handlerWait } from "./waits.js";
 
 export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
 
@@ -96,7 +97,9 @@ export class JobHandle<Result = unknown> {
   async result(options: WaitOptions = {}): Promise<Result> {
     if (this.#notKept) throw new ResultNotKept(`job ${this.id} keeps no result: ${this.#notKept}`);
     const ends = ["completed", "dead", "cancelled"];
-    const job = await waitForEnd<StoredJob>(this.#api, `job ${this.id}`, this.#path(), ends, options).catch(gone);
+    const job = await waitForEnd<StoredJob>(this.#api, `job ${this.id}`, this.#path(), ends, options, this.queue).catch(
+      gone,
+    );
     return this.#resultOf(job);
   }
 
@@ -275,6 +278,24 @@ export function resultOf({ result, result_base64 }: { result?: unknown; result_b
 
 /** @internal Returns a job or a flow when its state is one of `ends`. */
 export async function waitForEnd<T extends { state: string }>(
+  api: Api,
+  what: string,
+  path: string,
+  ends: string[],
+  options: WaitOptions,
+  queue?: string,
+): Promise<T> {
+  const waiter = handlerWait.begin(queue);
+  if (!waiter || options.signal) return pollForEnd(api, what, path, ends, options);
+  try {
+    return await pollForEnd(api, what, path, ends, { ...options, signal: waiter.waitSignal });
+  } catch (error) {
+    waiter.check(); // if the handler catches its stop and returns, the job must not complete
+    throw error;
+  }
+}
+
+async function pollForEnd<T extends { state: string }>(
   { nodes }: Api,
   what: string,
   path: string,

@@ -3,6 +3,7 @@
 // bundlers for other runtimes accept the main entry.
 
 import type { Socket } from "node:net";
+import { renewAuthorities } from "./authorities.js";
 import { dial, proxyLogin } from "./dial.js";
 import { after } from "./duration.js";
 import { ResponseReader } from "./response-reader.js";
@@ -17,12 +18,23 @@ const directPools = new Map<string, Pool>();
  * With `hangUpTime`, an abort closes only the sending half of the connection, and an answer that comes
  * within so many milliseconds still counts.
  */
-export function socketTransport({ ca, cert, key, proxy }: Route, hangUpTime = 0): Transport {
+export function socketTransport({ ca, caFile, cert, key, proxy }: Route, hangUpTime = 0): Transport {
   const pools = ca || cert || proxy ? new Map<string, Pool>() : directPools;
-  return (request) => {
-    const pool = pools.get(request.node) ?? new Pool(new URL(request.node), { ca, cert, key, proxy });
+  const route: Route = { ca, caFile, cert, key, proxy };
+  const send: Transport = (request) => {
+    const pool = pools.get(request.node) ?? new Pool(new URL(request.node), route);
     pools.set(request.node, pool);
     return pool.take().send(request, hangUpTime);
+  };
+  if (!caFile) return send;
+  return (request) => {
+    const known = route.ca;
+    return send(request).catch((error: unknown) => {
+      if (!(error instanceof NotSent)) throw error;
+      renewAuthorities(route, error.cause);
+      if (route.ca === known || request.signal?.aborted) throw error;
+      return send(request);
+    });
   };
 }
 

@@ -6,6 +6,8 @@ import { after, durationWords } from "./duration.js";
 /** What a connection needs besides the address of the node. Only the socket transport can use it. */
 export interface Route {
   ca?: string | undefined;
+  /** Where `ca` comes from, if that is a file. */
+  caFile?: string | undefined;
   cert?: string | undefined;
   key?: string | undefined;
   proxy?: string | undefined;

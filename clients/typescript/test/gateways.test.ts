@@ -165,6 +165,49 @@ test("ca and KELPIE_CA take certificates as one word, unless a file has that nam
   }
 });
 
+test("ca and KELPIE_CA take the usual forms of a certificate", async (t) => {
+  const [ours, folder] = [selfSigned(), mkdtempSync(join(tmpdir(), "kelpie-"))];
+  const options = { url: await serveTls(t, ours), ...patient };
+  t.after(() => {
+    delete process.env.KELPIE_CA;
+    rmSync(folder, { recursive: true });
+  });
+  const { raw } = new X509Certificate(ours.cert);
+  const pem = new X509Certificate(raw).toString();
+  const joined = String(rootCertificates[0]).trim() + pem;
+  const encoded = [raw.toString("base64"), Buffer.from(joined).toString("base64")];
+  for (const ca of [pem, joined, pem.replaceAll("\n", " "), pem.replaceAll("\n", "\\n"), ...encoded]) {
+    await seenBy(new Kelpie({ ...options, ca }));
+    process.env.KELPIE_CA = ca;
+    await seenBy(new Kelpie(options));
+  }
+  const file = join(folder, "ca");
+  const warned = t.mock.method(process, "emitWarning", () => {});
+  process.env.KELPIE_CA = file;
+  for (const content of [raw, joined, `${pem.slice(0, 200)}\n${pem}`]) {
+    writeFileSync(file, content);
+    await seenBy(new Kelpie(options));
+  }
+  const warnings = warned.mock.calls.map((call) => call.arguments[0]);
+  assert.deepEqual(warnings, [`certificate 1 of ${file} is cut or damaged`]);
+});
+
+test("a damaged new file leaves the old authorities, and is read again", async (t) => {
+  const [ours, other, folder] = [selfSigned(), selfSigned(), mkdtempSync(join(tmpdir(), "kelpie-"))];
+  const file = join(folder, "ca.pem");
+  t.after(() => {
+    delete process.env.KELPIE_CA;
+    rmSync(folder, { recursive: true });
+  });
+  writeFileSync(file, other.cert);
+  process.env.KELPIE_CA = file;
+  const kelpie = new Kelpie({ url: await serveTls(t, ours), ...patient, retryFor: 0 });
+  writeFileSync(file, "");
+  await assert.rejects(kelpie.enqueue("a"), { name: "Unavailable", message: /not from an authority/ });
+  writeFileSync(file, ours.cert);
+  await seenBy(kelpie);
+});
+
 test("a wrong authority is named", async (t) => {
   const url = await serveTls(t, selfSigned());
   const message = /not from an authority in KELPIE_CA .* take the current variables/;

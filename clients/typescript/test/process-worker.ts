@@ -2,7 +2,7 @@
 
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, writeSync } from "node:fs";
+import { createReadStream, existsSync, writeSync } from "node:fs";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -36,6 +36,21 @@ const handlers = {
   },
   bad: raise,
   forgetsAwait: () => void sleep(1).then(raise),
+  async forgetsAwaitAndWorks(file: string, job: Job) {
+    void sleep(1).then(raise);
+    await once(job.signal, "abort");
+    await gate(file, job);
+  },
+  async losesAll(_: string, job: Job) {
+    const soon = sleep(1);
+    void soon.then(raise);
+    void soon.then(raise);
+    void once(job.signal, "abort").then(() => setImmediate(() => job.check()));
+    await job.sleep("1h");
+  },
+  readsMissing: (file: string) => new Promise<void>((end) => createReadStream(file).on("end", end).resume()),
+  throwsAtStop: (_: string, job: Job) => new Promise(() => void once(job.signal, "abort").then(raise)),
+  throwsAndTicks: () => new Promise(() => setInterval(() => {}, 1000) && setTimeout(raise, 1)),
   throwsInCallback: () => new Promise(() => setTimeout(raise, 1)),
   exec: (file: string) => promisify(execFile)("sh", sleeper(file)),
   execSync: (file: string) => execFileSync("sh", sleeper(file)),
@@ -57,7 +72,7 @@ export default function handler({ what, file }: Task, job: Job): unknown {
 }
 
 if (isMainThread) {
-  const { listens, ...options } = JSON.parse(String(process.argv[2]));
+  const { listens, staysAfterRun, ...options } = JSON.parse(String(process.argv[2]));
   if (listens) process.on(listens, () => writeSync(1, `${process.listenerCount("uncaughtException")}\n`));
   process.on("SIGUSR2", raise);
   const onError = (error: unknown, job: Job): void => console.error(`onError ${job.id}:`, (error as Error).stack);
@@ -65,5 +80,5 @@ if (isMainThread) {
     .handle(defineJob<Task>("work", { queue: "q" }), handler, { retryOn: [] })
     .handle(defineJob("thread", { queue: "q", keepResult: true }), new URL(import.meta.url), { retryOn: () => false })
     .run();
-  process.exit(0);
+  if (!staysAfterRun) process.exit(0);
 }

@@ -87,7 +87,7 @@ class Program extends LeaseNode {
   }
 }
 
-test("after an unhandled rejection the running jobs finish, and the process exits with 1", async (t) => {
+test("after an unhandled rejection of an ended attempt the running jobs finish, and the process exits with 1", async (t) => {
   const site = await Program.start(t);
   await site.hold("beside", "gate", { max_attempts: 1 });
   assert.equal((await site.run("signup", "forgetsAwait")).outcome, "completed");
@@ -114,12 +114,71 @@ test("an uncaught exception outside of a job is logged, and the running jobs fin
   assert.doesNotMatch(site.stderr, /onError/);
 });
 
-test("a job that an uncaught exception leaves hanging counts a crash, so it cannot end workers for ever", async (t) => {
+test("a job that outlasts the grace after such an error counts a crash", async (t) => {
   const site = await Program.start(t, { shutdownTimeout: 10, concurrency: 1 });
-  const { outcome, error } = await site.run("a", "throwsInCallback");
+  await site.hold("a");
+  site.child.kill("SIGUSR2");
+  const { outcome, error } = await site.settled.take();
   assert.equal(outcome, "crashed");
-  assert.match(String(error), /uncaught exception in job a \(work\): Error: analytics is down/);
+  assert.match(String(error), /uncaught exception: Error: analytics is down/);
   assert.equal(await site.exit, 1);
+});
+
+test("an unhandled rejection stops its handler, and fails the attempt when that returns", async (t) => {
+  const site = await Program.start(t, { stuckTimeout: "1h" });
+  await site.hold("beside", "gate", { max_attempts: 1 });
+  await site.hold("a", "forgetsAwaitAndWorks");
+  assert.deepEqual(await site.run("b", "thread"), { lease: "b", outcome: "completed" });
+  const { lease, outcome, error } = await site.open("a");
+  assert.deepEqual([lease, outcome], ["a", "failed"]);
+  assert.match(String(error), /^Error: analytics is down\n +at raise/);
+  assert.equal((await site.open("beside")).outcome, "completed");
+  assert.equal(await site.stop(), 0);
+  assert.match(site.stderr, /unhandled rejection in job a \(work\); the attempt fails: Error: analytics is down/);
+  assert.equal(site.stderr.split("onError a: ").length, 2);
+});
+
+for (const [what, text] of [
+  ["throwsInCallback", /analytics is down/],
+  ["readsMissing", /ENOENT/],
+] as const) {
+  test(`a handler that hangs after an uncaught exception loses its slot (${what})`, async (t) => {
+    const site = await Program.start(t, { stuckTimeout: "2s", concurrency: 1 });
+    const { outcome, error } = await site.run("a", what);
+    assert.equal(outcome, "failed");
+    assert.match(String(error), text);
+    assert.equal((await site.run("a2", "thread", { id: "a" })).outcome, "completed");
+    assert.equal(await site.stop(), 0);
+  });
+}
+
+test("further errors of a failed attempt, and those of its stop, do not end the process", async (t) => {
+  const site = await Program.start(t);
+  assert.match(String((await site.run("a", "losesAll")).error), /analytics is down/);
+  assert.equal((await site.run("b", "thread")).outcome, "completed");
+  assert.equal(await site.stop(), 0);
+});
+
+test("an attempt keeps its uncaught error through a shutdown", async (t) => {
+  const site = await Program.start(t, { stuckTimeout: "1h", shutdownTimeout: 10 });
+  await site.give("a", "throwsInCallback");
+  await until(() => site.stderr.includes("the attempt fails"));
+  assert.equal(await site.stop(), 0);
+  assert.match(String(site.settled.items[0]?.error), /analytics is down/);
+});
+
+test("an uncaught error after a timeout keeps that outcome, and frees the slot", async (t) => {
+  const site = await Program.start(t, { stuckTimeout: "2s", concurrency: 1 });
+  const { error } = await site.run("a", "throwsAtStop", { options: { timeout: "100ms" } });
+  assert.match(String(error), /^TimedOut/);
+  assert.equal((await site.run("b", "thread")).outcome, "completed");
+  assert.equal(await site.stop(), 0);
+});
+
+test("a handler that has lost its slot does not keep the process alive after a signal", async (t) => {
+  const site = await Program.start(t, { stuckTimeout: "2s", staysAfterRun: true });
+  assert.equal((await site.run("a", "throwsAndTicks")).outcome, "failed");
+  assert.equal(await site.stop(), 0);
 });
 
 for (const [listens, listeners] of [

@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import timers from "node:timers";
 import type { StandardSchema } from "../definition.js";
 import { type Duration, millis, sleep } from "../duration.js";
@@ -52,6 +53,10 @@ export class Attempt implements ResumableJob {
   hasReported = false;
   /** Its handler has returned. */
   hasReturned = false;
+  /** Its code has left an error uncaught while its handler ran. */
+  hasUncaught = false;
+  /** The queues whose jobs need the same slots as it. */
+  sharesSlotsWith: readonly string[] = [];
   /** Its outcome is about to be sent, so a new once could not save its result. */
   isFinishing = false;
   /** How many saves it has sent. */
@@ -66,6 +71,7 @@ export class Attempt implements ResumableJob {
   #data: unknown; // private, so that a logged job shows no payload
   #stopped: JobStopped | undefined;
   #abort: AbortController | undefined;
+  #abortWaits: AbortController | undefined;
   #checked = false; // check() has thrown
   #hold = 0;
 
@@ -161,6 +167,14 @@ export class Attempt implements ResumableJob {
     this.#abort ??= new AbortController();
     if (this.#stopped) this.#abort.abort(this.#stopped);
     return this.#abort.signal;
+  }
+
+  /** Ends the waits for other jobs. Unlike `signal`, its use does not mean that the handler knows of a stop. */
+  get waitSignal(): AbortSignal {
+    this.#abortWaits ??= new AbortController();
+    setMaxListeners(0, this.#abortWaits.signal);
+    if (this.#stopped) this.#abortWaits.abort(this.#stopped);
+    return this.#abortWaits.signal;
   }
 
   progress(percent: number, text = ""): void {
@@ -326,6 +340,7 @@ export class Attempt implements ResumableJob {
   stop(reason: StopReason): void {
     this.#stopped ??= new JobStopped(reason);
     this.#abort?.abort(this.#stopped);
+    this.#abortWaits?.abort(this.#stopped);
     this.#saved?.noteStop();
   }
 }

@@ -3,6 +3,7 @@ import { queueOf } from "../options.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
 import { warnOnce } from "../values.js";
+import { handlerWait } from "../waits.js";
 import type { Attempt } from "./attempt.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
@@ -71,6 +72,7 @@ export class Handlers {
     this.#onError = onError;
     this.#logger = logger;
     handlerTrace.current = () => currentJob.getStore()?.traceparent;
+    handlerWait.begin = beginWait;
   }
 
   use(middleware: Middleware): void {
@@ -144,6 +146,11 @@ export class Handlers {
     this.#logger.error(`job ${job.id} (${job.kind}) is dead: it has one attempt, and ${error.message}`);
     if (this.#onError) void this.report(error, job);
     else this.#track(error, job);
+  }
+
+  /** Returns the outcome of an attempt that an uncaught error has failed. As after a crash, retryOn is not asked. */
+  outcomeOfUncaught(error: unknown, job: Attempt): Outcome {
+    return isSuspension(job, error) ? error.outcome : thrown(error);
   }
 
   /** Tells the hook of an error that code of the job has left uncaught. The log has it already. Never rejects. */
@@ -234,6 +241,20 @@ export class Handlers {
       this.#logger.error(`onError failed for job ${job.id}: ${headline(hookError)}`);
     }
   }
+}
+
+/** Returns the job of the current handler, and warns if the awaited job needs one of the same slots. */
+function beginWait(queue: string | undefined): Attempt | undefined {
+  const job = currentJob.getStore();
+  if (!job || job.hasReturned) return undefined;
+  if (queue !== undefined && job.sharesSlotsWith.includes(queue)) {
+    warnOnce(
+      `wait ${job.kind}`,
+      `a handler of kind ${job.kind} waits for a job of queue ${queue}, which needs the same slots. ` +
+        "If all slots wait like this, no job runs. Use a flow, or give that queue slots of its own",
+    );
+  }
+  return job;
 }
 
 function isSuspension(job: Attempt, error: unknown): error is JobSuspended {

@@ -7,7 +7,7 @@ import type { Meta } from "../meta.js";
 
 const stopTexts = {
   cancelled: "the job was cancelled",
-  lost: "the job has timed out, was removed, or belongs to another attempt",
+  lost: "the job has timed out or failed, was removed, or belongs to another attempt",
   unreachable: "no node has answered for a whole lease",
   shutdown: "the worker was shut down",
 };

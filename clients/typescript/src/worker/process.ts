@@ -18,6 +18,8 @@ export interface Managed {
   close(force: boolean): void;
   /** Closes it because of an uncaught error. */
   closeAfter(error: string): void;
+  /** Fails the attempt, if its handler still runs in this worker. It reports whether that is so. */
+  failAttempt(job: Attempt, error: unknown, source: string): boolean;
   /** Tells its onError, if the job is one of its own. */
   report(error: unknown, job: Attempt): Promise<void>;
   logger: Logger;
@@ -41,7 +43,7 @@ export async function manage(worker: Managed): Promise<void> {
       for (const each of workers) each.close(force);
     });
     for (const signal of stopSignals) process.on(signal, listener);
-    stopCatching = catchUncaught(drainAfter);
+    stopCatching = catchUncaught(onUncaught);
   }
   workers.add(worker);
   if (uncaught) worker.closeAfter(uncaught.cause);
@@ -53,10 +55,22 @@ export async function manage(worker: Managed): Promise<void> {
   stopCatching();
 }
 
-/** Reports an error for which Node.js would end the process at once, and lets the running jobs finish first. */
-function drainAfter(error: unknown, what: string): void {
+/** Gets each error for which Node.js would end the process at once. */
+function onUncaught(error: unknown, what: string): void {
   const job = currentJob.getStore();
   const source = job ? `${what} in job ${job.id} (${job.kind})` : what;
+  if (job && isEchoOfFailure(error, job)) return;
+  if (job && [...workers].some((worker) => worker.failAttempt(job, error, source))) return;
+  drainAfter(error, source, job);
+}
+
+/** The stop after an uncaught error may reject further promises that nobody awaits, also after the handler's end. */
+function isEchoOfFailure(error: unknown, { hasUncaught, stopped }: Attempt): boolean {
+  return hasUncaught && (error === stopped || (error instanceof Error && error.cause === stopped));
+}
+
+/** Reports an error that no running attempt has caused, and ends the process when the running jobs have finished. */
+function drainAfter(error: unknown, source: string, job: Attempt | undefined): void {
   const [first] = workers;
   first?.logger.error(`${source}; the worker exits after its running jobs: ${describe(error)}`);
   const reports = job ? [...workers].map((worker) => worker.report(error, job)) : [];

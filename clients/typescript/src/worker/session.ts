@@ -66,9 +66,11 @@ export class Session {
     this.#lanes = lanes;
     this.#requestTimeout = connection.requestTimeout;
     this.#slots = new Slots(handlers, settings, {
-      attempt: (job) => {
+      attempt: (job, { queues }) => {
         handlers.definitions.check(job);
-        return new Attempt(job, io);
+        const attempt = new Attempt(job, io);
+        attempt.sharesSlotsWith = queues;
+        return attempt;
       },
       settle: (lease, outcome) => this.#settle(lease, outcome),
       changed: (lane) => this.#changed(lane),
@@ -107,7 +109,7 @@ export class Session {
     if (this.#uncaught) this.#crash = crashed(this.#uncaught);
     slots.stopAll();
     await this.#until(() => slots.taken === 0, stopGrace);
-    this.abandoned = slots.taken > 0;
+    this.abandoned = slots.taken > 0 || slots.hasDetached;
     slots.abandon();
 
     // The jobs of a poll that nobody reads would count as crashed.
@@ -136,6 +138,10 @@ export class Session {
   closeAfter(error: string): void {
     this.#uncaught = error;
     this.close(false);
+  }
+
+  failAttempt(job: Attempt, error: unknown, source: string): boolean {
+    return this.#slots.fail(job, error, source);
   }
 
   async reportUncaught(error: unknown, job: Attempt): Promise<void> {

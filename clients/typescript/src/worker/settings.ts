@@ -1,3 +1,4 @@
+import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { type Duration, millis } from "../duration.js";
 import { checkNames } from "../options.js";
@@ -25,7 +26,7 @@ export interface WorkerOptions {
   onError?: ErrorHook | undefined;
   /** Default: lines on stderr. */
   logger?: Logger | undefined;
-  /** The name in the dashboard. Each worker needs its own. Default HOST:PID. */
+  /** The name in the dashboard. Each worker needs its own. Default HOST:PID:NUMBER, with a random number. */
   name?: string | undefined;
   /** How long the jobs of a silent worker stay with it, from 1 s to 1 hour. Default 10 s. */
   lease?: Duration | undefined;
@@ -35,11 +36,14 @@ export interface WorkerOptions {
   durable?: boolean | undefined;
   /** How long handlers may run on after a signal or `close()`. Default 25 s. */
   shutdownTimeout?: Duration | undefined;
-  /** How long a handler may ignore its stop before its slot counts as stuck. Default 10 s. */
+  /**
+   * How long a handler may ignore its stop before its slot counts as stuck. After an uncaught error the slot is
+   * freed instead. Default 10 s.
+   */
   stuckTimeout?: Duration | undefined;
   /**
-   * By default the worker listens for SIGTERM and SIGINT, and ends the process if it cannot go on. After an
-   * uncaught error it lets the running jobs finish before the process ends.
+   * By default the worker listens for SIGTERM and SIGINT, and ends the process if it cannot go on. An uncaught
+   * error of a running handler fails its attempt. After any other, the running jobs finish before the process ends.
    * With false it does none of this: you call `close()`, and `run()` rejects instead.
    */
   manageProcess?: boolean | undefined;
@@ -68,7 +72,11 @@ export interface Settings {
 }
 
 const print = (message: string): void => console.error(`kelpie: ${message}`);
-let workers = 0; // of this process
+
+/** Containers can share both the host name and the process id. Nodes find the host only before numbers. */
+function defaultName(): string {
+  return `${hostname().slice(0, 80)}:${process.pid}:${randomInt(10_000_000, 100_000_000)}`;
+}
 
 /** @internal */
 export function concurrencyFault(name: string, slots: number): string | false {
@@ -95,7 +103,7 @@ export function settingsOf(options: WorkerOptions): Settings {
     ahead: options.ahead ?? true,
     onError: options.onError,
     logger: options.logger ?? { info: print, warn: print, error: print },
-    name: options.name ?? `${hostname().slice(0, 80)}:${process.pid}${++workers > 1 ? `:${workers}` : ""}`,
+    name: options.name ?? defaultName(),
     lease,
     heartbeat: millis("heartbeat", options.heartbeat ?? Math.min(1000, lease / 3)),
     durable: options.durable ?? true,

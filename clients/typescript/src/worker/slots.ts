@@ -4,7 +4,7 @@ import { type Cell, State } from "./cell.js";
 import type { Handlers } from "./handlers.js";
 import { JobStopped, type StopReason } from "./job.js";
 import type { Lane, Ticket } from "./lane.js";
-import { done, interrupted, withHold } from "./outcome.js";
+import { describe, done, interrupted, withHold } from "./outcome.js";
 import { endPrograms, noteReturn, noteStart, watchPrograms } from "./programs.js";
 import { type LeasedJob, type Outcome, waitForStart } from "./protocol.js";
 import type { Settings } from "./settings.js";
@@ -20,18 +20,22 @@ interface Slot {
   timedOut: boolean;
   stuckTimer: NodeJS.Timeout | undefined;
   stuck: boolean;
+  /** From an uncaught error. It replaces the outcome of the handler. */
+  failure: Outcome | undefined;
+  /** Its handler has hung after an uncaught error, and the slot is free again. */
+  isDetached: boolean;
   /** Until it saves a new value. */
   suspect: boolean;
 }
 
 export interface SlotEvents {
-  attempt(job: LeasedJob): Attempt;
+  attempt(job: LeasedJob, lane: Lane): Attempt;
   settle(lease: string, outcome: Outcome): void;
   /** A handler has returned or is stuck. */
   changed(lane: Lane): void;
 }
 
-/** The handlers of a worker. Each takes a slot of its lane until it returns. */
+/** The handlers of a worker. Each takes a slot of its lane until it returns, or hangs after an uncaught error. */
 export class Slots {
   #byLease = new Map<string, Slot>();
   #byJob = new Map<string, Slot>(); // the newest for each keyOf
@@ -40,6 +44,7 @@ export class Slots {
   readonly #settings: Settings;
   readonly #events: SlotEvents;
   #suspects = 0;
+  #detached = 0; // handlers that have lost their slot, and have not returned
 
   constructor(handlers: Handlers, settings: Settings, events: SlotEvents) {
     this.#handlers = handlers;
@@ -50,6 +55,10 @@ export class Slots {
 
   get taken(): number {
     return this.#byLease.size;
+  }
+
+  get hasDetached(): boolean {
+    return this.#detached > 0;
   }
 
   get hasSuspect(): boolean {
@@ -70,7 +79,7 @@ export class Slots {
       return;
     }
     if (!cell.take(State.running)) return;
-    const job = this.#events.attempt(leased);
+    const job = this.#events.attempt(leased, lane);
     job.serial = cell.serial;
     const { suspect } = job;
     const slot: Slot = {
@@ -81,6 +90,8 @@ export class Slots {
       timedOut: false,
       stuckTimer: undefined,
       stuck: false,
+      failure: undefined,
+      isDetached: false,
       suspect,
     };
     this.#byLease.set(job.lease, slot);
@@ -90,6 +101,10 @@ export class Slots {
     const began = performance.now();
     noteStart();
     void this.#handlers.run(job).then((outcome) => {
+      if (slot.isDetached) {
+        this.#detached--;
+        return;
+      }
       lane.ahead.ran(performance.now() - began);
       if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
       noteReturn(job);
@@ -99,14 +114,39 @@ export class Slots {
 
   stop(lease: string, reason: StopReason | "timeout"): void {
     const slot = this.#byLease.get(lease);
+    if (slot?.failure && reason === "timeout") this.#settle(slot, slot.failure);
     if (!slot || slot.job.stopped) return;
     const { job } = slot;
     slot.timedOut = reason === "timeout" || slot.cell.state === State.timedOut || (reason === "lost" && job.isOver);
     if (slot.timedOut) setTimeout(() => this.#settle(slot, undefined), placeWait);
-    slot.stuckTimer = after(this.#settings.stuckTimeout, () => this.#stuck(slot));
+    this.#stopHandler(slot, reason === "timeout" ? "lost" : reason);
+  }
+
+  #stopHandler(slot: Slot, reason: StopReason): void {
+    const { job } = slot;
+    const giveUp = (): void => (job.hasUncaught ? this.#detach(slot) : this.#stuck(slot));
+    slot.stuckTimer = after(this.#settings.stuckTimeout, giveUp);
     this.#stopped.add(slot);
     endPrograms(job, this.#settings.logger);
-    job.stop(reason === "timeout" ? "lost" : reason);
+    job.stop(reason);
+  }
+
+  /**
+   * Takes an uncaught error, and reports whether the handler of its job still has a slot here. The error stops
+   * the handler and fails the attempt. If the handler was stopped before, the outcome of that stop stays.
+   */
+  fail(job: Attempt, error: unknown, source: string): boolean {
+    const slot = this.#byLease.get(job.lease);
+    if (slot?.job !== job) return false;
+    job.hasUncaught = true;
+    const effect = job.stopped ? "its handler was stopped before" : "the attempt fails";
+    this.#settings.logger.error(`${source}; ${effect}: ${describe(error)}`);
+    void this.#handlers.reportUncaught(error, job);
+    if (slot.stuck) this.#detach(slot);
+    if (job.stopped) return true;
+    slot.failure = this.#handlers.outcomeOfUncaught(error, job);
+    this.#stopHandler(slot, "lost");
+    return true;
   }
 
   /** The job has saved a new value, so it is no suspect any more. */
@@ -133,7 +173,7 @@ export class Slots {
   reportExit(blocker: Attempt | undefined): void {
     for (const slot of this.#byLease.values()) {
       slot.timedOut ||= slot.cell.state === State.timedOut || (slot.job === blocker && slot.job.isOver);
-      if (slot.timedOut) this.#settle(slot, undefined);
+      if (slot.timedOut || slot.failure) this.#settle(slot, undefined);
       else if (slot.job.maxAttempts === 1 && !isTakenAway(slot.job)) {
         this.#handlers.stoppedForGood(slot.job, new JobStopped("shutdown"));
       }
@@ -149,6 +189,18 @@ export class Slots {
     lane.stuck++;
     this.#stopped.delete(slot);
     this.#events.changed(lane);
+  }
+
+  /** Frees the slot of a handler that an uncaught error has left hanging. It may never return. */
+  #detach(slot: Slot): void {
+    const { job } = slot;
+    const key = keyOf(job.leased);
+    endPrograms(job, this.#settings.logger); // it may have started more
+    slot.isDetached = true;
+    this.#detached++;
+    if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
+    noteReturn(job);
+    this.#free(slot, interrupted(job, job.stopped as JobStopped));
   }
 
   #free(slot: Slot, outcome: Outcome): void {
@@ -177,7 +229,11 @@ export class Slots {
   #settle(slot: Slot, outcome: Outcome | undefined): void {
     if (slot.settled) return;
     slot.settled = true;
-    const { job, timedOut } = slot;
+    const { job, timedOut, failure } = slot;
+    if (failure) {
+      this.#events.settle(job.lease, withHold(job, failure));
+      return;
+    }
     if (!timedOut && isDeadByStop(job, outcome)) this.#handlers.stoppedForGood(job, job.stopped as JobStopped);
     this.#events.settle(job.lease, withHold(job, timedOut || !outcome ? this.#handlers.timedOut(job) : outcome));
   }

@@ -72,6 +72,7 @@ export class Worker {
     const managed: Managed = {
       close: (force) => session.close(force),
       closeAfter: (error) => session.closeAfter(error),
+      failAttempt: (job, error, source) => session.failAttempt(job, error, source),
       report: (error, job) => session.reportUncaught(error, job),
       logger,
       drained,
