@@ -2,6 +2,8 @@ package conformance
 
 import (
 	"crypto/tls"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -33,5 +35,23 @@ func TestKelpieCATakesCertificatesAndAWrongAuthorityIsNamed(t *testing.T) {
 		s.awaitHeartbeats(s.lastLease(id), 1)
 		s.open(g)
 		s.wantOneRun(w, id)
+	})
+}
+
+func TestRow45ARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
+	testkit.Slow(t)
+	ours, old := testkit.Must(certs.NewAuthority("ours")), testkit.Must(certs.NewAuthority("old"))
+	pem := []byte(testkit.Must(certs.Issue(ours, "127.0.0.1")))
+	each(t, func(s *site) {
+		s.proxy = newProxy(s.T, s.cluster, testkit.Must(tls.X509KeyPair(pem, pem)))
+		file := filepath.Join(s.group.Dir(), "ca.pem")
+		s.check(os.WriteFile(file, []byte(certs.Public(old)), 0o600))
+		w, c := s.worker(object{"ca_variable": file}), s.client(object{"ca_variable": file, "retry_ms": 500})
+		c.wantError("", "enqueue", object{"job": anyJob})
+		w.awaitOutput("a warning about the authority", func() bool { return strings.Contains(w.logText(), "not from an authority") })
+
+		s.check(os.WriteFile(file, []byte(certs.Public(old+ours)), 0o600))
+		s.eventually("an enqueue", func() bool { return c.try("enqueue", object{"job": anyJob}).Error == "" })
+		s.wantWorking()
 	})
 }

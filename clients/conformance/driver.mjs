@@ -256,6 +256,7 @@ const handlers = {
   },
   loop,
   hang: (_, job) => (job.attempt === 1 ? new Promise(() => {}) : job.fence),
+  waits: ({ id }) => kelpie.job(queue, id).result(),
   async program(_, job) {
     const child = spawn("sleep", ["600"], { stdio: "inherit" });
     emit("program", job, { program: child.pid });

@@ -239,6 +239,16 @@ async def ahang() -> int:
         return job.fence
 
 
+def waits(id: str) -> Any:
+    with events():
+        return app.job(QUEUE, id).result()
+
+
+async def awaits(id: str) -> Any:
+    with events():
+        return await app.job(QUEUE, id).aresult()
+
+
 def program() -> str:
     with events():
         child = subprocess.Popen(["sleep", "600"])
@@ -422,6 +432,7 @@ STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (sleep, asleep),
     (ignore, aignore),
     (hang, ahang),
+    (waits, awaits),
     (program, aprogram),
     (command, acommand),
     (spawn, aspawn),

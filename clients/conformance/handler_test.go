@@ -184,3 +184,21 @@ func TestABlockedHandlerStopsNoHeartbeat(t *testing.T) {
 		s.Error("too few heartbeats came while the handler was blocked")
 	})
 }
+
+func TestRow46AWaitForAJobOfTheSameSlotsWarnsAndEndsAtAStop(t *testing.T) {
+	each(t, func(s *site) {
+		const warning = "which needs the same slots"
+		w := s.worker(object{"concurrency": 2})
+		s.wantResult(s.enqueue("waits", object{"id": s.enqueue("echo", object{"value": 1})}), 1)
+
+		never := s.enqueue("echo", nil, queue.JobOptions{Delay: time.Hour})
+		id := s.enqueue("waits", object{"id": never})
+		w.await("start", id)
+		s.cancel(id)
+		w.await("end", id)
+		s.awaitState(id, queue.Cancelled)
+		if n := strings.Count(w.logText(), warning); n != 1 {
+			s.Errorf("the log has %d warnings, want 1", n)
+		}
+	})
+}
