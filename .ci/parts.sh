@@ -16,7 +16,7 @@ databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 deploy     three-commands three-interrupts three-secure three-cuts three-hazards debian-13
-deploy     three-settings three-hangups
+deploy     three-settings three-hangups three-kills
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -258,6 +258,8 @@ part_three-hazards() { make_as_root test-deploy ARGS="-three hazards"; }
 part_three-settings() { make_as_root test-deploy ARGS="-three settings"; }
 # apply --settings and restart get SIGHUP and SIGKILL at each of their steps
 part_three-hangups() { make_as_root test-deploy ARGS="-three hangups"; }
+# the same with SIGKILL
+part_three-kills() { make_as_root test-deploy ARGS="-three kills"; }
 # three-install and three-keeper on Debian 13, with its Redis 8.0
 part_debian-13() {
 	make_as_root test-deploy KELPIE_TEST_DEBIAN=trixie ARGS="-three install" &&

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
@@ -19,9 +20,16 @@ import (
 // Nobody repeats a move, or touches its jobs afterwards.
 func TestAKilledMoveNeedsNoPerson(t *testing.T) {
 	testkit.Slow(t)
+	t.Run("one Redis", func(t *testing.T) { killMoves(t, redistest.Dedicated(t).URL()) })
+	t.Run("a cluster", func(t *testing.T) { killMoves(t, redistest.Cluster(t, redisserver.ClusterOptions{}).URL()) })
+}
+
+func killMoves(t *testing.T, url string) {
 	const rounds, perRound = 20, 600
-	ctx, url, prefix, random := t.Context(), redistest.URL(t), redistest.Prefix(t), rand.New(rand.NewPCG(1, 2))
-	c := testkit.Must(queue.Open(ctx, url, queue.Options{Prefix: prefix}))
+	ctx, prefix, random := t.Context(), redistest.Prefix(t), rand.New(rand.NewPCG(1, 2))
+	rdb := testkit.Must(queue.Open(url))
+	defer rdb.Close()
+	c := testkit.Must(queue.New(rdb, queue.Options{Prefix: prefix}))
 	defer c.Close()
 	runs := runMoved(t, url, prefix)
 	kelpie := func(args ...string) *exec.Cmd {
@@ -92,9 +100,9 @@ func TestAKilledMoveNeedsNoPerson(t *testing.T) {
 
 // runMoved starts a node for the queues of that test. It returns a function that says how often a job has run.
 func runMoved(t *testing.T, url, prefix string) func(id string) int {
-	cfg := node.Config{Redis: url, Prefix: prefix, Name: "n1", Gossip: "off", HTTP: "off", Queues: map[string]int{"new": 1}}
+	cfg := node.Config{Redis: url, Prefix: prefix, Name: "n1", Gossip: "off", Queues: []node.Queue{{Name: "new"}}}
 	for round := range 20 {
-		cfg.Queues[fmt.Sprint("old", round)] = 1
+		cfg.Queues = append(cfg.Queues, node.Queue{Name: fmt.Sprint("old", round)})
 	}
 	n := testkit.Must(node.New(cfg))
 	var mu sync.Mutex

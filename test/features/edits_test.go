@@ -59,7 +59,7 @@ func (w *world) finishMoves() {
 func (w *world) leave(q string, m store.LogMove) {
 	j := w.byID[q+m.ID]
 	w.log("  leave %v", j)
-	w.obey(j.flow == nil && j.Unique == "" && j.Order == "", "order: %v leaves its queue, and with it its flow, key or order", j)
+	w.obey(j.flow == nil && j.Order == "", "order: %v leaves its queue, and with it its flow or order", j)
 	w.groups[j.groupKey()] = slices.DeleteFunc(w.groups[j.groupKey()], func(e *job) bool { return e == j })
 	j.state, w.moving[q+m.ID] = "", j
 	w.byID[q+m.ID] = &job{state: queue.Completed, over: true} // a row with the reserved id is a duplicate

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// hangups ends "apply --settings" and "restart" at each of their steps, by SIGHUP and by SIGKILL, under load.
-func (t *three) hangups(ctx context.Context) {
+// abandon ends "apply --settings" and "restart" at each of their steps with a signal, under load.
+func (t *three) abandon(ctx context.Context, signal syscall.Signal) {
 	t.writeSettings(firstSettings)
 	t.operate(ctx, applySettings)
 	t.load = &load{isLight: true}
@@ -19,21 +19,18 @@ func (t *three) hangups(ctx context.Context) {
 	t.stopLoad = inBackground(ctx, t.load.run)
 	t.whole(ctx)
 	began := time.Now()
-	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGKILL} {
-		name := fmt.Sprint("queue", int(signal))
-		t.writeSettings(strings.Replace(secondSettings, "reports", name, 1))
-		t.abandonAtEachStep(ctx, "apply --settings kelpie.yaml", signal, 15)
-		t.allServe(ctx, name)
-		before := strings.Fields(t.nodeProcesses(ctx) + t.redisProcesses(ctx))
-		t.abandonAtEachStep(ctx, "restart", signal, 15)
-		same := 0
-		for i, pid := range strings.Fields(t.nodeProcesses(ctx) + t.redisProcesses(ctx)) {
-			if pid == before[i] {
-				same++
-			}
+	t.writeSettings(secondSettings)
+	t.abandonAtEachStep(ctx, "apply --settings kelpie.yaml", signal, 15)
+	t.allServe(ctx, "reports")
+	before := strings.Fields(t.nodeProcesses(ctx) + t.redisProcesses(ctx))
+	t.abandonAtEachStep(ctx, "restart", signal, 15)
+	same := 0
+	for i, pid := range strings.Fields(t.nodeProcesses(ctx) + t.redisProcesses(ctx)) {
+		if pid == before[i] {
+			same++
 		}
-		t.none("programs that have not restarted", same)
 	}
+	t.none("programs that have not restarted", same)
 	t.none("jobs that all this interrupted", len(t.calls.cut("", began)))
 	t.nothingLost(ctx)
 }
@@ -54,14 +51,22 @@ func (t *three) abandonAtEachStep(ctx context.Context, args string, signal sysca
 		signals++
 		pause(ctx, time.Second) // in which a drain would begin
 		t.waitForNodes(ctx)
-		var status struct{ Unfinished []string }
-		check(json.Unmarshal([]byte(t.nodes[signals%3].sh(ctx, "kelpie machines --json")), &status))
-		for _, line := range status.Unfinished {
+		for _, line := range unfinishedOn(ctx, t.nodes[signals%3]) {
 			args = strings.TrimPrefix(line, "kelpie machines ")
 			continued++
 		}
 	}
-	notes := t.operate(ctx, "kelpie machines 2>&1 >/dev/null")
+	notes := ""
+	for _, h := range t.nodes {
+		notes += strings.Join(unfinishedOn(ctx, h), "; ")
+	}
 	t.add(fmt.Sprintf("%s: %v, in %s; %d times continued by %q", what, signal, round(time.Since(began)), continued, args),
 		fmt.Sprint(signals, notes), fmt.Sprint("at least ", least), signals >= least && continued > signals/2 && notes == "")
+}
+
+// unfinishedOn returns the lines that continue the unfinished commands which a host knows of.
+func unfinishedOn(ctx context.Context, h *host) []string {
+	var status struct{ Unfinished []string }
+	check(json.Unmarshal([]byte(h.sh(ctx, "kelpie machines --json")), &status))
+	return status.Unfinished
 }

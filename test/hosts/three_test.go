@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
@@ -28,7 +29,9 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	parts := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
 		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts, "hazards": t.hazards,
-		"settings": t.settings, "hangups": t.hangups,
+		"settings": t.settings,
+		"hangups":  func(ctx context.Context) { t.abandon(ctx, syscall.SIGHUP) },
+		"kills":    func(ctx context.Context) { t.abandon(ctx, syscall.SIGKILL) },
 	}
 	part := parts[b.three]
 	if part == nil {
