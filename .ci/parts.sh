@@ -256,7 +256,7 @@ part_three-cuts() { make_as_root test-deploy ARGS="-three cuts"; }
 part_three-hazards() { make_as_root test-deploy ARGS="-three hazards"; }
 # one file of settings, a rollback and the loss of all machines, by an SSH that is set up for people
 part_three-settings() { make_as_root test-deploy ARGS="-three settings"; }
-# apply --settings and restart get SIGHUP and SIGKILL at each of their steps
+# apply --settings and restart get SIGHUP at each of their steps
 part_three-hangups() { make_as_root test-deploy ARGS="-three hangups"; }
 # the same with SIGKILL
 part_three-kills() { make_as_root test-deploy ARGS="-three kills"; }

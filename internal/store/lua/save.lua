@@ -1,13 +1,14 @@
 -- save: reads the values and signals of an active job, or stores one value
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 active HASH  5 cancels SET  6 saved HASH  7 meta HASH  8 log LIST
 -- ARGV  1 id  2 token  3 name (a read ends before it)  4 number (rises within an attempt)  5 value (JSON)
+--       6 keeps_time (optional: the time of the last write stays, so the timeout does not start again)
 -- REPLY OK ms verdict (O; X the job is marked to be cancelled; S stale; W the name is that of a wait or a signal; F the
 --       values are too large; M too many names; A the job may add jobs to its flow) and, for O, the job's value of
 --       saved after a read, or 1 if the stored value is new
 -- AGAIN the same; a lower number changes nothing
 -- WHY   Only the token of the current attempt may write, so a worker that was replaced changes nothing. It works when
 --       Redis is full, like a result. A read ends each overdue wait, so that a name has only one outcome.
-local id, token, name, number, value = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+local id, token, name, number, value, keeps_time = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
 if call('HGET', active, id) ~= token then return {'OK', int(ms), 'S'} end
 if call('SISMEMBER', cancels, id) == 1 then return {'OK', int(ms), 'X'} end
 local text = call('HGET', saved, id)
@@ -52,7 +53,10 @@ if name then
   local refusal = not is_kelpies_name(name) and no_room(others, '=', value, not state)
   local is_new = old ~= value
   if refusal then return {'OK', int(ms), refusal} end
-  new_text = fence .. ' ' .. int(ms) .. ' ' .. (is_new and '+' or advanced) .. (match(others, '\n.*') or '')
+  local written = int(ms)
+  -- A fence is the time of its claim in microseconds.
+  if keeps_time then written = saver == fence and match(text, '^%d+ (%d+)') or string.sub(fence, 1, -4) end
+  new_text = fence .. ' ' .. written .. ' ' .. (is_new and '+' or advanced) .. (match(others, '\n.*') or '')
     .. '\n' .. name .. ' =' .. fence .. '.' .. number .. (is_new and '+ ' or ' ') .. value
   new_record, answer = is_new and advanced == '-' and forgiven(call('HGET', tries, id) or ''), is_new and 1 or 0
   if entry then note(entry, 'save', id, fence, session, name, number, string.sub(redis.sha1hex(value), 1, 12), is_new and 'new' or 'same') end

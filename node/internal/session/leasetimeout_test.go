@@ -120,6 +120,34 @@ func TestANewValueAfterHalfTimeStartsTheTimeoutOfALeaseAgain(t *testing.T) {
 	}
 }
 
+func TestASaveWithoutRenewalKeepsItsValueAndGivesNoTime(t *testing.T) {
+	t.Parallel()
+	for name, savesEarly := range map[string]bool{"it is the first save": false, "it follows an early save": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			virtual.Only(t, func(t *testing.T) {
+				h := newSpace(t)
+				service, o := h.gateway("a").Leases(), queue.JobOptions{Timeout: 20 * time.Second, Backoff: queue.Backoff{Base: time.Hour}}
+				c := h.LeaseDurable(h.gateway("b").Gateway, time.Hour, o)
+				if savesEarly {
+					_, _, err := service.Save(t.Context(), pull.LeaseOf(c), 1, "page", []byte("1"))
+					testkit.Check(t, err)
+				}
+				pass(15 * time.Second)
+				_, _, err := service.SaveWithoutRenewal(t.Context(), pull.LeaseOf(c), 2, "page", []byte("2"))
+				testkit.Check(t, err)
+				pass(7*time.Second + 500*time.Millisecond)
+				if r := h.job(c.ID); r.State != queue.Delayed || r.Errors[0].Reason != queue.ReasonTimeout {
+					t.Fatalf("after its timeout the job is %s: %+v", r.State, r.Errors)
+				}
+				if values := h.job(c.ID).Saved.Values; string(values["page"]) != "2" {
+					t.Errorf("the job has the values %s", values)
+				}
+			})
+		})
+	}
+}
+
 // Redis stalls for 2.5 s after each 6 s, so it never works for a whole lease in one piece.
 func TestLeasesEndHoweverOftenRedisStalls(t *testing.T) {
 	t.Parallel()
