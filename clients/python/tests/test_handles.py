@@ -90,19 +90,19 @@ def test_an_edit_repairs_and_moves_a_dead_job(app: kelpie.App, helper: Jobs | Re
     payload = send.payload(datetime(2080, 1, 2, tzinfo=timezone.utc))
     handle = asyncio.run(stale.aedit(payload=payload, kind="send", priority=0, queue="mail"))
     assert (handle.queue, handle.id, handle.state()) == ("mail", stale.id, "dead")
-    with pytest.raises(kelpie.JobGone):
-        stale.state()
+    assert stale.state() == "dead"
     with pytest.raises(ValueError, match="empty"):
         handle.edit()
     with pytest.raises(kelpie.BadInput):
         handle.edit(priority=10)
-    handle.retry()
+    assert stale.retry()
     helper.drain()
-    assert handle.result() == 2080
+    assert handle.result() == stale.result() == 2080
     with pytest.raises(kelpie.Conflict):
         handle.edit(priority=1)
-    with pytest.raises(kelpie.Conflict):
-        app.enqueue("send", payload, unique="key").edit(queue="mail")
+    unique = app.enqueue("send", payload, unique="key", delay=3600)
+    assert unique.edit(queue="mail").state() == "delayed"
+    assert unique.cancel()
 
 
 def test_a_copy_runs_again_and_keeps_its_type(app: kelpie.App, helper: Jobs | Recorder) -> None:

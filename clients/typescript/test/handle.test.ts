@@ -79,11 +79,12 @@ async function editAndCopy(kelpie: Kelpie): Promise<void> {
   const data = { n: 2n ** 63n };
   const job = await stale.edit({ kind: echo, data, priority: 0, queue: "mail" });
   assert.deepEqual([job.id, job.queue, await job.state()], [stale.id, "mail", "waiting"]);
-  await assert.rejects(stale.state(), JobGone);
+  assert.equal(await stale.state(), "waiting");
   const jobs = [job, await job.copy(), await job.copy({ data: null })];
   assert.equal(new Set(jobs.map(({ id }) => id)).size, 3);
   const unique = await kelpie.enqueue(echo, "a", { unique: "key" });
-  await assert.rejects(unique.edit({ queue: "other" }), { status: 409, state: "waiting" });
+  assert.equal((await unique.edit({ queue: "other" })).queue, "other");
+  assert.equal(await unique.cancel(), true);
 
   if (kelpie instanceof TestKelpie) await kelpie.drain(worker);
   else void worker.run();

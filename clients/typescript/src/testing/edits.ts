@@ -15,13 +15,11 @@ export interface Changes {
 
 /** @internal Returns why a node would refuse the edit. */
 export function refuseEdit(entry: Entry, changes: Changes): Response | undefined {
-  const { state, fields, kind, queue } = entry.job;
+  const { state, fields, queue } = entry.job;
   if (state !== "waiting" && state !== "delayed" && state !== "dead") return wrongState(entry);
   const moves = (changes.set_queue ?? queue) !== queue;
-  const becomesOther = moves || (changes.set_kind ?? kind) !== kind;
   const refuse = (why: string): Response => problem(409, "wrong-state", why, state);
   if (entry.inFlow) return problem(405, "wrong-method", "a TestKelpie cannot edit a job of a flow");
-  if (fields.unique && becomesOther) return refuse("the job has a unique key, which belongs to its kind and queue");
   if (fields.order && moves) return refuse("the job is in an ordered group, whose order a new queue would break");
   return refusePriority(changes);
 }

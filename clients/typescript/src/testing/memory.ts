@@ -65,6 +65,7 @@ const warn: JobIo["warn"] = (job, { topic, text }) => warnOnce(`${topic} ${job.k
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
 export class Memory {
   readonly #entries = new Map<string, Entry>(); // by queue and id
+  readonly #moved = new Map<string, Entry>(); // by a queue that the job has left, and its id
   /** The lines of each started flow, by its id. */
   readonly flows = new Map<string, Record<string, unknown>[]>();
   readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
@@ -128,7 +129,8 @@ export class Memory {
       const advice = pathname.startsWith("/v1/flows") ? "give it the option flows: true" : "use kelpie dev";
       return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: ${advice}`);
     }
-    const entry = this.#entries.get(decodeURIComponent(`${queue} ${id}`));
+    const key = decodeURIComponent(`${queue} ${id}`);
+    const entry = this.#entries.get(key) ?? this.#moved.get(key);
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
     if (action === "edit") return this.#edit(entry, parseJson(String(body)) as Changes);
     if (action === "copy") return this.#copy(entry, parseJson(String(body)) as Changes);
@@ -143,6 +145,7 @@ export class Memory {
     if (queue !== from) {
       if (this.#entries.has(`${queue} ${id}`)) return problem(409, "job-exists", `job ${id} exists in the new queue`);
       this.#entries.delete(`${from} ${id}`);
+      this.#moved.set(`${from} ${id}`, entry);
       this.#entries.set(`${queue} ${id}`, entry);
     }
     applyEdit(entry, changes);

@@ -118,6 +118,7 @@ class Memory:
             others = (old for old in self._recorder.jobs if old is not job)
             if any((old.queue, old.id) == (edited.queue, id) for old in others):
                 raise JobExists(f"job {id} exists in the new queue", 409)
+            job._old_queues += (job.queue,)
             job.kind, job.queue = edited.kind, edited.queue
             job.payload, job.options = edited.payload, edited.options
             return {"id": id, "queue": job.queue}
@@ -171,6 +172,9 @@ class Memory:
         for job in self._recorder.jobs:
             if (job.queue, job.id) == (queue, id):
                 return job
+        for job in reversed(self._recorder.jobs):  # a call follows a job that has moved
+            if job.id == id and queue in job._old_queues:
+                return job
         raise JobGone(f"no such job: {id}")
 
 
@@ -199,8 +203,6 @@ def _changed(job: RecordedJob, changes: dict[str, Any]) -> RecordedJob:
 def _broken_promise(job: RecordedJob, edited: RecordedJob) -> str:
     """Return why a node would refuse the edit, or an empty text."""
     moves = edited.queue != job.queue
-    if "unique" in job.options and (moves or edited.kind != job.kind):
-        return "the job has a unique key, which belongs to its kind and queue"
     if "order" in job.options and moves:
         return "the job is in an ordered group, whose order a new queue would break"
     return ""

@@ -40,3 +40,4 @@ class RecordedJob:
     interruptions: int = 0
     meta: dict[str, str] = field(default_factory=dict)
     _errors_before_retry = 0
+    _old_queues = tuple[str, ...]()
