@@ -73,6 +73,15 @@ func (r *groupRig) sweep() {
 	_ = r.flow.Refresh(r.Context()) // it may be removed
 }
 
+// onlyLook works like a sweeper that dies before its save.
+func (r *groupRig) onlyLook() {
+	p := &pass{runner: r.runner, sender: &sender{store: r.store}, ages: map[string]int64{}}
+	testkit.Check(r, p.read(r.Context(), r.flow.record.UID, nil))
+	jobs, _, err := p.readJobs(r.Context(), testkit.Must(p.choose(r.Context())))
+	testkit.Check(r, err)
+	p.decide(r.Context(), jobs)
+}
+
 // next returns the jobs that can start. A fetch sorts only so many jobs, so it may take several.
 func (r *groupRig) next() []*store.Claim {
 	for range 5 {
@@ -187,11 +196,7 @@ func TestEachRetryFreesHeldJobsInOrder(t *testing.T) {
 func TestARetryKeepsItsOrderIfTheSweeperDiesAfterItsLook(t *testing.T) {
 	r := blockedRig(t, 3)
 	testkit.Check(t, r.flow.Retry(r.Context()))
-	p := &pass{runner: r.runner, sender: &sender{store: r.store}, ages: map[string]int64{}}
-	testkit.Check(t, p.read(r.Context(), r.flow.record.UID, nil))
-	jobs, _, err := p.readJobs(r.Context(), testkit.Must(p.choose(r.Context())))
-	testkit.Check(t, err)
-	p.decide(r.Context(), jobs)
+	r.onlyLook()
 	r.runs("a0 a1 a2 other", nil)
 	r.sweep()
 	r.is("completed, completed 3 0 0 0")
@@ -348,6 +353,22 @@ func TestAHeadThatIsRetriedWaitsForTheJobThatPassesIt(t *testing.T) {
 	r.nothingRuns()
 	r.sweep()
 	r.runs("a0 a1 other", nil)
+}
+
+func TestNoJobStartsBetweenTheRemovalOfItsFlowAndItsCancel(t *testing.T) {
+	r := blockedRig(t, 1, part{"undo", 1, inGroup, Failed, []string{"a"}})
+	undo := r.next()[0]
+	testkit.Check(t, r.revive(0, 0))
+	r.end(undo.Settle("n", errDead))
+	r.sweep()
+	r.nothingRuns()
+	testkit.Check(t, r.flow.Remove(r.Context()))
+	testkit.Must(r.client.Remove(r.Context(), "q", r.id(1, 0), false))
+	r.onlyLook()
+	r.nothingRuns()
+	r.sweep()
+	r.runs("other", nil)
+	r.isFree()
 }
 
 func TestAPassingJobThatDiesHoldsItsStep(t *testing.T) {
