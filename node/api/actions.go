@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -144,7 +145,7 @@ func retryJob(c *call) error {
 		o.Priority = &p
 	}
 	_, err := c.operator().ChangeJob(c.ctx, admin.RetryWith(o), c.queue(), id)
-	if errors.Is(err, queue.ErrNoJob) { // among the dead ones
+	if _, hasMoved := errors.AsType[*store.MovedError](err); errors.Is(err, queue.ErrNoJob) && !hasMoved { // among the dead ones
 		var r queue.Record
 		if r, err = c.findJob(); r.WaitsFor != "" {
 			err = wrongState.errorf("job %s is not dead: it waits for the signal %s, which /signals/%[2]s sends", id, r.WaitsFor)

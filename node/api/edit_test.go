@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -20,6 +21,26 @@ func TestAnEditNeedsBothRolesAndBothQueues(t *testing.T) {
 		c.do(call, `{"set_queue":""}`).want(422, "body.set_queue")
 	}
 	c.do("GET /v1/queues/mail/jobs/j", "").want(200, `"kind":"a"`)
+}
+
+func TestNoCallFollowsAJobIntoAQueueThatItsTokenLacks(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"echo","id":"j","await":true,"delay":"1h","payload":"private"}`).want(201)
+	const job, moved = " /v1/queues/mail/jobs/j", "j was moved to another queue"
+	var wait sync.WaitGroup
+	wait.Go(func() { c.as("mail").do("GET"+job+"?wait=60s", "").want(404, moved) })
+	c.until("GET /metrics", `kelpie_http_token_last_used_timestamp_seconds{token="mail"}`)
+	c.do("POST"+job+"/edit", `{"set_queue":"default"}`).want(200)
+	for call, body := range map[string]string{
+		"GET" + job: "", "DELETE" + job: "", "POST" + job + "/cancel": "", "POST" + job + "/retry": "", "POST" + job + "/copy": "{}",
+		"POST" + job + "/reschedule": `{"delay":"0s"}`, "POST" + job + "/edit": `{"set_priority":1}`, "POST" + job + "/signals/go": "true",
+	} {
+		c.as("mail").do(call, body).want(404, moved)
+	}
+	c.do("POST"+job+"/reschedule", `{"delay":"0s"}`).want(200, `"queue":"default"`)
+	c.do("GET"+job+"?wait=60s", "").want(200, `"result":"private"`)
+	wait.Wait()
 }
 
 func TestAJobIsEditedAndCopied(t *testing.T) {

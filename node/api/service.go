@@ -196,6 +196,7 @@ func (c *call) run() (err error) {
 	}
 	if c.r.PathValue("id") != "" {
 		c.ctx = store.ReportQueue(store.WithinQueues(c.ctx, c.caller.MayUse), &c.movedTo)
+		c.r = c.r.WithContext(c.ctx) // a wait takes its context from the request
 	}
 	return c.route.serve(c)
 }

@@ -22,7 +22,7 @@ type Selection struct {
 	Reason string `json:"reason,omitempty" doc:"Only jobs whose last error has one of these reasons, between commas."`
 	Error  string `json:"error,omitempty" doc:"Only jobs whose last error contains this text, ignoring case."`
 	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
-	Failed string `json:"failed,omitempty" doc:"yes: only jobs with an error, such as delayed jobs that wait for a retry. no: only the others."`
+	Failed string `json:"failed,omitempty" doc:"yes: only jobs with an error, such as delayed jobs that wait for a retry, but not those that you have postponed. no: only the others."`
 	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
 	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
 
@@ -65,7 +65,7 @@ var Fields = []Field{{
 		return rule(queue.CheckCause(strings.ToLower(v)) == nil, `must be a code of 8 letters and digits from "kelpie dead summary"`)
 	},
 }, {
-	Name: "failed", Arg: "yes|no", Help: "yes: only jobs with an error, such as delayed jobs that wait for a retry; no: only the others",
+	Name: "failed", Arg: "yes|no", Help: "yes: only jobs with an error, such as retries, but not those that you have postponed; no: only the others",
 	In:    func(s *Selection) *string { return &s.Failed },
 	Check: func(v string) error { return rule(v == "yes" || v == "no", "must be yes or no") },
 }, {

@@ -129,8 +129,8 @@ export class Memory {
       const advice = pathname.startsWith("/v1/flows") ? "give it the option flows: true" : "use kelpie dev";
       return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: ${advice}`);
     }
-    const key = decodeURIComponent(`${queue} ${id}`);
-    const entry = this.#entries.get(key) ?? this.#moved.get(key);
+    const place = decodeURIComponent(`${queue} ${id}`);
+    const entry = this.#entries.get(place) ?? this.#moved.get(place);
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
     if (action === "edit") return this.#edit(entry, parseJson(String(body)) as Changes);
     if (action === "copy") return this.#copy(entry, parseJson(String(body)) as Changes);
