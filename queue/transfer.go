@@ -46,7 +46,8 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 	}
 	all := make([]byte, len(ids))
 	for i, id := range ids {
-		if all[i] = taken[id]; all[i] == 0 {
+		all[i] = taken[id]
+		if all[i] == 0 {
 			all[i], outcomes = outcomes[0], outcomes[1:]
 		}
 		if slices.Contains(refused, id) {
@@ -59,7 +60,8 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 // findRoom prepares both queues for the next step.
 func (r *editor) findRoom(ctx context.Context) error {
 	free, err := r.client.store.Link(ctx, r.queue, r.edit.Queue)
-	if r.room = free - spareMemory; err == nil && r.room <= 0 {
+	r.room = free - spareMemory
+	if err == nil && r.room <= 0 {
 		return fmt.Errorf("%w: a move needs more than %d KiB of free memory", ErrFull, spareMemory>>10)
 	}
 	return err

@@ -48,7 +48,8 @@ func killMoves(t *testing.T, url string) {
 		cancel := []string{"jobs", "cancel", "-q", old}
 		for i, r := range c.EnqueueMany(ctx, jobs) {
 			testkit.Check(t, r.Err)
-			if queues[r.ID] = old; round%2 == 0 && i%7 == 0 { // in the other rounds only the sweeper helps
+			queues[r.ID] = old
+			if round%2 == 0 && i%7 == 0 { // in the other rounds only the sweeper helps
 				cancel, cancelled[r.ID] = append(cancel, r.ID), true
 			}
 		}
