@@ -72,7 +72,22 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return Record{}, err
 	}
-	return follow(ctx, c, queue, id, func(queue string) (Record, error) { return c.waitHere(ctx, queue, id) })
+	r, missed := c.waitHere(ctx, queue, id)
+	if !errors.Is(missed, ErrNoJob) {
+		return r, missed
+	}
+	for { // the search for a job that has moved also outlasts an outage
+		err := c.store.FollowAfter(ctx, missed, queue, id, func(queue string) (err error) {
+			r, err = c.waitHere(ctx, queue, id)
+			return err
+		})
+		if err == nil || !isOutage(err) {
+			return r, err
+		}
+		if err := c.sleep(ctx, &listener{queue: queue, id: id}, 200*time.Millisecond); err != nil {
+			return Record{}, err
+		}
+	}
 }
 
 func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error) {
