@@ -35,10 +35,11 @@ func (b *bench) measure(ctx context.Context) error {
 			fmt.Fprintf(b.progress, "run %d of %d, sync %v\n", run+1, b.runs, sync)
 			t := turn{}
 			b.report.Runs = append(b.report.Runs, runFigures{Sync: sync, Systems: t})
-			for _, version := range b.checkouts {
+			for i := range b.checkouts {
 				if !slices.Contains(b.systems, kelpieName) {
 					break
 				}
+				version := b.checkouts[(run+i)%len(b.checkouts)] // each is the first in turn
 				if err := b.withHosts(ctx, sync, func(h *hosts) error { return b.measureKelpie(ctx, h, version, t) }); err != nil {
 					return fmt.Errorf("%s: %w", version.label, err)
 				}
