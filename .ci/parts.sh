@@ -8,7 +8,7 @@ go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
 chaos      crash-loop delayed-kills machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
-chaos      machine-files machine-slow-replica
+chaos      machine-files machine-slow-replica output output-failover
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits
@@ -183,8 +183,8 @@ part_first-job() {
 }
 # the clients' benchmark, which judges memory and that each job runs once, but no speed
 part_clients-bench() { make bench-clients ARGS=--memory; make bench-clients ARGS="--rounds 1"; }
-# the dashboard in Chromium
-part_browser() { need chromium:chromium; need_packages fonts-liberation; sh .ci/browser.sh; }
+# the dashboard in Chromium, also behind a single sign-on
+part_browser() { need chromium:chromium; need_packages fonts-liberation; unpack caddy caddy; need_oauth2_proxy; sh .ci/browser.sh; }
 
 # the tests that start a Redis Cluster of their own
 part_masters() {

@@ -52,6 +52,14 @@ need_mysql() {
 	micromamba create --yes --quiet --prefix "$PWD/.cache/mysql" --override-channels --channel conda-forge mysql-server
 }
 
+# Debian has no oauth2-proxy.
+need_oauth2_proxy() {
+	PATH=$PATH:$PWD/.cache/oauth2-proxy/bin
+	! command -v oauth2-proxy >/dev/null || return 0
+	command -v micromamba >/dev/null || { echo "oauth2-proxy is missing: install it, or micromamba" >&2; return 1; }
+	micromamba create --yes --quiet --prefix "$PWD/.cache/oauth2-proxy" --override-channels --channel conda-forge oauth2-proxy
+}
+
 # unpack PROGRAM PACKAGE puts a program into .cache/bin, with the libraries that this machine lacks.
 # Installing the package would start a service.
 unpack() (

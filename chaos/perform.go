@@ -122,10 +122,15 @@ func (r *run) work(ctx context.Context) error {
 			}
 		})
 	}
+	readers := r.followOutputs(ctx)
+	defer readers.close()
 	if err := r.runFaults(ctx); err != nil {
 		return err
 	}
-	return r.waitForEnd(ctx)
+	if err := r.waitForEnd(ctx); err != nil {
+		return err
+	}
+	return readers.finish(ctx)
 }
 
 // runFaults starts the producers and the flows, and does the planned faults. It returns when the

@@ -57,12 +57,12 @@ func (c Config) checkBreaker(e *ConfigError) {
 
 // unservedBreakers finds settings of kinds that cannot run here: the name may be misspelt. The
 // kinds of pull workers are not known in advance.
-func (n *Node) unservedBreakers(e *ConfigError, c Config) {
+func (c Config) unservedBreakers(e *ConfigError, handlers map[string]queue.Handler) {
 	if c.Workers == NoWorkers || c.HTTPTokens != "" || c.HTTPOpen {
 		return
 	}
 	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
-		if kind != store.AnyKind && n.handlers[kind] == nil {
+		if kind != store.AnyKind && handlers[kind] == nil {
 			e.add("Breaker", "kind %s: has a breaker setting but no handler here, and this node serves no pull workers", kind)
 		}
 	}

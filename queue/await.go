@@ -45,21 +45,28 @@ func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err err
 	if err == nil {
 		r, err = c.Wait(ctx, r.Queue, id)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return out, err
-	case r.State == Cancelled:
-		err = ErrCancelled
-	case r.State == Dead && len(r.Errors) > 0:
-		err = fmt.Errorf("%w: %s", ErrDead, ErrorLine(r.Errors[0].Error))
-	case r.State == Dead:
-		err = ErrDead
-	case len(r.Result) > 0:
+	}
+	if err = r.failure(); err == nil && len(r.Result) > 0 {
 		if err = decode(r.Result, &out); err != nil {
 			err = fmt.Errorf("result cannot be decoded: %w%w", err, store.BadInput)
 		}
 	}
 	return out, store.Wrap("await", r.Queue, id, err)
+}
+
+// failure returns ErrDead or ErrCancelled for a job that has ended so, and else nil.
+func (r *Record) failure() error {
+	switch {
+	case r.State == Cancelled:
+		return ErrCancelled
+	case r.State == Dead && len(r.Errors) > 0:
+		return fmt.Errorf("%w: %s", ErrDead, ErrorLine(r.Errors[0].Error))
+	case r.State == Dead:
+		return ErrDead
+	}
+	return nil
 }
 
 // Wait waits until a job is completed, dead or cancelled, and returns it. The job needs
@@ -72,20 +79,26 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return Record{}, err
 	}
-	r, missed := c.waitHere(ctx, queue, id)
+	var r Record
+	err := c.followPatiently(ctx, queue, id, func(queue string) (err error) {
+		r, err = c.waitHere(ctx, queue, id)
+		return err
+	})
+	return r, err
+}
+
+// followPatiently is Store.Follow for a wait. The search for a job that has moved outlasts an outage.
+func (c *Client) followPatiently(ctx context.Context, queue, id string, wait func(queue string) error) error {
+	missed := wait(queue)
 	if !errors.Is(missed, ErrNoJob) {
-		return r, missed
+		return missed
 	}
-	for { // the search for a job that has moved also outlasts an outage
-		err := c.store.FollowAfter(ctx, missed, queue, id, func(queue string) (err error) {
-			r, err = c.waitHere(ctx, queue, id)
+	for {
+		if err := c.store.FollowAfter(ctx, missed, queue, id, wait); err == nil || !isOutage(err) {
 			return err
-		})
-		if err == nil || !isOutage(err) {
-			return r, err
 		}
 		if err := c.sleep(ctx, &listener{queue: queue, id: id}, 200*time.Millisecond); err != nil {
-			return Record{}, err
+			return err
 		}
 	}
 }
@@ -110,11 +123,7 @@ func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error)
 // waitForEnd reads a job whenever l is notified, and polls for ends that nobody announces.
 func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (Record, error) {
 	for began := time.Now(); ; {
-		pause := c.ends.poll
-		if !announced || c.ends.failure() != nil {
-			pause = min(max(time.Since(began)/8, 50*time.Millisecond), pause)
-		}
-		if err := c.sleep(ctx, l, pause); err != nil {
+		if err := c.sleep(ctx, l, c.pollPause(began, announced)); err != nil {
 			return Record{}, err
 		}
 		places, err := c.store.Places(ctx, l.queue, []string{l.id}) // reads no payload
@@ -129,6 +138,14 @@ func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (R
 		}
 		announced = announced && err == nil // the notification may be used up
 	}
+}
+
+// pollPause returns the time until a wait reads its job again. announced says that the job's end is.
+func (c *Client) pollPause(began time.Time, announced bool) time.Duration {
+	if announced && c.ends.failure() == nil {
+		return c.ends.poll
+	}
+	return min(max(time.Since(began)/8, 50*time.Millisecond), c.ends.poll)
 }
 
 func isFinal(s State) bool { return s == Completed || s == Dead || s == Cancelled }

@@ -28,7 +28,7 @@ func oldSessionsRunLastRelease(t testing.TB) scriptEdit {
 	if !found {
 		t.Fatal("the old script reads no clock")
 	}
-	return scriptEdit{"exchange", clock, clock + "if string.find(ARGV[1], '^old') then return (function()\n" + old + "\nend)() end\n"}
+	return scriptEdit{"exchange", clock, clock + "if string.find(ARGV[1], '^old') then return (function()\ntable.remove(KEYS, 24) -- output, which it does not know\n" + old + "\nend)() end\n"}
 }
 
 // shortLooks lets a call read only a few jobs in vain, so that walks take several calls.

@@ -69,7 +69,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
 		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
 	}
-	s.Deliver = c.deliver
+	s.Deliver, s.AwaitOutput, s.RunSchedule = c.deliver, c.awaitOutput, c.runScheduleAt
 	return c, nil
 }
 

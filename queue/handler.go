@@ -56,6 +56,7 @@ type (
 	//	func Log(line string)
 	//	func Result(v any) (err error)
 	//	func KeepsResult() bool
+	//	func Output() io.Writer
 	//	func Load(ctx context.Context, name string, v any) (found bool, err error)
 	//	func Save(ctx context.Context, name string, v any) error
 	//	func WaitFor(ctx context.Context, name string, timeout time.Duration, v any) (came bool, err error)

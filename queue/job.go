@@ -198,6 +198,7 @@ type Record struct {
 	Order           Order
 	Meta            Meta
 	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
+	Schedule        string // the name of the schedule that has started it, or ""
 
 	Saved    Saved  // its values, signals and open waits; empty in lists
 	WaitsFor string // the signal that a delayed job waits for, until DueAt
@@ -237,6 +238,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
 		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
+		Schedule: h.Schedule,
 	}
 	if err != nil {
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)

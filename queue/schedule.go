@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -24,7 +25,18 @@ type Schedule struct {
 	Job     Request
 	Missed  MissedPolicy  // default MissedOnce
 	Overlap OverlapPolicy // default OverlapAllow
+
+	// Expect says how long after its tick a run must have completed. Otherwise the schedule is late,
+	// which is a problem for operators and stops nothing. It also keeps the last 20 runs, and puts
+	// the error of a dead run into its notification. Default: none.
+	Expect time.Duration
 }
+
+// The values of Schedule.Expect beside a duration.
+const (
+	ExpectAuto = lateness.Auto // a run must start within an hour, and complete within a day
+	ExpectOff  = lateness.Off  // the schedule is never late
+)
 
 // MissedPolicy says what happens to ticks that are more than MissedAfter late.
 type MissedPolicy string
@@ -97,7 +109,7 @@ func (s Schedule) Definition() (store.ScheduleDefinition, error) {
 	}
 	return store.ScheduleDefinition{
 		Name: s.Name, Cron: strings.Join(strings.Fields(s.Cron), " "), Zone: s.Zone, Missed: string(s.Missed), Overlap: string(s.Overlap),
-		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header,
+		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header + store.ExpectOption(s.Expect),
 	}, nil
 }
 
@@ -112,6 +124,8 @@ func (s *Schedule) prepare() error {
 		return fmt.Errorf("missed %.40q: must be once, skip or all", s.Missed)
 	case s.Overlap != OverlapAllow && s.Overlap != OverlapSkip && s.Overlap != OverlapReplace:
 		return fmt.Errorf("overlap %.40q: must be allow, skip or replace", s.Overlap)
+	case lateness.Check(s.Expect) != nil:
+		return fmt.Errorf("expect %v: %w", s.Expect, lateness.ErrRule)
 	case s.Job.ID != "" || s.Job.Unique != "":
 		return errors.New("its job cannot have an ID or a unique key; use OverlapSkip to run one job at a time")
 	case s.Job.Delay != 0 || !s.Job.At.IsZero():
@@ -126,7 +140,7 @@ func (s *Schedule) prepare() error {
 func scheduleOf(d store.ScheduleDefinition) Schedule {
 	h := d.JobHeader()
 	return Schedule{
-		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap),
+		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap), Expect: h.Expect,
 		Job: Request{Kind: h.Kind, Payload: d.Payload, JobOptions: JobOptions{
 			Queue: d.Queue, Priority: &h.Priority, MaxAttempts: h.MaxAttempts, Backoff: h.Backoff, Timeout: h.Timeout, Retention: h.Retention,
 			Expires: h.Expires, Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,

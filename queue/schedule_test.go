@@ -47,7 +47,8 @@ func TestAScheduleKeepsTheOptionsOfItsJob(t *testing.T) {
 		enqueued, err := s.c.Enqueue(s.ctx, job)
 		s.ok(err)
 		a, b := s.record(scheduled), s.record(enqueued)
-		if a.ID = b.ID; !reflect.DeepEqual(a, b) {
+		a.ID, b.Schedule = b.ID, "s"
+		if !reflect.DeepEqual(a, b) {
 			t.Errorf("scheduled %+v\nenqueued  %+v", a, b)
 		}
 		s.conserved()

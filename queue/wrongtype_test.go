@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
@@ -96,6 +97,10 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: got[0].ID, Token: got[0].Token(), Log: []string{"line"}}})
 			return err
 		},
+		"appendoutput": func() error {
+			_, err := s.c.store.WriteOutput(s.ctx, q, []store.OutputWrite{{ID: got[0].ID, Token: got[0].Token(), Piece: joboutput.Piece{Text: []byte("text")}}})
+			return err
+		},
 		"flowlook": func() error {
 			_, err := s.c.store.Run(s.ctx, store.FlowLookScript, q, 1, 1, "dead", 1, "missing", 0)
 			return store.Wrap("look", q, "", err)
@@ -116,7 +121,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 }
 
 // callOrder is an order in which each of the calls finds something to do.
-var callOrder = []string{"report", "enqueue", "revive", "reschedule", "repair", "cancel", "exchange", "beat", "promote", "reclaim", "trim", "raise", "condemn",
+var callOrder = []string{"report", "appendoutput", "enqueue", "revive", "reschedule", "repair", "cancel", "exchange", "beat", "promote", "reclaim", "trim", "raise", "condemn",
 	"purge", "remove", "pause", "configure", "retire", "restore"}
 
 // furnish fills every key of the space, so that each script has something to do.

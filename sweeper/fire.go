@@ -32,9 +32,11 @@ func (t *term) checkSchedules(ctx context.Context) {
 	var checker scheduler.Checker
 	count, client := &t.s.count, t.s.o.Space
 	defer count.scheduleProblems.Store(0)
+	defer count.scheduleHealth.Store(nil)
 	for wait := soon; pause(ctx, wait, nil); {
 		if wait = soon; !count.schedules.InUse.Load() {
 			count.scheduleProblems.Store(0)
+			count.scheduleHealth.Store(nil)
 			continue
 		}
 		began := time.Now()
@@ -45,6 +47,7 @@ func (t *term) checkSchedules(ctx context.Context) {
 		}
 		if t.s.record(ctx, "check schedules", err); err == nil {
 			count.scheduleProblems.Store(int64(len(slices.DeleteFunc(found, func(p scheduler.Problem) bool { return p.Early }))))
+			count.scheduleHealth.Store(new(scheduler.HealthOf(all)))
 			wait = min(max(every, 100*time.Since(began)), 10*every)
 		}
 	}
@@ -75,4 +78,13 @@ func scheduleStats(c *scheduler.Counters, problems int64, sweeping bool) Schedul
 		out.Active, out.Overdue, out.Problems = c.Active.Load(), time.Duration(c.Overdue.Load()), problems
 	}
 	return out
+}
+
+// ScheduleHealth returns the last result of the check of schedules, or nothing for a candidate. It is for
+// Kelpie's own packages and may change with any release.
+func (s *Sweeper) ScheduleHealth() []scheduler.Health {
+	if all := s.count.scheduleHealth.Load(); all != nil {
+		return *all
+	}
+	return nil
 }

@@ -182,6 +182,7 @@ type counters struct {
 
 	schedules        scheduler.Counters
 	scheduleProblems atomic.Int64
+	scheduleHealth   atomic.Pointer[[]scheduler.Health]
 
 	swept atomic.Pointer[time.Time]
 }

@@ -106,7 +106,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
 		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused, j.checkAhead, j.checkResume, j.checkSignals, j.checkGrowth, j.checkMachines,
-		j.checkTakenAhead, j.checkEdits, j.checkHealthy, j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
+		j.checkTakenAhead, j.checkEdits, j.checkOutputs, j.checkHealthy, j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()
 	}

@@ -183,6 +183,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 	{edited, "every job that left its queue arrived once, none was in two queues, and each ran with the values of its last edit"},
+	{followed, "every follower ended with the text of the last attempt, or was told what is missing"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
 	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, and no healthy one was blamed or stopped"},
 	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
@@ -291,6 +292,7 @@ var Coverages = []string{
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
 	evidence.MovedJobs, evidence.KilledBeforeArrival, evidence.KilledAfterArrival, evidence.EditedRuns, evidence.EditedPayloads, evidence.MovedOnlyAttempts,
+	evidence.FollowedOutputs, evidence.RestartedOutputs, evidence.FollowersOfNewNode,
 	evidence.CancelOfMissingJob, evidence.RemovalBeforeStep, evidence.EndDuringLostLooks, evidence.CancelOnDeadNode, evidence.LateResult,
 }
 

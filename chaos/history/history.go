@@ -53,6 +53,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
 // Names of the files.
@@ -120,6 +122,7 @@ type History struct {
 	FaultEvents []FaultEvent
 	Samples     []Sample
 	Usage       []Usage
+	Followed    []evidence.Followed
 	Clock       *Clock
 	Final       *Final // nil: the run did not finish
 }
@@ -138,6 +141,7 @@ func Read(dir string) (*History, error) {
 		Lines(filepath.Join(dir, FaultsFile), &h.FaultEvents),
 		Lines(filepath.Join(dir, SamplesFile), &h.Samples),
 		Lines(filepath.Join(dir, UsageFile), &h.Usage),
+		Lines(filepath.Join(dir, evidence.FollowedFile), &h.Followed),
 		Lines(filepath.Join(dir, ClockFile), &ticks),
 		ledgers(filepath.Join(dir, LedgerDir), &h.Marks),
 	)

@@ -76,7 +76,8 @@ type Work struct {
 	Grouped   int `json:"grouped,omitempty"`   // share with a group; the run also changes limits and rates
 	Flows     int `json:"flows,omitempty"`     // number of flows, beside the other jobs
 
-	Edited bool `json:"edited,omitempty"` // the run edits and moves jobs, and kills these commands
+	Edited  bool `json:"edited,omitempty"`  // the run edits and moves jobs, and kills these commands
+	Written bool `json:"written,omitempty"` // each attempt writes output, which the run follows through the nodes
 
 	GroupedQueue string `json:"grouped_queue,omitempty"` // the only queue with groups; default: all have some
 	LimitedQueue string `json:"limited_queue,omitempty"` // the run sets and removes its limit and its rate

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -141,7 +142,7 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 			return string(Fail), err
 		}
 	}
-	if err := history.Sleep(deadline, length); err != nil {
+	if err := t.pass(deadline, length, job); err != nil {
 		return cut, err
 	}
 	if w.isFailing() { // a completion would close the breaker
@@ -163,6 +164,20 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 		}
 	}
 	return string(OK), nil
+}
+
+// pass lets the time of an attempt pass.
+func (t Task) pass(ctx context.Context, length time.Duration, job *queue.Job[[]byte]) error {
+	if !t.Writes {
+		return history.Sleep(ctx, length)
+	}
+	for n := range evidence.OutputLines {
+		if err := history.Sleep(ctx, length/evidence.OutputLines); err != nil {
+			return err
+		}
+		fmt.Fprint(job.Output(), evidence.OutputLine(job.Fence, n))
+	}
+	return nil
 }
 
 // cause returns why a context ended: a fixed word if the node ended it, or else the error

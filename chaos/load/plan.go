@@ -145,7 +145,8 @@ func (p *planner) job(i int) {
 	if p.share(p.w.Chosen) {
 		d.ID = fmt.Sprintf("chosen-%d", i+1)
 	}
-	if p.share(kept) {
+	d.Task.Writes = p.w.Written
+	if p.share(kept) || p.w.Written {
 		d.Retention = max(retention, 2*p.s.Duration)
 	}
 	if p.share(padded) {

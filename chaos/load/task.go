@@ -72,6 +72,7 @@ type Task struct {
 	Hold     time.Duration `json:"hold,omitempty"`     // each attempt holds the job's group so long, ns
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues
 	Pad      string        `json:"pad,omitempty"`      // a filler
+	Writes   bool          `json:"writes,omitempty"`   // each attempt writes output while it runs
 
 	// Of a job that saves or waits.
 	Wait  time.Duration `json:"wait,omitempty"`  // it first waits for its signal, at most so long, ns

@@ -34,6 +34,7 @@ type cluster struct {
 	starts int
 
 	token    string // has all rights
+	producer string // may only enqueue
 	outsider string // has all roles, for a queue that no test uses
 }
 
@@ -87,7 +88,9 @@ func startCluster(t *testing.T, group *process.Group) *cluster {
 	check(t, err)
 	c.client, err = queue.New(rdb, queue.Options{})
 	check(t, err)
-	c.token, c.outsider = c.newToken(t, "all", "*"), c.newToken(t, "outsider", "elsewhere")
+	const allRoles = "enqueue,cancel,work,read,payload,operate"
+	c.token, c.outsider = c.newToken(t, "all", "*", allRoles), c.newToken(t, "outsider", "elsewhere", allRoles)
+	c.producer = c.newToken(t, "producer", "*", "enqueue")
 	for i := range nodes {
 		c.start(t, i)
 	}
@@ -96,9 +99,9 @@ func startCluster(t *testing.T, group *process.Group) *cluster {
 
 func (c *cluster) tokenFile() string { return filepath.Join(c.group.Dir(), "tokens") }
 
-func (c *cluster) newToken(t *testing.T, name, queues string) string {
+func (c *cluster) newToken(t *testing.T, name, queues, roles string) string {
 	cmd := exec.Command(c.binary, "token", "new", "--name", name, "--queue", queues,
-		"--role", "enqueue,cancel,work,read,payload,operate", "--file", c.tokenFile())
+		"--role", roles, "--file", c.tokenFile())
 	cmd.Env = []string{"KELPIE_CONFIG=off"}
 	out, err := cmd.Output()
 	check(t, err)

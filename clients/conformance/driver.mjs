@@ -78,6 +78,8 @@ async function collect(items, convert) {
 const handles = new Map();
 const handleOf = (id) => handles.get(id) ?? kelpie.job(queue, id);
 
+const follow = (id) => collect(handleOf(id).output(), (part) => ({ ...part, at_ms: Date.now() }));
+
 async function withSqlite(file, use) {
   const { default: sqlite } = await import("node-sqlite3-wasm"); // Node 20 has no node:sqlite
   const db = new sqlite.Database(file);
@@ -108,6 +110,7 @@ const commands = {
     return { outcomes: (await Promise.all(calls)).map(outcomeOf) };
   },
   result: async ({ id, timeout_ms }) => ({ result: (await handleOf(id).result({ timeout: timeout_ms })) ?? null }),
+  output: async ({ ids }) => ({ result: await Promise.all(ids.map(follow)) }),
   cancel: async ({ id }) => void (await handleOf(id).cancel()),
   signal: ({ id, name, value }) => handleOf(id).signal(name, value),
   set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
@@ -221,6 +224,13 @@ const calls = {
   all: ({ calls: inner }, job) => Promise.all(inner.map((call) => calls[call.op](call, job))),
   wait_for: ({ name, ms }, job) => job.waitFor(name, ms),
   sleep: sleepUntil,
+  write: ({ text, times = 1 }, job) => job.write(text.repeat(times)),
+  async words({ times, ms }, job) {
+    for (let n = 0; n < times; n++) {
+      job.write(`${job.attempt}:${n}:${Date.now()} `);
+      await job.sleep(ms);
+    }
+  },
   fail(_, job) {
     if (job.attempt === 1) throw new RetryIn(0);
   },

@@ -339,6 +339,10 @@ async def arun_step(job: kelpie.Job, call: dict[str, Any]) -> Any:
     return value_of(call) or job.fence
 
 
+def write_word(job: kelpie.Job, number: int) -> None:
+    job.write(f"{job.attempt}:{number}:{time.time_ns() // 10**6} ")
+
+
 def run_in_threads(job: kelpie.Job, calls: list[dict[str, Any]]) -> list[Any]:
     with ThreadPoolExecutor(len(calls)) as pool:
         runs = [pool.submit(contextvars.copy_context().run, run_call, job, one) for one in calls]
@@ -369,6 +373,12 @@ def run_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
             job.sleep(call.get("ms", 0) / 1000)
             while is_closed(call.get("until")):
                 job.sleep(0.02)
+        case "write":
+            job.write(call["text"] * call.get("times", 1))
+        case "words":
+            for number in range(call["times"]):
+                write_word(job, number)
+                job.sleep(call["ms"] / 1000)
         case "fail" if job.attempt == 1:
             raise kelpie.RetryIn(0)
     return None
@@ -400,6 +410,12 @@ async def arun_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
             await asyncio.sleep(call.get("ms", 0) / 1000)
             while is_closed(call.get("until")):
                 await asyncio.sleep(0.02)
+        case "write":
+            job.write(call["text"] * call.get("times", 1))
+        case "words":
+            for number in range(call["times"]):
+                write_word(job, number)
+                await asyncio.sleep(call["ms"] / 1000)
         case "fail" if job.attempt == 1:
             raise kelpie.RetryIn(0)
     return None
@@ -529,6 +545,24 @@ def enqueue_each(jobs: list[dict[str, Any]]) -> list[Any]:
         return [future.exception() or future.result() for future in futures]
 
 
+def follow_all(ids: list[str]) -> list[Any]:
+    """Follow all jobs at once. Return the parts of each, with the time of their arrival."""
+
+    def timed(part: kelpie.OutputPart) -> dict[str, Any]:
+        return dataclasses.asdict(part) | {"at_ms": time.time_ns() // 10**6}
+
+    async def follow(id: str) -> list[Any]:
+        return [timed(part) async for part in app.job(QUEUE, id).aoutput()]
+
+    async def gather() -> list[Any]:
+        return list(await asyncio.gather(*map(follow, ids)))
+
+    if IS_ASYNC:
+        return asyncio.run(gather())
+    with ThreadPoolExecutor(len(ids)) as pool:
+        return list(pool.map(lambda id: list(map(timed, app.job(QUEUE, id).output())), ids))
+
+
 def outcome_of(one: Any) -> dict[str, Any]:
     if isinstance(one, kelpie.JobHandle):
         return {"id": one.id}
@@ -554,6 +588,8 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
         case "result":
             handle = handles.get(command["id"]) or app.job(QUEUE, command["id"])
             return {"result": call(handle, "result", **pick(command, timeout="timeout_ms"))}
+        case "output":
+            return {"result": follow_all(command["ids"])}
         case "cancel":
             call(app.job(QUEUE, command["id"]), "cancel")
         case "signal":

@@ -99,7 +99,7 @@ func TestTheAdviceOfAlertsCanBeTyped(t *testing.T) {
 		t.Fatalf("found %d commands only", len(commands))
 	}
 	for _, c := range commands {
-		args := strings.Fields(strings.ReplaceAll(c[1], "{{ $labels.queue }}", "mail"))
+		args := strings.Fields(strings.NewReplacer("{{ $labels.queue }}", "mail", "{{ $labels.schedule }}", "backup").Replace(c[1]))
 		cmd, rest, err := root.New().Find(args)
 		if err == nil {
 			err = cmd.ParseFlags(rest)

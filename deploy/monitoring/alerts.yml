@@ -301,6 +301,13 @@ groups:
           summary: The sweeper cannot start the job of a schedule.
           description: '"kelpie schedules list" marks the schedule as overdue. "kelpie doctor" finds the usual causes, such as a full Redis.'
 
+      - alert: KelpieScheduleLate
+        expr: max by (job, schedule) (max_over_time(kelpie_schedule_late[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'Schedule {{ $labels.schedule }} has had no successful run within its expect.'
+          description: '"kelpie schedules show {{ $labels.schedule }}" names the cause. For example, its job waits, hangs or has expired, or it is paused.'
+
       - alert: KelpieScheduleProblem
         expr: max by (job) (max_over_time(kelpie_schedule_problems[2m])) > 0
         for: 5m

@@ -653,6 +653,20 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieScheduleProblem",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
 
+  - name: a schedule is late, and the sweeper changes meanwhile
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_schedule_late{job="kelpie",instance="a",schedule="backup"}', values: '0x19 1x40 stale'}
+      - {series: 'kelpie_schedule_late{job="kelpie",instance="b",schedule="backup"}', values: '_x64 1x40 0x95'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 15m45s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieScheduleLate",alertstate="firing",severity="warning",job="kelpie",schedule="backup"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
+
   - name: no node has a handler for a kind
     interval: 15s
     input_series:

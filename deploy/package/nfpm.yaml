@@ -102,6 +102,9 @@ contents:
   - src: deploy/proxy/Caddyfile
     dst: /usr/share/kelpie/Caddyfile
     file_info: {mode: 0644}
+  - src: deploy/proxy/sign-on.Caddyfile
+    dst: /usr/share/kelpie/sign-on.Caddyfile
+    file_info: {mode: 0644}
   - src: deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
     dst: /usr/share/kelpie/
     file_info: {mode: 0644}

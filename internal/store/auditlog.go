@@ -19,6 +19,12 @@ type AuditEntry struct {
 	Target string    `json:"target,omitempty"` // a job id, flow, group, node, schedule or rule
 	Count  int       `json:"count,omitempty"`  // jobs that it changed
 	Detail string    `json:"detail,omitempty"` // such as the filter or the new limit; never a payload
+	Kind   string    `json:"kind,omitempty"`   // of the one job or the schedule (format 1.8)
+	Job    string    `json:"job,omitempty"`    // the one job that it changed or started (format 1.8)
+
+	// IsRoutine puts the entry into the list routine (format 1.8). So the calls of programs cannot push
+	// the actions of people out of the list acts.
+	IsRoutine bool `json:"-"`
 }
 
 // The values of AuditEntry.What.
@@ -60,8 +66,9 @@ const (
 )
 
 const (
-	// MaxAuditEntries is how many entries the audit log keeps.
-	MaxAuditEntries = 1000
+	// MaxAuditEntries is how many entries the audit log keeps in its two lists.
+	MaxAuditEntries = 2 * auditListSize
+	auditListSize   = 1000
 
 	recordTimeout = 3 * time.Second
 )
@@ -76,7 +83,7 @@ func WithActor(ctx context.Context, who string) context.Context {
 // Actor returns the name that WithActor has set, or "".
 func Actor(ctx context.Context) string {
 	who, _ := ctx.Value(actorKey{}).(string)
-	return Shorten(who, 200)
+	return Shorten(who, 1000) // a user's name has up to 800 bytes, and its token follows
 }
 
 // Record adds an action that has happened to the audit log, also if ctx has ended. Who
@@ -88,15 +95,30 @@ func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 	if err == nil {
 		a.At, a.Who = now.Truncate(time.Millisecond), cmp.Or(a.Who, Actor(ctx))
 		a.Target, a.Detail = Shorten(a.Target, 250), Shorten(a.Detail, 300)
-		err = c.pushJSON(ctx, "acts", a, MaxAuditEntries)
+		list := "acts"
+		if a.IsRoutine {
+			list = "routine"
+		}
+		err = c.pushJSON(ctx, list, a, auditListSize)
 	}
 	return Wrap("write the audit log", "", "", err)
 }
 
-// AuditLog returns the newest n entries of the audit log, the newest first, with one command.
+// AuditLog returns the newest n entries of both lists of the audit log, the newest first.
 func (c *Store) AuditLog(ctx context.Context, n int) ([]AuditEntry, error) {
-	list, err := c.Redis.LRange(ctx, c.Keys.Shared("acts"), 0, int64(n-1)).Result()
-	return decodeEach[AuditEntry](list), Wrap("read the audit log", "", "", err)
+	pipe := c.Redis.Pipeline()
+	acts, routine := pipe.LRange(ctx, c.Keys.Shared("acts"), 0, int64(n-1)), pipe.LRange(ctx, c.Keys.Shared("routine"), 0, int64(n-1))
+	err := PipelineError(pipe.Exec(ctx))
+	a, b := decodeEach[AuditEntry](acts.Val()), decodeEach[AuditEntry](routine.Val())
+	all := make([]AuditEntry, 0, min(n, len(a)+len(b)))
+	for len(all) < cap(all) { // each list keeps its order, also if the clock was set back
+		if len(b) == 0 || len(a) > 0 && !a[0].At.Before(b[0].At) {
+			all, a = append(all, a[0]), a[1:]
+		} else {
+			all, b = append(all, b[0]), b[1:]
+		}
+	}
+	return all, Wrap("read the audit log", "", "", err)
 }
 
 // pushJSON adds v to the head of a shared list of limited length.

@@ -14,11 +14,15 @@ func TestTheAuditLogKeepsTheNewestEntries(t *testing.T) {
 	c := New(redistest.Client(t), redistest.Prefix(t))
 	ended, cancel := context.WithCancel(WithActor(t.Context(), "ann"))
 	cancel()
-	for i := range MaxAuditEntries + 1 {
-		redistest.Eventually(t, "it is recorded", func() bool { return c.Record(ended, AuditEntry{What: ActionRetry, Count: i}) == nil })
+	for _, isRoutine := range []bool{false, true} { // the calls of programs push out no action of a person
+		for i := range auditListSize + 1 {
+			redistest.Eventually(t, "it is recorded", func() bool {
+				return c.Record(ended, AuditEntry{What: ActionRetry, Count: i, IsRoutine: isRoutine}) == nil
+			})
+		}
 	}
 	acts, err := c.AuditLog(t.Context(), 2*MaxAuditEntries)
-	if err != nil || len(acts) != MaxAuditEntries || acts[0].Count != MaxAuditEntries || acts[0].Who != "ann" {
+	if err != nil || len(acts) != MaxAuditEntries || acts[0].Count != auditListSize || acts[0].Who != "ann" {
 		t.Errorf("%d entries, the first %+v, %v", len(acts), acts[:min(len(acts), 1)], err)
 	}
 }

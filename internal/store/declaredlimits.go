@@ -110,7 +110,7 @@ func (c *Store) RecordDeclared(ctx context.Context, changes []DeclaredChange) er
 		if i == most-1 && len(changes) > most {
 			d.Detail += fmt.Sprintf("; the nodes' logs have %d more", len(changes)-most)
 		}
-		if err := c.Record(ctx, AuditEntry{Who: "node:" + d.Node, What: d.What, Queue: d.Queue, Target: d.Target, Detail: d.Detail}); err != nil {
+		if err := c.Record(ctx, AuditEntry{Who: "node:" + d.Node, What: d.What, Queue: d.Queue, Target: d.Target, Detail: d.Detail, IsRoutine: true}); err != nil {
 			return err
 		}
 	}

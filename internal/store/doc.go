@@ -42,7 +42,7 @@
 // # Writing a script
 //
 //   - A script gets a variable for each key of its header, and the functions that it uses from
-//     prelude.lua, header.lua, transitions.lua, plan.lua, lanes.lua, values.lua and notes.lua.
+//     prelude.lua, header.lua, transitions.lua, plan.lua, lanes.lua, values.lua, blocks.lua and notes.lua.
 //     Lua creates these functions on every call. If a block names some after "-- Define here:",
 //     they are created only when that block runs.
 //   - Give letters and numbers a name, outside of any block: local VERB_DEAD = 'D'. A name in

@@ -176,7 +176,7 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 }
 
 // outputKeys is how many of the optional keys of the exchange script output and terms need.
-const outputKeys = 5
+const outputKeys = 6
 
 // groupKeys is how many of the optional keys of the exchange script groups need: all but adds.
 var groupKeys = len(ExchangeScript.Optional) - 1

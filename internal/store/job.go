@@ -74,7 +74,9 @@ type Header struct {
 	Backoff     Backoff
 	Expires     time.Duration
 	Unique      UniqueKey
-	Origins     string // the queues from which it has moved here, between commas; only with ChosenID
+	Origins     string        // the queues from which it has moved here, between commas; only with ChosenID
+	Schedule    string        // that has started the job
+	Expect      time.Duration // only in the header of a schedule
 	Traceparent string
 	Digest      string
 	Group       string
@@ -157,6 +159,10 @@ func (h *Header) option(o string) (err error) {
 		}
 	case 'i':
 		h.IsInput = true
+	case 'j':
+		h.Schedule = value[min(len(value), 1):]
+	case 'E':
+		h.Expect = parseExpect(value)
 	case 'k':
 		h.Digest = value
 	case 'l':

@@ -53,6 +53,9 @@ type output struct {
 	sent     Report        // the last one that Redis has answered
 	hold     time.Duration // of the job's group
 
+	text        *outputWriter // nil unless the handler has asked for it
+	hasReturned bool          // the handler
+
 	added      []AddedJob // to the job's flow
 	addedBytes int        // of their payloads
 
@@ -160,7 +163,7 @@ func (s *Result) outputSize() (n int) {
 		if n = len(s.value(o)); s.claim.mayHaveProgress(o) {
 			n += 1 + len(o.unsent())*MaxLogLine
 		}
-		if o.used {
+		if o.used || o.text != nil {
 			n++
 		}
 		n += o.addedBytes + 32*len(o.added)

@@ -25,22 +25,28 @@ const reportBatch = 100
 // Redis. It returns AckSettled if the token holds its job, AckCancelled if the job is also marked
 // to be cancelled, and AckStale if nothing was stored.
 func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]Ack, error) {
-	var acks []Ack
-	for rest := reports; len(rest) > 0; rest = reports[len(acks):] {
-		var args []any
-		for _, r := range rest[:min(len(rest), reportBatch)] {
-			progress := ""
-			if p := r.Progress; p != nil {
-				progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
-			}
-			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), r.holder())
+	return c.runForAcks(ctx, ReportScript, "report", queue, len(reports), func(args []any, i int) []any {
+		r, progress := reports[i], ""
+		if p := r.Progress; p != nil {
+			progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
 		}
-		reply, err := c.Run(ctx, ReportScript, queue, args...)
-		if n := len(reply.Str(2)); err == nil && (n == 0 || n > len(rest)) {
+		return append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), r.holder())
+	})
+}
+
+// runForAcks calls a script until it has answered each of n entries. addArgs appends the arguments of one.
+func (c *Store) runForAcks(ctx context.Context, s *Script, op, queue string, n int, addArgs func([]any, int) []any) (acks []Ack, _ error) {
+	for len(acks) < n {
+		var args []any
+		for i := len(acks); i < min(n, len(acks)+reportBatch); i++ {
+			args = addArgs(args, i)
+		}
+		reply, err := c.Run(ctx, s, queue, args...)
+		if got := len(reply.Str(2)); err == nil && (got == 0 || got > n-len(acks)) {
 			err = fmt.Errorf("%w: reply not understood", ErrUnknown)
 		}
 		if err != nil {
-			return nil, Wrap("report", queue, "", err)
+			return nil, Wrap(op, queue, "", err)
 		}
 		acks = append(acks, []Ack(reply.Str(2))...)
 	}

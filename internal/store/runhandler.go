@@ -38,10 +38,12 @@ func (c *Claim) Run(ctx context.Context, h Handler, done func(error)) {
 		if v := recover(); v != nil {
 			err = &PanicError{Value: v, Stack: debug.Stack()}
 		}
+		c.finishOutput(ctx)
 		done(err)
 	}()
 	err := c.handle(ctx, h)
 	returned = true
+	c.finishOutput(ctx)
 	done(err)
 }
 

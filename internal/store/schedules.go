@@ -7,11 +7,14 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
 // The shared hash schedules has a ScheduleRecord for each name. The shared hash apps has the
@@ -38,6 +41,32 @@ type ScheduleDefinition struct {
 func (d ScheduleDefinition) JobHeader() Header {
 	h, _ := parseHeader(strings.Replace(d.Header, "\n", " 0", 1))
 	return h
+}
+
+// expectOption matches the option of a schedule's header that holds its expect.
+var expectOption = regexp.MustCompile(` E\S*`)
+
+// ExpectOption returns that option, or "" for 0. It is in the header because older releases drop unknown
+// fields of a record.
+func ExpectOption(expect time.Duration) string {
+	switch expect {
+	case 0:
+		return ""
+	case lateness.Auto:
+		return " Eauto"
+	case lateness.Off:
+		return " Eoff"
+	}
+	return fmt.Sprint(" E", Millis(expect))
+}
+
+func parseExpect(value string) time.Duration {
+	if d, err := parseMillis(value); err == nil {
+		return d
+	} else if value == "off" {
+		return lateness.Off
+	}
+	return lateness.Auto
 }
 
 // ScheduleRecord is a schedule that is in force. The zero value means no schedule.
@@ -153,7 +182,7 @@ func (c *Store) ChangeSchedule(ctx context.Context, name string, change func(r *
 		case reply.Status() == "LIMIT":
 			return errTooManySchedules
 		case oldQueue != "" && oldQueue != r.Queue:
-			return c.Redis.HDel(ctx, c.Keys.Of(oldQueue, "fired"), name, name+runsSuffix).Err()
+			return c.Redis.HDel(ctx, c.Keys.Of(oldQueue, "fired"), firedFields(name)...).Err()
 		}
 		return nil
 	}

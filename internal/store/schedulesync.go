@@ -73,7 +73,7 @@ func (c *Store) trySync(ctx context.Context, field string, plan SyncPlan) (again
 	for name, r := range writes {
 		args = append(args, name, texts[name], r.text())
 		if queue := all[name].Queue; queue != "" && queue != r.Queue {
-			history.HDel(ctx, c.Keys.Of(queue, "fired"), name, name+runsSuffix)
+			history.HDel(ctx, c.Keys.Of(queue, "fired"), firedFields(name)...)
 		}
 	}
 	switch reply, err := c.Run(ctx, SyncScript, SharedName, args...); {

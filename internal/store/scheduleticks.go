@@ -3,12 +3,10 @@ package store
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
 // Tick asks Fire to record one tick of a schedule and to start its job. Times are in ms.
@@ -44,7 +42,7 @@ type TickResult struct {
 const (
 	// FireBatch is the most ticks for one call of Fire.
 	FireBatch = 100
-	// ManualRun in place of an epoch makes Fire start jobs now, without a tick.
+	// ManualRun in place of an epoch makes Fire start jobs without recording a tick. They are due at Tick.At, or now.
 	ManualRun = 0
 )
 
@@ -54,11 +52,11 @@ func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tic
 	args := []any{epoch}
 	for _, t := range ticks {
 		overlap := cmp.Or(t.Overlap, "allow")
-		header := t.Header + " j" + overlap[:1] + t.Name
+		header := expectOption.ReplaceAllString(t.Header, "") + " j" + overlap[:1] + t.Name
 		if t.Anyway {
 			overlap = "allow"
 		}
-		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload)
+		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload, t.keepFor())
 	}
 	for {
 		r, err := c.RunAsSweeper(ctx, FireScript, queue, args)
@@ -82,54 +80,21 @@ func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tic
 	}
 }
 
-// runsSuffix follows the name of a schedule in the field of fired that has its last jobs.
-const runsSuffix = " runs"
-
-// Fired is the history of a schedule, as the hash fired of its queue has it.
-type Fired struct {
-	Last            int64 // the last tick in ms; 0 if none
-	Missed, Skipped int64
-	Runs            []ScheduleRun
-	Err             error
-}
-
-// ScheduleRun is a job that a schedule has started.
-type ScheduleRun struct {
-	Tick  time.Time
-	JobID string
-	State State // "" if the job was deleted before its outcome was recorded
-
-	// Node and Duration are those of its last attempt, while the job is active or kept. Only
-	// Client.Schedule sets them.
-	Node     string
-	Duration time.Duration
-}
-
-// ReadFired returns the history of each schedule in records, in the same order. runs limits the length of
-// each Fired.Runs. A run has a State only if Fire has recorded one.
-func (c *Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs int) (out []Fired) {
-	for some := range slices.Chunk(records, 500) {
-		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
-		for i, r := range some {
-			fields := []string{r.Name}
-			if runs > 0 {
-				fields = append(fields, r.Name+runsSuffix)
-			}
-			replies[i] = pipe.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), fields...)
-		}
-		SendPipeline(ctx, pipe)
-		for _, reply := range replies {
-			f, fields := Fired{Err: reply.Err()}, Reply(reply.Val())
-			_, _ = fmt.Sscan(fields.Str(0), &f.Last, &f.Missed, &f.Skipped) // empty before the first tick
-			for line := range strings.Lines(fields.Str(1)) {
-				if len(f.Runs) < runs {
-					tick, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-					id, state, _ := strings.Cut(rest, " ")
-					f.Runs = append(f.Runs, ScheduleRun{Tick: time.UnixMilli(ParseInt(tick)).UTC(), JobID: id, State: State(state)})
-				}
-			}
-			out = append(out, f)
+// keepFor returns for how long (ms) the job of a tick must be kept, so that it is there while its schedule lists it.
+// It is 0 without expect.
+func (t Tick) keepFor() int64 {
+	if !expectOption.MatchString(t.Header) {
+		return 0
+	}
+	at := time.Now()
+	if t.At > 0 {
+		at = time.UnixMilli(t.At)
+	}
+	keep := lateness.Max
+	if e, err := cron.Parse(t.Cron, t.Zone, at); err == nil {
+		if ticks := e.Ticks(at, ListedRuns+1); len(ticks) > ListedRuns {
+			keep = min(keep, ticks[ListedRuns].Sub(at))
 		}
 	}
-	return out
+	return Millis(keep)
 }

@@ -94,7 +94,7 @@ func actionRoutes() []route {
 			{in: "query", name: "priority", doc: "Replaces its priority: 0 to 9.", values: strings.Split("0123456789", "")},
 			{in: "query", name: "from_start", doc: "true deletes its saved values and signals.", values: []string{"true", "false"}},
 		},
-		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,
+		roles: needs(access.Operate, access.Retry), answers: answers{200: jobState{}}, serve: retryJob,
 	}, {
 		pattern: "POST" + job + "/reschedule", id: "rescheduleJob", summary: "Change when a waiting or delayed job is due",
 		roles: operate, orAll: [][]access.Role{{access.Enqueue, access.Cancel}}, // such a caller could replace the job anyway
@@ -138,11 +138,22 @@ func cancelJob(c *call) error {
 	return c.reply(http.StatusOK, jobState{id, c.jobQueue(), state})
 }
 
+// mayRetryWith refuses the options that edit a job to a caller with only the role retry.
+func (c *call) mayRetryWith(o queue.RetryOptions) error {
+	if admin.EditsJobs(o) && !c.caller.Has(access.Operate) {
+		return forbidden.errorf("%s lacks the role operate, which it needs for priority and from_start", c.caller.Label())
+	}
+	return nil
+}
+
 func retryJob(c *call) error {
 	id := c.r.PathValue("id")
 	o := queue.RetryOptions{FromStart: c.query.Get("from_start") == "true"}
 	if p, err := strconv.Atoi(c.query.Get("priority")); err == nil { // the router has checked a given one
 		o.Priority = &p
+	}
+	if err := c.mayRetryWith(o); err != nil {
+		return err
 	}
 	_, err := c.operator().ChangeJob(c.ctx, admin.RetryWith(o), c.queue(), id)
 	if _, hasMoved := errors.AsType[*store.MovedError](err); errors.Is(err, queue.ErrNoJob) && !hasMoved { // among the dead ones
@@ -219,6 +230,10 @@ func bulkRoute[B bulkBody](verb string, a admin.JobAction) route {
 		states = append(slices.Clone(states), queue.Unfinished)
 		doc += "; or unfinished for " + join(covered, ", ") + " together, which also finds the jobs that move between them"
 	}
+	roles := needs(access.Operate)
+	if a.Name == admin.Retry.Name {
+		roles = append(roles, access.Retry)
+	}
 	return route{
 		pattern: "POST /v1/queues/{queue}/{state}/" + a.Name, id: a.Name + "Jobs", summary: verb + " all jobs that match a filter",
 		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
@@ -227,21 +242,21 @@ func bulkRoute[B bulkBody](verb string, a admin.JobAction) route {
 			"An empty payload or meta gets 422, and any other empty field is no filter. " +
 			"If an empty group is the whole filter, a cancel or removal in a queue with groups gets 422.",
 		params: []param{{in: "path", name: "state", doc: doc, values: texts(states)}},
-		roles:  needs(access.Operate), body: *new(B), example: `{"kind":"mail.send","expect":4210}`,
+		roles:  roles, body: *new(B), example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
 		serve:   func(c *call) error { return actOnMany[B](c, a) },
 	}
 }
 
 // withOptions gives a retry the options of the body, which other actions refuse.
-func (s selection) withOptions(_ *call, a admin.JobAction) (admin.JobAction, error) {
+func (s selection) withOptions(c *call, a admin.JobAction) (admin.JobAction, error) {
 	var all faults
 	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority, FromStart: s.FromStart}
 	switch {
 	case all != nil:
 		return a, all.err()
 	case a.Name == admin.Retry.Name:
-		return admin.RetryWith(o), nil
+		return admin.RetryWith(o), c.mayRetryWith(o)
 	case s.Over != "":
 		return a, badField("body.over", "over: only a retry takes it")
 	case s.Priority != nil:

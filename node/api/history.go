@@ -31,7 +31,7 @@ func historyRoutes() []route {
 		doc: "A token for some queues sees only their entries. Actions of Go programs are missing.",
 		params: []param{
 			{in: "query", name: "queue", doc: "Only the entries of this queue.", check: named("queue")},
-			{in: "query", name: "limit", doc: "1 to 1000 entries. Default 100.", check: checkAuditLimit},
+			{in: "query", name: "limit", doc: "1 to 2000 entries. Default 100.", check: checkAuditLimit},
 		},
 		roles: read, answers: answers{200: auditLog{}}, serve: getAudit,
 	}}
@@ -77,7 +77,7 @@ func getAudit(c *call) error {
 
 // operator entries in the name of the caller. An error of the audit log only goes to the log of the node.
 func (c *call) operator() admin.Operator {
-	return admin.Operator{Client: c.client, Name: c.caller.Name, Recorded: func(_ []store.AuditEntry, err error) {
+	return admin.Operator{Client: c.client, Name: c.caller.Actor(), IsRoutine: !c.caller.MayRetry(), Recorded: func(_ []store.AuditEntry, err error) {
 		if err != nil {
 			c.source.Failed(c.route.pattern, "", fmt.Errorf("its action was done, but: %w", err))
 		}

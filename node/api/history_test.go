@@ -35,7 +35,7 @@ func TestActionsAreInTheAuditLog(t *testing.T) {
 	}
 	c.do("GET /v1/queues/mail", "").want(200, `"paused_by":"operate"`)
 	c.do("GET /v1/audit?queue=mail&limit=1", "").want(200, `"pause"`).without("limit", "drain")
-	c.do("GET /v1/audit?limit=0", "").want(422, "must be 1 to 1000")
+	c.do("GET /v1/audit?limit=0", "").want(422, "must be 1 to 2000")
 	c.as("mail").do("GET /v1/audit", "").want(200, "cancel").without("nightly", "n1")
 	c.as("mail").do("GET /v1/audit?queue=default", "").want(403)
 

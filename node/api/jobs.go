@@ -59,12 +59,14 @@ var (
 )
 
 func waitParam(what string) param {
-	return param{in: "query", name: "wait", doc: "Answer when the " + what + " has ended, or after this duration: up to 60s. Check state.", check: func(s string) error {
-		if d, err := input.Duration(s); err != nil || d > maxJobWait {
-			return errors.New("must be a duration such as 30s, at most 60s")
-		}
-		return nil
-	}}
+	return param{in: "query", name: "wait", doc: "Answer when the " + what + " has ended, or after this duration: up to 60s. Check state.", check: checkWait}
+}
+
+func checkWait(s string) error {
+	if d, err := input.Duration(s); err != nil || d > maxJobWait {
+		return errors.New("must be a duration such as 30s, at most 60s")
+	}
+	return nil
 }
 
 func jobRoutes() []route {

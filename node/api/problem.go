@@ -21,7 +21,7 @@ type problem struct {
 	Status    int         `json:"status"`
 	Detail    string      `json:"detail" doc:"A sentence for people."`
 	Errors    faults      `json:"errors,omitempty" doc:"The fields that are wrong, 20 at most."`
-	ID        string      `json:"id,omitempty" doc:"The job or flow that exists, or that may have been stored. Or the job that a signal did not find."`
+	ID        string      `json:"id,omitempty" doc:"The job or flow that exists, or that may have been stored. Or the job that a signal or a read of output did not find."`
 	State     queue.State `json:"state,omitempty" doc:"The present state of that job."`
 	RequestID string      `json:"request_id" doc:"From the header X-Request-Id, or random."`
 }
@@ -60,8 +60,9 @@ func (t problemType) errorf(format string, args ...any) *problem {
 }
 
 var (
+	badUser        = problemType{400, "bad-user", "The name of the user is wrong", "Nothing was changed. The proxy of the single sign-on must send the header Kelpie-User once, with 1 to 200 printable characters."}
 	unauthorized   = problemType{401, "unauthorized", "No valid token", `Send "Authorization: Bearer klp_...". "kelpie token new" makes a token; its line must be in the token file of every node.`}
-	forbidden      = problemType{403, "forbidden", "Not allowed", "The token lacks a role or a queue. No role contains another one. Change its line in the token file; nodes need no restart."}
+	forbidden      = problemType{403, "forbidden", "Not allowed", "The token lacks a role or a queue. No role contains another one, apart from retry in operate. Change its line in the token file; nodes need no restart."}
 	plainHTTP      = problemType{403, "plain-http", "The request needs TLS", `Use https:// in the address. On three machines, set KELPIE_API and KELPIE_CA as "kelpie machines apply" prints them.`}
 	apiOff         = problemType{404, "api-off", "The API is off", `Make a token with "kelpie token new" and put its line into the file of --http-tokens. Or use --http-open, for this machine only.`}
 	noNode         = problemType{404, "no-node", "This call needs a node", "Send the calls of pull workers to the HTTP address of a node."}
@@ -87,7 +88,7 @@ var (
 	unconfirmed    = problemType{504, "unconfirmed", "Too few replicas have the job", "The job is stored, but a failover can lose it. A repeat with the same Idempotency-Key only asks the replicas again."}
 
 	problemTypes = []problemType{
-		unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
+		badUser, unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
 		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed, signalExists, plainHTTP,
 	}
 )

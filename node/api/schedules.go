@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -35,6 +36,7 @@ type newSchedule struct {
 	Zone          string              `json:"zone,omitempty" maxLength:"10000" doc:"Such as Europe/Berlin. Default UTC."`
 	Missed        queue.MissedPolicy  `json:"missed,omitempty" enum:"once,skip,all" doc:"For ticks that are over 10s late. Default once."`
 	Overlap       queue.OverlapPolicy `json:"overlap,omitempty" enum:"allow,skip,replace" doc:"While the previous job has not ended. Default allow."`
+	Expect        string              `json:"expect,omitempty" maxLength:"100" doc:"How long after its tick a run must have completed, such as 2h, or the schedule is late. Or auto, or off."`
 	Kind          string              `json:"kind"`
 	Queue         string              `json:"queue,omitempty" doc:"Default: default."`
 	Payload       json.RawMessage     `json:"payload,omitempty" doc:"Up to 64 KiB. Its bytes are kept."`
@@ -42,6 +44,16 @@ type newSchedule struct {
 }
 
 func (newSchedule) options() []input.Option { return input.OptionsIn(input.InSchedule) }
+
+var tickParam = param{
+	in: "query", name: "tick", doc: "Run again for this past tick, such as 2027-01-04T01:00:00Z. With only the role retry it must be that of a listed run.",
+	check: func(s string) error {
+		if _, err := time.Parse(time.RFC3339, s); err != nil {
+			return errors.New("must be a time such as 2027-01-04T01:00:00Z (in a URL, + is %2B)")
+		}
+		return nil
+	},
+}
 
 func scheduleRoutes() []route {
 	const one = " /v1/schedules/{name}"
@@ -60,8 +72,9 @@ func scheduleRoutes() []route {
 		pattern: "DELETE" + one, id: "removeSchedule", summary: "Remove a schedule", doc: "Its jobs stay.",
 		roles: operate, answers: answers{204: nil}, serve: withSchedule(removeSchedule),
 	}, {
-		pattern: "POST" + one + "/run", id: "runSchedule", summary: "Start the job of a schedule now", doc: "200: the Idempotency-Key belongs to the job with this id.",
-		roles: operate, params: []param{keyParam}, answers: answers{200: enqueued{}, 201: enqueued{}}, serve: withSchedule(runSchedule),
+		pattern: "POST" + one + "/run", id: "runSchedule", summary: "Start the job of a schedule now",
+		doc:   "It obeys overlap. 200: the Idempotency-Key belongs to the job with this id.",
+		roles: needs(access.Operate, access.Retry), params: []param{keyParam, tickParam}, answers: answers{200: enqueued{}, 201: enqueued{}}, serve: withSchedule(runSchedule),
 	}, {
 		pattern: "POST" + one + "/pause", id: "pauseSchedule", summary: "Pause a schedule",
 		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("paused", admin.Operator.PauseSchedule),
@@ -140,6 +153,7 @@ func optionValue(body []byte, name string) (value []byte) {
 func (in newSchedule) schedule(name string, body []byte) (queue.Schedule, error) {
 	var all faults
 	s := queue.Schedule{Name: name, Cron: in.Cron, Zone: in.Zone, Missed: in.Missed, Overlap: in.Overlap}
+	s.Expect = parseField(&all, "expect", in.Expect, input.Expect)
 	s.Job.Kind, s.Job.Queue, s.Job.Payload = in.Kind, cmp.Or(in.Queue, queue.DefaultQueue), in.Payload
 	for _, o := range in.options() {
 		if raw := optionValue(body, o.Name); raw != nil {
@@ -200,8 +214,16 @@ func removeSchedule(c *call, s queue.ScheduleInfo) error {
 }
 
 func runSchedule(c *call, s queue.ScheduleInfo) error {
-	o := outcome{queue: s.Job.Queue, kind: s.Job.Kind, keyed: c.keyed(&s.Job, "schedule "+s.Name)}
-	id, err := c.operator().RunSchedule(c.ctx, s.Schedule, o.keyed)
+	what := "schedule " + s.Name
+	tick, _ := time.Parse(time.RFC3339, c.query.Get("tick")) // it was checked
+	if !tick.IsZero() {
+		what += fmt.Sprint(" at ", tick.Unix())
+	}
+	if !c.caller.Has(access.Operate) && !admin.IsNowOrListed(s, tick) {
+		return forbidden.errorf("%s lacks the role operate, which it needs for a tick that is not among the listed runs", c.caller.Label())
+	}
+	o := outcome{queue: s.Job.Queue, kind: s.Job.Kind, keyed: c.keyed(&s.Job, what)}
+	id, err := c.operator().RunSchedule(c.ctx, s.Schedule, tick, o.keyed)
 	switch o.set(queue.Result{ID: id, Err: err}); {
 	case o.err == nil:
 	case id != "" && o.keyed == nil && queue.IsUnknown(err):

@@ -32,6 +32,7 @@ type route struct {
 	emptyBody        string          // what an empty body stands for, if the route allows one; default {}
 	maxBody          int64           // bytes; default input.MaxLine
 	finishesLeases   bool            // an expired token may call it for the leases that it has
+	isWaiter         bool            // its calls count among the waiters of the node, and not for the rate of the token
 	answers          answers
 	serve            func(*call) error // an error becomes a problem, so it must not follow a write
 }
@@ -65,6 +66,7 @@ func allRoutes() []route {
 		historyRoutes(),
 		leaseRoutes(),
 		savedRoutes(),
+		outputRoutes(),
 		eventRoutes(),
 	)
 }
@@ -212,6 +214,8 @@ func (c *call) identify() (err error) {
 	switch {
 	case errors.Is(err, access.ErrNoRole):
 		return forbidden.errorf("%v", err)
+	case errors.Is(err, access.ErrBadUser):
+		return badUser.errorf("%v", err)
 	case expired:
 		return refuseExpired(expiry)
 	case err != nil:
@@ -235,7 +239,7 @@ func (c *call) checkNode() error {
 // limitRate limits tokens. It leaves out the calls of workers: a refused heartbeat or result would
 // run a job twice.
 func (c *call) limitRate() error {
-	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.isForWorkers() {
+	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.isForWorkers() || c.route.isWaiter {
 		return nil
 	}
 	key := limiterKey{c.caller.Name, cmp.Or(c.caller.Requests, access.DefaultRequests)}

@@ -50,7 +50,8 @@
 //
 // A failure keeps the exit code or signal, and the first KB and last two of the output. After
 // exit 0 that output goes to the log, at level info with Options.LogOutput, else at level debug.
-// With Options.JobLog each line also goes to the log of the job, while the program runs.
+// With Options.JobLog each line also goes to the log of the job, while the program runs. With
+// Options.JobOutput both streams become the output of the job.
 //
 // # How a program is stopped
 //
@@ -105,6 +106,7 @@ type Handler struct {
 	logger    *slog.Logger // behind log; may be nil
 	logOutput atomic.Bool
 	jobLog    atomic.Bool
+	jobOutput bool
 	noFiles   atomic.Bool // the last program got no report files
 }
 
@@ -117,7 +119,7 @@ func New(o Options) (*Handler, error) {
 	}
 	h := &Handler{
 		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: cmp.Or(o.Grace, defaultGrace), log: logbridge.Choose(o.Log, o.Logger),
-		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger,
+		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger, jobOutput: o.JobOutput,
 	}
 	h.LogOutput(o.LogOutput)
 	h.JobLog(o.JobLog)
@@ -246,6 +248,7 @@ type Options struct {
 
 	LogOutput bool // log the output of successful programs at level info, not debug; see Handler.LogOutput
 	JobLog    bool // add each line of the output to the log of the job, which keeps the last 20
+	JobOutput bool // make it the output of the job, which keeps its first 64,000 and last 192,000 bytes
 }
 
 const (

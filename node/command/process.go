@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,7 +32,8 @@ type process struct {
 	in, out    *os.File // our ends of its standard input and output
 	output     excerpt
 	lines      lineWriter
-	readErr    error // from reading out; nil after EOF
+	jobOutput  io.Writer // nil without Options.JobOutput
+	readErr    error     // from reading out; nil after EOF
 	copying    sync.WaitGroup
 	stopping   atomic.Bool   // set before SIGTERM is sent
 	outputDone chan struct{} // closed at the end of its output
@@ -86,6 +89,9 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	if h.jobLog.Load() {
 		p.lines.log = job.Log
 	}
+	if h.jobOutput {
+		p.jobOutput = store.ProgramOutput(&job.Info)
+	}
 	started := make(chan error, 1)
 	go p.run(started)
 	err = <-started
@@ -100,7 +106,7 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	})
 	p.copying.Go(func() {
 		defer close(p.outputDone)
-		_, p.readErr = io.Copy(io.MultiWriter(&p.output, &p.lines), out)
+		_, p.readErr = io.Copy(p.writers(), out)
 	})
 	return p, nil
 }
@@ -211,7 +217,7 @@ func (p *process) readRest() {
 				p.readErr = nil
 				return
 			}
-			_, _ = io.MultiWriter(&p.output, &p.lines).Write(buf[:n])
+			_, _ = p.writers().Write(buf[:n])
 		}
 	})
 }
@@ -352,4 +358,9 @@ func (e *excerpt) String() string {
 		return strings.TrimSpace(string(e.head) + string(tail))
 	}
 	return strings.TrimSpace(fmt.Sprintf("%s\n[%d bytes left out]\n%s", e.head, left, tail))
+}
+
+// writers returns all that gets the output of the program.
+func (p *process) writers() io.Writer {
+	return io.MultiWriter(&p.output, &p.lines, cmp.Or(p.jobOutput, io.Discard))
 }

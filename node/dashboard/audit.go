@@ -33,7 +33,7 @@ type auditRow struct {
 
 func auditPage(r *request) error {
 	rows := view.Map(r.snapshot().AuditLog, func(a store.AuditEntry) auditRow { return auditRow{a, auditText(a)} })
-	return r.render("audit", "Audit log", paginate(r, where(rows, func(a auditRow) bool { return r.matchesSearch(a.Who, a.Text, a.What, a.Queue, a.Detail) })))
+	return r.render("audit", "Audit log", paginate(r, where(rows, func(a auditRow) bool { return r.matchesSearch(a.Who, a.Text, a.What, a.Queue, a.Kind, a.Detail) })))
 }
 
 var pastTense = map[string]string{

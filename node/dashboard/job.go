@@ -31,6 +31,8 @@ type jobView struct {
 	nodes           []queue.NodeInfo
 	starts          map[int64]time.Time // of the failed attempts
 	Input, Output   content
+	Written         string              // its output
+	Of              *queue.ScheduleInfo // that has started it, if that still exists
 	Values, Signals content
 	Timeline        []phase
 	Start, End      time.Time // of the timeline
@@ -64,6 +66,9 @@ func jobPage(r *request) error {
 		if err == nil && len(j.Errors) > 0 { // without them the timeline is less exact
 			v.starts = store.ParseHistory(c.Store().Redis.HGet(ctx, c.Store().Keys.Of(name, "tries"), id).Val()).Starts()
 		}
+		if err == nil && j.State != queue.Active {
+			v.Written, _ = readOutput(ctx, c, name, id) // the job may have gone meanwhile
+		}
 		return v, err
 	})
 	status := http.StatusOK
@@ -79,6 +84,10 @@ func jobPage(r *request) error {
 	case err != nil:
 		return err
 	default:
+		if v.Record.State == queue.Active { // the cache would let the text lag by seconds
+			v.Written, _ = readOutput(r.ctx, r.client, name, id)
+		}
+		v.Of = scheduleOf(r.snapshot(), &v.Record)
 		v.nodes = r.snapshot().Served.Live
 		v.NeedsEdit = needsEdit(r.snapshot(), &v.Record)
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
@@ -89,6 +98,19 @@ func jobPage(r *request) error {
 	}
 	return r.renderStatus(status, "job", strings.TrimSpace(v.Kind+" "+id), &v)
 }
+
+func scheduleOf(s *overview.Snapshot, j *queue.Record) *queue.ScheduleInfo {
+	if i := slices.IndexFunc(s.Schedules, func(s queue.ScheduleInfo) bool { return s.Name == j.Schedule && s.Job.Queue == j.Queue }); i >= 0 {
+		return &s.Schedules[i]
+	}
+	return nil
+}
+
+// RunsAgain reports whether the job is an ended run of a schedule, so that "Run again" starts one for its tick.
+func (v *jobView) RunsAgain() bool { return v.Of != nil && !v.FinishedAt.IsZero() }
+
+// RetryOverlaps reports whether a retry could run beside another job of its schedule, against the policy.
+func (v *jobView) RetryOverlaps() bool { return v.Of != nil && retryOverlaps(*v.Of) }
 
 // needsEdit reports whether a job has a kind that nobody runs, or has died of its payload.
 func needsEdit(s *overview.Snapshot, j *queue.Record) bool {

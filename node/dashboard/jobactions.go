@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -32,6 +33,13 @@ type jobAction struct {
 	// An action with options offers them in its question, and reads them from the answer.
 	offer func(r *request, q *question, jobs int)
 	read  func(*request) (admin.JobAction, error)
+}
+
+func (a jobAction) role() access.Role {
+	if a.Name == store.ActionRetry {
+		return access.Retry
+	}
+	return access.Operate
 }
 
 // serve counts the jobs for the question, and again for its answer.
@@ -191,6 +199,9 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+filter, ", ") + ". " + a.effect
 	if a.Name == store.ActionRetry && slices.ContainsFunc(r.snapshot().Dead, func(g overview.DeadGroup) bool { return g.Undoes && queues[g.Queue] }) {
 		q.Text += " A job that undoes the work of a flow does not run while that work is retried."
+	}
+	if a.Name == store.ActionRetry && slices.ContainsFunc(r.snapshot().Schedules, func(s queue.ScheduleInfo) bool { return queues[s.Job.Queue] && retryOverlaps(s) }) {
+		q.Text += " A retry ignores the overlap policy of a schedule. “Run again” on the page of its job obeys it."
 	}
 	if total < len(r.Form["job"]) {
 		q.Text += " The other selected jobs stay as they are. " + a.rule

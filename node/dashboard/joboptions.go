@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/queue"
@@ -49,6 +50,9 @@ func readRetry(r *request) (admin.JobAction, error) {
 	o := queue.RetryOptions{Priority: form.number("priority", 0, 9), FromStart: r.fromStart()}
 	over, err := r.over()
 	o.Over = over
+	if admin.EditsJobs(o) {
+		err = cmp.Or(r.need(access.Operate), err)
+	}
 	return admin.RetryWith(o), cmp.Or(err, form.err)
 }
 
@@ -58,9 +62,13 @@ func offerRetry(r *request, q *question, jobs int) {
 		q.Fields = []field{r.limitField(jobs)}
 	}
 	if jobs > 1 {
-		q.Fields = append(q.Fields,
-			field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."},
-			field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
+		q.Fields = append(q.Fields, field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."})
+	}
+	if !r.caller.Has(access.Operate) {
+		return
+	}
+	if jobs > 1 {
+		q.Fields = append(q.Fields, field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
 	}
 	q.Boxes = []field{{"From the start", "from_start", r.value("from_start"), "Deletes saved values and signals, so all work is done again."}}
 }

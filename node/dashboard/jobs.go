@@ -29,12 +29,13 @@ func jobRoutes() []route {
 		{"GET" + job, access.Read, jobPage},
 		{"GET" + job + "/payload", access.Payload, download("payload", func(j queue.Record) []byte { return j.Payload })},
 		{"GET" + job + "/result", access.Read, download("result", func(j queue.Record) []byte { return j.Result })},
+		{"GET" + job + "/output", access.Read, downloadOutput},
 		{"GET" + job + "/saved", access.Payload, download("saved", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Values) })},
 		{"GET" + job + "/signals", access.Payload, download("signals", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Signals) })},
 		{"POST" + job + "/run", access.Operate, runJobNow},
 	}
 	for _, a := range []jobAction{retryJobs, runJobs, editJobs, moveJobs, cancelJobs, removeJobs} {
-		all = append(all, route{"POST " + a.path, access.Operate, a.serve})
+		all = append(all, route{"POST " + a.path, a.role(), a.serve})
 	}
 	return all
 }

@@ -45,7 +45,7 @@ func (r *request) namedQueues() (names []string) {
 
 // operator acts in the name of the caller. An error of the audit log is only logged.
 func (r *request) operator() admin.Operator {
-	return admin.Operator{Client: r.client, Name: r.caller.Name, Recorded: func(entries []store.AuditEntry, err error) {
+	return admin.Operator{Client: r.client, Name: r.caller.Actor(), IsRoutine: !r.caller.MayRetry(), Recorded: func(entries []store.AuditEntry, err error) {
 		if r.recorded = append(r.recorded, entries...); err != nil {
 			r.source.Failed(r.Pattern, err)
 		}

@@ -64,7 +64,7 @@ func (r *request) identify() (*access.Caller, error) {
 func (r *request) findCaller() (*access.Caller, error) {
 	guard := r.source.Guard
 	caller, err := guard.Identify(r.Request)
-	if c, missing := r.Cookie(r.tokenCookie()); missing == nil && guard.HasTokens() {
+	if c, missing := r.Cookie(r.tokenCookie()); missing == nil && guard.HasTokens() && !access.NamesUser(r.Request) {
 		caller, err = guard.ByToken(c.Value)
 	}
 	return caller, err
@@ -85,6 +85,12 @@ func (r *request) forgetToken() {
 func (r *request) askForLogin(refusal error) error {
 	if r.source.Guard.IsMounted() {
 		return fail(http.StatusForbidden, "The application gives you no role here. Log in to it, or ask for the role read.")
+	}
+	if errors.Is(refusal, access.ErrBadUser) {
+		return fail(http.StatusBadRequest, "%s", sentence(refusal.Error()))
+	}
+	if access.NamesUser(r.Request) {
+		return fail(http.StatusUnauthorized, "You are logged in, but this node refuses the token of the proxy: %v. Tell your administrator.", refusal)
 	}
 	if !r.source.Guard.HasTokens() {
 		return r.showLogin(http.StatusUnauthorized, "")
@@ -118,6 +124,9 @@ func (r *request) showLogin(status int, problem string) error {
 
 func loginPage(r *request) error {
 	_, err := r.findCaller()
+	if access.NamesUser(r.Request) { // the proxy does the login
+		return r.redirect(localAddress(r.value("next")))
+	}
 	if !hasExpired(err) {
 		return r.showLogin(http.StatusOK, "")
 	}

@@ -71,7 +71,11 @@ func TestActionsNeedTheRoleAndThisOrigin(t *testing.T) {
 		/queues/default/pause /queues/default/resume /queues/default/limit /queues/default/remove
 		/queues/default/groups/pause /queues/default/groups/resume /queues/default/groups/limit /queues/default/groups/reset
 		/schedules/s/run /schedules/s/pause /schedules/s/resume /schedules/s/remove /flows/f/retry /flows/f/cancel /flows/f/remove`) {
-		c.as("payload").post(address, "confirmed", "yes").want(403, "lacks the role operate")
+		role := "operate"
+		if address == "/schedules/s/run" {
+			role = "retry"
+		}
+		c.as("payload").post(address, "confirmed", "yes").want(403, "lacks the role "+role)
 		c.do("POST", address, url.Values{"confirmed": {"yes"}}, "Sec-Fetch-Site", "cross-site").want(403, "another site")
 		c.get(address + "?confirmed=yes").want(404)
 	}

@@ -45,7 +45,7 @@ func newSite(t testing.TB) *site { return siteOn(t, redistest.Shared(t)) }
 
 func siteOn(t testing.TB, server *redistest.Server) *site {
 	s := &site{t: t, redis: server, prefix: redistest.Prefix(t)}
-	s.tokenFile, s.tokens = testnode.Tokens(t, access.Payload, access.Operate)
+	s.tokenFile, s.tokens = testnode.Tokens(t, access.Payload, access.Operate, access.Retry)
 	s.jobs = must(queue.New(server.Client(t), queue.Options{Prefix: s.prefix}))
 	t.Cleanup(func() { _ = s.jobs.Close() })
 	return s

@@ -20,13 +20,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Role allows some pages, actions and calls of the API, for all queues. No role contains another one.
+// Role allows some pages, actions and calls of the API, for all queues. Only Operate contains another one: Retry.
 type Role string
 
 // The roles. Every page needs Read.
 const (
 	Read    Role = "read"    // read everything but payloads
 	Payload Role = "payload" // read payloads
+	Retry   Role = "retry"   // retry dead jobs; run a schedule now, or again for a listed tick
 	Operate Role = "operate" // change queues, jobs, nodes and schedules
 	Enqueue Role = "enqueue" // enqueue jobs; in the API also read their state and result by id
 	Cancel  Role = "cancel"  // in the API: cancel a job by its id

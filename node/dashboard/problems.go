@@ -23,7 +23,9 @@ type cardButton struct {
 }
 
 // showsAdvice reports whether a card has the advice for the command line, because no button can replace it.
-func showsAdvice(p overview.Problem) bool { return p.Action == "" || p.Rule == overview.RuleSchedule }
+func showsAdvice(p overview.Problem) bool {
+	return p.Action == "" || p.Rule == overview.RuleSchedule && p.Job == ""
+}
 
 // Card returns the card of a problem. The error of dead jobs is in its title, so that the cards of one kind differ.
 func (f frame) Card(p overview.Problem) problemCard {
@@ -39,6 +41,9 @@ func (f frame) Card(p overview.Problem) problemCard {
 	if repair, isAllowed := f.repairButton(p); isAllowed {
 		card.Buttons = append(card.Buttons, repair)
 	}
+	if p.Action == overview.ActionSchedule && p.Job != "" {
+		card.Buttons = append(card.Buttons, cardButton{Label: "Show run", Address: jobURL(p.Queue, p.Job), Main: true})
+	}
 	if show := f.showButton(p); show.Label != "" {
 		card.Buttons = append(card.Buttons, show)
 	}
@@ -52,7 +57,7 @@ func (f frame) repairButton(p overview.Problem) (b cardButton, isAllowed bool) {
 	}
 	switch p.Action {
 	case overview.ActionRetry:
-		return post("Retry "+number(p.Jobs), retryJobs.path, "state", queue.Dead, "queue", p.Queue, "cause", p.Cause, "all", 1), f.Operate
+		return post("Retry "+number(p.Jobs), retryJobs.path, "state", queue.Dead, "queue", p.Queue, "cause", p.Cause, "all", 1), f.MayRetry()
 	case overview.ActionResume:
 		return post("Resume", queueURL(p.Queue)+"/resume"), f.Operate
 	case overview.ActionSetPayload:

@@ -157,7 +157,7 @@ func TestADeadRunShowsOnAllPagesOfItsSchedule(t *testing.T) {
 	const title = "The last run of schedule backup is dead."
 	c.until("/", title, `href="/schedules/backup">Show schedule`)
 	c.until("/schedules", title, "backup needs you")
-	c.until("/schedules/backup", title, "kelpie schedules run backup")
+	c.until("/schedules/backup", title, "Show run")
 	for _, address := range []string{"/v1/schedules", "/v1/schedules/backup"} {
 		c.get(address).want(200, `"problem":"`+title)
 	}

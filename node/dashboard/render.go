@@ -30,6 +30,7 @@ type frame struct {
 	User, Prefix        string
 	Operate, Payload    bool               // roles of the caller
 	AllQueues, HasToken bool               // it may use all queues; it can log out
+	IsPerson            bool               // an application or a proxy has done the login
 	Snapshot            *overview.Snapshot // nil before the login
 	r                   *request
 }
@@ -50,6 +51,9 @@ func (f frame) QueueIsAway() bool { return slices.Contains(f.Snapshot.Away, f.Va
 func (f frame) IsPartial() bool {
 	return f.QueueIsAway() || f.Value("queue") == "" && len(f.Snapshot.Away) > 0
 }
+
+// MayRetry reports whether the caller may retry jobs and run schedules.
+func (f frame) MayRetry() bool { return f.r.caller != nil && f.r.caller.MayRetry() }
 
 // IsMounted reports whether an application serves the page.
 func (f frame) IsMounted() bool { return f.r.source.Guard.IsMounted() }
@@ -72,8 +76,9 @@ func (r *request) render(name, title string, data any) error {
 func (r *request) renderStatus(status int, name, title string, data any) error {
 	f := frame{Data: data, Title: title, Tab: cmp.Or(tabs[name], name), Notice: r.takeNotice(), r: r}
 	if c := r.caller; c != nil {
-		f.User, f.HasToken, f.Operate, f.Payload = c.Name, !c.IsUser && c.Name != access.OpenName, c.Has(access.Operate), c.Has(access.Payload)
-		f.AllQueues = c.AllQueues()
+		f.User, f.IsPerson = c.Actor(), c.IsUser || c.User != ""
+		f.HasToken = !f.IsPerson && c.Name != access.OpenName
+		f.Operate, f.Payload, f.AllQueues = c.Has(access.Operate), c.Has(access.Payload), c.AllQueues()
 	}
 	if r.monitor != nil {
 		f.Prefix, f.Snapshot = r.client.Store().Prefix(), r.snapshot()

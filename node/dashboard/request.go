@@ -91,7 +91,7 @@ func (r *request) readForm(limit int64) error {
 }
 
 func (r *request) need(role access.Role) error {
-	if !r.caller.Has(role) {
+	if !r.caller.Has(role) && (role != access.Retry || !r.caller.MayRetry()) {
 		return fail(http.StatusForbidden, "%s", sentence(r.caller.Label()+" lacks the role "+string(role)))
 	}
 	return nil

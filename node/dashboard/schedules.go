@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -16,20 +18,11 @@ func scheduleRoutes() []route {
 	return []route{
 		{"GET /schedules", access.Read, schedulesPage},
 		{"GET /schedules/{name}", access.Read, withSchedule(schedulePage)},
-		{"POST /schedules/{name}/run", access.Operate, withSchedule(runSchedule)},
+		{"POST /schedules/{name}/run", access.Retry, withSchedule(runSchedule)},
 		{"POST /schedules/{name}/pause", access.Operate, withSchedule(pauseSchedule)},
 		{"POST /schedules/{name}/resume", access.Operate, withSchedule(resumeSchedule)},
 		{"POST /schedules/{name}/remove", access.Operate, withSchedule(removeSchedule)},
 	}
-}
-
-func schedulesPage(r *request) error {
-	all := where(r.snapshot().Schedules, func(s queue.ScheduleInfo) bool { return r.matchesSearch(s.Name, s.Job.Kind, s.Job.Queue) })
-	problems := where(r.snapshot().Problems, func(p overview.Problem) bool { return p.Rule == overview.RuleSchedule })
-	return r.render("schedules", "Schedules", struct {
-		List     any
-		Problems []overview.Problem
-	}{paginate(r, all), firstOf(problems, 5)})
 }
 
 // withSchedule reads the schedule of the path. One of a hidden queue does not exist.
@@ -56,15 +49,33 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 	return r.render("schedule", s.Name, struct {
 		queue.ScheduleInfo
 		Payload string
-		Warning string
-	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, "").Warning})
+		View    view.Schedule
+	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, "")})
 }
 
+// retryOverlaps reports whether a retry can break the overlap policy of a schedule. An order makes it wait.
+func retryOverlaps(s queue.ScheduleInfo) bool {
+	return s.Overlap != queue.OverlapAllow && s.Job.Order == ""
+}
+
+// runSchedule starts a run now, or for the past tick (ms) in the field tick.
 func runSchedule(r *request, s queue.ScheduleInfo) error {
-	if !r.confirmed() {
-		return r.ask(question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"})
+	q := question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"}
+	var tick time.Time
+	if text := r.value("tick"); text != "" {
+		tick = time.UnixMilli(store.ParseInt(text))
+		q.Title, q.Button = "Run "+s.Name+" again?", "Run again"
+		q.Text += " The job is due at " + view.FormatTick(tick.UTC()) + ", as the first one was."
 	}
-	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, nil)
+	if !admin.IsNowOrListed(s, tick) {
+		if err := r.need(access.Operate); err != nil {
+			return err
+		}
+	}
+	if !r.confirmed() {
+		return r.ask(q)
+	}
+	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, tick, nil)
 	return r.finishAction(err, jobURL(s.Job.Queue, id))
 }
 

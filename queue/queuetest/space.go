@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/redis/embedded"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -105,6 +106,7 @@ func (s *Space) open() error {
 	}
 	s.store.SetTime(s.Now())
 	s.store.ClockTTL(true)
+	embedded.ReportMemory(s.store)
 	if s.rdb, err = s.connect(true); err != nil {
 		return err
 	}

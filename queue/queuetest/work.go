@@ -30,6 +30,8 @@ type Outcome struct {
 	Result   []byte
 	Progress *queue.JobProgress
 	Log      []string
+	// Output is what the handler wrote to Job.Output, without the middle of a text that is too long for a job.
+	Output string
 	// Added are the jobs that the handler added to its flow. They run only if State is Completed.
 	Added []AddedJob
 }
@@ -232,12 +234,16 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 			return s.run(t, ctx, again, nil, h, isSecond || !dropped)
 		}
 	}
+	written, _ := s.jobs.Store().ReadOutput(ctx, c.Queue, c.ID, store.OutputQuery{}) // none if the job was removed
 	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})
 	if err != nil {
 		return nil, err
 	}
 	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: store.HoldOf(c), Err: returned, Added: store.AddedBy(c)}
 	o.Result, o.Progress, o.Log = store.OutputOf(c)
+	for _, piece := range written.Pieces {
+		o.Output += string(piece.Text)
+	}
 	switch x.Verdicts[0] {
 	case store.AckSettled:
 		o.State = result.Verb.State()

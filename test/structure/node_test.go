@@ -24,7 +24,7 @@ const (
 // lower layers. The package node is above all of them.
 var partLayers = []string{
 	"loglimit waits web fleet",
-	"conns",
+	"conns handlers",
 	"breaker dataloss errorhook gossip metrics pacing slots statedir",
 	"session",
 }

@@ -13,6 +13,8 @@ export interface Problem {
   detail: string;
   errors?: { location: string; message: string }[];
   state?: string;
+  /** @internal Of the job that was not found. */
+  id?: string;
 }
 
 /** A node has refused the call. */
@@ -26,6 +28,8 @@ export class ApiError extends KelpieError {
   readonly errors: { location: string; message: string }[];
   /** The state of the job, after a conflict. */
   readonly state: string | undefined;
+  /** @internal */
+  readonly id: string | undefined;
 
   constructor(problem: Problem, message = problem.detail) {
     super(message);
@@ -34,6 +38,7 @@ export class ApiError extends KelpieError {
     this.detail = problem.detail;
     this.errors = problem.errors ?? [];
     this.state = problem.state;
+    this.id = problem.id;
   }
 }
 

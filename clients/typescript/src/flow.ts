@@ -1,6 +1,6 @@
 import { type Duration, durationText } from "./duration.js";
 import { ApiError, FlowExists, OutcomeUnknown } from "./errors.js";
-import { type Api, resultOf, segment, type WaitOptions, waitForEnd } from "./handle.js";
+import { type Api, resultOf, segment, type WaitOptions, waitFor } from "./handle.js";
 import { parseJson } from "./json.js";
 import type { Hooks } from "./meta.js";
 import { Tries } from "./nodes.js";
@@ -127,8 +127,8 @@ export class FlowHandle {
    * @throws TimeoutError, or the reason of the signal
    */
   async wait(options: WaitOptions = {}): Promise<FlowInfo> {
-    const ends = ["completed", "failed", "cancelled"];
-    return infoOf(await waitForEnd(this.#api, `flow ${this.id}`, this.#path, ends, options));
+    const hasEnded = ({ state }: SentFlow): boolean => ["completed", "failed", "cancelled"].includes(state);
+    return infoOf(await waitFor(this.#api, `flow ${this.id}`, this.#path, hasEnded, options));
   }
 
   /** Yields the jobs of a step in order, or only the failed ones. They are read in pages. */

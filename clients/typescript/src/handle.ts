@@ -26,6 +26,34 @@ export interface JobProgress {
   text: string;
 }
 
+/** The next part of the output of a job. */
+export interface OutputPart {
+  text: string;
+  /** So many bytes are left out before the text. */
+  skipped: number;
+  /** A new attempt has begun: discard the earlier parts. */
+  restart: boolean;
+}
+
+interface OutputAnswer {
+  state: JobState;
+  fence: number;
+  offset: number;
+  text: string;
+  next: number;
+  more?: boolean;
+}
+
+function partOf(before: OutputAnswer, { fence, offset, text }: OutputAnswer): OutputPart | undefined {
+  const isSame = fence === before.fence;
+  const part = { text, skipped: offset - (isSame ? before.next : 0), restart: !isSame && before.next > 0 };
+  return text || part.skipped || part.restart ? part : undefined;
+}
+
+function hasEnded({ state }: { state: JobState }): boolean {
+  return state === "completed" || state === "dead" || state === "cancelled";
+}
+
 interface StoredJob {
   state: JobState;
   /** A token without the role read gets none. */
@@ -96,11 +124,44 @@ export class JobHandle<Result = unknown> {
    */
   async result(options: WaitOptions = {}): Promise<Result> {
     if (this.#notKept) throw new ResultNotKept(`job ${this.id} keeps no result: ${this.#notKept}`);
-    const ends = ["completed", "dead", "cancelled"];
-    const job = await waitForEnd<StoredJob>(this.#api, `job ${this.id}`, this.#path(), ends, options, this.queue).catch(
-      gone,
+    const what = `job ${this.id}`;
+    return this.#resultOf(
+      await waitFor<StoredJob>(this.#api, what, this.#path(), hasEnded, options, this.queue).catch(gone),
     );
-    return this.#resultOf(job);
+  }
+
+  /**
+   * Yields what the handler writes, from its start until the job ends. The timeout is for the whole loop.
+   * Leaving the loop does not cancel the job.
+   * @throws what `result` throws
+   */
+  async *output(options: WaitOptions = {}): AsyncGenerator<OutputPart, void> {
+    if (this.#notKept) throw new ResultNotKept(`job ${this.id} keeps no result: ${this.#notKept}`);
+    const deadline = performance.now() + millis("timeout", options.timeout ?? Number.POSITIVE_INFINITY);
+    let last: OutputAnswer = { state: "waiting", fence: 0, offset: 0, text: "", next: 0 };
+    while (!hasEnded(last) || last.more) {
+      const before = last;
+      last = await this.#nextOutput(before, { ...options, timeout: Math.max(deadline - performance.now(), 0) });
+      const part = partOf(before, last);
+      if (part) yield part;
+    }
+    if (last.state !== "completed") this.#resultOf({ ...(await this.#read(options.signal)), state: last.state });
+  }
+
+  async #nextOutput(before: OutputAnswer, options: WaitOptions): Promise<OutputAnswer> {
+    const path = `${this.#path()}/output?fence=${before.fence}&from=${before.next}`;
+    const isNews = (answer: OutputAnswer): boolean => hasEnded(answer) || partOf(before, answer) !== undefined;
+    const { nodes } = this.#api;
+    for (let asked = 1; ; asked++) {
+      try {
+        return await waitFor(this.#api, `job ${this.id}`, path, isNews, options, this.queue);
+      } catch (error) {
+        const isOldNode = error instanceof ApiError && error.status === 404 && !error.id;
+        if (!isOldNode) gone(error);
+        if (asked >= nodes.count) throw error;
+        nodes.leave(nodes.current);
+      }
+    }
   }
 
   /** @throws JobGone, also for a completed job that is not kept */
@@ -165,7 +226,8 @@ export class JobHandle<Result = unknown> {
   }
 
   /**
-   * Gives a dead job all its attempts again. It returns false if the job is not dead. It needs the role operate.
+   * Gives a dead job all its attempts again. It returns false if the job is not dead. It needs the role retry or
+   * operate.
    * @throws JobGone, or OutcomeUnknown after a lost answer: a repeat could retry a job that has died again
    */
   async retry(options: { signal?: AbortSignal | undefined } = {}): Promise<boolean> {
@@ -276,30 +338,30 @@ export function resultOf({ result, result_base64 }: { result?: unknown; result_b
   return result_base64 ? Uint8Array.from(atob(result_base64), (c) => c.charCodeAt(0)) : result;
 }
 
-/** @internal Returns a job or a flow when its state is one of `ends`. */
-export async function waitForEnd<T extends { state: string }>(
+/** @internal Reads a path until its answer is wanted. */
+export async function waitFor<T>(
   api: Api,
   what: string,
   path: string,
-  ends: string[],
+  isWanted: (answer: T) => boolean,
   options: WaitOptions,
   queue?: string,
 ): Promise<T> {
   const waiter = handlerWait.begin(queue);
-  if (!waiter || options.signal) return pollForEnd(api, what, path, ends, options);
+  if (!waiter || options.signal) return poll(api, what, path, isWanted, options);
   try {
-    return await pollForEnd(api, what, path, ends, { ...options, signal: waiter.waitSignal });
+    return await poll(api, what, path, isWanted, { ...options, signal: waiter.waitSignal });
   } catch (error) {
     waiter.check(); // if the handler catches its stop and returns, the job must not complete
     throw error;
   }
 }
 
-async function pollForEnd<T extends { state: string }>(
+async function poll<T>(
   { nodes }: Api,
   what: string,
   path: string,
-  ends: string[],
+  isWanted: (answer: T) => boolean,
   { timeout = Number.POSITIVE_INFINITY, signal, ...others }: WaitOptions,
 ): Promise<T> {
   warnOfNames("a wait", others, ["timeout", "signal"]);
@@ -310,12 +372,13 @@ async function pollForEnd<T extends { state: string }>(
     const tries = new Tries();
     const began = performance.now();
     const wait = Math.ceil(Math.min(Math.max(deadline - began, 0), longestWait));
-    const call = { method: "GET", path: wait > 0 ? `${path}?wait=${wait}ms` : path, wait, signal, read };
+    const query = wait > 0 ? `${path.includes("?") ? "&" : "?"}wait=${wait}ms` : "";
+    const call = { method: "GET", path: path + query, wait, signal, read };
     const found = await nodes.repeat(call, deadline - began, tries).catch((error: unknown) => {
       if (!(error instanceof Unavailable) || nodes.allRedirect(tries)) throw error;
       throw new TimeoutError(`${tooLate}; ${error.message}`, { cause: error });
     });
-    if (ends.includes(found.state)) return found;
+    if (isWanted(found)) return found;
     if (performance.now() - began < wait / 2) {
       nodes.leave(tries.node); // it stops
       await sleep(earlyAnswerPause, signal);

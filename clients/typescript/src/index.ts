@@ -22,7 +22,7 @@ export {
   Unavailable,
 } from "./errors.js";
 export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo, StepWait } from "./flow.js";
-export type { JobHandle, JobProgress, JobState } from "./handle.js";
+export type { JobHandle, JobProgress, JobState, OutputPart } from "./handle.js";
 export type { EnqueueHook, EnqueueRequest, Meta } from "./meta.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";

@@ -1,4 +1,5 @@
 import { encodeJob, type JobRequest } from "./definition.js";
+import { type Duration, durationText } from "./duration.js";
 import type { Meta } from "./meta.js";
 import { type FieldTable, translate } from "./options.js";
 
@@ -9,6 +10,8 @@ export interface ScheduleOptions {
   missed?: "once" | "skip" | "all" | undefined;
   /** While the previous job has not ended. Default "allow". */
   overlap?: "allow" | "skip" | "replace" | undefined;
+  /** How long after its tick a run must have completed, or the schedule is late. Default: none. */
+  expect?: Duration | "auto" | "off" | undefined;
 }
 
 export interface Schedule {
@@ -32,6 +35,7 @@ const fields: FieldTable<ScheduleOptions> = {
   zone: (zone) => ({ zone }),
   missed: (missed) => ({ missed }),
   overlap: (overlap) => ({ overlap }),
+  expect: (expect) => ({ expect: expect === "auto" || expect === "off" ? expect : durationText("expect", expect) }),
 };
 
 export function encodeSchedule(cron: string, job: JobRequest, options: ScheduleOptions): Promise<string> {

@@ -33,7 +33,7 @@ const notInSchedules = [
 type NotInSchedules = (typeof notInSchedules)[number];
 
 const settingNames = Object.fromEntries(
-  ["cron", "every", "zone", "missed", "overlap", "payload", ...Object.keys(fields)]
+  ["cron", "every", "zone", "missed", "overlap", "expect", "payload", ...Object.keys(fields)]
     .filter((name) => !notInSchedules.includes(name as NotInSchedules))
     .map((name) => [name, true]),
 );
@@ -99,9 +99,10 @@ export function defineSchedule(
   try {
     if (!job?.request) throw new TypeError("job: must come from defineJob");
     checkNames({ ...settings }, settingNames);
-    const { cron, every, zone, missed, overlap, payload, ...options } = { ...settings };
+    const { cron, every, zone, missed, overlap, expect, payload, ...options } = { ...settings };
     jobFields(options); // a mistake shows where the schedule is defined
-    return new ScheduleDefinition(name, cronOf(cron, every), job.request(payload, options), { zone, missed, overlap });
+    const policies = { zone, missed, overlap, expect };
+    return new ScheduleDefinition(name, cronOf(cron, every), job.request(payload, options), policies);
   } catch (error) {
     throw named(name, error);
   }

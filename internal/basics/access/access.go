@@ -184,7 +184,11 @@ func (g *Guard) Identify(r *http.Request) (*Caller, error) {
 	if g.open && isDirectLoopback(r) && (secret == "" || len(g.current()) == 0) {
 		return openCaller, nil
 	}
-	return g.ByToken(secret)
+	c, err := g.ByToken(secret)
+	if err != nil {
+		return nil, err
+	}
+	return withUser(c, r)
 }
 
 // bearerOf returns the token in the header of a request, or "".

@@ -17,7 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// Role is a set of calls that a token allows. No role contains another one.
+// Role is a set of calls that a token allows. No role contains another one, apart from Retry in Operate.
 type Role string
 
 // The roles.
@@ -27,11 +27,12 @@ const (
 	Work    Role = "work"    // lease and settle jobs
 	Read    Role = "read"    // read everything but payloads and sessions
 	Payload Role = "payload" // read payloads
+	Retry   Role = "retry"   // retry dead jobs; run a schedule now, or again for a listed tick
 	Operate Role = "operate" // change queues, jobs, nodes and schedules
 )
 
 // Roles lists all roles.
-var Roles = []Role{Enqueue, Cancel, Work, Read, Payload, Operate}
+var Roles = []Role{Enqueue, Cancel, Work, Read, Payload, Retry, Operate}
 
 func (r Role) String() string { return string(r) }
 
@@ -42,6 +43,7 @@ type Caller struct {
 	Roles  []Role
 	Queues []string // names, in which * stands for any text
 	IsUser bool     // it has no token, see ForApplication
+	User   string   // the person who uses the token, see UserHeader; or ""
 
 	Requests int       // that a token may send to a node in a second; 0: DefaultRequests
 	Expires  time.Time // the token fails from then on; zero: never
@@ -66,6 +68,9 @@ func (c *Caller) HasExpired(now time.Time) bool { return !c.Expires.IsZero() && 
 
 // Has reports whether the caller has a role.
 func (c *Caller) Has(r Role) bool { return slices.Contains(c.Roles, r) }
+
+// MayRetry reports whether the caller has the rights of the role retry. Operate has always had them.
+func (c *Caller) MayRetry() bool { return c.Has(Retry) || c.Has(Operate) }
 
 // AllQueues reports whether the caller may use every queue.
 func (c *Caller) AllQueues() bool { return slices.Contains(c.Queues, "*") }
@@ -126,7 +131,7 @@ func ParseName(s string) (string, error) {
 // ParseRole reads the name of a role.
 func ParseRole(s string) (Role, error) {
 	if !slices.Contains(Roles, Role(s)) {
-		return "", errors.New("must be enqueue, cancel, work, read, payload or operate")
+		return "", errors.New("must be enqueue, cancel, work, read, payload, retry or operate")
 	}
 	return Role(s), nil
 }

@@ -29,6 +29,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -53,11 +54,12 @@ var (
 // ErrLost is the error of Service.Inputs for an attempt that has ended.
 var ErrLost = errors.New("the lease is lost: stop working on the job")
 
-// Service is what a node does for pull workers. Heartbeat and Settle answer for each entry.
+// Service is what a node does for pull workers. Heartbeat, WriteOutput and Settle answer for each entry.
 // Inputs, LoadSaved and Save are those of packages flows and store, for a lease of any node.
 type Service interface {
 	Lease(context.Context, Request) ([]*store.Claim, error)
 	Heartbeat(context.Context, []Heartbeat) ([]store.Ack, error)
+	WriteOutput(context.Context, []Output) ([]store.Ack, error)
 	Settle(context.Context, []Settlement) ([]store.Ack, error)
 	Inputs(ctx context.Context, l Lease, step, cursor string) (page []flows.Job, next string, err error)
 	LoadSaved(context.Context, Lease) (store.Saved, store.Ack, error)
@@ -102,6 +104,12 @@ type Heartbeat struct {
 	Log      []string
 
 	IsLeaving bool // the worker stops or pauses, so no job is left to it
+}
+
+// Output is a piece of the text that an attempt writes.
+type Output struct {
+	Lease
+	Piece joboutput.Piece
 }
 
 // Settlement ends an attempt.

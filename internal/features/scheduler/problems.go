@@ -27,6 +27,8 @@ type Problem struct {
 	Advice          string // what to do on the command line
 	Stored          bool   // Redis has a schedule of this name in Queue
 	Early           bool   // nodes disagree, but that may still be a rollout
+	Job             string // the run that has the cause, or ""
+	Repeats         bool   // its message is sent again for a later Job
 }
 
 // Text returns title and detail. It is "" for the zero value.
@@ -124,7 +126,13 @@ func (c *Checker) Problems(all []queue.ScheduleInfo, nodes []queue.NodeInfo, now
 				Early:  true,
 			}
 		}
-		if p.Title != "" && !s.Paused {
+		if s.Paused {
+			p = Problem{}
+		}
+		if s.Paused && s.LateCause != "" {
+			p = late(s)
+		}
+		if p.Title != "" {
 			p.Schedule, p.Queue, p.Stored = s.Name, s.Job.Queue, true
 			found[s.Name] = p
 		}
@@ -179,35 +187,6 @@ func (c *Checker) noteApps(nodes []queue.NodeInfo, now time.Time) {
 		c.seen[n.App] = now
 	}
 	maps.DeleteFunc(c.seen, func(_ string, at time.Time) bool { return now.Sub(at) > restartTime })
-}
-
-// failure says why a stored schedule does not get its work done. Without a sweeper, or
-// with one that has just started, all schedules are overdue: that is not their problem.
-func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
-	name, tick := s.Name, func(r queue.ScheduleRun) string { return r.Tick.Format("2006-01-02 15:04 MST") }
-	switch {
-	case s.Broken != "":
-		return Problem{Title: "Schedule " + name + " never fires.", Detail: "The reason is “" + s.Broken + "”.",
-			Advice: "set it again, or: kelpie schedules remove " + name}
-	case s.Overdue > overdueFor && sweeping:
-		return Problem{Title: "Schedule " + name + " is overdue.", Detail: "The sweeper does not start its job.",
-			Advice: `"kelpie doctor" finds the usual causes, such as a full Redis`}
-	case s.Stuck && s.Runs[0].State == queue.Waiting:
-		return Problem{Title: "Schedule " + name + " skips its ticks.",
-			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip. The job still waits: its queue may be paused, or have no free worker.", tick(s.Runs[0])),
-			Advice: "kelpie jobs show " + s.Runs[0].JobID}
-	case s.Stuck:
-		return Problem{Title: "Schedule " + name + " skips its ticks.",
-			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip.", tick(s.Runs[0])),
-			Advice: fmt.Sprintf("kelpie jobs show %[1]s; if it hangs: kelpie jobs cancel %[1]s", s.Runs[0].JobID)}
-	case s.Failed.State == queue.Dead:
-		return Problem{Title: "The last run of schedule " + name + " is dead.", Detail: "It was due at " + tick(s.Failed) + ".",
-			Advice: fmt.Sprintf("kelpie jobs show %s; after a fix: kelpie schedules run %s", s.Failed.JobID, name)}
-	case s.Failed.State == queue.Cancelled:
-		return Problem{Title: "The last runs of schedule " + name + " were all cancelled.",
-			Detail: "Its jobs may expire, or the next tick may replace them before they end.", Advice: "kelpie jobs show " + s.Failed.JobID}
-	}
-	return Problem{}
 }
 
 // notInForce finds the schedules that a live node declares in vain.

@@ -158,7 +158,7 @@ func (s *Scheduler) refresh(ctx context.Context) {
 	for i, e := range s.entries {
 		records[i] = e.ScheduleRecord
 	}
-	for i, f := range s.store.ReadFired(ctx, records, 0) {
+	for i, f := range s.store.LastTicks(ctx, records) {
 		if f.Err != nil {
 			f.Last = s.entries[i].last
 		}

@@ -150,7 +150,7 @@ func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
 }
 
 func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
-	entry := store.AuditEntry{What: store.ActionSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Detail: s.Cron}
+	entry := store.AuditEntry{What: store.ActionSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Kind: s.Job.Kind, Detail: s.Cron}
 	return o.finish(ctx, o.Client.SetSchedule(ctx, s), entry)
 }
 
@@ -160,13 +160,14 @@ func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (schedule
 	if s.DryRun {
 		return done, err
 	}
+	o.IsRoutine = true
 	var entries []store.AuditEntry
 	by := "sync of app " + s.App + ", revision " + s.Revision
 	for _, d := range slices.Concat(done.Added, done.Changed) {
-		entries = append(entries, store.AuditEntry{What: store.ActionSetSchedule, Queue: d.Queue, Target: d.Name, Detail: d.Cron + "; " + by})
+		entries = append(entries, store.AuditEntry{What: store.ActionSetSchedule, Queue: d.Queue, Target: d.Name, Kind: d.JobHeader().Kind, Detail: d.Cron + "; " + by})
 	}
 	for _, d := range done.Removed {
-		entries = append(entries, store.AuditEntry{What: store.ActionRemoveSchedule, Queue: d.Queue, Target: d.Name, Detail: by})
+		entries = append(entries, store.AuditEntry{What: store.ActionRemoveSchedule, Queue: d.Queue, Target: d.Name, Kind: d.JobHeader().Kind, Detail: by})
 	}
 	return done, o.finish(ctx, err, entries...)
 }
@@ -183,14 +184,25 @@ func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
 	return o.finish(ctx, o.Client.RemoveSchedule(ctx, s.Name), scheduleEntry(store.ActionRemoveSchedule, s))
 }
 
-// RunSchedule starts the job of a schedule now, under an idempotency key unless k is nil.
-func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, k *store.Keyed) (id string, err error) {
-	id, err = o.Client.RunScheduleKeyed(ctx, s.Name, k)
-	return id, o.finish(ctx, err, scheduleEntry(store.ActionRunSchedule, s))
+// RunSchedule starts the job of a schedule now: for a past tick unless that is zero, and under an idempotency
+// key unless k is nil.
+func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *store.Keyed) (id string, err error) {
+	id, err = o.Client.Store().RunSchedule(ctx, s.Name, tick, k)
+	entry := scheduleEntry(store.ActionRunSchedule, s)
+	entry.Job = id
+	if !tick.IsZero() {
+		entry.Detail = "tick " + view.FormatTick(tick)
+	}
+	return id, o.finish(ctx, err, entry)
+}
+
+// IsNowOrListed reports whether the role retry allows a run for this tick.
+func IsNowOrListed(s queue.ScheduleInfo, tick time.Time) bool {
+	return tick.IsZero() || slices.ContainsFunc(s.Runs, func(r queue.ScheduleRun) bool { return r.Tick.Unix() == tick.Unix() })
 }
 
 func scheduleEntry(what string, s queue.Schedule) store.AuditEntry {
-	return store.AuditEntry{What: what, Queue: s.Job.Queue, Target: s.Name}
+	return store.AuditEntry{What: what, Queue: s.Job.Queue, Target: s.Name, Kind: s.Job.Kind}
 }
 
 func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {

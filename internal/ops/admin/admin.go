@@ -28,7 +28,9 @@ package admin
 
 import (
 	"context"
+	"time"
 
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -37,6 +39,9 @@ import (
 type Operator struct {
 	Client *queue.Client
 	Name   string // for the audit log
+
+	// IsRoutine says that a program acts, whose many entries must not push out those of people.
+	IsRoutine bool
 
 	// Recorded gets the entries of each action that has changed something. err says that the
 	// audit log lacks some of them. That does not fail the action.
@@ -47,6 +52,7 @@ type Operator struct {
 func (o Operator) record(ctx context.Context, entries ...store.AuditEntry) {
 	var err error
 	for i := 0; i < len(entries) && err == nil; i++ {
+		entries[i].IsRoutine = o.IsRoutine
 		err = o.Client.Store().Record(o.named(ctx), entries[i])
 	}
 	if len(entries) > 0 {
@@ -64,3 +70,16 @@ func (o Operator) finish(ctx context.Context, err error, entries ...store.AuditE
 
 // named adds the operator's name to ctx, for the calls that store it.
 func (o Operator) named(ctx context.Context) context.Context { return store.WithActor(ctx, o.Name) }
+
+// jobEntry returns the entry of an action on one job. Call it first, since the action may delete the job.
+func (o Operator) jobEntry(ctx context.Context, what, q, id string) store.AuditEntry {
+	entry := store.AuditEntry{What: what, Queue: q, Target: id, Job: id, Count: 1}
+	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(ctx), time.Second)
+	defer cancel()
+	if queue.CheckName("queue", q) == nil {
+		if h, err := o.Client.Store().Headers(ctx, q, []any{id}); err == nil { // the action meets an error too
+			entry.Kind = h[0].Kind
+		}
+	}
+	return entry
+}

@@ -115,7 +115,7 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 	r.SetKeyed(key)
 	r.ID, err = o.Client.Enqueue(store.WithCopied(ctx, store.CopyOf(stored[0].Header)), r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
-	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Count: 1, Detail: detail})
+	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: detail})
 }
 
 // copyOf returns the request for a copy. store.CopyOf adds the other options.
@@ -142,6 +142,6 @@ func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 func (o Operator) EnqueueJob(ctx context.Context, r queue.Request) (string, error) {
 	_ = input.PrepareWebhook(&r) // an invalid webhook dies with this error
 	id, err := o.Client.Enqueue(ctx, r)
-	entry := store.AuditEntry{What: store.ActionEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Count: 1, Detail: "kind " + r.Kind}
+	entry := store.AuditEntry{What: store.ActionEnqueue, Queue: cmp.Or(r.Queue, queue.DefaultQueue), Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: "kind " + r.Kind}
 	return id, o.finish(ctx, err, entry)
 }

@@ -63,6 +63,9 @@ func RetryWith(o queue.RetryOptions) JobAction {
 	}
 }
 
+// EditsJobs reports whether a retry with these options needs the role operate.
+func EditsJobs(o queue.RetryOptions) bool { return o.Priority != nil || o.FromStart }
+
 func removal(force bool, states ...queue.State) JobAction {
 	return JobAction{
 		Name: store.ActionRemove, States: states,
@@ -103,14 +106,20 @@ func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, j
 
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
 func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
+	isOfQueue := func(e store.AuditEntry) bool { return e.Queue == q }
+	entry := store.AuditEntry{What: b.action.Name, Target: id, Job: id, Count: 1}
+	if !slices.ContainsFunc(b.entries, isOfQueue) {
+		entry = b.operator.jobEntry(ctx, b.action.Name, q, id)
+	}
 	state, err := b.action.one(b.operator.Client, store.ReportQueue(store.WithSpread(ctx, b.spread), &q), q, id)
 	if err != nil {
 		return state, err
 	}
-	if i := slices.IndexFunc(b.entries, func(e store.AuditEntry) bool { return e.Queue == q }); i >= 0 {
-		b.entries[i].Target, b.entries[i].Count = "", b.entries[i].Count+1
+	entry.Queue, entry.Detail = q, b.action.Words
+	if i := slices.IndexFunc(b.entries, isOfQueue); i >= 0 {
+		b.entries[i] = store.AuditEntry{What: entry.What, Queue: q, Count: b.entries[i].Count + 1, Detail: entry.Detail}
 	} else {
-		b.entries = append(b.entries, store.AuditEntry{What: b.action.Name, Queue: q, Target: id, Count: 1, Detail: b.action.Words})
+		b.entries = append(b.entries, entry)
 	}
 	return state, nil
 }
@@ -149,18 +158,24 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 
 // Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
-	due, err := o.Client.Reschedule(store.ReportQueue(ctx, &q), q, id, delay, at)
-	return due, o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
+	due, err := o.Client.Reschedule(store.ReportQueue(ctx, &entry.Queue), q, id, delay, at)
+	entry.Detail = "due " + view.Time(due).String()
+	return due, o.finish(ctx, err, entry)
 }
 
 // Signal sends a signal to a job. The audit log gets its name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
-	err := o.Client.Signal(store.ReportQueue(ctx, &q), q, id, name, value)
-	return o.finish(ctx, err, store.AuditEntry{What: store.ActionSignal, Queue: q, Target: id, Count: 1, Detail: name})
+	entry := o.jobEntry(ctx, store.ActionSignal, q, id)
+	err := o.Client.Signal(store.ReportQueue(ctx, &entry.Queue), q, id, name, value)
+	entry.Detail = name
+	return o.finish(ctx, err, entry)
 }
 
 // RunNow makes a job due at once.
 func (o Operator) RunNow(ctx context.Context, q, id string) error {
-	_, err := o.Client.Reschedule(store.ReportQueue(ctx, &q), q, id, 0, time.Time{})
-	return o.finish(ctx, err, store.AuditEntry{What: store.ActionReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
+	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
+	_, err := o.Client.Reschedule(store.ReportQueue(ctx, &entry.Queue), q, id, 0, time.Time{})
+	entry.Detail = "now"
+	return o.finish(ctx, err, entry)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -117,4 +118,16 @@ func Group(s string) (string, error) { return s, Rule(store.CheckGroup(s)) }
 func Rate(s string) (queue.Rate, error) {
 	r, err := store.ParseRate("rate", s)
 	return r, Rule(err)
+}
+
+// Expect reads the expect of a schedule. "" is none.
+func Expect(s string) (time.Duration, error) {
+	if d, isWord := map[string]time.Duration{"": 0, "auto": lateness.Auto, "off": lateness.Off}[s]; isWord {
+		return d, nil
+	}
+	d, err := Duration(s)
+	if err != nil || d <= 0 {
+		return 0, lateness.ErrRule
+	}
+	return d, lateness.Check(d)
 }

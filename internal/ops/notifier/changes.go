@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,6 +18,7 @@ const (
 	endAfter    = time.Minute      // without it
 	flapWindow  = time.Hour        // a problem that returns within this time flaps
 	flapEnd     = 30 * time.Minute // endAfter of a problem that flaps
+	repeatAfter = 12 * time.Hour   // between two messages of an open problem that repeats
 	maxUnsent   = 100              // messages of one step; the others follow
 )
 
@@ -31,6 +33,10 @@ type reported struct {
 	Since time.Time `json:"since"`
 	Ended time.Time `json:"ended,omitzero"`
 	Flaps bool      `json:"flaps,omitempty"`
+
+	// Of a problem that repeats: the job that its last message has named, and when.
+	LastJob string    `json:"job,omitempty"`
+	Sent    time.Time `json:"sent,omitzero"`
 }
 
 // message is the payload of a job.
@@ -39,6 +45,7 @@ type message struct {
 	Event     string `json:"event"` // appeared or ended
 	ID        string `json:"id"`    // of the job
 	Namespace string `json:"namespace"`
+	URL       string `json:"url,omitempty"` // of its page in the dashboard
 	reported
 }
 
@@ -81,8 +88,17 @@ func (h *history) appeared(known map[string]reported, s *overview.Snapshot) (all
 		}
 		before, wasReported := known[p.Key]
 		isOpen := wasReported && before.Ended.IsZero()
-		if p.Queue != Queue && !isOpen && s.At.Sub(h.first[p.Key]) >= appearAfter {
-			all = append(all, reported{Problem: p, Since: h.first[p.Key], Flaps: wasReported})
+		next := reported{Problem: p, Since: h.first[p.Key], Flaps: wasReported}
+		if p.Repeats {
+			next.LastJob, next.Sent = p.Job, s.At
+		}
+		switch {
+		case p.Queue == Queue || s.At.Sub(h.first[p.Key]) < appearAfter:
+		case !isOpen:
+			all = append(all, next)
+		case p.Repeats && p.Job != before.LastJob && s.At.Sub(cmp.Or(before.Sent, before.Since)) >= repeatAfter:
+			next.Since, next.Flaps = before.Since, false
+			all = append(all, next)
 		}
 	}
 	return all
@@ -138,6 +154,18 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 		return s.Redis.Version != ""
 	}
 	return true
+}
+
+// link adds the address of a new problem's page. dashboard is the setting dashboard_url, or "".
+func (m *message) link(dashboard string) {
+	if dashboard == "" || !m.Ended.IsZero() {
+		return
+	}
+	m.URL = strings.TrimSuffix(dashboard, "/") + "/"
+	if m.Schedule != "" {
+		m.URL += "schedules/" + m.Schedule
+	}
+	m.Text += "\n> " + m.URL
 }
 
 func messageOf(r reported, namespace string) message {

@@ -71,11 +71,11 @@ func (t Target) Check() error {
 }
 
 // Watch reports problems with jobs of a kind while this process has the lease. It returns when
-// ctx ends. id names the process. failed gets the errors of Redis. c must serve nothing else,
-// since it stores its jobs also on a full Redis.
-func Watch(ctx context.Context, c *queue.Client, id, kind string, failed func(error)) {
+// ctx ends. id names the process. Messages link to the URL dashboard, unless it is "". failed gets
+// the errors of Redis. c must serve nothing else, since it stores its jobs also on a full Redis.
+func Watch(ctx context.Context, c *queue.Client, id, kind, dashboard string, failed func(error)) {
 	monitor := overview.New(ctx, c)
-	w := &watcher{client: c, id: id, kind: kind, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
+	w := &watcher{client: c, id: id, kind: kind, dashboard: dashboard, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
 	for {
 		if err := w.step(ctx); err != nil && ctx.Err() == nil {
 			failed(err)
@@ -87,10 +87,11 @@ func Watch(ctx context.Context, c *queue.Client, id, kind string, failed func(er
 }
 
 type watcher struct {
-	client   *queue.Client
-	id, kind string
-	lease    time.Duration
-	look     func() *overview.Snapshot
+	client    *queue.Client
+	id, kind  string
+	dashboard string // its URL, or ""
+	lease     time.Duration
+	look      func() *overview.Snapshot
 
 	revision string // of record in Redis
 	record   record
@@ -112,6 +113,9 @@ func (w *watcher) step(ctx context.Context) error {
 		next, changed := w.history.compare(w.record, w.look(), w.client.Store().Prefix())
 		if !changed {
 			return nil
+		}
+		for i := range next.Unsent {
+			next.Unsent[i].link(w.dashboard)
 		}
 		if ok, err := w.exchange(ctx, &next); !ok {
 			return err

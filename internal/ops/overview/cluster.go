@@ -51,6 +51,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	lock, lockTTL, epoch := pipe.Get(ctx, key("sweeper")), pipe.PTTL(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
 	queues, meta := pipe.SCard(ctx, key("queues")), pipe.HMGet(ctx, key("meta"), "schedules", "flows")
 	act, death := pipe.LRange(ctx, key("acts"), 0, 0), pipe.LRange(ctx, key("deaths"), 0, 0)
+	routine := pipe.LRange(ctx, key("routine"), 0, 0)
 	ended, silenced := pipe.ZRange(ctx, key("condemned"), -1, -1), pipe.HGetAll(ctx, key("silenced"))
 	descriptions, losses := pipe.HGetAll(ctx, key("nodes")), pipe.ZRangeWithScores(ctx, key("losses"), 0, -1)
 	store.SendPipeline(ctx, pipe)
@@ -67,7 +68,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	err := cmp.Or(
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
-		r.readPart("acts", act.Val(), func() (err error) { s.AuditLog, err = r.store.AuditLog(ctx, store.MaxAuditEntries); return err }),
+		r.readPart("acts", []any{act.Val(), routine.Val()}, func() (err error) { s.AuditLog, err = r.store.AuditLog(ctx, store.MaxAuditEntries); return err }),
 		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
 		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),

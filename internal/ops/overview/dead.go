@@ -57,6 +57,13 @@ type cause struct {
 	newest                    string // the id of its last job
 	hasSaved, hasStalled      bool   // one of its jobs
 	hasFlowJob                bool
+	run                       scheduledRun // of its last job
+}
+
+// scheduledRun is zero for a job that no schedule has started.
+type scheduledRun struct {
+	schedule string
+	tick     int64 // ms
 }
 
 type crash struct {
@@ -154,8 +161,11 @@ func (d *deadIndex) apply(r store.Reply) {
 			break
 		} else if c == nil {
 			failures := store.ParseHistory(details.Str(i + 1)).Failures()
-			kind, hasSaved := strings.CutSuffix(details.Str(i), " +")
+			kind, run, _ := strings.Cut(details.Str(i), "\n")
+			kind, hasSaved := strings.CutSuffix(kind, " +")
 			c = d.causeOf(kind, failures, byText)
+			schedule, tick, _ := strings.Cut(run, " ")
+			c.run = scheduledRun{schedule, store.ParseInt(tick)}
 			c.hasSaved = c.hasSaved || hasSaved
 			c.hasFlowJob = c.hasFlowJob || strings.HasPrefix(list.Str(i), store.FlowJobPrefix)
 			c.hasStalled = c.hasStalled || len(failures) > 0 && failures[0].Reason == queue.ReasonStalled
@@ -227,7 +237,7 @@ func (r *reader) group(q *queueState) {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
 			groups = append(groups, DeadGroup{
 				DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at},
-				Example:   c.example, Newest: c.newest, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob,
+				Example:   c.example, Newest: c.newest, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob, run: c.run,
 			})
 		}
 		g := &groups[i]

@@ -2,10 +2,14 @@ package overview
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -36,7 +40,7 @@ func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]st
 		switch {
 		case listed[l] < deadProblems && (g.LastHour >= manyDead || g.Crashed != "" || isQuiet(queues[g.Queue])):
 			listed[l]++
-			all = append(all, causeProblem(key, g))
+			all = append(all, s.forSchedule(causeProblem(key, g), g))
 		case g.LastHour < manyDead:
 			small[g.Queue] = scattered{small[g.Queue].jobs + g.LastHour, &s.Dead[i]}
 		}
@@ -87,6 +91,21 @@ func causeProblem(key string, g DeadGroup) Problem {
 	}
 	if g.hasSaved && !strings.Contains(g.Example, "does not fit its") { // that error has its own advice
 		p.Detail += " Progress was saved, and a retry goes on from the saved values. A long job may need more attempts."
+	}
+	return p
+}
+
+// forSchedule replaces the advice to retry the jobs of a schedule. A retry ignores overlap, and would
+// start all of them at once.
+func (s *Snapshot) forSchedule(p Problem, g DeadGroup) Problem {
+	exists := slices.ContainsFunc(s.Schedules, func(i queue.ScheduleInfo) bool { return i.Name == g.run.schedule && i.Job.Queue == g.Queue })
+	if g.run.schedule == "" || !exists && !s.Counting.Schedules || p.Action != ActionRetry && p.Action != ActionSetPayload {
+		return p
+	}
+	p.Action, p.Schedule, p.Job = ActionSchedule, g.run.schedule, g.Newest
+	p.Advice = "after a fix: " + scheduler.RunAgainCommand(g.run.schedule, time.UnixMilli(g.run.tick))
+	if g.Jobs > 1 {
+		p.Advice += `; "kelpie schedules show ` + g.run.schedule + `" lists the other ticks`
 	}
 	return p
 }

@@ -156,7 +156,7 @@ func (r *reader) readHistories(ctx context.Context) (bool, error) {
 }
 
 // readSchedules reads the schedules after a change or a tick, while one of their jobs has not
-// ended or some are missing, and every 10 s. It uses at most 4 commands a second.
+// ended or some are missing, and every 10 s. It uses at most 4 commands, or reads 100 schedules, a second.
 func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	moving := r.schedulesAway != nil || slices.ContainsFunc(r.known.Schedules, func(s queue.ScheduleInfo) bool {
 		return len(s.Upcoming) > 0 && s.Upcoming[0].Before(r.known.At) ||
@@ -167,7 +167,7 @@ func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	}
 	var commands atomic.Int64
 	all, err := r.client.Schedules(context.WithValue(ctx, counterKey{}, &commands))
-	r.schedulesDue = time.Now().Add(time.Duration(commands.Load()) * time.Second / 4)
+	r.schedulesDue = time.Now().Add(time.Duration(commands.Load())*time.Second/4 + time.Duration(len(all))*time.Second/100)
 	if away := store.AwayQueues(err); err == nil || away != nil || errors.Is(err, queue.ErrWrongType) {
 		r.known.Schedules, r.known.Counting.Schedules, r.schedulesAway = all, false, away
 		err = cmp.Or(r.checker.Load(ctx, r.store, r.live, err), err)

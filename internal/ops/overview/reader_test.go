@@ -231,7 +231,7 @@ func BenchmarkMostDeadGroups(b *testing.B) {
 	for i := range 1000 {
 		q := &queueState{dead: deadIndex{causes: map[string]*cause{}}}
 		for j := range maxGroups {
-			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), "id", false, false, false}})
+			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), "id", false, false, false, scheduledRun{}}})
 		}
 		r.queues = append(r.queues, q)
 		r.group(q)

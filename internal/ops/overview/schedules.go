@@ -15,6 +15,7 @@ func scheduleProblems(found []scheduler.Problem) (all []Problem) {
 		problem := Problem{Key: "schedule:" + p.Schedule, Rule: RuleSchedule, Action: ActionNodes, Title: p.Title, Detail: p.Detail, Advice: p.Advice, Queue: p.Queue}
 		if p.Stored {
 			problem.Action, problem.Schedule = ActionSchedule, p.Schedule
+			problem.Job, problem.Repeats = p.Job, p.Repeats
 		}
 		all = append(all, problem)
 	}

@@ -105,6 +105,7 @@ type DeadGroup struct {
 
 	hasStalled bool // the last attempt of one of its jobs has an unknown outcome
 	hasFlowJob bool
+	run        scheduledRun // of Newest
 }
 
 // ErrorSentence quotes a real error of the group.
@@ -227,9 +228,11 @@ type Problem struct {
 	Jobs   int64  `json:"jobs"` // that the action affects
 
 	Schedule string `json:"-"` // for ActionSchedule
-	Job      string `json:"-"` // for ActionJob, ActionSetPayload and ActionFinishMove
+	Job      string `json:"-"` // for ActionJob, ActionSetPayload and ActionFinishMove; for ActionSchedule the run with the cause, or ""
 	Flow     string `json:"-"` // for ActionFlow
 	Target   string `json:"-"` // for ActionFinishMove
+
+	Repeats bool `json:"-"` // a notifier reports the open problem again for another Job
 
 	Kinds []string `json:"-"` // for ActionSetKind: up to 5, those with the most jobs first
 

@@ -47,7 +47,8 @@ end
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
 -- also returns kind and last failure of each, or all failures after a crash. Reply: size, rank of the first one returned,
 -- edge (id score ...), list (id score ...), details (kind failures ...), heads. The sweeper drops jobs behind so many strict
--- heads. edge has the last of these, if any, and the job after it. ' +' follows the kind of a job that has saved a value.
+-- heads. edge has the last of these, if any, and the job after it. ' +' follows the kind of a job that has saved a value,
+-- and a line '<schedule> <tick>' that of a schedule's job.
 function read.dead(dead, jobs, tries, meta, saved)
   local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
   local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
@@ -57,6 +58,8 @@ function read.dead(dead, jobs, tries, meta, saved)
     local body = weighed(call('HGET', jobs, list[i])) or ''
     local has_saved = has_values(body) and match(weighed(call('HGET', saved, list[i])) or '', '\n%S+ =')
     details[i] = (match(body, HEADER_KIND) or '') .. (has_saved and ' +' or '')
+    local schedule = match(options(body), READ_SCHEDULE)
+    if schedule then details[i] = details[i] .. '\n' .. schedule .. ' ' .. (match(options(body), READ_DUE) or 0) end
     local record = weighed(call('HGET', tries, list[i])) or ''
     local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
     local crashed = string.find(record, '^[^\n]*\n%d+ %d+ %S+ stalled ')

@@ -9,17 +9,19 @@ import (
 // Act is the JSON of an entry of the audit log. Its name is that of a released schema in OpenAPI.
 type Act struct {
 	At     Time   `json:"at"`
-	Who    string `json:"who" doc:"The name of a token, cli:USER@HOST, node:NAME or http-open."`
+	Who    string `json:"who" doc:"The name of a token, USER via TOKEN, cli:USER@HOST, node:NAME or http-open."`
 	Action string `json:"action" doc:"Such as retry, pause, drain node or set schedule."`
 	Queue  string `json:"queue"`
 	Target string `json:"target" doc:"A job id, group, node, schedule or rule."`
 	Jobs   int    `json:"jobs" doc:"How many jobs it changed."`
 	Detail string `json:"detail" doc:"Such as the filter or the new limit."`
+	Kind   string `json:"kind,omitempty" doc:"Of the one job or the schedule."`
+	Job    string `json:"job,omitempty" doc:"The id of the one job that it changed or started."`
 }
 
 // AuditEntryOf returns the JSON of an entry of the audit log.
 func AuditEntryOf(a store.AuditEntry) Act {
-	return Act{Time(a.At), a.Who, a.What, a.Queue, a.Target, a.Count, a.Detail}
+	return Act{Time(a.At), a.Who, a.What, a.Queue, a.Target, a.Count, a.Detail, a.Kind, a.Job}
 }
 
 // History is the JSON of the past of a queue, or of all queues.

@@ -36,6 +36,7 @@ type JobHead struct {
 	ExpiresAt   Time        `json:"expires_at,omitzero"`
 	Flow        string      `json:"flow,omitempty" doc:"The id of its flow."`
 	Step        string      `json:"step,omitempty" doc:"Its step in that flow."`
+	Schedule    string      `json:"schedule,omitempty" doc:"The schedule that has started it."`
 	Signal      string      `json:"signal,omitempty" doc:"The name of the signal that a delayed job waits for."`
 	OnlyID      bool        `json:"only_id,omitempty" doc:"The job has ended and is not kept. It is listed while its id stays taken. The route of such a completed job answers 404."`
 	Backoff
@@ -97,7 +98,7 @@ func headOf(r queue.Record) JobHead {
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
 		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff), Grouping: Grouping{r.Group, r.Order},
-		Flow: r.Flow, Step: r.Step, Signal: r.WaitsFor, OnlyID: HasOnlyID(r),
+		Flow: r.Flow, Step: r.Step, Schedule: r.Schedule, Signal: r.WaitsFor, OnlyID: HasOnlyID(r),
 	}
 }
 

@@ -19,6 +19,7 @@ type Schedule struct {
 	Queue        string        `json:"queue"`
 	Missed       string        `json:"missed"`
 	Overlap      string        `json:"overlap"`
+	Expect       string        `json:"expect,omitempty" doc:"A duration such as 2h0m0s, auto or off."`
 	App          string        `json:"app"`
 	Revision     string        `json:"revision"`
 	Synced       bool          `json:"synced,omitempty" doc:"Its app sets it with a sync, not through nodes."`
@@ -30,6 +31,10 @@ type Schedule struct {
 	Warning      string        `json:"warning,omitempty"` // why the expression looks mistaken
 	Problem      string        `json:"problem,omitempty" doc:"Why the schedule needs an operator, for example because its last run is dead."`
 
+	LastSuccess string `json:"last_success,omitempty" doc:"When the last successful run has ended."`
+	LateSince   string `json:"late_since,omitempty" doc:"Only if expect has passed without a successful run."`
+	LateCause   string `json:"late_cause,omitempty" enum:"waiting,still running,expired,cancelled,dead,given up,not fired,paused"`
+
 	Why string `json:"-"` // follows State in text for people
 }
 
@@ -39,12 +44,13 @@ type ScheduleRun struct {
 	ID    string `json:"id"`
 	State string `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,deleted"`
 
+	Expired    bool   `json:"expired,omitempty" doc:"It was cancelled because it could not start in time."`
 	Node       string `json:"node,omitempty" doc:"Of the last attempt, while the job is active or kept. Not in lists of schedules."`
 	DurationMS *int64 `json:"duration_ms,omitempty" doc:"Of the same attempt; so far, if it is active."`
 }
 
 func runOf(r queue.ScheduleRun) ScheduleRun {
-	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Node: r.Node}
+	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Expired: r.Expired, Node: r.Node}
 	if r.Node != "" {
 		v.DurationMS = new(r.Duration.Milliseconds())
 	}
@@ -58,7 +64,13 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 		App: cmp.Or(s.App, s.SyncedBy), Revision: s.Revision, Synced: s.SyncedBy != "",
 		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
-		Runs: Map(s.Runs, runOf),
+		Runs: Map(s.Runs, runOf), Expect: FormatExpect(s.Expect), LateCause: s.LateCause,
+	}
+	if !s.LastSuccess.IsZero() {
+		v.LastSuccess = FormatTick(s.LastSuccess)
+	}
+	if !s.LateSince.IsZero() {
+		v.LateSince = FormatTick(s.LateSince)
 	}
 	switch {
 	case s.Broken != "":
@@ -108,3 +120,24 @@ func ScheduleDetailOf(s queue.ScheduleInfo, problem string) ScheduleDetail {
 
 // FormatTick is the time of a tick, in the zone of its schedule.
 func FormatTick(t time.Time) string { return t.Format(time.RFC3339) }
+
+// FormatExpect returns the expect of a schedule as users write it, or "" if it has none.
+func FormatExpect(d time.Duration) string {
+	switch d {
+	case 0:
+		return ""
+	case queue.ExpectAuto:
+		return "auto"
+	case queue.ExpectOff:
+		return "off"
+	}
+	return d.String()
+}
+
+// Outcome is State, but tells an expired run from a cancelled one.
+func (r ScheduleRun) Outcome() string {
+	if r.Expired {
+		return "expired"
+	}
+	return r.State
+}

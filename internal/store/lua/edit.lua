@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 wake LIST  14 log LIST  15 groups HASH
 --       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH  22 unique HASH
---       23 fired HASH
+--       23 fired HASH  24 output HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind  6 priority
 --       7 payload (behind a '=')  8 version (see EditVersion)  9 target (a queue)  10 token (of the transfer)
 --       11 source (this queue)  12 room (the bytes that a transfer may use)  then per job: id, and behind spaces pairs of an old option of its
@@ -20,7 +20,7 @@ local from, new_kind, new_priority, new_payload = ARGV[4], ARGV[5], ARGV[6], ARG
 local version, target, token, source, room = ARGV[8], ARGV[9], ARGV[10], ARGV[11], tonumber(ARGV[12])
 local paused, limit, logged, fence = unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'fence'))
 local running = call('HLEN', active)
-check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers, unique, fired)
+check_keys('HLEN', jobs, tries, groups, results, lines, adds, saved, transfers, unique, fired, output)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)

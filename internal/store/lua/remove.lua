@@ -2,6 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 wake LIST
 --       16 log LIST  17 results HASH  18 lines HASH  19 ends STREAM  20 timers ZSET  21 adds HASH  22 groups HASH  23 saved HASH
+--       24 output HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)
 --       5 force (1: an active one too; 'spare': neither that nor a dead strict head)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W D A X C K removed from waiting, delayed, active, dead, completed or
@@ -15,7 +16,7 @@ if refusal then return refusal end
 local from, force = ARGV[4], ARGV[5] == '1'
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
 local running = call('HLEN', active)
-check_keys('HLEN', jobs, tries, minutes, results, lines, adds, groups, saved)
+check_keys('HLEN', jobs, tries, minutes, results, lines, adds, groups, saved, output)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('SCARD', gaps, cancels)
 check_keys('LLEN', fifo, wake)

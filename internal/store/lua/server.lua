@@ -4,3 +4,11 @@ local function memory_info()
   local info = optional('INFO', 'memory')
   return function(name) return tonumber(type(info) == 'string' and match(info, '\n' .. name .. '%p(%d+)') or 0) end
 end
+
+-- memory_used returns the share that Redis uses of maxmemory, or else of its machine's memory. It returns
+-- nothing if the server does not tell.
+local function memory_used()
+  local field = memory_info()
+  local room = field('maxmemory') > 0 and field('maxmemory') or field('total_system_memory')
+  return room > 0 and field('used_memory') / room or nil
+end

@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
---       23 saved HASH
+--       23 saved HASH  24 output HASH
 -- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
 --       that a further call must look at) keys (fields in unique) young (dropped before their 7 days) | FENCED ms epoch
@@ -12,8 +12,8 @@
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue. The script
 --       reads the memory itself, so it judges the master that has the queue, and stops as soon as there is room.
 local WEEK_MS, DAY_MS = 604800000, 86400000
-local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops, saves =
-  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops', 'saves'))
+local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops, saves, outputs =
+  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops', 'saves', 'outputs'))
 if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 check_keys('HLEN', jobs, tries, active, groups)
@@ -47,13 +47,8 @@ local function drop(id, body, ended)
   if entry then note(entry, 'drop', id, reserved) end
 end
 
--- short_of_memory says whether Redis uses over 70 % of maxmemory, or else of its machine's memory.
--- It says no if the server refuses INFO.
-local function short_of_memory()
-  local field = memory_info()
-  local room = field('maxmemory') > 0 and field('maxmemory') or field('total_system_memory')
-  return room > 0 and field('used_memory') * 10 > room * 7
-end
+-- short_of_memory says whether Redis uses over 70 % of its memory. It says no if that is unknown.
+local function short_of_memory() return (memory_used() or 0) > 0.7 end
 
 -- limit_dead drops the oldest dead jobs above the limit. A job that is younger than a week goes only
 -- above ten times the limit, or if memory is short. A strict head stays, and the next call begins behind it.
@@ -124,12 +119,22 @@ local function leftover(hash, owned)
   swept = swept + #out
   return out
 end
-local output = forgotten < 100 and call('EXISTS', results, progress, lines, adds) > 0 and {
+local left = forgotten < 100 and call('EXISTS', results, progress, lines, adds) > 0 and {
   results = leftover(results, function(id) return call('ZSCORE', completed, id) end),
   adds = leftover(adds, function(id) return call('ZSCORE', completed, id) end),
   progress = leftover(progress, function(id) return call('HEXISTS', active, id) == 1 end),
   lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),
 }
+
+-- A block of a text names its job. A block without the field of its job is deleted alone.
+local seen_texts, lone_blocks = {}, {}
+for _, field in ipairs(outputs and forgotten < 100 and call('HRANDFIELD', output, '200') or {}) do
+  local id = match(field, '^%S*')
+  if not seen_texts[id] and call('HEXISTS', jobs, id) == 0 then
+    seen_texts[id], swept = text_of(id), swept + 1
+    if seen_texts[id] then erase_text(id) else append(lone_blocks, field) end
+  end
+end
 
 -- old_values returns those of a sample of saved whose jobs have ended, 10 minutes after their last write: a retried
 -- flow enqueues its job again. A deferred job of a flow is cancelled, and keeps them. Many jobs may wait for days, so a
@@ -157,11 +162,12 @@ many('HDEL', minutes, oldminutes)
 many('HDEL', unique, oldkeys)
 many('ZREM', relayed, oldreceipts)
 many('HDEL', saved, values)
-if output then
-  many('HDEL', results, output.results)
-  many('HDEL', adds, output.adds)
-  many('HDEL', progress, output.progress)
-  many('HDEL', lines, output.lines)
+many('HDEL', output, lone_blocks)
+if left then
+  many('HDEL', results, left.results)
+  many('HDEL', adds, left.adds)
+  many('HDEL', progress, left.progress)
+  many('HDEL', lines, left.lines)
 end
 if listened_until and not has_listener(listened_until) then call('HDEL', meta, 'ends') end
 if key_cursor and key_cursor ~= (last_cursor or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/dataloss"
 	"github.com/kelpiehq/kelpie/node/internal/errorhook"
 	"github.com/kelpiehq/kelpie/node/internal/gossip"
+	"github.com/kelpiehq/kelpie/node/internal/handlers"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
 	"github.com/kelpiehq/kelpie/node/internal/metrics"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
@@ -26,7 +27,7 @@ type Env struct {
 	Abort                                   <-chan struct{} // closed to cut a drain short
 	Stuck                                   string          // the loop that only blocks, for tests of supervisors
 
-	Handlers     map[string]queue.Handler    // by kind
+	Handlers     *handlers.Set               // by kind
 	Defined      map[string]queue.JobOptions // of the kinds whose definitions have options for their attempts
 	Values       context.Context             // for handlers; it never ends
 	OwnKindsOnly bool                        // claim only the kinds of Handlers, as "kelpie dev" does

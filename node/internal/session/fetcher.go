@@ -13,11 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/dataloss"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
+	"github.com/kelpiehq/kelpie/node/internal/handlers"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
 	"github.com/kelpiehq/kelpie/node/internal/metrics"
 	"github.com/kelpiehq/kelpie/node/internal/pacing"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 const maxClaims = 500 // of one request
@@ -28,7 +28,7 @@ const maxClaims = 500 // of one request
 type fetcher struct {
 	// of the node
 	node         string // its name
-	handlers     map[string]queue.Handler
+	handlers     *handlers.Set
 	ownKindsOnly bool
 	pool         *slots.Pool
 	redis        *conns.Set

@@ -22,7 +22,7 @@ func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
 		return f.withBreakers(limits)
 	}
 	own := map[string]int{store.AnyKind: 0}
-	for kind := range f.handlers {
+	for kind := range f.handlers.All() {
 		own[kind] = r.Slots
 		if few, limited := limits[kind]; limited {
 			own[kind] = few
@@ -36,7 +36,7 @@ func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
 func (f *fetcher) othersTakeAll(kinds []string) bool {
 	foreign, now := &f.jobs.foreign, time.Now()
 	for _, kind := range kinds {
-		if !f.ownKindsOnly || f.handlers[kind] != nil || foreign.kinds[kind] != nil {
+		if !f.ownKindsOnly || f.handlers.Of(kind) != nil || foreign.kinds[kind] != nil {
 			continue
 		}
 		foreign.remember(kind, &foreignKind{isTaken: true, until: now.Add(announceEvery)})

@@ -2,8 +2,6 @@ package session
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/dataloss"
 	"github.com/kelpiehq/kelpie/node/internal/gossip"
+	"github.com/kelpiehq/kelpie/node/internal/handlers"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
 	"github.com/kelpiehq/kelpie/node/internal/metrics"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
@@ -72,21 +71,23 @@ func newOwnSpace(t *testing.T, o ...redistest.Option) (*space, *redistest.Server
 func (h *space) runner(name string, workers int, work queue.Handler) *Runner {
 	r, limits := NewRunner(), slots.Limits{Workers: workers}
 	env := Env{
-		Name: name, Heartbeat: 500 * time.Millisecond, Silence: 2 * time.Second, Lease: 15 * time.Second, DrainTimeout: time.Millisecond,
+		Handlers: new(handlers.Set),
+		Name:     name, Heartbeat: 500 * time.Millisecond, Silence: 2 * time.Second, Lease: 15 * time.Second, DrainTimeout: time.Millisecond,
 		Values: context.Background(), Log: zerolog.New(testkit.Log(h.t, name)).With().Timestamp().Logger(), Limiter: loglimit.New(),
 		Breakers: breaker.New(), Losses: dataloss.New(NewID(name)), Peers: gossip.NewPeers("test"), State: testkit.Must(statedir.Open("")),
 		Declared: func() queue.NodeInfo { return queue.NodeInfo{} }, Restore: func(context.Context) {}, Step: func(_ string, f func()) { f() },
 	}
 	if workers > 0 {
-		env.Handlers, limits.Queues = map[string]queue.Handler{"work": work}, []slots.QueueLimits{{Name: queue.DefaultQueue, Weight: 1}}
+		env.Handlers.Replace(map[string]queue.Handler{"work": work})
+		limits.Queues = []slots.QueueLimits{{Name: queue.DefaultQueue, Weight: 1}}
 	}
 	env.Pool = slots.New(limits)
 	env.Describe = func() queue.NodeInfo {
-		i := queue.NodeInfo{Name: name, MinorFormat: store.MinorFormat, Kinds: slices.Collect(maps.Keys(env.Handlers))}
+		i := queue.NodeInfo{Name: name, MinorFormat: store.MinorFormat, Kinds: env.Handlers.Kinds()}
 		i.Workers, i.Queues = env.Pool.Shape()
 		return i
 	}
-	env.Metrics = metrics.New(metrics.Options{HasHandler: func(kind string) bool { return env.Handlers[kind] != nil }})
+	env.Metrics = metrics.New(metrics.Options{HasHandler: func(kind string) bool { return env.Handlers.Of(kind) != nil }})
 	env.Redis = testkit.Must(conns.New(conns.Options{Address: h.url, Prefix: h.prefix, Queues: 1, Log: env.Log, Limiter: env.Limiter}))
 	h.t.Cleanup(env.Redis.Close)
 	env.Breakers.SetModes(func(string) breaker.Mode { return "" })

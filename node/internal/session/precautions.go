@@ -2,8 +2,6 @@ package session
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/node/internal/conns"
@@ -48,7 +46,7 @@ func (f *fetcher) passingPause(r *request, alone time.Duration) time.Duration {
 	}
 	var kinds []string
 	if r.offer == nil {
-		kinds = slices.Collect(maps.Keys(f.handlers))
+		kinds = f.handlers.Kinds()
 	}
 	for kind, most := range r.exchange.Kinds {
 		if most == 0 {

@@ -44,7 +44,7 @@ func (s *Session) Reading(now time.Time) *metrics.SessionReading {
 	r := &metrics.SessionReading{
 		RedisUp: s.redisUp(now), Draining: s.Draining(), InDoubt: s.leaseUncertain.Load() || s.leaseByQueue.Load(),
 		Active: s.env.Pool.Running(), Polls: s.pulls.board.Len(), Leased: leased, Overrunning: s.overrunning(),
-		Oldest: s.oldest(now), Unclaimed: s.stalls.unclaimed(now), Sweeper: s.sweeper.Stats(),
+		Oldest: s.oldest(now), Unclaimed: s.stalls.unclaimed(now), Sweeper: s.sweeper.Stats(), Schedules: s.sweeper.ScheduleHealth(),
 	}
 	if c := s.env.Peers.Cluster; c != nil {
 		r.Gossip = new(c.Health())

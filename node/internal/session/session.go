@@ -64,7 +64,7 @@ type Session struct {
 	sweeper     *sweeper.Sweeper
 
 	redisLostData chan struct{} // one slot: Redis lost what every node keeps there
-	resumed       chan struct{} // one slot: the node takes jobs again after a drain
+	resumed       chan struct{} // one slot: the node takes jobs again after a drain, or has new handlers
 	onLockFree    func()        // called when a heartbeat shows that nobody holds the lock
 
 	wake, poke *conns.Waiter // block on the tokens of the queues

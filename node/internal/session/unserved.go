@@ -2,8 +2,6 @@ package session
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -38,15 +36,16 @@ func (s *Session) expedite(ctx context.Context, queues, kinds []string) {
 	}
 }
 
-// expediteOwn is expedite for the queues and handlers of the node: at its start, and when it
-// resumes after a drain.
+// expediteOwn is expedite for the queues and handlers of the node: at its start, when it
+// resumes after a drain, and when it gets new handlers.
 func (s *Session) expediteOwn(ctx context.Context) {
 	var queues []string
 	for _, f := range s.fetchers {
 		queues = append(queues, f.queue)
 	}
+	s.env.Handlers.Notify(s.resumed)
 	for ctx.Err() == nil {
-		s.expedite(ctx, queues, slices.Collect(maps.Keys(s.env.Handlers)))
+		s.expedite(ctx, queues, s.env.Handlers.Kinds())
 		select {
 		case <-ctx.Done():
 		case <-s.resumed:

@@ -82,12 +82,17 @@ func SuspendWriteTimeout(w http.ResponseWriter) bool {
 	return http.NewResponseController(w).SetWriteDeadline(time.Time{}) == nil
 }
 
+// checkUserAfter ends the stream of a person, so that the proxy of the single sign-on checks the login again.
+const checkUserAfter = 5 * time.Minute
+
 // UntilStop returns a context for a long wait or a stream. It ends when the client leaves or the
 // server stops, and before a write timeout that cannot be moved. Call end before the handler returns.
 func UntilStop(stopping context.Context, w http.ResponseWriter, r *http.Request) (ctx context.Context, end func()) {
 	var cancel func()
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.WriteTimeout > 0 && !SuspendWriteTimeout(w) {
 		ctx, cancel = context.WithTimeout(r.Context(), s.WriteTimeout*3/4)
+	} else if access.NamesUser(r) {
+		ctx, cancel = context.WithTimeout(r.Context(), checkUserAfter)
 	} else {
 		ctx, cancel = context.WithCancel(r.Context())
 	}

@@ -27,6 +27,7 @@ from ._flow_job import FlowJob
 from ._handle import JobHandle, JobProgress, JobState
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job
 from ._outbox import Outbox, Statement
+from ._output import OutputPart
 from ._queue import QueueCounts, QueueHandle, Retried
 from ._request import Duration, JobOptions, Request, partition
 from ._schedules import ScheduleSync
@@ -63,6 +64,7 @@ __all__ = [
     "NotFound",
     "Outbox",
     "OutcomeUnknown",
+    "OutputPart",
     "QueueCounts",
     "QueueFull",
     "QueueHandle",

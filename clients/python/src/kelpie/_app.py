@@ -42,7 +42,15 @@ from ._request import (
     seconds,
     tagged,
 )
-from ._schedules import Missed, Overlap, ScheduleOptions, Schedules, ScheduleSync
+from ._schedules import (
+    Expect,
+    Missed,
+    Overlap,
+    ScheduleOptions,
+    Schedules,
+    ScheduleSync,
+    with_expect_text,
+)
 from ._step import Step, flow_file
 from ._task import AsyncTask, Enqueuer, Handler, RetryOn, Task, TaskDecorator, kind_of
 from ._threads import each_in_thread, in_thread
@@ -135,6 +143,7 @@ class App:
         zone: str | None = None,
         missed: Missed | None = None,
         overlap: Overlap | None = None,
+        expect: Expect | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator: ...
     def task(
@@ -148,6 +157,7 @@ class App:
         zone: str | None = None,
         missed: Missed | None = None,
         overlap: Overlap | None = None,
+        expect: Expect | None = None,
         **options: Unpack[JobOptions],
     ) -> Any:
         """Declare a function as a task. Its kind is its name, unless you give one.
@@ -155,7 +165,8 @@ class App:
         With `retry_on`, other exceptions make the job dead at once. With `cron` or `every`,
         the task has a schedule that is named like its kind.
         """
-        timing = {"cron": cron, "every": every, "zone": zone, "missed": missed, "overlap": overlap}
+        timing: dict[str, object] = {"cron": cron, "every": every, "zone": zone, "missed": missed}
+        timing |= {"overlap": overlap, "expect": expect}
 
         def declare(fn: Callable[..., Any]) -> Any:
             name = kind_of(fn, self._qualified_names) if kind is None or callable(kind) else kind
@@ -359,6 +370,7 @@ class App:
         zone: str | None = None,
         missed: Literal["once", "skip", "all"] | None = None,
         overlap: Literal["allow", "skip", "replace"] | None = None,
+        expect: Expect | None = None,
     ) -> None:
         """Create or replace a schedule that enqueues the job at each tick of `cron`.
 
@@ -367,6 +379,8 @@ class App:
         check_request(request)
         given = {"cron": cron_text(cron), "zone": zone, "missed": missed, "overlap": overlap}
         timing = self._schedules.with_zone({k: v for k, v in given.items() if v is not None})
+        if expect is not None:
+            timing |= with_expect_text({"expect": expect})
         body = json.loads(request.body) | timing
         if meta := tagged(request, ()).meta:
             body["meta"] = meta

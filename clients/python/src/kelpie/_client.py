@@ -72,6 +72,10 @@ class Backend(Protocol):
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
 
+    def output(
+        self, queue: str, id: str, fence: int, start: int, deadline: float, interrupt: Interrupt
+    ) -> Record: ...
+
     def read(self, queue: str, id: str) -> Record: ...
 
     def cancel(self, queue: str, id: str) -> bool: ...
@@ -258,7 +262,28 @@ class Client:
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
         with _gone_if_not_found():
-            return self._wait(f"job {id}", _job_path(queue, id), ENDED, deadline, interrupt)
+            return self._wait(f"job {id}", _job_path(queue, id), _has_ended, deadline, interrupt)
+
+    def output(
+        self, queue: str, id: str, fence: int, start: int, deadline: float, interrupt: Interrupt
+    ) -> Record:
+        """Return an answer with new text, a new attempt or the end of the job."""
+
+        def is_news(answer: Record) -> bool:
+            has_moved_on = answer.get("next") != (start if answer.get("fence") == fence else 0)
+            return has_moved_on or _has_ended(answer) or (answer["fence"] != fence and start > 0)
+
+        path = f"{_job_path(queue, id)}/output?fence={fence}&from={start}"
+        for nodes_left in reversed(range(len(self.transport.nodes))):
+            try:
+                return self._wait(f"job {id}", path, is_news, deadline, interrupt)
+            except NotFound as error:
+                if "id" in error.problem:
+                    raise JobGone(str(error)) from None
+                if not nodes_left:
+                    raise
+                self.transport.pass_over()  # a node of 1.7 lacks the route
+        raise AssertionError("there is no node")
 
     def read(self, queue: str, id: str) -> Record:
         with _gone_if_not_found():
@@ -266,20 +291,25 @@ class Client:
             return job
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
-        return self._wait(f"flow {id}", flow_path(id), _FLOW_ENDED, deadline, interrupt)
+        return self._wait(f"flow {id}", flow_path(id), _has_flow_ended, deadline, interrupt)
 
     def _wait(
-        self, what: str, path: str, ends: Sequence[str], deadline: float, interrupt: Interrupt
+        self,
+        what: str,
+        path: str,
+        is_wanted: Callable[[Record], bool],
+        deadline: float,
+        interrupt: Interrupt,
     ) -> Record:
-        """Return a job or flow when it has ended. This outlasts failures of nodes and of Redis."""
+        """Read a path until the answer is wanted. This outlasts failures of nodes and of Redis."""
 
         def send(node: Node) -> Record:
             began = time.monotonic()
             wait = min(max(deadline - began, 0), _WAIT)
-            target = f"{path}?wait={duration_text(wait)}"
+            target = f"{path}{'&' if '?' in path else '?'}wait={duration_text(wait)}"
             answer = node.send("GET", target, None, self._timeout, wait=wait, interrupt=interrupt)
             record: Record = answer.records(dict)
-            if record.get("state") not in ends and time.monotonic() - began < wait / 2:
+            if not is_wanted(record) and time.monotonic() - began < wait / 2:
                 raise NodeFailure(f"{node.address}: the node stops", applied=False)
             return record
 
@@ -288,7 +318,7 @@ class Client:
             failures: list[NodeFailure] = []
             try:
                 record = self.transport.call(send, until, failures, interrupt)
-                if record.get("state") in ends:
+                if is_wanted(record):
                     return record
                 state = f"it is {record.get('state')}"
             except NodeFailure as failure:
@@ -435,16 +465,34 @@ class Client:
         time out. So this raises the refusal, unless a node says that Redis is away.
         """
         body, timeout = encode(request), _LAST_TRY if is_last_try else self._timeout
+
+        def send(node: Node) -> Record:
+            answer = node.send("POST", "/v1/lease/saved", body, timeout)
+            record: Record = answer.json(dict)
+            if record.get("status") not in ("ok", "cancelled", "lost"):
+                raise answer.unexpected()
+            return record
+
+        return self._try_each(send)
+
+    def write_output(self, entries: list[bytes], timeout: float) -> list[str]:
+        """Send text of leases, and return the status of each. It fails like `saved`."""
+
+        def send(node: Node) -> list[str]:
+            answer = node.send("POST", "/v1/lease/output", b"[%b]" % b",".join(entries), timeout)
+            if len(statuses := answer.json(list)) != len(entries):
+                raise answer.unexpected()
+            return [status["status"] for status in statuses]
+
+        return self._try_each(send)
+
+    def _try_each(self, send: Callable[[Node], T]) -> T:
         refusal: APIError | None = None
         refusals: dict[str, Unauthorized] = {}
         failures: list[NodeFailure] = []
         for node in self.transport.round():
             try:
-                answer = node.send("POST", "/v1/lease/saved", body, timeout)
-                record: Record = answer.json(dict)
-                if record.get("status") not in ("ok", "cancelled", "lost"):
-                    raise answer.unexpected()
-                return record
+                return send(node)
             except (BadInput, TooLarge):
                 raise
             except Unauthorized as error:  # another node may know the token
@@ -517,6 +565,14 @@ def _outcome(line: Record) -> Record | KelpieError:
 
 def _applied(failures: list[NodeFailure]) -> bool:
     return any(failure.applied for failure in failures)
+
+
+def _has_ended(job: Record) -> bool:
+    return job.get("state") in ENDED
+
+
+def _has_flow_ended(flow: Record) -> bool:
+    return flow.get("state") in _FLOW_ENDED
 
 
 def _new_key() -> str:

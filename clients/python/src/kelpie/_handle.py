@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar
@@ -17,6 +17,7 @@ from ._digits import DIGITS, decode_exactly
 from ._edit import Changes, edit_fields
 from ._errors import Forbidden, JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
+from ._output import Follower, OutputPart
 from ._request import Duration, Request, check_name, due_fields, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
@@ -70,6 +71,33 @@ class JobHandle(Generic[R]):
         """Like `result`, for asyncio. Cancelling the wait does not cancel the job."""
         warn_of_shared_slots(self.queue)
         return await wait_in_thread(self._wait, timeout, f"job {self.id}")
+
+    def output(self, timeout: Duration | None = None) -> Iterator[OutputPart]:
+        """Yield what the handler writes, from its start until the job ends.
+
+        It raises what `result` raises. The timeout is for the whole loop.
+        """
+        follower, deadline = self._follower(), deadline_of(timeout)
+        while not follower.end:
+            yield from wait_here(follower.read, deadline)
+        if follower.end != "completed":
+            self._check_end(self._backend.read(self.queue, self.id) | {"state": follower.end})
+
+    async def aoutput(self, timeout: Duration | None = None) -> AsyncIterator[OutputPart]:
+        """Like `output`, for asyncio. Leaving the loop does not cancel the job."""
+        follower, deadline = self._follower(), deadline_of(timeout)
+        while not follower.end:
+            left = None if timeout is None else max(deadline - time.monotonic(), 0)
+            for part in await wait_in_thread(follower.read, left, f"job {self.id}"):
+                yield part
+        if follower.end != "completed":
+            job = await in_thread(lambda: self._backend.read(self.queue, self.id))
+            self._check_end(job | {"state": follower.end})
+
+    def _follower(self) -> Follower:
+        self._check_kept()
+        warn_of_shared_slots(self.queue)
+        return Follower(self._backend, self.queue, self.id)
 
     def state(self) -> JobState:
         """Return the state without waiting. Raises JobGone if the job has ended and is not kept."""
@@ -128,7 +156,7 @@ class JobHandle(Generic[R]):
 
         Raises JobGone like `state`, and Conflict if the job must stay dead, as when its unique
         key is taken. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
-        The token needs the role operate.
+        The token needs the role retry or operate.
         """
         return self._backend.retry(self.queue, self.id)
 
@@ -188,9 +216,18 @@ class JobHandle(Generic[R]):
         await in_thread(lambda: self.signal(name, value))
 
     def _wait(self, deadline: float, interrupt: Interrupt) -> R:
+        self._check_kept()
+        job = self._backend.wait(self.queue, self.id, deadline, interrupt)
+        self._check_end(job)
+        result: R = decode_exactly(self._decode, result_of(job), job.get(DIGITS))
+        return result
+
+    def _check_kept(self) -> None:
         if self._not_kept:
             raise ResultNotKept(f"job {self.id} keeps no result: {self._not_kept}")
-        job = self._backend.wait(self.queue, self.id, deadline, interrupt)
+
+    def _check_end(self, job: Record) -> None:
+        """Raise unless the job has completed."""
         last = (job.get("errors") or [job])[0]
         reason, error = last.get("reason", ""), last.get("error", "")
         if job["state"] == "dead":
@@ -198,8 +235,6 @@ class JobHandle(Generic[R]):
         if job["state"] == "cancelled":
             how = "has expired" if reason == "expired" else "was cancelled"
             raise JobCancelled(f"job {self.id} {how}")
-        result: R = decode_exactly(self._decode, result_of(job), job.get(DIGITS))
-        return result
 
 
 def handle_of(backend: Backend, job: Request[R], stored: Record) -> JobHandle[R]:

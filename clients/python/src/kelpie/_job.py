@@ -222,6 +222,13 @@ class Job:
         """Add a line to the log of the job, without waiting. A job keeps its last 20 lines."""
         self._report(self._fields["lease"], None, str(line)[:_MAX_TEXT])
 
+    def write(self, text: str) -> None:
+        """Add text to the output of this attempt, without waiting. Callers can follow it.
+
+        The job keeps the first 64,000 and the last 192,000 bytes.
+        """
+        self._write(text.decode(errors="replace") if isinstance(text, bytes) else str(text))
+
     def hold_group(self, duration: Duration) -> None:
         """Let no job of this group start for so long after this attempt, at most for 24 hours.
 
@@ -326,7 +333,10 @@ class Job:
             self._resume = self._resume or self._new_resume()
             return self._resume
 
-    # The worker and the Recorder override the next six methods.
+    # The worker and the Recorder override the next methods.
+
+    def _write(self, text: str) -> None:
+        """Keep a part of the output."""
 
     def _new_resume(self) -> Resume:
         raise LookupError("only a worker or a Recorder keeps values")

@@ -11,13 +11,14 @@ from datetime import timedelta
 from typing import Any, Literal, TypeAlias, TypedDict
 
 from ._client import Backend
-from ._request import Request, check_name, tagged, text_of
+from ._request import Duration, Request, check_name, duration_text, tagged, text_of
 from ._task import Enqueuer
 
 log = logging.getLogger("kelpie")
 
 Missed: TypeAlias = Literal["once", "skip", "all"]
 Overlap: TypeAlias = Literal["allow", "skip", "replace"]
+Expect: TypeAlias = Duration | Literal["auto", "off"]
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -33,6 +34,8 @@ class ScheduleOptions(TypedDict, total=False):
     """For ticks that are over 10 s late. The default is once."""
     overlap: Overlap | None
     """While the previous job has not ended. The default is allow."""
+    expect: Expect | None
+    """How long after its tick a run must have completed, or the schedule is late."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +71,13 @@ def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
         timing["cron"] = f"@every {int(seconds)}s"
     if not isinstance(timing["cron"], str):
         raise TypeError(f"schedule {name}: cron must be a string; for an interval use every")
-    return {"name": name, **timing}
+    return {"name": name, **with_expect_text(timing)}
+
+
+def with_expect_text(timing: dict[str, Any]) -> dict[str, Any]:
+    if isinstance(timing.get("expect", ""), str):
+        return timing
+    return timing | {"expect": duration_text(timing["expect"])}
 
 
 def _job_fields(job: Enqueuer[..., Any] | Request[Any]) -> dict[str, Any]:

@@ -20,6 +20,8 @@ export interface Entry {
   inFlow?: { leased: LeasedJob; readInputs: ReadInputs; hasEnded: boolean };
   /** Of its last attempt. */
   outcome?: Outcome;
+  /** Of the attempt that writes its output. */
+  fence?: number;
 }
 
 /** @internal */

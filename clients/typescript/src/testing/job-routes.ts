@@ -2,6 +2,7 @@
 
 import { millis } from "../duration.js";
 import { toJson } from "../json.js";
+import type { JobIo } from "../worker/attempt.js";
 import { type Entry, endWait } from "./entry.js";
 
 /** @internal The action is the part of the path after the id. */
@@ -18,6 +19,30 @@ function show({ job }: Entry): Response {
   const errors = job.errors.toReversed().map((error) => ({ reason: "error", error }));
   const progress = state === "active" ? job.progress : undefined;
   return answer(200, toJson({ kind, state, result, errors, progress }, { bigint: true }));
+}
+
+/** @internal A new attempt begins the output of its job anew. */
+export function outputTo(entry: Entry, fence: number): JobIo["output"] {
+  const { job } = entry;
+  entry.fence = fence;
+  delete job.output;
+  const write = (_: unknown, text: string): void => {
+    if (entry.fence === fence) job.output = (job.output ?? "") + text;
+  };
+  return { write, finish: () => undefined };
+}
+
+/** @internal */
+export function showOutput({ job: { queue, state, output = "" }, fence = 0 }: Entry, query: URLSearchParams): Response {
+  const raw = Buffer.from(output);
+  const offset = Number(query.get("fence")) === fence ? Number(query.get("from")) : 0;
+  const text = raw.toString("utf8", offset);
+  return answer(200, JSON.stringify({ queue, state, fence, offset, text, next: raw.length }));
+}
+
+/** @internal */
+export function noJob(id: string): Response {
+  return answer(404, JSON.stringify({ type: "/problems/not-found", detail: `no such job: ${id}`, id }), "problem+json");
 }
 
 function cancel(entry: Entry): Response {

@@ -12,7 +12,7 @@ import type { LeasedJob, Outcome, Report } from "../worker/protocol.js";
 import type { CallSaved } from "../worker/saved.js";
 import { applyEdit, type Changes, copyOf, refuseCopy, refuseEdit } from "./edits.js";
 import { type Entry, endWait, openWait } from "./entry.js";
-import { answer, answerJob, problem } from "./job-routes.js";
+import { answer, answerJob, noJob, outputTo, problem, showOutput } from "./job-routes.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
 
@@ -52,7 +52,8 @@ interface Settlement {
   add?: { step: string; payload?: unknown }[];
 }
 
-const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|edit|copy|signals\/[^/]+))?)?$/;
+const jobPath =
+  /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|edit|copy|output|signals\/[^/]+))?)?$/;
 const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const defaultAttempts = 3;
 const usualTimeout = 30 * 60_000;
@@ -125,13 +126,14 @@ export class Memory {
       if (line.isBad) return problem(422, "bad-input", String(line.error));
       return line.error ? problem(409, "job-exists", line.error) : answer(201, JSON.stringify(line));
     }
-    if (!queue || !id || method !== (action ? "POST" : "GET")) {
+    if (!queue || !id || method !== (action && action !== "output" ? "POST" : "GET")) {
       const advice = pathname.startsWith("/v1/flows") ? "give it the option flows: true" : "use kelpie dev";
       return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: ${advice}`);
     }
     const place = decodeURIComponent(`${queue} ${id}`);
     const entry = this.#entries.get(place) ?? this.#moved.get(place);
-    if (!entry) return problem(404, "not-found", `no such job: ${id}`);
+    if (!entry) return noJob(id);
+    if (action === "output") return showOutput(entry, searchParams);
     if (action === "edit") return this.#edit(entry, parseJson(String(body)) as Changes);
     if (action === "copy") return this.#copy(entry, parseJson(String(body)) as Changes);
     return answerJob(entry, action, String(body));
@@ -274,7 +276,7 @@ export class Memory {
     } as LeasedJob;
     const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
     handlers.definitions.check(leased);
-    return new Attempt(leased, { ...io, readInputs, timing, warn });
+    return new Attempt(leased, { ...io, output: outputTo(entry, leased.fence), readInputs, timing, warn });
   }
 
   /** Returns the attempts that start together. Only the last one counts. */

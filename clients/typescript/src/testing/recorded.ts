@@ -26,6 +26,8 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   hold: number;
   /** The jobs that its completing attempt has added to its flow. */
   added: { step: string; data: unknown }[];
+  /** What its last attempt has written, if anything. */
+  output?: string;
   /** The values that it has saved, if any. */
   saved?: Record<string, unknown>;
   /** The name of the signal that it waits for. */

@@ -6,7 +6,7 @@ import { type FlowJob, flowJobOf } from "../flow.js";
 import type { Meta } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
-import { framesOf, type Job, JobStopped, type ResumableJob, type StopReason } from "./job.js";
+import { framesOf, type Job, JobStopped, type StopReason, type WritingJob } from "./job.js";
 import type { Timing } from "./move.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
 import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js";
@@ -14,6 +14,8 @@ import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js"
 /** @internal How an attempt reaches its job. */
 export interface JobIo {
   report(lease: string, report: Report): void;
+  /** `finish` resolves when the rest of the text has arrived, or is given up. */
+  output: { write(job: Attempt, text: string): void; finish(job: Attempt): Promise<void> | undefined };
   readInputs: ReadInputs;
   callSaved: CallSaved;
   timing(job: Attempt): Promise<Timing>;
@@ -32,7 +34,7 @@ const longestText = 1024; // that a node keeps
 const longestHold = 86_400_000;
 
 /** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
-export class Attempt implements ResumableJob {
+export class Attempt implements WritingJob {
   readonly id: string;
   readonly queue: string;
   readonly kind: string;
@@ -51,6 +53,7 @@ export class Attempt implements ResumableJob {
   serial = 0;
   /** It has sent progress or a line. */
   hasReported = false;
+  hasWritten = false;
   /** Its handler has returned. */
   hasReturned = false;
   /** Its code has left an error uncaught while its handler ran. */
@@ -188,6 +191,15 @@ export class Attempt implements ResumableJob {
     this.report({ log: String(line).slice(0, longestText) });
   }
 
+  write(text: string): void {
+    this.hasWritten = true;
+    this.#io.output.write(this, String(text));
+  }
+
+  finishOutput(): Promise<void> | undefined {
+    return this.#io.output.finish(this);
+  }
+
   report(report: Report): void {
     this.hasReported = true;
     this.#io.report(this.lease, report);
@@ -228,11 +240,11 @@ export class Attempt implements ResumableJob {
   }
 
   /** Runs a handler and waits for its saves. It throws the error of `end`, if there is one. */
-  async call(handler: (data: never, job: ResumableJob<never>) => unknown): Promise<unknown> {
+  async call(handler: (data: never, job: WritingJob<never>) => unknown): Promise<unknown> {
     this.throwEnding(); // a middleware may call it again
     let hasFailed = false;
     try {
-      const result = await handler(this.#data as never, this as ResumableJob as ResumableJob<never>);
+      const result = await handler(this.#data as never, this as WritingJob as WritingJob<never>);
       this.#saved?.noteReturn();
       return result;
     } catch (error) {

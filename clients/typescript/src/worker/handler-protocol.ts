@@ -27,6 +27,7 @@ export type FromHandler =
   /** Code of an earlier job has thrown, and nothing has caught that. */
   | { type: "lateError"; text: string }
   | { type: "report"; lease: string; report: Report }
+  | { type: "output"; lease: string; text: string }
   | { type: "inputs"; call: number; request: Parameters<ReadInputs>[0] }
   | { type: "saved"; call: number; write: Write | undefined }
   | { type: "timing"; call: number }

@@ -188,6 +188,9 @@ class HandlerThread {
       case "report":
         if (message.lease === job.lease) job.report(message.report);
         break;
+      case "output":
+        if (message.lease === job.lease) job.write(message.text);
+        break;
       case "inputs":
         job.readInputs(message.request).then(
           (value) => this.#send({ type: "answer", call: message.call, value }),

@@ -8,7 +8,7 @@ import type { Attempt } from "./attempt.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads, isCrash } from "./handler-threads.js";
-import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
+import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut, type WritingJob } from "./job.js";
 import { completed, headline, interrupted, releasedAtStop, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
@@ -21,6 +21,9 @@ export type Handler<Data, Result> = (data: Data, job: Job<Data>) => Result | Pro
 /** A handler that may save values and wait for signals. Each Handler is one. */
 export type ResumableHandler<Data, Result> = (data: Data, job: ResumableJob<Data>) => Result | Promise<Result>;
 
+/** A handler that may also write output. Each ResumableHandler is one. */
+export type WritingHandler<Data, Result> = (data: Data, job: WritingJob<Data>) => Result | Promise<Result>;
+
 /**
  * Runs around each handler. `next` resolves with the handler's result, or rejects with its error. If the job
  * moves or waits, it resolves with the JobSuspended.
@@ -32,7 +35,7 @@ export type ErrorHook = (error: unknown, job: Job) => unknown;
 
 interface Route {
   definition: Definition;
-  handler: ResumableHandler<never, unknown>;
+  handler: WritingHandler<never, unknown>;
   retries(error: unknown): boolean;
 }
 
@@ -181,6 +184,8 @@ export class Handlers {
       const isFinal = this.#isFinal(route, error, job);
       if (!(error instanceof Snooze)) void this.report(error, job, isFinal);
       return thrown(error, isFinal);
+    } finally {
+      if (job.hasWritten) await job.finishOutput();
     }
   }
 

@@ -96,7 +96,7 @@ export interface Job<Data = unknown> {
 }
 
 /**
- * The Job that a worker gives a handler. It can save values and wait for signals. A call may throw
+ * A Job that can save values and wait for signals. A call may throw
  * JobSuspended or Discard: let that pass. A schema checks a stored value, and fails the attempt if it does not fit.
  */
 export interface ResumableJob<Data = unknown> extends Job<Data> {
@@ -134,4 +134,13 @@ export interface ResumableJob<Data = unknown> extends Job<Data> {
     timeout: Duration,
     schema?: StandardSchema<unknown, Value>,
   ): Promise<Value | null>;
+}
+
+/** The Job that a worker gives a handler. It can also write output. */
+export interface WritingJob<Data = unknown> extends ResumableJob<Data> {
+  /**
+   * Adds text to the output of this attempt, without waiting. Callers can follow it. The job keeps the first
+   * 64,000 and the last 192,000 bytes.
+   */
+  write(text: string): void;
 }

@@ -11,6 +11,7 @@ import type { Handlers } from "./handlers.js";
 import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
 import { crashed, releasedAtStop } from "./outcome.js";
+import { OutputSender } from "./output.js";
 import { type FromThread, type LeasedJob, longestPoll, type Outcome, stopGrace } from "./protocol.js";
 import { savedFrom, warningsTo } from "./saved-io.js";
 import type { Settings } from "./settings.js";
@@ -46,6 +47,7 @@ export class Session {
     const nodes = new Nodes(connection, socketTransport(connection));
     const io: JobIo = {
       report: (lease, report) => this.#link.send({ type: "report", lease, report }),
+      output: new OutputSender(nodes, logger),
       readInputs: inputsFrom(nodes, logger),
       callSaved: savedFrom(nodes, logger, {
         stop: (lease, reason) => this.#slots.stop(lease, reason),

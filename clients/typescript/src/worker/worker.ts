@@ -2,7 +2,7 @@ import type { Kelpie } from "../client.js";
 import type { Definition } from "../definition.js";
 import type { Meta } from "../meta.js";
 import { warnOfNames } from "../options.js";
-import { type Handler, Handlers, type Middleware, type ResumableHandler } from "./handlers.js";
+import { type Handler, Handlers, type Middleware, type ResumableHandler, type WritingHandler } from "./handlers.js";
 import type { Job } from "./job.js";
 import { Lane } from "./lane.js";
 import { exitFor, exitIfAbandoned, type Managed, manage } from "./process.js";
@@ -43,6 +43,11 @@ export class Worker {
   /** Sets the handler of a kind. It can throw Discard, RetryIn or Snooze; any other error fails the attempt. */
   handle<Data, Result>(
     job: Definition<Result, Data>,
+    handler: NoInfer<WritingHandler<Data, Result>>,
+    options?: HandleOptions,
+  ): this;
+  handle<Data, Result>(
+    job: Definition<Result, Data>,
     handler: NoInfer<ResumableHandler<Data, Result>>,
     options?: HandleOptions,
   ): this;
@@ -53,7 +58,7 @@ export class Worker {
   ): this;
   /** The default export of the module is the handler. It runs in a thread, which a time-out or another stop ends. */
   handle(job: Definition, module: URL, options?: HandleOptions): this;
-  handle(job: Definition, handler: ResumableHandler<never, unknown> | URL, options: HandleOptions = {}): this {
+  handle(job: Definition, handler: WritingHandler<never, unknown> | URL, options: HandleOptions = {}): this {
     this.#checkIdle();
     this.handlers.add(job, handler, options);
     return this;

@@ -2,6 +2,7 @@ package clusterctl
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,13 +26,16 @@ func NewAudit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
 		Short: "Show who changed jobs, queues, groups, flows, nodes and schedules",
-		Long: `Show the audit log, the newest entry first. It has the last 1000 actions of the command
-line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of Go programs.
+		Long: `Show the audit log, the newest entry first. It has the last 1000 actions of operators, from
+the command line, the HTTP API and the dashboard, and the last 1000 of applications and nodes.
+Enqueues are not in it, nor are actions of Go programs.
 
-WHO is the name of a token, cli:USER@HOST, or http-open for a caller without a token.
+WHO is the name of a token, USER via TOKEN behind a single sign-on, cli:USER@HOST, or http-open
+for a caller without a token.
 It is node:NAME for a change of the schedules or limits that a node declares.
 
-The JSON is an array of {at, who, action, queue, target, jobs, detail}.`,
+The JSON is an array of {at, who, action, queue, target, jobs, detail}, with kind and job
+for an action on one job or schedule.`,
 		Example: "  kelpie audit\n  kelpie audit --queue mail --limit 5 --json",
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    f.Run(connect.Read, f.check, f.list),
@@ -64,7 +68,16 @@ func (f *auditFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error
 		if a.Jobs > 0 {
 			jobs = strconv.Itoa(a.Jobs)
 		}
-		_ = l.Add(a, a.At.String(), a.Who, a.Action, a.Queue, a.Target, jobs, a.Detail) // End returns the error
+		_ = l.Add(a, a.At.String(), a.Who, a.Action, a.Queue, a.Target, jobs, detailOf(a)) // End returns the error
 	}
 	return l.End(cmd.ErrOrStderr(), "no entries in the audit log")
+}
+
+// detailOf adds the kind to the last column, so that the others keep their places for scripts.
+func detailOf(a view.Act) string {
+	kind := "kind " + a.Kind
+	if a.Kind == "" || a.Detail == kind {
+		return a.Detail
+	}
+	return strings.TrimPrefix(a.Detail+", "+kind, ", ")
 }

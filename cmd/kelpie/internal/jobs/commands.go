@@ -24,7 +24,7 @@ func NewJobs() *cobra.Command {
   kelpie jobs reschedule 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f --delay 10m
   kelpie jobs cancel 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs remove --queue mail --state dead --since 24h --dry-run`,
-	}, newList(), newShow(), newWait(), newSignal(), newEdit(), newCopy(), newReschedule(), newCancel(), newRemove(),
+	}, newList(), newShow(), newOutput(), newWait(), newSignal(), newEdit(), newCopy(), newReschedule(), newCancel(), newRemove(),
 		newRetry("kelpie jobs retry", "Move dead jobs back to waiting with new attempts (same as dead retry)"))
 }
 

@@ -45,6 +45,8 @@ func (f *scheduleFlags) flags() *pflag.FlagSet {
 	fs.StringVar(&s.Zone, "zone", "UTC", zoneHelp)
 	fs.StringVar((*string)(&s.Missed), "missed", "once", "`POLICY` for ticks that are more than 10s late: once runs the latest, skip none, all the last 100")
 	fs.StringVar((*string)(&s.Overlap), "overlap", "allow", "`POLICY` while the previous job has not ended: allow another job, skip the tick, or replace that job")
+	fs.Var(cli.ValueFlag(&s.Expect, "DURATION|auto|off", "", input.Expect), "expect",
+		"report the schedule as late if no run has completed this long after a tick; auto: a run must start within an hour, and complete within a day")
 	addJobFlags(fs, input.InSchedule, &f.request)
 	return fs
 }

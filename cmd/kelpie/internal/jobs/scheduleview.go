@@ -19,7 +19,7 @@ func scheduleRow(v view.Schedule) []string {
 	if len(v.Runs) > 0 {
 		last = v.Runs[0]
 	}
-	return []string{v.Name, v.Cron, v.Zone, v.Kind, cmp.Or(v.App, "-"), next, last.Tick, last.State}
+	return []string{v.Name, v.Cron, v.Zone, v.Kind, cmp.Or(v.App, "-"), next, last.Tick, last.Outcome()}
 }
 
 // scheduleText describes one schedule for people.
@@ -46,6 +46,13 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 	}
 	add("missed", v.Missed+" ("+cli.Plural(int(v.MissedTicks), "tick", "ticks")+" given up)")
 	add("overlap", v.Overlap+" ("+cli.Plural(int(v.SkippedTicks), "tick", "ticks")+" skipped)")
+	if v.Expect != "" {
+		add("expect", v.Expect)
+		add("last success", cmp.Or(v.LastSuccess, "-"))
+	}
+	if v.LateSince != "" {
+		add("late since", v.LateSince+" ("+v.LateCause+")")
+	}
 	add("kind", v.Kind)
 	add("queue", v.Queue)
 	if s.Job.Group != "" {
@@ -74,7 +81,7 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 }
 
 func runText(r view.ScheduleRun) string {
-	text := r.Tick + "  " + r.ID + "  " + r.State
+	text := r.Tick + "  " + r.ID + "  " + r.Outcome()
 	if r.DurationMS != nil {
 		text += "  " + cli.FormatDuration(time.Duration(*r.DurationMS)*time.Millisecond) + " on " + r.Node
 	}

@@ -111,6 +111,7 @@ func jobText(w io.Writer, r queue.Record, held string, wait stuck.Wait) {
 	line("id", r.ID)
 	line("kind", r.Kind)
 	line("queue", r.Queue)
+	some("schedule", r.Schedule)
 	some("flow", r.Flow)
 	some("step", r.Step)
 	some("group", r.Group)

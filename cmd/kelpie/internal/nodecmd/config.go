@@ -48,9 +48,9 @@ code is 78 if there is any. A mistake that does not prevent the start is a warni
 With --connect it also tries Redis, with user, password and rights, and the ports of gossip
 and HTTP. The exit codes are those of "kelpie node": 77 if Redis refuses the login or a
 command, 1 if a port is in use, and 69 if Redis is not reachable, in which case a node would
-wait. Stop a node that runs here first, since it uses its ports. It also warns of each
-schedule and limit that the file would remove, replace or bring into force, even if a port is
-in use.
+wait. The ports that this node itself uses now are no fault. It also warns of each schedule
+and limit that the file would remove, replace or bring into force, and of each schedule whose
+queue or kind no node serves.
 
 The JSON is an array of {file, line, column, setting, fault}, [] if all is well.
 Warnings, and the faults that --connect finds, go to stderr.`,
@@ -91,7 +91,7 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	}
 	if err == nil && connect {
 		err = f.probe(cmd.Context(), p)
-		if p.File != nil && (err == nil || cli.CodeOf(err) == cli.ExitFailed) { // a running node uses the ports
+		if p.File != nil && (err == nil || cli.CodeOf(err) == cli.ExitFailed) { // another process uses the ports
 			f.warnOfRemovals(cmd.Context(), cmd.ErrOrStderr())
 		}
 	}
@@ -263,7 +263,7 @@ var configSections = []configSection{
 		{"http-origins", `["https://app.example.com"]`}, {"http-base-path", "/admin/jobs"},
 	}},
 	{"Outbox", []sample{{"outbox", "[cred:kelpie.outbox]"}, {"outbox-table", ""}, {"outbox-poll", ""}, {"outbox-replicas", "1"}}},
-	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}}},
+	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}, {"dashboard-url", "https://kelpie.example.com"}}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},
 	{"Gossip between the nodes", []sample{
 		{"gossip", "eth1:7946"}, {"gossip-advertise", "203.0.113.7:7946"}, {"gossip-preset", ""}, {"join", "[10.0.0.5:7946]"},

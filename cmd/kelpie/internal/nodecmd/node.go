@@ -47,8 +47,8 @@ when the node is killed.
 A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PROGRESS.
 A line such as {"save":{"page":18}} there saves a value, which later attempts find in $KELPIE_SAVED.
 In a flow it gets KELPIE_FLOW and KELPIE_STEP, reads $KELPIE_INPUTS and adds jobs to $KELPIE_ADD.
-"kelpie jobs show" has the output of a failed program. With --command-log job it has the last
-20 lines of every program, also while it runs. With --command-log all the log of the node has them.
+"kelpie jobs show" has the output of a failed program. With --command-log output each job keeps
+the output of its program, which "kelpie jobs output" prints or follows.
 
 With --http and --http-tokens the node serves the HTTP API: programs in any language enqueue,
 inspect and run jobs through it. "kelpie token new" makes a token, and /docs lists the calls.
@@ -191,6 +191,7 @@ type Parts struct {
 	Warnings []string     // about settings with which the node starts all the same
 	node     *node.Node
 	closers  []io.Closer // its handlers
+	later    *laterHandlers
 }
 
 // Close closes the handlers. Call it after the node has ended.
@@ -296,7 +297,7 @@ func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 var otherFlags = map[string]string{
 	"Advertise": "gossip-advertise", "DrainTimeout": "drain-timeout", "GossipKeyFile": "gossip-key-file", "GossipKeys": "gossip-key",
 	"HTTPCert": "http-cert", "HTTPKey": "http-key", "HTTPOpen": "http-open", "HTTPOrigins": "http-origins", "HTTPTokens": "http-tokens",
-	"HTTPBasePath": "http-base-path", "HTTPPlain": "http-plain", "KindMax": "kind-max", "Preset": "gossip-preset",
+	"DashboardURL": "dashboard-url", "HTTPBasePath": "http-base-path", "HTTPPlain": "http-plain", "KindMax": "kind-max", "Preset": "gossip-preset",
 }
 
 func flagOf(field string) string { return cmp.Or(otherFlags[field], strings.ToLower(field)) }

@@ -4,7 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/rs/zerolog"
 
@@ -37,14 +40,22 @@ type programs struct {
 type outputs struct {
 	all bool // to the log of the node, also of programs that succeed
 	job bool // to the log of the job
+
+	output bool // to the output of the job
 }
 
-func parseOutputs(s string) (outputs, error) {
-	switch s {
-	case "failed", "all", "job", "all,job", "job,all":
-		return outputs{strings.Contains(s, "all"), strings.Contains(s, "job")}, nil
+func parseOutputs(s string) (o outputs, _ error) {
+	if s == "failed" {
+		return o, nil
 	}
-	return outputs{}, errors.New("must be failed, all, job or all,job")
+	for word := range strings.SplitSeq(s, ",") {
+		to := map[string]*bool{"all": &o.all, "job": &o.job, "output": &o.output}[word]
+		if to == nil || *to {
+			return outputs{}, errors.New("must be failed, or some of all, job and output between commas")
+		}
+		*to = true
+	}
+	return o, nil
 }
 
 func (p *programs) String() string { return strings.Join(p.texts, "\n") }
@@ -110,8 +121,10 @@ func parseProgram(s string, lenient bool) (p program, warning string, err error)
 
 // serve makes the programs handlers of a node. Programs that cannot be found are conflicts.
 func (p *programs) serve(to *Parts, log zerolog.Logger) (wrong []config.Conflict) {
+	to.later = new(laterHandlers)
+	to.closers = append(to.closers, to.later)
 	for _, one := range p.all {
-		h, err := command.New(command.Options{Program: one.line[0], Args: one.line[1:], Log: log, LogOutput: p.log.all, JobLog: p.log.job})
+		h, err := p.handler(one, log)
 		if err != nil {
 			wrong = append(wrong, config.NewConflict(cli.Errorf(cli.ExitConfig, "", "kind %s: %w", one.kind, err), "command"))
 		} else {
@@ -120,6 +133,55 @@ func (p *programs) serve(to *Parts, log zerolog.Logger) (wrong []config.Conflict
 		node.Handle(to.node, command.Kind(one.kind), h.Run)
 	}
 	return wrong
+}
+
+func (p *programs) handler(one program, log zerolog.Logger) (*command.Handler, error) {
+	return command.New(command.Options{
+		Program: one.line[0], Args: one.line[1:], Log: log, LogOutput: p.log.all, JobLog: p.log.job, JobOutput: p.log.output,
+	})
+}
+
+// changesSince returns the handlers that differ from those of old, and nil for each kind that is gone.
+// made has the new ones, which the caller must close at its end.
+func (p *programs) changesSince(old *programs, log zerolog.Logger) (changes map[string]queue.Handler, made []io.Closer, _ error) {
+	changes = map[string]queue.Handler{}
+	for _, one := range old.all {
+		changes[one.kind] = nil
+	}
+	for _, one := range p.all {
+		isSame := func(other program) bool { return other.kind == one.kind && slices.Equal(other.line, one.line) }
+		if p.log == old.log && slices.ContainsFunc(old.all, isSame) {
+			delete(changes, one.kind)
+			continue
+		}
+		h, err := p.handler(one, log)
+		if err != nil {
+			return nil, nil, err
+		}
+		changes[one.kind], made = command.Kind(one.kind).Handler(h.Run), append(made, h)
+	}
+	return changes, made, nil
+}
+
+// laterHandlers are those that reloads have made.
+type laterHandlers struct {
+	mu  sync.Mutex
+	all []io.Closer
+}
+
+func (l *laterHandlers) add(handlers []io.Closer) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all = append(l.all, handlers...)
+}
+
+func (l *laterHandlers) Close() (err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range l.all {
+		err = errors.Join(err, h.Close())
+	}
+	return err
 }
 
 // kinds are the kinds that a node with these programs has handlers for.

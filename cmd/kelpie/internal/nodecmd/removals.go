@@ -14,6 +14,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -44,8 +46,9 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 	if i := slices.IndexFunc(nodes, replaced); i >= 0 && p.self.App == "" {
 		p.self.App, p.subject = nodes[i].App, "a reload of this file"
 	}
+	unserved := f.unservedSchedules(nodes, name)
 	if p.self.App == "" {
-		return nil, nil
+		return unserved, nil
 	}
 	var own []store.ScheduleDefinition
 	for _, s := range f.Config.Schedules {
@@ -59,7 +62,31 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 		p.warnings = append(p.warnings, differ+"; "+scheduler.AdviceApps)
 	}
 	err = cmp.Or(p.addSchedules(ctx, own), p.addLimits(ctx))
-	return append(p.warnings, p.coming...), err
+	return slices.Concat(p.warnings, p.coming, unserved), err
+}
+
+// unservedSchedules names the schedules of the file whose jobs neither this node nor another live one would
+// take. The name of their queue or kind may be misspelt.
+func (f *Flags) unservedSchedules(nodes []queue.NodeInfo, name string) (warnings []string) {
+	settings := f.Config.Settings()
+	others := slices.Clone(nodes)
+	for i, n := range others {
+		if n.Name == name { // only its pull workers stay
+			others[i].Kinds = []string{webhook.Kind.Name()}
+		}
+	}
+	served := queue.ServedBy(others)
+	for _, s := range f.Config.Schedules {
+		q := cmp.Or(s.Job.Queue, queue.DefaultQueue)
+		isOwnQueue := settings.Workers != node.NoWorkers && slices.ContainsFunc(settings.Queues, func(own node.Queue) bool { return own.Name == q })
+		switch {
+		case !isOwnQueue && !served.Queue(q):
+			warnings = append(warnings, fmt.Sprintf("schedule %s: no live node or worker serves its queue %s", s.Name, q))
+		case !served.Kind(q, s.Job.Kind) && !(isOwnQueue && slices.Contains(f.command.kinds(), s.Job.Kind)):
+			warnings = append(warnings, fmt.Sprintf("schedule %s: no live node or worker of queue %s runs its kind %s", s.Name, q, s.Job.Kind))
+		}
+	}
+	return warnings
 }
 
 // preview finds the stored schedules and limits of an app that a file lacks or changes, and the new ones.

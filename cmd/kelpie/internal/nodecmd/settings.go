@@ -62,16 +62,15 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 		`hosts whose answer 429, or 503 with Retry-After, holds all webhooks of their group "host:"; * is all hosts; repeatable`)
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
 	fs.Var(cli.ValueFlag(&f.command.log, "WHICH", "failed", parseOutputs), "command-log",
-		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does; job adds each line to the log of the job; all,job does both")
+		"where the output of programs goes: failed logs one line per failure; output also makes it the output of the job; all logs the output of successful programs, as level debug does; job adds each line to the log of the job; output,all does both")
 	fs.Var(notifyFlag{&c.Notify}, "notify",
 		"URL that gets a JSON message when a problem appears or ends, or a kind that gets it as a job; the URL is a secret; better in KELPIE_NOTIFY")
+	fs.StringVar(&c.DashboardURL, "dashboard-url", "", "`URL` at which people open the dashboard, such as https://kelpie.example.com; notifications link to it")
 	f.Outboxes.AddFlags(cmd)
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
-	cli.Annotate(cmd, reloadKey, "", "queue-max", "log-level", "command-log")
+	cli.Annotate(cmd, reloadKey, "", "queue-max", "kind-max", "breaker", "log-level", "command", "command-log")
 	cli.Annotate(cmd, reloadKey, ", but a change to or from off needs a restart", "workers")
-	cli.Annotate(cmd, reloadKey, ", but a limit for a new command needs a restart", "kind-max")
-	cli.Annotate(cmd, reloadKey, ", but a mode for a new command needs a restart", "breaker")
 	cli.Annotate(cmd, reloadKey, ", but adding or removing a queue needs a restart", "queues")
 }
 

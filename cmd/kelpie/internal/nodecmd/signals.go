@@ -3,7 +3,6 @@ package nodecmd
 import (
 	"cmp"
 	"context"
-	"io"
 	"maps"
 	"os"
 	"os/signal"
@@ -20,7 +19,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/node"
-	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -135,9 +133,9 @@ type reloader struct {
 	node *node.Node
 	log  zerolog.Logger
 
-	handlers []io.Closer
+	programs *programs // in force
+	later    *laterHandlers
 	keyFile  string            // of the gossip, "" for none
-	kinds    []string          // that have handlers here
 	now      node.Settings     // in force
 	values   map[string]string // of all settings in force
 
@@ -154,8 +152,8 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 		return nil
 	}
 	r := &reloader{
-		root: cmd.Root(), args: cli.CommandLine(cmd), path: p.File.Path, node: p.node, log: log, handlers: p.closers,
-		keyFile: f.Config.GossipKeyFile, kinds: f.command.kinds(), now: f.Config.Settings(), values: map[string]string{},
+		root: cmd.Root(), args: cli.CommandLine(cmd), path: p.File.Path, node: p.node, log: log, programs: &f.command, later: p.later,
+		keyFile: f.Config.GossipKeyFile, now: f.Config.Settings(), values: map[string]string{},
 		app: f.Config.App, schedules: f.Config.Schedules, limits: f.Config.Limits,
 		servesPulls: f.Config.Workers == node.NoWorkers || f.Config.HTTPTokens != "" || f.Config.HTTPOpen,
 	}
@@ -185,8 +183,8 @@ func (r *reloader) reload() error {
 	var next node.Settings
 	var needRestart []string
 	if err == nil {
-		next, needRestart = r.applicable(f.Config)
-		err = r.node.Reload(next)
+		next, needRestart = r.applicable(f.Config, f.command.kinds())
+		err = r.reloadNode(next, &f.command)
 	}
 	app := cmp.Or(f.Config.App, r.app) // a file that has lost its app too removes its schedules and limits
 	if err == nil {
@@ -200,12 +198,6 @@ func (r *reloader) reload() error {
 	}
 	r.now = next
 	zerolog.SetGlobalLevel(f.level)
-	for _, h := range r.handlers {
-		if h, ok := h.(*command.Handler); ok {
-			h.LogOutput(f.command.log.all)
-			h.JobLog(f.command.log.job)
-		}
-	}
 	changed := []string{}
 	if app != r.app || !reflect.DeepEqual(f.Config.Schedules, r.schedules) {
 		changed = append(changed, "schedules")
@@ -218,9 +210,22 @@ func (r *reloader) reload() error {
 	return nil
 }
 
+// reloadNode applies the settings and the programs together. Running programs go on as they began.
+func (r *reloader) reloadNode(s node.Settings, next *programs) error {
+	changes, made, err := next.changesSince(r.programs, r.log)
+	if err == nil {
+		err = r.node.ReloadWithHandlers(s, changes)
+	}
+	if err == nil {
+		r.programs = next
+		r.later.add(made)
+	}
+	return err
+}
+
 // applicable returns the settings that this process can apply, and the flags of which some
 // part needs a restart.
-func (r *reloader) applicable(c node.Config) (next node.Settings, needRestart []string) {
+func (r *reloader) applicable(c node.Config, kinds []string) (next node.Settings, needRestart []string) {
 	if (c.Workers == node.NoWorkers) != (r.now.Workers == node.NoWorkers) {
 		c.Workers = r.now.Workers
 		needRestart = append(needRestart, "workers")
@@ -236,14 +241,9 @@ func (r *reloader) applicable(c node.Config) (next node.Settings, needRestart []
 	if !slices.Equal(queueNames(next.Queues, c.Strict), queueNames(wanted, c.Strict)) {
 		needRestart = append(needRestart, "queues")
 	}
-	next.KindMax = maps.Clone(next.KindMax)
-	maps.DeleteFunc(next.KindMax, func(kind string, _ int) bool { return !slices.Contains(r.kinds, kind) })
-	if len(next.KindMax) < len(c.KindMax) {
-		needRestart = append(needRestart, "kind-max")
-	}
 	next.Breaker = maps.Clone(next.Breaker)
 	maps.DeleteFunc(next.Breaker, func(kind string, _ node.BreakerMode) bool {
-		return !r.servesPulls && kind != "*" && !slices.Contains(r.kinds, kind)
+		return !r.servesPulls && kind != "*" && !slices.Contains(kinds, kind)
 	})
 	if len(next.Breaker) < len(c.Breaker) {
 		needRestart = append(needRestart, "breaker")

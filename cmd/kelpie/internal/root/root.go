@@ -213,7 +213,7 @@ var fixedWords = map[string][]string{
 	"overlap":       {"allow", "skip", "replace"},
 	"role":          cli.Map(access.Roles, access.Role.String),
 	"log-level":     {"debug", "info", "warn", "error"},
-	"command-log":   {"failed", "all", "job"},
+	"command-log":   {"failed", "output", "all", "job"},
 	"gossip-preset": {"fast", "lan", "wan"},
 }
 

@@ -26,13 +26,14 @@ If a host does not answer, the others get the token, and the exit code is 1. Wit
 appends the token's line to that file, and prints only the token. With neither it prints the token,
 and then its line for the token file.
 
-No role contains another one:
+No role contains another one, but operate allows all that retry does:
 
-  enqueue  enqueue jobs; read the state, the reason and the result of a job by its id
+  enqueue  enqueue jobs; read the state, the reason and the result of a job by its id, and follow an awaited one
   cancel   cancel a job by its id
   work     lease and settle jobs
   read     read everything but payloads and the sessions of nodes
   payload  read payloads
+  retry    retry dead jobs; run a schedule now, or again for a listed tick (nodes of 1.8 only)
   operate  change queues, jobs, nodes and schedules; with read: see sessions
 
 A token may send 1000 requests a second to each node, not counting those of pull workers. All
@@ -76,7 +77,7 @@ func newNew() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.Var(cli.ValueFlag(&f.caller.Name, "NAME", "", access.ParseName), "name", "name of the program or person that gets the token")
-	flags.Var(cli.ListFlag(&f.caller.Roles, "ROLES", "", access.ParseRole), "role", "enqueue, cancel, work, read, payload or operate; repeatable")
+	flags.Var(cli.ListFlag(&f.caller.Roles, "ROLES", "", access.ParseRole), "role", "enqueue, cancel, work, read, payload, retry or operate; repeatable")
 	flags.Var(cli.ListFlag(&f.caller.Queues, "NAMES", "", access.ParseQueue), "queue", "queues that the token may use; * stands for any text and needs quotes; repeatable")
 	flags.Var(cli.ValueFlag(&f.caller.Requests, "N", "", access.ParseRequests), "requests", "requests a second that the token may send to each node (default 1000)")
 	flags.Var(cli.ValueFlag(&f.caller.Expires, "WHEN", "", parseExpiry), "expires", "let the token fail after a time such as 90d, or from a date such as 2027-06-30 on")
@@ -141,6 +142,10 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 		if !f.caller.Expires.IsZero() && !h.KnowsExpiry() {
 			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it, with the program and the package of 1.7; nothing was changed`,
 				"%s: a node of release 1.6 does not start with a token that expires", h.Name)
+		}
+		if f.caller.Has(access.Retry) && !h.KnowsRetry() {
+			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it; nothing was changed`,
+				"%s: a node of release 1.7 does not start with a token that has the role retry", h.Name)
 		}
 	}
 	if r.change(cmd.Context(), scripts.AddToken, made.Line); len(r.hosts) == 0 {

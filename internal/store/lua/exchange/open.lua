@@ -9,8 +9,8 @@ local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale'
 -- open checks all keys and returns what the steps need to know of the queue. The steps keep
 -- its fields running, ranked, tried and postponed up to date.
 local function open()
-  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', 'saves', unpack(counters))
-  local fence, paused, limit, logged, listened_until, claimed, grouped, saves = unpack(fields)
+  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', 'saves', 'outputs', unpack(counters))
+  local fence, paused, limit, logged, listened_until, claimed, grouped, saves, outputs = unpack(fields)
   local running, marks, later = call('HLEN', active), call('SCARD', cancels), call('ZCARD', delayed)
   local tried, gap_count = call('HLEN', tries) > 0, call('SCARD', gaps)
   local ranked = call('ZCARD', waiting)
@@ -50,6 +50,7 @@ local function open()
     holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started
   }
   if saves then queue.saves = true end -- jobs of this queue have saved or waited
+  if outputs and output and call('HLEN', output) > 0 then queue.has_texts = true end
   if group_fields then queue.group_fields, queue.has_unsorted = group_fields, has_unsorted end
   return queue
 end

@@ -1,7 +1,7 @@
--- output stores results, added jobs and last log lines of the settled attempts, and deletes their progress.
+-- store_output stores results, added jobs and last log lines of the settled attempts, and deletes their progress.
 -- It deletes the saved values of those that have ended, unless they are dead.
 -- Stale attempts are not in queue.settled.
-local function output(queue)
+local function store_output(queue)
   local reported, unkept, ended = queue.reported, {}, queue.saves and {}
   local last_extra, flags, enqueued, total, text, start, has_progress, adds_jobs
   for i = 1, #queue.settled do

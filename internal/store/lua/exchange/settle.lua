@@ -96,7 +96,7 @@ end
 -- So does one whose attempt has only a lease to delete, which is the usual job of a pull worker.
 local ONLY_PROGRESS = 'p 0 0\t'
 local function keep_attempt(queue, id, token, state, time, output)
-  if output == ONLY_PROGRESS and outcome.class_ == CLASS_HEADER_ONLY and state == 'completed' and time and not queue.saves then
+  if output == ONLY_PROGRESS and outcome.class_ == CLASS_HEADER_ONLY and state == 'completed' and time and not queue.saves and not queue.has_texts then
     queue.reported[#queue.reported + 1] = id
     return
   end
@@ -203,7 +203,7 @@ end
 -- Calls of a session do not create this function.
 local settle_alike = session == NO_SESSION and results and function(queue)
   local count, act = #ids, ARGV[RESULT_SIZE + RESULT_ACT]
-  if count == 0 or queue.marks > 0 or queue.listening or queue.saves then return end
+  if count == 0 or queue.marks > 0 or queue.listening or queue.saves or queue.has_texts then return end
   local unique_field, output, hold_ms = read_act(act)
   if unique_field or hold_ms or output ~= ONLY_PROGRESS or outcome.record then return end
   if outcome.verb ~= VERB_COMPLETE or outcome.class_ ~= CLASS_HEADER_ONLY or outcome.delay_ms == 0 then return end

@@ -2,9 +2,9 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
---       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH  23 saved HASH
---       for a grouped queue, or a result with a hold: 24 groups HASH  25 turns ZSET  26 timers ZSET  27 slots HASH  28 unsorted SET
---       for jobs of flows that have inputs or add jobs: 29 adds HASH
+--       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH  23 saved HASH  24 output HASH
+--       for a grouped queue, or a result with a hold: 25 groups HASH  26 turns ZSET  27 timers ZSET  28 slots HASH  29 unsorted SET
+--       for jobs of flows that have inputs or add jobs: 30 adds HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll;
 --       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds.
 --       For durable leases a newline follows, and '<default timeout ms> <ms beyond the timeout> <order> ;<worker>;<lease ms> ...'.

@@ -69,6 +69,8 @@ while (leases.length < 2) {
   leases.push(...jobs.map(({ lease }) => ({ lease })));
 }
 same((await ok(api.POST("/v1/lease/heartbeat", { body: leases }))).map((s) => s.status), ["ok", "ok"]);
+await ok(api.POST("/v1/lease/output", { body: leases.map(({ lease }) => ({ lease, offset: 0, text: "Hello" })) }));
+same((await ok(api.GET("/v1/queues/{queue}/jobs/{id}/output", { params: { path: { queue: "pulled", id: "p1" } } }))).text, "Hello");
 await ok(api.POST("/v1/queues/{queue}/jobs/{id}/signals/{signal}", { params: { path: { queue: "pulled", id: "p1", signal: "go" } }, body: { by: "ada" } }));
 same((await ok(api.POST("/v1/lease/saved", { body: { ...leases[0], number: 1, name: "page", value: 18 } }))).new, true);
 same((await ok(api.POST("/v1/lease/saved", { body: leases[0] }))).saved, { go: { by: "ada" }, page: 18 });

@@ -33,6 +33,10 @@ class Attempt(Job):
     def _new_resume(self) -> Resume:
         return Resume(self, lambda request, _: self._answer(request))
 
+    def _write(self, text: str) -> None:
+        if self.fence == self.recorded._output_fence:
+            self.recorded.output += text
+
     def _interrupts_test(self) -> bool:
         self.saves_left -= 1
         return self.saves_left <= 0 and self.max_attempts != 1
@@ -111,6 +115,7 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
     }
     job = Attempt(fields, report, read_inputs)
     job.recorded = recorded
+    recorded.output, recorded._output_fence = "", max(fence, recorded._output_fence)
     return job
 
 

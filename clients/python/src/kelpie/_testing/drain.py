@@ -7,6 +7,7 @@ import functools
 import itertools
 import json
 import logging
+import math
 import time
 from collections.abc import Awaitable, Callable
 
@@ -19,6 +20,7 @@ from .._job import Job, Progress, TimedOut
 from .._resume import Resume
 from .._transport import Interrupt
 from .._worker.api import LeaseAPI
+from .._worker.output import Unsent, entry_of
 from .node import TestNode
 from .recorded import RecordedJob
 from .relay import Call
@@ -46,6 +48,15 @@ def _update(found: RecordedJob, job: Record) -> None:
 class _Attempt(Job):
     _is_test = True
     node: TestNode
+    found: RecordedJob
+    unsent: Unsent
+
+    def _write(self, text: str) -> None:
+        self.found.output += text
+        self.unsent.add(text.encode(errors="replace"))
+        entries = [entry_of(self.unsent, *piece) for piece in self.unsent.pieces()]
+        self.unsent.drop(math.inf)
+        self.node.write_output(entries, PATIENCE)
 
     def _new_resume(self) -> Resume:
         return Resume(self, self.node.saved)
@@ -139,7 +150,8 @@ class Drain:
             self._api.heartbeat([encode(beat)])
 
         job = _Attempt(fields, report, self._node.inputs)
-        job.node = self._node
+        job.node, job.found, job.unsent = self._node, found, Unsent(fields["lease"])
+        found.output = ""
         return job
 
     def _end(self, job: Job, outcome: Outcome) -> None:

@@ -73,12 +73,22 @@ class Memory:
         job = self._find(queue, id)
         if job.state not in ENDED:
             raise TimeoutError(f"job {id} is {job.state}: call drain() first")
-        errors = [{"error": f"{type(error).__name__}: {error}"} for error in reversed(job.errors)]
-        return {"state": job.state, "result": job.result, "errors": errors}
+        return self.read(queue, id) | {"result": job.result}
+
+    def output(
+        self, queue: str, id: str, fence: int, start: int, deadline: float, interrupt: Interrupt
+    ) -> Record:
+        job = self._find(queue, id)
+        text, offset = job.output.encode(errors="replace"), start * (fence == job._output_fence)
+        if job.state not in ENDED and offset == start == len(text):
+            raise TimeoutError(f"job {id} is {job.state}: call drain() first")
+        answer = {"queue": job.queue, "state": job.state, "fence": job._output_fence}
+        return answer | {"offset": offset, "text": text[offset:].decode(), "next": len(text)}
 
     def read(self, queue: str, id: str) -> Record:
         job = self._find(queue, id)
-        return {"kind": job.kind, "state": job.state}
+        errors = [{"error": f"{type(error).__name__}: {error}"} for error in reversed(job.errors)]
+        return {"kind": job.kind, "state": job.state, "errors": errors}
 
     def cancel(self, queue: str, id: str) -> bool:
         job = self._find(queue, id)

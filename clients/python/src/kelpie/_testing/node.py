@@ -22,12 +22,12 @@ class TestNode(Client):
         super().__init__(Settings(api, "", None, request_timeout=PATIENCE, retry_for=0))
 
     def _wait(
-        self, what: str, path: str, ends: Any, deadline: float, interrupt: Interrupt
+        self, what: str, path: str, is_wanted: Any, deadline: float, interrupt: Interrupt
     ) -> Record:
         """No worker runs beside the test, so a wait without a timeout would never end."""
         try:
             until = 0 if deadline == math.inf else deadline
-            return super()._wait(what, path, ends, until, interrupt)
+            return super()._wait(what, path, is_wanted, until, interrupt)
         except TimeoutError as error:
             raise TimeoutError(f"{error}; call drain() first") from None
 

@@ -39,5 +39,8 @@ class RecordedJob:
     """The name of the signal that the delayed job waits for."""
     interruptions: int = 0
     meta: dict[str, str] = field(default_factory=dict)
+    output: str = ""
+    """What its last attempt has written."""
+    _output_fence = 0
     _errors_before_retry = 0
     _old_queues = tuple[str, ...]()

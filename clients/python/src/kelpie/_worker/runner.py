@@ -27,8 +27,10 @@ from typing import Any, TypeVar
 from .._app import App
 from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_hooks, run
 from .._job import Stopped, TimedOut
+from .._threads import in_wait_thread
 from . import programs
 from .outbox import Outbox
+from .output import OutputSender
 from .protocol import AHEAD_TIME, UNKNOWN_TIME, Failure, Marks, Order, Setup
 from .running import Host, RunningJob
 from .threads import guarded_thread
@@ -52,8 +54,9 @@ class Runner:
         self._pipe = pipe
         self._marks = marks
         self._outbox = Outbox(pipe)
+        output, outbox = OutputSender(app._client.write_output, _start), self._outbox
         self._host = Host(
-            app._client.saved, self._outbox.note, self._outbox.note_now, setup.grace, setup.queues
+            app._client.saved, outbox.note, outbox.note_now, output, setup.grace, setup.queues
         )
         self._jobs: dict[int, RunningJob] = {}  # by cell
         self._lock = threading.Lock()  # for the next two
@@ -236,7 +239,10 @@ class Runner:
     def _run(self, job: RunningJob) -> bytes | None:
         with self._hooks.in_thread():
             if not job.failure:
-                return run(self._hooks, job.handler, job).settlement
+                settlement = run(self._hooks, job.handler, job).settlement
+                if job.unsent is not None:
+                    job.finish_output()
+                return settlement
             call_error_hooks(self._hooks, job, _error(job.failure))
             return _COMPLETED
 
@@ -264,6 +270,9 @@ class Runner:
             with self._hooks.on_loop():
                 outcome = await arun(self._hooks, job.handler, job, self._in_thread)
             job.task = None
+            if job.unsent is not None:
+                with contextlib.suppress(asyncio.CancelledError):  # a stop that came too late
+                    await in_wait_thread(job.finish_output)
             self._finish(job, outcome.settlement)
         following = self._pass_slot()
         if following:

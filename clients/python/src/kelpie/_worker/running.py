@@ -19,9 +19,11 @@ from .._saved import Call
 from .._task import Handler
 from . import programs, stacks
 from .lease import timeout_of
+from .output import LAST_SEND_WAIT, OutputSender, Unsent
 from .protocol import INTERRUPT_SIGNAL, Failure
 from .started import Started
 
+_LAST_SEND_AFTER_STOP = 0.25
 _READER_TIME = 1.0  # for the thread that reads the pipe, after a signal of the parent
 
 
@@ -32,6 +34,7 @@ class Host:
     call_saved: Call
     note: Callable[[str, object], None]  # to the parent
     note_now: Callable[[str, object], None]
+    output: OutputSender
     grace: float
     queues: tuple[str, ...] = ()  # of the worker
     stopped_at: float | None = None  # the whole worker, not only this process
@@ -47,6 +50,7 @@ class RunningJob(Job):
     started_at = 0.0
     task: asyncio.Task[None] | None = None  # of an async handler that has started
     started: Started | None = None  # few jobs need it
+    unsent: Unsent | None = None  # the same
     _renewed_at = 0.0  # as an age
     _is_stuck = False
     _is_signalled = False  # the next signal may raise Stopped
@@ -92,6 +96,18 @@ class RunningJob(Job):
     def programs(self) -> Started:
         started: Started = self.started or vars(self).setdefault("started", Started())  # atomic
         return started
+
+    def finish_output(self) -> None:
+        """Wait a moment until a node has the end of the output. It must precede the outcome."""
+        wait = _LAST_SEND_AFTER_STOP if self._stop else LAST_SEND_WAIT
+        if self.unsent is not None and not self.host.output.finish(self.unsent, wait):
+            self.log("warning: the end of the output could not be stored")
+
+    def _write(self, text: str) -> None:
+        unsent = self.unsent
+        if unsent is None:
+            unsent = vars(self).setdefault("unsent", Unsent(self._fields["lease"]))  # atomic
+        self.host.output.write(unsent, text)
 
     def _new_resume(self) -> Resume:
         return Resume(self, self.host.call_saved)

@@ -30,6 +30,7 @@ function ask<T>(message: FromHandler & { call: number }): Promise<T> {
 
 const io: JobIo = {
   report: (lease, report) => send({ type: "report", lease, report }),
+  output: { write: ({ lease }, text) => send({ type: "output", lease, text }), finish: () => undefined },
   readInputs: (request) => ask({ type: "inputs", call: ++calls, request }),
   // The main thread would take a late call for one of the next job.
   callSaved: async (job, write) => (job.hasReturned ? { stop: "lost" } : ask({ type: "saved", call: ++calls, write })),

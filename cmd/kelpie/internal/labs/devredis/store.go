@@ -20,6 +20,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/redis/embedded"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -115,6 +116,7 @@ func (s *Store) embed(o Options, tooOld string) error {
 	if err := m.StartAddr(net.JoinHostPort("127.0.0.1", strconv.Itoa(o.Port))); err != nil {
 		return fmt.Errorf("miniredis: %w", err)
 	}
+	embedded.ReportMemory(m)
 	s.embedded, s.URL, s.Name = m, "redis://"+m.Addr(), "miniredis"
 	s.Detail = "embedded in this process; it keeps nothing"
 	if tooOld != "" {

@@ -1,0 +1,163 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// RunAgainCommand returns the command that starts a new run for a tick. Unlike a retry, it obeys overlap.
+func RunAgainCommand(name string, tick time.Time) string {
+	return fmt.Sprintf("kelpie schedules run %s --tick %s", name, tick.UTC().Format(time.RFC3339))
+}
+
+func formatTick(t time.Time) string { return t.Format("2006-01-02 15:04 MST") }
+
+// failure says why a stored schedule does not get its work done. Without a sweeper, or
+// with one that has just started, all schedules are overdue: that is not their problem.
+func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
+	name := s.Name
+	switch {
+	case s.Broken != "":
+		return Problem{Title: "Schedule " + name + " never fires.", Detail: "The reason is “" + s.Broken + "”.",
+			Advice: "set it again, or: kelpie schedules remove " + name}
+	case s.Overdue > overdueFor && sweeping:
+		return Problem{Title: "Schedule " + name + " is overdue.", Detail: "The sweeper does not start its job.",
+			Advice: `"kelpie doctor" finds the usual causes, such as a full Redis`}
+	case s.Stuck && s.Runs[0].State == queue.Waiting:
+		return Problem{Title: "Schedule " + name + " skips its ticks.",
+			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip. The job still waits: its queue may be paused, or have no free worker.", formatTick(s.Runs[0].Tick)),
+			Advice: "kelpie jobs show " + s.Runs[0].JobID}
+	case s.Stuck:
+		return Problem{Title: "Schedule " + name + " skips its ticks.",
+			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip.", formatTick(s.Runs[0].Tick)),
+			Advice: hangAdvice(s.Runs[0].JobID)}
+	case s.Failed.State == queue.Dead:
+		return deadRun(s)
+	case s.LateCause != "":
+		return late(s)
+	case s.Failed.State == queue.Cancelled:
+		return Problem{Title: "The last runs of schedule " + name + " were all cancelled.",
+			Detail: "Its jobs may expire, or the next tick may replace them before they end.", Advice: "kelpie jobs show " + s.Failed.JobID}
+	}
+	return Problem{}
+}
+
+func hangAdvice(id string) string {
+	return fmt.Sprintf("kelpie jobs show %[1]s; if it hangs: kelpie jobs cancel %[1]s", id)
+}
+
+// deadRun quotes the error only for a schedule with Expect. The receivers of other messages have
+// not asked for the output of programs.
+func deadRun(s *queue.ScheduleInfo) Problem {
+	run := s.Failed
+	p := Problem{
+		Title: "The last run of schedule " + s.Name + " is dead.", Detail: "It was due at " + formatTick(run.Tick) + ".", Job: run.JobID,
+		Advice: fmt.Sprintf("kelpie jobs show %s; after a fix: %s", run.JobID, RunAgainCommand(s.Name, run.Tick)),
+	}
+	if s.Expect == 0 {
+		return p
+	}
+	p.Title, p.Repeats = s.Name+" failed.", true
+	if run.Node != "" {
+		p.Title = s.Name + " failed on " + run.Node + "."
+		p.Detail = fmt.Sprintf("It was due at %s, and ran for %s.", formatTick(run.Tick), roughly(run.Duration))
+	}
+	if s.FailedError != "" {
+		p.Detail += " The error is “" + ErrorSummary(s.FailedError) + "”."
+	}
+	return p
+}
+
+func roughly(d time.Duration) string {
+	switch {
+	case d < 100*time.Second:
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	case d < 100*time.Minute:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	}
+	return fmt.Sprintf("%.1f h", d.Hours())
+}
+
+// ErrorSummary returns the first line of an error and its last three, where a program usually names the cause.
+func ErrorSummary(text string) string {
+	const lastLines, lineLength = 3, 200
+	text = new(joboutput.Display).Part(0, text)
+	clip := func(line string) string {
+		return fmt.Sprintf("%.*s", lineLength, strings.Join(strings.Fields(line), " "))
+	}
+	var lines []string
+	for line := range strings.Lines(strings.TrimSpace(text)) {
+		lines = append(lines, clip(line))
+	}
+	lines = slices.DeleteFunc(lines, func(line string) bool { return line == "" })
+	first := clip(queue.ErrorLine(text))
+	switch {
+	case len(lines) <= 1:
+		return first
+	case len(lines) <= 1+lastLines:
+		return first + " | " + strings.Join(lines[1:], " | ")
+	}
+	return first + " … " + strings.Join(lines[len(lines)-lastLines:], " | ")
+}
+
+// late is the problem of a schedule that has a LateCause.
+func late(s *queue.ScheduleInfo) Problem {
+	var run queue.ScheduleRun
+	if len(s.Runs) > 0 {
+		run = s.Runs[0]
+	}
+	p := Problem{Title: "Schedule " + s.Name + " is late: " + lateTitles[s.LateCause] + ".", Advice: "kelpie schedules run " + s.Name}
+	p.Detail = "A run should have completed by " + formatTick(s.LateSince) + "."
+	switch s.LateCause {
+	case lateness.Paused:
+		p.Advice = "kelpie schedules resume " + s.Name
+	case lateness.StillRunning, lateness.Waiting:
+		p.Advice = "kelpie schedules show " + s.Name // several runs may be open
+		if s.Overlap != queue.OverlapAllow {
+			p.Advice, p.Job = hangAdvice(run.JobID), run.JobID
+		}
+		if s.LateCause == lateness.Waiting {
+			p.Detail += " Its host may be down, or queue " + s.Job.Queue + " may be paused or have no free worker."
+		} else {
+			p.Detail += " If it only needs longer, raise expect."
+		}
+	case lateness.Expired, lateness.Cancelled, lateness.Dead:
+		p.Advice, p.Job = RunAgainCommand(s.Name, run.Tick), run.JobID
+	case lateness.NotFired:
+		p.Advice = `"kelpie doctor" finds the usual causes, such as a full Redis`
+	}
+	return p
+}
+
+var lateTitles = map[string]string{
+	lateness.Paused:       "it is paused",
+	lateness.StillRunning: "its job is still running",
+	lateness.Waiting:      "its job is waiting",
+	lateness.GivenUp:      "its tick was given up",
+	lateness.Expired:      "its job has expired before it could start",
+	lateness.Cancelled:    "its job was cancelled",
+	lateness.Dead:         "its job is dead",
+	lateness.NotFired:     "no sweeper has fired its tick",
+}
+
+// Health is what metrics say of a schedule.
+type Health struct {
+	Name              string
+	LastSuccess       time.Time // zero if none is known
+	CanBeLate, IsLate bool
+}
+
+// HealthOf returns that of each schedule.
+func HealthOf(all []queue.ScheduleInfo) []Health {
+	out := make([]Health, len(all))
+	for i, s := range all {
+		out[i] = Health{s.Name, s.LastSuccess, s.Expect != 0 && s.Expect != queue.ExpectOff, s.LateCause != ""}
+	}
+	return out
+}

@@ -1,0 +1,119 @@
+// Package joboutput has the rules for the text that an attempt writes: how much of it a writer
+// holds, how often it sends, and what a page or a terminal shows. Python and TypeScript have
+// the same rules for writers. Package store keeps the text in Redis.
+package joboutput
+
+import (
+	"bytes"
+	"time"
+	"unicode/utf8"
+)
+
+// An attempt keeps so many bytes of the start and of the end of its output.
+const (
+	HeadSize = 64_000
+	TailSize = 192_000
+)
+
+// LastSendWait is how long the end of the output may delay the result of its attempt.
+const LastSendWait = 2 * time.Second
+
+// Pause returns how long a writer waits after it has sent so many bytes.
+func Pause(sent int) time.Duration {
+	const bytesPerSecond = 64_000
+	return max(100*time.Millisecond, time.Duration(sent)*time.Second/bytesPerSecond)
+}
+
+// Piece is a part of an output. Offset counts the bytes before it.
+type Piece struct {
+	Offset int64
+	Text   []byte
+}
+
+// End returns the offset behind the piece.
+func (p Piece) End() int64 { return p.Offset + int64(len(p.Text)) }
+
+// Buffer holds the unsent text of an output, without the middle of a long one. The text is
+// always valid UTF-8. The zero value is empty. It is not safe for concurrent use.
+type Buffer struct {
+	head, tail Piece
+	size       int64  // of all that was added
+	split      []byte // the first bytes of a character whose rest is not written yet
+}
+
+var replacement = []byte(string(utf8.RuneError))
+
+// Add appends bytes. A character may be split between two calls.
+func (b *Buffer) Add(p []byte) {
+	if len(b.split) > 0 {
+		p = append(b.split, p...)
+	}
+	whole := WholeCharacters(p)
+	b.split = bytes.Clone(p[len(whole):])
+	if !utf8.Valid(whole) {
+		whole = bytes.ToValidUTF8(whole, replacement)
+	}
+	b.add(whole)
+}
+
+// End replaces a character that has stayed incomplete.
+func (b *Buffer) End() {
+	if len(b.split) > 0 {
+		b.split = nil
+		b.add(replacement)
+	}
+}
+
+func (b *Buffer) add(text []byte) {
+	if b.size < HeadSize {
+		rest := FromCharacter(text[min(len(text), int(HeadSize-b.size)):])
+		b.head.Text = append(b.head.Text, text[:len(text)-len(rest)]...)
+		b.size, text = b.head.End(), rest
+	}
+	b.size += int64(len(text))
+	if len(text) >= TailSize {
+		b.tail.Text, text = nil, text[len(text)-TailSize:]
+	}
+	tail := append(b.tail.Text, text...)
+	tail = FromCharacter(tail[max(len(tail)-TailSize, 0):])
+	b.tail = Piece{b.size - int64(len(tail)), tail}
+}
+
+// Unsent returns up to two pieces. Later calls do not change their bytes.
+func (b *Buffer) Unsent() (pieces []Piece) {
+	for _, p := range []Piece{b.head, b.tail} {
+		if len(p.Text) > 0 {
+			pieces = append(pieces, p)
+		}
+	}
+	return pieces
+}
+
+// Sent drops the text before an offset.
+func (b *Buffer) Sent(offset int64) {
+	for _, p := range []*Piece{&b.head, &b.tail} {
+		if offset >= p.End() {
+			*p = Piece{Offset: p.End()}
+		} else if offset > p.Offset {
+			*p = Piece{offset, p.Text[offset-p.Offset:]}
+		}
+	}
+}
+
+// WholeCharacters returns text without an incomplete character at its end.
+func WholeCharacters(text []byte) []byte {
+	for i := max(len(text)-utf8.UTFMax+1, 0); i < len(text); i++ {
+		if !utf8.FullRune(text[i:]) {
+			return text[:i]
+		}
+	}
+	return text
+}
+
+// FromCharacter returns text without the last bytes of a character that began before it.
+func FromCharacter(text []byte) []byte {
+	for len(text) > 0 && !utf8.RuneStart(text[0]) {
+		text = text[1:]
+	}
+	return text
+}

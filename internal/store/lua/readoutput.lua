@@ -1,0 +1,39 @@
+-- readoutput: the state of a job, and the output of its newest attempt from an offset on
+-- KEYS  1 jobs HASH  2 active HASH  3 delayed ZSET  4 dead ZSET  5 completed ZSET  6 cancelled ZSET  7 lines HASH  8 output HASH
+-- ARGV  1 id  2 fence (of the attempt that the caller has read)  3 from (counts only with that fence)  4 programs (1: also their output)
+-- REPLY OK ms state header fence (of the newest attempt) version (see outputtext.go) size, and for the text before the cut and
+--       behind it: offset text | NONE ms
+-- AGAIN the same
+-- WHY   One step, so that no text is missing from an answer which says that the job has ended.
+local id, known_fence, from = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
+local body, token = call('HGET', jobs, id), call('HGET', active, id)
+if not body then return {'NONE', int(ms)} end
+local state = token and 'active' or call('ZSCORE', delayed, id) and 'delayed' or call('ZSCORE', dead, id) and 'dead'
+  or call('ZSCORE', completed, id) and 'completed' or call('ZSCORE', cancelled, id) and 'cancelled' or 'waiting'
+local text = text_of(id)
+local version = (token or '') .. '\n' .. (text and text.value or '')
+if text and (text.enqueued ~= match(body, HEADER_ENQUEUED) or text.writer == 'p' and ARGV[4] ~= '1') then text = nil end
+
+-- Between two attempts nothing names the last one, if it has written nothing. The caller may have seen it run.
+local function newest_fence()
+  if token then return tonumber((halves(token))) end
+  local ended = tonumber(match(match(call('HGET', lines, id) or '', HEADER_LINE), '(%d+) %S+$') or 0)
+  local seen = (state == 'waiting' or state == 'delayed') and known_fence or 0
+  return math.max(text and halves(text.token) + 0 or 0, ended, seen)
+end
+
+local function read_bytes(start, stop)
+  if start >= stop then return '' end
+  local first, fields = floor(start / BLOCK_SIZE), {}
+  for n = first, floor((stop - 1) / BLOCK_SIZE) do fields[#fields + 1] = id .. ' ' .. int(n) end
+  local blocks = call('HMGET', output, unpack(fields))
+  for i = 1, #blocks do blocks[i] = blocks[i] or string.rep(' ', BLOCK_SIZE) end
+  return string.sub(table.concat(blocks), start - first * BLOCK_SIZE + 1, stop - first * BLOCK_SIZE)
+end
+
+local fence = newest_fence()
+if fence ~= known_fence then from = 0 end
+if not text or halves(text.token) + 0 ~= fence then text = {size = 0, cut_from = 0, cut_to = 0} end
+local behind_cut = math.max(from, text.cut_to)
+return {'OK', int(ms), state, match(body, HEADER_LINE), int(fence), version, int(text.size),
+  int(from), read_bytes(from, text.cut_from), int(behind_cut), read_bytes(behind_cut, text.size)}

@@ -1,0 +1,137 @@
+package store
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
+)
+
+// The hash output has the text that the newest attempt of a job has written (format 1.8):
+//
+//	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>
+//	<id> <number>  the 1,000 bytes from number * 1,000 on
+//
+// Blocks inside the cut are deleted. A text of an earlier attempt or of an earlier job with the same
+// id counts as none. The field outputs of meta tells the exchange that the queue has such texts.
+// Older releases delete a job and leave its text, which lua/trim.lua then finds.
+
+// OutputWrite is a piece of the output of an attempt.
+type OutputWrite struct {
+	ID, Token string
+	IsProgram bool // a caller that may only enqueue cannot read such an output
+	joboutput.Piece
+}
+
+// outputCalls is how many calls of WriteOutput a Store makes at a time. Fetches need the other connections.
+const outputCalls = 4
+
+// WriteOutput stores pieces in their order, and answers as Report does. A repeat is safe. It works on a
+// full Redis, which keeps only the size of the text.
+func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWrite) ([]Ack, error) {
+	select {
+	case c.outputCalls <- struct{}{}:
+		defer func() { <-c.outputCalls }()
+	case <-ctx.Done():
+		return nil, Wrap("write output", queue, "", fmt.Errorf("%w: earlier calls have no answer yet", ErrUnreachable))
+	}
+	return c.runForAcks(ctx, AppendOutputScript, "write output", queue, len(writes), func(args []any, i int) []any {
+		w, writer := writes[i], "h"
+		if w.IsProgram {
+			writer = "p"
+		}
+		return append(args, w.ID, w.Token, writer, w.Offset, w.Text)
+	})
+}
+
+// OutputQuery says how far a reader has come. The zero value asks for all.
+type OutputQuery struct {
+	Fence      int64 // of the attempt that it has read
+	From       int64
+	NoPrograms bool // the output of a program counts as none
+}
+
+// OutputText is the state of a job, and the output of its newest attempt.
+type OutputText struct {
+	State  State
+	Header Header
+	Fence  int64 // 0 if no attempt is known
+	From   int64 // that of the query, or 0 if that has another fence
+
+	// Pieces has up to two. One that begins behind From or the piece before it follows a cut, and may be empty.
+	Pieces []joboutput.Piece
+
+	version string // changes with each write, and at the start and the end of an attempt
+}
+
+// HasEnded reports whether the job has ended, so that the output is complete.
+func (o OutputText) HasEnded() bool {
+	return o.State == Completed || o.State == Dead || o.State == Cancelled
+}
+
+// IsNews reports whether o tells the reader of q anything new.
+func (o OutputText) IsNews(q OutputQuery) bool {
+	return len(o.Pieces) > 0 || o.HasEnded() || o.Fence != q.Fence && q.From > 0
+}
+
+// ErrOnlyID is ErrNoJob for a job that has ended, and of which only the id is left.
+var ErrOnlyID = fmt.Errorf("%w: it has ended, and only its id is left", ErrNoJob)
+
+// ReadOutput returns ErrNoJob if the queue lacks the job. It splits no character.
+func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery) (OutputText, error) {
+	r, err := RepeatRead(ctx, c, func() (Reply, error) {
+		return c.Run(ctx, ReadOutputScript, queue, id, q.Fence, q.From, Flag(!q.NoPrograms))
+	})
+	o := OutputText{State: State(r.Str(2)), Fence: r.Int(4), version: r.Str(5), From: r.Int(7)}
+	o.Header, _ = parseHeader(r.Str(3)) // a job with a damaged header has no output
+	switch {
+	case err != nil:
+	case o.Header.MovedTo != "":
+		err = &MovedError{Queue: o.Header.MovedTo}
+	case r.Status() == "NONE", o.Header.Removed:
+		err = fmt.Errorf("%w: it has completed, was removed or never existed", ErrNoJob)
+	case o.State == Completed && o.Header.Retention == 0:
+		err = ErrOnlyID
+	}
+	if err != nil {
+		return OutputText{}, Wrap("read output", queue, id, err)
+	}
+	before := joboutput.FromCharacter([]byte(r.Str(8)))
+	if text := joboutput.WholeCharacters(before); len(text) > 0 {
+		o.Pieces = append(o.Pieces, joboutput.Piece{Offset: o.From + int64(len(r.Str(8))-len(before)), Text: text})
+	}
+	if size, behind := r.Int(6), joboutput.FromCharacter([]byte(r.Str(10))); size > o.From {
+		o.Pieces = append(o.Pieces, joboutput.Piece{Offset: size - int64(len(behind)), Text: behind})
+	}
+	return o, nil
+}
+
+// OutputPart is what a follower gets. queue.OutputPart describes the fields.
+type OutputPart struct {
+	Text    string `json:"text"`
+	Skipped int64  `json:"skipped"`
+	Restart bool   `json:"restart"`
+}
+
+// Parts returns the answer to a query as parts, and moves the query behind them.
+func (o OutputText) Parts(q *OutputQuery) (parts []OutputPart) {
+	isRestart := o.Fence != q.Fence && q.From > 0
+	q.Fence, q.From = o.Fence, o.From
+	for _, p := range o.Pieces {
+		parts = append(parts, OutputPart{string(p.Text), p.Offset - q.From, isRestart})
+		q.From, isRestart = p.End(), false
+	}
+	if isRestart {
+		return []OutputPart{{Restart: true}}
+	}
+	return parts
+}
+
+// Displayed returns the whole answer as text for a page, without control sequences.
+func (o OutputText) Displayed() (text string) {
+	var d joboutput.Display
+	for _, part := range o.Parts(&OutputQuery{}) {
+		text += d.Part(part.Skipped, part.Text)
+	}
+	return text + d.End()
+}

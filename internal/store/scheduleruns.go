@@ -1,0 +1,156 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// ListedRuns is how many runs a schedule lists. lua/fire.lua has the same number.
+const ListedRuns = 20
+
+// firedFields returns the fields of a schedule in the hash fired: see lua/fire.lua.
+func firedFields(name string) []string {
+	return []string{name, name + " runs", name + " success", name + " dead"}
+}
+
+// Fired is the history of a schedule, as the hash fired of its queue has it.
+type Fired struct {
+	Last            int64 // the last tick in ms; 0 if none
+	Missed, Skipped int64
+	Success         time.Time // when the last successful run has ended; zero if none is known
+	Runs            []ListedRun
+	Err             error
+}
+
+func parseFired(ticks string) (f Fired) {
+	_, _ = fmt.Sscan(ticks, &f.Last, &f.Missed, &f.Skipped) // empty before the first tick
+	return f
+}
+
+// ScheduleRun is a job that a schedule has started.
+type ScheduleRun struct {
+	Tick    time.Time
+	JobID   string
+	State   State // "" if the job was deleted before its outcome was recorded
+	Expired bool  // it was cancelled because it could not start in time
+
+	// Node and Duration are those of its last attempt, while the job is active or kept. Only
+	// Client.Schedule sets them.
+	Node     string
+	Duration time.Duration
+}
+
+// ListedRun is a ScheduleRun with what Kelpie needs to judge it. A run whose job was deleted counts
+// as enqueued and ended at its tick.
+type ListedRun struct {
+	ScheduleRun
+	Enqueued, Ended time.Time
+	Started         time.Time // of its last attempt; Enqueued for an active run that has had earlier ones
+	Error           string    // of its last failure
+}
+
+// isSuccess reports whether a run has completed. One whose outcome is lost counts too.
+func (r ScheduleRun) isSuccess() bool { return r.State == Completed || r.State == "" }
+
+// LastTicks returns the history of each schedule without its runs, in the same order.
+func (c *Store) LastTicks(ctx context.Context, records []ScheduleRecord) (out []Fired) {
+	for some := range slices.Chunk(records, 500) {
+		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
+		for i, r := range some {
+			replies[i] = pipe.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), r.Name)
+		}
+		SendPipeline(ctx, pipe)
+		for _, reply := range replies {
+			f := parseFired(Reply(reply.Val()).Str(0))
+			f.Err = reply.Err()
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+// ReadFired returns the history of each schedule, in the same order. Each has its newest runs, and
+// further ones up to its last success. Only Name and Queue of a record count.
+func (c *Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs int) []Fired {
+	const schedulesPerCall = 50
+	out, byQueue := make([]Fired, len(records)), map[string][]int{}
+	for i, r := range records {
+		byQueue[r.Queue] = append(byQueue[r.Queue], i)
+	}
+	var outage error // the other queues need not wait for it too
+	for queue, left := range byQueue {
+		for len(left) > 0 {
+			args := []any{runs}
+			for _, i := range left[:min(len(left), schedulesPerCall)] {
+				args = append(args, records[i].Name)
+			}
+			r, err := Reply(nil), outage
+			if err == nil {
+				r, err = c.Run(ctx, RunsScript, queue, args...)
+			}
+			if err != nil && c.Cluster == nil {
+				outage = err
+			}
+			left = fillFired(out, left, r, err)
+		}
+	}
+	return out
+}
+
+// fillFired reads a reply of lua/runs.lua into the first of the places at, and returns the others.
+func fillFired(out []Fired, at []int, r Reply, err error) (left []int) {
+	list := r.List(2)
+	if err != nil || len(list) == 0 {
+		for _, i := range at {
+			out[i].Err = cmp.Or(err, fmt.Errorf("script runs: reply %q not understood", r.Status()))
+		}
+		return nil
+	}
+	for n := range list {
+		one := list.List(n)
+		f, success := parseFired(one.Str(0)), one.Int(1)
+		for i := range one.List(2) {
+			run := parseRun(one.List(2).List(i), time.UnixMilli(r.Int(1)))
+			if run.isSuccess() {
+				success = max(success, run.Ended.UnixMilli())
+			}
+			f.Runs = append(f.Runs, run)
+		}
+		if success > 0 {
+			f.Success = time.UnixMilli(success).UTC()
+		}
+		out[at[n]] = f
+	}
+	return at[len(list):]
+}
+
+func parseRun(r Reply, now time.Time) ListedRun {
+	tick := time.UnixMilli(r.Int(0)).UTC()
+	run := ListedRun{ScheduleRun: ScheduleRun{Tick: tick, JobID: r.Str(1), State: State(r.Str(2))}, Enqueued: tick, Ended: tick}
+	if len(r) <= 3 {
+		return run
+	}
+	run.Enqueued, run.Ended = time.UnixMilli(r.Int(3)).UTC(), time.Time{}
+	if ms := r.Int(4); ms > 0 {
+		run.Ended = time.UnixMilli(ms).UTC()
+	}
+	if fence, session := SplitToken(r.Str(5)); ParseInt(fence)/1000 >= r.Int(3) { // a fence is a time in microseconds
+		run.Node, run.Started = NodeName(session), time.UnixMilli(ParseInt(fence)/1000).UTC()
+		run.Duration = max(cmp.Or(run.Ended, now).Sub(run.Started), 0)
+	}
+	if run.State == Active && r.Str(6) != "" {
+		run.Started = run.Enqueued
+	}
+	if failures := ParseHistory(r.Str(6)).Failures(); len(failures) > 0 {
+		run.Error, run.Expired = failures[0].Error, run.State == Cancelled && failures[0].Reason == ReasonExpired
+		if run.State == Dead && failures[0].Worker != "" {
+			run.Node = failures[0].Worker
+		}
+	}
+	return run
+}

@@ -1,0 +1,30 @@
+package dashboard
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// readOutput returns the output of a job as text without control sequences.
+func readOutput(ctx context.Context, c *queue.Client, name, id string) (string, error) {
+	text, err := c.Store().ReadOutput(ctx, name, id, store.OutputQuery{})
+	return text.Displayed(), err
+}
+
+// downloadOutput sends a file that is safe to print in a terminal.
+func downloadOutput(r *request) error {
+	name, id := r.jobOfPath()
+	text, err := readOutput(r.ctx, r.client, name, id)
+	if err != nil {
+		return err
+	}
+	if text == "" {
+		return fail(http.StatusNotFound, "Job %s has no output.", id)
+	}
+	r.w.Header().Set("Content-Disposition", "attachment; filename=output.txt")
+	r.send(http.StatusOK, "text/plain; charset=utf-8", []byte(text))
+	return nil
+}

@@ -1,0 +1,78 @@
+package browser
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// addRuns sets a nightly schedule, and runs it once with each handler.
+func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers ...queue.Handler) {
+	ctx, session := t.Context(), must(s.store.Session("db1-"+strings.ReplaceAll(name, "-", "")))
+	last := time.Now().UTC().Add(-8 * time.Hour).Truncate(time.Hour)
+	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
+	check(t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Overlap: queue.OverlapSkip, Expect: expect, Job: job}))
+	for i, h := range handlers {
+		must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, i+1-len(handlers)), nil))
+		c := must(session.Fetch(ctx, "night", store.Fetch{Want: 1})).Claims[0]
+		c.Run(ctx, h, func(err error) {
+			must(session.Fetch(ctx, "night", store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}}))
+		})
+	}
+}
+
+func script(err error) queue.Handler {
+	return func(_ context.Context, c *queue.Claim) error {
+		fmt.Fprintln(c.Output(), "warning: table orders is locked\n"+hostile)
+		for n := range 200 {
+			fmt.Fprintf(c.Output(), "table %d ok\n", n)
+		}
+		return err
+	}
+}
+
+func TestLastNight(t *testing.T) {
+	b := start(t, atRoot, false)
+	good, bad := script(nil), script(errors.New("exit 1: dumping shop\ntable 118 ok\ntable 119 ok\ntable 120 ok\ncould not connect to the database"))
+	for n := range 25 { // the shop has three more
+		b.addRuns(t, fmt.Sprint("cleanup-", n), queue.ExpectAuto, good, good, good)
+	}
+	var nights []queue.Handler
+	for n := range 20 {
+		nights = append(nights, []queue.Handler{good, good, good, good, bad}[n%5])
+	}
+	b.addRuns(t, "shop-backup", queue.ExpectAuto, nights...)
+	b.addRuns(t, "tax-export", queue.ExpectAuto, good, bad)
+	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "db2"}}
+	check(t, b.jobs.SetSchedule(t.Context(), queue.Schedule{Name: "vacuum", Cron: "@every 2s", Overlap: queue.OverlapSkip, Expect: time.Second, Job: job}))
+
+	b.run("schedules", func(b browser) {
+		b.open("/schedules")
+		b.see("3 of 31 need you", "shop-backup failed on db1", "vacuum is late")
+		b.resize(390, 844)
+		b.until(`[...document.querySelectorAll(".cause a")].every(e => e.getBoundingClientRect().bottom < innerHeight)`)
+		b.inspect("night")
+	})
+	b.run("output", func(b browser) {
+		b.click(".cause a", "shop-backup failed")
+		b.see("warning: table orders is locked", "<script>window.hacked", "Run again")
+		b.until(`!window.hacked`)
+		b.inspect("night-run")
+	})
+	b.run("live", func(b browser) {
+		b.addRuns(b.t, "report", 0, func(_ context.Context, c *queue.Claim) error {
+			b.open("/queues/night/jobs/" + c.ID)
+			for _, line := range []string{"first line", "second line"} {
+				fmt.Fprintln(c.Output(), line)
+				b.see(line)
+			}
+			return nil
+		})
+	})
+}
