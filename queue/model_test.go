@@ -389,8 +389,8 @@ func (m *model) exchange(session string, turn int64, want int, bye bool, room st
 		}
 		verdicts, seen[e.id] = verdicts+verdict, true
 		m.settle(e, j)
-		if !m.lives(e.id) && m.owners[j.key] == e.id {
-			delete(m.owners, j.key)
+		if !m.lives(e.id) && m.owners[j.field()] == e.id && m.heldUntil[j.field()] == 0 {
+			m.free(j.field())
 		}
 	}
 	if last < 0 {

@@ -107,6 +107,7 @@ func (s *Snapshot) forSchedule(p Problem, g DeadGroup) Problem {
 	if g.Jobs > 1 {
 		p.Advice += `; "kelpie schedules show ` + g.run.schedule + `" lists the other ticks`
 	}
+	p.Advice += fmt.Sprintf("; a new run leaves the dead one, so then: kelpie dead purge -q %s --cause %s", g.Queue, g.Cause)
 	return p
 }
 

@@ -266,6 +266,9 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		return out.PrintJSON(b)
 	}
 	jobText(out.W, r, held, wait)
+	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 { // it is only a hint
+		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
+	}
 	return out.Flush()
 }
 
