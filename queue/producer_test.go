@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
 	"fmt"
@@ -77,6 +78,14 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 	}
 	refusesTheRest(t, c)
 	awaitsWithMoreRights(t, c, all)
+	if testing.Short() {
+		followsStreams(t, c, all, 2, 5)
+		return
+	}
+	if p99 := followsStreams(t, c, all, 10, 400); testkit.TooSlow(p99, 300*time.Millisecond) {
+		t.Errorf("99 %% of the words take up to %v", p99)
+	}
+	followsStreams(t, c, all, 100, 400)
 }
 
 // awaitsWithMoreRights adds the rights that docs/guides/results.md names.

@@ -2,6 +2,8 @@ package queuetest_test
 
 import (
 	"context"
+	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,4 +40,22 @@ func TestAwaitGetsTheResultOfWork(t *testing.T) {
 			t.Errorf("awaited %d after %v, outcome %q", out, time.Since(began), o.Result)
 		}
 	})
+}
+
+func TestAnOutcomeHasTheOutput(t *testing.T) {
+	s, answer := queuetest.New(t), queue.Define[string]("answer", queue.JobOptions{Await: true})
+	id := testkit.Must(answer.Enqueue(t.Context(), s.Client(), strings.Repeat("word ", 5000)))
+	var want, followed string
+	o := queuetest.Work(t, s, answer, func(_ context.Context, j *queue.Job[string]) error {
+		want = j.In
+		_, err := io.WriteString(j.Output(), j.In)
+		return err
+	})
+	for part, err := range s.Client().Output(t.Context(), id) {
+		testkit.Check(t, err)
+		followed += part.Text
+	}
+	if o.Output != want || followed != want {
+		t.Errorf("the outcome has %d bytes and the follower %d, want %d", len(o.Output), len(followed), len(want))
+	}
 }

@@ -1,7 +1,7 @@
 // The type checker is the test: each marked line must fail it. Nothing here runs.
 
 import { defineJob, type Kelpie, Step } from "@kelpiehq/client";
-import type { Handler, Job, ResumableJob, Worker } from "@kelpiehq/client/worker";
+import type { Handler, Job, ResumableHandler, ResumableJob, Worker, WritingJob } from "@kelpiehq/client/worker";
 import { z } from "zod";
 
 const resize = defineJob<{ file: string }, string>("resize");
@@ -59,6 +59,13 @@ export function mocked(
 ): void {
   const handler: Handler<{ file: string }, string> = ({ file }) => file;
   handler(job.data, job satisfies Job);
+  worker.handle(resize, handler);
+}
+
+/** A mock of ResumableJob needs no method for output. */
+export function mockedResumable(worker: Worker, job: Omit<WritingJob<{ file: string }>, "write">): void {
+  const handler: ResumableHandler<{ file: string }, string> = ({ file }) => file;
+  handler(job.data, job satisfies ResumableJob);
   worker.handle(resize, handler);
 }
 

@@ -39,6 +39,7 @@ type Buffer struct {
 	head, tail Piece
 	size       int64  // of all that was added
 	split      []byte // the first bytes of a character whose rest is not written yet
+	room       []byte // for the tail of a flood, which would otherwise keep the garbage collector busy
 }
 
 var replacement = []byte(string(utf8.RuneError))
@@ -74,6 +75,12 @@ func (b *Buffer) add(text []byte) {
 	if len(text) >= TailSize {
 		b.tail.Text, text = nil, text[len(text)-TailSize:]
 	}
+	if size := len(b.tail.Text) + len(text); size > TailSize && size > cap(b.tail.Text) {
+		if b.room == nil {
+			b.room = make([]byte, 0, 3*TailSize)
+		}
+		b.tail.Text = append(b.room, b.tail.Text...)
+	}
 	tail := append(b.tail.Text, text...)
 	tail = FromCharacter(tail[max(len(tail)-TailSize, 0):])
 	b.tail = Piece{b.size - int64(len(tail)), tail}
@@ -83,7 +90,7 @@ func (b *Buffer) add(text []byte) {
 func (b *Buffer) Unsent() (pieces []Piece) {
 	for _, p := range []Piece{b.head, b.tail} {
 		if len(p.Text) > 0 {
-			pieces = append(pieces, p)
+			pieces = append(pieces, Piece{p.Offset, bytes.Clone(p.Text)})
 		}
 	}
 	return pieces

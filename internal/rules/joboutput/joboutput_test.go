@@ -81,3 +81,16 @@ func TestDisplay(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestAFloodAllocatesNothing(t *testing.T) {
+	var b Buffer
+	chunk := make([]byte, 8192)
+	flood := func() {
+		for range 1000 {
+			b.Add(chunk)
+		}
+	}
+	if n := testing.AllocsPerRun(3, flood); n > 0 {
+		t.Errorf("%v allocations for 8 MB", n)
+	}
+}
