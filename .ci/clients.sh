@@ -290,7 +290,7 @@ conformance() {
 }
 step_quick_rules() { conformance -short; }
 step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
-step_conformance() { conformance -skip BehindAProxy; }
+step_conformance() { conformance ${ONLY:+-v} -skip BehindAProxy; }
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
 enter_release() {
