@@ -16,7 +16,7 @@ databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 deploy     three-commands three-interrupts three-secure three-cuts three-hazards debian-13
-deploy     three-settings three-hangups three-kills
+deploy     three-settings three-hangups three-kills three-cron cron-differential
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -25,6 +25,7 @@ owners='
 ./chaos                                     harness
 ./chaos/selftest                            planted-bugs
 ./clients/conformance                       conformance
+./cmd/kelpie/internal/croncmd/differential  cron-differential
 ./cmd/kelpie/internal/databases/outboxtest  outbox
 ./deploy/package/wrap                       first-job
 ./internal/redis/rediscluster               masters
@@ -260,6 +261,10 @@ part_three-settings() { make_as_root test-deploy ARGS="-three settings"; }
 part_three-hangups() { make_as_root test-deploy ARGS="-three hangups"; }
 # the same with SIGKILL
 part_three-kills() { make_as_root test-deploy ARGS="-three kills"; }
+# crontabs move in, and a run lasts through an upgrade, a failover, TLS and a rotation; a machine is replaced
+part_three-cron() { make_as_root test-deploy ARGS="-three cron"; }
+# Debian's cron and Kelpie start the same programs for the samples and 200 random lines
+part_cron-differential() { unpack cron cron; make_as_root test ARGS="-count=1 ./cmd/kelpie/internal/croncmd/differential"; }
 # three-install and three-keeper on Debian 13, with its Redis 8.0
 part_debian-13() {
 	make_as_root test-deploy KELPIE_TEST_DEBIAN=trixie ARGS="-three install" &&

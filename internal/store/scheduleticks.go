@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
@@ -17,6 +18,12 @@ type Tick struct {
 	GivenUp int    // missed ticks that get no job; added to Fired.Missed
 	JobID   string // "" records the tick without a job
 	Anyway  bool   // it starts the job also while the last one has not ended
+}
+
+// ReplacesWaiting reports that a tick cancels the last job if that has not started. Otherwise a host
+// would start all the runs that it has missed at once.
+func (d ScheduleDefinition) ReplacesWaiting() bool {
+	return cmp.Or(d.Overlap, "allow") == "allow" && cronqueue.Is(d.Queue)
 }
 
 // TickOutcome says what Fire did with a Tick.
@@ -53,8 +60,11 @@ func (c *Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tic
 	for _, t := range ticks {
 		overlap := cmp.Or(t.Overlap, "allow")
 		header := expectOption.ReplaceAllString(t.Header, "") + " j" + overlap[:1] + t.Name
-		if t.Anyway {
+		switch {
+		case t.Anyway:
 			overlap = "allow"
+		case epoch != ManualRun && t.ReplacesWaiting():
+			overlap = "replace-waiting"
 		}
 		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload, t.keepFor())
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
 // The operations of the sweeper. Each one carries its epoch; a queue that has seen a
@@ -215,7 +217,7 @@ type Trimmed struct {
 
 // Trim deletes a bounded amount of expired data.
 func (c *Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCursor) (Trimmed, error) {
-	return trimmed(c.RunAsSweeper(ctx, TrimScript, queue, trimArgs(epoch, from)))
+	return trimmed(c.RunAsSweeper(ctx, TrimScript, queue, trimArgs(queue, epoch, from)))
 }
 
 // TrimMany is Trim for several queues in one round trip, with a cursor, result and error for
@@ -224,7 +226,7 @@ func (c *Store) TrimMany(ctx context.Context, queues []string, epoch int64, from
 	pipe := c.Redis.Pipeline()
 	calls := make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
-		calls[i] = TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, TrimScript.Keys), trimArgs(epoch, from[i])...)
+		calls[i] = TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, TrimScript.Keys), trimArgs(q, epoch, from[i])...)
 	}
 	SendPipeline(ctx, pipe)
 	out, errs := make([]Trimmed, len(queues)), make([]error, len(queues))
@@ -243,8 +245,16 @@ func (c *Store) TrimMany(ctx context.Context, queues []string, epoch int64, from
 	return out, errs
 }
 
-func trimArgs(epoch int64, from TrimCursor) []any {
-	return []any{epoch, MaxDead, cmp.Or(from[0], "0"), cmp.Or(from[1], "0"), cmp.Or(from[2], "0")}
+// DefaultDeadLimit returns the limit of dead jobs of a queue that sets none.
+func DefaultDeadLimit(queue string) int64 {
+	if cronqueue.Is(queue) {
+		return cronqueue.DeadLimit
+	}
+	return MaxDead
+}
+
+func trimArgs(queue string, epoch int64, from TrimCursor) []any {
+	return []any{epoch, DefaultDeadLimit(queue), cmp.Or(from[0], "0"), cmp.Or(from[1], "0"), cmp.Or(from[2], "0"), Flag(cronqueue.Is(queue))}
 }
 
 func trimmed(r Reply, err error) (Trimmed, error) {

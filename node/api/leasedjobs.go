@@ -35,6 +35,7 @@ type leasedJob struct {
 type leasedExtras struct {
 	Suspect       bool              `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
 	Traceparent   string            `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
+	Schedule      string            `json:"schedule,omitempty" doc:"The schedule that has started the job. No enqueue can set it."`
 	Meta          map[string]string `json:"meta,omitempty" doc:"The metadata of the job."`
 	Payload       json.RawMessage   `json:"payload,omitempty" doc:"The payload, if it is JSON."`
 	PayloadBase64 []byte            `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
@@ -93,7 +94,8 @@ func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
 func extrasOf(c *queue.Claim) leasedExtras {
 	mark := store.MarkOf(c)
 	extras := leasedExtras{
-		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
+		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Schedule: store.ScheduleOf(c),
+		Grouping:   view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{Flow: mark.Flow, Step: mark.Step, Inputs: mark.Inputs},
 	}
 	if meta := c.Meta.Map(); len(meta) > 0 { // an empty one is not zero, but has no JSON

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -42,7 +43,8 @@ func outputRoutes() []route {
 	}, {
 		pattern: "GET /v1/queues/{queue}/jobs/{id}/output", id: "getOutput", summary: "Read or follow the output of a job",
 		doc: `To follow it, call again with fence and next of each answer, until the job has ended and more is missing. ` +
-			`The role enqueue reads only what the handler of a job with "await": true has written, and never the output of a program.`,
+			`The role enqueue reads only what the handler of a job with "await": true has written, and never the output of a program. ` +
+			`The output of a crontab's line also needs the role payload.`,
 		params: []param{
 			{in: "query", name: "fence", doc: "The field fence of the previous answer.", check: checkNotNegative},
 			{in: "query", name: "from", doc: "The field next of the previous answer.", check: checkNotNegative},
@@ -79,6 +81,9 @@ func writeOutput(c *call) error {
 }
 
 func getOutput(c *call) error {
+	if !view.MaySeeOutput(c.jobQueue(), c.caller.Has(access.Payload)) {
+		return forbidden.errorf("%s lacks the role payload, which it needs for the output of a crontab's line", c.caller.Label())
+	}
 	id, mayRead := c.r.PathValue("id"), c.caller.Has(access.Read)
 	q := store.OutputQuery{Fence: store.ParseInt(c.query.Get("fence")), From: store.ParseInt(c.query.Get("from")), NoPrograms: !mayRead}
 	wait, _ := input.Duration(c.query.Get("wait")) // it was checked

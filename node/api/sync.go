@@ -19,6 +19,8 @@ type appSchedules struct {
 	Schedules []namedSchedule `json:"schedules" maxItems:"1000" doc:"All schedules of the app."`
 	DryRun    bool            `json:"dry_run,omitempty" doc:"Only say what would change."`
 	Force     bool            `json:"force,omitempty" doc:"Apply it whatever revision is in force."`
+
+	RemoveOnly []string `json:"remove_only,omitempty" maxItems:"10000" doc:"Of the app's other schedules, remove only these. Default: all."`
 }
 
 type namedSchedule struct {
@@ -103,7 +105,7 @@ func (c *call) readSync() (s scheduler.Sync, err error) {
 	}
 	var raw struct{ Schedules []json.RawMessage }
 	_ = json.Unmarshal(body, &raw) // it has just been read
-	s = scheduler.Sync{App: c.r.PathValue("app"), Revision: in.Revision, DryRun: in.DryRun, Force: in.Force}
+	s = scheduler.Sync{App: c.r.PathValue("app"), Revision: in.Revision, DryRun: in.DryRun, Force: in.Force, RemoveOnly: in.RemoveOnly}
 	var all faults
 	all.check("body", "revision", in.Revision, scheduler.CheckRevision(in.Revision))
 	seen := map[string]bool{}

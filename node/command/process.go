@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -71,7 +72,7 @@ func (p *process) gotSignalOfNode() bool {
 }
 
 func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) {
-	closeInherited()
+	child.CloseInherited()
 	stdin, in, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -191,35 +192,12 @@ func (p *process) await(ctx context.Context, grace time.Duration) (cause error) 
 	_ = p.in.SetWriteDeadline(now)
 	_ = p.out.SetReadDeadline(now.Add(outputWait))
 	p.copying.Wait()
-	if os.IsTimeout(p.readErr) {
-		p.readRest()
+	if os.IsTimeout(p.readErr) && child.ReadRest(p.out, p.writers()) {
+		p.readErr = nil
 	}
 	p.lines.flush()
 	_ = p.out.Close()
 	return cause
-}
-
-// readRest takes what the pipe holds now, and does not wait. On a busy machine outputWait
-// can pass before the output was read.
-func (p *process) readRest() {
-	raw, err := p.out.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = raw.Control(func(fd uintptr) {
-		buf := make([]byte, 64<<10)
-		for range 32 { // more than a pipe holds; a process that left the group may write for ever
-			n, err := syscall.Read(int(fd), buf)
-			if err != nil {
-				return
-			}
-			if n == 0 {
-				p.readErr = nil
-				return
-			}
-			_, _ = p.writers().Write(buf[:n])
-		}
-	})
 }
 
 // stop asks the group to end, and kills it after grace.
@@ -291,9 +269,9 @@ func (p *process) outcome(cause error) error {
 		output = ": " + output
 	}
 	if cause != nil {
-		return fmt.Errorf("cut short, %s: %w%s", describeExit(state), cause, output)
+		return fmt.Errorf("cut short, %s: %w%s", child.DescribeExit(state), cause, output)
 	}
-	err := &exitError{text: describeExit(state) + output, exit: &exec.ExitError{ProcessState: state}}
+	err := &exitError{text: child.DescribeExit(state) + output, exit: &exec.ExitError{ProcessState: state}}
 	if state.ExitCode() == exitDataErr {
 		return queue.Discard(err)
 	}
@@ -309,19 +287,6 @@ type exitError struct {
 
 func (e *exitError) Error() string { return e.text }
 func (e *exitError) Unwrap() error { return e.exit }
-
-// describeExit returns "exit 3" or "signal 9 (killed)".
-func describeExit(state *os.ProcessState) string {
-	status, ok := state.Sys().(syscall.WaitStatus)
-	if !ok || !status.Signaled() {
-		return fmt.Sprintf("exit %d", state.ExitCode())
-	}
-	s := fmt.Sprintf("signal %d (%v)", int(status.Signal()), status.Signal())
-	if status.CoreDump() {
-		s += ", core dumped"
-	}
-	return s
-}
 
 // How much output is kept. It must fit into the error text of a job, with the exit status.
 const (

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"os"
 	"os/signal"
 	"slices"
 	"strconv"
-	"sync"
 	"syscall"
 	"time"
 
@@ -37,12 +35,6 @@ func endedBeforeExec(pid int) bool {
 	p, found := readProcess(pid)
 	return found && p.isZombie && p.parent == strconv.Itoa(os.Getpid()) && p.flags&forkNoExec != 0
 }
-
-// closeInherited sets close-on-exec on the descriptors above 2 that this process
-// inherited. Go sets it on its own ones. It has no effect before Linux 5.11.
-var closeInherited = sync.OnceFunc(func() {
-	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
-})
 
 // reapEvery is the interval of Reap. An orphan stays a zombie at least this long, so
 // other code that waits for its own child gets there first.

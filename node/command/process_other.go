@@ -19,8 +19,5 @@ func endedBeforeExec(int) bool { return false }
 // hasLiveMember has no portable form, so zombies count too.
 func hasLiveMember(int) bool { return true }
 
-// closeInherited has no portable form: the parent of the node must not pass on descriptors.
-func closeInherited() {}
-
 // Reap only waits until ctx ends. It is needed in containers, which run Linux.
 func Reap(ctx context.Context) { <-ctx.Done() }

@@ -106,6 +106,9 @@ func scheduleOf(s *overview.Snapshot, j *queue.Record) *queue.ScheduleInfo {
 	return nil
 }
 
+// ShowsOutput reports whether a caller with or without the role payload may see the output.
+func (v *jobView) ShowsOutput(hasPayload bool) bool { return view.MaySeeOutput(v.Queue, hasPayload) }
+
 // RunsAgain reports whether the job is an ended run of a schedule, so that "Run again" starts one for its tick.
 func (v *jobView) RunsAgain() bool { return v.Of != nil && !v.FinishedAt.IsZero() }
 

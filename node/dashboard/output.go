@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -17,6 +19,9 @@ func readOutput(ctx context.Context, c *queue.Client, name, id string) (string, 
 // downloadOutput sends a file that is safe to print in a terminal.
 func downloadOutput(r *request) error {
 	name, id := r.jobOfPath()
+	if !view.MaySeeOutput(name, r.caller.Has(access.Payload)) {
+		return fail(http.StatusForbidden, "You need the role payload to see the output of a crontab's line.")
+	}
 	text, err := readOutput(r.ctx, r.client, name, id)
 	if err != nil {
 		return err

@@ -112,7 +112,7 @@ func (r *request) problem() (overview.Problem, error) {
 		if p.Key != r.value("key") {
 			continue
 		}
-		if p.Queue == "" || p.Silence.Key == string(p.Rule) {
+		if p.Queue == "" || p.Rule == overview.RuleLine || p.Silence.Key == string(p.Rule) {
 			return p, r.needAllQueues()
 		}
 		return p, nil

@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 type schedulesView struct {
-	List       listPage[scheduleRow]
-	NeedYou    int
-	NotInForce []overview.Problem // they have no row
+	List         listPage[scheduleRow]
+	All, NeedYou int                // a line counts once for all its hosts
+	NotInForce   []overview.Problem // they have no row
 }
 
 type scheduleRow struct {
@@ -24,6 +25,46 @@ type scheduleRow struct {
 	Problem *overview.Problem   // nil if it has none, or if that is silenced
 	Strip   []queue.ScheduleRun // its listed runs, the oldest first
 	Last    *queue.ScheduleRun
+
+	Hosts []scheduleRow // if the row stands for a crontab's line on several hosts; its other fields are those of the first
+}
+
+// Host returns that of a crontab's line, or "".
+func (s scheduleRow) Host() string { return cronqueue.Host(s.Job.Queue) }
+
+// ShownHosts returns the first hosts. A search lists all.
+func (s scheduleRow) ShownHosts() []scheduleRow { return firstOf(s.Hosts, 20) }
+
+// SickHosts counts the hosts with a problem.
+func (s scheduleRow) SickHosts() int { return countSick(s.Hosts) }
+
+func countSick(rows []scheduleRow) (n int) {
+	for _, row := range rows {
+		if row.Problem != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// joinHosts gives each line one row, in the place of its first host.
+func joinHosts(rows []scheduleRow) (joined []scheduleRow) {
+	places := map[string]int{}
+	for _, row := range rows {
+		at, isKnown := places[row.Job.Kind]
+		switch {
+		case row.Host() == "":
+			joined = append(joined, row)
+		case !isKnown:
+			places[row.Job.Kind] = len(joined)
+			joined = append(joined, row)
+		case joined[at].Hosts == nil:
+			joined[at].Hosts = []scheduleRow{joined[at], row}
+		default:
+			joined[at].Hosts = append(joined[at].Hosts, row)
+		}
+	}
+	return joined
 }
 
 // Later returns the two ticks after the next one.
@@ -32,25 +73,27 @@ func (s scheduleRow) Later() []time.Time { return firstOf(s.Upcoming, 3)[min(len
 // schedulesPage answers "how was last night?", so the schedules that need an operator come first.
 func schedulesPage(r *request) error {
 	var v schedulesView
-	problems := map[string]*overview.Problem{}
 	for _, p := range r.snapshot().Problems {
-		if p.Rule == overview.RuleSchedule && p.Schedule != "" {
-			problems[p.Schedule] = &p
-		} else if p.Rule == overview.RuleSchedule {
+		if p.Rule == overview.RuleSchedule && p.Schedule == "" {
 			v.NotInForce = append(v.NotInForce, p)
 		}
 	}
+	problems := r.snapshot().ScheduleProblems()
 	var first, rest []scheduleRow
 	for _, s := range r.snapshot().Schedules {
-		switch row := (scheduleRow{ScheduleInfo: s, Problem: problems[s.Name]}); {
-		case !r.matchesSearch(s.Name, s.Job.Kind, s.Job.Queue):
-		case row.Problem != nil:
+		if row := (scheduleRow{ScheduleInfo: s, Problem: problems[s.Name]}); row.Problem != nil {
 			first = append(first, row)
-		default:
+		} else {
 			rest = append(rest, row)
 		}
 	}
-	v.List, v.NeedYou, v.NotInForce = paginate(r, append(first, rest...)), len(problems), firstOf(v.NotInForce, 5)
+	each := append(first, rest...)
+	rows := joinHosts(each)
+	v.All, v.NeedYou = len(rows), countSick(rows)
+	if r.value("q") != "" {
+		rows = slices.DeleteFunc(each, func(s scheduleRow) bool { return !r.matchesSearch(s.Name, s.Job.Kind, s.Job.Queue) })
+	}
+	v.List, v.NotInForce = paginate(r, rows), firstOf(v.NotInForce, 5)
 	r.addStrips(v.List.Rows)
 	return r.render("schedules", "Schedules", v)
 }

@@ -37,6 +37,40 @@ func script(err error) queue.Handler {
 	}
 }
 
+// addLine gives a line to some hosts, and runs it on each for a week. The last run on sick fails.
+func (s *shop) addLine(t *testing.T, kind string, hour int, sick string, hosts ...string) {
+	ctx := t.Context()
+	last := time.Now().UTC().Add(-time.Duration(hour) * time.Hour).Truncate(24 * time.Hour).Add(time.Duration(hour) * time.Hour)
+	for _, host := range hosts {
+		session, name := must(s.store.Session(host+"-"+fmt.Sprint(hour))), kind+"."+host
+		job := queue.Request{Kind: kind, JobOptions: queue.JobOptions{Queue: "kelpie.cron." + host, MaxAttempts: 1}}
+		check(t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", hour), Expect: queue.ExpectAuto, Job: job}))
+		for day := -6; day <= 0; day++ {
+			var err error
+			if host == sick && day == 0 {
+				err = errors.New("exit 1: dumping shop\npg_dump: error: could not connect to the database")
+			}
+			must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, day), nil))
+			c := must(session.Fetch(ctx, job.Queue, store.Fetch{Want: 1})).Claims[0]
+			must(session.Fetch(ctx, job.Queue, store.Fetch{Settle: []*store.Result{c.Settle(host, err)}}))
+		}
+	}
+}
+
+func TestALineOnSeveralHosts(t *testing.T) {
+	b := start(t, atRoot, false)
+	b.addLine(t, "backup", 1, "db2", "db1", "db2", "db3")
+	b.addLine(t, "clean-tmp", 4, "", "db1", "db2", "db3", "web1", "web2")
+	b.addLine(t, "close-day", 2, "", "web1")
+	b.run("lines", func(b browser) {
+		b.open("/schedules")
+		b.see("1 of 6 needs you", "backup failed on db2", "On 5 hosts")
+		b.click("summary", "On 3 hosts")
+		b.see("db3")
+		b.inspect("lines")
+	})
+}
+
 func TestLastNight(t *testing.T) {
 	b := start(t, atRoot, false)
 	good, bad := script(nil), script(errors.New("exit 1: dumping shop\ntable 118 ok\ntable 119 ok\ntable 120 ok\ncould not connect to the database"))

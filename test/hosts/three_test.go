@@ -29,9 +29,9 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	parts := map[string]func(context.Context){
 		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production, "keeper": t.keeper, "large": t.large,
 		"commands": t.commands, "interrupts": t.interrupts, "secure": t.secure, "cuts": t.cuts, "hazards": t.hazards,
-		"settings": t.settings,
-		"hangups":  func(ctx context.Context) { t.abandon(ctx, syscall.SIGHUP) },
-		"kills":    func(ctx context.Context) { t.abandon(ctx, syscall.SIGKILL) },
+		"settings": t.settings, "cron": t.cron,
+		"hangups": func(ctx context.Context) { t.abandon(ctx, syscall.SIGHUP) },
+		"kills":   func(ctx context.Context) { t.abandon(ctx, syscall.SIGKILL) },
 	}
 	part := parts[b.three]
 	if part == nil {
@@ -78,7 +78,7 @@ func (t *three) shell(script string) []string {
 
 // block returns block n of a language, from 0, below a heading of the manual.
 func block(language, heading string, n int) string {
-	for _, page := range []string{"deploy/README.md", "docs/operate/machines.md", "docs/troubleshoot/sick-machines.md", "docs/production/production.md", "docs/production/tls.md"} {
+	for _, page := range []string{"deploy/README.md", "docs/operate/machines.md", "docs/troubleshoot/sick-machines.md", "docs/production/production.md", "docs/production/tls.md", "docs/migrate/crontab.md"} {
 		_, section, _ := strings.Cut(string(must(os.ReadFile(page))), "# "+heading+"\n")
 		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1)
 		if n < len(blocks) {

@@ -219,6 +219,17 @@ func (b *Board) SetClosed(closed bool) {
 	}
 }
 
+// Interrupt ends the polls for some queues.
+func (b *Board) Interrupt(isMeant func(queue string) bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for p := range b.polls {
+		if slices.ContainsFunc(p.Queues, isMeant) {
+			b.end(p, ErrInterrupted)
+		}
+	}
+}
+
 // Len counts the open polls.
 func (b *Board) Len() int {
 	b.mu.Lock()

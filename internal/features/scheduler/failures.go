@@ -1,11 +1,13 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/queue"
@@ -41,7 +43,7 @@ func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
 		return deadRun(s)
 	case s.LateCause != "":
 		return late(s)
-	case s.Failed.State == queue.Cancelled:
+	case s.Failed.State == queue.Cancelled && !cronqueue.Is(s.Job.Queue): // a reboot does that to a line of each minute
 		return Problem{Title: "The last runs of schedule " + name + " were all cancelled.",
 			Detail: "Its jobs may expire, or the next tick may replace them before they end.", Advice: "kelpie jobs show " + s.Failed.JobID}
 	}
@@ -64,8 +66,14 @@ func deadRun(s *queue.ScheduleInfo) Problem {
 		return p
 	}
 	p.Title, p.Repeats = s.Name+" failed.", true
+	name, host := s.Name, run.Node
+	if cronqueue.Is(s.Job.Queue) {
+		name, host = s.Job.Kind, cmp.Or(cronqueue.Host(s.Job.Queue), cronqueue.HostOfAgent(host), host)
+	}
+	if host != "" {
+		p.Title = name + " failed on " + host + "."
+	}
 	if run.Node != "" {
-		p.Title = s.Name + " failed on " + run.Node + "."
 		p.Detail = fmt.Sprintf("It was due at %s, and ran for %s.", formatTick(run.Tick), roughly(run.Duration))
 	}
 	if s.FailedError != "" {

@@ -21,6 +21,9 @@ type Sync struct {
 	DryRun        bool
 	Force         bool // apply it whatever revision is in force
 
+	// RemoveOnly, unless it is nil, names those of the app's other schedules that are removed. The rest stay.
+	RemoveOnly []string
+
 	// Check gets each stored schedule that the sync concerns. Its error stops the sync.
 	Check func(store.ScheduleRecord) error
 }
@@ -146,7 +149,7 @@ func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, ow
 	}
 	app.Paused = slices.DeleteFunc(app.Paused, func(name string) bool { return writes[name].Name != "" })
 	for _, name := range owned {
-		if r := all[name]; writes[name].Name == "" {
+		if r := all[name]; writes[name].Name == "" && (s.RemoveOnly == nil || slices.Contains(s.RemoveOnly, name)) {
 			writes[name], done.Removed = store.ScheduleRecord{}, append(done.Removed, r.ScheduleDefinition)
 			if r.Paused {
 				app.Paused = append(app.Paused, name)

@@ -132,11 +132,26 @@ const cancelTimeout = 2 * time.Second
 func (s *Scheduler) cancel(ctx context.Context, e *entry, id string) error {
 	ctx, stop := context.WithTimeout(ctx, cancelTimeout)
 	defer stop()
-	_, err := s.client.Cancel(ctx, e.Queue, id)
+	var err error
+	if e.ReplacesWaiting() {
+		err = CancelWaiting(ctx, s.client, e.Queue, id)
+	} else {
+		_, err = s.client.Cancel(ctx, e.Queue, id)
+	}
 	if err != nil && !errors.Is(err, queue.ErrNoJob) && !errors.Is(err, queue.ErrWrongState) {
 		return err
 	}
 	e.cancelled = true
+	return nil
+}
+
+// CancelWaiting cancels a job unless it has started.
+func CancelWaiting(ctx context.Context, c *queue.Client, name, id string) error {
+	for _, err := range c.CancelAll(ctx, name, queue.Waiting, queue.Filter{IDs: []string{id}}) {
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

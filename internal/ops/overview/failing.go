@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -32,6 +33,9 @@ type symptom struct {
 func (s *Snapshot) findSymptoms(silences map[string]store.Silence) {
 	s.symptoms = nil
 	add := func(y symptom, rule Rule, worker string) {
+		if cronqueue.Is(y.queue) { // see notForLines
+			return
+		}
 		own := string(rule) + ":" + y.node
 		if worker == string(blame.Newcomers) {
 			own = string(rule) + ":newcomers"
@@ -81,9 +85,9 @@ func (s *Snapshot) takerProblems() (all []Problem) {
 	return all
 }
 
-// addTakerProblems is for a snapshot that has all its other problems.
-func (s *Snapshot) addTakerProblems() {
-	for _, p := range s.takerProblems() {
+// addProblems is for a snapshot that has all its other problems.
+func (s *Snapshot) addProblems(more []Problem) {
+	for _, p := range more {
 		if p.Silence.Key == "" {
 			s.Problems = append(s.Problems, p)
 		} else {

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -40,7 +41,7 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleMachine, RuleBroken, ruleOld, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleLong, RuleMove, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, ruleSuspects, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, ruleLeft, RulePaused, RuleLost, ruleName, ruleToken, rulePlain, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleMachine, RuleBroken, ruleOld, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleLong, RuleMove, RuleUnserved, RuleFull, RuleSchedule, RuleLine, RuleLimits, RuleLanes, RuleBlocked, ruleSuspects, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, ruleLeft, RulePaused, RuleLost, ruleName, ruleToken, rulePlain, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
@@ -60,7 +61,7 @@ type facts struct {
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
 	s.findSymptoms(f.silences)
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.tokenProblems(), s.releaseProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(f.isGone), s.outboxProblems(), s.takerProblems(), s.Flows.problems())
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.tokenProblems(), s.releaseProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), s.findSickLines(scheduleProblems(f.schedules), f.silences), s.limitProblems(f.isGone), s.outboxProblems(), s.takerProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q
@@ -78,6 +79,8 @@ func (s *Snapshot) judge(f facts) {
 	}
 	all = append(all, s.stuckProblems(all)...)
 	all = append(all, s.deadProblems(byName, f.silences)...)
+	all = slices.DeleteFunc(all, func(p Problem) bool { return cronqueue.Is(p.Queue) && slices.Contains(notForLines, p.Rule) })
+	all = append(all, s.lineProblems()...)
 	slices.SortStableFunc(all, mostUrgentFirst)
 	for _, p := range all {
 		p.Key = cmp.Or(p.Key, strings.TrimSuffix(string(p.Rule)+":"+p.Queue, ":"))

@@ -1,8 +1,6 @@
 package overview
 
 import (
-	"slices"
-
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 )
 
@@ -23,9 +21,20 @@ func scheduleProblems(found []scheduler.Problem) (all []Problem) {
 }
 
 // ScheduleProblem returns the problem of a stored schedule unless it is silenced, or nil.
-func (s *Snapshot) ScheduleProblem(name string) *Problem {
-	if i := slices.IndexFunc(s.Problems, func(p Problem) bool { return p.Schedule == name }); i >= 0 {
-		return &s.Problems[i]
+func (s *Snapshot) ScheduleProblem(name string) *Problem { return s.ScheduleProblems()[name] }
+
+// ScheduleProblems is ScheduleProblem for all schedules. That of a crontab's line is about one host.
+func (s *Snapshot) ScheduleProblems() map[string]*Problem {
+	all := map[string]*Problem{}
+	for i, p := range s.Problems {
+		if p.Rule == RuleSchedule && p.Schedule != "" {
+			all[p.Schedule] = &s.Problems[i]
+		}
 	}
-	return nil
+	for i, l := range s.sickLines {
+		if l.Silence.Key == "" {
+			all[l.Schedule] = &s.sickLines[i].Problem
+		}
+	}
+	return all
 }

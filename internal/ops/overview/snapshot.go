@@ -42,6 +42,7 @@ type Snapshot struct {
 
 	outboxReports map[string]store.OutboxReport // by name
 	symptoms      []symptom
+	sickLines     []sickLine
 }
 
 // Counting says which parts of a Snapshot are not complete yet.
@@ -176,6 +177,7 @@ const (
 	RuleUnserved    Rule = "unserved"
 	RuleFull        Rule = "full"
 	RuleSchedule    Rule = "schedule"
+	RuleLine        Rule = "line"
 	RuleLimits      Rule = "limits"
 	RuleBlocked     Rule = "blocked"
 	RuleLanes       Rule = "lanes"
@@ -217,7 +219,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE, token:NAME, plain:NAME or machine:NAME:CAUSE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, line:KIND, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE, lost:NODE, token:NAME, plain:NAME or machine:NAME:CAUSE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -278,12 +280,14 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	}
 	out := *s
 	visible := func(p Problem) bool { // the error of a relay can name any queue
-		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && !p.Rule.isOfToken() && (p.Queue == "" || v.MayUse(p.Queue))
+		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && p.Rule != RuleLine && !p.Rule.isOfToken() && (p.Queue == "" || v.MayUse(p.Queue))
 	}
 	out.Flows = s.Flows.visibleTo(v)
 	out.Problems, out.Silenced = out.Flows.redescribe(filter(s.Problems, visible)), out.Flows.redescribe(filter(s.Silenced, visible))
 	out.symptoms = filter(s.symptoms, func(y symptom) bool { return v.MayUse(y.queue) })
-	out.addTakerProblems() // again, since one can cover several queues
+	out.sickLines = filter(s.sickLines, func(l sickLine) bool { return v.MayUse(l.Queue) })
+	ofLines := filter(out.lineProblems(), func(p Problem) bool { return p.Rule == RuleLine })
+	out.addProblems(append(out.takerProblems(), ofLines...)) // again, since one can cover several queues
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
 	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
 	out.Total.History = sumHistories(s.Total.History, out.Queues)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -254,3 +255,7 @@ type DeadGroup struct {
 func DeadGroupOf(g queue.DeadGroup) DeadGroup {
 	return DeadGroup{g.Cause, g.Queue, g.Kind, g.Error, g.Jobs, Time(g.First), Time(g.Last)}
 }
+
+// MaySeeOutput reports whether a caller that may read a job may also read its output. That of a crontab's
+// line often shows the command and its secrets, so it needs the role payload.
+func MaySeeOutput(queue string, hasPayload bool) bool { return hasPayload || !cronqueue.Is(queue) }

@@ -21,6 +21,7 @@ const (
 	allHours  = 1<<24 - 1
 
 	// As in classic cron, a day matches if its day of the month or its weekday matches.
+	// After a + before the weekday, both must match.
 	syntax = gocron.SecondOptional | gocron.Minute | gocron.Hour | gocron.Dom | gocron.Month | gocron.Dow |
 		gocron.Descriptor | gocron.DowOrDom | gocron.StepWildcard | gocron.Extended
 )
@@ -68,14 +69,21 @@ func (e *Expression) parse(text string) error {
 	case len(words) != 5 && len(words) != 6:
 		return fmt.Errorf("needs 5 fields (minute hour day month weekday), or 6 with seconds first, but has %d", len(words))
 	}
-	if err := e.parseFields(words, syntax); err != nil {
+	options := syntax
+	if weekday, needsBoth := strings.CutPrefix(words[len(words)-1], "+"); needsBoth {
+		words[len(words)-1], options = weekday, syntax&^gocron.DowOrDom
+	}
+	if err := e.parseFields(words, options); err != nil {
 		return nameField(words, err)
 	}
 	if e.Next(time.Unix(e.start, 0)).IsZero() {
-		return errors.New("never fires: no date in the next 5 years has this day and month")
+		return ErrNever
 	}
 	return nil
 }
+
+// ErrNever is the error of an expression such as "0 0 31 2 *".
+var ErrNever = errors.New("never fires: no date in the next 5 years has this day and month")
 
 var (
 	leadingDays = regexp.MustCompile(`^(\d{1,4})d(\d.*)?$`)

@@ -36,14 +36,14 @@ func Warning(text string) string {
 
 // fromCelery explains a range of days with a weekday, or returns "". Celery needs both to match.
 func fromCelery(days, weekdays string) string {
-	if !dayRange.MatchString(days) || strings.HasPrefix(weekdays, "*") {
+	if !dayRange.MatchString(days) || strings.HasPrefix(weekdays, "*") || strings.HasPrefix(weekdays, "+") {
 		return ""
 	}
 	why := fmt.Sprintf("it fires on each of the days %.40s, and also on every %.40s; ", days, weekdays)
 	if week := 1 + slices.Index([]string{"1-7", "8-14", "15-21", "22-28"}, days); week > 0 && len(weekdays) == len("TUE") {
 		return why + fmt.Sprintf("if both must match, as in Celery, write * as the day and %s#%d as the weekday", strings.ToUpper(weekdays), week)
 	}
-	return why + "if both must match, as in Celery, write * as the day and let the handler check the date"
+	return why + "if both must match, as in Celery, write + before the weekday"
 }
 
 var dayRange = regexp.MustCompile(`\d-\d|(\d+,){6}`) // or a list of a whole week

@@ -4,6 +4,7 @@
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
 --       23 saved HASH  24 output HASH
 -- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
+--       6 is_strict (1: that limit also holds for young jobs)
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
 --       that a further call must look at) keys (fields in unique) young (dropped before their 7 days) | FENCED ms epoch
 -- AGAIN nothing more to do
@@ -53,7 +54,7 @@ local function short_of_memory() return (memory_used() or 0) > 0.7 end
 -- limit_dead drops the oldest dead jobs above the limit. A job that is younger than a week goes only
 -- above ten times the limit, or if memory is short. A strict head stays, and the next call begins behind it.
 local excess, young, dead_cursor = 0, 0, nil
-local function limit_dead(limit)
+local function limit_dead(limit, is_strict)
   local size = call('ZCARD', dead)
   if size <= limit then return end
   local start, since = behind_heads(meta, dead)
@@ -63,7 +64,7 @@ local function limit_dead(limit)
     if bytes >= most then break end
     local id, ended = oldest[i], tonumber(oldest[i + 1])
     local is_young = ended + WEEK_MS > ms
-    if is_young and size <= 10 * limit then
+    if is_young and not is_strict and size <= 10 * limit then
       short = short or short_of_memory()
       if not short then return end
     end
@@ -82,7 +83,7 @@ end
 
 expire(completed, 'completed', call('ZRANGEBYSCORE', completed, '-inf', ms, 'LIMIT', 0, 100))
 expire(cancelled, 'cancelled', call('ZRANGEBYSCORE', cancelled, '-inf', ms, 'LIMIT', 0, 100))
-limit_dead(tonumber(dead_limit or ARGV[2]))
+limit_dead(tonumber(dead_limit or ARGV[2]), not dead_limit and ARGV[6] == '1')
 if length > 0 and length == missing then clear_fifo() end
 
 -- one step through a hash: the fields that old() names

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/spf13/cobra"
 )
 
 // ErrQuote is the error of SplitWords.
@@ -67,4 +69,13 @@ func SplitWords(s string) (words []string, warning string, err error) {
 		words = append(words, word.String())
 	}
 	return words, warning, nil
+}
+
+// Similar returns those of some names that begin with a word, or differ from it in at most so many letters.
+func Similar(word string, names []string, letters int) []string {
+	all := cobra.Command{SuggestionsMinimumDistance: letters} // cobra computes the distance
+	for _, name := range names {
+		all.AddCommand(&cobra.Command{Use: name, Run: func(*cobra.Command, []string) {}})
+	}
+	return all.SuggestionsFor(word)
 }

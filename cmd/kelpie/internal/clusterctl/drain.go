@@ -35,7 +35,8 @@ its next heartbeat. Its running jobs continue, however long they take. A job tha
 progress moves to another node at its next save. The node does everything else as before,
 until it is restarted or "kelpie nodes resume" is called. After a restart it takes jobs again.
 
-With --wait the command returns when the last of their jobs has ended. It shows these jobs
+With --wait the command returns when the last of their jobs has ended, apart from those of
+"kelpie cron", which a restart does not interrupt. It shows these jobs
 on stderr once a minute. On time-out the exit code is 1, and stderr names the jobs that still
 run. The nodes stay drained then, and also after Ctrl-C. With --timeout auto it waits as long
 as the jobs may take: until a minute after the last of their timeouts, and for at least

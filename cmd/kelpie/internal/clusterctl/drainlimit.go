@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -78,7 +79,7 @@ func describeRunning(jobs []queue.Record, now time.Time) (text string) {
 // running lists the active jobs of the nodes, as far as they can be read. The last to time out is first.
 func (w *drainWait) running(ctx context.Context, c *queue.Client) (jobs []queue.Record) {
 	queues, _ := c.QueueNames(ctx)
-	for _, q := range queues {
+	for _, q := range slices.DeleteFunc(queues, cronqueue.Is) {
 		for r, err := range c.Jobs(ctx, q, queue.Active) {
 			if err != nil {
 				break

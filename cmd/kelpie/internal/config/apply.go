@@ -165,11 +165,7 @@ func similarSettings(name string, flags *pflag.FlagSet, letters int) []string {
 	if same := SettingName(strings.ToLower(name)); SettingOf(flags, same) != nil {
 		return []string{same}
 	}
-	names := cobra.Command{SuggestionsMinimumDistance: letters} // cobra computes the distance
-	for _, f := range Settings(flags) {
-		names.AddCommand(&cobra.Command{Use: SettingName(f.Name), Run: func(*cobra.Command, []string) {}})
-	}
-	return names.SuggestionsFor(SettingName(name))
+	return cli.Similar(SettingName(name), cli.Map(Settings(flags), func(f *pflag.Flag) string { return SettingName(f.Name) }), letters)
 }
 
 // Conflict is an error in a combination of settings that are each valid alone.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/deb"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
@@ -42,6 +43,9 @@ by host, each node finishes its jobs and restarts, while Redis keeps running. Th
 then keeps crashing, or fails every job of a kind that others complete. It changes no host unless the
 program of the package accepts the settings and the tokens of all.
 
+--cron turns on the agent of "kelpie cron" on all hosts, each with a token of its own. Later commands keep
+it up to date. A replaced machine needs --cron again, and its crontabs.
+
 An upgrade leaves a plain installation plain. --tls moves it while it works, and prints new variables.
 Go programs need them at once. Other applications may use plain HTTP until you add --finish.
 
@@ -57,6 +61,7 @@ const applyExample = `  export KELPIE_MACHINES=vm1,vm2,vm3
   kelpie machines apply --hosts vm1,vm2,vm3,vm4             # add a node
   kelpie machines apply --package kelpie_1.8.1_amd64.deb    # upgrade, or go back
   kelpie machines apply --replace vm2=vm5                   # vm2 is gone, and vm5 has another address
+  kelpie machines apply --cron                              # run the crontabs in /etc/kelpie-cron
   kelpie machines apply --tls                               # move a plain installation to TLS
   kelpie machines apply --sudo --hosts admin@vm1=10.0.0.1,admin@vm2=10.0.0.2,admin@vm3=10.0.0.3`
 
@@ -65,7 +70,7 @@ type applyFlags struct {
 	plan.Apply
 	packageFile, moveFrom, replace string
 	settingsFile                   string
-	finishes                       bool
+	finishes, cron                 bool
 }
 
 func newApply() *cobra.Command {
@@ -86,7 +91,8 @@ func newApply() *cobra.Command {
 	flags.BoolVar(&f.TLS, "tls", false, "move a plain installation to TLS; a new one has it anyway")
 	flags.BoolVar(&f.finishes, "finish", false, "with --tls: turn plain HTTP off, once all applications have the new variables")
 	flags.BoolVar(&f.Plain, "plain", false, "give a new installation no TLS")
-	cli.CommandLineOnly(cmd, "package", "settings", "ignore-failing", "maxmemory", "from-last-copy", "move-from", "replace", "tls", "finish", "plain")
+	flags.BoolVar(&f.cron, "cron", false, "turn on the agent for crontabs on all hosts")
+	cli.CommandLineOnly(cmd, "cron", "package", "settings", "ignore-failing", "maxmemory", "from-last-copy", "move-from", "replace", "tls", "finish", "plain")
 	return cmd
 }
 
@@ -197,9 +203,17 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 	}
 	f.chooseKind()
 	text, results, err := f.carryOut(f.planWith(next))
+	if err == nil && f.cron {
+		text, err = f.startAgents(text)
+	}
 	if err != nil || f.DryRun {
 		return text, f.result(err), err
 	}
+	return f.report(results)
+}
+
+// report returns the result of an apply that has succeeded.
+func (f *applyFlags) report(results []hosts.Done) (string, any, error) {
 	if f.Replace != nil {
 		return f.withVariables(f.replacedText(results), results)
 	}
@@ -209,6 +223,8 @@ func (f *applyFlags) apply([]string) (text string, _ any, err error) {
 		return fmt.Sprintf("\nKelpie %s runs on %d machines, %s.", f.Given.Version, len(f.all), f.verdict()), nil, nil
 	case f.settingsFile != "":
 		return fmt.Sprintf("\nThe settings are in force on %d machines, %s.", len(f.all), f.verdict()), nil, nil
+	case f.cron:
+		return fmt.Sprintf("\nThe agents of %d hosts run the crontabs in %s.", len(f.all), strings.Join(unit.Folders, " and ")), nil, nil
 	}
 	return f.withVariables(f.installedText(results), results)
 }

@@ -15,7 +15,7 @@ const removeHelp = `Take away a further node. Without HOST, take away the whole 
 The nodes finish their jobs. Then the package, the settings, the passwords and the tokens are deleted.
 The data, the daily backups, your jobs' files in /var/lib/kelpie and Debian's Redis stay. If Redis
 serves, it makes a last backup, which "kelpie machines restore" takes. The last lines say what is
-left, and how to delete it.
+left, and how to delete it. It refuses while a host has crontabs in /etc/kelpie-cron.
 
 The JSON is {` + outcomeHelp + `, left: [{host, what}]}.`
 

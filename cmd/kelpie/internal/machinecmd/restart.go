@@ -14,7 +14,8 @@ The hosts take turns, and the master is last. Each node first finishes its jobs,
 may take. Work pauses for a few seconds when the master stops. A machine stops only while the other
 two can do without it, and the next follows when it is ready again. The command stops if a restarted
 node keeps crashing, or fails every job of a kind that others complete. If you interrupt it, a node that
-is finishing its jobs still restarts.
+is finishing its jobs still restarts. The lines of "kelpie cron" go on during a restart. A reboot ends
+them, so it asks if some run.
 
 A repeat within an hour leaves out the hosts that an interrupted run has done, unless their packages
 or the files in /etc/kelpie or /etc/systemd have changed.

@@ -31,7 +31,7 @@ import (
 
 // forScripts returns the hidden commands that the scripts of deploy and of package hosts call.
 func forScripts() []*cobra.Command {
-	return []*cobra.Command{newInstall(), newWatch(), newReload(), newForgetNodes(), {
+	return []*cobra.Command{newInstall(), newWatch(), newReload(), newForgetNodes(), newAgent(), {
 		Use: "secrets", Short: "Change the secrets in the files of this host", Hidden: true, DisableFlagParsing: true,
 		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
 			return secrets.Host("").Run(args, cmd.InOrStdin(), cmd.OutOrStdout())

@@ -37,7 +37,7 @@ func (o *operation) withVariables(text string, results []hosts.Done) (string, an
 }
 
 func (f *applyFlags) moveToTLS() (string, any, error) {
-	if f.Given != nil || f.MoveFrom != nil || f.MaxMemoryMB > 0 || f.FromLastCopy || f.settingsFile != "" {
+	if f.Given != nil || f.MoveFrom != nil || f.MaxMemoryMB > 0 || f.FromLastCopy || f.settingsFile != "" || f.cron {
 		return "", nil, cli.Errorf(cli.ExitUsage, "run the command without --tls first; nothing was changed", "--tls moves this installation, and does nothing else")
 	}
 	done := `Redis uses TLS, and the nodes speak both TLS and plain HTTP. Give Go programs the new address now.
@@ -85,12 +85,13 @@ The disk of the old machine has secrets that still work: wipe it, or %s.
 }
 
 const rotateHelp = `Change all secrets that "kelpie machines" has made, while Kelpie works: the passwords of Redis, the
-certificates and their authorities, the key of the gossip, and the first token.
+certificates and their authorities, the key of the gossip, the first token, and the tokens of the agents
+for crontabs.
 
 The first run adds new ones beside the old, and prints the variables. Give them to all applications:
 with TLS, those that have a token of their own need the new KELPIE_CA too. Then --finish ends the old
-ones. Only the passwords of admin and peer, which no application needs, end with the first run. Each
-run restarts the nodes in turn, after their jobs have finished.
+ones. Only the secrets that no application needs end with the first run: those of admin, peer and the
+agents. Each run restarts the nodes in turn, after their jobs have finished.
 
 It leaves alone your own tokens, users of Redis, certificate of HTTP and secret of webhooks. "kelpie
 token" makes and revokes tokens.

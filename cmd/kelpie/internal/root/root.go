@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/clusterctl"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/doctor"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/flowcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
@@ -63,8 +64,8 @@ func New() *cobra.Command {
 		SilenceUsage:      true,
 		PersistentPreRunE: cli.ApplyEnv,
 	})
-	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), flowcmd.New(),
-		outboxcmd.New(), clusterctl.NewAudit())
+	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), croncmd.New(),
+		flowcmd.New(), outboxcmd.New(), clusterctl.NewAudit())
 	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), machinecmd.New(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), tokencmd.New(), doctor.NewDoctor(),
 		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())

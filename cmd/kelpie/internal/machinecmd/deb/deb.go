@@ -24,6 +24,7 @@ type Package struct {
 	Version, Arch string
 	Sum           string // SHA-256, in hex
 	CanTLS        bool   // it is of release 1.7 or later, whatever its builder has called it
+	CanCron       bool   // it has the agent for crontabs, as from release 1.8
 	modified      time.Time
 }
 
@@ -52,7 +53,8 @@ func Read(name string) (Package, error) {
 	}
 	return Package{
 		Path: name, Version: field(control, "Version"), Arch: field(control, "Architecture"), Sum: fmt.Sprintf("%x", sum.Sum(nil)),
-		CanTLS: strings.Contains(control, "/kelpie-keeper.service\n"), modified: info.ModTime(),
+		CanTLS: strings.Contains(control, "/kelpie-keeper.service\n"), CanCron: strings.Contains(control, "/kelpie-cron.service\n"),
+		modified: info.ModTime(),
 	}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
@@ -128,6 +129,14 @@ func (s *applyPlanner) upgrade() error {
 	due := s.dueForUpgrade(s.all)
 	if isDown && len(due) > 0 && !s.IgnoreFailing {
 		return errors.New(`no master serves, so no node can show that it works; "kelpie machines" says why. If the release is the cause, add --ignore-failing`)
+	}
+	if len(due) > 0 && !s.Given.CanCron {
+		if err := s.all.checkNoCrontabs(s.Given.Path + " has no agent"); err != nil {
+			return err
+		}
+		for _, h := range s.all.withAgents() {
+			s.plan.add(h.step("turn off the agent for crontabs", "systemctl", "disable", "--now", unit.Name))
+		}
 	}
 	for _, h := range due {
 		if err := checkPackage(h, *s.Given); err != nil {
@@ -300,6 +309,12 @@ func (s *applyPlanner) finish() error {
 	}
 	if s.Replace != nil {
 		s.plan.add(s.source.step("forget the old node", scripts.ForgetLostNode, s.Replace.Old[strings.LastIndex(s.Replace.Old, "@")+1:]).quiet())
+	}
+	if s.replacing != nil || s.Replace != nil || s.RenewsCertificates(s.all) {
+		s.plan.add(s.all.updateAgents()...)
+	}
+	if hasNewHost := slices.ContainsFunc(s.all, func(h Host) bool { return !h.IsConfigured }); hasNewHost && s.source.Agent.Host != "" {
+		s.plan.add(s.source.step("look for lines without an agent", "kelpie", "machines", "agent", "missing").as(Wait).printing(Shown).quiet())
 	}
 	check := s.source.checkInstallation(s.all)
 	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
@@ -47,6 +48,8 @@ type Facts struct {
 	Applied      string   // the settings that it has last got from the operator's file
 	CanReload    bool     // its program tells whether a reload was enough; that of release 1.7 does not
 	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
+
+	Agent unit.Facts // for crontabs
 
 	IsSecure, HasPeer bool // its Redis uses TLS; it has the user peer
 	ChecksCerts       bool // release 1.7 does not, and has none of the next three
@@ -174,6 +177,8 @@ func (f *Facts) readEncoded(name string, text []byte) {
 		f.Applied = string(text)
 	case "unfinished":
 		f.Unfinished = ParseUnfinished(string(text))
+	case "agent":
+		f.Agent = fromJSON[unit.Facts](text)
 	case "change":
 		f.Change = fromJSON[struct{ ID string }](text).ID
 	case "status":

@@ -27,7 +27,7 @@ var update = flag.Bool("update", false, "write the golden files again")
 var (
 	older   = deb.Package{Path: "old.deb", Version: "1.7.0", Arch: "amd64", Sum: "old", CanTLS: true}
 	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.6.0", Arch: "amd64"}
-	current = deb.Package{Path: "new.deb", Version: "1.8.0", Arch: "amd64", Sum: "new", CanTLS: true}
+	current = deb.Package{Path: "new.deb", Version: "1.8.0", Arch: "amd64", Sum: "new", CanTLS: true, CanCron: true}
 	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.8.0"}
 )
 

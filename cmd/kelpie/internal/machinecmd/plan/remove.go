@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,8 +23,11 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		due = Hosts{h}
 		p.Question = fmt.Sprintf("This lets the jobs of %s finish, and deletes Kelpie and its settings there. Remove it?", h.Name)
 	}
-	if err := checkRemoval(due); err != nil {
+	if err := cmp.Or(checkRemoval(due), due.checkNoCrontabs("this removes the agent")); err != nil {
 		return p, err
+	}
+	if name != "" && due[0].Agent.IsSetUp {
+		p.add(all.deleteTokens(all.hashesOf(due[0].agentTokenName(), ""))...)
 	}
 	for _, h := range due.where(func(h Host) bool { return len(h.Nodes) > 0 }) {
 		p.add(h.afterJobs(scripts.TryDrain, "stop it", h.onUnits(scripts.StopUnits)))

@@ -53,6 +53,9 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 			r.awaitReturn(&p, h)
 		}
 	}
+	if r.Reboots {
+		p.Question = due.askAboutRuns()
+	}
 	slices.SortStableFunc(due, func(a, b Host) int { return cmp.Compare(turnOf(a, reserve), turnOf(b, reserve)) })
 	for _, h := range due {
 		p.add(h.configChecks()...)

@@ -36,6 +36,7 @@ func Rotate(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.stage(h, "trusts", h.step("trust the new authority too, and restart the Sentinel", scripts.ReloadTLS), h.AwaitReserve())
 	}
 	c.setNodes("give the node the new secrets", "begin")
+	c.jointStage("agents", all.renewAgents()...)
 	c.jointStage(handedOver)
 	c.add(c.source().printVariables(all.Scheme()))
 	return *c.Plan, nil
@@ -56,6 +57,7 @@ func (c *change) finishRotation() {
 	}
 	c.jointStage(finishing)
 	c.setNodes("give the node the new secrets", "begin") // on hosts that the first run has not named
+	c.jointStage("agents-trust", c.all.updateAgents()...)
 	for _, h := range c.servers.where(func(h Host) bool { return h.IsSecure }) {
 		c.stage(h, "signs", h.step("take a new certificate, and restart the Sentinel", scripts.SignAnew), h.AwaitReserve())
 	}
@@ -66,5 +68,6 @@ func (c *change) finishRotation() {
 		c.servers.each("change the key of the gossip, if it is the master", scripts.SetGossipKey),
 		c.source().step("find the new key of the gossip", scripts.AwaitGossipKey).as(Wait).quiet())...)
 	c.setNodes("take the old secrets from the node", "finish")
+	c.add(c.all.updateAgents()...)
 	c.end(c.all.Scheme())
 }

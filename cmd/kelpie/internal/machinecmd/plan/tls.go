@@ -57,6 +57,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	for _, h := range all { // Go programs copy that address
 		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", scripts.Secrets, "end-move").quiet())
 	}
+	c.add(all.updateAgents()...)
 	c.jointStage(handedOver)
 	c.add(c.source().printVariables("https"))
 	return *c.Plan, nil
@@ -86,6 +87,7 @@ func (c *change) finishTLS() {
 	c.add(c.awaitWhole())
 	c.jointStage(finishing)
 	c.setNodes("let the node speak TLS too", "begin") // on hosts that the first run has not named
+	c.add(c.all.updateAgents()...)
 	c.setNodes("let the node speak only TLS", "finish")
 	for _, h := range c.servers {
 		c.stage(h, "closed", h.step("close the last plain connections", scripts.LogOut, "kelpie", "enqueue"))

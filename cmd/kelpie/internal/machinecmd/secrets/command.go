@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -44,7 +45,8 @@ func (h Host) Run(args []string, in io.Reader, out io.Writer) error {
 		}
 		return json.NewEncoder(out).Encode(n)
 	case "check":
-		_, err := fmt.Fprintln(out, strings.Join(append(h.Check(arg(1)), "checks-certs", "can-reload"), "\n"))
+		agent, _ := json.Marshal(h.AgentFacts()) // plain fields
+		_, err := fmt.Fprintln(out, strings.Join(append(h.Check(arg(1)), "checks-certs", "can-reload", "agent "+base64.StdEncoding.EncodeToString(agent)), "\n"))
 		return err
 	case "authorities":
 		all, err := h.Authorities()

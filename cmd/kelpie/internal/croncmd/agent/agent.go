@@ -1,0 +1,220 @@
+// Package agent is the pull worker of "kelpie cron". It makes a schedule of each line of the crontabs, and
+// runs the jobs of these schedules. It has no login to Redis.
+//
+// It usually runs as root, so it trusts nothing that a node sends: a job chooses only which line runs,
+// and when. The type job has all that it reads of one.
+//
+// Its loops:
+//
+//	watch     reads the files, and applies what two looks agree on
+//	sync      sets the schedules, and the one that reports faults
+//	poll      takes the jobs of the host's queue; a second one those of the shared queue
+//	run       one for each job: runs the program, and reports its output and its result
+package agent
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+)
+
+// Options describe an agent.
+type Options struct {
+	Host       table.Host
+	IsShared   bool   // several agents have this name, so the files decide which schedules exist
+	StateFile  string // lists the schedules that it has synced, unless IsShared
+	StatusFile string // or ""
+	Log        zerolog.Logger
+}
+
+// times are the waits of an agent. Tests shorten them.
+type times struct {
+	look, poll, heartbeat, retry time.Duration
+	lease                        time.Duration
+	stop, kill, lastReport       time.Duration // at a stop: for runs, from SIGTERM to SIGKILL, and for their results
+	resync, afterOutage          time.Duration
+}
+
+var usualTimes = times{
+	look: 5 * time.Second, poll: 5 * time.Second, heartbeat: 5 * time.Second, retry: time.Second,
+	lease: 5 * time.Minute,
+	stop:  25 * time.Second, kill: 10 * time.Second, lastReport: 5 * time.Second,
+	resync: time.Hour, afterOutage: time.Minute,
+}
+
+// Agent runs the lines of one host.
+type Agent struct {
+	Options
+	times times
+
+	client  atomic.Pointer[client]
+	applied atomic.Pointer[lines]
+	changed chan struct{} // other lines are applied
+	trouble chan struct{} // see client.onTrouble
+
+	runs sync.WaitGroup
+	work phases
+
+	mu           sync.Mutex
+	status       unit.Status
+	open         int             // runs, and pipes of their background processes
+	withheld     map[string]bool // lines that are not polled for, since their last run has not ended here
+	refusals     []string        // of the last syncs
+	quitWhenIdle bool
+}
+
+// phases end one after the other at a stop.
+type phases struct {
+	polling, running, reporting             context.Context
+	stopPolling, stopRunning, stopReporting context.CancelCauseFunc
+}
+
+// lines are the result of one look.
+type lines struct {
+	all     []table.Line
+	look    table.Look
+	changed table.Times
+}
+
+// New returns an agent. It starts nothing.
+func New(o Options, v unit.Variables) (*Agent, error) {
+	a := &Agent{Options: o, times: usualTimes, changed: make(chan struct{}, 1), trouble: make(chan struct{}, 1), withheld: map[string]bool{}}
+	a.work.reporting, a.work.stopReporting = context.WithCancelCause(context.Background())
+	a.work.running, a.work.stopRunning = context.WithCancelCause(context.Background())
+	a.work.polling, a.work.stopPolling = context.WithCancelCause(a.work.running)
+	return a, a.SetVariables(v)
+}
+
+// SetVariables applies to all further calls. After an error the former ones stay.
+func (a *Agent) SetVariables(v unit.Variables) error {
+	c, err := newClient(v, func() { notify(a.trouble) })
+	if err != nil {
+		return err
+	}
+	if former := a.client.Swap(c); former != nil {
+		former.http.CloseIdleConnections()
+	}
+	return nil
+}
+
+var errStops = errors.New("the agent was stopped")
+
+// Stop lets Run return. Runs get 25 s to end by themselves.
+func (a *Agent) Stop() { a.work.stopPolling(errStops) }
+
+// Abort is Stop without those 25 s.
+func (a *Agent) Abort() { a.work.stopRunning(errStops) }
+
+// StopWhenIdle is Stop at the first moment without a run, and without a background process that could still print.
+func (a *Agent) StopWhenIdle() {
+	a.update(func() { a.quitWhenIdle = true })
+}
+
+// update changes the fields under mu, and acts on the new values.
+func (a *Agent) update(change func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	before := a.status
+	before.Runs = slices.Clone(before.Runs)
+	change()
+	if a.quitWhenIdle && a.open == 0 {
+		a.Stop()
+	}
+	if a.StatusFile != "" && !reflect.DeepEqual(before, a.status) {
+		if err := a.status.Write(a.StatusFile); err != nil {
+			a.Log.Warn().Err(err).Msg("cannot write the status")
+		}
+	}
+}
+
+// Run works until a stop.
+func (a *Agent) Run() {
+	a.apply(a.Host.Look())
+	var loops sync.WaitGroup
+	loops.Go(a.watch)
+	loops.Go(newSyncer(a).run)
+	loops.Go(func() { a.poll(cronqueue.Of(a.Host.Name)) })
+	loops.Go(func() { a.poll(cronqueue.Shared) })
+	<-a.work.polling.Done()
+	a.Log.Info().Msg("stopping")
+	defer time.AfterFunc(a.times.stop, a.Abort).Stop()
+	context.AfterFunc(a.work.running, func() {
+		time.AfterFunc(a.times.kill+a.times.lastReport, func() { a.work.stopReporting(errStops) })
+	})
+	loops.Wait()
+	a.runs.Wait()
+	a.client.Load().http.CloseIdleConnections()
+}
+
+// looksPerRetry is after how many looks the faults are judged again: a user may have been added.
+const looksPerRetry = 12
+
+func (a *Agent) watch() {
+	last := a.applied.Load().look
+	for n := 1; sleep(a.work.polling, a.times.look); n++ {
+		look, changed := a.Host.Look()
+		applied := a.applied.Load()
+		isDue := !reflect.DeepEqual(look, applied.look) || n%looksPerRetry == 0 && slices.ContainsFunc(applied.all, table.Line.IsFault)
+		if isDue && reflect.DeepEqual(look, last) {
+			a.apply(look, changed)
+		}
+		last = look
+	}
+}
+
+func (a *Agent) apply(look table.Look, changed table.Times) {
+	next := &lines{a.Host.Lines(look), look, changed}
+	if before := a.applied.Swap(next); before != nil && reflect.DeepEqual(before.all, next.all) {
+		return
+	}
+	runs := 0
+	for _, l := range next.all {
+		switch {
+		case l.IsFault():
+			a.Log.Error().Msg(l.Place() + ": " + l.Fault)
+		case l.State == table.Runs:
+			runs++
+		}
+	}
+	a.Log.Info().Str("host", a.Host.Name).Int("lines", runs).Msg("read the crontabs")
+	notify(a.changed)
+}
+
+// settled returns the lines once a change of the files is applied. As in cron, an edit before a tick
+// counts for that tick. Files that keep changing delay a run only by three looks.
+func (a *Agent) settled() *lines {
+	for end := time.Now().Add(3 * a.times.look); ; {
+		applied := a.applied.Load()
+		look, _ := a.Host.Look()
+		if reflect.DeepEqual(look, applied.look) || time.Now().After(end) || !sleep(a.work.polling, a.times.look/10) {
+			return applied
+		}
+	}
+}
+
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return ctx.Err() == nil
+	}
+}

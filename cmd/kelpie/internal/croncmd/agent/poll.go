@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const jobsPerPoll = 10
+
+// job has all that the agent reads of a leased job. Only DueAt reaches a program.
+type job struct {
+	ID       string    `json:"id"`
+	Kind     string    `json:"kind"`
+	Schedule string    `json:"schedule"`
+	DueAt    time.Time `json:"due_at"`
+	Lease    string    `json:"lease"`
+}
+
+// poll serves one queue. Each has its own polls, since a token may lack the shared one.
+func (a *Agent) poll(name string) {
+	var answered *client // the last poll that it made has succeeded
+	lastError := ""
+	for pause := time.Duration(0); sleep(a.work.polling, pause); {
+		pause = a.times.retry
+		kinds := a.kinds(name)
+		if len(kinds) == 0 {
+			continue
+		}
+		c, wait := a.client.Load(), a.times.poll
+		if c != answered { // learn at once that it works
+			wait = 0
+		}
+		asked := time.Now()
+		jobs, err := a.lease(c, name, kinds, wait)
+		lastError = a.notePoll(name, c, err, lastError)
+		if err != nil {
+			answered = nil
+			continue
+		}
+		answered, pause = c, a.times.retry/10-time.Since(asked) // a proxy may answer at once
+		if len(jobs) > 0 {
+			a.dispatch(name, jobs)
+			pause = 0
+		}
+	}
+}
+
+// lease is not cancelled by Stop: the node may already have given it jobs.
+func (a *Agent) lease(c *client, name string, kinds []string, wait time.Duration) (jobs []job, err error) {
+	err = c.call(a.work.running, request{method: http.MethodPost, path: "/lease", wait: wait, out: &jobs, in: map[string]any{
+		"queues": []string{name}, "kinds": kinds, "max": jobsPerPoll, "wait": wait.String(),
+		"lease": a.times.lease.String(), "durable": true, "worker": cronqueue.Agent(a.Host.Name),
+	}})
+	return jobs, err
+}
+
+// notePoll logs a change of the outcome, and returns the text of the error.
+func (a *Agent) notePoll(name string, c *client, err error, lastError string) (text string) {
+	if err != nil {
+		text = err.Error()
+	}
+	switch {
+	case a.work.polling.Err() != nil:
+	case err != nil && lastError == "":
+		a.Log.Warn().Err(err).Str("queue", name).Msg("cannot take jobs, so no line starts; trying again")
+	case err == nil && lastError != "":
+		a.Log.Info().Str("queue", name).Msg("taking jobs again")
+	}
+	if name != cronqueue.Shared {
+		a.update(func() {
+			a.status.Error = text
+			if err == nil {
+				a.status.Variables = c.digest
+			}
+		})
+	}
+	return text
+}
+
+// takes reports whether the agent polls for a line. It takes the runs that cron does in its place, or they
+// would start as soon as cron's copy is deleted. But another host may have to run a shared line.
+func takes(l table.Line, name string) bool {
+	return l.Queue == name && (l.State == table.Runs || l.State == table.LeftToCron && !l.OnAny)
+}
+
+func (a *Agent) kinds(name string) (kinds []string) {
+	if name != cronqueue.Shared {
+		kinds = append(kinds, table.FaultsKind)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, l := range a.applied.Load().all {
+		if takes(l, name) && !a.withheld[l.Name] {
+			kinds = append(kinds, l.Name)
+		}
+	}
+	return kinds
+}
+
+func (a *Agent) dispatch(name string, jobs []job) {
+	all := a.settled().all
+	for _, j := range jobs {
+		r := &run{Agent: a, job: j, log: a.Log.With().Str("line", j.Kind).Str("job", j.ID).Logger()}
+		at := slices.IndexFunc(all, func(l table.Line) bool { return takes(l, name) && l.Name == j.Kind })
+		switch {
+		case j.Kind == table.FaultsKind:
+			a.runs.Go(r.listFaults)
+		case at < 0 && name == cronqueue.Shared: // another host may still have it
+			r.release()
+		case at < 0:
+			a.runs.Go(func() { r.refuse("the line is no longer in the crontabs of this host, or has turned bad") })
+		case j.Schedule != all[at].Schedule: // any token that may enqueue could otherwise start any line
+			a.runs.Go(func() {
+				r.refuse(`only its schedule can start a line, by a tick or "kelpie schedules run"; all nodes need release 1.8 for that`)
+			})
+		case a.admit(all[at]):
+			a.runs.Go(func() { r.execute(all[at]) })
+		default:
+			r.release()
+		}
+	}
+}
+
+// admit notes the start of a run. It refuses one that would overlap against the line's option: a node does
+// not know that a run goes on after its lease was lost, or while it is being stopped.
+func (a *Agent) admit(l table.Line) (ok bool) {
+	a.update(func() {
+		switch {
+		case a.work.polling.Err() != nil:
+		case l.Overlap != queue.OverlapAllow && slices.Contains(a.status.Runs, l.Name):
+			a.withheld[l.Name] = true
+		default:
+			a.status.Runs = append(a.status.Runs, l.Name)
+			a.open++
+			ok = true
+		}
+	})
+	return ok
+}
+
+// noteExit follows admit when the shell has exited.
+func (a *Agent) noteExit(l table.Line) {
+	a.update(func() {
+		at := slices.Index(a.status.Runs, l.Name)
+		a.status.Runs = slices.Delete(a.status.Runs, at, at+1)
+		delete(a.withheld, l.Name)
+	})
+}

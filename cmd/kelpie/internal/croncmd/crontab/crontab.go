@@ -1,0 +1,244 @@
+// Package crontab reads the text of a crontab as Debian's cron does. It does no I/O.
+//
+// It differs from that cron on purpose: a bad line does not spoil its file, the last line needs no
+// newline, the line ends and encodings of Windows are understood, CRON_TZ sets the zone, and a comment
+// "# kelpie:" gives the next line its options.
+package crontab
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
+)
+
+// The limits of a file.
+const (
+	MaxBytes = 1 << 20
+	maxLines = 10_000
+)
+
+// Sort says as which user the lines of a file run.
+type Sort int
+
+// The sorts.
+const (
+	Plain    Sort = iota // as the user of the agent
+	System               // each line names its user
+	Personal             // as the user after whom the file is named
+)
+
+// SortOf decides by the name of the file's folder.
+func SortOf(path string) Sort {
+	switch folder := filepath.Base(filepath.Dir(path)); {
+	case folder == "cron.d", path == "/etc/crontab":
+		return System
+	case folder == "crontabs":
+		return Personal
+	}
+	return Plain
+}
+
+// Line is a job of a crontab, or a line that cannot be read.
+type Line struct {
+	Number int
+	Name   string
+	Cron   string // an expression of package cron; "" if the line never fires
+	Zone   string // "" is that of the host
+	User   string // "" in a Plain file
+
+	Text    string   // the command as written
+	Command string   // what the shell gets
+	Input   string   // its standard input
+	Env     []string // NAME=VALUE for each setting above it; a later one wins
+	Options
+
+	Fault    string // why it does not run, or ""
+	Warnings []string
+}
+
+// Getenv returns the value that the file gives a variable.
+func (l Line) Getenv(name string) (value string, isSet bool) {
+	for _, setting := range slices.Backward(l.Env) {
+		if value, ok := strings.CutPrefix(setting, name+"="); ok {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// reader holds what the lines so far have set.
+type reader struct {
+	path string
+	sort Sort
+
+	env      []string
+	zone     string
+	comments []string // with options for the next line
+	warnings []string // about the variables since the last line
+	names    map[string]int
+}
+
+// Parse returns the jobs of a file. An error means that it cannot be read at all.
+func Parse(path string, content []byte) (lines []Line, _ error) {
+	texts, err := splitLines(content)
+	if err != nil {
+		return nil, err
+	}
+	r := &reader{path: path, sort: SortOf(path), names: map[string]int{}}
+	lastComment := 0
+	for i, text := range texts {
+		text = strings.TrimLeft(strings.TrimRight(text, "\r"), blanks+"\ufeff")
+		if options, ok := optionsIn(text); ok {
+			r.comments, lastComment = append(r.comments, options), i+1
+			continue
+		}
+		switch name, value, isSetting := readSetting(text); {
+		case strings.TrimSpace(text) == "":
+		case text[0] == '#':
+			if r.comments != nil && isJob(strings.TrimLeft(text, "#"+blanks)) { // the options belong to a line that is turned off
+				r.comments = nil
+			}
+		case isSetting:
+			r.set(i+1, name, value)
+		default:
+			lines = append(lines, r.job(i+1, text))
+		}
+	}
+	if r.comments != nil {
+		lines = append(lines, Line{Number: lastComment, Fault: "no line follows these options; they must stand above their line"})
+	}
+	return lines, nil
+}
+
+const blanks = " \t"
+
+func splitLines(content []byte) ([]string, error) {
+	if len(content) > MaxBytes {
+		return nil, errors.New("is larger than 1 MiB")
+	}
+	content, err := plaintext.Decode(content)
+	switch {
+	case err != nil:
+		return nil, err
+	case bytes.ContainsRune(content, 0):
+		return nil, errors.New("has NUL bytes, so it is no text; save it as UTF-8")
+	}
+	text, end := string(content), "\n"
+	if !strings.Contains(strings.TrimSuffix(text, end), end) {
+		end = "\r"
+	}
+	text = strings.TrimRight(text, "\r\n")
+	if strings.Count(text, end) >= maxLines {
+		return nil, errors.New("has more than 10,000 lines")
+	}
+	return strings.Split(text, end), nil
+}
+
+var setting = regexp.MustCompile(`^("[^"=]*"|'[^'=]*'|[^ \t="']+)[ \t]*=[ \t]*("[^"]*"|'[^']*'|[^"' \t].*?|)[ \t]*$`)
+
+func readSetting(text string) (name, value string, ok bool) {
+	m := setting.FindStringSubmatch(text)
+	if m == nil {
+		return "", "", false
+	}
+	return unquote(m[1]), unquote(m[2]), true
+}
+
+func unquote(text string) string {
+	if strings.HasPrefix(text, `"`) || strings.HasPrefix(text, "'") {
+		return text[1 : len(text)-1]
+	}
+	return text
+}
+
+func (r *reader) set(number int, name, value string) {
+	if name == "CRON_TZ" {
+		r.zone = value
+	}
+	if warning := warnOfSetting(name, value); warning != "" {
+		r.warnings = append(r.warnings, fmt.Sprintf("in line %d, %s", number, warning))
+	}
+	r.env = append(r.env, name+"="+value)
+}
+
+// job reads a line that is neither a comment nor a setting.
+func (r *reader) job(number int, text string) Line {
+	l := Line{Number: number, Zone: r.zone, Env: slices.Clip(r.env), Warnings: r.warnings}
+	times, rest := cutTimes(text)
+	switch r.sort {
+	case System:
+		l.User, rest = cutWord(rest)
+	case Personal:
+		l.User = filepath.Base(r.path)
+	}
+	l.Text = strings.TrimRight(rest, blanks)
+	l.Command, l.Input = splitInput(rest)
+	var timesErr, optionsErr error
+	l.Cron, timesErr = translate(times)
+	l.Options, optionsErr = readOptions(r.comments, l.Cron, l.Command)
+	r.comments, r.warnings = nil, nil
+	l.Name = l.Options.name
+	if l.Name == "" {
+		l.Name = r.defaultName(l, times)
+	}
+	for _, err := range []error{timesErr, checkCommand(l), optionsErr, checkZone(l.Zone)} {
+		if err != nil {
+			l.Fault = err.Error()
+			return l
+		}
+	}
+	l.Warnings = append(l.Warnings, warnOfCommand(l, r.sort)...)
+	return l
+}
+
+func cutWord(text string) (word, rest string) {
+	end := strings.IndexAny(text+" ", blanks)
+	return text[:end], strings.TrimLeft(text[end:], blanks)
+}
+
+func checkZone(zone string) error {
+	if _, err := cron.Parse("@daily", zone, time.Time{}); err != nil {
+		return fmt.Errorf("CRON_TZ: %w", err)
+	}
+	return nil
+}
+
+var trailingOptions = regexp.MustCompile(`(?i)\s#\s*kelpie\s*:`)
+
+func checkCommand(l Line) error {
+	backslashes := len(l.Text) - len(strings.TrimRight(l.Text, `\`))
+	switch {
+	case strings.TrimSpace(l.Command) == "":
+		return errors.New("the command is missing")
+	case backslashes%2 == 1:
+		return errors.New("it ends with a backslash, but a command cannot go on in the next line")
+	case trailingOptions.MatchString(l.Text):
+		return errors.New("the options are part of its command; write them in the line above")
+	}
+	return nil
+}
+
+var (
+	// commandPart ends at the first % without a backslash.
+	commandPart    = regexp.MustCompile(`^(\\.?|[^\\%])*`)
+	commandEscapes = strings.NewReplacer(`\\`, `\`, `\%`, `%`)
+	inputEscapes   = strings.NewReplacer(`\%`, `%`, `%`, "\n")
+)
+
+// splitInput applies the rule of %: the first one ends the command, and each further one is a newline of its input.
+func splitInput(text string) (command, input string) {
+	command = commandPart.FindString(text)
+	input = inputEscapes.Replace(strings.TrimPrefix(text[len(command):], "%"))
+	if input != "" && !strings.HasSuffix(input, "\n") {
+		input += "\n"
+	}
+	return commandEscapes.Replace(command), input
+}

@@ -1,0 +1,137 @@
+package differential
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/program"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+// recorder writes all that a line gets into a file named after its variable LINE. It leaves out the due
+// time, which only Kelpie sets, and the folder of a user who has no home, which is cron's own.
+const recorder = `#!/bin/sh
+[ "$PWD" = "$HOME" ] || cd /
+{ printf '%%s\n' "$#" "$@"; /usr/bin/id; umask; /usr/bin/tr '\0' '\n' </proc/$$/environ | /bin/grep -v ^KELPIE_JOB_DUE_AT= | /usr/bin/sort; pwd; /bin/cat; } >"%[1]s/$LINE.new"
+/bin/mv "%[1]s/$LINE.new" "%[1]s/$LINE.txt"
+`
+
+// inOwnMounts starts a cron that sees only these crontabs, and no variables of PAM.
+const inOwnMounts = `for folder in /run /var/spool; do mount -t tmpfs none $folder; done
+mount -t overlay -o "lowerdir=$1/etc:/etc" none /etc
+mount --bind "$1/cron.d" /etc/cron.d
+mkdir /var/spool/cron
+cp -a "$1/crontabs" /var/spool/cron
+exec env -i "$2" -f`
+
+var (
+	timesOfJob = regexp.MustCompile(`^(@\w+|[*\d]\S*(\s+\S+){4})`)
+	ownUsers   = strings.NewReplacer("postgres", "daemon", "www-data", "nobody", "/opt/ops/no-user", "bin")
+)
+
+// numbered lets each job of a text fire each minute, and gives it a variable with its name.
+func numbered(name, text, shell string) (all string, count int) {
+	for line := range strings.Lines(text + "\n") {
+		if timesOfJob.MatchString(line) {
+			count++
+			all += fmt.Sprintf("SHELL=%s\nMAILTO=\"\"\nLINE=%s-%d\n", shell, name, count)
+			line = timesOfJob.ReplaceAllString(line, "* * * * *")
+		}
+		all += line
+	}
+	return all, count
+}
+
+func generated(r *rand.Rand, users []string) (text string) {
+	pick := func(all ...string) string { return all[r.IntN(len(all))] }
+	words := func(all ...string) (text string) {
+		for range r.IntN(9) {
+			text += pick(all...)
+		}
+		return text
+	}
+	for range 20 {
+		value := pick("a", "$HOME", "#", "ü") + words("b", " ", "\t", "=", "#", "%", `\`, "$A")
+		quote := pick("", "", `"`, "'")
+		text += pick("", " ", "\t") + pick("A", "B_2", "PATH", "HOME", "LOGNAME", "USER", "TZ") + pick("=", " = ", "= ", "\t=") + quote + value + quote + pick("", " ") + "\n"
+		text += "* * * * *" + pick(" ", "\t", "  ") + pick(users...) + pick(" ", "\t ") + "x" + words("y", " ", "\t", "%", `\%`, `\\`, `\n`, `"`, "'", "#", "$A", "ü", "=", "*") + pick("z", "z ", "%") + "\n"
+	}
+	return text
+}
+
+func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
+	testkit.Slow(t)
+	cron, err := exec.LookPath("cron")
+	if err != nil || os.Geteuid() != 0 {
+		t.Skip("needs root and Debian's cron")
+	}
+	syscall.Umask(0o022)
+	dir := t.TempDir()
+	shell, records := filepath.Join(dir, "shell"), filepath.Join(dir, "records")
+	for _, folder := range []string{"etc/cron.d", "etc/default", "cron.d", "crontabs", "records"} {
+		testkit.Check(t, os.MkdirAll(filepath.Join(dir, folder), 0o755))
+	}
+	for _, name := range []string{"etc/crontab", "etc/environment", "etc/default/locale"} {
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), nil, 0o644))
+	}
+	testkit.Check(t, os.Chmod(filepath.Dir(dir), 0o755))
+	testkit.Check(t, os.Chmod(records, 0o777))
+	testkit.Check(t, os.WriteFile(shell, fmt.Appendf(nil, recorder, records), 0o755))
+	paths, count := writeCrontabs(t, dir, shell)
+
+	daemon := exec.Command("unshare", "--mount", "sh", "-ec", inOwnMounts, "sh", dir, cron)
+	daemon.Stderr = os.Stderr
+	testkit.Check(t, daemon.Start())
+	testkit.Within(t, 100*time.Second, "cron has run all lines", func() bool { return len(testkit.Must(filepath.Glob(records+"/*.txt"))) == count })
+	testkit.Check(t, daemon.Process.Kill())
+	_ = daemon.Wait() // it was killed
+
+	for _, path := range paths {
+		for _, l := range testkit.Must(crontab.Parse(path, testkit.Must(os.ReadFile(path)))) {
+			name, _ := l.Getenv("LINE")
+			record := filepath.Join(records, name+".txt")
+			ofCron := strings.ReplaceAll(string(testkit.Must(os.ReadFile(record))), "\r", "") // only cron passes it on
+			testkit.Check(t, os.Remove(record))
+			testkit.Must(testkit.Must(program.New(l, time.Now())).Run(t.Context(), io.Discard, time.Second))
+			if own := string(testkit.Must(os.ReadFile(record))); own != ofCron {
+				t.Errorf("%s:%d %q\ncron:   %q\nKelpie: %q", path, l.Number, l.Text, ofCron, own)
+			}
+			count--
+		}
+	}
+	if count != 0 {
+		t.Errorf("Kelpie has found %d lines less", count)
+	}
+}
+
+func writeCrontabs(t *testing.T, dir, shell string) (paths []string, count int) {
+	texts := map[string]string{}
+	for _, name := range []string{"cron.d/shop", "cron.d/fleet", "cron.d/traps", "cron.d/windows", "crontabs/deploy"} {
+		texts[strings.Replace(name, "deploy", "root", 1)] = ownUsers.Replace(string(testkit.Must(os.ReadFile("../testdata/" + name))))
+	}
+	r := rand.New(rand.NewPCG(1, 8))
+	for n := range 9 {
+		texts[fmt.Sprint("cron.d/generated", n)] = generated(r, []string{"root", "nobody", "daemon"})
+	}
+	texts["crontabs/daemon"] = generated(r, []string{""})
+	for name, text := range texts {
+		path := filepath.Join(dir, name)
+		text, n := numbered(filepath.Base(name), text, shell)
+		testkit.Check(t, os.WriteFile(path, []byte(text), 0o600))
+		paths, count = append(paths, path), count+n
+	}
+	testkit.Check(t, os.Chown(filepath.Join(dir, "crontabs/daemon"), testkit.Must(program.LookUp("daemon")).ID, 0))
+	slices.Sort(paths)
+	return paths, count
+}

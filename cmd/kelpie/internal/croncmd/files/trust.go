@@ -1,0 +1,104 @@
+package files
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
+)
+
+// rules say who may be able to change a crontab. That is always root, and the user of this process.
+type rules struct {
+	path string
+	sort crontab.Sort
+}
+
+func rulesFor(path string) rules { return rules{path, crontab.SortOf(path)} }
+
+func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
+
+// IsTrusted reports whether a user id is that of root or of this process.
+func IsTrusted(owner int) bool { return owner == 0 || owner == os.Geteuid() }
+
+// checkFile leaves the owner of a personal crontab to the caller, which knows the users.
+func (r rules) checkFile(info fs.FileInfo) error {
+	if r.sort != crontab.Personal && !IsTrusted(ownerOf(info)) {
+		return wrongOwner(r.path)
+	}
+	return r.checkMode(r.path, info)
+}
+
+func wrongOwner(path string) error {
+	return fmt.Errorf("is refused, since another user owns %s and could change the commands; give it to root, or to the user of the agent", path)
+}
+
+// checkMode is lenient with plain files: laptops give each user a group that may write, and
+// containers mount read-only folders with the mode 777.
+func (r rules) checkMode(path string, info fs.FileInfo) error {
+	others := info.Mode().Perm() & 0o022
+	if r.sort == crontab.Plain && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {
+		others &^= 0o020
+	}
+	if others == 0 || r.sort == crontab.Plain && errors.Is(unix.Access(path, unix.W_OK), syscall.EROFS) {
+		return nil
+	}
+	return fmt.Errorf("is refused, since other users can write to %[1]s; run: chmod go-w %[1]s", path)
+}
+
+// checkFolder refuses a folder to which other users can add files, such as a link to a file of root.
+func checkFolder(folder string) error {
+	r := rulesFor(filepath.Join(folder, "any"))
+	if err := checkWay(folder+"/.", r); err != nil {
+		return err
+	}
+	info, err := os.Stat(folder)
+	if err != nil {
+		return err
+	}
+	return r.checkMode(folder, info)
+}
+
+// maxLinks is what Linux follows.
+const maxLinks = 40
+
+// checkWay checks each folder and link that the kernel passes when it opens an absolute path. A folder
+// such as /tmp is safe if only the owner of an entry can replace it.
+func checkWay(path string, r rules) error {
+	at, left := "/", strings.Split(path, "/")
+	for links := 0; len(left) > 0; {
+		next := filepath.Join(at, left[0]) // at has no links, so this is right for .. too
+		left = left[1:]
+		info, err := os.Lstat(next)
+		switch {
+		case err != nil:
+			return err
+		case !info.IsDir() && info.Mode()&fs.ModeSymlink == 0:
+			return nil
+		case !IsTrusted(ownerOf(info)):
+			return wrongOwner(next)
+		case info.IsDir():
+			if err := r.checkMode(next, info); err != nil && info.Mode()&fs.ModeSticky == 0 {
+				return err
+			}
+			at = next
+			continue
+		}
+		target, err := os.Readlink(next)
+		links++
+		if err != nil || links > maxLinks {
+			return fmt.Errorf("the link %s cannot be followed", next)
+		}
+		if filepath.IsAbs(target) {
+			at = "/"
+		}
+		left = append(strings.Split(target, "/"), left...)
+	}
+	return nil
+}

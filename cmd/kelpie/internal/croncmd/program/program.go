@@ -1,0 +1,144 @@
+// Package program runs the command of a crontab's line as cron would, and mails its output.
+//
+// All that a program gets comes from the line and from the users of the host, apart from the due time.
+package program
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
+	"github.com/kelpiehq/kelpie/internal/basics/child"
+)
+
+const (
+	defaultShell = "/bin/sh"
+	defaultPath  = "/usr/bin:/bin"
+
+	// outputWait is how long a run waits for the output of a process that outlives the shell, such as tee.
+	outputWait = 250 * time.Millisecond
+)
+
+// Program is a line with its user and environment.
+type Program struct {
+	line       crontab.Line
+	env        []string
+	dir        string
+	credential *syscall.Credential // nil: those of this process
+}
+
+// New looks up the user of a line.
+func New(l crontab.Line, due time.Time) (*Program, error) {
+	p := &Program{line: l}
+	last := []string{"KELPIE_JOB_DUE_AT=" + due.UTC().Format(time.RFC3339Nano)}
+	if l.User == "" {
+		own := slices.DeleteFunc(os.Environ(), func(setting string) bool { return strings.HasPrefix(setting, "KELPIE_TOKEN=") })
+		p.env = slices.Concat(own, []string{"SHELL=" + defaultShell}, l.Env, last)
+		return p, nil
+	}
+	u, err := LookUp(l.User)
+	if err != nil {
+		return nil, err
+	}
+	if os.Geteuid() != u.ID || u.ID == 0 {
+		p.credential = &syscall.Credential{Uid: uint32(u.ID), Gid: uint32(u.Group), Groups: u.Groups}
+	}
+	home, _ := l.Getenv("HOME")
+	p.dir = cmp.Or(home, u.Home, "/")
+	p.env = slices.Concat([]string{"SHELL=" + defaultShell, "PATH=" + defaultPath, "HOME=" + u.Home}, l.Env, []string{"LOGNAME=" + l.User}, last)
+	return p, nil
+}
+
+// start runs a program in its own session. As in cron, it also runs if its user cannot enter the home folder.
+func (p *Program) start(args []string, input string, output *os.File) (cmd *exec.Cmd, err error) {
+	child.CloseInherited()
+	for _, dir := range []string{p.dir, "/"} {
+		cmd = &exec.Cmd{
+			Path: args[0], Args: args, Env: p.env, Dir: dir, Stdin: strings.NewReader(input), Stdout: output, Stderr: output,
+			SysProcAttr: &syscall.SysProcAttr{Setsid: true, Credential: p.credential},
+			WaitDelay:   outputWait, // a background process may keep the input open
+		}
+		if err = cmd.Start(); err == nil || p.dir == "" {
+			break
+		}
+	}
+	return cmd, err
+}
+
+// Run waits until the shell exits. If ctx ends first, the process group gets SIGTERM, and SIGKILL after grace.
+//
+// Background processes stay, and their further output is discarded. Run does not wait for that:
+// pipeClosed is closed when the last of them has gone.
+func (p *Program) Run(ctx context.Context, output io.Writer, grace time.Duration) (pipeClosed <-chan struct{}, _ error) {
+	shell, _ := p.line.Getenv("SHELL")
+	return p.run(ctx, []string{cmp.Or(shell, defaultShell), "-c", p.line.Command}, p.line.Input, output, grace)
+}
+
+func (p *Program) run(ctx context.Context, args []string, input string, output io.Writer, grace time.Duration) (<-chan struct{}, error) {
+	copied, closed := make(chan struct{}), make(chan struct{})
+	r, w, err := os.Pipe()
+	if err != nil {
+		close(closed)
+		return closed, err
+	}
+	go func() {
+		defer close(closed)
+		defer r.Close()
+		if _, err := io.Copy(output, r); os.IsTimeout(err) {
+			child.ReadRest(r, output)
+		}
+		close(copied)
+		_ = r.SetReadDeadline(time.Time{})
+		_, _ = io.Copy(io.Discard, r)
+	}()
+	cmd, err := p.start(args, input, w)
+	_ = w.Close() // the program has its own
+	if err == nil {
+		err = await(ctx, cmd, grace)
+	} else {
+		err = fmt.Errorf("cannot start: %w", err)
+	}
+	_ = r.SetReadDeadline(time.Now().Add(outputWait)) // it may be closed already
+	<-copied
+	return closed, err
+}
+
+func await(ctx context.Context, cmd *exec.Cmd, grace time.Duration) error {
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	select {
+	case err := <-exited:
+		switch {
+		case cmd.ProcessState == nil:
+			return err
+		case cmd.ProcessState.Success():
+			return nil
+		}
+		return errors.New(child.DescribeExit(cmd.ProcessState))
+	case <-ctx.Done():
+		stopGroup(cmd.Process.Pid, grace)
+		<-exited
+		return fmt.Errorf("cut short: %w", context.Cause(ctx))
+	}
+}
+
+// stopGroup gives the whole group its time: a shell exits at once, while its child may still clean up.
+// The id of a group is not used again while the group has members.
+func stopGroup(id int, grace time.Duration) {
+	_ = syscall.Kill(-id, syscall.SIGTERM) // all may be gone already
+	for end := time.Now().Add(grace); syscall.Kill(-id, 0) == nil; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			_ = syscall.Kill(-id, syscall.SIGKILL)
+			return
+		}
+	}
+}

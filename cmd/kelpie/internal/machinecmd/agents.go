@@ -1,0 +1,116 @@
+package machinecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/secrets"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// startAgents is the second half of apply --cron. It looks at the hosts again, since some may have been empty.
+// planned is the text of a dry run so far.
+func (f *applyFlags) startAgents(planned string) (string, error) {
+	all := slices.Clone(f.all)
+	for i, h := range all {
+		if f.DryRun && f.Upgrades && f.Given.CanCron {
+			all[i].Version = "" // its facts are those of the old package
+		} else if !f.DryRun {
+			all[i] = plan.Host{Name: h.Name, Chosen: h.Chosen, IsServer: h.IsServer}
+			if err := f.operator.Look(f.cmd.Context(), &all[i]); err != nil {
+				return "", err
+			}
+		}
+	}
+	p, err := plan.StartAgents(all)
+	if err != nil {
+		return "", err
+	}
+	text, _, err := f.carryOut(p, nil)
+	return strings.TrimSpace(planned + "\n" + text), err
+}
+
+// newAgent returns the steps that a host runs for its agent.
+func newAgent() *cobra.Command {
+	var c connect.Connection
+	missing := &cobra.Command{Use: "missing", Short: "Name the lines that no agent has", RunE: c.Run(connect.Read, func(*cobra.Command, []string) error { return nil }, printMissingLines)}
+	c.AddFlags(missing)
+	return cli.Group(&cobra.Command{Use: "agent", Short: "Look after the agent for crontabs on this host", Hidden: true}, missing, &cobra.Command{
+		Use: "start", Short: "Write its variables, and turn it on",
+		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error { return setAgent(cmd.Context(), true) }),
+	}, &cobra.Command{
+		Use: "update", Short: "Write its variables, and let it read them if it runs",
+		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error { return setAgent(cmd.Context(), false) }),
+	})
+}
+
+// setAgent returns when the agent has polled with the new variables.
+func setAgent(ctx context.Context, starts bool) error {
+	const pollsWithin = time.Minute // a node reads a new token within seconds
+	v, err := secrets.Host("").SetAgent()
+	if err != nil {
+		return err
+	}
+	systemctl := func(args ...string) error {
+		if said, err := exec.CommandContext(ctx, "systemctl", append(args, unit.Name)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("systemctl %s: %w: %s", args[0], err, said)
+		}
+		return nil
+	}
+	// A reload may meet an agent that has just exited. Its successor reads the variables anyway.
+	isActive := systemctl("reload") == nil
+	switch {
+	case starts:
+		err = systemctl("enable", "--now")
+	case !isActive:
+		return nil
+	}
+	for end := time.Now().Add(pollsWithin); err == nil; err = hosts.Sleep(ctx, 100*time.Millisecond) {
+		status := unit.ReadStatus(unit.StatusFile)
+		if status.Variables == v.Digest() && status.Error == "" {
+			return nil
+		}
+		if time.Now().After(end) {
+			return fmt.Errorf("the agent takes no jobs with the variables in %s: %s", unit.VariablesFile, cmp.Or(status.Error, "it does not run"))
+		}
+	}
+	return err
+}
+
+// printMissingLines follows the replacement of a machine, which comes without its crontabs.
+func printMissingLines(cmd *cobra.Command, c *queue.Client, _ []string) error {
+	all, err := c.Schedules(cmd.Context())
+	if err != nil {
+		return err
+	}
+	nodes, err := c.Nodes(cmd.Context())
+	if err != nil {
+		return err
+	}
+	served, missing := queue.ServedBy(nodes), map[string][]string{}
+	for _, s := range all {
+		if host := cronqueue.Host(s.Job.Queue); host != "" && !served.Kind(s.Job.Queue, s.Job.Kind) {
+			missing[host] = append(missing[host], s.Job.Kind)
+		}
+	}
+	for _, host := range slices.Sorted(maps.Keys(missing)) {
+		fmt.Fprintf(cmd.OutOrStdout(), `warning: no agent has these lines of %[1]s, so they will be late: %[2]s
+  > put their crontabs back into /etc/kelpie-cron, and run "kelpie machines apply --cron"; or give them up: kelpie schedules remove --host %[1]s
+`, host, strings.Join(missing[host], ", "))
+	}
+	return nil
+}

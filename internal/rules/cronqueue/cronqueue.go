@@ -1,0 +1,36 @@
+// Package cronqueue names the queues of "kelpie cron". A line of a crontab is a schedule in the
+// queue of its host, or in the shared one if any host may run it. Nodes recognise lines by these names.
+package cronqueue
+
+import "strings"
+
+// Shared is the queue of the lines with on=any.
+const Shared = "kelpie.cron"
+
+// DeadLimit is how many dead jobs such a queue keeps by default. A line that fails each minute
+// makes that many in a day.
+const DeadLimit = 1000
+
+const agentPrefix = "cron."
+
+// Of returns the queue of a host.
+func Of(host string) string { return Shared + "." + host }
+
+// Is reports whether a queue has the lines of crontabs.
+func Is(queue string) bool { return queue == Shared || Host(queue) != "" }
+
+// Host returns the host of a queue, or "" for any other queue.
+func Host(queue string) string { return after(Shared+".", queue) }
+
+// Agent returns the name under which the agent of a host polls, and syncs its schedules.
+func Agent(host string) string { return agentPrefix + host }
+
+// HostOfAgent is the reverse of Agent. It returns "" for any other name.
+func HostOfAgent(name string) string { return after(agentPrefix, name) }
+
+func after(prefix, text string) string {
+	if rest, ok := strings.CutPrefix(text, prefix); ok {
+		return rest
+	}
+	return ""
+}
