@@ -316,6 +316,18 @@ const handlers = {
   },
 };
 
+function many(jobs) {
+  const asks = (what) => jobs.some(({ data }) => data?.do === what);
+  if (asks("fail-call")) throw failures.error();
+  if (asks("discard-call")) throw failures.discard();
+  const answers = jobs.map(({ data }) => {
+    if (data?.do === "fail") return failures.error();
+    if (data?.do === "discard") return failures.discard();
+    return { n: data?.n, of: jobs.length };
+  });
+  return asks("short") ? answers.slice(1) : answers;
+}
+
 const integerN = {
   "~standard": {
     validate: (value) =>
@@ -340,12 +352,14 @@ async function work() {
       emit("end", job);
     }
   });
+  const defined = { maxAttempts: settings.max_attempts, timeout: settings.timeout_ms };
   for (const [kind, handler] of Object.entries(handlers)) {
     const schema = kind === "typed" ? integerN : undefined;
-    const defined = { maxAttempts: settings.max_attempts, timeout: settings.timeout_ms };
     const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add", ...defined });
     worker.handle(definition, (data, job) => handler(data ?? {}, job), kind === "command" ? { retryOn: [] } : {});
   }
+  if (settings.many)
+    worker.handleMany(defineJob("many", { queue, keepResult: true, ...defined }), { size: 10, wait: 200 }, many);
   if (settings.thread) worker.handle(defineJob("thread", { queue }), new URL(import.meta.url));
   for (let i = 0; i < (settings.more_kinds ?? 0); i++) worker.handle(defineJob(`more${i}`, { queue }), handlers.spawn);
   await worker.run();

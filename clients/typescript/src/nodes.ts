@@ -25,7 +25,7 @@ export interface Call<T> {
   timeout?: number | undefined;
   signal?: AbortSignal | undefined;
   /** Reads an answer of a node. If it throws, the answer counts as lost. */
-  read: (text: string, contentType: string, otherKinds?: string) => T;
+  read: (text: string, contentType: string, otherKinds?: string, heldBy?: string) => T;
   /** A repeat could apply the call twice. */
   unsafe?: boolean;
   /** A 401 or 403 counts only if all nodes give it. A worker must outlast a node that is down. */
@@ -182,7 +182,8 @@ export class Nodes {
     let problem: Problem;
     try {
       response = await this.#transport({ node, method, path, headers, body, timeout, signal });
-      if (isAnswer(response)) return call.read(response.text, response.contentType, response.otherKinds);
+      if (isAnswer(response))
+        return call.read(response.text, response.contentType, response.otherKinds, response.heldBy);
       problem = problemOf(response);
     } catch (error) {
       const cause = ((error as Error)?.cause ?? error ?? {}) as { code?: string; message?: string };

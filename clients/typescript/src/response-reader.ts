@@ -3,7 +3,7 @@ import type { HttpResponse } from "./transport.js";
 const longestHead = 64 << 10;
 const statusLine = /^http\/1\.([01]) (\d{3})/;
 const usedHeaders =
-  /\r\n(content-length|content-type|transfer-encoding|connection|retry-after|kelpie-other-kinds):[ \t]*([^\r]*)/g;
+  /\r\n(content-length|content-type|transfer-encoding|connection|retry-after|kelpie-other-kinds|kelpie-held-by):[ \t]*([^\r]*)/g;
 
 /** Reads one HTTP/1.1 response from the bytes of a connection. It throws if they are not HTTP. */
 export class ResponseReader {
@@ -14,6 +14,7 @@ export class ResponseReader {
   #headers: Record<string, string> = {};
   #location: string | undefined;
   #otherKinds: string | undefined;
+  #heldBy: string | undefined;
   #left = 0; // bytes of the body or the chunk
   #line = ""; // the start of a head or a line whose end has not arrived
   readonly #body: Buffer[] = [];
@@ -77,6 +78,7 @@ export class ResponseReader {
     const headers = this.#headers;
     for (let h = usedHeaders.exec(head); h; h = usedHeaders.exec(head)) headers[h[1] as string] = h[2] as string;
     if (status.startsWith("3")) this.#location = /\r\nlocation:[ \t]*([!-~]*)/i.exec(text)?.[1];
+    this.#heldBy = headers["kelpie-held-by"];
     if (headers["kelpie-other-kinds"]) this.#otherKinds = /\r\nkelpie-other-kinds:[ \t]*([!-~]*)/i.exec(text)?.[1];
     this.reusable = minor === "1" && !headers.connection?.includes("close");
     if (this.method === "HEAD" || this.#status === 204 || this.#status === 304) this.#state = "done";
@@ -99,6 +101,11 @@ export class ResponseReader {
     const body = this.#body.length === 1 ? (this.#body[0] as Buffer) : Buffer.concat(this.#body);
     const { "content-type": contentType = "", "retry-after": retryAfter } = this.#headers;
     const response = { status: this.#status, contentType, retryAfter, location: this.#location, text: body.toString() };
-    return this.#otherKinds ? { ...response, otherKinds: this.#otherKinds } : response;
+    if (!this.#otherKinds && !this.#heldBy) return response;
+    return {
+      ...response,
+      ...(this.#otherKinds && { otherKinds: this.#otherKinds }),
+      ...(this.#heldBy && { heldBy: this.#heldBy }),
+    };
   }
 }

@@ -32,6 +32,8 @@ export interface HttpResponse {
   location: string | undefined;
   /** The header Kelpie-Other-Kinds of an empty poll. Only the socket transport reads it. */
   otherKinds?: string;
+  /** The same for the header Kelpie-Held-By. */
+  heldBy?: string;
   text: string;
 }
 

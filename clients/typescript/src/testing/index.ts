@@ -74,7 +74,8 @@ export class TestKelpie extends Kelpie {
   /**
    * Runs the jobs that the worker has handlers for, one at a time, also those that they enqueue. Delays
    * and retries take no time. A snoozed job waits for the next call, and a job in `waitFor` for its signal.
-   * With the options `outbox` and `flows` it also runs rows and the steps of flows.
+   * With the options `outbox` and `flows` it also runs rows and the steps of flows. A handler of many jobs
+   * gets the due ones together, but those of a flow one by one.
    */
   drain(worker: Worker, options?: DrainOptions): Promise<void> {
     checkNames(options ?? {}, { interruptions: true, timeOutWaits: true, twice: true, overlap: true });

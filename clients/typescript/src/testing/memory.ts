@@ -13,6 +13,7 @@ import type { CallSaved } from "../worker/saved.js";
 import { applyEdit, type Changes, copyOf, refuseCopy, refuseEdit } from "./edits.js";
 import { type Entry, endWait, openWait } from "./entry.js";
 import { answer, answerJob, noJob, outputTo, problem, showOutput } from "./job-routes.js";
+import { nextCall, TestList } from "./many.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
 
@@ -50,6 +51,11 @@ interface Settlement {
   error?: string;
   signal?: string;
   add?: { step: string; payload?: unknown }[];
+}
+
+interface RunOptions extends DrainOptions {
+  /** For a handler of many jobs. The stale attempts of `overlap` have a call of their own. */
+  lists: { current: TestList; stale: TestList } | undefined;
 }
 
 const jobPath =
@@ -167,12 +173,23 @@ export class Memory {
     this.#obeysKeys = twice || overlap;
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
-    const advance = async (entry: Entry): Promise<void> => {
+    /** Ends the delay of a job at the first visit, and says whether the job is due. */
+    const reach = (entry: Entry): boolean => {
       const { job } = entry;
       if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
-      const callSaved = calls.get(entry) ?? savedOf(entry, interruptions, twice);
-      calls.set(entry, callSaved);
-      while (job.state === "waiting") await this.#run(entry, handlers, callSaved, { twice, overlap });
+      if (!calls.has(entry)) calls.set(entry, savedOf(entry, interruptions, twice));
+      return job.state === "waiting";
+    };
+    const advance = async (entry: Entry): Promise<void> => {
+      const { job } = entry;
+      const many = handlers.many.get(job.kind)?.many;
+      while (reach(entry)) {
+        const lists = many && { current: new TestList(many), stale: new TestList(many) };
+        const run = (each: Entry) => this.#run(each, handlers, calls.get(each) as CallSaved, { twice, overlap, lists });
+        await (many && !entry.inFlow
+          ? Promise.all(nextCall(this.#entries.values(), many, reach).map(run))
+          : run(entry));
+      }
       if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
     };
     const drain: Drain = {
@@ -291,13 +308,15 @@ export class Memory {
     return stale && current.maxAttempts > 1 ? [stale, current] : [current];
   }
 
-  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, options: DrainOptions): Promise<void> {
+  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, options: RunOptions): Promise<void> {
     const { job } = entry;
     entry.attempts = this.#newAttempts(entry, handlers, callSaved, options);
     const attempt = entry.attempts.at(-1) as Attempt;
     job.state = "active";
     job.runs += entry.attempts.length;
-    const outcomes = await Promise.all(entry.attempts.map((each) => handlers.run(each)));
+    const start = (each: Attempt): Promise<Outcome> =>
+      options.lists?.[each === attempt ? "current" : "stale"].run(handlers, each) ?? handlers.run(each);
+    const outcomes = await Promise.all(entry.attempts.map(start));
     entry.outcome = outcomes.at(-1) as Outcome;
     job.hold = attempt.hold;
     if (attempt.stopped) return;

@@ -7,6 +7,7 @@ import type { Meta } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
 import { framesOf, type Job, JobStopped, type StopReason, type WritingJob } from "./job.js";
+import type { JobList } from "./many.js";
 import type { Timing } from "./move.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
 import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js";
@@ -62,6 +63,10 @@ export class Attempt implements WritingJob {
   sharesSlotsWith: readonly string[] = [];
   /** Its outcome is about to be sent, so a new once could not save its result. */
   isFinishing = false;
+  /** Its timeout is the cause of its stop. */
+  hasTimedOut = false;
+  /** Where it waits for its call, if its handler takes many jobs. */
+  list: JobList | undefined;
   /** How many saves it has sent. */
   saves = 0;
   readonly #startedAt = Date.now();
@@ -181,7 +186,7 @@ export class Attempt implements WritingJob {
   }
 
   progress(percent: number, text = ""): void {
-    this.check();
+    if (!this.list) this.check(); // one cancelled job must not fail a call of many
     if (typeof percent !== "number") throw new TypeError("percent: must be a number from 0 to 100");
     const progress = { percent: Math.min(Math.max(percent || 0, 0), 100), text: String(text).slice(0, longestText) };
     this.report({ progress });
@@ -285,6 +290,11 @@ export class Attempt implements WritingJob {
   }
 
   #openSaved(): Saved {
+    if (this.list) {
+      throw new TypeError(
+        "a handler of many jobs cannot use save, load, once or waitFor: they move or suspend one job, but its call is shared with others",
+      );
+    }
     this.#saved ??= new Saved(this);
     return this.#saved;
   }
@@ -354,5 +364,6 @@ export class Attempt implements WritingJob {
     this.#abort?.abort(this.#stopped);
     this.#abortWaits?.abort(this.#stopped);
     this.#saved?.noteStop();
+    this.list?.noteStop(this);
   }
 }

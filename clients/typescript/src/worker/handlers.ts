@@ -9,6 +9,7 @@ import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads, isCrash } from "./handler-threads.js";
 import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut, type WritingJob } from "./job.js";
+import { type JobList, type Many, type ManyOptions, manyOf } from "./many.js";
 import { completed, headline, interrupted, releasedAtStop, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
@@ -63,6 +64,8 @@ const unknownKindPause = 5000; // a node has given the job out because the poll 
 /** @internal Runs one attempt: schema, middleware, handler and result. Workers and the test helper share it. */
 export class Handlers {
   readonly definitions: Definitions;
+  /** The kinds whose handlers take many jobs. Each of their attempts needs a `list`. */
+  readonly many = new Map<string, { many: Many; definition: Definition }>();
   readonly #routes = new Map<string, Route>();
   readonly #middleware: Middleware[] = [];
   readonly #threads: HandlerThreads[] = [];
@@ -99,6 +102,20 @@ export class Handlers {
       handler: handler instanceof URL ? this.#inThread(definition, handler) : handler,
     });
     this.definitions.add(definition.kind, definition.options);
+  }
+
+  addMany(definition: Definition, options: ManyOptions, handler: Many["handler"]): void {
+    if (!definition?.kind) throw new TypeError("job: must come from defineJob");
+    const { kind } = definition;
+    const many = manyOf(kind, options, handler);
+    const join = (job: Attempt): unknown => (job.list as JobList).join(job);
+    this.add(definition, (_, job) => join(job as Job as Attempt), { retryOn: options.retryOn });
+    this.many.set(kind, { many, definition });
+    if (definition.options.maxAttempts === 1) {
+      this.#logger.warn(
+        `kind ${kind} has one attempt, and a last attempt runs alone; raise maxAttempts to get many jobs in a call`,
+      );
+    }
   }
 
   #inThread({ keepsResult }: Definition, module: URL): Route["handler"] {
@@ -191,6 +208,7 @@ export class Handlers {
 
   /** If retryOn itself fails, the job keeps its attempts. */
   #isFinal({ retries }: Route, error: unknown, job: Attempt): boolean {
+    if (job.list?.isShared(job, error)) return false;
     if (error instanceof Discard) return true;
     if (error instanceof RetryIn || error instanceof Snooze || isCrash(error) || isOutage(error)) return false;
     try {

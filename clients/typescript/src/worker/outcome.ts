@@ -51,6 +51,10 @@ export function thrown(error: unknown, isFinal = error instanceof Discard): Outc
   return outcome({ outcome: isFinal ? "dead" : "failed", error: describe(error), after });
 }
 
+export function isFailure(fields: Outcome): boolean {
+  return fields.startsWith('"outcome":"failed"') || fields.startsWith('"outcome":"dead"');
+}
+
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */
 export function interrupted(job: Terms, { reason, message }: Pick<JobStopped, "reason" | "message">): Outcome {
   if (job.maxAttempts === 1) return outcome({ outcome: "failed", error: message });

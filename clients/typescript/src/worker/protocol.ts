@@ -99,6 +99,8 @@ export type ToThread =
   /** Cells say that jobs have completed. A poll implies it. */
   | { type: "collect" }
   | { type: "settle"; lease: string; outcome: Outcome }
+  /** These jobs share a call of their handler, so their failures count as one. */
+  | { type: "call"; id: string; leases: string[] }
   | { type: "report"; lease: string; report: Report }
   /** A save has started the timeout again, so many milliseconds ago. */
   | { type: "renew"; lease: string; ago: number }
@@ -112,7 +114,7 @@ export type ToThread =
 
 export type FromThread =
   /** The body of the answer: text passes between threads faster than objects. */
-  | { type: "jobs"; lane: number; text: string; cells: Cells | undefined; took: number }
+  | { type: "jobs"; lane: number; text: string; cells: Cells | undefined; took: number; isAtLimit: boolean }
   | { type: "givenBack" }
   | { type: "stop"; lease: string; reason: StopReason | "timeout" }
   | { type: "info" | "warning"; text: string }

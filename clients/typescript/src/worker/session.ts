@@ -8,6 +8,7 @@ import { Attempt, type JobIo } from "./attempt.js";
 import { Cell, type Cells } from "./cell.js";
 import { inputsFrom } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
+import { JobLists } from "./job-lists.js";
 import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
 import { crashed, releasedAtStop } from "./outcome.js";
@@ -29,6 +30,7 @@ export class Session {
   readonly #handlers: Handlers;
   readonly #lanes: Lane[];
   readonly #slots: Slots;
+  readonly #lists: JobLists;
   readonly #link: Link;
   readonly #io: JobIo;
   readonly #waiters = new Set<() => void>();
@@ -67,11 +69,13 @@ export class Session {
     this.#handlers = handlers;
     this.#lanes = lanes;
     this.#requestTimeout = connection.requestTimeout;
+    this.#lists = new JobLists(handlers, settings, lanes, (message) => this.#link.send(message));
     this.#slots = new Slots(handlers, settings, {
       attempt: (job, { queues }) => {
         handlers.definitions.check(job);
         const attempt = new Attempt(job, io);
         attempt.sharesSlotsWith = queues;
+        attempt.list = this.#lists.of(job.kind);
         return attempt;
       },
       settle: (lease, outcome) => this.#settle(lease, outcome),
@@ -133,6 +137,7 @@ export class Session {
     this.#closing = true;
     this.#closedAt ??= performance.now();
     this.#link.send({ type: "close", force });
+    this.#lists.allowWaits(false);
     this.#wake();
   }
 
@@ -154,18 +159,21 @@ export class Session {
   pause(): Promise<void> {
     this.#paused = true;
     this.#link.send({ type: "pause", paused: true });
+    this.#lists.allowWaits(false);
     return this.#until(() => !this.#paused || this.#finished || !(this.#isWorking() || this.#isPolling()));
   }
 
   resume(): void {
     this.#paused = false;
     this.#link.send({ type: "pause", paused: false });
+    this.#lists.allowWaits(!this.#closing);
     for (const lane of this.#lanes) this.#advance(lane);
   }
 
   setConcurrency(at: number, concurrency: number): void {
     const lane = this.#lanes[at] as Lane;
     lane.concurrency = concurrency;
+    this.#lists.fitSizes();
     this.#changed(lane);
   }
 
@@ -203,6 +211,7 @@ export class Session {
         const jobs = parseJson(message.text) as LeasedJob[];
         const tickets = jobs.map((job, i) => ({ job, cell: new Cell(message.cells as Cells, i) }));
         lane.receive(tickets, message.took);
+        if (message.isAtLimit) this.#lists.noteLimit(lane);
         this.#advance(lane);
         break;
       }

@@ -118,13 +118,18 @@ export class Slots {
     if (!slot || slot.job.stopped) return;
     const { job } = slot;
     slot.timedOut = reason === "timeout" || slot.cell.state === State.timedOut || (reason === "lost" && job.isOver);
+    job.hasTimedOut = slot.timedOut;
     if (slot.timedOut) setTimeout(() => this.#settle(slot, undefined), placeWait);
     this.#stopHandler(slot, reason === "timeout" ? "lost" : reason);
   }
 
   #stopHandler(slot: Slot, reason: StopReason): void {
     const { job } = slot;
-    const giveUp = (): void => (job.hasUncaught ? this.#detach(slot) : this.#stuck(slot));
+    const giveUp = (): void => {
+      if (job.list?.goesOn(job)) slot.stuckTimer = after(this.#settings.stuckTimeout, giveUp);
+      else if (job.hasUncaught) this.#detach(slot);
+      else this.#stuck(slot);
+    };
     slot.stuckTimer = after(this.#settings.stuckTimeout, giveUp);
     this.#stopped.add(slot);
     endPrograms(job, this.#settings.logger);

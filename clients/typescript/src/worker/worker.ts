@@ -5,6 +5,7 @@ import { warnOfNames } from "../options.js";
 import { type Handler, Handlers, type Middleware, type ResumableHandler, type WritingHandler } from "./handlers.js";
 import type { Job } from "./job.js";
 import { Lane } from "./lane.js";
+import type { ManyHandler, ManyOptions } from "./many.js";
 import { exitFor, exitIfAbandoned, type Managed, manage } from "./process.js";
 import type { HandleOptions } from "./retry-on.js";
 import { Session } from "./session.js";
@@ -61,6 +62,22 @@ export class Worker {
   handle(job: Definition, handler: WritingHandler<never, unknown> | URL, options: HandleOptions = {}): this {
     this.#checkIdle();
     this.handlers.add(job, handler, options);
+    return this;
+  }
+
+  /**
+   * Sets a handler that gets up to `size` jobs of a kind in one call. Each job keeps its own slot, timeout,
+   * middleware and outcome. A job runs its last attempt alone.
+   *
+   *     worker.handleMany(record, { size: 100 }, (jobs, { signal }) => insert(jobs.map((job) => job.data), signal));
+   */
+  handleMany<Data, Result>(
+    job: Definition<Result, Data>,
+    options: ManyOptions,
+    handler: NoInfer<ManyHandler<Data, Result>>,
+  ): this {
+    this.#checkIdle();
+    this.handlers.addMany(job, options, handler);
     return this;
   }
 

@@ -95,6 +95,12 @@ export class Client {
         this.#settler.send();
         break;
       }
+      case "call":
+        for (const text of message.leases) {
+          const lease = this.leases.held.get(text);
+          if (lease) lease.call = message.id;
+        }
+        break;
       case "report":
         this.#heartbeats.report(message.lease, message.report);
         break;

@@ -24,6 +24,8 @@ export interface Lease extends Terms {
   stopped: boolean;
   /** It has its outcome. */
   ended: boolean;
+  /** The id of the call that it shares with other jobs. */
+  call: string | undefined;
   /** What no node has confirmed yet. */
   progress: Report["progress"];
   log: string[] | undefined;

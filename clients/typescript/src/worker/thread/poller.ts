@@ -41,11 +41,11 @@ export class Poller {
     // The machine of another node may be dead, and a poll without a wait notices that sooner.
     const wait = (node: string): number => (node === (this.#answeredBy ?? node) ? longest : 0);
     const body = (node: string): string => this.#body(poll, wait(node));
-    const read = (text: string, _: string, otherKinds?: string) => {
+    const read = (text: string, _: string, otherKinds?: string, heldBy?: string) => {
       if (otherKinds) this.#nameOtherKinds(otherKinds.split(","));
-      return { text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) };
+      return { text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max), isAtLimit: heldBy === "limit" };
     };
-    let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
+    let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined, isAtLimit: false };
     let took = 0;
     this.#open.add(tries);
     try {

@@ -2,6 +2,7 @@ import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";
 import { failed, Tries } from "../../nodes.js";
 import { State } from "../cell.js";
+import { isFailure } from "../outcome.js";
 import { maxLeases, type Outcome } from "../protocol.js";
 import type { Heartbeats } from "./heartbeats.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
@@ -13,6 +14,8 @@ const mostCalls = 2;
 interface Entry {
   lease: Lease;
   text: string;
+  /** Of a failure in a call of many jobs: the id of that call. */
+  failedCall: string | undefined;
   /** It stands for an outcome that a node has refused. */
   substitute?: boolean;
 }
@@ -83,10 +86,18 @@ export class Settler {
   }
 
   async #settle(batch: Entry[]): Promise<void> {
+    // The failures of one call need a request of their own, because its header holds for all entries.
+    const [{ failedCall }] = batch as [Entry];
+    const others = batch.filter((each) => each.failedCall !== failedCall);
+    if (others.length > 0) {
+      await this.#settle(batch.filter((each) => each.failedCall === failedCall));
+      return this.#settle(others);
+    }
     if (batch.some(({ lease }) => lease.log)) await this.#heartbeats.flushLogs(batch.map(({ lease }) => lease));
     const tries = new Tries();
     const body = `[${batch.map(({ text }) => text).join(",")}]`;
-    const call = { path: "/v1/lease/settle", body, read: statuses(batch.length) };
+    const headers: Record<string, string> = failedCall ? { "kelpie-call": failedCall } : {};
+    const call = { path: "/v1/lease/settle", body, headers, read: statuses(batch.length) };
     try {
       const answer = await this.#leases.post(call, tries);
       if (answer !== failed) return this.#forget(batch);
@@ -123,5 +134,6 @@ export class Settler {
 }
 
 function entry(lease: Lease, outcome: Outcome): Entry {
-  return { lease, text: `{"lease":${JSON.stringify(lease.text)},${outcome}}` };
+  const failedCall = lease.call && isFailure(outcome) ? lease.call : undefined;
+  return { lease, text: `{"lease":${JSON.stringify(lease.text)},${outcome}}`, failedCall };
 }

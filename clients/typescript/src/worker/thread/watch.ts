@@ -123,6 +123,7 @@ function leaseOf(job: LeasedJob, cell: Cell, now: number, patience: number): Lea
     confirmedAt: now,
     stopped: false,
     ended: false,
+    call: undefined,
     progress: undefined,
     log: undefined,
   };
