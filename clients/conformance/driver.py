@@ -460,6 +460,24 @@ for plain, on_loop in STYLES:
     declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, retry_on=retry_on, **DEFINED)
     declare(on_loop if IS_ASYNC else plain)
 
+
+async def many(items: list[dict[str, Any]]) -> list[dict[str, int] | Exception]:
+    orders = [item.get("do", "") for item in items]
+    if "fail-call" in orders:
+        raise ValueError("boom")
+    if "discard-call" in orders:
+        raise kelpie.Discard("boom")
+    errors = {"fail": ValueError("boom"), "discard": kelpie.Discard("boom")}
+    answers = [
+        errors.get(order) or {"n": item.get("n", 0), "of": len(items)}
+        for item, order in zip(items, orders, strict=True)
+    ]
+    return answers[:-1] if "short" in orders else answers
+
+
+if SETTINGS.get("many"):
+    app.task(queue=QUEUE, keep_result=True, many=10, many_wait=0.2, **DEFINED)(many)
+
 for number in range(SETTINGS.get("more_kinds", 0)):
     app.task(f"more{number}", queue=QUEUE)(spawn)
 

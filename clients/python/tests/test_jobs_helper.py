@@ -135,7 +135,7 @@ def test_a_whole_flow(app: kelpie.App, jobs: Jobs) -> None:
 
 @pytest.mark.parametrize("options", [{}, {"group": "a", "order": "strict"}])
 def test_the_error_of_a_dead_job_comes_after_the_rest_has_run(
-    app: kelpie.App, jobs: Jobs, options: Any
+    app: kelpie.App, jobs: Jobs, options: kelpie.JobOptions
 ) -> None:
     alarms = []
 

@@ -25,7 +25,7 @@ from ._errors import (
 from ._flow import FlowHandle, FlowInfo, StepInfo, StepWait
 from ._flow_job import FlowJob
 from ._handle import JobHandle, JobProgress, JobState
-from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job
+from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job, current_jobs
 from ._outbox import Outbox, Statement
 from ._output import OutputPart
 from ._queue import QueueCounts, QueueHandle, Retried
@@ -86,5 +86,6 @@ __all__ = [
     "Unavailable",
     "Worker",
     "current_job",
+    "current_jobs",
     "partition",
 ]

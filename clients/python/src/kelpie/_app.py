@@ -24,6 +24,7 @@ from ._errors import BatchError, KelpieError, NotFound
 from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
 from ._handle import JobHandle, handle_of
 from ._hooks import ErrorHook, Hooks, Lifespan, Middleware
+from ._many import ManyDecorator, ManyHandler, ManyTask
 from ._queue import QueueHandle
 from ._request import (
     NO_PAYLOAD,
@@ -146,11 +147,24 @@ class App:
         expect: Expect | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator: ...
+    @overload
+    def task(
+        self,
+        kind: str | None = None,
+        /,
+        *,
+        many: int,
+        many_wait: Duration | None = None,
+        retry_on: RetryOn | None = None,
+        **options: Unpack[JobOptions],
+    ) -> ManyDecorator: ...
     def task(
         self,
         kind: Any = None,
         /,
         *,
+        many: int | None = None,
+        many_wait: Duration | None = None,
         retry_on: RetryOn | None = None,
         cron: str | None = None,
         every: float | timedelta | None = None,
@@ -164,19 +178,29 @@ class App:
 
         With `retry_on`, other exceptions make the job dead at once. With `cron` or `every`,
         the task has a schedule that is named like its kind.
+
+        With `many`, an `async def` gets the payloads of up to so many jobs as a list. It returns
+        None, or a list with a result or an exception for each job. A list that is not full waits
+        for `many_wait`, by default 50 ms.
         """
         timing: dict[str, object] = {"cron": cron, "every": every, "zone": zone, "missed": missed}
         timing |= {"overlap": overlap, "expect": expect}
 
         def declare(fn: Callable[..., Any]) -> Any:
             name = kind_of(fn, self._qualified_names) if kind is None or callable(kind) else kind
-            handler = Handler(fn, name, options, retry_on)
+            if many is not None:
+                handler: Handler = ManyHandler(fn, name, options, retry_on, many, many_wait)
+            elif many_wait is not None:
+                raise ValueError(f"task {name}: many_wait needs many")
+            else:
+                handler = Handler(fn, name, options, retry_on)
             known = self._handlers.get(handler.kind, handler).fn
             if (known.__module__, known.__qualname__) != (fn.__module__, fn.__qualname__):
                 owner = f"{known.__module__}.{known.__qualname__}"
                 raise ValueError(f"kind {handler.kind}: {owner} has it already")
             self._handlers[handler.kind] = handler
-            task: Any = (AsyncTask if handler.is_async else Task)(self, handler, options)
+            cls: Any = ManyTask if many else AsyncTask if handler.is_async else Task
+            task = cls(self, handler, options)
             if any(value is not None for value in timing.values()):
                 self._schedules.add(handler.kind, task, timing)
             return functools.update_wrapper(task, fn, updated=())

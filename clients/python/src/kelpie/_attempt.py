@@ -195,7 +195,10 @@ def _call_handler(handler: Handler, job: Job) -> Any:
 async def _acall_handler(handler: Handler, job: Job) -> Any:
     has_raised = True
     try:
-        result = await handler.fn(**_arguments(handler, job))
+        if job._lists:
+            result = await job._lists.join(handler, job, _arguments(handler, job))
+        else:
+            result = await handler.fn(**_arguments(handler, job))
         has_raised = False
         return result
     finally:
@@ -215,7 +218,9 @@ def _arguments(handler: Handler, job: Job) -> Any:
     try:
         if payload is None and "payload" not in job._fields and job._fields.get("payload_base64"):
             raise DecodeError("it is not JSON that Python can read")
-        return handler.decode_arguments({} if payload is None else payload, digits)
+        if payload is None and not handler.many:
+            payload = {}
+        return handler.decode_arguments(payload, digits)
     except Exception as error:  # also from the constructor of a dataclass
         cause = error if isinstance(error, DecodeError) else _headline(error)
         raise _BadPayload(f"the payload does not fit task {handler.kind}: {cause}") from None
@@ -251,13 +256,16 @@ def _judge(handler: Handler, job: Job, error: BaseException) -> Outcome:
         error = job._resume.saved.misuse or error
     if isinstance(error, Snooze):
         return Outcome(job._ending or snoozed(error.delay))
-    is_final = isinstance(error, Discard | _BadPayload)
+    is_shared = job._joined is not None and job._joined.is_shared(error)
+    is_final = isinstance(error, Discard | _BadPayload) and not is_shared
     if job._stop and not is_final:
         if job._ending and isinstance(error, Exception):
             log.warning("job %s has raised an error after: %s", job.id, job._stop, exc_info=error)
         return Outcome(job._ending)
     trace = None if is_final or isinstance(error, RetryIn) else error
-    is_final = is_final or not (isinstance(error, RetryIn) or handler.retries(error))
+    if job._joined and not job._joined.is_first_report(error):
+        trace = None
+    is_final = is_final or not (is_shared or isinstance(error, RetryIn) or handler.retries(error))
     settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
     if isinstance(error, RetryIn):
         settlement["after"] = delay_text(error.delay)

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from ._resume import Resume
     from ._task import Enqueuer
+    from ._worker.calls import Call, Lists
 
 R = TypeVar("R")
 
@@ -88,7 +89,9 @@ class Job:
         "_fields",
         "_hold",
         "_is_halted",
+        "_joined",
         "_knows_stop",
+        "_lists",
         "_read_inputs",
         "_report",
         "_resume",
@@ -115,6 +118,8 @@ class Job:
         self._waits: list[Callable[[], None]] = []  # each ends a wait for another job or a flow
         self._thread: threading.Thread | None = None  # while Stopped may be raised in it
         self._task: asyncio.Task[Any] | None = None  # that runs the attempt, if it needs a loop
+        self._lists: Lists | None = None  # if its task has `many`
+        self._joined: Call | None = None  # the call of many jobs that it waits for
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
@@ -214,7 +219,8 @@ class Job:
 
     def progress(self, percent: float, text: str = "") -> None:
         """Report progress from 0 to 100, without waiting. Raise Stopped like `check`."""
-        self.check()
+        if not self._joined:  # the cancel of one job must not end the call of many
+            self.check()
         progress = {"percent": min(max(0, float(percent)), 100), "text": str(text)[:_MAX_TEXT]}
         self._report(self._fields["lease"], progress, None)
 
@@ -329,6 +335,11 @@ class Job:
         return await in_thread(lambda: self.result(step, task))
 
     def _values(self) -> Resume:
+        if self._joined:
+            raise KelpieError(
+                f"task {self.kind} has many, so its jobs cannot save, load, call once or wait for"
+                " a signal: these can end one job, but the call must go on for the others"
+            )
         with _stops:
             self._resume = self._resume or self._new_resume()
             return self._resume
@@ -410,6 +421,17 @@ def await_stop(job: Job, timeout: float) -> None:
 
 def current_job() -> Job:
     """Return the job of the calling handler. Raise LookupError outside of a job."""
-    if job := running.get():
-        return job
-    raise LookupError("no job runs here: enqueue the task, in a test with kelpie.testing")
+    job = running.get()
+    if not job:
+        raise LookupError("no job runs here: enqueue the task, in a test with kelpie.testing")
+    if job._joined and job._joined.stand_in is job:
+        raise LookupError(f"task {job.kind} has many: use kelpie.current_jobs()")
+    return job
+
+
+def current_jobs() -> list[Job]:
+    """Return the job of each item, in a task with `many`. Raise LookupError elsewhere."""
+    job = running.get()
+    if job and job._joined and job._joined.stand_in is job:
+        return list(job._joined.items)
+    raise LookupError("no call of a task with many runs here: for one job, use current_job()")

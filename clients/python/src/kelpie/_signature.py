@@ -85,7 +85,7 @@ class Signature:
         except NameError as error:  # the worker may have the name
             change = f"it cannot be checked: {error}; {_AT_RUN_TIME}"
         except Exception as error:
-            raise _refusal(f"task {self._kind}: argument {name}", value, error) from error
+            raise refusal(f"task {self._kind}: argument {name}", value, error) from error
         if change:
             self._warn_once(parameter, f"task {self._kind}: argument {name}: {change}")
 
@@ -170,7 +170,7 @@ def _unknown_argument(value: Any) -> Any:
     raise DecodeError("the task has no such argument")
 
 
-def _refusal(where: str, value: Any, error: Exception) -> Exception:
+def refusal(where: str, value: Any, error: Exception) -> Exception:
     try:
         encode(value)
     except ValueError as cause:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from ._check import CheckedPayload
+from ._codec import as_json
 from ._errors import OutcomeUnknown, Unavailable, members_of
 from ._handle import JobHandle
 from ._request import (
@@ -45,6 +46,8 @@ def kind_of(fn: Callable[..., Any], is_qualified: bool) -> str:
 
 class Handler(Signature):
     """The function of a kind, with its options."""
+
+    many = 0  # the most jobs in one call, if the function takes a list
 
     def __init__(
         self,
@@ -109,7 +112,8 @@ class Enqueuer(Generic[P, R]):
 
     def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
         """Return the payload for these arguments, for `Step.batch` and `Job.add`."""
-        return CheckedPayload(self._handler.payload(args, kwargs))
+        payload = self._handler.payload(args, kwargs)
+        return as_json(payload) if self._handler.many else CheckedPayload(payload)
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> Request[R]:
         """Encode a job without sending it, for `enqueue_many`, flows, schedules and `Outbox`."""

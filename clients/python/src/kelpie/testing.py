@@ -22,8 +22,9 @@ from ._client import Record
 from ._request import Request, check_request, tagged
 from ._step import Names, step_names
 from ._task import Handler
-from ._testing.attempt import Attempt, attempts_of, deliver, new_attempt, settle
+from ._testing.attempt import Attempt, attempts_of, deliver, new_attempt, settle_all
 from ._testing.jobs import Jobs
+from ._testing.many import run_many
 from ._testing.memory import Memory
 from ._testing.overlap import run_together
 from ._testing.recorded import RecordedJob
@@ -53,7 +54,7 @@ class Recorder:
         self._fences = itertools.count(1)
         self._lock = threading.Lock()  # for the enqueues of attempts that overlap
         self._overlap = False  # of the running drain
-        self._active: RecordedJob | None = None
+        self._active: list[RecordedJob] = []
 
     def __enter__(self) -> Recorder:
         self._previous, self._app._backend = self._app._backend, Memory(self)
@@ -109,12 +110,12 @@ class Recorder:
             lifespan = hooks.async_lifespan()
             loop.run_until_complete(lifespan.__aenter__())
             try:
-                for handler, job, stale in self._attempts(interrupt_at):
+                for handler, jobs, stale in self._attempts(interrupt_at):
                     if stale or handler.is_async or hooks.need_loop:
-                        outcome = loop.run_until_complete(self._arun(handler, job, stale))
+                        outcomes = loop.run_until_complete(self._arun(handler, jobs, stale))
                     else:
-                        outcome = run(hooks, handler, job)
-                    settle(job.recorded, job, outcome, raise_errors)
+                        outcomes = [run(hooks, handler, jobs[0])]
+                    settle_all(jobs, outcomes, raise_errors)
             finally:
                 loop.run_until_complete(lifespan.__aexit__(None, None, None))
 
@@ -124,8 +125,8 @@ class Recorder:
         """Like `drain`, on the running event loop. Plain handlers run in a thread."""
         with self._draining(overlap):
             async with self._app._hooks.async_lifespan():
-                for handler, job, stale in self._attempts(interrupt_at):
-                    settle(job.recorded, job, await self._arun(handler, job, stale), raise_errors)
+                for handler, jobs, stale in self._attempts(interrupt_at):
+                    settle_all(jobs, await self._arun(handler, jobs, stale), raise_errors)
 
     @contextlib.contextmanager
     def _draining(self, overlap: bool) -> Iterator[None]:
@@ -134,12 +135,18 @@ class Recorder:
             with self._app._hooks.lifespan():
                 yield
         finally:
-            self._overlap, self._active = False, None
+            self._overlap, self._active = False, []
 
-    async def _arun(self, handler: Handler, job: Attempt, stale: Attempt | None) -> Outcome:
+    async def _arun(
+        self, handler: Handler, jobs: list[Attempt], stale: list[Attempt]
+    ) -> list[Outcome]:
+        hooks = self._app._hooks
+        if handler.many:
+            calls = run_many(hooks, handler, stale), run_many(hooks, handler, jobs)
+            return (await asyncio.gather(*calls))[1]
         if stale:
-            return await run_together(self._app._hooks, handler, job, stale)
-        return await arun(self._app._hooks, handler, job)
+            return [await run_together(hooks, handler, jobs[0], stale[0])]
+        return [await arun(hooks, handler, jobs[0])]
 
     def _stale_attempt(self, recorded: RecordedJob, handler: Handler) -> Attempt | None:
         if not self._overlap or attempts_of(recorded, handler) == 1:
@@ -150,7 +157,8 @@ class Recorder:
 
     def _attempts(
         self, interrupt_at: int | None
-    ) -> Iterator[tuple[Handler, Attempt, Attempt | None]]:
+    ) -> Iterator[tuple[Handler, list[Attempt], list[Attempt]]]:
+        """Yield the attempts of each call, and the stale attempts beside them."""
         if interrupt_at is not None and interrupt_at < 1:
             raise ValueError(f"interrupt_at {interrupt_at}: must be at least 1")
         handlers = self._app._handlers
@@ -158,26 +166,36 @@ class Recorder:
             if recorded.state == "delayed" and recorded.kind in handlers and not recorded.waits_for:
                 recorded.state = "waiting"
         moved: set[int] = set()
+        repeats: set[int] = set()  # jobs whose next run is the second one of `twice`
 
         def is_ready(job: RecordedJob) -> bool:
             return job.state == "waiting" and job.kind in handlers and id(job) not in moved
 
         while any(map(is_ready, self.jobs)):  # a handler may signal an earlier job
             for recorded in self.jobs:  # handlers add to it
-                is_repeat = False
                 while is_ready(recorded):
-                    handler = handlers[recorded.kind]
-                    stale = self._stale_attempt(recorded, handler)
-                    job = new_attempt(recorded, handler, next(self._fences))
-                    job.saves_left = interrupt_at or math.inf
-                    job.counts = is_repeat or not self._twice or job.max_attempts == 1
-                    if self._twice and job.max_attempts != 1:
-                        job.dropped = self._dropped.setdefault(id(recorded), set())
-                    self._active = recorded
-                    yield handler, job, stale
-                    is_repeat = is_repeat if job.is_lost else job.must_repeat
-                    if job._ending == STOPPED:
-                        moved.add(id(recorded))
+                    handler, due = handlers[recorded.kind], [recorded]
+                    if handler.many:
+                        alike = (one for one in self.jobs if one.kind == handler.kind)
+                        due = list(itertools.islice(filter(is_ready, alike), handler.many))
+                    stale = [job for one in due if (job := self._stale_attempt(one, handler))]
+                    jobs = [self._attempt(one, handler, id(one) in repeats) for one in due]
+                    for job in jobs:
+                        job.saves_left = interrupt_at or math.inf
+                    self._active = due
+                    yield handler, jobs, stale
+                    for job in jobs:
+                        if not job.is_lost:
+                            (repeats.add if job.must_repeat else repeats.discard)(id(job.recorded))
+                        if job._ending == STOPPED:
+                            moved.add(id(job.recorded))
+
+    def _attempt(self, recorded: RecordedJob, handler: Handler, is_repeat: bool) -> Attempt:
+        job = new_attempt(recorded, handler, next(self._fences))
+        job.counts = is_repeat or not self._twice or job.max_attempts == 1
+        if self._twice and job.max_attempts != 1:
+            job.dropped = self._dropped.setdefault(id(recorded), set())
+        return job
 
 
 def _input(step: str, index: int, result: Any) -> Record:

@@ -119,7 +119,19 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
     return job
 
 
-def settle(recorded: RecordedJob, job: Attempt, outcome: Outcome, raise_errors: bool) -> None:
+def settle_all(jobs: list[Attempt], outcomes: list[Outcome], raise_errors: bool) -> None:
+    """Settle each job before the first error is raised."""
+    errors = []
+    for job, outcome in zip(jobs, outcomes, strict=True):
+        try:
+            _settle(job.recorded, job, outcome, raise_errors)
+        except BaseException as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
+def _settle(recorded: RecordedJob, job: Attempt, outcome: Outcome, raise_errors: bool) -> None:
     settlement = json.loads(outcome.settlement or b"{}")
     recorded.hold = job._hold
     if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
-import itertools
 import json
 import logging
 import math
@@ -18,9 +18,12 @@ from .._codec import encode
 from .._errors import JobDead, JobGone, KelpieError
 from .._job import Job, Progress, TimedOut
 from .._resume import Resume
+from .._task import Handler
 from .._transport import Interrupt
 from .._worker.api import LeaseAPI
+from .._worker.ledger import MAX_BATCH
 from .._worker.output import Unsent, entry_of
+from .many import run_many
 from .node import TestNode
 from .recorded import RecordedJob
 from .relay import Call
@@ -78,13 +81,17 @@ class Drain:
         hooks = self._app._hooks
         await self._look(is_first=True)
         try:
-            for attempts in itertools.count():
-                if not (fields := await self._next()):
-                    return
+            attempts = 0
+            while fields := await self._next():
                 if attempts >= limit:
                     self._parked.append(fields["lease"])
                     raise KelpieError(f"jobs still wait after {limit} attempts, which is the limit")
-                handler, job = self._app._handlers[fields["kind"]], self._begin(fields)
+                handler = self._app._handlers[fields["kind"]]
+                if handler.many:
+                    attempts += await self._run_many(handler, fields, limit - attempts)
+                    continue
+                attempts += 1
+                job = self._begin(fields)
                 if handler.is_async or hooks.need_loop:
                     outcome = await asyncio.create_task(arun(hooks, handler, job, call))
                 else:
@@ -93,6 +100,20 @@ class Drain:
         finally:
             for lease in reversed(self._parked):
                 self._settle({"lease": lease, "outcome": "released"})
+
+    async def _run_many(self, handler: Handler, first: Record, limit: int) -> int:
+        """Run a job with the other due jobs of its kind, and return their number."""
+        leased, size = [first], min(handler.many, limit)
+        while len(leased) < size:
+            if not (more := self._lease(first["queue"], [handler.kind], size - len(leased))):
+                break
+            leased += more
+        jobs = [self._begin(fields) for fields in leased]
+        outcomes = await run_many(self._app._hooks, handler, jobs)
+        with contextlib.ExitStack() as stack:  # each job ends, also if one raises
+            for job, outcome in reversed(list(zip(jobs, outcomes, strict=True))):
+                stack.callback(self._end, job, outcome)
+        return len(jobs)
 
     async def _next(self) -> Record | None:
         if job := self._poll():
@@ -123,14 +144,18 @@ class Drain:
 
     def _poll(self) -> Record | None:
         for queue, kinds in self._kinds.items():
-            once = [kind for kind in kinds if self._app._handlers[kind].runs_once]
-            request = {"queues": [queue], "kinds": list(kinds), "once": once, "lease": "1h"}
-            while jobs := self._api.poll(request, 0, Interrupt()).jobs:
-                job: Record = jobs[0]
-                if _key(job) not in self._snoozed:
-                    return job
-                self._parked.append(job["lease"])
+            if jobs := self._lease(queue, list(kinds), 1):
+                return jobs[0]
         return None
+
+    def _lease(self, queue: str, kinds: list[str], most: int) -> list[Record]:
+        once = [kind for kind in kinds if self._app._handlers[kind].runs_once]
+        request = {"queues": [queue], "kinds": kinds, "once": once, "lease": "1h"}
+        while jobs := self._api.poll(request | {"max": min(most, MAX_BATCH)}, 0, Interrupt()).jobs:
+            self._parked += [job["lease"] for job in jobs if _key(job) in self._snoozed]
+            if wanted := [job for job in jobs if _key(job) not in self._snoozed]:
+                return wanted
+        return []
 
     def _begin(self, fields: Record) -> Job:
         key = _key(fields)

@@ -146,7 +146,8 @@ class Memory:
             return {"id": new.id, "queue": new.queue}
 
     def _state_of(self, job: RecordedJob) -> str:
-        return "active" if job is self._recorder._active and job.state not in ENDED else job.state
+        is_active = any(job is one for one in self._recorder._active)
+        return "active" if is_active and job.state not in ENDED else job.state
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
         job, parsed = self._find(queue, id), json.loads(value)

@@ -136,8 +136,10 @@ class LeaseAPI:
 
         return self._round(send)
 
-    def settle(self, entries: list[bytes]) -> list[str]:
-        return self._round(lambda node: _statuses(node, "/v1/lease/settle", entries, self._timeout))
+    def settle(self, entries: list[bytes], call: str = "") -> list[str]:
+        """With the id of a `call`, the entries are its failures, and a node counts them once."""
+        path, headers = "/v1/lease/settle", {"Kelpie-Call": call} if call else None
+        return self._round(lambda node: _statuses(node, path, entries, self._timeout, headers))
 
     def is_stuck(self, now: float) -> bool:
         """Whether a thread hangs in a call in spite of its time-outs, as in a write to the log."""

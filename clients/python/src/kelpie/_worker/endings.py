@@ -14,6 +14,7 @@ log = logging.getLogger("kelpie")
 
 CRASHED = b'{"outcome":"crashed"'
 BEHIND_OLDER = b'{"outcome":"snoozed","after":"1000ms"}'  # a release would come back at once
+CANCELLED = "the job was cancelled"
 TIME_IS_OVER = "the time for this attempt is over"
 WORKER_STOPS = "the worker stops"
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection
 
-from .lease import Lease
+from .lease import FAILED, Lease
 from .slots import Row, Slots
 
 log = logging.getLogger("kelpie")
@@ -25,7 +25,6 @@ _LEAST_PER_MINUTE = 3  # replacements; each attempt of one job may break a child
 _SUSPICION_EVERY = 600.0
 _KEPT_JOBS = 1000  # that a child has failed
 _COMPLETED = b'{"outcome":"completed"'
-_FAILED = (b'{"outcome":"failed"', b'{"outcome":"dead"')
 
 
 class Comparison:
@@ -54,7 +53,7 @@ class Comparison:
             if (row := child.rows.get(kind)) and lease not in row.older:
                 del child.rows[kind]
                 self._ended_rows[kind][row.length] = now
-        elif lease.settlement.startswith(_FAILED):
+        elif lease.settlement.startswith(FAILED):
             self._count_failure(child, lease, now)
 
     def end_rests(self, now: float) -> None:
@@ -69,14 +68,17 @@ class Comparison:
         return bool(siblings) and not _have_completed(siblings, kind, row.rested_at)
 
     def _count_failure(self, child: Slots, lease: Lease, now: float) -> None:
+        if lease.call and lease.call.is_counted:
+            _remember(child, lease)
+            return
         if not (row := child.rows.get(lease.kind)):
             running = {one for cell, one in child.leases.items() if child.child.marks[cell] > 0}
             row = child.rows[lease.kind] = Row(running)
         if not row.length or lease.id not in child.failed:
             row.length += 1
-        child.failed[lease.id] = None
-        if len(child.failed) > _KEPT_JOBS:
-            del child.failed[next(iter(child.failed))]
+            if lease.call:
+                lease.call.is_counted = True
+        _remember(child, lease)
         if row.length >= self._limit(lease.kind, now) and not (child.is_retired or child.rests_for):
             self._judge(child, row, lease, now)
 
@@ -117,6 +119,12 @@ class Comparison:
         )
         child.is_retired = True
         self._replaced_at.append(now)
+
+
+def _remember(child: Slots, lease: Lease) -> None:
+    child.failed[lease.id] = None
+    if len(child.failed) > _KEPT_JOBS:
+        del child.failed[next(iter(child.failed))]
 
 
 def _have_completed(children: list[Slots], kind: str, since: float) -> bool:

@@ -6,6 +6,7 @@ import copy
 import marshal
 import math
 import time
+import uuid
 from typing import TYPE_CHECKING, Any
 
 from .._codec import parse_time
@@ -19,12 +20,21 @@ START_WITHIN = 0.7  # seconds; a node allows for a start that is 1 s late
 _START_AHEAD_WITHIN = 0.1
 _DEFAULT_TIMEOUT = 1800.0
 _HOOK_TIMEOUT = 60.0
+FAILED = (b'{"outcome":"failed"', b'{"outcome":"dead"')  # how such settlements begin
 
 
 def timeout_of(options: dict[str, Any]) -> float:
     if "timeout" in options:
         return float(options["timeout"].removesuffix("ms")) / 1000
     return _DEFAULT_TIMEOUT
+
+
+class SharedCall:
+    """A call of several jobs. All its failures count as one."""
+
+    def __init__(self) -> None:
+        self.id = uuid.uuid4().hex
+        self.is_counted = False  # by failing.py
 
 
 class Lease:
@@ -36,6 +46,7 @@ class Lease:
     lost = False
     has_advanced = False  # it came as a suspect, and has saved a new value
     extra_time_from = 0.0  # when a save has started its timeout again
+    call: SharedCall | None = None
 
     progress: Progress | None = None  # not sent yet, like log
     log: list[str] | None = None

@@ -56,6 +56,7 @@ class Ledger:
         self.reach = Reach()  # only the thread of the polls uses it
         self.was_ready = False  # a child has been ready
         self.has_error_hooks = False
+        self.has_lists = False  # a task has `many`
 
     def is_empty(self) -> bool:
         with self._lock:
@@ -153,6 +154,8 @@ class Ledger:
                     self._check(slots, lease, now, stuck_after)
                 slots.ping(now)
                 slots.retire_if_silent(now, stuck_after)
+                if self.has_lists:
+                    slots.announce_retirement()
             self._comparison.end_rests(now)
             self._dispatch(now)
             self._room.notify()
@@ -189,7 +192,7 @@ class Ledger:
                     self._lose(lease, now)
                 elif status == "cancelled":
                     lease.is_cancelled = True
-                    self._stop(lease, "the job was cancelled", now)
+                    self._stop(lease, endings.CANCELLED, now)
 
     def await_ended(self, linger: float = 0) -> list[Lease]:
         """Wait for a lease to settle, and `linger` for a full batch. Return none after `close`."""

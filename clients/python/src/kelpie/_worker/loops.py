@@ -17,7 +17,7 @@ from .._transport import Interrupt
 from .api import LeaseAPI, NoNode, Polled, batches
 from .burst import Burst
 from .definitions import Definitions
-from .lease import Lease
+from .lease import FAILED, Lease
 from .ledger import Ledger, Room
 from .threads import guarded_thread
 
@@ -120,6 +120,8 @@ class Loops:
             self._has_backlog = len(jobs) >= max(room.free, 1)
             for job in jobs:
                 self._definitions.check(job)
+            if polled.held_by == "limit":
+                self._definitions.check_limit(self._ledger.alive)
             if jobs:
                 self._ledger.add(jobs, now, room.free)
                 ahead = self._ahead
@@ -202,12 +204,16 @@ class Loops:
         # Each call puts its released jobs before those of earlier calls, so the newest go first.
         released = [lease for lease in reversed(leases) if lease.settlement in _RELEASES]
         leases = [lease for lease in leases if lease.settlement not in _RELEASES] + released
-        for batch in batches((lease, _entry(lease)) for lease in leases):
-            self._settle(batch)
+        by_call: dict[str, list[Lease]] = {}
+        for lease in leases:
+            by_call.setdefault(_failed_call(lease) if lease.call else "", []).append(lease)
+        for together in by_call.values():
+            for batch in batches((lease, _entry(lease)) for lease in together):
+                self._settle(batch)
 
     def _settle(self, batch: list[tuple[Lease, bytes]], *, is_last_try: bool = False) -> None:
         try:
-            statuses = self._api.settle([text for _, text in batch])
+            statuses = self._api.settle([text for _, text in batch], _failed_call(batch[0][0]))
         except (BadInput, TooLarge) as error:  # one entry spoils a call, or a proxy has a limit
             if len(batch) > 1:
                 self._settle(batch[: len(batch) // 2])
@@ -226,6 +232,12 @@ class Loops:
                 if status == "lost":
                     log.info("job %s was settled before, or its lease is lost", lease.id)
         self._ledger.forget(lease for lease, _ in batch)
+
+
+def _failed_call(lease: Lease) -> str:
+    """Return the id of the call of several jobs in which the lease has failed, if there is one."""
+    assert lease.settlement
+    return lease.call.id if lease.call and lease.settlement.startswith(FAILED) else ""
 
 
 def _entry(lease: Lease) -> bytes:

@@ -7,6 +7,7 @@ a job by its cell, which is an index into the marks. The parent sends:
     ("stop", (cell, reason))          the handler must end
     ("interrupt", cell)               it is stuck: raise Stopped in it
     ("ping", None)                    which handlers can still run?
+    ("retired", None)                 no more jobs come, so no list of a task with `many` must wait
     ("drain", None), ("exit", None)   start no more jobs, and move jobs at a save; leave lifespans
 
 The child sends a Message. Its first one means that it is ready. Each job gets one outcome, also
@@ -40,8 +41,8 @@ Order: TypeAlias = tuple[int, float, bytes, Failure | None]
 Reports: TypeAlias = dict[str, tuple[Progress | None, list[str]]]  # by lease
 Notes: TypeAlias = list[tuple[str, Any]]
 """("stack", (cell, text)) after a stop, ("alive", cells) after a ping, ("retire", why),
-("advanced", cell) when a suspect has saved a new value, and ("renewed", (cell, lease, time)) when
-a save has started the timeout again."""
+("advanced", cell) when a suspect has saved a new value, ("renewed", (cell, lease, time)) when
+a save has started the timeout again, and ("call", cells) when a call of several jobs starts."""
 Outcomes: TypeAlias = list[tuple[int, bytes | None]]
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 """The number is how long a handler takes on average."""

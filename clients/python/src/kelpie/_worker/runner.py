@@ -29,6 +29,7 @@ from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_
 from .._job import Stopped, TimedOut
 from .._threads import in_wait_thread
 from . import programs
+from .calls import ChildLists
 from .outbox import Outbox
 from .output import OutputSender
 from .protocol import AHEAD_TIME, UNKNOWN_TIME, Failure, Marks, Order, Setup
@@ -58,6 +59,7 @@ class Runner:
         self._host = Host(
             app._client.saved, outbox.note, outbox.note_now, output, setup.grace, setup.queues
         )
+        self._lists = ChildLists(setup.concurrency, app._hooks, self._host, self._stop_call)
         self._jobs: dict[int, RunningJob] = {}  # by cell
         self._lock = threading.Lock()  # for the next two
         self._waiting: deque[RunningJob] = deque()
@@ -115,6 +117,9 @@ class Runner:
             elif verb == "drain":
                 self._draining = True
                 self._host.stopped_at = monotonic()
+                self._loop.call_soon_threadsafe(self._lists.close)
+            elif verb == "retired":
+                self._loop.call_soon_threadsafe(self._lists.close)
             elif verb == "exit":
                 self._loop.call_soon_threadsafe(self._exit.set)
 
@@ -130,6 +135,9 @@ class Runner:
         if found:
             pids = ", ".join(str(program.pid) for program in found)
             log.info("ending the programs of job %s: %s", job.id, pids)
+
+    def _stop_call(self, stand_in: RunningJob, reason: str) -> None:
+        self._stop(stand_in, functools.partial(stand_in.stop, reason, is_alone=False))
 
     def _programs_to_end(self, job: RunningJob) -> set[int]:
         own, shared = job.sort_programs()
@@ -165,6 +173,8 @@ class Runner:
             job.cell, job.start_by, job.failure, job.handler = cell, start_by, failure, handler
             job.host = self._host
             job.on_loop = handler.is_async or self._hooks.need_loop
+            if handler.many:
+                job._lists = self._lists
             jobs.append(job)
         with self._lock:
             self._waiting += jobs

@@ -60,6 +60,9 @@ class RunningJob(Job):
         return queue in self.host.queues
 
     def stack(self) -> str:
+        stand_in = self._joined and self._joined.stand_in
+        if isinstance(stand_in, RunningJob) and stand_in is not self:
+            return stand_in.stack()
         if self.task and not self._blocks_loop():
             return stacks.of_coroutine(self.task.get_coro())
         thread = self._thread

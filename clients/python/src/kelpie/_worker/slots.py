@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from .ahead import Reach
-from .lease import Lease
+from .lease import Lease, SharedCall
 from .protocol import MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
 
 log = logging.getLogger("kelpie")
@@ -53,6 +53,7 @@ class Slots:
         self._free_cells = list(range(len(child.marks)))
         self._unconfirmed: set[int] = set()  # cells whose jobs the parent has taken back
         self._orders: list[Order] = []
+        self._knows_retirement = False
         self._pinged_at = -math.inf
         self._silent_since = math.inf
 
@@ -117,6 +118,10 @@ class Slots:
                 cell, name, at = argument
                 if cell in self.leases and self.leases[cell].name == name:
                     self.leases[cell].extra_time_from = at
+            elif verb == "call":
+                call = SharedCall()
+                for cell in self.leases.keys() & argument:
+                    self.leases[cell].call = call
             elif verb == "alive":
                 for cell in self.leases.keys() & argument:
                     self.leases[cell].alive_at = now
@@ -134,6 +139,11 @@ class Slots:
         if self.stuck and now - self._pinged_at > _PING_EVERY:
             self._pinged_at = now
             self.child.send("ping")
+
+    def announce_retirement(self) -> None:
+        if self.is_retired and not self._knows_retirement:
+            self._knows_retirement = True
+            self.child.send("retired")
 
     def retire_if_silent(self, now: float, stuck_after: float) -> None:
         """A child that is blocked outside of any job has no time-out that would end it."""

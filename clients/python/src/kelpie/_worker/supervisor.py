@@ -21,7 +21,7 @@ from .._errors import APIError, Forbidden, Unauthorized
 from .._request import Duration, check_name, seconds
 from .._transport import Transport
 from .api import LeaseAPI
-from .definitions import Definitions
+from .definitions import Definitions, warn_of_small_calls
 from .endings import WORKER_STOPS
 from .ledger import Ledger
 from .loops import Loops
@@ -183,6 +183,11 @@ class Worker:
         self._api = LeaseAPI(transport, self._lease, self._concurrency * self._processes)
         request = self._poll_request(app, transport)
         self._setup = dataclasses.replace(self._setup, queues=tuple(request["queues"]))
+        for handler in app._handlers.values():
+            if handler.many:
+                self._ledger.has_lists = True
+                if handler.queue in request["queues"]:
+                    warn_of_small_calls(handler, self._concurrency)
         loops = Loops(
             self._api,
             self._ledger,
@@ -191,7 +196,7 @@ class Worker:
             heartbeat=self._heartbeat,
             burst=self._burst,
             on_done=self._done,
-            definitions=Definitions(app._handlers),
+            definitions=Definitions(app._handlers, self._concurrency),
             ahead=self._ahead,
             is_watched=self._is_watched,
         )
