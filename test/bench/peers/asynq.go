@@ -19,6 +19,7 @@ var asynqSettings = []string{
 	"PoolSize 64: more connections than its default of 10 per core, so that no acknowledgement waits for one",
 	"LogLevel fatal, JanitorInterval an hour: nothing but the load",
 	"eager: TaskCheckInterval 10 ms and DelayedTaskCheckInterval 100 ms in place of its defaults of 1 s and 5 s",
+	"rows: a group for each 1,000 jobs, GroupMaxSize 1,000, the least GroupGracePeriod of 1 s, TaskCheckInterval 10 ms; the second before its first check does not count",
 }
 
 type asynqSystem struct {

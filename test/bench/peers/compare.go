@@ -51,6 +51,10 @@ var comparisons = []comparison{
 		name: "outbox-100", title: "from 4 callers with 100 jobs in a transaction to completed jobs", measure: "flow", variants: []string{"river, blind"},
 		options: measure.Options{Processes: 1, Workers: 2000, Callers: 4, Batch: 100}, without: "asynq", why: "it has no transactions",
 	},
+	{
+		name: rowsName, title: "each job is a row in PostgreSQL, with synced commits: 1,000 jobs a call, or a single one",
+		variants: []string{rowsSingle}, without: "river", why: "its free edition has no call for many",
+	},
 	{name: "pickup", title: "pickup by an idle process, from the call of enqueue to the handler", measure: "pickup", variants: []string{"asynq, eager"}},
 	{name: "lateness", title: "start of delayed jobs after their due time, with far ones beside them", measure: "lateness", variants: []string{"asynq, eager"}},
 	{name: "memory", title: "memory of the store for each job", measure: "memory"},
@@ -59,6 +63,8 @@ var comparisons = []comparison{
 
 // inTransactions reports whether the jobs are inserted in transactions of PostgreSQL.
 func (c comparison) inTransactions() bool { return c.measure == "flow" }
+
+func (c comparison) isRows() bool { return c.name == rowsName }
 
 // contender is a system with its settings. Child processes get it as JSON.
 type contender struct {
@@ -113,7 +119,7 @@ type peer struct {
 
 func describePeers(names []string) (all []peer) {
 	modules := map[string]string{"asynq": "github.com/hibiken/asynq", "river": "github.com/riverqueue/river"}
-	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound", "outbox: one relay with its defaults, on River's PostgreSQL and pool"}, "asynq": asynqSettings, "river": riverSettings}
+	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound", "outbox: one relay with its defaults, on River's PostgreSQL and pool", "rows: HandleMany with Size 1,000; single: Handle"}, "asynq": asynqSettings, "river": riverSettings}
 	for _, name := range names {
 		p := peer{Name: name, Version: "this tree", Settings: settings[name]}
 		if info, ok := debug.ReadBuildInfo(); ok && name != "kelpie" {
@@ -181,6 +187,10 @@ func (r *report) addRun(ctx context.Context, c comparison, o options, redis, lab
 	if c.fleet != nil {
 		r.Machine = measure.ThisMachine()
 		return c.fleet.run(ctx, redis, label, o.sizes.Watch, res)
+	}
+	if c.isRows() {
+		r.Machine = measure.ThisMachine()
+		return runRows(ctx, redis, stores[rowsName].Address, label, o.sizes.Jobs, res)
 	}
 	found, err := c.run(ctx, o, redis, label, stores)
 	if err != nil {
@@ -322,6 +332,8 @@ var limits = []limit{
 	{Measure: "bulk", Figure: "jobs/s", Against: "river", Bound: 4},
 	{Measure: "outbox", Figure: "jobs/s", Against: "river", Bound: 1},
 	{Measure: "outbox-100", Figure: "jobs/s", Against: "river", Bound: 1},
+	{Measure: rowsName, Figure: "rows/s", Against: rowsSingle, Bound: 3},
+	{Measure: rowsName, Figure: "rows/s", Against: "asynq", Bound: 1},
 	{Measure: "fleet nodes=100", Figure: fleetCPU, Against: "asynq", Bound: 2},
 	{Measure: "pickup", Figure: "p99 ms", Bound: 2},
 	{Measure: "lateness", Figure: "p99 ms", Bound: 3},

@@ -94,7 +94,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	f.SetOutput(usage)
 	names := f.String("peers", "kelpie,asynq,river", "systems to compare")
 	quick := f.Bool("quick", false, "a tenth of the jobs and one run: whether it works, not how fast")
-	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk, outbox and memory")
+	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk, outbox, rows and memory")
 	f.IntVar(&o.sizes.Samples, "samples", 1000, "jobs of a run of pickup and lateness")
 	f.IntVar(&o.sizes.Far, "far", 500_000, "jobs that are due in a year, beside those of lateness")
 	f.DurationVar(&o.sizes.Watch, "watch", 10*time.Second, "length of a run of trickle and fleet")
@@ -168,7 +168,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	defer redis.Close()
 	stores := map[string]contender{"kelpie": {Address: redis.URL()}, "asynq": {Address: redis.URL()}}
 	if slices.Contains(o.peers, "river") || slices.ContainsFunc(o.comparisons, comparison.inTransactions) {
-		postgres, stop, err := startPostgres(ctx, g)
+		postgres, stop, err := startPostgres(ctx, g, "postgres")
 		if stop != nil {
 			defer stop()
 		}
@@ -181,7 +181,23 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 			return err
 		default:
 			stores["river"] = postgres
-			r.Postgres = "PostgreSQL with " + strings.Join(postgresSettings, ", ")
+			r.Postgres = describePostgres()
+		}
+	}
+	if slices.ContainsFunc(o.comparisons, comparison.isRows) {
+		postgres, stop, err := startPostgres(ctx, g, "postgres-synced", syncedSettings...)
+		if stop != nil {
+			defer stop()
+		}
+		switch {
+		case errors.Is(err, errNoPostgres):
+			fmt.Fprintf(progress, "without rows: %v\n", err)
+			o.comparisons = slices.DeleteFunc(slices.Clone(o.comparisons), comparison.isRows)
+		case err != nil:
+			return err
+		default:
+			stores[rowsName] = postgres
+			r.Postgres = describePostgres() + "; for rows with " + strings.Join(syncedSettings, ", ")
 		}
 	}
 	r.Peers = describePeers(o.peers)

@@ -152,6 +152,25 @@ func TestRiverIsMeasuredWherePostgresIs(t *testing.T) {
 	}
 }
 
+func TestRowsAreMeasuredWherePostgresIs(t *testing.T) {
+	t.Parallel()
+	if _, err := findPostgres(); err != nil {
+		t.Skip(err)
+	}
+	r := runJSON(t, "-peers", "kelpie,asynq", "-jobs", "1200", "rows") // one full call, and a rest
+	for label, want := range map[string][2]float64{"kelpie": {2, 600}, "asynq": {600, 600}, rowsSingle: {1, 1}} {
+		if got := r.only("rows", "rows/s", label); got <= 0 {
+			t.Errorf("%s has %v rows/s", label, got)
+		}
+		if got := r.only("rows", "rows/INSERT", label); got < want[0] || got > want[1] {
+			t.Errorf("%s has %v rows in an INSERT, want %v to %v", label, got, want[0], want[1])
+		}
+	}
+	if len(r.Limits) != 2 {
+		t.Errorf("limits %+v, want one against single jobs and one against asynq", r.Limits)
+	}
+}
+
 func TestWithoutPostgresRiverIsLeftOut(t *testing.T) {
 	if _, err := os.Stat("/usr/lib/postgresql"); err == nil {
 		testkit.NotApplicable(t, "Debian's PostgreSQL is found without the PATH")
@@ -163,7 +182,7 @@ func TestWithoutPostgresRiverIsLeftOut(t *testing.T) {
 	}
 	t.Setenv("PATH", dir+":/usr/bin:/bin")
 	var out, progress bytes.Buffer
-	err := run(t.Context(), []string{"-peers", "kelpie,river", "-runs", "1", "-jobs", "300", "outbox", "memory"}, &out, &progress)
+	err := run(t.Context(), []string{"-peers", "kelpie,river", "-runs", "1", "-jobs", "300", "outbox", "rows", "memory"}, &out, &progress)
 	if err != nil || !strings.Contains(progress.String(), "without river and the outbox: no PostgreSQL") {
 		t.Errorf("%v, and it says %s", err, progress.String())
 	}

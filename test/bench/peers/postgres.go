@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,10 +32,16 @@ var postgresSettings = []string{
 	"autovacuum_naptime=5s", "jit=off",
 }
 
+// syncedSettings replace some of those for the measure rows, where each commit waits for the disk.
+var syncedSettings = []string{"fsync=on", "synchronous_commit=on", "full_page_writes=on"}
+
+func describePostgres() string { return "PostgreSQL with " + strings.Join(postgresSettings, ", ") }
+
 // startPostgres makes a database in a temporary folder and starts a server on it that
 // only 127.0.0.1 reaches, with the tables of all systems. It runs as the user postgres or
-// nobody if this process runs as root, which PostgreSQL refuses to do.
-func startPostgres(ctx context.Context, g *process.Group) (_ contender, stop func(), err error) {
+// nobody if this process runs as root, which PostgreSQL refuses to do. The given
+// settings override postgresSettings.
+func startPostgres(ctx context.Context, g *process.Group, name string, settings ...string) (_ contender, stop func(), err error) {
 	none := contender{}
 	bin, err := findPostgres()
 	if err != nil {
@@ -70,10 +77,10 @@ func startPostgres(ctx context.Context, g *process.Group) (_ contender, stop fun
 	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	l.Close()
 	command := append(as, filepath.Join(bin, "postgres"), "-D", data, "-p", port, "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories="+dir)
-	for _, s := range postgresSettings {
+	for _, s := range slices.Concat(postgresSettings, settings) {
 		command = append(command, "-c", s)
 	}
-	child, err := g.Start(process.Command{Name: "postgres", Program: command[0], Args: command[1:], Dir: dir})
+	child, err := g.Start(process.Command{Name: name, Program: command[0], Args: command[1:], Dir: dir})
 	if err != nil {
 		return none, nil, err
 	}
@@ -116,7 +123,7 @@ func makeTables(ctx context.Context, address string, child *process.Child) error
 	if err != nil {
 		return err
 	}
-	if _, err := pool.Exec(ctx, ordersTable+schema); err != nil {
+	if _, err := pool.Exec(ctx, ordersTable+eventsTable+schema); err != nil {
 		return err
 	}
 	m, err := rivermigrate.New(riverpgxv5.New(pool), nil)

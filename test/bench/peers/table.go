@@ -17,7 +17,7 @@ func (r *report) table(w io.Writer) error {
 	if r.Postgres != "" {
 		fmt.Fprintln(&b, r.Postgres)
 	}
-	fmt.Fprintf(&b, "%s jobs, handlers that do nothing except in drain-json and fleet, medians of %d runs; 2x: Kelpie was twice as good\n", page.Count(r.Sizes.Jobs), r.Runs)
+	fmt.Fprintf(&b, "%s jobs, handlers that do nothing except in drain-json, rows and fleet, medians of %d runs; 2x: Kelpie was twice as good\n", page.Count(r.Sizes.Jobs), r.Runs)
 	for _, p := range r.Peers {
 		fmt.Fprintf(&b, "%s %s: %s\n", p.Name, p.Version, strings.Join(p.Settings, "; "))
 	}
