@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -134,5 +135,31 @@ func TestStrictHeadsAreNeverDroppedAndArePassedOnce(t *testing.T) {
 		s.ok(s.rdb.Del(s.ctx, s.key("groups")).Err())
 		s.pass(time.Hour)
 		s.wantDropped(epoch, "when they are no heads any more", 249, 0)
+	})
+}
+
+func TestAQueueOfCrontabLinesKeepsAThousandDeadRuns(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		lines, n, epoch := cronqueue.Of("web1"), s.session("n-1"), s.epoch("n-9")
+		for _, r := range s.c.EnqueueMany(s.ctx, slices.Repeat([]Request{{Kind: "k", JobOptions: JobOptions{Queue: lines}}}, cronqueue.DeadLimit+3)) {
+			s.ok(r.Err)
+		}
+		for next := (store.Fetch{Want: 100}); ; {
+			reply, err := n.Fetch(s.ctx, lines, next)
+			s.ok(err)
+			if len(reply.Claims) == 0 {
+				break
+			}
+			next.Settle = nil
+			for _, c := range reply.Claims {
+				next.Settle = append(next.Settle, c.Settle("n", Discard(errBroke)))
+			}
+		}
+		s.pass(time.Millisecond)
+		got, err := s.c.store.Trim(s.ctx, lines, epoch, store.TrimCursor{})
+		s.ok(err)
+		if len(got.Dropped) != 3 {
+			t.Errorf("%d runs were dropped, want 3", len(got.Dropped))
+		}
 	})
 }

@@ -69,6 +69,9 @@ func deadRun(s *queue.ScheduleInfo) Problem {
 	name, host := s.Name, run.Node
 	if cronqueue.Is(s.Job.Queue) {
 		name, host = s.Job.Kind, cmp.Or(cronqueue.Host(s.Job.Queue), cronqueue.HostOfAgent(host), host)
+		if name == cronqueue.FaultsKind {
+			p.Advice = "kelpie schedules output " + s.Name + " lists the faults; mend the files, and the agent ends this problem"
+		}
 	}
 	if host != "" {
 		p.Title = name + " failed on " + host + "."

@@ -11,6 +11,9 @@ const Shared = "kelpie.cron"
 // makes that many in a day.
 const DeadLimit = 1000
 
+// FaultsKind is the kind of the job that fails while the crontabs of a host have faults.
+const FaultsKind = "crontab"
+
 const agentPrefix = "cron."
 
 // Of returns the queue of a host.

@@ -156,16 +156,17 @@ func (a *Agent) Run() {
 	a.client.Load().http.CloseIdleConnections()
 }
 
-// looksPerRetry is after how many looks the faults are judged again: a user may have been added.
+// looksPerRetry is after how many looks the faults are judged again: a user may have been added. Files that
+// keep changing are applied then too.
 const looksPerRetry = 12
 
 func (a *Agent) watch() {
 	last := a.applied.Load().look
 	for n := 1; sleep(a.work.polling, a.times.look); n++ {
 		look, changed := a.Host.Look()
-		applied := a.applied.Load()
-		isDue := !reflect.DeepEqual(look, applied.look) || n%looksPerRetry == 0 && slices.ContainsFunc(applied.all, table.Line.IsFault)
-		if isDue && reflect.DeepEqual(look, last) {
+		applied, isRetry := a.applied.Load(), n%looksPerRetry == 0
+		isDue := !reflect.DeepEqual(look, applied.look) || isRetry && slices.ContainsFunc(applied.all, table.Line.IsFault)
+		if isDue && (reflect.DeepEqual(look.Files, last.Files) || isRetry && !reflect.DeepEqual(last.Files, applied.look.Files)) {
 			a.apply(look, changed)
 		}
 		last = look
@@ -192,12 +193,17 @@ func (a *Agent) apply(look table.Look, changed table.Times) {
 
 // settled returns the lines once a change of the files is applied. As in cron, an edit before a tick
 // counts for that tick. Files that keep changing delay a run only by three looks.
-func (a *Agent) settled() *lines {
+func (a *Agent) settled() []table.Line {
 	for end := time.Now().Add(3 * a.times.look); ; {
 		applied := a.applied.Load()
 		look, _ := a.Host.Look()
-		if reflect.DeepEqual(look, applied.look) || time.Now().After(end) || !sleep(a.work.polling, a.times.look/10) {
-			return applied
+		switch {
+		case reflect.DeepEqual(look, applied.look):
+			return applied.all
+		case reflect.DeepEqual(look.Files, applied.look.Files): // any user can change the files of cron, so no run waits for them
+			return a.Host.Lines(look)
+		case time.Now().After(end) || !sleep(a.work.polling, a.times.look/10):
+			return applied.all
 		}
 	}
 }

@@ -103,7 +103,7 @@ func (a *Agent) kinds(name string) (kinds []string) {
 }
 
 func (a *Agent) dispatch(name string, jobs []job) {
-	all := a.settled().all
+	all := a.settled()
 	for _, j := range jobs {
 		r := &run{Agent: a, job: j, log: a.Log.With().Str("line", j.Kind).Str("job", j.ID).Logger()}
 		at := slices.IndexFunc(all, func(l table.Line) bool { return takes(l, name) && l.Name == j.Kind })

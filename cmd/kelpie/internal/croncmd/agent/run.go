@@ -139,7 +139,7 @@ func (r *run) sendOutput(ctx context.Context) (bytes int, status string, err err
 // finish repeats the rest of the output and the result until a node answers.
 func (r *run) finish(outcome, cause string) {
 	ctx := r.work.reporting
-	for !r.isLost {
+	for refusals := time.Duration(0); !r.isLost; {
 		_, _, err := r.sendOutput(ctx)
 		if !r.isLost && (err == nil || errors.As(err, new(*refusal))) { // a proxy may refuse only the output
 			_, err = r.send(ctx, "/lease/settle", []map[string]any{{"lease": r.job.Lease, "outcome": outcome, "error": cause}})
@@ -147,7 +147,10 @@ func (r *run) finish(outcome, cause string) {
 		if err == nil {
 			return
 		}
-		if hasStatus(err, http.StatusUnprocessableEntity) || !sleep(ctx, r.times.retry) {
+		if errors.As(err, new(*refusal)) { // a new token may come, but not after the lease has ended
+			refusals += r.times.retry
+		}
+		if hasStatus(err, http.StatusUnprocessableEntity) || refusals > r.times.lease || !sleep(ctx, r.times.retry) {
 			r.log.Error().Err(err).Msg("cannot report the result, so the run will count as dead")
 			return
 		}

@@ -176,6 +176,7 @@ func (s *syncer) syncHost(from *lines) error {
 }
 
 func (s *syncer) sync(app string, r syncRequest, from *lines) (answer syncAnswer, _ error) {
+	paused := s.pausedAmong(r.RemoveOnly)
 	sent := awaitSafeMoment(s.ctx, from)
 	if err := s.client.Load().call(s.ctx, request{method: http.MethodPut, path: "/apps/" + app + "/schedules", in: r, out: &answer}); err != nil {
 		return answer, err
@@ -186,8 +187,9 @@ func (s *syncer) sync(app string, r syncRequest, from *lines) (answer syncAnswer
 	case len(answer.Added)+len(answer.Changed)+len(answer.Removed) > 0:
 		s.Log.Info().Strs("added", answer.Added).Strs("changed", answer.Changed).Strs("removed", answer.Removed).Msg("set the schedules")
 	}
-	if len(answer.Removed) == 0 { // otherwise a line may have run under its former name
-		s.catchUp(answer.Added, from, sent)
+	active := s.keepPauses(answer.Added, paused, from.all)
+	if len(answer.Removed) == 0 || app == cronqueue.Agent(s.Host.Name) && !s.IsShared { // else another agent may have run a line under its former name
+		s.catchUp(active, from, sent)
 	}
 	return answer, nil
 }

@@ -174,3 +174,18 @@ func TestATickDuringTheMoveRunsOnce(t *testing.T) {
 		t.Errorf("%d runs, due at %q", len(runs), got)
 	}
 }
+
+func TestAPauseOutlastsAnEditOfTheCommand(t *testing.T) {
+	t.Parallel()
+	h := newSite(t).host("web1")
+	h.write("tabs/a", h.line("expect=off", "true"))
+	h.start()
+	testkit.Eventually(t, "the line has a schedule", func() bool { return h.names() != "" })
+	before := h.names()
+	testkit.Check(t, h.jobs.PauseSchedule(t.Context(), before))
+	h.write("tabs/a", h.line("expect=off", "false"))
+	testkit.Eventually(t, "its new schedule is paused", func() bool {
+		s, err := h.jobs.Schedule(t.Context(), h.names())
+		return err == nil && s.Name != before && s.Paused
+	})
+}

@@ -114,7 +114,7 @@ func write(sets [len(fields)]set, needsBoth bool) string {
 		words[weekday] = "+" + words[weekday]
 	}
 	expression := strings.Join(words, " ")
-	if _, err := cron.Parse(expression, "", time.Unix(0, 0)); errors.Is(err, cron.ErrNever) {
+	if _, err := cron.Parse(expression, "", time.Now()); errors.Is(err, cron.ErrNever) {
 		return ""
 	}
 	return expression

@@ -33,7 +33,11 @@ func warnOfCommand(l Line, sort Sort) (all []string) {
 	if isOpen && l.Input != "" {
 		return []string{`the command ends at its first %, which leaves a quote or bracket open; write \%`}
 	}
-	if first, _ := cutWord(l.Command); first == "root" && sort != System {
+	first, _ := cutWord(l.Command)
+	if first != "" && strings.Trim(first, "0123456789*/,-?") == "" {
+		all = append(all, "the command begins with "+first+", but a line has only five fields for its times, and none for seconds")
+	}
+	if first == "root" && sort != System {
 		all = append(all, "root is read as the command: only a file in a folder cron.d has a column for the user")
 	}
 	if testAndJob.MatchString(bare) {

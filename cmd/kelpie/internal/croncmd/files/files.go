@@ -72,7 +72,7 @@ func inFolder(folder string) (all []File) {
 
 var (
 	notInCronD = regexp.MustCompile(`[^A-Za-z0-9_-]`)
-	leftover   = regexp.MustCompile(`^[.#]|^tmp\.|~$|\.(bak|old|orig|save|swp|tmp|dpkg-\w+|rpm\w+)$`)
+	leftover   = regexp.MustCompile(`^[.#]|^tmp\.|~$|\.(bak|old|orig|save|swp|tmp|disabled|off|[\d-]{6,}|dpkg-\w+|rpm\w+)$`)
 )
 
 func whyIgnored(path string, entry fs.DirEntry) string {

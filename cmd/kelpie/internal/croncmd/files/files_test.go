@@ -50,7 +50,8 @@ func TestAFileThatAnotherUserCouldChangeIsRefused(t *testing.T) {
 		"another owner of the link":        {"mv cron.d/a app; ln -s ../app/a cron.d; chown -h 12345 cron.d/a", "cron.d", owns},
 		"another owner of the link's file": {"mv cron.d/a app; ln -s ../app/a cron.d; chown 12345 app/a", "cron.d", owns},
 		"a plain file of another group":    {"mv cron.d/a app; chown :12345 app/a; chmod g+w app/a", "app", writes},
-		"a plain file of the own group":    {"mv cron.d/a app; chown :0 app/a; chmod g+w app/a", "app", ""},
+		"a plain file of root's group":     {"mv cron.d/a app; chown :0 app/a; chmod g+w app/a", "app", writes},
+		"a user's file in /tmp":            {"chmod 1777 app; mkdir crontabs; mv cron.d/a app; chown 12345 app/a; ln -s ../app/a crontabs", "crontabs", owns},
 		"a personal file as Debian has it": {"mv cron.d crontabs; chown 12345:102 crontabs/a; chmod 600 crontabs/a", "crontabs", ""},
 	} {
 		if strings.Contains(tt.script, "chown") && os.Geteuid() != 0 {

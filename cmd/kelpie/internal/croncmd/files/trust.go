@@ -39,11 +39,11 @@ func wrongOwner(path string) error {
 	return fmt.Errorf("is refused, since another user owns %s and could change the commands; give it to root, or to the user of the agent", path)
 }
 
-// checkMode is lenient with plain files: laptops give each user a group that may write, and
+// checkMode is lenient with plain files: laptops give each user but root a group that may write, and
 // containers mount read-only folders with the mode 777.
 func (r rules) checkMode(path string, info fs.FileInfo) error {
 	others := info.Mode().Perm() & 0o022
-	if r.sort == crontab.Plain && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {
+	if r.sort == crontab.Plain && os.Geteuid() != 0 && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {
 		others &^= 0o020
 	}
 	if others == 0 || r.sort == crontab.Plain && errors.Is(unix.Access(path, unix.W_OK), syscall.EROFS) {
@@ -65,6 +65,8 @@ func checkFolder(folder string) error {
 	return r.checkMode(folder, info)
 }
 
+func isFile(info fs.FileInfo) bool { return !info.IsDir() && info.Mode()&fs.ModeSymlink == 0 }
+
 // maxLinks is what Linux follows.
 const maxLinks = 40
 
@@ -72,6 +74,7 @@ const maxLinks = 40
 // such as /tmp is safe if only the owner of an entry can replace it.
 func checkWay(path string, r rules) error {
 	at, left := "/", strings.Split(path, "/")
+	isShared := map[string]bool{} // folders in which others can replace their own entries
 	for links := 0; len(left) > 0; {
 		next := filepath.Join(at, left[0]) // at has no links, so this is right for .. too
 		left = left[1:]
@@ -79,15 +82,18 @@ func checkWay(path string, r rules) error {
 		switch {
 		case err != nil:
 			return err
-		case !info.IsDir() && info.Mode()&fs.ModeSymlink == 0:
-			return nil
-		case !IsTrusted(ownerOf(info)):
+		case !IsTrusted(ownerOf(info)) && (!isFile(info) || isShared[at]):
 			return wrongOwner(next)
+		case isFile(info) && len(left) > 0:
+			return syscall.ENOTDIR
+		case isFile(info):
+			return nil
 		case info.IsDir():
-			if err := r.checkMode(next, info); err != nil && info.Mode()&fs.ModeSticky == 0 {
+			err := r.checkMode(next, info)
+			if err != nil && info.Mode()&fs.ModeSticky == 0 {
 				return err
 			}
-			at = next
+			at, isShared[next] = next, err != nil
 			continue
 		}
 		target, err := os.Readlink(next)

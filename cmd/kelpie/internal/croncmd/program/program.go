@@ -60,6 +60,9 @@ func New(l crontab.Line, due time.Time) (*Program, error) {
 
 // start runs a program in its own session. As in cron, it also runs if its user cannot enter the home folder.
 func (p *Program) start(args []string, input string, output *os.File) (cmd *exec.Cmd, err error) {
+	if err := awaitFolder(p.dir, folderWait, askFileSystem); err != nil {
+		return nil, err
+	}
 	child.CloseInherited()
 	for _, dir := range []string{p.dir, "/"} {
 		cmd = &exec.Cmd{

@@ -31,7 +31,7 @@ const (
 )
 
 // FaultsKind is the kind of the schedule that reports faults, so no line can have this name.
-const FaultsKind = "crontab"
+const FaultsKind = cronqueue.FaultsKind
 
 const (
 	maxName  = 100
@@ -113,10 +113,15 @@ func (h Host) Lines(look Look) (all []Line) {
 			j.inCron[jobOf(l)] = append(j.inCron[jobOf(l)], f.Path)
 		}
 	}
-	for _, f := range look.Files {
-		all = append(all, j.file(f)...)
+	byFile := make([][]Line, len(look.Files))
+	for _, isTrusted := range []bool{true, false} { // a user's own file must not take the names of other lines
+		for i, f := range look.Files {
+			if files.IsTrusted(f.Owner) == isTrusted {
+				byFile[i] = j.file(f)
+			}
+		}
 	}
-	return all
+	return slices.Concat(byFile...)
 }
 
 func (j *judge) file(f files.File) (all []Line) {
@@ -140,6 +145,9 @@ func (j *judge) file(f files.File) (all []Line) {
 		l := Line{Line: parsed, File: f.Path, Modified: f.Modified, Schedule: parsed.Name + "." + j.Name, Queue: cronqueue.Of(j.Name)}
 		if l.OnAny {
 			l.Schedule, l.Queue = l.Name, cronqueue.Shared
+		}
+		if l.OnAny && l.Fault == "" && f.Fault == "" && !j.OnlyTest && !files.IsTrusted(f.Owner) {
+			l.Fault = "on=any sets a schedule of all hosts, so its file must belong to root"
 		}
 		l.Zone = cmp.Or(l.Zone, j.zone)
 		l.State, l.Fault = j.decide(l)
