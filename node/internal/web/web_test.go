@@ -1,9 +1,14 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
 func TestParseBasePath(t *testing.T) {
@@ -35,6 +40,26 @@ func TestRestoreBasePath(t *testing.T) {
 			http.StripPrefix(tt.strippedByRouter, RestoreBasePath("/jobs", next)).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", tt.sent, nil))
 			if got != tt.want {
 				t.Errorf("%q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+func TestOnlyTheStreamOfAPersonEndsAfterFiveMinutes(t *testing.T) {
+	t.Parallel()
+	for user, want := range map[string]time.Duration{"ada": 5 * time.Minute, "": time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			stopping, stop := context.WithTimeout(t.Context(), time.Hour)
+			defer stop()
+			r, began := httptest.NewRequest(http.MethodGet, "/", nil), time.Now()
+			if user != "" {
+				r.Header.Set(access.UserHeader, user)
+			}
+			ctx, end := UntilStop(stopping, httptest.NewRecorder(), r)
+			defer end()
+			<-ctx.Done()
+			if time.Since(began) != want {
+				t.Errorf("the stream of %q has ended after %v", user, time.Since(began))
 			}
 		})
 	}
