@@ -8,7 +8,7 @@ go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume edits
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
 chaos      crash-loop delayed-kills machine-loss machine-sickness machine-disks machine-full-boots machine-stops machine-calm
-chaos      machine-files machine-slow-replica output output-failover
+chaos      machine-files machine-slow-replica output output-failover kills-many
 clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -137,6 +138,17 @@ func RetryAfter(d time.Duration, err error) error { return store.RetryAfter(d, e
 // Discard is an error for a handler to return: the attempt failed because of err, and the
 // job is dead at once, whatever attempts it has left.
 func Discard(err error) error { return store.Discard(err) }
+
+// Each is an error for a handler of node.HandleMany to return. It has the errors of some jobs, by their
+// index in the call, and the other jobs complete. Each returns nil if there is no error.
+func Each(errs map[int]error) error {
+	errs = maps.Clone(errs)
+	maps.DeleteFunc(errs, func(_ int, err error) bool { return err == nil })
+	if len(errs) == 0 {
+		return nil
+	}
+	return store.JobErrors(errs)
+}
 
 // Outcome is what the error of a handler asks for.
 //

@@ -18,6 +18,7 @@ import (
 // Worker runs the jobs of one node process and writes its ledger. It is safe for
 // concurrent use.
 type Worker struct {
+	dir     string // of the run
 	node    string
 	name    string // of this process in client.jsonl, unique in the run
 	failing string // while this file exists, every attempt fails
@@ -42,7 +43,7 @@ func Open(dir, node string, jobs *queue.Client) (*Worker, error) {
 		return nil, errors.Join(err, ledger.Close())
 	}
 	name := process + "-" + strconv.FormatInt(history.Now(), 36) // a long run may use a process id twice
-	return &Worker{node: node, name: name, failing: history.FailingFile(dir, node), jobs: jobs, ledger: ledger, calls: calls}, nil
+	return &Worker{dir: dir, node: node, name: name, failing: history.FailingFile(dir, node), jobs: jobs, ledger: ledger, calls: calls}, nil
 }
 
 // Close closes the files. No handler may run any more.

@@ -12,12 +12,12 @@ var nodeScenarios = []Scenario{
 		Name: "kills", Cases: []string{"C002", "C035"},
 		Says:     "kill -9 of a node that holds jobs, every 2 to 5 s until 15 kills have hit running jobs: no job is lost, and the jobs soon run on other nodes",
 		Settings: cluster(5, 20_000, 0), Bars: soonElsewhere,
-		plan: func(p *planner) {
-			for p.next(2*sec, 5*sec) && len(p.faults) < 16 {
-				p.add(history.Fault{Kind: "kill", Aim: "holder", For: p.between(0, 4*sec)})
-			}
-			p.needs["kills mid-job"] = max(1, len(p.faults)-1)
-		},
+		plan: killHolders,
+	},
+	{
+		Name: "kills-many", Says: "the same with handlers that take 5 jobs in a call",
+		Settings: cluster(5, 10_000, 0, inCalls(5)), Bars: soonElsewhere,
+		plan: killHolders,
 	},
 	{
 		Name: "sweeper-kills", Cases: []string{"C001", "C154"},
@@ -105,4 +105,16 @@ var nodeScenarios = []Scenario{
 // termKill is a kill in the middle of a drain.
 func termKill(p *planner, _ int) history.Fault {
 	return history.Fault{Kind: "term-kill", Aim: "holder", For: sec, Delay: p.between(0, 1500*ms)}
+}
+
+func killHolders(p *planner) {
+	for p.next(2*sec, 5*sec) && len(p.faults) < 16 {
+		p.add(history.Fault{Kind: "kill", Aim: "holder", For: p.between(0, 4*sec)})
+	}
+	p.needs["kills mid-job"] = max(1, len(p.faults)-1)
+}
+
+// inCalls plans no timeouts: they would end the other jobs of a call, which have plans of their own.
+func inCalls(size int) option {
+	return func(s *history.Settings) { s.Work.CallSize, s.Work.Overrun = size, 0 }
 }

@@ -55,6 +55,7 @@ type call struct {
 
 	leaving string // Kelpie-Leaving
 	slots   string // Kelpie-Slots
+	callID  string // Kelpie-Call
 }
 
 // exchange is a call that the proxy is handling.
@@ -104,7 +105,7 @@ func (p *proxy) serve(node int, w http.ResponseWriter, r *http.Request) {
 	x := &exchange{proxy: p, w: w, r: r}
 	p.mu.Lock()
 	x.call = call{node: node, route: route, key: r.Header.Get("Idempotency-Key"), body: string(body), at: time.Now()}
-	x.leaving, x.slots = r.Header.Get("Kelpie-Leaving"), r.Header.Get("Kelpie-Slots")
+	x.leaving, x.slots, x.callID = r.Header.Get("Kelpie-Leaving"), r.Header.Get("Kelpie-Slots"), r.Header.Get("Kelpie-Call")
 	x.index, x.changed = len(p.log), p.changed
 	p.log = append(p.log, x.call)
 	handler := p.handler

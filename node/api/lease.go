@@ -108,7 +108,8 @@ func leaseRoutes() []route {
 		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
 		doc: "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted. " +
 			"A failure after the deadline gets the reason timeout. Released jobs keep their order and go before those of earlier calls, " +
-			"so release over 100 jobs in several calls, the newest first.",
+			"so release over 100 jobs in several calls, the newest first. " +
+			"If a handler has taken many jobs at once, send their failures with the header Kelpie-Call, a unique ID of up to 64 bytes: they count once for circuit breakers.",
 		roles: needs(access.Work), body: []leaseSettlement{}, example: `[{"lease":"` + example + `","outcome":"completed"}]`, answers: statuses, serve: settle,
 		finishesLeases: true,
 		maxBody:        3 << 20, // enough for the most that one attempt can add, as base64
@@ -261,6 +262,8 @@ func heartbeat(c *call) error {
 	return c.replyStatuses(func(i int) pull.Lease { return leases[i] }, acks, err)
 }
 
+const maxCallID = 64 // bytes of Kelpie-Call that count
+
 func settle(c *call) error {
 	body, err := c.readBody()
 	if err != nil {
@@ -270,6 +273,11 @@ func settle(c *call) error {
 	if all == nil {
 		if all, err = c.readSettlements(body); err != nil {
 			return err
+		}
+		call := c.r.Header.Get("Kelpie-Call")
+		call = strings.Clone(call[:min(len(call), maxCallID)])
+		for i := range all {
+			all[i].Call = call
 		}
 	}
 	acks, err := c.source.Workers.Settle(c.ctx, all)

@@ -3,11 +3,11 @@ package queuetest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/many"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -62,11 +62,11 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 	switch {
 	case err != nil:
 		t.Fatalf("queuetest: %v", err)
-	case o == nil:
+	case len(o) == 0:
 		t.Fatalf("no job of kind %s is due; %s", kind.Name(), s.contents(t, kind.Name()))
 	}
 	s.settle(t)
-	return *o
+	return o[0]
 }
 
 // Handled is a kind with its handler, for Drain.
@@ -74,11 +74,15 @@ type Handled struct {
 	kind    string
 	handler queue.Handler
 	once    bool // the kind is defined with one attempt
+
+	// Only from OnMany.
+	size   int
+	gather func(many.Options) (h queue.Handler, flush func())
 }
 
 // On pairs a kind with its handler.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
-	return Handled{kind.Name(), kind.Handler(h), kind.Options().MaxAttempts == 1}
+	return Handled{kind: kind.Name(), handler: kind.Handler(h), once: kind.Options().MaxAttempts == 1}
 }
 
 // maxDrain is the maximum number of jobs that one Drain runs.
@@ -100,8 +104,8 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 		if err != nil {
 			t.Fatalf("queuetest: %v", err)
 		}
-		if o != nil {
-			all, last = append(all, *o), o.Queue
+		if len(o) > 0 {
+			all, last = append(all, o...), o[0].Queue
 		} else if !s.settle(t) { // only now, so that a batch needs few passes
 			return all
 		}
@@ -110,9 +114,9 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	return nil
 }
 
-// work runs the next due job of these kinds. It returns nil if there is none. likely is a queue
+// work runs the next due job of these kinds, or the next call of OnMany. It returns nil if there is none. likely is a queue
 // that probably has such a job, or empty.
-func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (*Outcome, error) {
+func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) ([]Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
 		return nil, err
@@ -126,16 +130,24 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 		if err != nil {
 			return nil, err
 		}
-		if c != nil {
-			if handlers[c.Kind].once {
-				store.LimitToOne(c)
-			}
-			valid, stale, err := s.split(ctx, c)
-			if err != nil {
-				return nil, err
-			}
-			return s.run(t, ctx, valid, stale, store.Chain(handlers[c.Kind].handler, s.middleware), false)
+		if c == nil {
+			continue
 		}
+		k := handlers[c.Kind]
+		if k.once {
+			store.LimitToOne(c)
+		} else if k.gather != nil && !s.overlap {
+			return s.runMany(t, ctx, c, k)
+		}
+		valid, stale, err := s.split(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		o, err := s.run(t, ctx, valid, stale, store.Chain(k.handler, s.middleware), false)
+		if err != nil {
+			return nil, err
+		}
+		return listOf(t, o), nil
 	}
 	return nil, nil
 }
@@ -252,12 +264,6 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 	}
 	if o.State == queue.Delayed {
 		o.Delay = (result.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
-	}
-	if p, ok := errors.AsType[*queue.PanicError](returned); ok && p.Stack == nil && (t.Failed() || t.Skipped()) { // the handler called t.Fatal or t.Skip
-		if !t.Failed() {
-			t.SkipNow()
-		}
-		t.FailNow()
 	}
 	return o, nil
 }

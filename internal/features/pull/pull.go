@@ -124,6 +124,7 @@ type Settlement struct {
 	HoldGroup   time.Duration // as in Info.HoldGroup
 	Interrupted bool          // with Release: the handler had started, and its worker stops
 	Waits       bool          // Err is a store.Wait
+	Call        string        // see store.SetCall
 }
 
 // Lease names one attempt of a job. It is not signed: Redis compares the token.

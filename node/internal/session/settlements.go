@@ -164,6 +164,9 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt, back t
 	c.MarkReported()
 	c.SetSpan(s.Span)
 	c.HoldGroup(s.HoldGroup)
+	if s.Call != "" && s.Crash == nil { // a crash counts for each job
+		store.SetCall(c, s.Call)
+	}
 	switch {
 	case s.Release && s.Interrupted: // a worker that leaves a draining node tells another one
 		_, leasedBy := store.SplitToken(c.Token())

@@ -178,7 +178,11 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 		closeAll()
 		return nil, err
 	}
-	node.Handle(n, load.Kind, worker.Handle)
+	if size := worker.CallSize(); size > 0 {
+		node.HandleMany(n, load.Kind, node.Many{Size: size}, worker.HandleMany)
+	} else {
+		node.Handle(n, load.Kind, worker.Handle)
+	}
 	return func() {
 		_ = worker.Close()
 		closeAll()

@@ -1,0 +1,105 @@
+package many
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// run calls the handler, and gives each member its error.
+func (h *Handler[In]) run(all []*member[In]) {
+	var members []*member[In]
+	for _, m := range all {
+		m.err = context.Cause(m.ctx)
+		if m.err == nil {
+			members = append(members, m)
+		}
+	}
+	if len(members) == 0 {
+		return
+	}
+	slices.SortFunc(members, func(a, b *member[In]) int { return cmp.Compare(a.claim.Fence, b.claim.Fence) })
+	id, jobs := uuid.NewString(), make([]*queue.Job[In], len(members))
+	for i, m := range members {
+		store.SetCall(m.claim, id)
+		jobs[i] = m.job
+	}
+	ctx, release := contextOf(h.o.Values(), members)
+	defer release()
+	errOf := forAll(&queue.PanicError{Value: "the handler ended its goroutine (runtime.Goexit)"})
+	defer func() {
+		if v := recover(); v != nil {
+			errOf = forAll(&queue.PanicError{Value: v, Stack: debug.Stack()})
+		}
+		for i, m := range members {
+			m.err = errOf(i)
+		}
+	}()
+	err := h.call(ctx, jobs)
+	errOf = split(err, len(members), context.Cause(ctx))
+}
+
+// forAll gives all jobs the same error.
+func forAll(err error) func(int) error { return func(int) error { return err } }
+
+// split returns the error of each job of a call. cause is why the call's context has ended, or nil.
+func split(err error, jobs int, cause error) func(index int) error {
+	each, isEach := errors.AsType[store.JobErrors](err)
+	if !isEach {
+		if outcome, _ := queue.OutcomeOf(err); outcome == queue.OutcomeDead && jobs > 1 {
+			err = errors.New(err.Error()) // nobody knows which job is at fault
+		}
+		return forAll(store.CutShort(cause, err))
+	}
+	for i := range each {
+		if i < 0 || i >= jobs {
+			return forAll(fmt.Errorf("queue.Each names the index %d, but the call has %d jobs", i, jobs))
+		}
+	}
+	return func(i int) error { return store.CutShort(cause, each[i]) }
+}
+
+// contextOf returns the context of a call. It ends with the first context of a member, but a cancel
+// ends it only if no other job is left.
+func contextOf[In any](values context.Context, members []*member[In]) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(values)
+	var left atomic.Int64
+	left.Store(int64(len(members)))
+	stops := make([]func() bool, len(members))
+	first, _ := members[0].ctx.Deadline()
+	for i, m := range members {
+		if at, has := m.ctx.Deadline(); has && (first.IsZero() || at.Before(first)) {
+			first = at
+		}
+		stops[i] = context.AfterFunc(m.ctx, func() {
+			cause := context.Cause(m.ctx)
+			if at, _ := m.ctx.Deadline(); cause == queue.ErrTimeout && time.Now().After(at) {
+				return // the deadline below ends the context, and gives it the right Err
+			}
+			if !errors.Is(cause, queue.ErrCancelled) || left.Add(-1) == 0 {
+				cancel(cause)
+			}
+		})
+	}
+	stopTimer := func() {}
+	if !first.IsZero() {
+		ctx, stopTimer = context.WithDeadlineCause(ctx, first, queue.ErrTimeout)
+	}
+	return ctx, func() {
+		for _, stop := range stops {
+			stop()
+		}
+		stopTimer()
+		cancel(nil)
+	}
+}

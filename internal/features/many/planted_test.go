@@ -1,0 +1,23 @@
+package many
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+func TestPlantedBugsAreFound(t *testing.T) {
+	testkit.Slow(t)
+	for test, bug := range map[string]testkit.Edit{
+		"TestEachJobGetsItsOutcome":  {File: "call.go", Old: "m.err = errOf(i)", New: "m.err = errOf(i + 1)"},
+		"TestNoJobEndsBeforeItsCall": {File: "list.go", Old: "case <-l.returned:", New: "case <-l.closed:\nreturn nil"},
+		"TestAStopStartsTheCall":     {File: "list.go", Old: "if store.IsLeaving(first) {", New: "if store.IsLeaving(first) && false {"},
+	} {
+		tests := testkit.BuildTests(t, testkit.Must(testkit.Apply(".", bug)))
+		if said, _ := exec.Command(tests, "-test.run", test).CombinedOutput(); !strings.Contains(string(said), "--- FAIL: "+test) {
+			t.Errorf("%s passes with %q:\n%s", test, bug.New, said)
+		}
+	}
+}

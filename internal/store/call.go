@@ -1,0 +1,42 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+)
+
+// This file has what a claim needs in a handler of many jobs. See package many.
+
+// SetCall notes that the job is in a call with this ID. All failures of one call count once for circuit breakers.
+func SetCall(c *Claim, id string) { c.change(func(o *output) { o.call = id }) }
+
+// CallOf returns what SetCall has noted, or "".
+func CallOf(c *Claim) (id string) {
+	c.inspect(func(o *output) { id = o.call })
+	return id
+}
+
+var errSaveInCall = Discard(errors.New("a handler of many jobs cannot save, load or wait: that may end the attempt of one job, but its call goes on"))
+
+// IsLeaving reports that the node of an attempt drains or stops.
+func IsLeaving(c *Claim) bool { return c.runner != nil && c.runner.Timing().IsLeaving }
+
+// CutShort returns the error for each job of a call that has failed with err after its context had ended.
+// Only a timeout spends an attempt, as for a single job.
+func CutShort(cause, err error) error {
+	switch {
+	case err == nil:
+	case errors.Is(cause, ErrShutdown):
+		return &handlerResult{verb: OutcomeRelease, err: cause, stopped: true}
+	case errors.Is(cause, ErrSessionLost):
+		return &handlerResult{verb: OutcomeRelease, err: cause}
+	case errors.Is(cause, ErrTimeout) && !errors.Is(err, ErrTimeout):
+		return fmt.Errorf("%w: %w", ErrTimeout, err)
+	}
+	return err
+}
+
+// JobErrors has the errors of some jobs of a call, by their index. See queue.Each.
+type JobErrors map[int]error
+
+func (e JobErrors) Error() string { return fmt.Sprintf("%d jobs of the call have failed", len(e)) }

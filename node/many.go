@@ -1,0 +1,85 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/features/many"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Many says how HandleMany gathers jobs.
+type Many struct {
+	Size int           // the most jobs in one call, 2 to 1,000; each needs one of Config.Workers
+	Wait time.Duration // how long the first job of a call waits for others; default 50 ms, at most a minute
+}
+
+const (
+	defaultManyWait = 50 * time.Millisecond
+	limitCheckEvery = time.Minute
+)
+
+// HandleMany is Handle for a handler that takes several jobs in one call, such as rows for one INSERT.
+// The call starts when it has m.Size jobs, m.Wait after its first job, or when the node stops.
+//
+// Returning nil completes all jobs, and an error fails all. queue.Each gives an error to some of them.
+// Each job keeps its own attempts, timeout and middleware. Its last attempt gets a call of its own, so a
+// job that fails every call makes no other job dead.
+//
+// The context ends at the first timeout of a job, or as that of Handle when the node stops or may have been
+// declared dead. A cancel ends it only if all jobs are cancelled. It has no values from middleware.
+// Job.Save, Load, WaitFor and queue.Once return an error.
+func HandleMany[In any](n *Node, kind queue.Kind[In], m Many, h func(context.Context, []*queue.Job[In]) error) {
+	m.Wait = cmp.Or(m.Wait, defaultManyWait)
+	if err := many.Check(m.Size, m.Wait); err != nil {
+		n.faults = append(n.faults, Fault{Text: fmt.Sprintf("kind %q: %v", kind.Name(), err)})
+	}
+	if kind.Options().MaxAttempts == 1 {
+		n.log.Warn().Str("kind", kind.Name()).Msg("this kind has one attempt, so each of its calls gets only one job")
+	}
+	limits := &callLimits{node: n, size: m.Size}
+	handler := many.New(kind, h, many.Options{Size: limits.sizeFor, Wait: m.Wait, Short: limits.check, Values: func() context.Context { return n.values }})
+	register(n, kind, handler.Handle, h == nil)
+}
+
+// callLimits finds what keeps the calls of one kind from being full, and warns of it once.
+type callLimits struct {
+	node *Node
+	size int
+
+	slotsWarning, limitWarning sync.Once
+	checkedAt                  atomic.Int64 // Unix time in ns
+}
+
+// sizeFor returns the size of a call, which needs a slot for each job.
+func (l *callLimits) sizeFor(c *queue.Claim) int {
+	slots, setting := l.node.pool.SlotsFor(c.Queue, c.Kind)
+	if slots < l.size {
+		l.slotsWarning.Do(func() {
+			l.node.log.Warn().Str("kind", c.Kind).Msgf("calls get at most %d jobs, not %d: raise %s", slots, l.size, setting)
+		})
+	}
+	return min(slots, l.size)
+}
+
+// check looks whether the queue's limit is why a call is not full.
+func (l *callLimits) check(c *queue.Claim, size int) {
+	now, last := time.Now().UnixNano(), l.checkedAt.Load()
+	if time.Duration(now-last) < limitCheckEvery || !l.checkedAt.CompareAndSwap(last, now) {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), conns.CallTimeout)
+		defer cancel()
+		if q, err := l.node.redis.Data.Store().DescribeOne(ctx, c.Queue); err == nil && q.Limit > 0 && int(q.Limit) < size {
+			l.limitWarning.Do(func() {
+				l.node.log.Warn().Str("kind", c.Kind).Msgf("queue %s has a limit of %d, so each call waits in vain for %d jobs: lower Many.Size", c.Queue, q.Limit, size)
+			})
+		}
+	}()
+}

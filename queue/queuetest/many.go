@@ -1,0 +1,84 @@
+package queuetest
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/features/many"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// OnMany is On for a handler of node.HandleMany. Drain gives it up to size due jobs of one queue in a
+// call, and does not wait for more. With Overlap, and in the repeats of Twice, each job runs alone.
+func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*queue.Job[In]) error) Handled {
+	gather := func(o many.Options) (queue.Handler, func()) {
+		o.Wait, o.Values = math.MaxInt64, context.Background
+		handler := many.New(kind, h, o)
+		return handler.Handle, handler.Flush
+	}
+	alone, _ := gather(many.Options{Size: func(*queue.Claim) int { return 1 }})
+	return Handled{kind: kind.Name(), handler: alone, once: kind.Options().MaxAttempts == 1, size: size, gather: gather}
+}
+
+// claimMore returns first and the due jobs that can share its call.
+func (s *Space) claimMore(ctx context.Context, first *queue.Claim, k Handled) ([]*queue.Claim, error) {
+	claims := []*queue.Claim{first}
+	for len(claims) < k.size {
+		c, err := s.claim(ctx, first.Queue, map[string]Handled{k.kind: k}, true)
+		if c == nil {
+			return claims, err
+		}
+		claims = append(claims, c)
+	}
+	return claims, nil
+}
+
+// runMany runs a job in one call with the due jobs of its kind.
+func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k Handled) ([]Outcome, error) {
+	claims, err := s.claimMore(ctx, first, k)
+	if err != nil {
+		return nil, err
+	}
+	var size atomic.Int64
+	size.Store(math.MaxInt32)
+	joined := make(chan struct{}, 1)
+	h, flush := k.gather(many.Options{Size: func(*queue.Claim) int { return int(size.Load()) }, Joined: func() { notify(joined) }})
+	outcomes, errs := make([]*Outcome, len(claims)), make([]error, len(claims))
+	var running sync.WaitGroup
+	for i, c := range claims {
+		ended := make(chan struct{})
+		running.Go(func() {
+			defer close(ended)
+			outcomes[i], errs[i] = s.run(t, ctx, c, nil, store.Chain(h, s.middleware), false)
+		})
+		select {
+		case <-joined:
+		case <-ended: // it ran alone, or never came to the handler
+		}
+	}
+	size.Store(1)
+	flush()
+	running.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return listOf(t, outcomes...), nil
+}
+
+// listOf ends the test if a handler has called t.Fatal or t.Skip.
+func listOf(t testing.TB, outcomes ...*Outcome) (all []Outcome) {
+	for _, o := range outcomes {
+		if p, ok := errors.AsType[*queue.PanicError](o.Err); ok && p.Stack == nil && t.Failed() {
+			t.FailNow()
+		} else if ok && p.Stack == nil && t.Skipped() {
+			t.SkipNow()
+		}
+		all = append(all, *o)
+	}
+	return all
+}
