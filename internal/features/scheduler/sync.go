@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -131,11 +132,15 @@ func (s Sync) checkNames(all map[string]store.ScheduleRecord) error {
 // schedule that it removes, so that the pause survives a rollback and the next rollout.
 func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, owned []string, now int64, done *Synced) map[string]store.ScheduleRecord {
 	writes := map[string]store.ScheduleRecord{}
+	removed := slices.DeleteFunc(owned, func(name string) bool {
+		return s.RemoveOnly != nil && !slices.Contains(s.RemoveOnly, name) || slices.ContainsFunc(s.Schedules, func(d store.ScheduleDefinition) bool { return d.Name == name })
+	})
 	for _, d := range s.Schedules {
 		r := all[d.Name]
 		switch {
 		case r.Name == "":
-			r.Paused, done.Added = slices.Contains(app.Paused, d.Name), append(done.Added, d)
+			replacesPaused := slices.ContainsFunc(removed, func(name string) bool { return all[name].Paused && isSameLine(all[name].ScheduleDefinition, d) })
+			r.Paused, done.Added = replacesPaused || slices.Contains(app.Paused, d.Name), append(done.Added, d)
 		case reflect.DeepEqual(r.ScheduleDefinition, d):
 			done.Unchanged = append(done.Unchanged, d)
 		default:
@@ -148,15 +153,20 @@ func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, ow
 		writes[d.Name] = r
 	}
 	app.Paused = slices.DeleteFunc(app.Paused, func(name string) bool { return writes[name].Name != "" })
-	for _, name := range owned {
-		if r := all[name]; writes[name].Name == "" && (s.RemoveOnly == nil || slices.Contains(s.RemoveOnly, name)) {
-			writes[name], done.Removed = store.ScheduleRecord{}, append(done.Removed, r.ScheduleDefinition)
-			if r.Paused {
-				app.Paused = append(app.Paused, name)
-			}
+	for _, name := range removed {
+		writes[name], done.Removed = store.ScheduleRecord{}, append(done.Removed, all[name].ScheduleDefinition)
+		if all[name].Paused {
+			app.Paused = append(app.Paused, name)
 		}
 	}
 	return writes
+}
+
+// isSameLine reports whether two schedules may be one line of a crontab, before and after an edit of its
+// command. Unless the line has a name, that of its schedule is FILE.COMMAND.HOST.
+func isSameLine(a, b store.ScheduleDefinition) bool {
+	file, _, _ := strings.Cut(a.Name, ".")
+	return cronqueue.Is(a.Queue) && a.Queue == b.Queue && a.Cron == b.Cron && strings.HasPrefix(b.Name, file+".")
 }
 
 // conflict is a queue.ErrWrongState with its own text.

@@ -52,6 +52,7 @@ func TestOnlyTheStreamOfAPersonEndsAfterFiveMinutes(t *testing.T) {
 			stopping, stop := context.WithTimeout(t.Context(), time.Hour)
 			defer stop()
 			r, began := httptest.NewRequest(http.MethodGet, "/", nil), time.Now()
+			r.Header.Set("Authorization", "Bearer of-the-proxy")
 			if user != "" {
 				r.Header.Set(access.UserHeader, user)
 			}

@@ -142,8 +142,8 @@ type syncRequest struct {
 }
 
 type syncAnswer struct {
-	Outdated                bool
-	Added, Changed, Removed []string
+	Outdated                        bool
+	Added, Changed, Removed, Paused []string
 }
 
 // revisionAt lets the newest file win.
@@ -176,7 +176,6 @@ func (s *syncer) syncHost(from *lines) error {
 }
 
 func (s *syncer) sync(app string, r syncRequest, from *lines) (answer syncAnswer, _ error) {
-	paused := s.pausedAmong(r.RemoveOnly)
 	sent := awaitSafeMoment(s.ctx, from)
 	if err := s.client.Load().call(s.ctx, request{method: http.MethodPut, path: "/apps/" + app + "/schedules", in: r, out: &answer}); err != nil {
 		return answer, err
@@ -187,7 +186,7 @@ func (s *syncer) sync(app string, r syncRequest, from *lines) (answer syncAnswer
 	case len(answer.Added)+len(answer.Changed)+len(answer.Removed) > 0:
 		s.Log.Info().Strs("added", answer.Added).Strs("changed", answer.Changed).Strs("removed", answer.Removed).Msg("set the schedules")
 	}
-	active := s.keepPauses(answer.Added, paused, from.all)
+	active := slices.DeleteFunc(slices.Clone(answer.Added), func(name string) bool { return slices.Contains(answer.Paused, name) })
 	if len(answer.Removed) == 0 || app == cronqueue.Agent(s.Host.Name) && !s.IsShared { // else another agent may have run a line under its former name
 		s.catchUp(active, from, sent)
 	}
