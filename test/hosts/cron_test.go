@@ -16,7 +16,8 @@ import (
 
 // recordingShell prints what a line gets, and runs nothing.
 const recordingShell = `#!/bin/sh
-echo "$(id -un) [$(id -Gn)] fds $(for n in 3 4 5 6 7 8 9; do [ ! -L /proc/$$/fd/$n ] || printf "$n "; done)in $PWD: $2"
+for n in 3 4 5 6 7 8 9; do [ ! -L /proc/$$/fd/$n ] || open="$open$n "; done
+echo "$(id -un) [$(id -Gn)] fds ${open}in $PWD: $2"
 env
 cat
 `
