@@ -8,8 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/kelpiehq/kelpie/internal/features/many"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
+	"github.com/kelpiehq/kelpie/node/internal/slots"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -42,15 +46,17 @@ func HandleMany[In any](n *Node, kind queue.Kind[In], m Many, h func(context.Con
 	if kind.Options().MaxAttempts == 1 {
 		n.log.Warn().Str("kind", kind.Name()).Msg("this kind has one attempt, so each of its calls gets only one job")
 	}
-	limits := &callLimits{node: n, size: m.Size}
+	limits := &callLimits{size: m.Size, pool: n.pool, log: &n.log, store: func() *store.Store { return n.redis.Data.Store() }}
 	handler := many.New(kind, h, many.Options{Size: limits.sizeFor, Wait: m.Wait, Short: limits.check, Values: func() context.Context { return n.values }})
 	register(n, kind, handler.Handle, h == nil)
 }
 
 // callLimits finds what keeps the calls of one kind from being full, and warns of it once.
 type callLimits struct {
-	node *Node
-	size int
+	size  int
+	pool  *slots.Pool
+	log   *zerolog.Logger
+	store func() *store.Store // only while the node runs
 
 	slotsWarning, limitWarning sync.Once
 	checkedAt                  atomic.Int64 // Unix time in ns
@@ -58,13 +64,13 @@ type callLimits struct {
 
 // sizeFor returns the size of a call, which needs a slot for each job.
 func (l *callLimits) sizeFor(c *queue.Claim) int {
-	slots, setting := l.node.pool.SlotsFor(c.Queue, c.Kind)
-	if slots < l.size {
+	most, setting := l.pool.SlotsFor(c.Queue, c.Kind)
+	if most < l.size {
 		l.slotsWarning.Do(func() {
-			l.node.log.Warn().Str("kind", c.Kind).Msgf("calls get at most %d jobs, not %d: raise %s", slots, l.size, setting)
+			l.log.Warn().Str("kind", c.Kind).Msgf("calls get at most %d jobs, not %d: raise %s", most, l.size, setting)
 		})
 	}
-	return min(slots, l.size)
+	return min(most, l.size)
 }
 
 // check looks whether the queue's limit is why a call is not full.
@@ -76,9 +82,9 @@ func (l *callLimits) check(c *queue.Claim, size int) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), conns.CallTimeout)
 		defer cancel()
-		if q, err := l.node.redis.Data.Store().DescribeOne(ctx, c.Queue); err == nil && q.Limit > 0 && int(q.Limit) < size {
+		if q, err := l.store().DescribeOne(ctx, c.Queue); err == nil && q.Limit > 0 && int(q.Limit) < size {
 			l.limitWarning.Do(func() {
-				l.node.log.Warn().Str("kind", c.Kind).Msgf("queue %s has a limit of %d, so each call waits in vain for %d jobs: lower Many.Size", c.Queue, q.Limit, size)
+				l.log.Warn().Str("kind", c.Kind).Msgf("queue %s has a limit of %d, so each call waits in vain for %d jobs: lower Many.Size", c.Queue, q.Limit, size)
 			})
 		}
 	}()

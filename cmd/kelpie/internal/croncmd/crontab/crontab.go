@@ -149,7 +149,7 @@ func readSetting(text string) (name, value string, ok bool) {
 	if m == nil {
 		return "", "", false
 	}
-	return unquote(m[1]), unquote(m[2]), true
+	return unquote(m[1]), strings.TrimRight(unquote(m[2]), " \t"), true // Debian trims also inside of quotes
 }
 
 func unquote(text string) string {

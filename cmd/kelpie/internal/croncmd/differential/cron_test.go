@@ -36,8 +36,9 @@ cp -a "$1/crontabs" /var/spool/cron
 exec env -i "$2" -f`
 
 var (
-	timesOfJob = regexp.MustCompile(`^(@\w+|[*\d]\S*(\s+\S+){4})`)
-	ownUsers   = strings.NewReplacer("postgres", "daemon", "www-data", "nobody", "/opt/ops/no-user", "bin")
+	timesOfJob          = regexp.MustCompile(`^(@\w+|[*\d]\S*(\s+\S+){4})`)
+	blanksBeforeCommand = regexp.MustCompile(`^(2\n-c\n)[ \t]+`) // cron passes them on, and a shell skips them
+	ownUsers            = strings.NewReplacer("postgres", "daemon", "www-data", "nobody", "/opt/ops/no-user", "bin")
 )
 
 // numbered lets each job of a text fire each minute, and gives it a variable with its name.
@@ -102,6 +103,7 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 			name, _ := l.Getenv("LINE")
 			record := filepath.Join(records, name+".txt")
 			ofCron := strings.ReplaceAll(string(testkit.Must(os.ReadFile(record))), "\r", "") // only cron passes it on
+			ofCron = blanksBeforeCommand.ReplaceAllString(ofCron, "$1")
 			testkit.Check(t, os.Remove(record))
 			testkit.Must(testkit.Must(program.New(l, time.Now())).Run(t.Context(), io.Discard, time.Second))
 			if own := string(testkit.Must(os.ReadFile(record))); own != ofCron {
