@@ -116,11 +116,13 @@ func (c *client) call(ctx context.Context, r request) (err error) {
 func (c *client) callNode(ctx context.Context, base string, r request) error {
 	ctx, cancel := context.WithTimeout(ctx, r.wait+callTimeout)
 	defer cancel()
-	var body []byte
+	var body bytes.Buffer
 	if r.in != nil {
-		body, _ = json.Marshal(r.in) // plain fields
+		encoder := json.NewEncoder(&body)
+		encoder.SetEscapeHTML(false) // people read the > and & of a command
+		_ = encoder.Encode(r.in)     // plain fields
 	}
-	sent, err := http.NewRequestWithContext(ctx, r.method, base+"/v1"+r.path, bytes.NewReader(body))
+	sent, err := http.NewRequestWithContext(ctx, r.method, base+"/v1"+r.path, &body)
 	if err != nil {
 		return err
 	}

@@ -189,3 +189,13 @@ func TestAPauseOutlastsAnEditOfTheCommand(t *testing.T) {
 		return err == nil && s.Name != before && s.Paused
 	})
 }
+
+func TestAScheduleShowsTheCommandAsItWasTyped(t *testing.T) {
+	t.Parallel()
+	h := newSite(t).host("web1")
+	h.write("tabs/a", h.line("name=a", "true >log 2>&1"))
+	h.start().awaitSchedules("a.web1")
+	if payload := string(must(h.jobs.Schedule(t.Context(), "a.web1")).Job.Payload); !strings.Contains(payload, "true >log 2>&1") {
+		t.Error(payload)
+	}
+}
