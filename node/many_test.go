@@ -135,7 +135,7 @@ func TestProtectionsHarmNoNeighborOfABadJob(t *testing.T) {
 	testkit.Gate(t)
 	t.Parallel()
 	virtual.Only(t, func(t *testing.T) {
-		h, jobs := newTestCluster(t), sized(10_000)
+		h, jobs := newTestCluster(t), sized(50)*200
 		for range jobs / 200 {
 			h.enqueueRaw(1, "bad", queue.JobOptions{})
 			h.enqueueRaw(199, "", queue.JobOptions{})

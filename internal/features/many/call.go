@@ -83,7 +83,7 @@ func contextOf[In any](values context.Context, members []*member[In]) (_ context
 		}
 		stops[i] = context.AfterFunc(m.ctx, func() {
 			cause := context.Cause(m.ctx)
-			if at, _ := m.ctx.Deadline(); cause == queue.ErrTimeout && time.Now().After(at) {
+			if at, _ := m.ctx.Deadline(); cause == queue.ErrTimeout && !time.Now().Before(at) {
 				return // the deadline below ends the context, and gives it the right Err
 			}
 			if !errors.Is(cause, queue.ErrCancelled) || left.Add(-1) == 0 {
