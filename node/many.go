@@ -17,7 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Many says how HandleMany gathers jobs.
+// Many says how HandleMany collects jobs.
 type Many struct {
 	Size int           // the most jobs in one call, 2 to 1,000; each needs one of Config.Workers
 	Wait time.Duration // how long the first job of a call waits for others; default 50 ms, at most a minute

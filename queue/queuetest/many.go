@@ -16,13 +16,13 @@ import (
 // OnMany is On for a handler of node.HandleMany. Drain gives it up to size due jobs of one queue in a
 // call, and does not wait for more. With Overlap, and in the repeats of Twice, each job runs alone.
 func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*queue.Job[In]) error) Handled {
-	gather := func(o many.Options) (queue.Handler, func()) {
+	newHandler := func(o many.Options) (queue.Handler, func()) {
 		o.Wait, o.Values = math.MaxInt64, context.Background
 		handler := many.New(kind, h, o)
 		return handler.Handle, handler.Flush
 	}
-	alone, _ := gather(many.Options{Size: func(*queue.Claim) int { return 1 }})
-	return Handled{kind: kind.Name(), handler: alone, once: kind.Options().MaxAttempts == 1, size: size, gather: gather}
+	alone, _ := newHandler(many.Options{Size: func(*queue.Claim) int { return 1 }})
+	return Handled{kind: kind.Name(), handler: alone, once: kind.Options().MaxAttempts == 1, size: size, newHandler: newHandler}
 }
 
 // claimMore returns first and the due jobs that can share its call.
@@ -47,7 +47,7 @@ func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k
 	var size atomic.Int64
 	size.Store(math.MaxInt32)
 	joined := make(chan struct{}, 1)
-	h, flush := k.gather(many.Options{Size: func(*queue.Claim) int { return int(size.Load()) }, Joined: func() { notify(joined) }})
+	h, flush := k.newHandler(many.Options{Size: func(*queue.Claim) int { return int(size.Load()) }, Joined: func() { notify(joined) }})
 	outcomes, errs := make([]*Outcome, len(claims)), make([]error, len(claims))
 	var running sync.WaitGroup
 	for i, c := range claims {

@@ -76,8 +76,8 @@ type Handled struct {
 	once    bool // the kind is defined with one attempt
 
 	// Only from OnMany.
-	size   int
-	gather func(many.Options) (h queue.Handler, flush func())
+	size       int
+	newHandler func(many.Options) (h queue.Handler, flush func())
 }
 
 // On pairs a kind with its handler.
@@ -136,7 +136,7 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 		k := handlers[c.Kind]
 		if k.once {
 			store.LimitToOne(c)
-		} else if k.gather != nil && !s.overlap {
+		} else if k.newHandler != nil && !s.overlap {
 			return s.runMany(t, ctx, c, k)
 		}
 		valid, stale, err := s.split(ctx, c)

@@ -46,7 +46,7 @@ type Options struct {
 	Short  func(first *queue.Claim, size int) // optional: a list did not reach its size in time
 }
 
-// Handler gathers the jobs of one kind.
+// Handler collects the jobs of one kind.
 type Handler[In any] struct {
 	kind queue.Kind[In]
 	call func(context.Context, []*queue.Job[In]) error
