@@ -16,7 +16,7 @@ var (
 // headings that contain a word.
 func formatRows(t *testing.T, word string) map[string]bool {
 	names := map[string]bool{}
-	for section := range strings.SplitSeq(Read(t, "docs/reference/data-format.md").Text, "\n## ") {
+	for section := range strings.SplitSeq(Read(t, "internal/store/README.md").Text, "\n## ") {
 		title, _, _ := strings.Cut(section, "\n")
 		if !strings.Contains(strings.ToLower(title), word) {
 			continue
@@ -64,7 +64,7 @@ func TestTheDataFormatHasWhatTheCodeStores(t *testing.T) {
 		}
 		for _, m := range found {
 			if !rows[m[1]] && m[1] != "absent" { // nobody writes that key
-				t.Errorf("docs/reference/data-format.md has no row for the %s %q", what, m[1])
+				t.Errorf("internal/store/README.md has no row for the %s %q", what, m[1])
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
-// saved is what a backup has: see docs/reference/data-format.md.
+// saved is what a backup has: see internal/store/README.md.
 type saved struct {
 	Files []string    `json:"files"` // each once
 	Hosts []savedHost `json:"hosts"`
