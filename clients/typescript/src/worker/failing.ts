@@ -2,10 +2,10 @@
 // fails at once is always free, so it also gets most of a burst of bad jobs. Replacements are therefore rare
 // unless another thread has completed a job that began after the failures did.
 
-const leastRow = 3; // failed jobs
+const leastRow = 3; // failed jobs in a row, before a thread is compared with the others
 const minute = 60_000;
 const mostPerMinute = 3; // replacements; each attempt of one job may break a thread
-const suspicionEvery = 10 * minute;
+const suspicionEvery = 10 * minute; // so long after a replacement, the next needs a newer job that has completed
 const keptJobs = 1000; // that a thread has failed
 
 /** @internal What one thread has done. */

@@ -18,11 +18,11 @@ from .slots import Row, Slots
 
 log = logging.getLogger("kelpie")
 
-_LEAST_ROW = 3  # failed jobs
-_LONGEST_REST = 3.0
+_LEAST_ROW = 3  # failed jobs in a row, before a child is compared with its siblings
+_LONGEST_REST = 3.0  # seconds in which a failing child gets no jobs, while its siblings try
 _MINUTE = 60.0
 _LEAST_PER_MINUTE = 3  # replacements; each attempt of one job may break a child
-_SUSPICION_EVERY = 600.0
+_SUSPICION_EVERY = 600.0  # seconds after any replacement in which suspicion is not enough
 _KEPT_JOBS = 1000  # that a child has failed
 _COMPLETED = b'{"outcome":"completed"'
 
