@@ -10,14 +10,10 @@
 ARG FILES=built
 
 FROM golang:1.26 AS built
-RUN mkdir -p /image/etc/ssl/certs /image/state && \
-    cp /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ && \
-    echo 'kelpie:x:65532:65532:Kelpie:/var/lib/kelpie:/sbin/nologin' >/image/etc/passwd && \
-    echo 'kelpie:x:65532:' >/image/etc/group
 WORKDIR /src
 RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o /image/kelpie ./cmd/kelpie && \
-    sh .ci/notices.sh /image/kelpie >/image/etc/NOTICES
+    sh .ci/image-files.sh /image
 
 FROM scratch AS given
 COPY . /image

@@ -128,6 +128,12 @@ clients: ## the wheel and the npm tarball of the clients in dist/ (ARGS=python o
 test-packages: need-go ## build them twice, compare them, install, upgrade and remove one (root on Debian, or Docker, rpm and lintian)
 	@.ci/packages-check.sh
 
+release-check: need-go ## rehearse a release without the uploads: build all files, install each, and run a job with it (root on Debian)
+	@.ci/release-check.sh
+
+release-guard: need-go ## on the tag of a release: record what later versions must keep, and raise the number (ARGS=minor or patch)
+	@.ci/release-guard.sh $(ARGS)
+
 test-compose: need-go ## bring up compose.yaml without pulling images, and run a job there (root on Debian, or Docker)
 	@.ci/container.sh
 
@@ -144,4 +150,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check manifest-check dev demo test test-stalls test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check manifest-check dev demo test test-stalls test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages release-check release-guard test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

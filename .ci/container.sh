@@ -22,28 +22,6 @@ await() {
 	fail "in vain for a minute: $1"
 }
 
-# builder prints a client that can leave out stages which nobody needs: one with
-# BuildKit, inside (up to 22) or as the plugin buildx.
-builder() {
-	local client
-	for client in $(type -ap docker); do
-		if "$client" buildx version >/dev/null 2>&1 || [ "$("$client" version --format '{{.Client.Version}}' | cut -d. -f1)" -lt 23 ]; then
-			echo "$client"
-			return
-		fi
-	done
-	fail "docker build needs the plugin buildx here"
-}
-
-image() {
-	local files=$own/image
-	rm -rf "$files"
-	mkdir -p "$files/etc/ssl/certs" "$files/state"
-	cp /etc/ssl/certs/ca-certificates.crt "$files/etc/ssl/certs"
-	CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$files/kelpie" ./cmd/kelpie
-	DOCKER_BUILDKIT=1 quietly image "$(builder)" build --build-arg FILES=given --tag kelpie --file Dockerfile "$files"
-}
-
 # stand_in IMAGE DOCKERFILE makes an image that is not there, until the end.
 stand_in() {
 	! docker image inspect "$1" >/dev/null 2>&1 || return 0
@@ -113,7 +91,8 @@ stand_in "$(named prom/prometheus)" 'RUN rm -rf /etc/prometheus && install -d -o
 USER nobody
 ENTRYPOINT ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]'
 stand_in "$(named python)" 'CMD ["python3"]'
-image
+CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o "$own/kelpie" ./cmd/kelpie
+image kelpie "$own/kelpie" "$(go env GOARCH)"
 say "images"
 
 enter_copy

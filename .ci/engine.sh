@@ -48,6 +48,29 @@ engine() {
 	fail "dockerd does not start"
 }
 
+# builder prints a client that can leave out stages which nobody needs: one with
+# BuildKit, inside (up to 22) or as the plugin buildx.
+builder() {
+	local client
+	for client in $(type -ap docker); do
+		if "$client" buildx version >/dev/null 2>&1 || [ "$("$client" version --format '{{.Client.Version}}' | cut -d. -f1)" -lt 23 ]; then
+			echo "$client"
+			return
+		fi
+	done
+	fail "docker build needs the plugin buildx here"
+}
+
+# image TAG KELPIE ARCH puts a binary into an image, by the last stage of the Dockerfile.
+image() {
+	local files=$own/image
+	rm -rf "$files"
+	mkdir "$files"
+	cp "$2" "$files/kelpie"
+	sh .ci/image-files.sh "$files"
+	DOCKER_BUILDKIT=1 quietly image "$(builder)" build --platform "linux/$3" --build-arg FILES=given --tag "$1" --file Dockerfile "$files"
+}
+
 # keep_archive ROOT lets apt-get install Redis there without a network.
 keep_archive() (
 	mkdir "$1/srv/debs" && cd "$1/srv/debs" || exit
@@ -59,10 +82,10 @@ keep_archive() (
 	echo 'deb [trusted=yes] file:/srv/debs ./' >"$1/etc/apt/sources.list"
 )
 
-# machine prints the name of an image: a Debian with systemd, SSH, a Redis and a
+# machine [PACKAGE] prints the name of an image: a Debian with systemd, SSH, a Redis and a
 # Prometheus, all of them off. It is made once. KELPIE_TEST_DEBIAN names the release.
 machine() {
-	local packages=systemd,systemd-sysv,dbus,openssh-server,redis-server,prometheus,sudo,python3,curl,procps,iproute2,ca-certificates
+	local packages=systemd,systemd-sysv,dbus,openssh-server,redis-server,prometheus,sudo,python3,curl,procps,iproute2,ca-certificates${1:+,$1}
 	local name release=${KELPIE_TEST_DEBIAN:-bookworm}
 	name=kelpie-test/$release:$(echo "$packages and an archive" | cksum | cut -d' ' -f1)
 	if ! docker image inspect "$name" >/dev/null 2>&1; then

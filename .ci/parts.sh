@@ -13,7 +13,7 @@ clients    conformance old-clients old-nodes runtimes own-apps first-job clients
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume cluster-edits
 databases  outbox clients-django django-example nestjs-example benchmarks mover
-deploy     upgrade install macos packages compose manifest hosts-restarts hosts-faults hosts-programs
+deploy     upgrade install macos packages release compose manifest hosts-restarts hosts-faults hosts-programs
 deploy     three-install three-failovers three-procedures three-production three-keeper three-large
 deploy     three-commands three-interrupts three-secure three-cuts three-hazards debian-13
 deploy     three-settings three-hangups three-kills three-cron cron-differential
@@ -220,6 +220,8 @@ part_install() { .ci/install.sh; }
 part_macos() { make lint-macos; }
 # build, install, upgrade and remove the packages
 part_packages() { make_as_root test-packages; }
+# the rehearsal of a release
+part_release() { make_as_root release-check; }
 # compose.yaml
 part_compose() { make_as_root test-compose; }
 # the manifest for Kubernetes, without a cluster

@@ -1,6 +1,6 @@
 // Package compat keeps the promise of the Go API: what a program could name in any release, it can
-// name in this one, with the same type. This file names every exported symbol, field and method.
-// A release adds its new lines at the end. Remove none.
+// name in this one, with the same type. Its files name every exported symbol, field and method.
+// "make release-guard" adds a file for each release. Remove no line.
 package compat
 
 //lint:file-ignore SA1019 deprecated names are part of the promise

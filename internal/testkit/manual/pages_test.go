@@ -102,30 +102,19 @@ func TestThePagesThatTheCodeNamesExist(t *testing.T) {
 	})
 }
 
-// Help texts, errors, alerts and units of 1.4 to 1.7 name these pages.
 func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	t.Parallel()
-	for name := range strings.FieldsSeq(`access asynq bench cases cli configuration crontab dashboard flows gossip groups http languages
-		metrics notifications outbox python redis results schedules top traces typescript upgrading webhooks workers`) {
-		checkName(t, "release 1.4", name+".md")
+	var release string
+	for line := range strings.Lines(string(testkit.Must(os.ReadFile("testdata/released-pages.txt")))) {
+		switch page, anchor, _ := strings.Cut(strings.TrimSpace(line), "#"); {
+		case page == "":
+			release = anchor
+		case strings.Contains(page, "/"):
+			checkTarget(t, release, page, anchor)
+		default:
+			checkName(t, release, page)
+		}
 	}
-	checkTarget(t, "release 1.4", "docs/reference/redis.md", "managed-services")
-	for name := range strings.FieldsSeq(`breaker chaos cluster figures-peers flow-rules group-rules install limits redis-failures
-		django every-host nestjs retries secrets stuck tutorial webhook-signatures`) {
-		checkName(t, "release 1.5", name+".md")
-	}
-	for name := range strings.FieldsSeq("bullmq celery data-format machines production python-worker typescript-worker") {
-		checkName(t, "release 1.6", name+".md")
-	}
-	for name := range strings.FieldsSeq("bullmq celery django install python typescript") {
-		checkTarget(t, "a URL in the packages of 1.6 and 1.7", "docs/"+name+".md", "")
-	}
-	checkTarget(t, "release 1.6", "deploy/README.md", "containers")
-	checkTarget(t, "release 1.6", "chaos/cases.md", "")
-	for name := range strings.FieldsSeq("containers delays node-rules sick-machines") {
-		checkName(t, "release 1.7", name+".md")
-	}
-	checkTarget(t, "release 1.7", "chaos/bench/README.md", "")
 }
 
 // checkName demands a page with this file name, in any folder.

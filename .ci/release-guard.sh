@@ -1,0 +1,102 @@
+#!/usr/bin/env bash
+# make release-guard ARGS=minor (or patch): run it on the tag of a release. It records the names
+# that later versions must keep, and raises that part of the number. RELEASING.md has the rest.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+export LC_ALL=C
+
+fail() { echo "release-guard: $*" >&2; exit 1; }
+
+# edit FILE SED-ARGS... fails if nothing changes.
+edit() {
+	local text
+	text=$(sed -E "${@:2}" "$1")
+	[ "$text" != "$(cat "$1")" ] || fail "$1 lacks the text that should change"
+	printf '%s\n' "$text" >"$1"
+}
+
+go_names() {
+	local text
+	text=$(CGO_ENABLED=0 go run ./tools/gonames ./test/compat)
+	[ -z "$text" ] || printf '%s\n' "$text" >"test/compat/release_${release//./_}_test.go"
+}
+
+client_names() {
+	echo "# Release $release" | tee -a clients/python/tests/released_api.txt >>clients/typescript/test/released-api.txt
+	sh .ci/clients.sh record
+}
+
+# routes saves the OpenAPI document of a node, which ends when its input is closed.
+routes() {
+	local line pid input
+	make --no-print-directory build >/dev/null
+	coproc env -i bin/kelpie dev --json --stop-on-eof --http 127.0.0.1:0 --log-level error
+	pid=$COPROC_PID input=${COPROC[1]}
+	read -r line <&"${COPROC[0]}"
+	curl --fail --silent --show-error --noproxy '*' --output "node/api/testdata/openapi-$release.json" "$(jq -r .api <<<"$line")/openapi.json"
+	exec {input}>&-
+	wait "$pid"
+}
+
+# named_pages prints the file names of the pages that shipped code names outside of comments,
+# and the paths of those that it links to by URL.
+named_pages() {
+	git grep -hIE '\.md' -- cmd node queue cluster internal deploy 'clients/*/src/*' ':!*.md' ':!*_test.go' ':!*/testdata/*' ':!internal/testkit' |
+		grep -vE '^\s*(//|/?\*)' | grep -oE '[a-z][a-z.0-9-]*\.md' | grep -xFf <(git ls-files docs ':!docs/releases' | sed 's,.*/,,')
+	git grep -hoE 'blob/main/[a-zA-Z/-]+\.md' -- 'clients/*/README.md' deploy/package | sed 's,^blob/main/,,'
+}
+
+pages() {
+	local list=internal/testkit/manual/testdata/released-pages.txt new
+	new=$(named_pages | sort -u | comm -23 - <(sort -u $list))
+	[ -z "$new" ] || printf '\n# Release %s\n%s\n' "$release" "$new" >>$list
+}
+
+# last_release makes the tests of upgrades start from this commit.
+last_release() {
+	git rev-parse HEAD | cut -c 1-7 >.ci/release
+	edit docs/operate/upgrading.md "s/^\\| $major\\.$minor \\| [^|]+ \\|/| $format | \`$(cat .ci/release)\` |/"
+}
+
+raise_number() {
+	local old=${number//./\\.} file
+	edit internal/basics/release/release.go "s/^(const Major, Minor, Patch = ).*/\\1${next//./, }/"
+	edit clients/python/pyproject.toml -e "s/^version = \"$old\"/version = \"$next\"/" -e "s/kelpie-server>=$old/kelpie-server>=$next/"
+	for file in clients/typescript/package{,-lock}.json; do
+		edit "$file" "/\"name\": \"@kelpiehq\\/client\"/{n;s/$old/$next/;}"
+	done
+	for file in $(git grep -lE "kelpie[_:]$old" -- docs deploy test/hosts); do
+		edit "$file" "s/(kelpie[_:])$old/\\1$next/g"
+	done
+}
+
+# begin_notes adds the page of the next release, and its rows in the tables.
+begin_notes() {
+	local new=${next%.*} row="/^\\| $major\\.$minor \\|/"
+	printf '# From %s to %s\n\nFirst check with `kelpie nodes` that all nodes run %s. Then [upgrade](../operate/upgrading.md#upgrade) as usual.\n' \
+		"$format" "$new" "$format" >"docs/releases/release-$new.md"
+	edit docs/README.md "s,^(- \\*\\*Release notes:\\*\\*),\\1 [From $format to $new](releases/release-$new.md) ·,"
+	edit docs/operate/upgrading.md "$row{p;s,.*,| $new | not released | [from $format to $new](../releases/release-$new.md) |,;}"
+	edit docs/reference/data-format.md "$row{p;s,.*,| $new | nothing yet |,;}"
+}
+
+number=$(sh .ci/packages.sh version)
+IFS=. read -r major minor patch <<<"$number"
+[[ $patch =~ ^[0-9]+$ ]] || fail "this source builds $number. Check out the tag of a release, with no changed file"
+format=$major.$minor release=${number%.0}
+case ${1:-} in
+minor) next=$major.$((minor + 1)).0 ;;
+patch) next=$format.$((patch + 1)) ;;
+*) fail "say which part of the number the next release raises: minor or patch" ;;
+esac
+
+trap '[ $? -eq 0 ] || echo "To start again: git stash --include-untracked" >&2' EXIT
+routes # first, while the build is still that of the tag
+go_names
+client_names
+pages
+last_release
+raise_number
+[ "$1" = patch ] || begin_notes
+git status --short
+echo "Release $number is recorded, and the source is now $next. Go on with \"After the release\" in RELEASING.md."
