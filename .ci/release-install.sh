@@ -14,11 +14,10 @@ container() {
 	at_end "docker rm --force --volumes $box >/dev/null"
 }
 
-# run_job WHAT KELPIE... starts "kelpie dev" in $box, and waits for the result of a job.
+# run_job WHAT KELPIE... gives a job to the "kelpie dev" in $box, and waits for its result.
 run_job() {
 	local kelpie=(docker exec --env KELPIE_CONFIG=off --env KELPIE_REDIS=redis://127.0.0.1:6379 "$box" "${@:2}")
 	"${kelpie[@]}" version --json | jq -e --arg want "$version" '.version == $want' >/dev/null || fail "$1 is not version $version"
-	$running || docker exec --detach --env KELPIE_CONFIG=off "$box" "${@:2}" dev --port 6379
 	for _ in $(seq 120); do
 		! "${kelpie[@]}" nodes --wait-for 1 >/dev/null 2>&1 || break
 		sleep 0.5
@@ -31,7 +30,8 @@ run_job() {
 package() {
 	container "$machine" sleep infinity
 	quietly install docker exec "$box" "${@:3}" "/dist/$1"
-	running=false run_job "$1" "${emulator[@]}" "$2"
+	docker exec --detach "$box" "${emulator[@]}" "$2" dev --port 6379
+	run_job "$1" "${emulator[@]}" "$2"
 }
 
 # linux ARCH ARCH-OF-RPM
@@ -45,7 +45,7 @@ linux() {
 	quietly load docker load --input "$dist/$image"
 	at_end "docker rmi kelpie:$version-$1 >/dev/null"
 	container --entrypoint "${emulator[0]:-/kelpie}" "kelpie:$version-$1" ${emulator[0]:+/kelpie} dev --port 6379 --http 127.0.0.1:9746
-	running=true run_job "$image" "${emulator[@]}" /kelpie
+	run_job "$image" "${emulator[@]}" /kelpie
 }
 
 # same_binary OS ARCH CPU-OF-NPM END-OF-WHEEL checks the platform of the binary for pip, and
