@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -39,7 +40,8 @@ func (r *run) followOutputs(ctx context.Context) *followers {
 		return nil
 	}
 	f := &followers{run: r, looking: make(chan struct{})}
-	f.http = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}, Timeout: 3 * time.Second}
+	transport := &http.Transport{MaxIdleConnsPerHost: 100, DisableKeepAlives: r.soak != nil} // a soak counts the files of a node
+	f.http = &http.Client{Transport: transport, Timeout: 3 * time.Second}
 	ctx, f.stop = context.WithCancel(ctx)
 	for _, q := range r.plan.Settings.Queues {
 		f.running.Go(func() { f.findActive(ctx, q) })
@@ -50,7 +52,7 @@ func (r *run) followOutputs(ctx context.Context) *followers {
 func (f *followers) findActive(ctx context.Context, q string) {
 	for known := map[string]bool{}; ; {
 		for _, id := range f.rdb.HKeys(ctx, f.space.Store().Key(q, "active")).Val() {
-			if !known[id] {
+			if !known[id] && (f.soak == nil || strings.HasPrefix(id, evidence.WrittenPrefix)) {
 				known[id] = true
 				node := len(known)
 				f.running.Go(func() { f.follow(ctx, evidence.Followed{Queue: q, ID: id}, node) })
@@ -96,11 +98,37 @@ func (f *followers) follow(ctx context.Context, got evidence.Followed, node int)
 		got.Fence, next = a.Fence, a.Next
 		got.HasEnded = !a.More && slices.Contains([]queue.State{queue.Completed, queue.Dead, queue.Cancelled}, a.State)
 	}
-	job, _ := f.space.Job(ctx, got.Queue, got.ID) // without its log a short text is a violation
-	got.Warned = strings.Contains(fmt.Sprint(job.Log), "output could not be stored")
+	got.Warned = f.isWarned(ctx, got)
 	f.seenMu.Lock()
 	defer f.seenMu.Unlock()
 	f.seen = append(f.seen, got)
+}
+
+// isWarned reports that the log of a job says that the end of its output is missing. It waits while Redis is away.
+func (f *followers) isWarned(ctx context.Context, got evidence.Followed) bool {
+	for {
+		job, err := f.space.Job(ctx, got.Queue, got.ID)
+		if err == nil || errors.Is(err, queue.ErrNoJob) || history.Sleep(ctx, time.Second) != nil {
+			return strings.Contains(fmt.Sprint(job.Log), "output could not be stored")
+		}
+	}
+}
+
+// readAgain reads each output once more: a late write must not change it.
+func (f *followers) readAgain(ctx context.Context) {
+	ended := slices.DeleteFunc(slices.Clone(f.seen), func(got evidence.Followed) bool { return !got.HasEnded })
+	for some := range slices.Chunk(ended, 20) {
+		limited, cancel := context.WithTimeout(ctx, followerPatience)
+		for _, earlier := range some {
+			f.running.Go(func() { f.follow(limited, evidence.Followed{Queue: earlier.Queue, ID: earlier.ID, IsLate: true}, 0) })
+		}
+		f.running.Wait()
+		hasFailed := limited.Err() != nil
+		cancel()
+		if hasFailed { // the judge finds these readers
+			return
+		}
+	}
 }
 
 // read returns the status of the answer, or 0 if there is none.
@@ -123,7 +151,7 @@ func (f *followers) read(ctx context.Context, node int, path string, answer *out
 	return res.StatusCode
 }
 
-// finish waits for the followers, and reads each output once more: a late write must not change it.
+// finish waits for the followers, and records what they and the late readers have got.
 func (f *followers) finish(ctx context.Context) error {
 	if f == nil {
 		return nil
@@ -131,13 +159,7 @@ func (f *followers) finish(ctx context.Context) error {
 	close(f.looking)
 	defer time.AfterFunc(followerPatience, f.stop).Stop()
 	f.running.Wait()
-	ctx, cancel := context.WithTimeout(ctx, followerPatience)
-	defer cancel()
-	for _, earlier := range slices.Clone(f.seen) {
-		if earlier.HasEnded {
-			f.follow(ctx, evidence.Followed{Queue: earlier.Queue, ID: earlier.ID, IsLate: true}, 0)
-		}
-	}
+	f.readAgain(ctx)
 	file, err := history.Append(filepath.Join(f.Dir, evidence.FollowedFile))
 	if err != nil {
 		return err

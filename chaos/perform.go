@@ -166,7 +166,12 @@ func (r *run) runFaults(ctx context.Context) error {
 		start(func() error { return r.soak.Run(ctx, r.plan.Settings.Duration) })
 	}
 	if r.store.machines != nil { // only one of them may fail at a time
-		start(func() error { return r.inject(ctx, r.plan.Plan...) })
+		start(func() error {
+			if r.soak != nil {
+				return r.injectBesideSlowerReplica(ctx)
+			}
+			return r.inject(ctx, r.plan.Plan...)
+		})
 		start(func() error { return r.outbox.Produce(ctx, r.Dir, r.plan.Settings) })
 	} else {
 		for _, f := range r.plan.Plan {

@@ -260,6 +260,7 @@ func (r *run) openSoak(ctx context.Context) (err error) {
 	}
 	r.soak.API, r.soak.Redis, r.soak.Prefix = r.soak.Nodes[spared], r.rdb, r.prefix
 	r.soak.Space, r.soak.Judged = r.space, r.plan.Settings.Queues
+	r.soak.Group, r.soak.Kelpie = r.group, r.Kelpie
 	if r.store.machines != nil {
 		r.soak.ReadDisks = r.store.machines.ReadDisks
 	}

@@ -15,6 +15,8 @@ const (
 	// mostLate is how long a due job that nothing holds may wait, in µs. The time of faults does not count.
 	mostLate      = 5 * second
 	measureUnheld = "unheld_late_max_ms"
+
+	longestMove = 15 * second // the sweeper usually finishes even an interrupted one in that time
 )
 
 // checkHealthy checks that the troubles of a soak have neither killed nor held up a healthy job.
@@ -65,16 +67,28 @@ func (j *judge) checkTroubles(t *evidence.Troubles) {
 	for _, wait := range t.Waits {
 		j.checkLateness("a job beside the sick worker", wait[0], wait[1])
 	}
+	for _, move := range t.Moves {
+		j.countMinute(evidence.MinutesWithMoves, move[0])
+		if took := j.outsideFaults(move[0], move[1]); took > longestMove {
+			j.violated(healthy, "a move of a queue began %d s into the run, and took %d ms", (move[0]-j.h.Run.Begin)/second, took/1000)
+		}
+	}
 }
 
-// checkLateness judges a wait. The faults of a soak come one after the other.
-func (j *judge) checkLateness(job string, from, to int64) {
+// outsideFaults returns how much of a time no machine was broken. The faults of a soak come one after the other.
+func (j *judge) outsideFaults(from, to int64) int64 {
 	late := to - from
 	for _, b := range j.faults.all {
 		if b.onMachine() { // it may stop all work, until the clients have found the new master
 			late -= max(min(to-aftermath.Microseconds(), b.end)+aftermath.Microseconds()-max(from, b.begin), 0)
 		}
 	}
+	return late
+}
+
+// checkLateness judges a wait.
+func (j *judge) checkLateness(job string, from, to int64) {
+	late := j.outsideFaults(from, to)
 	j.v.Measures[measureUnheld] = max(j.v.Measures[measureUnheld], float64(late)/1000)
 	if late > mostLate {
 		j.violated(healthy, "%s was due %d s into the run, and waited for %d ms while nothing held it", job, (from-j.h.Run.Begin)/second, late/1000)

@@ -88,7 +88,7 @@ import (
 // safe for concurrent use.
 func Judge(h *history.History) *Verdict {
 	begun := time.Now()
-	j := &judge{h: h, v: &Verdict{Measures: map[string]float64{}}, rules: map[string]*Invariant{}, events: map[string]int{}}
+	j := &judge{h: h, v: &Verdict{Measures: map[string]float64{}}, rules: map[string]*Invariant{}, events: map[string]int{}, minutes: map[minuteOf]bool{}}
 	j.v.Invariants = make([]Invariant, len(Rules))
 	for i, r := range Rules {
 		j.v.Invariants[i] = Invariant{Name: r.Name, Sentence: r.Sentence, Verdict: Pass}
@@ -106,7 +106,8 @@ func Judge(h *history.History) *Verdict {
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
 		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused, j.checkAhead, j.checkResume, j.checkSignals, j.checkGrowth, j.checkMachines,
-		j.checkTakenAhead, j.checkEdits, j.checkOutputs, j.checkHealthy, j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
+		j.checkTakenAhead, j.checkEdits, j.checkOutputs, j.checkHealthy, j.checkLines, j.checkLags, j.countCalls,
+		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()
 	}
@@ -127,6 +128,8 @@ type judge struct {
 	runs   *runs
 	slots  *slotUse
 	events map[string]int // for Coverage, as far as the checks count them
+
+	minutes map[minuteOf]bool // see countMinute
 }
 
 // checked counts how often a rule was checked.

@@ -24,6 +24,9 @@ func (j *judge) checkOutputs() {
 		if len(runs) == 0 {
 			continue
 		}
+		if !got.IsLate && len(got.Pieces) > 0 {
+			j.countMinute(evidence.MinutesWithOutput, runs[0].T)
+		}
 		mayLose := j.faults.lossWithin(runs[0].T, runs[len(runs)-1].T+aftermath.Microseconds()) != nil
 		if earlier, at := j.faults.lossAfter(runs[0].T); earlier != nil && at <= runs[0].T { // it began during that fault
 			mayLose = true

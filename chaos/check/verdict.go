@@ -171,7 +171,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Full, "while Redis was out of memory it stored results, nodes started, and a sweeper was elected"},
 	{Linearizing, "the replies to clients fit one order of events for each job"},
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
-	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
+	{Ticks, "every tick of a schedule made exactly one job, none fired early, and each tick of a crontab ran once"},
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
 	{Breaker, "a node that failed or crashed left jobs to the others until it was healed, no other node was named, and at least half of the nodes kept claiming"},
 	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
@@ -185,7 +185,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{edited, "every job that left its queue arrived once, none was in two queues, and each ran with the values of its last edit"},
 	{followed, "every follower ended with the text of the last attempt, or was told what is missing"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
-	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, and no healthy one was blamed or stopped"},
+	{sickRule, "a sick machine was named with its cause and replaced in time, the advice worked, no healthy one was blamed or stopped, and a slower replica kept up"},
 	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
 }
 
@@ -293,6 +293,7 @@ var Coverages = []string{
 	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
 	evidence.MovedJobs, evidence.KilledBeforeArrival, evidence.KilledAfterArrival, evidence.EditedRuns, evidence.EditedPayloads, evidence.MovedOnlyAttempts,
 	evidence.FollowedOutputs, evidence.RestartedOutputs, evidence.FollowersOfNewNode,
+	evidence.MinutesWithOutput, evidence.MinutesWithCalls, evidence.MinutesWithLines, evidence.MinutesWithMoves, evidence.MinutesWithLags,
 	evidence.CancelOfMissingJob, evidence.RemovalBeforeStep, evidence.EndDuringLostLooks, evidence.CancelOnDeadNode, evidence.LateResult,
 }
 

@@ -13,11 +13,8 @@ var slowReplicaKinds = []Kind{
 	sickKind("machine-slow-replica", "one replica syncs in Delay and the others in 2 ms; after For, the master or the quick replica dies", (*machineFault).slowReplica),
 }
 
-// The promises about a slow replica.
-const (
-	longestLag  = 2 * time.Second
-	worksWithin = 10 * time.Second
-)
+// worksWithin is the promise about the loss of a machine beside a slow replica.
+const worksWithin = 10 * time.Second
 
 func (f *machineFault) slowReplica(ctx context.Context) (err error) {
 	slow := f.replicas[1]
@@ -46,10 +43,8 @@ func (f *machineFault) slowReplica(ctx context.Context) (err error) {
 func (f *machineFault) watchLag(ctx context.Context, replica *machines.Machine) {
 	var longest time.Duration
 	looks, whole := 0, 0
-	for ctx.Err() == nil && time.Since(f.since) < f.fault.For && longest <= longestLag {
-		offset, asked := f.master.Info(ctx, "master_repl_offset"), time.Now()
-		poll(ctx, 2*longestLag, func() bool { return replica.Info(ctx, "slave_repl_offset") >= offset })
-		longest = max(longest, time.Since(asked))
+	for ctx.Err() == nil && time.Since(f.since) < f.fault.For && longest <= machines.LongestLag {
+		longest = max(longest, replica.LagBehind(ctx, f.master))
 		looks++
 		if f.w.Machines.Reserve(ctx).Whole {
 			whole++
@@ -58,8 +53,8 @@ func (f *machineFault) watchLag(ctx context.Context, replica *machines.Machine) 
 	}
 	f.note("the longest lag was %.1f s, and the reserve was whole in %d of %d looks; the master has resumed %d links",
 		longest.Seconds(), whole, looks, f.master.Info(ctx, "sync_partial_ok"))
-	if longest > longestLag {
-		f.wrong("%s has lagged for more than %v", replica.Name, longestLag)
+	if longest > machines.LongestLag {
+		f.wrong("%s has lagged for more than %v", replica.Name, machines.LongestLag)
 	}
 }
 

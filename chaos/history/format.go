@@ -140,6 +140,7 @@ type Mark struct {
 	Cause   string `json:"cause,omitempty"`   // end: why its context ended, if it did: shutdown, session lost, timeout, cancelled, or the text
 
 	Priority int `json:"priority,omitempty"` // start: of the job
+	Call     int `json:"call,omitempty"`     // how many jobs the call of a handler of many jobs has
 
 	Hold time.Duration `json:"hold,omitempty"` // start: the handler holds its group so long, ns
 	Flow *FlowRun      `json:"flow,omitempty"`

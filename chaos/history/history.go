@@ -8,6 +8,8 @@
 //	faults.jsonl   every fault: begun, hit what, ended, and the health around it
 //	samples.jsonl  what an operator would have seen, a few times a second
 //	usage.jsonl    in a soak: memory, keys, goroutines, files and metric series
+//	lines.jsonl    in a soak: what became of each tick of a crontab
+//	lags.jsonl     in a soak on three machines: the lag of the slower replica
 //	clock.jsonl    pairs of this machine's clock and Redis's
 //	final.json     where every job was when all work had ended
 //
@@ -123,6 +125,8 @@ type History struct {
 	Samples     []Sample
 	Usage       []Usage
 	Followed    []evidence.Followed
+	LineTicks   []evidence.LineTick
+	Lags        []evidence.Lag
 	Clock       *Clock
 	Final       *Final // nil: the run did not finish
 }
@@ -142,6 +146,8 @@ func Read(dir string) (*History, error) {
 		Lines(filepath.Join(dir, SamplesFile), &h.Samples),
 		Lines(filepath.Join(dir, UsageFile), &h.Usage),
 		Lines(filepath.Join(dir, evidence.FollowedFile), &h.Followed),
+		Lines(filepath.Join(dir, evidence.LinesFile), &h.LineTicks),
+		Lines(filepath.Join(dir, evidence.LagsFile), &h.Lags),
 		Lines(filepath.Join(dir, ClockFile), &ticks),
 		ledgers(filepath.Join(dir, LedgerDir), &h.Marks),
 	)

@@ -77,9 +77,9 @@ type Work struct {
 	Flows     int `json:"flows,omitempty"`     // number of flows, beside the other jobs
 
 	Edited  bool `json:"edited,omitempty"`  // the run edits and moves jobs, and kills these commands
-	Written bool `json:"written,omitempty"` // each attempt writes output, which the run follows through the nodes
+	Written bool `json:"written,omitempty"` // each attempt writes output, which the run follows through the nodes; in a soak only some
 
-	CallSize int `json:"call_size,omitempty"` // the handlers of nodes take so many jobs in one call
+	CallSize int `json:"call_size,omitempty"` // the handlers of nodes take so many jobs in one call; in a soak only some
 
 	GroupedQueue string `json:"grouped_queue,omitempty"` // the only queue with groups; default: all have some
 	LimitedQueue string `json:"limited_queue,omitempty"` // the run sets and removes its limit and its rate

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
 // UsageFile has the readings of a soak.
@@ -30,10 +31,14 @@ const (
 	NodeSeries     = "node_series"
 )
 
-// KeptFor returns how long a key remembers the sessions of ended nodes, or 0. Under restarts it
-// grows for that long, so it is no part of RedisMemory.
+// KeptFor returns how long a key remembers the sessions of ended nodes or the runs of a crontab, or 0.
+// It grows for that long, so it is no part of RedisMemory.
 func KeptFor(key string) time.Duration {
 	switch key[strings.LastIndex(key, ":")+1:] {
+	case "jobs", "tries", "lines", "completed", "output":
+		if strings.HasPrefix(key, "{"+cronqueue.Shared) {
+			return time.Hour
+		}
 	case "holders", "markers":
 		return time.Hour
 	case "condemned", "lost":

@@ -78,7 +78,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 			return nil, nil, err
 		}
 		ops = append(ops, op)
-		requests = append(requests, queue.Request{Kind: Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{
+		requests = append(requests, queue.Request{Kind: it.kind(), Payload: payload, JobOptions: queue.JobOptions{
 			Queue: it.Queue, ID: it.ID, Delay: it.Delay, Priority: queue.Priority(it.Priority), MaxAttempts: it.Max,
 			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention, Expires: it.Expires, WaitReplicas: p.replicas,
 			Unique: it.Unique, UniqueFor: it.UniqueFor, UniqueWhile: it.UniqueWhile, OnDuplicate: policies[it.OnDuplicate],

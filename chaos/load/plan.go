@@ -60,6 +60,8 @@ type Item struct {
 
 	InGroup string // JobOptions.Group
 	Order   queue.Order
+
+	isMany bool // its kind is manyKind
 }
 
 // shortBackoff lets failing jobs end within the run.
@@ -145,8 +147,8 @@ func (p *planner) job(i int) {
 	if p.share(p.w.Chosen) {
 		d.ID = fmt.Sprintf("chosen-%d", i+1)
 	}
-	d.Task.Writes = p.w.Written
-	if p.share(kept) || p.w.Written {
+	d.Task.Writes = p.w.Written && !p.s.Soak
+	if p.share(kept) || d.Task.Writes {
 		d.Retention = max(retention, 2*p.s.Duration)
 	}
 	if p.share(padded) {
@@ -159,7 +161,7 @@ func (p *planner) job(i int) {
 	case moved || later:
 		d.Delay = p.between(min(100*time.Millisecond, p.w.Later), p.w.Later)
 	}
-	if p.resumes(d) {
+	if p.writesInSoak(d, i) || p.resumes(d) {
 		p.drawCall(d)
 		p.items = append(p.items, d)
 		return
@@ -336,6 +338,7 @@ func (p *planner) numbered() []Item {
 		if d.of != nil {
 			d.Of = d.of.N
 		}
+		d.isMany = p.isMany(d.Item)
 		out[i] = d.Item
 	}
 	return out

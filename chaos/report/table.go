@@ -114,6 +114,7 @@ var meanings = []page.Fact{
 	{Name: check.LateMax, Value: "lateness of delayed jobs, max"},
 	{Name: check.TickStoredP99, Value: "from a tick until its job was stored, p99"},
 	{Name: "unheld_late_max_ms", Value: "longest wait of a job that nothing held"},
+	{Name: "replica_lag_max_ms", Value: "longest lag of the slower replica"},
 	{Name: check.TickLateP50, Value: "lateness of scheduled jobs, p50"},
 	{Name: check.TickLateP99, Value: "lateness of scheduled jobs, p99"},
 	{Name: check.TickLateMax, Value: "lateness of scheduled jobs, max"},

@@ -10,20 +10,34 @@ import (
 
 var soak = Scenario{
 	Name: "soak", Says: "all features run under ever new names, while nodes are killed and restarted and an operator acts: no job is lost, and nothing keeps growing in Redis or in a node",
-	Settings: cluster(4, 0, time.Hour, unique, schedules(2), func(s *history.Settings) { s.Soak, s.Work.Grouped, s.Work.GroupedQueue = true, 300, s.Queues[0] }),
+	Settings: cluster(4, 0, time.Hour, soaking, unique, schedules(2), func(s *history.Settings) { s.Work.Grouped, s.Work.GroupedQueue = 300, s.Queues[0] }),
 	Bars:     limits(), jobsPerSecond: 10,
-	plan:  repeat(2*sec, 8*sec, inTurn(lasts("kill", "random", 0, 3*sec), lasts("term", "random", 0, sec), killProducer, lasts("kill", "random", 0, 0), lasts("rolling", "all", 0, 0))),
+	plan:  soakPlan(repeat(2*sec, 8*sec, inTurn(lasts("kill", "random", 0, 3*sec), lasts("term", "random", 0, sec), killProducer, lasts("kill", "random", 0, 0), lasts("rolling", "all", 0, 0)))),
 	needs: needs{"kills mid-job": 1, evidence.RepairedJobs: 3},
 }
 
 // machineSoak has no judged flows, since they would be kept to the end. Its rounds have flows.
 func machineSoak() Scenario {
 	s := onMachines("machine-soak", "the soak on three machines with delays and backups, which die and fall sick in turn: nothing confirmed is undone, no healthy job dies or is held up, and nothing keeps growing", time.Hour, nil)
-	s.Settings.Nodes, s.Settings.Soak, s.Settings.Work.Once = 4, true, 100
-	s.plan, s.jobsPerSecond, s.hasDelays = loseAndSicken, 10, true
+	soaking(&s.Settings)
+	s.Settings.Nodes, s.Settings.Work.Once = 4, 100
+	s.plan, s.jobsPerSecond, s.hasDelays = soakPlan(loseAndSicken, evidence.MinutesWithLags), 10, true
 	s.needs[evidence.RepairedJobs], s.needs[machines.Backups] = 3, 3
 	delete(s.needs, "ended flows")
 	return s
+}
+
+// soaking adds the work of package soak, jobs with output, and a handler of many jobs.
+func soaking(s *history.Settings) { s.Soak, s.Work.Written, s.Work.CallSize = true, true, 5 }
+
+// soakPlan needs each feature in three of four minutes. A fault can take a whole one.
+func soakPlan(faults func(*planner), more ...string) func(*planner) {
+	return func(p *planner) {
+		for _, name := range append(more, evidence.MinutesWithOutput, evidence.MinutesWithCalls, evidence.MinutesWithLines, evidence.MinutesWithMoves) {
+			p.needs[name] = max(1, int(p.end/time.Minute)*3/4)
+		}
+		faults(p)
+	}
 }
 
 // loseAndSicken plans the loss of a machine and a sickness in turn, each in a drawn order.

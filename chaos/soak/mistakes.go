@@ -50,9 +50,9 @@ func (t *troubles) repair(ctx context.Context, r queue.Request, e queue.Edit) {
 	}
 }
 
-// removeMistakes empties the misspelt queue. It may only have jobs whose enqueue was not confirmed.
-func (t *troubles) removeMistakes(ctx context.Context) error {
-	for p, err := range t.Space.RemoveAll(ctx, misspeltQueue, queue.Unfinished, queue.Filter{}, false) {
+// removeLeftOver empties a queue whose jobs were moved. It may only have jobs whose enqueue was not confirmed.
+func (t *troubles) removeLeftOver(ctx context.Context, name string) error {
+	for p, err := range t.Space.RemoveAll(ctx, name, queue.Unfinished, queue.Filter{}, false) {
 		if err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}

@@ -1,6 +1,6 @@
-// Package soak adds three things to a chaos run: work that uses all features under ever new names,
-// a queue in which troubles meet, and readings of what Redis and one node hold meanwhile. The judge
-// looks for growth in them.
+// Package soak adds four things to a chaos run: work that uses all features under ever new names,
+// a queue in which troubles meet, an agent with a crontab, and readings of what Redis and one node
+// hold meanwhile. The judge looks for growth in them.
 //
 // The work comes in rounds. A round cleans up as an operator would: it removes its queue, its
 // schedule and its dead jobs. Kelpie must forget all the rest by itself.
@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
+	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -48,6 +49,9 @@ type Soak struct {
 	Prefix string
 	Space  *queue.Client
 	Judged []string // the queues whose keys do not count: they keep their logs and dead jobs
+
+	Group  *process.Group // runs the agent; nil: there is none
+	Kelpie string         // path of the binary under test
 
 	ReadDisks func(amounts map[string]float64) // adds those of three machines to a reading; may be nil
 
@@ -102,6 +106,13 @@ func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 			fail(err)
 		}
 	})
+	if s.Group != nil {
+		all.Go(func() {
+			if err := s.runLines(ctx, starting); err != nil {
+				fail(fmt.Errorf("the lines of the soak: %w", err))
+			}
+		})
+	}
 	for n := 1; starting.Err() == nil; n++ {
 		all.Go(func() {
 			if err := s.round(ctx, starting, n); err != nil {

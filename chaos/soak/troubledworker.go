@@ -18,6 +18,8 @@ const (
 	nodeAvoided = 20 * time.Second
 )
 
+const completed = `"completed"`
+
 // troubledWorker is a pull worker of the queue with troubles. It always has a free slot.
 type troubledWorker struct {
 	*troubles
@@ -68,7 +70,11 @@ func (w *troubledWorker) work(ctx context.Context) {
 		for _, j := range jobs {
 			running.Go(func() {
 				w.noteStart(ctx, j.ID)
-				w.call(ctx, "/settle", fmt.Sprintf(`[{"lease":%q,"outcome":%s}]`, j.Lease, w.run(ctx, j)), nil)
+				outcome := w.run(ctx, j)
+				isAccepted := w.call(ctx, "/settle", fmt.Sprintf(`[{"lease":%q,"outcome":%s}]`, j.Lease, outcome), nil)
+				if isAccepted && outcome == completed {
+					w.noteCompletion(j.ID)
+				}
 			})
 		}
 	}
@@ -87,7 +93,7 @@ func (w *troubledWorker) run(ctx context.Context, j troubledJob) string {
 		return w.runLong(ctx, j)
 	}
 	_ = history.Sleep(ctx, 100*time.Millisecond)
-	return `"completed"`
+	return completed
 }
 
 // runLong goes on from the saved item, which must not be older than a confirmed save.
@@ -121,5 +127,5 @@ func (w *troubledWorker) runLong(ctx context.Context, j troubledJob) string {
 			return moved
 		}
 	}
-	return `"completed"`
+	return completed
 }

@@ -35,20 +35,21 @@ const shortJob, longJob, badJob = `"short"`, `"long"`, `"bad"`
 // troubles follows the healthy jobs of that queue.
 type troubles struct {
 	*Soak
-	mu     sync.Mutex
-	open   map[string]*healthyJob
-	result evidence.Troubles
+	mu        sync.Mutex
+	open      map[string]*healthyJob
+	completed map[string]bool // the ids for which a worker's "completed" was accepted
+	result    evidence.Troubles
 }
 
 type healthyJob struct {
-	acceptedAt int64 // T of its enqueue, or of its repair; 0 until then
+	acceptedAt int64 // T of its enqueue, or of its repair or move; 0 until then
 	hasStarted bool
 	saved      int // the last item whose save was confirmed
 }
 
 // runTroubles enqueues until starting ends, waits for the healthy jobs, and removes the others.
 func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, error) {
-	t := &troubles{Soak: s, open: map[string]*healthyJob{}}
+	t := &troubles{Soak: s, open: map[string]*healthyJob{}, completed: map[string]bool{}}
 	if err := s.API.call(ctx, "PATCH /v1/queues/"+troubledQueue, `{"create":true,"dead_limit":10}`, nil); err != nil {
 		return nil, err
 	}
@@ -65,6 +66,7 @@ func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, e
 			t.look(ctx)
 		}
 	})
+	producers.Go(func() { t.moveQueue(ctx, starting) })
 	for n := 0; ctx.Err() == nil && history.Sleep(starting, troubleEvery) == nil; n++ {
 		producers.Go(func() { t.produce(ctx, n) })
 	}
@@ -81,7 +83,7 @@ func (s *Soak) runTroubles(ctx, starting context.Context) (*evidence.Troubles, e
 		t.harm("job %s has not ended", id)
 	}
 	err := s.API.call(ctx, "POST /v1/queues/"+troubledQueue+"/unfinished/remove", fmt.Sprintf(`{"expect":%d}`, 2*largestPile), nil)
-	return &t.result, errors.Join(err, t.removeMistakes(ctx))
+	return &t.result, errors.Join(err, t.removeLeftOver(ctx, misspeltQueue), t.removeLeftOver(ctx, formerQueue))
 }
 
 func (t *troubles) locked(f func()) {
@@ -165,6 +167,15 @@ func (t *troubles) look(ctx context.Context) {
 				t.harm("the healthy worker %s was named as failing, with the error %q", b.Worker, b.Error)
 			}
 		}
+	}
+}
+
+// noteCompletion finds a job that was doubled.
+func (t *troubles) noteCompletion(id string) {
+	var isSecond bool
+	t.locked(func() { isSecond, t.completed[id] = t.completed[id], true })
+	if isSecond {
+		t.harm("job %s has completed twice", id)
 	}
 }
 

@@ -53,6 +53,7 @@ func (r *round) run(j leased) {
 		outcome += `,"hold_group":"1s"`
 	case "wait":
 		var has struct{ Signals []string }
+		r.do("POST /v1/lease/output", `[{`+lease+`,"offset":0,"text":"`+strings.Repeat("output # ", 100)+`"}]`)
 		r.do("POST /v1/lease/heartbeat", `[{`+lease+`,"progress":{"percent":50},"log":["line #"]}]`)
 		r.do("POST /v1/lease/saved", `{`+lease+`,"number":1,"name":"value-#","value":#}`)
 		if r.call("POST /v1/lease/saved", `{`+lease+`}`, &has); len(has.Signals) == 0 {

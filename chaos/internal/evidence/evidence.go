@@ -48,4 +48,5 @@ type Troubles struct {
 	SickNamed int        `json:"sick_named"`      // looks at which the sick worker was named
 	Harms     []string   `json:"harms,omitempty"` // a sentence for each
 	Waits     [][2]int64 `json:"waits,omitempty"` // T of the enqueue and of the first start, if they are a second apart
+	Moves     [][2]int64 `json:"moves,omitempty"` // T of the start and the end of each move of a whole queue
 }

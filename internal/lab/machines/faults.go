@@ -8,8 +8,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
 // Boot starts the units, or lets them go on if they are frozen.
@@ -125,6 +128,21 @@ func (m *Machine) Info(ctx context.Context, name string) (n int64) {
 		return -1
 	}
 	return n
+}
+
+// LongestLag is the promise about a replica that syncs in 6 ms, while its master does in 2 ms.
+const LongestLag = 2 * time.Second
+
+// LagBehind measures how long a replica takes to get the writes that its master has now. It gives up
+// at twice LongestLag.
+func (m *Machine) LagBehind(ctx context.Context, master *Machine) time.Duration {
+	offset, asked := master.Info(ctx, "master_repl_offset"), time.Now()
+	for m.Info(ctx, "slave_repl_offset") < offset && time.Since(asked) < 2*LongestLag {
+		if history.Sleep(ctx, 25*time.Millisecond) != nil {
+			break
+		}
+	}
+	return time.Since(asked)
 }
 
 func (m *Machine) do(ctx context.Context, port string, command ...any) *redis.Cmd {

@@ -197,7 +197,7 @@ func (m *Machine) UseUpInodes(ctx context.Context) error {
 	return m.remount(ctx, fmt.Sprint("nr_inodes=", s.Files-s.Ffree))
 }
 
-// SetHealthySync sets the time of a sync on the machine's disk for the rest of the run.
+// SetHealthySync sets the time of a sync on the machine's disk while no fault slows it.
 func (m *Machine) SetHealthySync(d time.Duration) error {
 	m.sync = d
 	return m.SlowDisk(0)

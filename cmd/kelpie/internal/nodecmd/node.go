@@ -178,10 +178,9 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 		closeAll()
 		return nil, err
 	}
-	if size := worker.CallSize(); size > 0 {
-		node.HandleMany(n, load.Kind, node.Many{Size: size}, worker.HandleMany)
-	} else {
-		node.Handle(n, load.Kind, worker.Handle)
+	node.Handle(n, load.Kind, worker.Handle)
+	if kind, size := worker.Many(); size > 0 {
+		node.HandleMany(n, kind, node.Many{Size: size}, worker.HandleMany)
 	}
 	return func() {
 		_ = worker.Close()
