@@ -58,6 +58,7 @@ type Scheduler struct {
 	refreshed  time.Time            // when their last ticks were read
 	registered map[string]bool      // queues that were registered since then
 	failed     map[string]time.Time // when a call to a queue last failed
+	served     map[string]time.Time // when a step last turned to a queue
 	warned     map[string]bool      // warnings that were logged
 	apps       apps
 }
@@ -67,7 +68,7 @@ func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Active.Store(0)
 	count.Overdue.Store(0)
 	count.InUse.Store(false)
-	return &Scheduler{client: c, store: c.Store(), log: log, count: count, warned: map[string]bool{}}
+	return &Scheduler{client: c, store: c.Store(), log: log, count: count, served: map[string]time.Time{}, warned: map[string]bool{}}
 }
 
 // Idle reports whether Step has nothing to do while the schedules have this version.
@@ -102,7 +103,10 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	}
 	// Apps come first: after an outage, a schedule that the new version has dropped must not fire.
 	changed, err := s.deploy(ctx)
-	for q, due := range s.due(now, changed) {
+	byQueue := s.due(now, changed)
+	for _, q := range s.inTurn(byQueue) {
+		due := byQueue[q]
+		s.served[q] = time.Now()
 		if refresh {
 			due = slices.DeleteFunc(due, func(e *entry) bool { return s.mayBeRemoved(ctx, e) })
 		}
@@ -193,6 +197,16 @@ func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	}
 	return byQueue
 }
+
+// inTurn returns the queues, first those that no step has turned to for the longest time. If calls are slow,
+// a step serves only some, and queues that tick each second must not keep the others waiting.
+func (s *Scheduler) inTurn(byQueue map[string][]*entry) []string {
+	maps.DeleteFunc(s.served, func(_ string, at time.Time) bool { return time.Since(at) > turnsKept })
+	return slices.SortedFunc(maps.Keys(byQueue), func(a, b string) int { return s.served[a].Compare(s.served[b]) })
+}
+
+// turnsKept is how long the turn of a queue is remembered. It is longer than any round of all queues should take.
+const turnsKept = 10 * time.Minute
 
 // pauseLeft returns how long a queue still pauses after an error.
 func (s *Scheduler) pauseLeft(q string) time.Duration {
