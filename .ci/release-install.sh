@@ -17,12 +17,13 @@ container() {
 # run_job WHAT KELPIE... gives a job to the "kelpie dev" in $box, and waits for its result.
 run_job() {
 	local kelpie=(docker exec --env KELPIE_CONFIG=off --env KELPIE_REDIS=redis://127.0.0.1:6379 "$box" "${@:2}")
-	"${kelpie[@]}" version --json | jq -e --arg want "$version" '.version == $want' >/dev/null || fail "$1 is not version $version"
 	for _ in $(seq 120); do
 		! "${kelpie[@]}" nodes --wait-for 1 >/dev/null 2>&1 || break
 		sleep 0.5
 	done
-	timeout 120 "${kelpie[@]}" enqueue --kind echo --wait '"hello"' | grep -w completed >/dev/null || fail "$1 has not run a job"
+	timeout 120 "${kelpie[@]}" enqueue --kind echo --wait '"hello"' | grep -w completed >/dev/null ||
+		fail "$1 has not run a job. $(docker logs --tail 5 "$box" 2>&1)"
+	"${kelpie[@]}" version --json | jq -e --arg want "$version" '.version == $want' >/dev/null || fail "$1 is not version $version"
 	say "$1 has run a job"
 }
 
