@@ -24,7 +24,6 @@ FROM scratch
 COPY --from=files /image/kelpie /kelpie
 COPY --from=files /image/etc /etc
 COPY --from=files --chown=65532:65532 /image/state /var/lib/kelpie
-COPY --from=files --chown=65532:65532 /image/tmp /tmp
 USER 65532:65532
 # Two containers must not share this volume.
 VOLUME /var/lib/kelpie

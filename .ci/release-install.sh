@@ -8,20 +8,24 @@ source .ci/engine.sh
 version=$(sh .ci/packages.sh version)
 dist=$PWD/dist
 
-# container DOCKER-RUN-ARGS... starts one without a network, and sets $box.
+# container DOCKER-RUN-ARGS... starts one, and sets $box.
 container() {
-	box=$(docker run --detach --network none --volume "$dist:/dist:ro" --volume "$qemu:/qemu:ro" "$@")
+	box=$(docker run --detach "$@")
 	at_end "docker rm --force --volumes $box >/dev/null"
 }
 
-# run_job WHAT KELPIE... gives a job to the "kelpie dev" in $box, and waits for its result.
+# beside_redis DOCKER-RUN-ARGS... starts a new Redis, and a container that can reach nothing else.
+beside_redis() {
+	container --network none "$machine" redis-server --save ''
+	timeout 60 docker exec "$box" sh -c 'until redis-cli ping; do sleep 0.1; done' >/dev/null 2>&1
+	container --network "container:$box" --volume "$dist:/dist:ro" --volume "$qemu:/qemu:ro" --env KELPIE_REDIS=redis://127.0.0.1 \
+		--env KELPIE_HTTP=127.0.0.1:9746 --env KELPIE_WEBHOOK_ALLOW=127.0.0.1/32 "$@"
+}
+
+# run_job WHAT KELPIE... lets the node in $box send a webhook to itself.
 run_job() {
-	local kelpie=(docker exec --env KELPIE_CONFIG=off --env KELPIE_REDIS=redis://127.0.0.1:6379 "$box" "${@:2}")
-	for _ in $(seq 120); do
-		! "${kelpie[@]}" nodes --wait-for 1 >/dev/null 2>&1 || break
-		sleep 0.5
-	done
-	timeout 120 "${kelpie[@]}" enqueue --kind echo --wait '"hello"' | grep -w completed >/dev/null ||
+	local kelpie=(timeout 120 docker exec "$box" "${@:2}")
+	"${kelpie[@]}" enqueue --kind webhook --wait '{"url":"http://127.0.0.1:9746/livez","method":"GET"}' | grep -w completed >/dev/null ||
 		fail "$1 has not run a job. $(docker logs --tail 5 "$box" 2>&1)"
 	"${kelpie[@]}" version --json | jq -e --arg want "$version" '.version == $want' >/dev/null || fail "$1 is not version $version"
 	say "$1 has run a job"
@@ -29,9 +33,9 @@ run_job() {
 
 # package FILE KELPIE INSTALL... installs the file on a bare Debian. INSTALL gets its path.
 package() {
-	container "$machine" sleep infinity
+	beside_redis "$machine" sleep infinity
 	quietly install docker exec "$box" "${@:3}" "/dist/$1"
-	docker exec --detach "$box" "${emulator[@]}" "$2" dev --port 6379
+	docker exec --detach "$box" "${emulator[@]}" "$2" node
 	run_job "$1" "${emulator[@]}" "$2"
 }
 
@@ -45,7 +49,11 @@ linux() {
 
 	quietly load docker load --input "$dist/$image"
 	at_end "docker rmi kelpie:$version-$1 >/dev/null"
-	container --entrypoint "${emulator[0]:-/kelpie}" "kelpie:$version-$1" ${emulator[0]:+/kelpie} dev --port 6379 --http 127.0.0.1:9746
+	if [ "$1" = amd64 ]; then
+		beside_redis "kelpie:$version-$1"
+	else
+		beside_redis --platform "linux/$1" --entrypoint /qemu "kelpie:$version-$1" /kelpie node
+	fi
 	run_job "$image" "${emulator[@]}" /kelpie
 }
 
