@@ -78,6 +78,7 @@ begin_notes() {
 	edit docs/README.md "s,^(- \\*\\*Release notes:\\*\\*),\\1 [From $format to $new](releases/release-$new.md) ·,"
 	edit docs/operate/upgrading.md "$row{p;s,.*,| $new | not released | [from $format to $new](../releases/release-$new.md) |,;}"
 	edit docs/reference/data-format.md "$row{p;s,.*,| $new | nothing yet |,;}"
+	CGO_ENABLED=0 go test -tags nocontainer ./internal/testkit/manual -run LLMs -update >/dev/null
 }
 
 number=$(sh .ci/packages.sh version)
