@@ -16,20 +16,16 @@ import (
 type file struct {
 	*module
 	lines   []string
-	imports map[string]string // the path of each package name
-	aliases map[string]string // the public name of each type of an internal package
+	imports map[string]*types.Package // by their names in the file
+	aliases map[types.Type]string     // the public name of each type that has an alias
 }
 
 func newFile(m *module) *file {
-	f := &file{module: m, imports: map[string]string{}, aliases: map[string]string{}}
+	f := &file{module: m, imports: map[string]*types.Package{}, aliases: map[types.Type]string{}}
 	for _, p := range m.public {
 		for _, name := range p.Scope().Names() {
-			o, isType := p.Scope().Lookup(name).(*types.TypeName)
-			if !isType || !o.Exported() {
-				continue
-			}
-			if named, ok := types.Unalias(o.Type()).(*types.Named); ok && named.Obj().Pkg() != nil && isInternal(named.Obj().Pkg().Path()) {
-				f.aliases[f.qualifier(named.Obj().Pkg())+"."+named.Obj().Name()] = f.qualifier(p) + "." + name
+			if o, ok := p.Scope().Lookup(name).(*types.TypeName); ok && o.Exported() && o.IsAlias() {
+				f.aliases[types.Unalias(o.Type())] = f.qualifier(p) + "." + name
 			}
 		}
 	}
@@ -41,10 +37,10 @@ func (f *file) add(line string, args ...any) { f.lines = append(f.lines, fmt.Spr
 // qualifier returns the name of a package in the file. If two have the same, the second gets a number.
 func (f *file) qualifier(p *types.Package) string {
 	name := p.Name()
-	for n := 2; f.imports[name] != "" && f.imports[name] != p.Path(); n++ {
+	for n := 2; f.imports[name] != nil && f.imports[name] != p; n++ {
 		name = fmt.Sprint(p.Name(), n)
 	}
-	f.imports[name] = p.Path()
+	f.imports[name] = p
 	return name
 }
 
@@ -55,12 +51,17 @@ func (f *file) typeText(t types.Type) (text string, ok bool) {
 	text = types.TypeString(t, f.qualifier)
 	ok = !strings.HasPrefix(text, "untyped ")
 	text = qualified.ReplaceAllStringFunc(text, func(name string) string {
-		if alias, found := f.aliases[name]; found {
-			return alias
-		}
 		pkg, symbol, _ := strings.Cut(name, ".")
-		ok = ok && token.IsExported(symbol) && !isInternal(f.imports[pkg])
-		return name
+		p := f.imports[pkg]
+		if p == nil || token.IsExported(symbol) && !isInternal(p.Path()) {
+			return name
+		}
+		var alias string
+		if o := p.Scope().Lookup(symbol); o != nil {
+			alias = f.aliases[types.Unalias(o.Type())]
+		}
+		ok = ok && alias != ""
+		return alias
 	})
 	return text, ok
 }
@@ -73,11 +74,11 @@ func (f *file) text() (string, error) {
 	body, imports := strings.Join(f.lines, "\n"), map[string]bool{}
 	for _, m := range qualified.FindAllStringSubmatch(body, -1) {
 		switch imported := f.imports[m[1]]; {
-		case imported == "": // a variable
-		case path.Base(imported) == m[1]:
-			imports[fmt.Sprintf("%q", imported)] = true
+		case imported == nil: // a variable
+		case path.Base(imported.Path()) == m[1]:
+			imports[fmt.Sprintf("%q", imported.Path())] = true
 		default:
-			imports[fmt.Sprintf("%s %q", m[1], imported)] = true
+			imports[fmt.Sprintf("%s %q", m[1], imported.Path())] = true
 		}
 	}
 	text, err := format.Source(fmt.Appendf(nil, "%s\npackage %s\n\n%s\n\nimport (\n%s\n)\n\n%s\n",

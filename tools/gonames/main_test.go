@@ -44,7 +44,8 @@ func Wrap[T any](v T) Box[T] { return Box[T]{v} }
 const rules = `package rules
 
 type Basis int
-type Rule struct{ Next *Rule }
+type Same = Rule
+type Rule struct{ Next *Same }
 
 func (r Rule) Allows(n int) bool { return true }
 `
@@ -100,7 +101,7 @@ func TestTheFileStopsCompilingWhenANewNameChanges(t *testing.T) {
 		"Get()":                  "Take()",
 		"Wrap[T any](v T)":       "Wrap[T any](v T, n int)",
 		"Allows(n int)":          "Allows(n uint)",
-		"Next *Rule":             "Next []Rule",
+		"Next *Same":             "Next []Same",
 	} {
 		write(from, to)
 		if out := vet(); !strings.Contains(out, "new_test.go") {
