@@ -36,6 +36,15 @@ var pulledJobs = []struct {
 // before the warm-up ends.
 var kinds = []string{"kind-#", "kind-#b", "kind-#c", "kind-#d", "kind-#e"}
 
+// changedSchedules returns schedules that each sync changes. The audit log keeps its last 1,000
+// entries of syncs, and with these it has that many before the warm-up ends.
+func changedSchedules() (list string) {
+	for i := range 4 {
+		list += fmt.Sprintf(`,{"name":"changed-%d","cron":"0 0 29 2 *","queue":%q,"kind":"program","payload":#,"retention":"1s"}`, i, NodeQueue)
+	}
+	return list
+}
+
 const flowFile = `{"step":"first-#","kind":"kind-#","queue":"queue-#","batch":true}
 {"step":"first-#","payload":"ok"}
 {"step":"first-#","payload":"ok"}
@@ -62,7 +71,7 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	r := &round{Soak: s, ctx: limited, number: strconv.Itoa(n)}
 	r.do("PATCH /v1/queues/queue-#", `{"create":true,"paused":true,"limit":5,"rate":"50/s","capacity":1000,"group_active":2}`)
 	r.do("PUT /v1/schedules/round-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok","retention":"1s"}`)
-	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program","retention":"1s"}]}`)
+	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program","retention":"1s"}`+changedSchedules()+`]}`)
 	r.do("POST /v1/flows?id=flow-#&retention=1m", flowFile)
 	jobs := slices.Concat(r.fill("queue-#"), r.fill(pullQueue), r.fillNodes())
 	r.do("PATCH /v1/queues/queue-#", `{"paused":false}`)
