@@ -30,7 +30,8 @@ func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 	for _, want := range []string{
 		fmt.Sprint(math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64))), " 15"), // the second is the lease
 		asynq("drain-json-10") + " 10 " + asynq("drain-json") + " 100",
-		asynq("enqueue") + " 50 " + asynq("enqueue-single"),
+		asynq("enqueue") + " 50",
+		asynq("enqueue-single"),
 		figure(`concurrency 10 \|[^|]*\| # `) + " " + lastCell("concurrency 10"),
 		lastCell("enqueue, one caller"),
 		figure(" # times as much CPU"),
