@@ -2,12 +2,14 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -65,5 +67,29 @@ func TestNeverCompletedBlamesNobodyForBadJobs(t *testing.T) {
 		m.wantNeverCompleted("no further job", nil)
 		m.trickle("bad")
 		m.wantNeverCompleted("all jobs fail", nil)
+	})
+}
+
+// A rollout of settings only reloads the nodes, so what the former program has completed proves nothing.
+func TestNeverCompletedShowsABadHandlerAfterAReload(t *testing.T) {
+	inFleet(t, 1, func(_ *testing.T, f *testFleet) {
+		m := &team{testFleet: f, mode: BreakerHalf}
+		start := func(name string) *started {
+			return f.start(m.configOf(name), func(n *Node) {
+				Handle(n, raw, func(context.Context, *queue.Job[[]byte]) error { return nil })
+			})
+		}
+		a, _ := start("a"), start("b")
+		reload := func(result error) {
+			handler := func(context.Context, *store.Claim) error { return result }
+			testkit.Check(f.t, a.ReloadWithHandlers(a.cfg.Settings(), map[string]queue.Handler{raw.Name(): handler}))
+		}
+		m.trickle("any")
+		reload(errDiskFull)
+		m.trickle("any")
+		m.wantNeverCompleted("the new handler fails", map[string]bool{"a": true})
+		reload(nil)
+		m.trickle("any")
+		m.wantNeverCompleted("the next one works", nil)
 	})
 }

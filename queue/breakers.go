@@ -23,7 +23,8 @@ type BreakerInfo struct {
 }
 
 // NeverCompletedInfo describes a kind that a node or pull worker has just failed, and has not completed
-// since it started. That is the first sign of a bad release, so a rollout waits for it to end.
+// since it started or reloaded the kind's program. That is the first sign of a bad release, so a
+// rollout waits for it to end.
 type NeverCompletedInfo struct {
 	Kind   string `json:"kind"`
 	Worker string `json:"worker,omitempty"` // as in BreakerInfo

@@ -37,7 +37,7 @@ type Node struct {
 	Breakers []Breaker  `json:"breakers,omitempty" doc:"The kinds of which the node, or one of its pull workers, has failed many jobs in a row."`
 	LongJobs []LongJobs `json:"long_jobs,omitempty" doc:"The kinds whose jobs run far longer there than on other nodes or workers."`
 
-	NeverCompleted []NeverCompleted `json:"never_completed,omitempty" doc:"The kinds that have just failed there and have not completed there since the start, unless they fail everywhere."`
+	NeverCompleted []NeverCompleted `json:"never_completed,omitempty" doc:"The kinds that have just failed there and have not completed there since the start or a reload of their program, unless they fail everywhere."`
 }
 
 // NodeOf returns the JSON of a node.
