@@ -108,7 +108,9 @@ func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
 		c.do(call, body, key, "1").want(200, id)
 		c.until("GET /v1/jobs/"+id, `"completed"`)
 		c.do(call, body, key, "1").want(200, id, `"existed":true`).without("differs")
-		c.do(call, body, key, "2").want(201).without(id)
+		second := c.do(call, body, key, "2").want(201)
+		second.without(id)
+		c.until("GET /v1/jobs/"+second.field("id"), `"completed"`) // until then, a repeat is its duplicate
 		c.do("DELETE /v1/queues/default/jobs/"+id, "").want(204)
 		c.problem(c.do(call, body, key, "1"), 409, "wrong-state", "removed")
 	}
