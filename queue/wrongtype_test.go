@@ -146,7 +146,7 @@ func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
 	s.ok(s.rdb.ZAdd(s.ctx, s.key("waiting"), redisZ(1e15+1, "gone")).Err())
 	s.ok(s.rdb.ZAdd(s.ctx, s.key("cancelled"), redisZ(1, "x")).Err())
 	s.ok(s.rdb.SAdd(s.ctx, s.key("cancels"), "a4").Err())
-	s.ok(s.rdb.HSet(s.ctx, s.key("meta"), "ordered", "1 1", "saves", "1").Err()) // only then promote and exchange use all their keys
+	s.ok(s.rdb.HSet(s.ctx, s.key("meta"), "ordered", "1 1", "saves", "1", "outputs", "1").Err()) // only then the scripts use all their keys
 	s.pass(time.Minute)
 	return epoch, lock, got
 }
