@@ -28,10 +28,12 @@ func (m *groupModel) actions() (all []func()) {
 func (m *groupModel) request() (Request, *groupedJob) {
 	g := oneOf(m, m.groups...)
 	j := &groupedJob{group: g, kind: oneOf(m, "a", "b"), order: oneOf(m, g.orders...), priority: oneOf(m, 5, 5, 5, 5, 8, 1)}
-	return Request{Kind: j.kind, JobOptions: JobOptions{
+	r := Request{Kind: j.kind, JobOptions: JobOptions{
 		Queue: q, Group: g.name, Order: j.order, Priority: Priority(j.priority), MaxAttempts: oneOf(m, 1, 100, 100, 100, 100),
 		Delay: oneOf(m, 0, 0, 0, 400*time.Millisecond), Expires: oneOf(m, 0, 0, 0, 0, 300*time.Millisecond),
-	}}, j
+	}}
+	j.mayExpire = r.Expires > 0
+	return r, j
 }
 
 func (m *groupModel) stored(j *groupedJob, id string, err error) {
@@ -66,10 +68,12 @@ func (m *groupModel) enqueueUnique() {
 	m.sortInbox()
 	r, j := m.request()
 	r.Unique, r.OnDuplicate = oneOf(m, "x", "y"), oneOf(m, DuplicateReplace, DuplicateUpdate, DuplicateRefuse)
-	j.isUnique = true
+	j.unique = r.Unique
 	switch result := m.c.EnqueueMany(m.ctx, []Request{r})[0]; {
 	case result.Replaced: // it keeps its group and its order
-		if old := m.job(result.ID); old.priority != j.priority {
+		old := m.job(result.ID)
+		old.mayExpire = old.mayExpire || j.mayExpire
+		if old.priority != j.priority {
 			old.priority, old.state = j.priority, Delayed // and loses its place
 		}
 	case !errors.Is(result.Err, ErrDuplicate):
@@ -182,6 +186,9 @@ func (m *groupModel) reschedule() {
 	m.sortInbox()
 	m.withJob(func(id string) error {
 		_, err := m.c.Reschedule(m.ctx, q, id, oneOf(m, 0, 500*time.Millisecond), time.Time{})
+		if errors.Is(err, ErrWrongState) && m.job(id).mayExpire { // it has expired, or would before it is due
+			return nil
+		}
 		return err
 	}, Waiting, Delayed)
 }
@@ -196,12 +203,17 @@ func (m *groupModel) edit() {
 	j := oneOf(m, jobs...)
 	e := Edit{Kind: oneOf(m, "a", "b"), Priority: Priority(oneOf(m, j.priority, j.priority, 5, 8, 1)), Queue: oneOf(m, "", "", otherQueue)}
 	moves, isReranked := e.Queue != "", *e.Priority != j.priority
-	breaksKey := j.isUnique && (moves || e.Kind != j.kind)
+	hasRival := j.unique != "" && e.Kind != j.kind && slices.ContainsFunc(m.in(nil, Waiting, Delayed, Active), func(other *groupedJob) bool {
+		return other.unique == j.unique && other.kind == e.Kind
+	})
+	if hasRival && moves { // it could not come back
+		e.Kind, hasRival = j.kind, false
+	}
 	breaksOrder := j.order != "" && (moves || isReranked && j.state != Dead && j.group.head != j)
 	_, err := m.c.Edit(m.ctx, q, j.id, e)
 	isRefused := errors.Is(err, ErrWrongState)
-	headIsUnknown := m.mode == modeMixed && j.order != "" && !moves && !breaksKey
-	obey(isRefused == (breaksKey || breaksOrder) || headIsUnknown, "edit: %v gets %v", j, err)
+	headIsUnknown := m.mode == modeMixed && j.order != "" && !moves
+	obey(isRefused == breaksOrder || isRefused && hasRival || headIsUnknown, "edit: %v gets %v", j, err)
 	if isRefused {
 		return
 	}

@@ -42,7 +42,9 @@ type groupedJob struct {
 	group    *ruledGroup
 	order    Order
 	priority int
-	isUnique bool
+	unique   string // its key
+
+	mayExpire bool
 
 	state    State
 	class    int   // a postponed suspect returns with class 0
