@@ -4,7 +4,9 @@
 # shellcheck shell=sh disable=SC2034 # the other files use the variables
 umask 077
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-PATH=/usr/sbin:/usr/bin:/sbin:/bin:$PATH # the programs of the packages come before those in /usr/local
+ROOT=${MACHINE_ROOT:-} # only tests set it
+# The programs of the packages come before those in /usr/local.
+PATH=$ROOT/usr/sbin:$ROOT/usr/bin:$ROOT/sbin:$ROOT/bin:$PATH
 unset KELPIE_MACHINES # "kelpie machines" shall look at this machine
 trap 'exit 1' HUP INT PIPE TERM
 
@@ -16,7 +18,7 @@ SHARE=/usr/share/kelpie
 KELPIE_REDIS_SCRIPT=$SHARE/kelpie-redis
 STATE=/var/lib/kelpie-machines # the package, and notes for a command that is repeated
 INPUT=$STATE/input             # what was uploaded for a step
-LOCKS=${MACHINE_ROOT:-}/run
+LOCKS=$ROOT/run
 
 fail() { echo "$*" >&2 && exit 1; }
 
