@@ -110,8 +110,12 @@ func write(sets [len(fields)]set, needsBoth bool) string {
 	for i, s := range sets {
 		words = append(words, fields[i].write(s))
 	}
-	if needsBoth && sets[day] != allDays && sets[weekday] != allWeekdays {
+	switch {
+	case sets[day] == allDays || sets[weekday] == allWeekdays:
+	case needsBoth:
 		words[weekday] = "+" + words[weekday]
+	default: // package cron would need both to match, too, if the days began with *
+		words[day] = strings.Replace(words[day], "*", "1-31", 1)
 	}
 	expression := strings.Join(words, " ")
 	if _, err := cron.Parse(expression, "", time.Now()); errors.Is(err, cron.ErrNever) {

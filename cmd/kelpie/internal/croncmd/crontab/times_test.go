@@ -95,3 +95,14 @@ func TestTheMinutesOfAYearAgreeWithASecondImplementation(t *testing.T) {
 		}
 	}
 }
+
+func TestEvenlySpacedDaysStillFireBesideAWeekday(t *testing.T) {
+	t.Parallel()
+	monday := time.Date(2028, 1, 10, 0, 0, 0, 0, time.UTC)
+	for days, want := range map[string]int{"1-31/2": 11, "1,11,21,31": 11, "*/2": 17} {
+		expression := testkit.Must(translate([]string{"0", "0", days, "*", "1"}))
+		if got := testkit.Must(cron.Parse(expression, "UTC", monday)).Next(monday); got.Day() != want {
+			t.Errorf("days %s as %q next fire at %v, want day %d", days, expression, got, want)
+		}
+	}
+}
