@@ -102,7 +102,7 @@ need_programs() {
 	export KELPIE_TEST_NPM=1 KELPIE_TEST_PAYLOADS=$payloads
 }
 # the Go tests without -short, in real time and with their durations judged
-part_slow() { need_programs; KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real go_test $(packages_of slow); }
+part_slow() { need_programs; KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real go_test -timeout 30m $(packages_of slow); }
 # the same packages with the race detector; those that mostly test Lua scripts with -short
 part_race() {
 	local code=0 scripts='^./(queue|internal/features/flows|sweeper)'
