@@ -109,7 +109,7 @@ part_race() {
 	need_programs
 	RACE=1 go_test -p 2 -short $(packages_of slow | grep -E "$scripts") || code=1
 	RACE=1 KELPIE_TEST_SEEDS=30 go_test -p 2 -skip "$searches" $(packages_of slow | grep -vE "$scripts|^./node$") || code=1
-	RACE=1 KELPIE_TEST_SEEDS=30 go_test -skip "$searches" ./node && return "$code" # it needs both cores
+	RACE=1 KELPIE_TEST_SEEDS=30 go_test -timeout 30m -skip "$searches" ./node && return "$code" # it needs both cores
 }
 # the tests of the Lua scripts and a short chaos run on Redis 8
 part_redis8() { make test-engines ARGS=redis-8; }
