@@ -135,6 +135,14 @@ func TestAMovedJobGetsTheRetentionOfItsNewQueue(t *testing.T) {
 	})
 }
 
+// luaGarbage returns the bytes by which any scripts can raise used_memory for a while. Redis 8 counts
+// the heap of Lua there, and Lua lets its heap double before it collects. Older servers do not count it.
+func luaGarbage(s *space) int64 {
+	stats := testkit.Must(s.rdb.Do(s.ctx, "MEMORY", "STATS").Result()).(map[any]any)
+	heap, _ := stats["script.VMs"].(int64)
+	return heap
+}
+
 func TestAMoveWorksInANearlyFullRedis(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ jobs, bytes int }{{500, 8 << 10}, {2000, 500}} {
@@ -144,7 +152,7 @@ func TestAMoveWorksInANearlyFullRedis(t *testing.T) {
 		stored := s.c.EnqueueMany(s.ctx, slices.Repeat([]Request{job}, tt.jobs))
 		s.edit(stored[0].ID, Edit{Queue: otherQueue}) // loads the scripts
 		_, used, _ := strings.Cut(s.rdb.Info(s.ctx, "memory").Val(), "used_memory:")
-		server.Config("maxmemory", fmt.Sprint(store.ParseInt(strings.Fields(used)[0])+400<<10))
+		server.Config("maxmemory", fmt.Sprint(store.ParseInt(strings.Fields(used)[0])+400<<10+luaGarbage(s)))
 		moved := int64(1)
 		for p, err := range s.c.EditAll(s.ctx, q, Waiting, Filter{Limit: tt.jobs - 2}, Edit{Queue: otherQueue}) {
 			s.ok(err)
