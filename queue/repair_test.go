@@ -135,6 +135,11 @@ func TestAMovedJobGetsTheRetentionOfItsNewQueue(t *testing.T) {
 	})
 }
 
+func usedMemory(s *space) int64 {
+	_, used, _ := strings.Cut(s.rdb.Info(s.ctx, "memory").Val(), "used_memory:")
+	return store.ParseInt(strings.Fields(used)[0])
+}
+
 // luaGarbage returns the bytes by which any scripts can raise used_memory for a while. Redis 8 counts
 // the heap of Lua there, and Lua lets its heap double before it collects. Older servers do not count it.
 func luaGarbage(s *space) int64 {
@@ -151,8 +156,7 @@ func TestAMoveWorksInANearlyFullRedis(t *testing.T) {
 		job := Request{Kind: "k", Payload: make([]byte, tt.bytes), JobOptions: JobOptions{Queue: q}}
 		stored := s.c.EnqueueMany(s.ctx, slices.Repeat([]Request{job}, tt.jobs))
 		s.edit(stored[0].ID, Edit{Queue: otherQueue}) // loads the scripts
-		_, used, _ := strings.Cut(s.rdb.Info(s.ctx, "memory").Val(), "used_memory:")
-		server.Config("maxmemory", fmt.Sprint(store.ParseInt(strings.Fields(used)[0])+400<<10+luaGarbage(s)))
+		server.Config("maxmemory", fmt.Sprint(usedMemory(s)+400<<10+luaGarbage(s)))
 		moved := int64(1)
 		for p, err := range s.c.EditAll(s.ctx, q, Waiting, Filter{Limit: tt.jobs - 2}, Edit{Queue: otherQueue}) {
 			s.ok(err)
@@ -174,6 +178,21 @@ func TestAMoveWorksInANearlyFullRedis(t *testing.T) {
 		}
 		server.Config("maxmemory", "0")
 	}
+}
+
+func TestAJobThatIsTooLargeToMoveIsNoOutageOfRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t, redistest.WithArgs("maxmemory-policy", "noeviction"))
+	s := newSpace(t, server.Client(t), "", nil)
+	job := Request{Kind: "k", Payload: make([]byte, 1<<20), JobOptions: JobOptions{Queue: q}}
+	id := s.c.EnqueueMany(s.ctx, []Request{job})[0].ID
+	s.edit(s.add(JobOptions{}), Edit{Queue: otherQueue}) // loads the scripts
+	server.Config("maxmemory", fmt.Sprint(usedMemory(s)+512<<10))
+	_, err := s.c.Edit(s.ctx, q, id, Edit{Queue: otherQueue})
+	if !errors.Is(err, ErrFull) || errors.Is(err, ErrUnreachable) || IsUnknown(err) {
+		t.Errorf("got %v, want only ErrFull", err)
+	}
+	server.Config("maxmemory", "0")
 }
 
 func TestAJobDoesNotArriveAgainAfterItsReceiptWasDropped(t *testing.T) {

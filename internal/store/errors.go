@@ -167,7 +167,7 @@ func ConnectionLost(err error) bool {
 // was understood, or nothing was sent.
 func decided(err error) bool {
 	for _, own := range []error{ErrBadInput, ErrExists, ErrReserved, ErrDuplicate, ErrQueueFull, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
-		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused, ErrDead, ErrCancelled} {
+		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrFull, ErrReadOnly, ErrCluster, ErrRefused, ErrDead, ErrCancelled} {
 		if errors.Is(err, own) {
 			return true
 		}
