@@ -168,8 +168,19 @@ var (
 	CutAll   Harm = func([]byte) []byte { return nil }
 	NullEnd  Harm = func(b []byte) []byte { clear(b[len(CutEnd(b)):]); return b }
 	AddNulls Harm = func(b []byte) []byte { return append(b, bytes.Repeat([]byte{0}, 4096)...) }
-	Damage   Harm = func(b []byte) []byte { clear(b[len(b)/2 : len(b)/2+min(len(b)/4, 4096)]); return b }
+	Damage   Harm = damageMiddle
 )
+
+// damageMiddle puts null bytes into the middle of a file. They cover the header of a value, since
+// append-only files have no checksum: nothing can notice a hole inside one large payload.
+func damageMiddle(b []byte) []byte {
+	from := bytes.LastIndex(b[:len(b)/2], []byte("\r\n$"))
+	if from < 0 { // a snapshot, which has a checksum
+		from = len(b) / 2
+	}
+	clear(b[from : from+min(len(b)/4, 4096)])
+	return b
+}
 
 // HarmFile harms the last append-only file of a machine that is off, or its snapshot.
 func (m *Machine) HarmFile(harm Harm, snapshot bool) error {
