@@ -34,6 +34,11 @@ func (s *Sweeper) checkDeaths(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-s.o.Watch.vanished: // another node may have marked it dead, such as its successor
+			if t := s.term.Load(); t != nil {
+				t.dead.askForRegistry()
+			}
+			continue
 		case <-s.o.Watch.Changed():
 		}
 		now := time.Now()

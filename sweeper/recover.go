@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -16,14 +17,15 @@ const (
 )
 
 // recover returns the jobs of dead sessions to their queues until ctx ends.
-// Sessions that this node has marked dead are handled at once, others within a
-// second.
+// Sessions that this node has marked dead or has seen silent are handled at
+// once, others within a second.
 func (t *term) recover(ctx context.Context) {
 	var taken map[string]bool // dead sessions that were handled; nil before the first list
 	var listed time.Time
 	var backlog recoveryBacklog
 	for t.isCurrent(ctx, recovering) {
-		if now := time.Now(); listed.IsZero() || now.Sub(listed) >= registryEvery {
+		isDue := t.dead.isRegistryDue.Swap(false)
+		if now := time.Now(); isDue || listed.IsZero() || now.Sub(listed) >= registryEvery {
 			taken, listed = t.readRegistry(ctx, taken), now
 		}
 		queues := t.schedule.queues()
@@ -154,7 +156,7 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 		if failed = append(failed, more...); len(failed) > 0 {
 			backlog.addFailed(backlogItem{one.session, failed}, now)
 		}
-		if t.dead.any() || !now.Before(due) {
+		if t.dead.any() || t.dead.isRegistryDue.Load() || !now.Before(due) {
 			return
 		}
 	}
@@ -311,7 +313,8 @@ func (t *term) logRecovered(session string, sum store.Reclaimed) {
 // deadSessions lists the dead sessions whose jobs must be recovered, in order
 // of arrival.
 type deadSessions struct {
-	wake chan struct{}
+	wake          chan struct{}
+	isRegistryDue atomic.Bool // the registry may list a session that is missing here
 
 	mu        sync.Mutex
 	sessions  []string
@@ -357,6 +360,12 @@ func (d *deadSessions) add(session string) {
 	if !slices.Contains(d.sessions, session) {
 		d.sessions = append(d.sessions, session)
 	}
+	notify(d.wake)
+}
+
+// askForRegistry makes recover read the registry now.
+func (d *deadSessions) askForRegistry() {
+	d.isRegistryDue.Store(true)
 	notify(d.wake)
 }
 

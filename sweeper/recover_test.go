@@ -96,6 +96,30 @@ func TestADeadNodesJobsAreRecoveredQuicklyFromAllQueues(t *testing.T) {
 	}
 }
 
+// systemd restarts a killed node after 2 s, so the new process often marks the old session dead
+// just before the sweeper would. The jobs must not wait for the next look at the registry.
+func TestASilentSessionThatItsSuccessorMarksDeadIsRecoveredAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n := w.node("n1-a").start()
+		w.enqueue("q", 10, queue.JobOptions{})
+		w.pass(5 * time.Second)
+		for i := range 10 { // each round meets another moment between two looks
+			session := fmt.Sprint("n2-", i)
+			w.register(session)
+			w.claim(session, "q", 1)
+			w.pass(1900 * ms)
+			beat, _, err := w.client.Store().LastBeat(w.ctx, session)
+			w.must(err)
+			_, err = w.client.Store().MarkDead(w.ctx, session, beat)
+			w.must(err)
+			w.pass(200 * ms)
+			if got := n.Stats().Reclaimed; got != int64(i+1) {
+				t.Fatalf("round %d: %d jobs are recovered after 0.2 s, want %d", i, got, i+1)
+			}
+		}
+	})
+}
+
 // A session that another node has marked dead is recovered within a second.
 func TestASessionMarkedDeadByAnotherNodeIsRecovered(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {

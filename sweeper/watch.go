@@ -23,7 +23,8 @@ const missingKept = time.Minute
 // safe for concurrent use.
 type Watch struct {
 	changed  chan struct{}
-	setBacks atomic.Int64 // how often the clock of Redis was set back
+	vanished chan struct{} // gets an item when a silent session is no longer listed
+	setBacks atomic.Int64  // how often the clock of Redis was set back
 
 	mu      sync.Mutex // guards all below
 	gap     time.Duration
@@ -55,7 +56,10 @@ type observedBeat struct {
 
 // NewWatch returns a Watch without observations.
 func NewWatch() *Watch {
-	return &Watch{changed: make(chan struct{}, 1), gap: watchGap, lateAfter: lateAfter(watchGap / 2), seen: map[string]observedBeat{}, missing: map[string]time.Time{}}
+	return &Watch{
+		changed: make(chan struct{}, 1), vanished: make(chan struct{}, 1), gap: watchGap, lateAfter: lateAfter(watchGap / 2),
+		seen: map[string]observedBeat{}, missing: map[string]time.Time{},
+	}
 }
 
 // Every sets the interval between the heartbeats of this node. Above half a
@@ -85,10 +89,13 @@ func (w *Watch) see(sent, got time.Time, beats map[string]int64) {
 		w.began = got
 		clear(w.missing)
 	}
-	for session := range w.seen {
+	for session, old := range w.seen {
 		if _, ok := beats[session]; !ok {
 			if !w.isPartial() {
 				w.missing[session] = got
+			}
+			if sent.Sub(old.since) >= w.gap {
+				notify(w.vanished)
 			}
 			delete(w.seen, session)
 		}
