@@ -23,6 +23,7 @@ func (t *three) cuts(ctx context.Context) {
 	goOn()
 	t.killAtEachStep(ctx, "apply --tls --finish --yes", 12, "vm2 +let the jobs")
 	goOn()
+	t.finishAfterLateKill(ctx)
 	old := t.secrets(ctx)
 	t.killAtEachStep(ctx, "rotate", 25, "vm2 +log in with them")
 	goOn()
@@ -47,6 +48,18 @@ func (t *three) cuts(ctx context.Context) {
 	t.killAtEachStep(ctx, "apply", 15)
 	t.reconnect(ctx)
 	t.holds("the new installation has TLS", strings.Contains(t.operate(ctx, "kelpie machines apply"), `KELPIE_REDIS="rediss+sentinel`), "")
+}
+
+// finishAfterLateKill leaves what a kill just before the end of the move to TLS does, and repeats the command.
+// A random kill seldom hits that moment.
+func (t *three) finishAfterLateKill(ctx context.Context) {
+	const finish = "kelpie machines apply --finish --tls"
+	last := t.nodes[2]
+	last.sh(ctx, "echo 'tls %s' >/var/lib/kelpie-machines/unfinished-tls", finish)
+	before := unfinishedOn(ctx, last)
+	t.operate(ctx, finish)
+	after := unfinishedOn(ctx, last)
+	t.holds("a repeat ends a move of which only the note is left", len(before) == 1 && len(after) == 0, fmt.Sprint(before, after))
 }
 
 // killTokenCommands kills them before each host, by an ssh that counts its calls.

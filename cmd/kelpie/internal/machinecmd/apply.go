@@ -239,6 +239,9 @@ func (f *applyFlags) chooseKind() {
 	if f.settingsFile != "" {
 		f.kind = plan.OfSettings
 	}
+	if !f.all.MovesToTLS() { // a move may have been interrupted between its last change and the end of its note
+		f.alsoEnds = append(f.alsoEnds, ofTLS)
+	}
 }
 
 // result is the JSON of a dry run. After an error, run makes it.

@@ -36,6 +36,9 @@ func (o *operation) withVariables(text string, results []hosts.Done) (string, an
 	return variables, applyJSON{o.out, variablesOf(results)}, nil
 }
 
+// ofTLS is the kind of the note that a move to TLS leaves on the hosts.
+const ofTLS = "tls"
+
 func (f *applyFlags) moveToTLS() (string, any, error) {
 	if f.Given != nil || f.MoveFrom != nil || f.MaxMemoryMB > 0 || f.FromLastCopy || f.settingsFile != "" || f.cron {
 		return "", nil, cli.Errorf(cli.ExitUsage, "run the command without --tls first; nothing was changed", "--tls moves this installation, and does nothing else")
@@ -46,7 +49,7 @@ When all other applications have the new variables, run "kelpie machines apply -
 		done = `All traffic is encrypted now. The passwords and tokens have crossed the network in clear before,
 so change them: "kelpie machines rotate" and "kelpie token".`
 	}
-	f.kind = "tls"
+	f.kind = ofTLS
 	p, err := plan.MoveToTLS(f.all, f.finishes, fresh())
 	return f.change(p, err, done)
 }
