@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"syscall"
 	"time"
@@ -38,16 +37,9 @@ func (t *three) abandon(ctx context.Context, signal syscall.Signal) {
 // abandonAtEachStep sends a signal within the first step that the command has not shown before. It then waits
 // until all nodes take jobs, and goes on with the line that a host names.
 func (t *three) abandonAtEachStep(ctx context.Context, args string, signal syscall.Signal, least int) {
-	seen, began, what := map[string]bool{}, time.Now(), args
+	seen, began, what := seenSteps{}, time.Now(), args
 	signals, continued := 0, 0
-	for !t.signalAfter(ctx, args, signal, func(line string) bool {
-		isNew := isStep(line) && !seen[line]
-		seen[line] = true
-		if isNew {
-			pause(ctx, rand.N(600*time.Millisecond))
-		}
-		return isNew
-	}) {
+	for !t.signalAfter(ctx, args, signal, seen.enterNew) {
 		signals++
 		pause(ctx, time.Second) // in which a drain would begin
 		t.waitForNodes(ctx)

@@ -44,18 +44,37 @@ func isStep(line string) bool {
 	return stepLine.MatchString(line) && !strings.Contains(line, "interrupted command") && !strings.Contains(line, "still waiting")
 }
 
+// seenSteps has the lines of the steps in which a command was interrupted.
+type seenSteps map[string]bool
+
+// enterNew reports whether a line begins a new step. If so, it waits for a random time, but only until the
+// next step begins. Otherwise a fast machine would pass several steps without an interruption.
+func (seen seenSteps) enterNew(line string, later <-chan string) bool {
+	if !isStep(line) || seen[line] {
+		return false
+	}
+	seen[line] = true
+	due := time.After(rand.N(600 * time.Millisecond))
+	for {
+		select {
+		case <-due:
+			return true
+		case next, ok := <-later:
+			if !ok || isStep(next) {
+				return true
+			}
+		}
+	}
+}
+
 // killAtEachStep repeats a command until it ends. Each time it is killed within the first step that it has not shown before.
 // All hosts that run also lose their power within the first step that matches each of cuts.
 func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts ...string) {
-	seen, began := map[string]bool{}, time.Now()
+	seen, began := seenSteps{}, time.Now()
 	for kills := 0; ; kills++ {
 		isCut := false
-		ended := t.runUntil(ctx, args, func(line string) bool {
-			isNew := isStep(line) && !seen[line]
-			seen[line] = true
-			if isNew {
-				pause(ctx, rand.N(600*time.Millisecond))
-			}
+		ended := t.runUntil(ctx, args, func(line string, later <-chan string) bool {
+			isNew := seen.enterNew(line, later)
 			if isCut = isNew && len(cuts) > 0 && regexp.MustCompile(cuts[0]).MatchString(line); isCut {
 				powerOff(ctx, t.nodes...)
 			}
@@ -74,21 +93,35 @@ func (t *three) killAtEachStep(ctx context.Context, args string, least int, cuts
 	}
 }
 
+// isLastFunc reports whether a command is to be interrupted now. It may read the later lines before it says so.
+type isLastFunc func(line string, later <-chan string) bool
+
 // runUntil runs a command of "kelpie machines", and kills it after a line for which isLast holds. Half of
 // the time its ssh goes on alone. It reports whether the command has succeeded, and fails if it fails.
-func (t *three) runUntil(ctx context.Context, args string, isLast func(line string) bool) (ended bool) {
+func (t *three) runUntil(ctx context.Context, args string, isLast isLastFunc) (ended bool) {
 	return t.signalAfter(ctx, args, syscall.SIGKILL, isLast)
 }
 
-func (t *three) signalAfter(ctx context.Context, args string, signal syscall.Signal, isLast func(line string) bool) (ended bool) {
+func (t *three) signalAfter(ctx context.Context, args string, signal syscall.Signal, isLast isLastFunc) (ended bool) {
 	cmd := exec.CommandContext(ctx, "sh", t.shell("exec kelpie machines "+args)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	progress := must(cmd.StderrPipe())
 	check(cmd.Start())
+	lines, done := make(chan string), make(chan struct{})
+	defer close(done)
+	go func() {
+		defer close(lines)
+		for scanner := bufio.NewScanner(progress); scanner.Scan(); {
+			select {
+			case lines <- scanner.Text():
+			case <-done:
+			}
+		}
+	}()
 	var said []string
-	for lines := bufio.NewScanner(progress); lines.Scan(); {
-		said = append(said, lines.Text())
-		if isLast(lines.Text()) {
+	for line := range lines {
+		said = append(said, line)
+		if isLast(line, lines) {
 			_ = syscall.Kill(cmd.Process.Pid*(1-2*rand.IntN(2)), signal) // it may have ended
 			return cmd.Wait() == nil
 		}
@@ -101,7 +134,7 @@ func (t *three) signalAfter(ctx context.Context, args string, signal syscall.Sig
 
 // secondOperator tries commands while a restart runs, and while the reserve is not whole.
 func (t *three) secondOperator(ctx context.Context) {
-	t.runUntil(ctx, "restart", func(line string) bool {
+	t.runUntil(ctx, "restart", func(line string, _ <-chan string) bool {
 		isDraining := strings.Contains(line, "let the jobs")
 		if isDraining {
 			t.refuses(ctx, "a second operator", "kelpie machines apply", `another operator is at work: root runs "kelpie machines restart"`)
