@@ -103,7 +103,8 @@ func (t *three) runUntil(ctx context.Context, args string, isLast isLastFunc) (e
 }
 
 func (t *three) signalAfter(ctx context.Context, args string, signal syscall.Signal, isLast isLastFunc) (ended bool) {
-	cmd := exec.CommandContext(ctx, "sh", t.shell("exec kelpie machines "+args)...)
+	// If the test runs under nohup, the command would inherit that SIGHUP is ignored.
+	cmd := exec.CommandContext(ctx, "sh", t.shell("exec env --default-signal=HUP kelpie machines "+args)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	progress := must(cmd.StderrPipe())
 	check(cmd.Start())
