@@ -30,8 +30,21 @@ func (t *three) abandon(ctx context.Context, signal syscall.Signal) {
 		}
 	}
 	t.none("programs that have not restarted", same)
+	if signal == syscall.SIGHUP {
+		t.restartUnderNohup(ctx)
+	}
 	t.none("jobs that all this interrupted", len(t.calls.cut("", began)))
 	t.nothingLost(ctx)
+}
+
+// restartUnderNohup keeps sending SIGHUP to the process group of a command that ignores it. A shell sends one
+// when its terminal closes.
+func (t *three) restartUnderNohup(ctx context.Context) {
+	out := t.operate(ctx, `trap '' HUP; setsid kelpie machines restart vm2 >&2 & pid=$!
+		while kill -0 $pid; do kill -HUP -$pid && echo sent; sleep 0.2; done 2>/dev/null &
+		wait $pid`)
+	sent := strings.Count(out, "sent")
+	t.add("hangups that a restart under nohup has outlasted", fmt.Sprint(sent), "at least 10", sent >= 10)
 }
 
 // abandonAtEachStep sends a signal within the first step that the command has not shown before. It then waits

@@ -132,6 +132,9 @@ func (h Host) start(ctx context.Context, line string, m mark, stdin io.Reader, s
 	c := &call{mark: m}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.cmd = exec.CommandContext(c.ctx, words[0], words[1:]...)
+	if h.Name != "" {
+		c.cmd.SysProcAttr = h.SSH.attributes()
+	}
 	c.cmd.Stdin, c.cmd.Stderr = stdin, io.MultiWriter(&c.stderr, cmp.Or(stderr, io.Discard))
 	c.cmd.WaitDelay = time.Second // a shared connection of ssh may keep the output open
 	stdout, err := c.cmd.StdoutPipe()

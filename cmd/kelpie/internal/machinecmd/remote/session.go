@@ -111,6 +111,7 @@ func (h Host) Dial(address string, stderr io.Writer) (net.Conn, error) {
 	}
 	words := slices.Concat(h.SSH.to(h.Name), []string{"-W", address, h.Name})
 	cmd := exec.Command(words[0], words[1:]...)
+	cmd.SysProcAttr = h.SSH.attributes()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = theirs, theirs, stderr, time.Second
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, conn.Close())

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -56,6 +58,12 @@ func (s *SSH) to(host string) []string {
 		return s.words
 	}
 	return s.with(slices.Concat(forScripts, s.sharing(host)))
+}
+
+// attributes detach OpenSSH from the terminal if this program runs under nohup. On a shared connection,
+// ssh ends at SIGHUP even if it was started with that signal ignored.
+func (s *SSH) attributes() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setsid: s.isOpenSSH && signal.Ignored(syscall.SIGHUP)}
 }
 
 // with adds the options that the operator's command does not set.
