@@ -14,7 +14,7 @@ env:
 jobs:
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 330 # deploy takes nearly four hours on two cores
     strategy:
       fail-fast: false
       matrix:
