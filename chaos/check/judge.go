@@ -22,6 +22,9 @@
 // did not finish. FAIL takes precedence over these. A log with gaps always gives UNKNOWN, because a
 // missing entry can look like a violation.
 //
+// On three machines, a pause of all work that is over its limit gives UNKNOWN instead of FAIL if the
+// test computer itself stood still at that time (see evidence.Stall). A stall excuses nothing else.
+//
 // PASS means that no violation was found in this history. That does not prove that the program has none.
 //
 // # What counts as an explanation
@@ -130,6 +133,7 @@ type judge struct {
 	events map[string]int // for Coverage, as far as the checks count them
 
 	minutes map[minuteOf]bool // see countMinute
+	pauses  []workPause       // the longest one of each fault of a single machine
 }
 
 // checked counts how often a rule was checked.
@@ -187,10 +191,15 @@ func (j *judge) conclude() {
 	for _, b := range j.h.Run.Bars {
 		limit := Bar{Measure: b.Measure, Most: b.Most, Why: b.Why, Verdict: Pass}
 		have, measured := j.v.Measures[b.Measure]
-		switch limit.Have = have; {
+		limit.Have = have
+		switch stall := j.stallBehind(b); {
 		case !measured:
 			limit.Verdict = Unknown
 			unknown = append(unknown, fmt.Sprintf("%s was not measured", b.Measure))
+		case stall != nil:
+			limit.Verdict = Unknown
+			unknown = append(unknown, fmt.Sprintf("%s is %.6g, over %.6g, but the computer that runs the test was too slow: "+
+				"it or its disk stood still for %.1f s at that time. Repeat the run on an idle computer", b.Measure, have, b.Most, float64(stall.Took)/1e6))
 		case have > b.Most:
 			limit.Verdict = Fail
 			failed = append(failed, fmt.Sprintf("%s is %.6g, over %.6g", b.Measure, have, b.Most))

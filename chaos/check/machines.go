@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
@@ -16,6 +17,9 @@ const slowPause = 10_000
 
 // slowStop is in ms: the pause that a stop of the master may cause.
 const slowStop = 5000
+
+// machinePause is the name of the measure for the longest pause of all work.
+const machinePause = "machine_pause_max_ms"
 
 // sickRule is the name of the invariant about sick machines.
 const sickRule = "sick"
@@ -44,7 +48,7 @@ func (j *judge) checkMachines() {
 	}
 	j.checkSickness()
 	m := j.v.Measures
-	m["master_losses"], m["slow_master_losses"], m["machine_pause_max_ms"] = 0, 0, 0
+	m["master_losses"], m["slow_master_losses"], m[machinePause] = 0, 0, 0
 	if j.h.Final != nil {
 		m["machine_restarts"] = float64(j.h.Final.Restarts)
 	}
@@ -53,12 +57,13 @@ func (j *judge) checkMachines() {
 			continue
 		}
 		pause := j.pauseAfter(b)
-		m["machine_pause_max_ms"] = max(m["machine_pause_max_ms"], pause)
+		j.pauses = append(j.pauses, pause)
+		m[machinePause] = max(m[machinePause], pause.ms())
 		if b.plan.Aim != "master" || !b.is("machine-kill", "machine-wipe", "machine-freeze", "machine-cut") {
 			continue
 		}
 		m["master_losses"]++
-		if pause > slowPause || j.enqueueFailed(b) {
+		if pause.ms() > slowPause || j.enqueueFailed(b) {
 			m["slow_master_losses"]++
 		}
 	}
@@ -76,7 +81,7 @@ func (j *judge) checkSickness() {
 		j.checked(sickRule, 1)
 		if b.is("machine-stop") && b.plan.Aim == "master" {
 			stops++
-			if j.pauseAfter(b) > slowStop {
+			if j.pauseAfter(b).ms() > slowStop {
 				slow++
 			}
 		}
@@ -89,16 +94,47 @@ func (j *judge) checkSickness() {
 	}
 }
 
-// pauseAfter returns the longest time without the start of a job, in ms, that began during a fault.
-func (j *judge) pauseAfter(b *fault) float64 {
-	last, longest := b.hits[0].T, int64(0)
+// workPause is a time in which no job started. Both ends are times of the history, in µs.
+type workPause struct{ from, to int64 }
+
+func (p workPause) ms() float64 { return float64(p.to-p.from) / 1000 }
+
+// pauseAfter returns the longest pause that began during a fault.
+func (j *judge) pauseAfter(b *fault) (longest workPause) {
+	last := b.hits[0].T
 	until := min(b.end, j.h.Run.Begin+j.h.Run.Settings.Duration.Microseconds()) // then no more jobs arrive
 	for _, r := range j.runs.all {
-		if r.T > last && last <= until {
-			last, longest = r.T, max(longest, r.T-last)
+		if r.T <= last || last > until {
+			continue
 		}
+		if pause := (workPause{last, r.T}); pause.ms() > longest.ms() {
+			longest = pause
+		}
+		last = r.T
 	}
-	return float64(longest) / 1000
+	return longest
+}
+
+// stallBehind returns a stall of the test computer that may have pushed a measure over its limit,
+// or nil. Only the limit on pauses can be excused in this way, and only if the computer stalled
+// during each pause that was too long, or just before it.
+func (j *judge) stallBehind(bar history.Bar) (found *evidence.Stall) {
+	if bar.Measure != machinePause {
+		return nil
+	}
+	for _, pause := range j.pauses {
+		if pause.ms() <= bar.Most {
+			continue
+		}
+		i := slices.IndexFunc(j.h.Stalls, func(s evidence.Stall) bool {
+			return s.T <= pause.to && s.T+s.Took+aftermath.Microseconds() >= pause.from
+		})
+		if i < 0 {
+			return nil
+		}
+		found = &j.h.Stalls[i]
+	}
+	return found
 }
 
 // enqueueFailed reports whether a producer got an error for an enqueue that began during a fault.

@@ -29,6 +29,7 @@ var sickKinds = []Kind{
 	sickKind("machine-no-file", "a Redis copies the data, but cannot write its file of them", (*machineFault).noFile),
 	sickKind("machine-clock", "the clock of a machine jumps by a minute, back or ahead", (*machineFault).shiftClock),
 	sickKind("machine-blind", "the clock of a replica's Sentinel is set back by an hour, and then the master loses its power", (*machineFault).blind),
+	sickKind("machine-tilt", "the Sentinels of both replicas stand still for For, and meanwhile the master is killed", (*machineFault).tilt),
 	sickKind("machine-full-failover", "a master above maxmemory stands still until it is replaced", (*machineFault).fullFailover),
 	sickKind("machine-rights", "the user of the nodes loses a right on one server, and the operator follows the advice", (*machineFault).loseRight),
 }
@@ -289,6 +290,24 @@ func (f *machineFault) blind(ctx context.Context) error {
 	f.since = time.Now()
 	defer f.worksWithout(ctx)
 	return errors.Join(err, f.powerOff(ctx, f.target))
+}
+
+// tilt does what a stall of all three machines does at the worst moment. A Sentinel that has stood
+// still for 2 s enters its TILT mode. The master's connections are reset, so that the replicas lose
+// their links at once.
+func (f *machineFault) tilt(ctx context.Context) error {
+	for _, m := range f.replicas {
+		m.Signal(machines.UnitSentinel, syscall.SIGSTOP)
+	}
+	f.hitNode(f.master, sigkill)
+	f.since = time.Now()
+	f.nodeOf(f.master).Kill()
+	err := errors.Join(f.master.Kill(), history.Sleep(ctx, f.fault.For))
+	for _, m := range f.replicas {
+		m.Signal(machines.UnitSentinel, syscall.SIGCONT)
+	}
+	f.worksWithout(ctx)
+	return err
 }
 
 func (f *machineFault) fullFailover(ctx context.Context) error {

@@ -41,7 +41,7 @@ var (
 		onMaster("disk-full", 18*sec).lasting(8 * sec), onReplica("disk-full", 14*sec).lasting(8 * sec),
 		onMaster("read-only", 14*sec), onReplica("read-only", 10*sec), onReplica("no-file", 12*sec), onReplica("no-inodes", 6*sec),
 		onReplica("clock", 12*sec).lasting(5 * sec), onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 30*sec), onReplica("rights", 12*sec),
-		onMaster("damage", 15*sec), onReplica("damage", 10*sec),
+		onMaster("damage", 15*sec), onReplica("damage", 10*sec), tiltAtFailover,
 	}
 	// In a power cut, all three machines stop.
 	sicknesses = append(slices.Clone(oneSickMachine),
@@ -53,6 +53,8 @@ var (
 	)
 	// One replica lags for a second, and some machines boot 5 s after the others.
 	anyFiles = step{history.Fault{Kind: "machine-power-files", Aim: "master", Times: 1, Delay: sec, For: 5 * sec}, 22 * sec}
+	// A Sentinel enters its TILT mode after a pause of 2 s.
+	tiltAtFailover = onMaster("tilt", 20*sec).lasting(2500 * ms)
 
 	twins = []string{"scripts", "rewrites", "slow-disks", "bursts", "backups", "busy-core", "keeper-kills"}
 )
@@ -64,8 +66,8 @@ var sickScenarios = []Scenario{
 	onSickMachines("machine-power-cuts", "the master's file is padded, cut and damaged in power cuts, and the best replica boots late: nothing confirmed is undone",
 		inOrder, onMaster("power-padded", 12*sec), onMaster("power-cut", 15*sec).late(), onMaster("power-damage", 15*sec).late()),
 	onSickMachines("machine-slow-masters", "the master's disk is slow, and then its Redis is starved of CPU: it gives way", inOrder, slowMasters...),
-	onSickMachines("machine-repairs", "a Sentinel is blind, a full master is replaced, and a replica cannot write its copy: the keeper stops them",
-		inOrder, onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 28*sec), onReplica("no-file", 10*sec)),
+	onSickMachines("machine-repairs", "a Sentinel is blind, a full master is replaced, a replica cannot write its copy, and two Sentinels are in TILT mode when the master dies: the keeper stops them",
+		inOrder, onMaster("blind", 18*sec).lasting(sec), onMaster("full-failover", 28*sec), onReplica("no-file", 10*sec), tiltAtFailover),
 	onSickMachines("machine-disks", "jobs fill all three disks: a problem comes first, then new jobs are refused, and a purge ends it",
 		inOrder, onMaster("disks-fill", 60*sec)),
 	onSickMachines("machine-full-boots", "jobs fill all three disks, and then the power fails: a replica makes room for its copy, and a purge works",

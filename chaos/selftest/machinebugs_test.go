@@ -71,6 +71,8 @@ func keeperBugs(undone []string) []Bug {
 			Edit{keeperRules, " seenLate &&", " false && seenLate &&"}),
 		bug("blind", "a Sentinel whose clock was set back runs on", "repairs", sick,
 			Edit{keeperRules, "case own.isBlind:", "case false:"}),
+		bug("tilt", "Sentinels in TILT mode run on while the master is dead", "repairs", sick,
+			Edit{keeperRules, "case s.tiltHidesDeadMaster():", "case false:"}),
 		bug("replaced", "a full master stays one after it was replaced", "repairs", sick,
 			Edit{keeperRules, "case s.wrongRoleFor > wrongRoleAfter:", "case s.wrongRoleFor < 0:"}),
 		bug("no-file", "a replica goes on without a file of its data", "repairs", sick,

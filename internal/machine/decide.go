@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/redis/health"
@@ -116,8 +117,25 @@ func (s observation) stopsSentinel() string {
 		return "the clock was set back, and it no longer pings"
 	case own.pid != 0 && s.isShutOut(s.others):
 		return "both other machines refuse this one"
+	case s.tiltHidesDeadMaster():
+		return "it is in TILT mode, and would not notice that the master is gone"
 	}
 	return ""
+}
+
+// tiltHidesDeadMaster reports that the master is gone, and that this machine's Sentinel will notice it too late.
+//
+// After a pause of its process, a Sentinel is in TILT mode for 30 s, and marks no master as down.
+// Later it elects no replica that lost its link more than 30 s before that mark (ten times
+// down-after-milliseconds). So if the master dies at the start of TILT mode, no replica is ever
+// elected. A restart ends TILT mode. A Sentinel that has already marked the master keeps running,
+// because it would forget the time of its mark.
+func (s observation) tiltHidesDeadMaster() bool {
+	own := s.views[s.self]
+	hasMarkedMaster := strings.Contains(own.flags, "s_down")
+	hasLostLink := s.own.answers() && !s.own.isMaster() && !s.own.isLinked()
+	isMasterSilent := own.master != s.self && !s.peers[own.master].answers()
+	return own.rests && !hasMarkedMaster && hasLostLink && isMasterSilent
 }
 
 // brakes reports whether new jobs must be refused, so that the others can still run and be purged.

@@ -84,6 +84,31 @@ func TestWhenASlowMasterGivesWay(t *testing.T) {
 	}
 }
 
+func TestASentinelInTiltModeIsRestartedIfTheMasterIsGone(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*observation)
+		stops  bool
+	}{
+		"the master is gone":                 {func(*observation) {}, true},
+		"the Sentinel is not in TILT mode":   {func(s *observation) { s.views["b"] = view{master: "a", flags: "master"} }, false},
+		"the Sentinel has marked the master": {func(s *observation) { s.views["b"] = view{master: "a", flags: "s_down,master", rests: true} }, false},
+		"the Sentinel names its own machine": {func(s *observation) { s.views["b"] = view{master: "b", flags: "master", rests: true} }, false},
+		"the master answers the keeper":      {func(s *observation) { s.peers["a"] = fields{"role": "master"} }, false},
+		"the replica still has its link":     {func(s *observation) { s.own["master_link_status"] = "up" }, false},
+		"the replica does not answer":        {func(s *observation) { s.own = nil }, false},
+	} {
+		s := healthy("b")
+		s.views["b"] = view{master: "a", flags: "master,disconnected", rests: true}
+		s.own["master_link_status"] = "down"
+		delete(s.peers, "a")
+		tt.change(&s)
+		if why := s.stopsSentinel(); (why != "") != tt.stops {
+			t.Errorf("%s: stops because %q", name, why)
+		}
+	}
+}
+
 func TestOtherReasonsToStopRedis(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
