@@ -53,8 +53,10 @@ go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; ($(call in_modules,$(1
 lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
 	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows
 
+# The gofmt on the PATH may belong to another Go than the one that GOTOOLCHAIN or go.mod selects.
+GOFMT = "$$(go env GOROOT)/bin/gofmt"
 lint-format:
-	@! gofmt -l $$(git ls-files -co --exclude-standard '*.go') | sed 's/$$/:1: run make fmt/' | grep .
+	@! $(GOFMT) -l $$(git ls-files -co --exclude-standard '*.go') | sed 's/$$/:1: run make fmt/' | grep .
 
 lint-vet:
 	@$(call go_linter,go vet)
@@ -78,7 +80,7 @@ vulncheck: need-go ## look for known vulnerabilities in the Go dependencies; nee
 	@$(call in_modules,go run golang.org/x/vuln/cmd/govulncheck@latest ./...)
 
 fmt: need-go ## format the Go files
-	gofmt -w $$(git ls-files '*.go')
+	$(GOFMT) -w $$(git ls-files '*.go')
 
 bench: need-go ## the benchmarks, each beside its reference (ARGS="-benchtime 5s")
 	@sh .ci/test.sh -run '^$$' -bench . $(ARGS) ./...

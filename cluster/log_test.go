@@ -26,6 +26,7 @@ func TestLinesOfMemberlist(t *testing.T) {
 		"[UNKNOWN] memberlist: x":                "info [UNKNOWN] memberlist: x",
 		"[":                                      "info [",
 		"":                                       "info ",
+
 		"[WARN] memberlist: " + strings.Repeat("é", 300): "warn " + strings.Repeat("é", 200) + "...",
 	} {
 		level, text := parseLine(in)

@@ -110,10 +110,13 @@ func TestMovesThatNoQueueMakesAreTold(t *testing.T) {
 			[]history.Step{with(stored, func(s *history.Step) { s.Moves[0].Max = 1 }), taken, reclaimed(Dead, 1, 0)}, nil},
 		"the only attempt is not over with its node": {
 			[]history.Step{with(stored, func(s *history.Step) { s.Moves[0].Max = 1 }), taken, reclaimed(Waiting, 0, 0)}, []string{Attempts}},
+
 		"the second stall of a job that was alone counts, and the first with it":  {append(twice("x"), again(2)), nil},
 		"the second stall of a job that was not alone costs the attempts of both": {append(twice("x", "y"), again(2)), []string{Attempts}},
-		"a claim before the due time":                                             {[]history.Step{late, taken}, []string{Early}},
-		"a job that is stored as waiting before its time":                         {[]history.Step{with(late, func(s *history.Step) { s.Moves[0].To = Waiting })}, []string{Early}},
+
+		"a claim before the due time":                     {[]history.Step{late, taken}, []string{Early}},
+		"a job that is stored as waiting before its time": {[]history.Step{with(late, func(s *history.Step) { s.Moves[0].To = Waiting })}, []string{Early}},
+
 		"a promotion in time": {[]history.Step{late, with(step("promote", history.Move{What: history.Promote, ID: "x", Due: us/1000 + 50}),
 			func(s *history.Step) { s.US += 50_000 })}, nil},
 		"a promotion 1 ms early": {[]history.Step{late, with(step("promote", history.Move{What: history.Promote, ID: "x", Due: us/1000 + 50}),

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"regexp"
+
+	"github.com/kelpiehq/kelpie/internal/basics/jsonfault"
 )
 
 // BrokenJSON returns the fault of a payload that begins like a JSON object or array, and is none.
@@ -16,7 +19,11 @@ func BrokenJSON(payload []byte) error {
 	case hasBOM:
 		return errors.New("it begins with a byte order mark")
 	}
-	return json.Unmarshal(text, new(json.RawMessage))
+	err := jsonfault.Find(text)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return errors.New("unexpected end of JSON input")
+	}
+	return err
 }
 
 // wrapping matches what people and editors put before JSON: comments, and the fence of a block of Markdown.
