@@ -4,7 +4,7 @@
 # of jobs. Redis has the users and the nodes have the configuration of that
 # release. Each job must complete once, no key of groups may stay, and no node may
 # refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Old
-# nodes must run edited and moved jobs, and leave an unfinished move alone. Then
+# nodes must run edited and moved jobs, and finish an interrupted move. Then
 # a chaos run tests unique jobs, schedules and groups beside nodes of that release.
 #
 #   .ci/upgrade.sh --sentinels    Redis has two replicas and three Sentinels; without the chaos run
@@ -227,17 +227,12 @@ interrupt_a_move() {
 	if "$dir/new" jobs edit --queue mial --all --set-queue web --yes >/dev/null 2>&1; then fail "the move was not interrupted"; fi
 	ask DEL 'kelpie:{web}:relayed' >/dev/null
 	has_field mial transfers || fail "no move is unfinished"
-	ask ZADD 'kelpie:{mial}:dead' 1 orphan >/dev/null # so the sweeper looks at each id of the queue
 }
 
-# finish_the_move waits until an old sweeper has repaired the queue, and repeats the command.
+# finish_the_move leaves that to the sweeper of the old nodes.
 finish_the_move() {
-	await "the audit of the old sweeper" has_field mial orphans
-	"$dir/old" queues purge mial --state cancelled --yes >/dev/null 2>&1
-	[ "$(ask ZCARD 'kelpie:{mial}:cancelled') $(ask HLEN 'kelpie:{mial}:jobs')" = "5 5" ] || fail "$release has changed an unfinished move"
-	"$dir/new" jobs edit --queue mial --all --set-queue web --yes >/dev/null
 	await "the runs of moved jobs on old nodes" have_run "$dir/moved"
-	say "nodes of $release have left an unfinished move alone, and then run its jobs"
+	say "nodes of $release have finished an interrupted move, and run its jobs"
 }
 
 # rename_jobs edits the last jobs of a backlog that old nodes have passed over. Only a bookmark leads to them.

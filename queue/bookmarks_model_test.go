@@ -19,16 +19,17 @@ import (
 
 var bookmarkSeeds = stdflag.Int("bookmarks.seeds", 0, "runs of the model of bookmarks; default 40, and 4 with -short")
 
-// oldSessionsRunLastRelease gives the sessions whose name begins with "old" the exchange script of release 1.7.
+// oldSessionsRunLastRelease gives the sessions whose name begins with "old" the exchange script of the last
+// release, which "make release-guard" has saved.
 func oldSessionsRunLastRelease(t testing.TB) scriptEdit {
 	const clock = "local now = call('TIME')\n"
-	file := testkit.Must(os.Open("testdata/exchange-1.7.lua.gz"))
+	file := testkit.Must(os.Open("testdata/exchange-last-release.lua.gz"))
 	defer file.Close()
 	_, old, found := strings.Cut(string(testkit.Must(io.ReadAll(testkit.Must(gzip.NewReader(file))))), clock)
 	if !found {
 		t.Fatal("the old script reads no clock")
 	}
-	return scriptEdit{"exchange", clock, clock + "if string.find(ARGV[1], '^old') then return (function()\ntable.remove(KEYS, 24) -- output, which it does not know\n" + old + "\nend)() end\n"}
+	return scriptEdit{"exchange", clock, clock + "if string.find(ARGV[1], '^old') then return (function()\n" + old + "\nend)() end\n"}
 }
 
 // shortLooks lets a call read only a few jobs in vain, so that walks take several calls.
@@ -117,7 +118,7 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 	}
 	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.rename, m.requeue, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {
-		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.7 works too
+		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of the last release works too
 			m.claimSome()
 			m.enqueue()
 			m.fetch(m.old, m.random.IntN(3), m.limits(false))

@@ -31,7 +31,6 @@ func (t *three) cron(ctx context.Context) {
 	t.refusedFiles(ctx, t.nodes[0])
 	t.idleAgent(ctx, t.nodes[0])
 	t.longRun(ctx, t.whole(ctx)[1])
-	t.refuses(ctx, "a rollback with crontabs", "kelpie machines apply --package "+t.previous, "on vm1: mv /etc/kelpie-cron/cron.d/* /etc/cron.d/")
 	t.refuses(ctx, "a removal with crontabs", "kelpie machines remove --yes", "on vm1: mv /etc/kelpie-cron/crontabs/* /var/spool/cron/crontabs/")
 	t.killAndReboot(ctx, t.nodes[1])
 	t.replacedAgent(ctx, t.nodes[2])

@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ func (t *three) hazards(ctx context.Context) {
 	t.nothingLost(ctx)
 	t.twoRestores(ctx)
 	t.commandsOfLastRelease(ctx)
+	t.restoreOldBackup(ctx)
 }
 
 // says waits until the status on a host has a text.
@@ -161,4 +163,14 @@ func (t *three) commandsOfLastRelease(ctx context.Context) {
 	t.destroy(ctx, slices.Delete(slices.Clone(t.nodes), replica, replica+1)...)
 	t.operate(ctx, "last/kelpie machines apply --yes --from-last-copy")
 	t.eachHasParked(ctx, "10")
+}
+
+// restoreOldBackup loads a snapshot that release 1.7 has written. Machines of that release are
+// refused, but their backups must stay usable.
+func (t *three) restoreOldBackup(ctx context.Context) {
+	backup, err := filepath.Abs("queue/testdata/format-1.7.rdb")
+	check(err)
+	t.operate(ctx, "kelpie machines restore --yes '"+backup+"'")
+	job := t.nodes[0].sh(ctx, "kelpie jobs show --queue mail edited-1 --json")
+	t.holds("a backup of 1.7 is restored", strings.Contains(job, `"state":"dead"`), "")
 }

@@ -274,16 +274,12 @@ class Client:
             return has_moved_on or _has_ended(answer) or (answer["fence"] != fence and start > 0)
 
         path = f"{_job_path(queue, id)}/output?fence={fence}&from={start}"
-        for nodes_left in reversed(range(len(self.transport.nodes))):
-            try:
-                return self._wait(f"job {id}", path, is_news, deadline, interrupt)
-            except NotFound as error:
-                if "id" in error.problem:
-                    raise JobGone(str(error)) from None
-                if not nodes_left:
-                    raise
-                self.transport.pass_over()  # a node of 1.7 lacks the route
-        raise AssertionError("there is no node")
+        try:
+            return self._wait(f"job {id}", path, is_news, deadline, interrupt)
+        except NotFound as error:
+            if "id" in error.problem:  # otherwise the answer is not about the job
+                raise JobGone(str(error)) from None
+            raise
 
     def read(self, queue: str, id: str) -> Record:
         with _gone_if_not_found():

@@ -27,9 +27,7 @@ import (
 func (f *applyFlags) startAgents(planned string) (string, error) {
 	all := slices.Clone(f.all)
 	for i, h := range all {
-		if f.DryRun && f.Upgrades && f.Given.CanCron {
-			all[i].Version = "" // its facts are those of the old package
-		} else if !f.DryRun {
+		if !f.DryRun {
 			all[i] = plan.Host{Name: h.Name, Chosen: h.Chosen, IsServer: h.IsServer}
 			if err := f.operator.Look(f.cmd.Context(), &all[i]); err != nil {
 				return "", err

@@ -19,7 +19,6 @@ import (
 
 // showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.
 func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
-	const hasNoStatus = 4 // the exit code on a host of release 1.6
 	o, all, err := f.Login.Open(cmd)
 	if err != nil {
 		return err
@@ -35,11 +34,8 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 			if err != nil || !f.check {
 				return err
 			}
-			reserve, err := o.Reserve(cmd.Context(), h.Name) // the status of release 1.7 does not look at the nodes
+			reserve, err := o.Reserve(cmd.Context(), h.Name)
 			return cmp.Or(err, f.checked(reserve.MayFail))
-		}
-		if exit, ok := errors.AsType[*remote.Error](err); ok && exit.Code == hasNoStatus {
-			err = plan.ErrOldRelease
 		}
 		failures = errors.Join(failures, hosts.Explain(h.Name, err))
 	}
@@ -64,7 +60,12 @@ func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all p
 // since it does not need ssh for that.
 func unreadHosts(all plan.Hosts, failures []error) (notes []string) {
 	for i, h := range all {
-		if failures[i] != nil && h.Name != "" {
+		_, hasExitCode := errors.AsType[*remote.Error](failures[i])
+		switch {
+		case failures[i] == nil || h.Name == "":
+		case hasExitCode && !remote.IsLost(failures[i]): // the host has answered, and says what is wrong
+			notes = append(notes, failures[i].Error())
+		default:
 			notes = append(notes, h.Name+": it does not answer by ssh in time, so its tokens and unfinished changes were not checked")
 		}
 	}

@@ -33,7 +33,7 @@ No role contains another one, but operate allows all that retry does:
   work     lease and settle jobs
   read     read everything but payloads and the sessions of nodes
   payload  read payloads
-  retry    retry dead jobs; run a schedule now, or again for a listed tick (nodes of 1.8 only)
+  retry    retry dead jobs; run a schedule now, or again for a listed tick
   operate  change queues, jobs, nodes and schedules; with read: see sessions
 
 A token may send 1000 requests a second to each node, not counting those of pull workers. All
@@ -138,16 +138,6 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 		return err
 	}
 	defer r.close()
-	for _, h := range r.hosts {
-		if !f.caller.Expires.IsZero() && !h.KnowsExpiry() {
-			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it, with the program and the package of 1.7; nothing was changed`,
-				"%s: a node of release 1.6 does not start with a token that expires", h.Name)
-		}
-		if f.caller.Has(access.Retry) && !h.KnowsRetry() {
-			return cli.Errorf(cli.ExitFailed, `"kelpie machines apply --package FILE" upgrades it; nothing was changed`,
-				"%s: a node of release 1.7 does not start with a token that has the role retry", h.Name)
-		}
-	}
 	if r.change(cmd.Context(), scripts.AddToken, made.Line); len(r.hosts) == 0 {
 		return cli.WithHint("no host has the token", r.failures)
 	}

@@ -23,8 +23,7 @@ type Package struct {
 	Path          string
 	Version, Arch string
 	Sum           string // SHA-256, in hex
-	CanTLS        bool   // it is of release 1.7 or later, whatever its builder has called it
-	CanCron       bool   // it has the agent for crontabs, as from release 1.8
+	IsSupported   bool   // it is of release 1.8 or later, whatever its builder has called it
 	modified      time.Time
 }
 
@@ -53,8 +52,8 @@ func Read(name string) (Package, error) {
 	}
 	return Package{
 		Path: name, Version: field(control, "Version"), Arch: field(control, "Architecture"), Sum: fmt.Sprintf("%x", sum.Sum(nil)),
-		CanTLS: strings.Contains(control, "/kelpie-keeper.service\n"), CanCron: strings.Contains(control, "/kelpie-cron.service\n"),
-		modified: info.ModTime(),
+		IsSupported: strings.Contains(control, "/kelpie-cron.service\n"), // this unit came with release 1.8
+		modified:    info.ModTime(),
 	}, nil
 }
 

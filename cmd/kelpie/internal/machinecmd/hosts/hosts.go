@@ -4,7 +4,6 @@ package hosts
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -173,7 +172,7 @@ func (o *Operator) Reserve(ctx context.Context, host string) (plan.Reserve, erro
 // parseReserve reads the JSON of "kelpie machines", or that of "kelpie top" if the former has failed.
 func parseReserve(output []byte) plan.Reserve {
 	type reserve struct {
-		MayFail  *bool `json:"may_fail"` // nil from release 1.7
+		MayFail  bool `json:"may_fail"` // "kelpie top" does not say this
 		Whole    bool
 		Lacks    []string
 		Machines []health.Machine
@@ -188,17 +187,12 @@ func parseReserve(output []byte) plan.Reserve {
 	if status.Reserve != nil {
 		status.reserve = *status.Reserve
 	}
-	r := plan.Reserve{IsWhole: status.Whole, Lacks: status.Lacks}
-	working := 0
+	r := plan.Reserve{IsWhole: status.Whole, MayFail: status.MayFail, Lacks: status.Lacks}
 	for _, m := range status.Machines {
-		if m.Node == "running" {
-			working++
-		}
 		if slices.ContainsFunc(m.Troubles, func(t health.Trouble) bool { return t.Level == health.Blocks }) {
 			r.Blocked = append(r.Blocked, m.Address)
 		}
 	}
-	r.MayFail = *cmp.Or(status.MayFail, new(status.Whole && working >= 2))
 	return r
 }
 

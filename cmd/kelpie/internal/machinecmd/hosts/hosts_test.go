@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -162,11 +163,47 @@ func TestTheReserveOfBothCommands(t *testing.T) {
 	for text, want := range map[string]plan.Reserve{
 		`{"whole":true,"lacks":[],"machines":[{"address":"a","troubles":[{"level":"warning"}]}]}`:    {IsWhole: true},
 		`{"whole":false,"lacks":["x"],"machines":[{"address":"a","troubles":[{"level":"blocks"}]}]}`: {Lacks: []string{"x"}, Blocked: []string{"a"}},
+		`{"may_fail":true,"whole":true,"lacks":[]}`:                                                  {IsWhole: true, MayFail: true},
 		`{"problems":[],"reserve":{"whole":true,"lacks":[]}}`:                                        {IsWhole: true},
 		``: {Lacks: []string{`"kelpie machines" there gives no answer`}},
 	} {
-		if got := parseReserve([]byte(text)); got.IsWhole != want.IsWhole || !slices.Equal(got.Lacks, want.Lacks) || !slices.Equal(got.Blocked, want.Blocked) {
+		if got := parseReserve([]byte(text)); got.IsWhole != want.IsWhole || got.MayFail != want.MayFail || !slices.Equal(got.Lacks, want.Lacks) || !slices.Equal(got.Blocked, want.Blocked) {
 			t.Errorf("%s: %+v", text, got)
+		}
+	}
+}
+
+func TestAHostBeforeThePreviousReleaseIsRefused(t *testing.T) {
+	t.Parallel()
+	const script, agent = "usr/share/kelpie/kelpie-redis", "usr/lib/systemd/system/kelpie-cron.service"
+	for name, tt := range map[string]struct {
+		status    string // of the package in dpkg
+		files     []string
+		isRefused bool
+	}{
+		"release 1.7":                      {"installed", []string{script}, true},
+		"release 1.8":                      {"installed", []string{script, agent}, false},
+		"an installation that was stopped": {"half-installed", []string{script}, false},
+		"no package":                       {"not-installed", nil, false},
+	} {
+		dir := newHosts(t, "vm1")
+		files := map[string]string{"usr/bin/dpkg-query": "echo " + tt.status, "usr/bin/id": "echo 1000"} // the next check ends the script
+		for _, file := range tt.files {
+			files[file] = ""
+		}
+		for file, text := range files {
+			path := filepath.Join(dir, "vm1", file)
+			testkit.Check(t, os.MkdirAll(filepath.Dir(path), 0o700))
+			testkit.Check(t, os.WriteFile(path, []byte("#!/bin/sh\n"+text), 0o700))
+		}
+		want := "the login is not root"
+		if tt.isRefused {
+			want = `Upgrade it to 1.8 first: run "kelpie machines apply --package FILE" with the program and the package of 1.8`
+		}
+		for _, function := range []string{scripts.Look, scripts.Status} {
+			if err := newOperator(t, dir).Call(t.Context(), "vm1", nil, function); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s, %s: %v, want %q", name, function, err, want)
+			}
 		}
 	}
 }

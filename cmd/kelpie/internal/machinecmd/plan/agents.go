@@ -19,8 +19,8 @@ func StartAgents(all Hosts) (p Plan, _ error) {
 		switch twins := all[:i].where(func(other Host) bool { return other.Agent.Host == h.Agent.Host }); {
 		case h.Version == "": // in a dry run
 			all[i].Agent.Host = h.Name
-		case h.Agent.Host == "" || !h.KnowsRetry():
-			return p, fmt.Errorf("%s: its node is of release 1.7, and crontabs need 1.8 on all nodes. Upgrade with --package first", h.Name)
+		case h.Agent.Host == "":
+			return p, fmt.Errorf(`%s: its program kelpie has not told its host name. Check that "kelpie version" runs there`, h.Name)
 		case len(twins) > 0:
 			return p, fmt.Errorf("%s: it has the host name %s, as %s has, so both would share their runs. Give it another", h.Name, h.Agent.Host, twins[0].Name)
 		}
@@ -112,8 +112,8 @@ func (all Hosts) renewAgents() []Step {
 	return all.setAgents(all.withAgents(), hasToken, "give the agent for crontabs the new secrets", "update")
 }
 
-// checkNoCrontabs refuses a change after which nothing would run them.
-func (all Hosts) checkNoCrontabs(why string) error {
+// checkNoCrontabs refuses to remove hosts whose agents still have crontabs.
+func (all Hosts) checkNoCrontabs() error {
 	var moves []string
 	for _, h := range all {
 		for _, file := range h.Agent.Crontabs {
@@ -124,8 +124,8 @@ func (all Hosts) checkNoCrontabs(why string) error {
 	if moves == nil {
 		return nil
 	}
-	return fmt.Errorf("%s, so nothing would run the crontabs. Give them back to cron first. It ignores the option on, so delete each line that is not for its host:\n%s",
-		why, strings.Join(slices.Compact(moves), "\n"))
+	return fmt.Errorf("this removes the agent, so nothing would run the crontabs. Give them back to cron first. It ignores the option on, so delete each line that is not for its host:\n%s",
+		strings.Join(slices.Compact(moves), "\n"))
 }
 
 // askAboutRuns returns the question before a reboot, or "".

@@ -46,12 +46,11 @@ func TestThePlansForAgents(t *testing.T) {
 		"the token of a replaced machine is revoked": {
 			three(haveAgents, on("vm2", func(h *Host) { h.Agent.IsSetUp, h.Agent.TokenHash = false, "" })), StartAgents, wanted{},
 		},
-		"a node of the last release": {three(on("vm1", canRunAgent)), StartAgents, wanted{refusal: "vm2: its node is of release 1.7"}},
-		"two hosts with one name":    {three(onAll(func(h *Host) { h.Agent.Host = "debian" })), StartAgents, wanted{refusal: "would share their runs"}},
+		"a host whose program does not run": {three(on("vm1", canRunAgent)), StartAgents, wanted{refusal: "vm2: its program kelpie has not told"}},
+		"two hosts with one name":           {three(onAll(func(h *Host) { h.Agent.Host = "debian" })), StartAgents, wanted{refusal: "would share their runs"}},
 
-		"a rollback with crontabs":              {three(haveAgents, on("vm2", hasCrontab)), rollBack, wanted{refusal: moveBack}},
-		"a rollback turns the agents off first": {three(haveAgents), rollBack, wanted{}},
-		"a removal with crontabs":               {three(haveAgents, on("vm2", hasCrontab)), remove(""), wanted{refusal: moveBack}},
+		"a rollback keeps the agents and their crontabs": {three(haveAgents, on("vm2", hasCrontab)), rollBack, wanted{}},
+		"a removal with crontabs":                        {three(haveAgents, on("vm2", hasCrontab)), remove(""), wanted{refusal: moveBack}},
 		"a removed host loses its token": {
 			hosts(installed, installed, installed, installed).with(haveAgents, on("vm2", hasCrontab)), remove("vm4"), wanted{question: "Remove it?"},
 		},

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
@@ -39,9 +38,6 @@ type applyPlanner struct {
 // Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
 func (a Apply) Plan(all Hosts) (Plan, error) {
 	s := &applyPlanner{Apply: a, all: all}
-	if err := all.checkReleases(); err != nil {
-		return Plan{}, err
-	}
 	if err := s.prepareReplacement(); err != nil {
 		return Plan{}, err
 	}
@@ -129,14 +125,6 @@ func (s *applyPlanner) upgrade() error {
 	due := s.dueForUpgrade(s.all)
 	if isDown && len(due) > 0 && !s.IgnoreFailing {
 		return errors.New(`no master serves, so no node can show that it works; "kelpie machines" says why. If the release is the cause, add --ignore-failing`)
-	}
-	if len(due) > 0 && !s.Given.CanCron {
-		if err := s.all.checkNoCrontabs(s.Given.Path + " has no agent"); err != nil {
-			return err
-		}
-		for _, h := range s.all.withAgents() {
-			s.plan.add(h.step("turn off the agent for crontabs", "systemctl", "disable", "--now", unit.Name))
-		}
 	}
 	for _, h := range due {
 		if err := checkPackage(h, *s.Given); err != nil {
@@ -310,7 +298,7 @@ func (s *applyPlanner) finish() error {
 	if s.Replace != nil {
 		s.plan.add(s.source.step("forget the old node", scripts.ForgetLostNode, s.Replace.Old[strings.LastIndex(s.Replace.Old, "@")+1:]).quiet())
 	}
-	if s.replacing != nil || s.Replace != nil || s.RenewsCertificates(s.all) {
+	if s.replacing != nil || s.Replace != nil || s.all.HaveBadCertificates() {
 		s.plan.add(s.all.updateAgents()...)
 	}
 	if hasNewHost := slices.ContainsFunc(s.all, func(h Host) bool { return !h.IsConfigured }); hasNewHost && s.source.Agent.Host != "" {

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
@@ -12,33 +11,16 @@ func (all Hosts) isDown() bool {
 	return len(all.Servers().where(Host.hasCopy)) == Servers && !slices.ContainsFunc(all.Servers(), func(h Host) bool { return h.IsMaster })
 }
 
-// withSuspectedCertificates returns the hosts as they would be if all certificates had expired, in case an
-// upgrade shall revive release 1.7. That does not tell, and a renewal leaves valid certificates alone.
-func (a Apply) withSuspectedCertificates(all Hosts) Hosts {
-	if !a.Upgrades || strings.HasPrefix(a.Given.Version, "1.7.") || !all.isDown() || !all.Servers()[0].IsSecure {
-		return all
-	}
-	all = slices.Clone(all)
-	for i, h := range all {
-		if !h.ChecksCerts && h.IsConfigured {
-			all[i].HasAuthorities, all[i].HasBadRedisCert, all[i].HasBadNodeCert = h.IsServer, h.IsServer, true
-		}
-	}
-	return all
-}
-
 func (h Host) hasBadCertificate() bool {
 	return h.IsConfigured && (h.HasBadRedisCert || h.HasBadNodeCert)
 }
 
-// RenewsCertificates reports that the plan may change the variables of applications.
-func (a Apply) RenewsCertificates(all Hosts) bool {
-	return slices.ContainsFunc(a.withSuspectedCertificates(all), Host.hasBadCertificate)
-}
+// HaveBadCertificates reports that apply renews certificates, which may change the variables of applications.
+func (all Hosts) HaveBadCertificates() bool { return slices.ContainsFunc(all, Host.hasBadCertificate) }
 
 // renewCertificates waits for no reserve, since a bad certificate keeps that from being whole.
 func (s *applyPlanner) renewCertificates() error {
-	all := s.withSuspectedCertificates(s.all)
+	all := s.all
 	due, sources := all.where(Host.hasBadCertificate), all.where(func(h Host) bool { return h.HasAuthorities })
 	if len(due) == 0 {
 		return nil

@@ -14,7 +14,6 @@ func TestApplyRenewsCertificatesBeforeItWaitsForTheReserve(t *testing.T) {
 	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
 		hosts Hosts
-		apply Apply
 		want  wanted
 	}{
 		"a machine without its authorities gets those of another": {
@@ -27,17 +26,12 @@ func TestApplyRenewsCertificatesBeforeItWaitsForTheReserve(t *testing.T) {
 			hosts: secure().with(onServers(hasAuthorities, hasBadRedisCert, isNotMaster), onAll(hasBadNodeCert)),
 			want:  wanted{warning: "applications need the variables"},
 		},
-		"machines of the last release are down, and get this one first": {
-			hosts: secure().with(onAll(runsOldRelease, isNotMaster)),
-			apply: Apply{Packages: given(current), IgnoreFailing: true},
-			want:  wanted{warning: "applications need the variables"},
-		},
 		"no authority is left": {
 			hosts: secure().with(onServers(hasBadRedisCert)),
 			want:  wanted{warning: `"kelpie machines rotate" makes new ones`},
 		},
 	} {
-		p, err := tt.apply.Plan(tt.hosts)
+		p, err := Apply{}.Plan(tt.hosts)
 		plans.checkCase(t, name, tt.want, p, err)
 	}
 	plans.checkSteps(t, "certificates.txt")

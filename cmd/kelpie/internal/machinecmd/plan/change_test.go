@@ -50,11 +50,6 @@ func TestThePlansOfChanges(t *testing.T) {
 			plan:  MoveToTLS,
 			want:  wanted{question: "Move"},
 		},
-		"a move to TLS is refused if a host runs release 1.6": {
-			hosts: hosts(installed, installed, installed).with(on("vm2", func(h *Host) { h.CanTLS = false })),
-			plan:  MoveToTLS,
-			want:  wanted{refusal: "vm2: it runs release 1.6"},
-		},
 		"finishing an interrupted move to TLS is refused": {
 			hosts:    hosts(installed, installed, installed).with(onAll(isMovingToTLS("accepts"))),
 			plan:     MoveToTLS,
@@ -219,7 +214,7 @@ func TestApplyWithTLSAndNewAddresses(t *testing.T) {
 		},
 		"a replacement is refused if the other machines lack their package": {
 			hosts: hosts(installed, installed, installed).with(
-				onAll(func(h *Host) { h.Version, h.CanTLS = "", false }),
+				onAll(func(h *Host) { h.Version = "" }),
 				on("vm1", isReplacedByVM9),
 			),
 			apply: Apply{Replace: byVM9},
@@ -327,42 +322,14 @@ func TestTheHostsOfAReplacement(t *testing.T) {
 	}
 }
 
-func TestHostsAndPackagesOfRelease16AreRefused(t *testing.T) {
+func TestAPackageBeforeThePreviousReleaseIsRefused(t *testing.T) {
 	t.Parallel()
-	oneTooOld := hosts(installed, installed, installed).with(
-		on("vm2", func(h *Host) { h.Version, h.CanTLS = tooOld.Version, false }),
-	)
-	ofHost := wanted{refusal: "vm2: " + ErrOldRelease.Error()}
-	for _, a := range []Apply{
-		{},
-		{Packages: given(older)},
-		{Packages: given(current)},
-		{Restore: &Restore{}},
-		{Replace: &Replace{New: "vm1"}},
-	} {
-		p, err := a.Plan(oneTooOld)
-		ofHost.check(t, p, err)
-	}
-	p, err := Restart{}.Plan(oneTooOld, Reserve{IsWhole: true})
-	ofHost.check(t, p, err)
-
 	for _, all := range []Hosts{
 		hosts(bare, bare, bare),
 		hosts(installed, installed, installed, bare),
 		hosts(installed, installed, installed).with(onAll(hasOldVersion)),
 	} {
 		p, err := Apply{Packages: given(tooOld)}.Plan(all)
-		wanted{refusal: "too-old.deb: this package is older than 1.7"}.check(t, p, err)
-	}
-}
-
-func TestOnlyANodeThatMayBeOfRelease16PreventsAnExpiry(t *testing.T) {
-	t.Parallel()
-	for version, want := range map[string]bool{"1.7.0": false, "1.8.0": true} {
-		h := installed(1)
-		h.Version, h.Nodes[0].State = version, "outdated"
-		if got := h.KnowsExpiry(); got != want {
-			t.Errorf("with an outdated node and the package %s: %v, want %v", version, got, want)
-		}
+		wanted{refusal: "too-old.deb: this package is of a release before 1.8"}.check(t, p, err)
 	}
 }

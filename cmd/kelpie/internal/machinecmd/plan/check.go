@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -45,24 +43,12 @@ func (all Hosts) checkAddresses() error {
 	return nil
 }
 
-// ErrOldRelease refuses a host of release 1.6.
-var ErrOldRelease = errors.New(`it runs release 1.6, which this program does not support. ` +
-	`Upgrade it to 1.7 first: run "kelpie machines apply --package FILE" with the program and the package of 1.7`)
-
-// checkReleases refuses hosts whose package does not know all steps.
-func (all Hosts) checkReleases() error {
-	if old := all.where(func(h Host) bool { return h.Version != "" && !h.CanTLS }); len(old) > 0 {
-		return fmt.Errorf("%s: %w", old[0].Name, ErrOldRelease)
-	}
-	return nil
-}
-
 // CheckInstalled refuses hosts that are not the whole of one installation.
 func (all Hosts) CheckInstalled() error {
 	if bare := all.where(func(h Host) bool { return !h.IsConfigured || h.Version == "" }); len(bare) > 0 {
 		return fmt.Errorf(`%s: it is not installed; "kelpie machines apply" does that`, bare[0].Name)
 	}
-	return cmp.Or(all.checkReleases(), all.checkAddresses())
+	return all.checkAddresses()
 }
 
 // checkFit refuses hosts on which an installation would fail, or harm what is there.
@@ -151,7 +137,7 @@ func (all Hosts) Notes() (notes []string) {
 func (h Host) notes() (notes []string) {
 	note := func(text string) { notes = append(notes, h.Name+": "+text) }
 	switch _, backup, _ := strings.Cut(h.Restore, " "); {
-	case len(h.Unfinished) > 0: // the program of release 1.7 leaves no such note
+	case len(h.Unfinished) > 0: // commandNotes says how to continue. Not each command leaves such a note
 	case h.IsMoving:
 		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)
 	case h.Restore != "":

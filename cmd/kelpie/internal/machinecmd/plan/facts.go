@@ -35,7 +35,6 @@ type Facts struct {
 
 	Version  string // of its package of Kelpie; "" without one that can run Redis
 	Kept     string // SHA-256 of the copy of that package, if it has one
-	CanTLS   bool   // it is of release 1.7 or later
 	HasRedis bool
 
 	Installed    string   // its address in the installation, or ""
@@ -46,13 +45,11 @@ type Facts struct {
 	Nodes        []Node
 	Settings     string   // the text of its kelpie.yaml
 	Applied      string   // the settings that it has last got from the operator's file
-	CanReload    bool     // its program tells whether a reload was enough; that of release 1.7 does not
 	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
 
 	Agent unit.Facts // for crontabs
 
 	IsSecure, HasPeer bool // its Redis uses TLS; it has the user peer
-	ChecksCerts       bool // release 1.7 does not, and has none of the next three
 	HasAuthorities    bool // whole files of both, which may have expired
 	HasBadRedisCert   bool // a certificate or an authority is damaged, or has expired
 	HasBadNodeCert    bool
@@ -121,8 +118,8 @@ func (h *Host) ReadFacts(output string) error {
 		"supported": &f.IsSupported, "time-service": &f.HasTimeService, "redis": &f.HasRedis, "configured": &f.IsConfigured, "tls": &f.HasTLS,
 		"data": &f.HasData, "master": &f.IsMaster, "replica": &f.IsReplica, "former-data": &f.HasFormerData, "other-redis": &f.HasOtherRedis,
 		"other-node": &f.HasOtherNode, "unmovable": &f.IsUnmovable, "unproven": &f.IsUnproven, "moving": &f.IsMoving, "looked": &isWhole,
-		"can-tls": &f.CanTLS, "secure": &f.IsSecure, "peer": &f.HasPeer, "no-inodes": &f.HasNoInodes, "paused": &f.HasPausedQueues, "can-reload": &f.CanReload,
-		"checks-certs": &f.ChecksCerts, "authorities": &f.HasAuthorities, "bad-redis-cert": &f.HasBadRedisCert, "bad-node-cert": &f.HasBadNodeCert,
+		"secure": &f.IsSecure, "peer": &f.HasPeer, "no-inodes": &f.HasNoInodes, "paused": &f.HasPausedQueues,
+		"authorities": &f.HasAuthorities, "bad-redis-cert": &f.HasBadRedisCert, "bad-node-cert": &f.HasBadNodeCert,
 	}
 	numbers := map[string]*int64{
 		"memory": &f.MemoryMB, "used-memory": &f.UsedMemoryMB, "free": &f.FreeMB, "used": &f.UsedMB,

@@ -25,14 +25,14 @@ import (
 var update = flag.Bool("update", false, "write the golden files again")
 
 var (
-	older   = deb.Package{Path: "old.deb", Version: "1.7.0", Arch: "amd64", Sum: "old", CanTLS: true}
-	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.6.0", Arch: "amd64"}
-	current = deb.Package{Path: "new.deb", Version: "1.8.0", Arch: "amd64", Sum: "new", CanTLS: true, CanCron: true}
-	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.8.0"}
+	older   = deb.Package{Path: "old.deb", Version: "1.8.0", Arch: "amd64", Sum: "old", IsSupported: true}
+	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.7.0", Arch: "amd64"}
+	current = deb.Package{Path: "new.deb", Version: "1.9.0", Arch: "amd64", Sum: "new", IsSupported: true}
+	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.9.0"}
 )
 
 // given stands for the flag --package.
-func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.8.0"} }
+func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.9.0"} }
 
 // hostState makes the host with the number n.
 type hostState func(n int) Host
@@ -50,8 +50,8 @@ func bare(n int) Host {
 // have the replicas. Any other host is a further node.
 func installed(n int) Host {
 	h := bare(n)
-	h.Version, h.Kept, h.CanTLS = current.Version, current.Sum, true
-	h.Installed, h.IsConfigured, h.CanReload = h.Connection, true, true
+	h.Version, h.Kept = current.Version, current.Sum
+	h.Installed, h.IsConfigured = h.Connection, true
 	h.Machines = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	h.HTTP = h.Connection + ":9746"
 	h.Nodes = []Node{{Unit: "kelpie", Config: "kelpie.yaml", Name: h.Name, State: "running"}}
@@ -117,7 +117,7 @@ func usesTLS(h *Host)               { h.IsSecure, h.HasPeer, h.HasTLS = h.IsServ
 
 // runsNodeOfSingleRedis gives a bare host a node that uses a Redis outside the installation.
 func runsNodeOfSingleRedis(h *Host) {
-	h.Version, h.CanTLS = current.Version, true
+	h.Version = current.Version
 	h.HasOtherNode, h.Nodes = true, installed(1).Nodes
 }
 

@@ -43,8 +43,8 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"a new machine gets the program's release if that of the others is not at hand": {
 			hosts: hosts(installed, installed, bare).with(on("vm1", runsOldRelease), on("vm2", runsOldRelease)),
-			apply: Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.8.0"}},
-			want:  wanted{warning: "vm3 gets version 1.8.0, while others run 1.7.0"},
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.9.0"}},
+			want:  wanted{warning: "vm3 gets version 1.9.0, while others run 1.8.0"},
 		},
 		"purged hosts are installed again and keep their data": {
 			hosts: hosts(installed, installed, installed).with(onAll(isPurged)),
@@ -87,7 +87,7 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"an upgrade that skips a release is refused": {
 			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
-			apply: Apply{Packages: given(deb.Package{Version: "1.9.0", Arch: "amd64", CanTLS: true})},
+			apply: Apply{Packages: given(deb.Package{Version: "1.10.0", Arch: "amd64", IsSupported: true})},
 			want:  wanted{refusal: "Skip no release"},
 		},
 		"a package for another architecture is refused": {
@@ -97,7 +97,7 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"an installation is refused if no package has the program's release": {
 			hosts: hosts(bare, bare, bare),
-			apply: Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.8.0"}},
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.9.0"}},
 			want:  wanted{refusal: "there is no package for it"},
 		},
 		"the host where an upgrade stopped is watched again before another host is upgraded": {

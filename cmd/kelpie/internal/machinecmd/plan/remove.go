@@ -23,7 +23,7 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 		due = Hosts{h}
 		p.Question = fmt.Sprintf("This lets the jobs of %s finish, and deletes Kelpie and its settings there. Remove it?", h.Name)
 	}
-	if err := cmp.Or(checkRemoval(due), due.checkNoCrontabs("this removes the agent")); err != nil {
+	if err := cmp.Or(checkRemoval(due), due.checkNoCrontabs()); err != nil {
 		return p, err
 	}
 	if name != "" && due[0].Agent.IsSetUp {

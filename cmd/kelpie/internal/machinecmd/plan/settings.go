@@ -83,9 +83,6 @@ func (h Host) writeSettings(next Settings) (steps []Step) {
 func (s *applyPlanner) rollOutSettings(h Host) {
 	next := s.Settings[h.Name]
 	s.plan.add(h.writeSettings(next)...)
-	if !next.Changes && !h.CanReload && !s.all.hasUnfinished(OfSettings) {
-		return
-	}
 	h.Nodes = slices.DeleteFunc(slices.Clone(h.Nodes), func(n Node) bool { return n.Unit != mainUnit })
 	reload := Step{Host: h.Name, What: "reload the settings", Action: Reload, Otherwise: h.restartAfterJobs()}
 	steps := []Step{reload}

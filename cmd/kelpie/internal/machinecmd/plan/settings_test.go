@@ -23,7 +23,6 @@ func hasNoNode(h *Host) { h.Nodes = nil }
 func TestThePlanOfSettings(t *testing.T) {
 	t.Parallel()
 	other, same := Settings{Text: "next", Applied: "next", Changes: true}, Settings{}
-	cannotReload := func(h *Host) { h.CanReload = false }
 	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
 		hosts Hosts
@@ -42,8 +41,8 @@ func TestThePlanOfSettings(t *testing.T) {
 		"nodes that a restore has held start with the file": {
 			hosts: hosts(installed, installed, installed).with(onAll(hasNoNode)), apply: Apply{Settings: settingsFor(3, other)},
 		},
-		"the same file restarts no node of release 1.7": {
-			hosts: hosts(installed, installed, installed).with(on("vm1", cannotReload)), apply: Apply{Settings: settingsFor(3, same)},
+		"the same file is reloaded, since a node may not have read it yet": {
+			hosts: hosts(installed, installed, installed), apply: Apply{Settings: settingsFor(3, same)},
 		},
 		"a restore on small disks lowers maxmemory": {
 			hosts: hosts(bare, bare, bare).with(onAll(hasFreeDiskMB(3500))),

@@ -13,20 +13,6 @@ func TokenID(t access.Token) string { return t.Hash[:8] }
 // AllTokens returns those of all token files of a host.
 func (h Host) AllTokens() []access.Token { return slices.Concat(h.Tokens, h.OtherTokens) }
 
-// KnowsRetry reports that no node of release 1.7 runs on a host, or would.
-func (h Host) KnowsRetry() bool {
-	const firstWithRetry = 1008
-	mayRunEarlier := h.hasNode("outdated") && release(h.Version) <= firstWithRetry
-	return h.CanReload && !mayRunEarlier
-}
-
-// KnowsExpiry reports that no node of release 1.6 runs on a host, or would.
-func (h Host) KnowsExpiry() bool {
-	const firstWithExpiry = 1007
-	mayRunEarlier := h.hasNode("outdated") && release(h.Version) <= firstWithExpiry
-	return h.CanTLS && !mayRunEarlier
-}
-
 // CheckNamed fails if one of the three machines that a host knows is none of the hosts.
 func (all Hosts) CheckNamed() error {
 	for _, h := range all {

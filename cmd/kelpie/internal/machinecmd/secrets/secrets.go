@@ -43,7 +43,7 @@ var (
 
 // change has the new secrets of a move to TLS or of a rotation, until that is finished.
 type change struct {
-	ID          string            `json:"id"`                    // the scripts of release 1.7 expect it first
+	ID          string            `json:"id"`
 	Passwords   map[string]string `json:"passwords"`             // by user
 	Authorities map[string]string `json:"authorities,omitempty"` // by purpose
 	Token       string            `json:"token,omitempty"`

@@ -1,7 +1,7 @@
 // Package settings composes the kelpie.yaml of each host from the operator's one file. It does no I/O.
 //
-// A host has one file, which release 1.7 reads too, and which may be edited by hand. So a new file of the
-// operator is merged into it: what differs from the file that was applied last is the host's own.
+// A host has one file, which may be edited by hand. So a new file of the operator is
+// merged into it: what differs from the file that was applied last is the host's own.
 package settings
 
 import (

@@ -4,7 +4,7 @@
 --
 -- A lane reuses the scores of jobs that have left its ends, so sorting first cuts the bookmarks back.
 --
--- The field passed of meta begins with the generation. Release 1.7 writes two more numbers, and reads neither.
+-- The field passed of meta begins with the generation. Release 1.7 has stored two more numbers, which mean nothing.
 -- A queue that starts to use bookmarks again begins a new generation.
 
 -- open_lane_marks returns the functions for these bookmarks. Call it before the inbox is sorted, or,

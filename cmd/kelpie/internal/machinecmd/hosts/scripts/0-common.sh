@@ -1,6 +1,6 @@
 # The files of this folder are sent to a host as one script, followed by the call of one function.
 # It runs as root, with "set -eu". Each function can be repeated after an interruption. It works with
-# the package of release 1.7 too, unless it says otherwise. New steps belong into the program.
+# the package of the previous release too, unless it says otherwise. New steps belong into the program.
 # shellcheck shell=sh disable=SC2034 # the other files use the variables
 umask 077
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
@@ -24,7 +24,18 @@ fail() { echo "$*" >&2 && exit 1; }
 
 check_root() { [ "$(id -u)" = 0 ] || fail "the login is not root: add --sudo"; }
 
-is_supported_release() { [ -e /usr/lib/systemd/system/kelpie-keeper.service ]; } # 1.6 has no keeper
+is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
+
+# has_kelpie is false while dpkg has not finished the package, and for a package that cannot run Redis.
+has_kelpie() { is_installed kelpie && [ -e "$ROOT$KELPIE_REDIS_SCRIPT" ]; }
+
+# check_release is the one place that refuses a host of an earlier release. Each command begins with "look" or
+# "status", so the refusal comes before any change. It looks for a unit of 1.8, since builders choose versions freely.
+check_release() {
+	! has_kelpie || [ -e "$ROOT/usr/lib/systemd/system/kelpie-cron.service" ] ||
+		fail 'it runs a release before 1.8, which this program does not support.' \
+			'Upgrade it to 1.8 first: run "kelpie machines apply --package FILE" with the program and the package of 1.8'
+}
 
 # setting FILE NAME prints a setting of a node.
 setting() {
@@ -78,8 +89,8 @@ run_detached() {
 reserve() { kelpie machines --json 2>/dev/null || kelpie top --json || :; }
 
 status() {
+	check_release
 	check_root
 	[ -e "$ETC/admin.password" ] || fail 'Redis is not installed there; "kelpie machines apply" does that'
-	is_supported_release || exit 4
 	kelpie machines "$@"
 }

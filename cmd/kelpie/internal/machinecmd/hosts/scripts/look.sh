@@ -3,8 +3,6 @@
 
 listens() { cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | grep -q ":$(printf %04X "$1") 0*:0000 0A"; }
 
-is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
-
 # if_true FACT COMMAND... prints a fact if the command succeeds.
 if_true() {
 	fact=$1
@@ -33,6 +31,7 @@ has_data() { [ -s "$DATA/appendonlydir/appendonly.aof.manifest" ] || listens 637
 has_former_data() { find "$DATA" -maxdepth 2 -name 'kept-*' -o -name '*.rdb' -path '*/backups/*' | grep .; }
 
 look() {
+	check_release
 	check_root
 	echo "connection $(echo "$CONNECTION" | cut -d ' ' -f 3)"
 	echo "addresses $(hostname -I 2>/dev/null)"
@@ -52,10 +51,9 @@ look_at_packages() {
 	echo "arch $(dpkg --print-architecture 2>/dev/null)"
 	if_true redis is_installed redis-server
 	if_true unproven test -e "$STATE/unproven"
-	is_installed kelpie && [ -e "$KELPIE_REDIS_SCRIPT" ] || return 0
+	has_kelpie || return 0
 	version=$(dpkg-query -W -f '${Version}' kelpie)
 	echo "version $version"
-	if_true can-tls is_supported_release
 	if [ "$(dpkg-deb --field "$STATE/kelpie.deb" Version 2>/dev/null)" = "$version" ]; then
 		echo "kept $(sha256sum <"$STATE/kelpie.deb" | cut -d ' ' -f 1)"
 	fi
@@ -138,7 +136,7 @@ look_at_old_redis() {
 look_at_secrets() {
 	if_true secure test -e "$ETC/secure"
 	if_true peer test -e "$ETC/peer.password"
-	secrets check "$(cat "$ETC/address" 2>/dev/null)" 2>/dev/null || : # release 1.7 has no such command
+	secrets check "$(cat "$ETC/address" 2>/dev/null)" 2>/dev/null || : # the host may have no kelpie yet
 	cat "$ETC/next.json" 2>/dev/null | encoded change
 	echo "replacing $(cat "$ETC/replacing" 2>/dev/null)"
 	sed 's/^/done /' "$ETC/done" 2>/dev/null || :

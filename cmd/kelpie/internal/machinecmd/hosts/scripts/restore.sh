@@ -35,7 +35,7 @@ load() {
 check_backup() {
 	forget restore
 	unreadable="it is no whole snapshot that this Redis can read"
-	"$KELPIE_REDIS_SCRIPT" check "$INPUT" 2>/dev/null || [ $? = 2 ] || fail "$unreadable" # release 1.7 has no such command
+	"$KELPIE_REDIS_SCRIPT" check "$INPUT" 2>/dev/null || fail "$unreadable"
 	head -c 2000000 "$INPUT" >"$STATE/header" # redis-check-rdb needs the memory of the largest key
 	memory=$(redis-check-rdb "$STATE/header" | sed -n "s/^[^A]*AUX FIELD used-mem = '\([0-9]*\)'.*/\1/p")
 	rm "$STATE/header"

@@ -60,8 +60,8 @@ reload_tls() {
 	systemctl restart kelpie-sentinel
 }
 
-# renew_certificates needs release 1.8. Redis still has the old certificate, which redis-cli would refuse.
-# One that does not run reads the new one when it starts.
+# renew_certificates skips the check of redis-cli, because Redis still has the old certificate.
+# A Redis that does not run reads the new one when it starts.
 renew_certificates() {
 	secrets renew "$(cat "$ETC/address")" <"$INPUT"
 	rm "$INPUT"
@@ -69,7 +69,6 @@ renew_certificates() {
 	systemctl restart kelpie-sentinel
 }
 
-# renew_node_certificates needs release 1.8.
 renew_node_certificates() {
 	secrets renew-node "$(cat "$ETC/address")" <"$INPUT"
 	rm "$INPUT"
