@@ -6,7 +6,8 @@ PATH=$PATH:/usr/local/go/bin:/usr/sbin:$PWD/.cache/bin
 # as_root COMMAND... never asks for a password.
 as_root() { if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo -n "$@"; fi; }
 
-# make_as_root ARGS... gives the files that root made to the caller, so that later parts can change them.
+# make_as_root ARGS... is "make" in a part that needs root. It gives the files that root made to the
+# caller, so that later parts can change them and the workflow can upload them.
 make_as_root() {
 	local code=0
 	as_root env "PATH=$PATH" "GOTEST_RAN=$GOTEST_RAN" GOTEST_STRICT=1 make "$@" || code=$?
@@ -40,6 +41,9 @@ need_service() {
 	need_packages "$1"
 	as_root service "$1" stop || :
 }
+
+# need_machines provides what a test needs to run several machines in network namespaces.
+need_machines() { need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6-dev; }
 
 need_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need_service postgresql; }
 

@@ -11,21 +11,36 @@ permissions:
 env:
   KELPIE_TEST_SEED: ${{ github.run_number }}
 
+# The table "needs" in .ci/parts.sh says what a job must provide for the parts that it runs.
+# All jobs use the Go that release.yml builds with.
 jobs:
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 330 # deploy takes nearly four hours on two cores
+    timeout-minutes: 150 # a suite takes at most 90 minutes on two cores, and a runner must first compile everything
     strategy:
       fail-fast: false
       matrix:
-        suite: [go, chaos, clients, cluster, databases, deploy]
+        suite:
+          - go-tests
+          - go-races
+          - chaos-jobs
+          - chaos-machines
+          - clients
+          - cluster
+          - databases
+          - deploy-packages
+          - deploy-hosts
+          - deploy-machines
+          - deploy-commands
+          - deploy-interrupts
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # some parts build earlier releases
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v6
         with:
@@ -36,13 +51,13 @@ jobs:
           python-version: |
             3.12
             3.10
-      - if: matrix.suite == 'databases' # for MySQL
+      - if: matrix.suite == 'clients' || matrix.suite == 'databases' # for oauth2-proxy and MySQL
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
       - if: matrix.suite == 'clients' # Chromium's sandbox needs user namespaces, which Ubuntu restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - if: matrix.suite == 'deploy' # its hosts run Debian
+      - if: startsWith(matrix.suite, 'deploy-') # their hosts run Debian
         run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
       - run: .ci/run ${{ matrix.suite }}
       - uses: actions/upload-artifact@v6
@@ -73,17 +88,17 @@ jobs:
           - name: models
             run: make model
           - name: planted-bugs
-            run: make chaos-selftest ARGS="-seed $KELPIE_TEST_SEED -keep .cache/selftest"
+            run: .ci/run all-planted-bugs
           - name: kills
             run: make chaos ARGS="--seed $KELPIE_TEST_SEED --report .cache/chaos/kills"
           - name: mixed
             run: make chaos-short ARGS="--duration 10m --jobs 60000 --seed $KELPIE_TEST_SEED --report .cache/chaos/mixed"
           - name: hosts
-            run: sudo env "PATH=$PATH" make test-deploy-full
-          - name: network-namespaces # they need root
-            run: sudo env "PATH=$PATH" GOTEST_STRICT=1 make test ARGS="./cluster ./chaos/fault/cluster"
+            run: .ci/run hosts-full
+          - name: network-namespaces
+            run: .ci/run namespaces
           - name: bare-machine
-            run: sudo env "PATH=$PATH" .ci/bare
+            run: .ci/run bare-machine
           - name: linux-arm64
             run: CGO_ENABLED=0 GOARCH=arm64 go vet ./...
     steps:
@@ -92,7 +107,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x
+          check-latest: true
       - if: matrix.name == 'outbox'
         uses: mamba-org/setup-micromamba@v2
         with:
@@ -104,6 +120,7 @@ jobs:
         with:
           name: ${{ matrix.name }}
           path: |
+            .cache/ci
             .cache/chaos
             .cache/selftest/report-*
           if-no-files-found: ignore
@@ -116,5 +133,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: stable # it checks the standard library too, and go.mod names a Go without later fixes
+          go-version: 1.26.x # it checks the standard library too
+          check-latest: true
       - run: make vulncheck

@@ -30,7 +30,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: stable # go.mod names a Go without later fixes
+          go-version: 1.26.x # the Go of the nightly tests. RELEASING.md says how to raise it
+          check-latest: true
           cache: false # other workflows can write to it
       - uses: actions/setup-node@v6
         with:

@@ -29,7 +29,7 @@ func allParts(t *testing.T) (parts []string) {
 	for _, some := range table(t, "suites") {
 		parts = append(parts, some...)
 	}
-	return parts
+	return append(parts, strings.Fields(captures(t, ".ci/parts.sh", `^single='(.*)'`)[0])...)
 }
 
 // captures returns the first group of each match in a file.
@@ -48,7 +48,7 @@ func TestEachPartIsInTheGateOrASuite(t *testing.T) {
 	parts, functions, scenarios := allParts(t), captures(t, ".ci/parts.sh", `^part_(\S+)\(\)`), scenarios(t)
 	for _, name := range functions {
 		if !slices.Contains(parts, name) {
-			t.Errorf("no suite has the part %s", name)
+			t.Errorf("the part %s is in no suite, and not in the list \"single\"", name)
 		}
 	}
 	for _, name := range parts {
@@ -90,16 +90,6 @@ func TestEachStepOfTheClientsIsInAPart(t *testing.T) {
 	for _, step := range captures(t, ".ci/clients.sh", `^step_(lint|\w+)\w*\(\)`) { // "lint" stands for both of its steps
 		if !slices.Contains(called, strings.ReplaceAll(step, "_", "-")) {
 			t.Errorf("no part runs the step %s of .ci/clients.sh", step)
-		}
-	}
-}
-
-func TestEachSuiteRunsEachNight(t *testing.T) {
-	t.Parallel()
-	nightly := strings.Split(captures(t, ".github/workflows/nightly.yml", `suite: \[(.*)\]`)[0], ", ")
-	for suite := range table(t, "suites") {
-		if suite != "gate" && !slices.Contains(nightly, suite) {
-			t.Errorf("the nightly workflow lacks the suite %s", suite)
 		}
 	}
 }

@@ -97,3 +97,28 @@ func TestAPartThatJudgesTimeRefusesABusyMachine(t *testing.T) {
 	c.run("BUSY=100 bash .ci/run a b", false, "a runs", "b has not started: it judges time, and other programs use 100 % of a core")
 	c.run("BUSY=10 bash .ci/run b", true, "b runs", " load ")
 }
+
+func TestTheFirstWordOfSuitesRunsAllTheirParts(t *testing.T) {
+	c := newCheckout(t, `suites='deploy-one a
+		deploy-two b
+		deployment c' single=d
+		part_a() { echo 'a runs'; }
+		part_b() { echo 'b runs'; }
+		part_c() { false; }
+		part_d() { false; }`)
+	c.run("bash .ci/run deploy", true, "a runs", "b runs")
+	c.run("bash .ci/run d", false, "d has failed")
+	c.run("bash .ci/run dep", false, `there is no suite or part "dep"`)
+}
+
+func TestOnlyAPartThatNeedsRootRunsMakeAsRoot(t *testing.T) {
+	c := newCheckout(t, `suites='long hosts-a b' needs='root hosts-.*'
+		as_root() { [ -n "${SUDO:-}" ]; }
+		make() { echo "$1 as the user"; }
+		make_as_root() { echo "$1 as root"; }
+		part_hosts-a() { make a; }
+		part_b() { make b; }`)
+	c.run("SUDO=1 bash .ci/run long", true, "a as root", "b as the user")
+	c.run("bash .ci/run long", false, "hosts-a has not started: it needs root", "b as the user")
+	c.run("bash .ci/run list", true, "(needs root)")
+}
