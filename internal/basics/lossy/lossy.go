@@ -53,12 +53,18 @@ func Check(use Use, name string, v any, encoded []byte) {
 	if s.isWarned.Load() {
 		return
 	}
-	if s.mayChange || bytes.Contains(encoded, []byte(`\ufffd`)) { // that replaces a bad byte
+	if s.mayChange || hasReplacementCharacter(encoded) {
 		change = use.changeOf(reflect.ValueOf(v), 0)
 	}
 	if change != "" && !s.isWarned.Swap(true) {
 		slog.Warn(fmt.Sprintf("kelpie: %s %s will not come back as it was given: %s", use, name, change))
 	}
+}
+
+// hasReplacementCharacter looks for U+FFFD, which encoding/json puts in place of a byte that is not
+// UTF-8. Go 1.26 writes it as an escape sequence, and Go 1.27 as the character itself.
+func hasReplacementCharacter(encoded []byte) bool {
+	return bytes.Contains(encoded, []byte(`\ufffd`)) || bytes.Contains(encoded, []byte("\uFFFD"))
 }
 
 // isOpaque reports whether a type decides itself what it stores. The hidden fields of protobuf
