@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -78,7 +77,7 @@ func (a answer) failure(remark string) error {
 	if a.excerpt != "" {
 		text += ": " + a.excerpt
 	}
-	return errors.New(text)
+	return &weburl.StatusError{Status: a.status, Text: text}
 }
 
 // fate is the next step for a job after an attempt.
