@@ -291,7 +291,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A schedule missed a run, and its policy did not catch up on it.
-          description: The log of the sweeper names the schedule. "kelpie schedules list" shows the last runs, and "kelpie schedules run NAME" starts a job now.
+          description: The log of the sweeper names the schedule, and for one with expect so does "kelpie top". "kelpie schedules list" shows the last runs, and "kelpie schedules run NAME" starts a job now.
 
       - alert: KelpieScheduleOverdue
         expr: max by (job) (kelpie_schedule_overdue_seconds) > 10
@@ -314,7 +314,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} schedules need you.'
-          description: '"kelpie top" names each one and says what helps. For example, its last run is dead, it skips its ticks, or it is not in force.'
+          description: '"kelpie top" names each one and says what helps. For example, a run has failed, ticks got no run, its host is away, or it is not in force.'
 
       - alert: KelpieUnservedJobs
         expr: sum by (job, queue) (increase(kelpie_unserved_total[10m])) > 0

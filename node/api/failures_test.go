@@ -61,6 +61,8 @@ func (c client) prepare(s *sample, pattern string) {
 		fallthrough
 	case strings.Contains(pattern, "{id}"):
 		c.do("POST /v1/jobs", `{"delay":"1h","id":"`+s.id+`","kind":"`+s.id+`"}`).want(200)
+	case s.id == "reportRun":
+		c.do("PUT /v1/schedules/"+s.id, `{"cron":"@every 24h","kind":"a","queue":"kelpie.cron.db1","expect":"auto"}`).want(200)
 	case strings.Contains(pattern, "{name}"):
 		c.do("PUT /v1/schedules/"+s.id, `{"cron":"@every 24h","kind":"a"}`).want(200)
 	case s.id == "lease":
@@ -113,7 +115,7 @@ func (c client) works(s sample) {
 // needsMemory are the operations that a full Redis refuses. All others work, so that an
 // operator can look and make room.
 var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "signalJob", "startFlow",
-	"editJob", "editJobs", "copyJob", "rescheduleJobs"}
+	"editJob", "editJobs", "copyJob", "rescheduleJobs", "reportRun"}
 
 var failures = map[string]struct {
 	cause func(client)

@@ -35,6 +35,8 @@ type Schedule struct {
 	LateSince   string `json:"late_since,omitempty" doc:"Only if expect has passed without a successful run."`
 	LateCause   string `json:"late_cause,omitempty" enum:"waiting,still running,expired,cancelled,dead,given up,not fired,paused"`
 
+	Gaps []ScheduleGap `json:"gaps,omitempty" doc:"With expect: the ticks that got no run, the oldest first. A gap stays for an hour, and until a later success."`
+
 	Why string `json:"-"` // follows State in text for people
 }
 
@@ -47,10 +49,19 @@ type ScheduleRun struct {
 	Expired    bool   `json:"expired,omitempty" doc:"It was cancelled because it could not start in time."`
 	Node       string `json:"node,omitempty" doc:"Of the last attempt, while the job is active or kept. Not in lists of schedules."`
 	DurationMS *int64 `json:"duration_ms,omitempty" doc:"Of the same attempt; so far, if it is active."`
+
+	StartedByHost bool `json:"started_by_host,omitempty" doc:"The host of a crontab's line has started the run without a job, and this job reports it."`
+}
+
+// ScheduleGap is a row of ticks that got no run.
+type ScheduleGap struct {
+	First string `json:"first"`
+	Last  string `json:"last"`
+	Ticks int    `json:"ticks"`
 }
 
 func runOf(r queue.ScheduleRun) ScheduleRun {
-	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Expired: r.Expired, Node: r.Node}
+	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Expired: r.Expired, Node: r.Node, StartedByHost: r.StartedByHost}
 	if r.Node != "" {
 		v.DurationMS = new(r.Duration.Milliseconds())
 	}
@@ -65,6 +76,9 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
 		Runs: Map(s.Runs, runOf), Expect: FormatExpect(s.Expect), LateCause: s.LateCause,
+	}
+	for _, gap := range s.Gaps {
+		v.Gaps = append(v.Gaps, ScheduleGap{FormatTick(gap.First), FormatTick(gap.Last), gap.Ticks})
 	}
 	if !s.LastSuccess.IsZero() {
 		v.LastSuccess = FormatTick(s.LastSuccess)

@@ -53,6 +53,9 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 	if v.LateSince != "" {
 		add("late since", v.LateSince+" ("+v.LateCause+")")
 	}
+	if len(v.Gaps) > 0 {
+		add("without a run", cli.Map(v.Gaps, gapText)...)
+	}
 	add("kind", v.Kind)
 	add("queue", v.Queue)
 	if s.Job.Group != "" {
@@ -85,5 +88,15 @@ func runText(r view.ScheduleRun) string {
 	if r.DurationMS != nil {
 		text += "  " + cli.FormatDuration(time.Duration(*r.DurationMS)*time.Millisecond) + " on " + r.Node
 	}
+	if r.StartedByHost {
+		text += "  (started by its host)"
+	}
 	return text
+}
+
+func gapText(gap view.ScheduleGap) string {
+	if gap.Ticks == 1 {
+		return gap.First
+	}
+	return fmt.Sprintf("%s to %s (%d ticks)", gap.First, gap.Last, gap.Ticks)
 }
