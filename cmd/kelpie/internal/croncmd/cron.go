@@ -25,6 +25,7 @@ import (
 
 const help = `Run the lines of crontabs. Each line becomes a schedule, so Kelpie shows its runs and their output,
 and reports a run that fails or is missing. PATH is a file or a folder. Changes apply within 10 s.
+While no node answers, the agent starts the lines by itself, and reports their runs afterwards.
 
 On a machine with the package, the unit kelpie-cron runs this command for the folders in
 /etc/kelpie-cron. "kelpie machines apply --cron" turns it on. docs/migrate/crontab.md has the details.

@@ -1,0 +1,27 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// warnOfCutOffHost follows a command that should keep a crontab's line from starting. A host that
+// reaches no node does not learn of the command, and starts its lines by its own clock. The nodes
+// notice that only after a minute, so a host that seems well gets a note too.
+func warnOfCutOffHost(ctx context.Context, w io.Writer, c *queue.Client, name string) {
+	host := cronqueue.Host(name)
+	if host == "" {
+		return
+	}
+	nodes, _ := c.Nodes(ctx) // without them the warning is right too
+	if slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return len(n.Pulled[name]) > 0 }) {
+		fmt.Fprintf(w, "note: if %s was cut off from the nodes in the last minute, it may still start the line\n", host)
+		return
+	}
+	fmt.Fprintf(w, "warning: the agent of %[1]s does not reach the nodes, so it may still start the line\n  > comment the line out on %[1]s\n", host)
+}
