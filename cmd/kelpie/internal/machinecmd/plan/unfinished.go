@@ -78,10 +78,6 @@ func (all Hosts) unfinished() (found []Unfinished) {
 	return found
 }
 
-func (all Hosts) hasUnfinished(kind string) bool {
-	return slices.ContainsFunc(all.unfinished(), func(u Unfinished) bool { return u.Kind == kind })
-}
-
 // commandNotes names the commands that run now, or have not ended.
 func (all Hosts) commandNotes() (notes []string) {
 	if busy := all.where(func(h Host) bool { return h.Operator != "" }); len(busy) > 0 {
