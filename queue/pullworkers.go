@@ -18,4 +18,8 @@ type PullWorkerInfo struct {
 	// SilentMS is the time from its last call to the node's last heartbeat. It is 0 during a poll, and
 	// for 2 s after a call.
 	SilentMS int64 `json:"silent_ms,omitempty"`
+
+	// Only an agent for crontabs has these. Its polls with an AgentID are listed apart from its other calls.
+	AgentID          string `json:"agent_id,omitempty"`          // of its process, unless it shares its name on purpose
+	UnreportedFaults int    `json:"unreported_faults,omitempty"` // while the nodes refuse the schedule that lists them
 }

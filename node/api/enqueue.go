@@ -113,6 +113,9 @@ func enqueueOne(c *call) error {
 	if err := input.PrepareWebhook(&r); err != nil {
 		warning = err.Error()
 	}
+	if err := c.checkGroup(r.Queue, r.Group); err != nil {
+		return err
+	}
 	o := c.applyKey(&r, key, 0)
 	if o.set(c.client.EnqueueMany(c.traced(), []queue.Request{r})[0]); o.err != nil {
 		return c.jobProblem(o.ID, uniqueAdvice(&r, o))
@@ -234,6 +237,8 @@ func (s *jobStream) storeRun(items []input.Item) (failure error) {
 			it.Err = badJob(it.Err)
 		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil && s.outage != nil { // each chunk would wait as long
 			it.Err = s.outage
+		} else if it.Err == nil {
+			it.Err = s.checkGroup(it.Request.Queue, it.Request.Group)
 		}
 		if s.stops.Admit(it); it.Err == nil {
 			outcomes = append(outcomes, s.applyKey(&it.Request, it.Key, it.Place.N))

@@ -56,9 +56,12 @@ type flowUpload struct {
 	err    error    // that ended the reading
 }
 
-func (u *flowUpload) allow(queue string) error {
+func (u *flowUpload) allow(queue, group string) error {
 	u.queues = append(u.queues, queue)
-	return u.mayUse(queue)
+	if err := u.mayUse(queue); err != nil {
+		return err
+	}
+	return u.checkGroup(queue, group)
 }
 
 // Read reports the end of the body, which starts the flow, only if the caller still has its

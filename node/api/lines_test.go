@@ -61,3 +61,55 @@ func TestAHostReportsARunWithoutAJob(t *testing.T) {
 	c.do("PUT /v1/schedules/plain", `{"cron":"@yearly","kind":"a"}`).want(200)
 	c.do("POST /v1/schedules/plain/report", `{}`).want(409, "a host's line")
 }
+
+func TestNoOtherJobGetsIntoTheGroupOfALine(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("PUT /v1/schedules/backup.db1", `{"cron":"@yearly","kind":"backup","queue":"kelpie.cron.db1","group":"backup","order":"skip-dead"}`).want(200)
+	c.do("PUT /v1/schedules/report", `{"cron":"@yearly","kind":"report","queue":"kelpie.cron"}`).want(200)
+	const job, why = `"kind":"other","group":"backup"`, "belongs to the line of a crontab"
+	c.do("POST /v1/queues/kelpie.cron.db1/jobs", `{`+job+`,"order":"skip-dead"}`).want(409, why, "kelpie schedules run backup.db1")
+	c.do("POST /v1/queues/kelpie.cron/jobs", `{"kind":"other","group":"report"}`).want(409, why)
+	c.do("POST /v1/jobs?queue=kelpie.cron.db1", `{`+job+`}`).want(409, why)
+	c.do("POST /v1/flows", `{"step":"a","queue":"kelpie.cron.db1",`+job+`}`).want(409, why)
+	id := c.do("POST /v1/queues/mail/jobs", `{`+job+`}`).want(201).field("id")
+	c.do("POST /v1/queues/mail/jobs/"+id+"/copy", `{"set_queue":"kelpie.cron.db1"}`).want(409, why)
+
+	c.do("POST /v1/queues/kelpie.cron.x/jobs", `{`+job+`}`).want(201) // an application may have such a queue
+	c.do("POST /v1/schedules/backup.db1/run", "").want(201)
+}
+
+func TestARepeatedPollOfAnAgentGetsTheOpenLeasesAgain(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	poll := func(queue, wait, key string) answer {
+		return c.do("POST /v1/lease", `{"queues":["`+queue+`"],"durable":true,"lease":"1h","wait":"`+wait+`"}`, "Idempotency-Key", key).want(200)
+	}
+	for _, queue := range []string{"kelpie.cron.db1", "mail"} {
+		c.do("POST /v1/queues/"+queue+"/jobs", `{"kind":"a"}`).want(201)
+	}
+	poll("mail", "30s", "k")
+	poll("mail", "0s", "k").without("lease")
+	lease := poll("kelpie.cron.db1", "30s", "k").field("lease")
+	poll("kelpie.cron.db1", "0s", "other").without("lease")
+	poll("kelpie.cron.db1", "0s", "k").want(200, lease)
+	c.do("POST /v1/lease/settle", `[{"lease":"`+lease+`","outcome":"completed"}]`).want(200)
+	poll("kelpie.cron.db1", "0s", "k").without("lease")
+
+	ended := make(chan answer)
+	go func() { ended <- poll("kelpie.cron.db2", "1m", "waits") }()
+	c.until("GET /v1/nodes", "kelpie.cron.db2")
+	poll("kelpie.cron.db2", "0s", "waits")
+	c.do("POST /v1/queues/kelpie.cron.db2/jobs", `{"kind":"a"}`).want(201)
+	(<-ended).without("lease")
+}
+
+func TestOnlyTheRolePayloadSeesTheCommandOfALine(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("PUT /v1/schedules/a.db1", `{"cron":"@yearly","kind":"a","queue":"kelpie.cron.db1","payload":"P=s3cr3t dump"}`).want(200)
+	for _, call := range []string{"GET /v1/schedules", "GET /v1/schedules/a.db1"} {
+		c.do(call, "").want(200, `"host":"db1","command":"P=s3cr3t dump"`)
+		c.as("read").do(call, "").want(200, `"host":"db1"`).without("s3cr3t")
+	}
+}

@@ -38,6 +38,24 @@ type scheduleSync struct {
 	Unchanged []string `json:"unchanged"`
 	Paused    []string `json:"paused" doc:"The schedules of the request that an operator has paused."`
 	Warnings  []string `json:"warnings" doc:"Sentences for people."`
+
+	InForce []timesInForce `json:"in_force,omitempty" doc:"Only in a dry run: the present times and options of the schedules in changed."`
+}
+
+// timesInForce lets a caller that may not read schedules say how its own version differs.
+type timesInForce struct {
+	Name      string `json:"name"`
+	Cron      string `json:"cron"`
+	Zone      string `json:"zone"`
+	Overlap   string `json:"overlap"`
+	Expect    string `json:"expect,omitempty"`
+	ExpiresMS int64  `json:"expires_ms"`
+	TimeoutMS int64  `json:"timeout_ms"`
+}
+
+func timesOf(d store.ScheduleDefinition) timesInForce {
+	h := d.JobHeader()
+	return timesInForce{d.Name, d.Cron, d.Zone, d.Overlap, view.FormatExpect(h.Expect), h.Expires.Milliseconds(), h.Timeout.Milliseconds()}
 }
 
 func syncRoute() route {
@@ -73,9 +91,13 @@ func syncSchedules(c *call) error {
 	names := func(all []store.ScheduleDefinition) []string {
 		return view.Map(all, func(d store.ScheduleDefinition) string { return d.Name })
 	}
+	var inForce []timesInForce
+	if s.DryRun {
+		inForce = view.Map(done.Previous, timesOf)
+	}
 	return c.reply(http.StatusOK, scheduleSync{
 		App: s.App, Revision: done.Revision, Outdated: done.Outdated, Added: names(done.Added), Changed: names(done.Changed),
-		Removed: names(done.Removed), Unchanged: names(done.Unchanged), Paused: names(done.Paused), Warnings: syncWarnings(s, done),
+		Removed: names(done.Removed), Unchanged: names(done.Unchanged), Paused: names(done.Paused), Warnings: syncWarnings(s, done), InForce: inForce,
 	})
 }
 

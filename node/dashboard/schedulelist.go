@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -31,6 +32,9 @@ type scheduleRow struct {
 
 // Host returns that of a crontab's line, or "".
 func (s scheduleRow) Host() string { return cronqueue.Host(s.Job.Queue) }
+
+// Command returns the command of a crontab's line, or "".
+func (s scheduleRow) Command() string { return view.CommandOf(s.ScheduleInfo) }
 
 // ShownHosts returns the first hosts. A search lists all.
 func (s scheduleRow) ShownHosts() []scheduleRow { return firstOf(s.Hosts, 20) }

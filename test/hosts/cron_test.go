@@ -35,6 +35,8 @@ func (t *three) cron(ctx context.Context) {
 	t.killAndReboot(ctx, t.nodes[1])
 	t.replacedAgent(ctx, t.nodes[2])
 	t.nothingLost(ctx)
+	t.bootLine(ctx, t.nodes[0])
+	t.lostMachines(ctx)
 }
 
 func (t *three) awaitSchedule(ctx context.Context, name string) {

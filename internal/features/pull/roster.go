@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -31,7 +32,15 @@ const (
 // leases it watches. It does no I/O. The zero value is ready, and safe for concurrent use.
 type Roster struct {
 	mu      sync.Mutex
-	workers map[string]*listed
+	workers map[identity]*listed
+}
+
+// identity tells workers apart. Two agents for crontabs with one name get an entry each, so that
+// operators learn of a cloned machine.
+type identity struct{ name, agentID string }
+
+func (a identity) compare(b identity) int {
+	return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.agentID, b.agentID))
 }
 
 // listed is a worker in a Roster.
@@ -41,6 +50,7 @@ type listed struct {
 	queues    map[string]time.Time // when it last asked for each, or held one of its jobs
 	kinds     string               // between spaces
 	moreKinds int
+	faults    int // that an agent cannot report
 
 	polls    int // that are open
 	calledAt time.Time
@@ -51,14 +61,14 @@ type listed struct {
 type Held struct{ Worker, Queue string }
 
 // entry returns nil for a new worker if the roster is full. The caller holds mu.
-func (r *Roster) entry(name string) *listed {
+func (r *Roster) entry(id identity) *listed {
 	if r.workers == nil {
-		r.workers = map[string]*listed{}
+		r.workers = map[identity]*listed{}
 	}
-	if r.workers[name] == nil && len(r.workers) < maxListed {
-		r.workers[name] = &listed{queues: map[string]time.Time{}, calledAt: time.Now()}
+	if r.workers[id] == nil && len(r.workers) < maxListed {
+		r.workers[id] = &listed{queues: map[string]time.Time{}, calledAt: time.Now()}
 	}
-	return r.workers[name]
+	return r.workers[id]
 }
 
 func (w *listed) addQueue(name string, now time.Time) {
@@ -75,9 +85,19 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w, now := r.entry(p.Worker), time.Now()
+	id := identity{name: p.Worker}
+	if p.Agent != nil {
+		id.agentID = p.Agent.ID
+	}
+	w, now := r.entry(id), time.Now()
 	if w == nil {
 		return func(bool) {}
+	}
+	if p.Agent != nil {
+		w.faults = p.Agent.Faults
+		if before := r.workers[identity{name: p.Worker}]; before != nil && before != w { // an agent has no id at first
+			before.faults = 0
+		}
 	}
 	w.polls++
 	w.address, w.slots = p.Address, p.Slots
@@ -101,7 +121,7 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 func (r *Roster) Heard(worker string, ago time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if w, at := r.workers[worker], time.Now().Add(-max(ago, 0)); w != nil && at.After(w.calledAt) {
+	if w, at := r.workers[identity{name: worker}], time.Now().Add(-max(ago, 0)); w != nil && at.After(w.calledAt) {
 		w.calledAt = at
 	}
 }
@@ -110,18 +130,18 @@ func (r *Roster) Heard(worker string, ago time.Duration) {
 func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now, jobs := time.Now(), map[string]int{}
+	now, jobs := time.Now(), map[identity]int{}
 	for _, h := range held {
-		if w := r.entry(h.Worker); w != nil {
-			jobs[h.Worker]++
+		if w := r.entry(identity{name: h.Worker}); w != nil {
+			jobs[identity{name: h.Worker}]++
 			w.addQueue(h.Queue, now)
 			w.until = slices.MaxFunc([]time.Time{w.until, now.Add(afterLease)}, time.Time.Compare)
 		}
 	}
-	maps.DeleteFunc(r.workers, func(_ string, w *listed) bool { return w.polls == 0 && now.After(w.until) })
+	maps.DeleteFunc(r.workers, func(_ identity, w *listed) bool { return w.polls == 0 && now.After(w.until) })
 	index, bytes := map[interest]int{}, 0
-	for _, name := range slices.Sorted(maps.Keys(r.workers)) {
-		w := r.workers[name]
+	for _, id := range slices.SortedFunc(maps.Keys(r.workers), identity.compare) {
+		w := r.workers[id]
 		asks := w.interest(now)
 		if _, known := index[asks]; !known && bytes > maxListBytes {
 			asks = asks.short()
@@ -132,14 +152,14 @@ func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
 			bytes += len(asks.queues) + len(asks.kinds)
 		}
 		same := &all[index[asks]]
-		same.Workers = append(same.Workers, w.info(name, jobs[name], now))
+		same.Workers = append(same.Workers, w.info(id, jobs[id], now))
 	}
 	return all
 }
 
-func (w *listed) info(name string, jobs int, now time.Time) queue.PullWorkerInfo {
-	info := queue.PullWorkerInfo{Name: name, Slots: w.slots, Jobs: jobs}
-	if blame.HostOf(name) == name {
+func (w *listed) info(id identity, jobs int, now time.Time) queue.PullWorkerInfo {
+	info := queue.PullWorkerInfo{Name: id.name, Slots: w.slots, Jobs: jobs, AgentID: id.agentID, UnreportedFaults: w.faults}
+	if blame.HostOf(id.name) == id.name {
 		info.Address = w.address
 	}
 	if silent := now.Sub(w.calledAt); w.polls == 0 && silent >= calledNow {

@@ -34,6 +34,7 @@ type Synced struct {
 	Revision                                   string // in force
 	Outdated                                   bool   // that revision is higher, so the lists are empty
 	Added, Changed, Removed, Unchanged, Paused []store.ScheduleDefinition
+	Previous                                   []store.ScheduleDefinition // what the Changed ones were before
 }
 
 var (
@@ -144,7 +145,7 @@ func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, ow
 		case reflect.DeepEqual(r.ScheduleDefinition, d):
 			done.Unchanged = append(done.Unchanged, d)
 		default:
-			done.Changed = append(done.Changed, d)
+			done.Changed, done.Previous = append(done.Changed, d), append(done.Previous, r.ScheduleDefinition)
 		}
 		if r.Paused {
 			done.Paused = append(done.Paused, d)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -108,6 +109,9 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 	var r queue.Request
 	if err == nil {
 		r, err = copyOf(old, e)
+	}
+	if isEdited := r.Kind != old.Kind || r.Queue != old.Queue; err == nil && isEdited {
+		err = scheduler.CheckGroup(ctx, o.Client.Store(), r.Queue, r.Group)
 	}
 	if err != nil {
 		return r, store.Wrap("copy", q, id, err)

@@ -29,19 +29,19 @@ func (e *LineError) Error() string { return e.Place.To(e.Place) + ": " + e.Err.E
 func (e *LineError) Unwrap() []error { return []error{e.Err, queue.ErrBadInput} }
 
 // ReadFlow reads all lines of a flow file into d, and starts the flow. It stops at the first bad
-// line with a *LineError. allow, which may be nil, is asked for the queue of each step. Its
+// line with a *LineError. allow, which may be nil, is asked for the queue and the group of each step. Its
 // errors, and those of r and of Redis, are returned as they are. The caller abandons d.
-func ReadFlow(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
+func ReadFlow(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue, group string) error) (*flows.Flow, error) {
 	return readFlowLines(ctx, newWholeInput(r), d, allow)
 }
 
 // ReadFlowUpload is ReadFlow for an r that itself fails in an endless line. It reads a long line
 // to its end, so the caller can tell the two apart.
-func ReadFlowUpload(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
+func ReadFlowUpload(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue, group string) error) (*flows.Flow, error) {
 	return readFlowLines(ctx, NewJobs(r), d, allow)
 }
 
-func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
+func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(queue, group string) error) (*flows.Flow, error) {
 	f := flowReader{lines: lines, draft: d, allow: allow, steps: map[string]definedStep{}}
 	for {
 		text, err := f.lines.next()
@@ -64,7 +64,7 @@ func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(
 type flowReader struct {
 	lines *Jobs
 	draft *flows.Draft
-	allow func(queue string) error
+	allow func(queue, group string) error
 	steps map[string]definedStep
 	last  flows.Definition // of the last line; a local variable would be allocated for each line
 }
@@ -130,7 +130,7 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 		return f.bad(err)
 	}
 	if f.allow != nil {
-		if err := f.allow(cmp.Or(d.Request.Queue, queue.DefaultQueue)); err != nil {
+		if err := f.allow(cmp.Or(d.Request.Queue, queue.DefaultQueue), d.Request.Group); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
-func readFlow(t *testing.T, c *queue.Client, r io.Reader, allow func(string) error) (*flows.Flow, error) {
+func readFlow(t *testing.T, c *queue.Client, r io.Reader, allow func(queue, group string) error) (*flows.Flow, error) {
 	t.Helper()
 	d, err := flows.NewDraft(c, "", 0)
 	if err != nil {
@@ -96,7 +96,7 @@ func TestABadLineIsNamedAndNothingStarts(t *testing.T) {
 		t.Errorf("an input that is cut off: %v", err)
 	}
 	refused := map[string]error{queue.DefaultQueue: errors.New("not this queue")}
-	if _, err := readFlow(t, c, strings.NewReader(goodFlow), func(q string) error { return refused[q] }); err != refused[queue.DefaultQueue] {
+	if _, err := readFlow(t, c, strings.NewReader(goodFlow), func(q, _ string) error { return refused[q] }); err != refused[queue.DefaultQueue] {
 		t.Errorf("a queue that is not allowed: %v", err)
 	}
 	if started, _, err := flows.List(t.Context(), c, "", 0, 10); err != nil || len(started) > 0 {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,6 +37,9 @@ type Schedule struct {
 	LateCause   string `json:"late_cause,omitempty" enum:"waiting,still running,expired,cancelled,dead,given up,not fired,paused"`
 
 	Gaps []ScheduleGap `json:"gaps,omitempty" doc:"With expect: the ticks that got no run, the oldest first. A gap stays for an hour, and until a later success."`
+
+	Host    string `json:"host,omitempty" doc:"Of a crontab's line, unless any host may run it."`
+	Command string `json:"command,omitempty" doc:"The first 300 characters of a crontab's command. Only with the role payload."`
 
 	Why string `json:"-"` // follows State in text for people
 }
@@ -68,11 +72,20 @@ func runOf(r queue.ScheduleRun) ScheduleRun {
 	return v
 }
 
+// CommandOf returns the command of a crontab's line, or "". Only the role payload may see it.
+func CommandOf(s queue.ScheduleInfo) (command string) {
+	if cronqueue.Is(s.Job.Queue) {
+		_ = json.Unmarshal(s.Job.Payload, &command) // the agent stores it as a string
+	}
+	return command
+}
+
 // ScheduleOf returns a schedule for a list. problem may be "".
 func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 	v := Schedule{
 		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
 		App: cmp.Or(s.App, s.SyncedBy), Revision: s.Revision, Synced: s.SyncedBy != "",
+		Host: cronqueue.Host(s.Job.Queue), Command: CommandOf(s),
 		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
 		Runs: Map(s.Runs, runOf), Expect: FormatExpect(s.Expect), LateCause: s.LateCause,

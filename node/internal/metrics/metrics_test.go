@@ -101,11 +101,14 @@ func TestTheLabelsOfKindsAreBounded(t *testing.T) {
 	m := newSet(&Reading{})
 	m.Overrun(claim("no handler"))
 	for i := range maxPulledMeters + 2 {
+		m.PulledMeters(&queue.Claim{Info: queue.Info{Queue: "kelpie.cron.db1", Kind: fmt.Sprint(i)}}).Ended(time.Now())
+	}
+	for i := range maxPulledMeters + 2 {
 		m.PulledMeters(claim(fmt.Sprint(i))).Ended(time.Now())
 	}
 	m.PulledMeters(claim("0")).Ended(time.Now())
 	expect(t, m, map[string]float64{
-		"overruns_total other mail": 1, "run_seconds 0 mail": 2, "run_seconds other other": 2,
+		"overruns_total other mail": 1, "run_seconds 0 mail": 2, "run_seconds other other": 4, "run_seconds 0 kelpie.cron.db1": 1,
 		fmt.Sprintf("run_seconds %d mail", maxPulledMeters): absent,
 	})
 }

@@ -33,6 +33,9 @@ On a machine with the package, the unit kelpie-cron runs this command for the fo
 A line of a file in a folder cron.d names its user. A file in a folder crontabs runs as the user after
 whom it is named. Any other file runs as the user of this command, with its environment.
 
+Lines with @reboot need --boot-file. The system creates that file at each boot, and the agent starts
+these lines if it can delete the file. So a restart of the agent starts none of them.
+
 A comment gives the next line its options:
 
   # kelpie: name=backup on=db1 expect=6h
@@ -51,7 +54,7 @@ kelpie.cron.HOST. Lines with on=any also need the queue kelpie.cron.
 
 At SIGTERM or SIGINT, runs get 25 s, or no time after a second one. With --env-file, SIGHUP reads that
 file again. If the program has been replaced, the agent then exits once it is idle, so that systemd
-starts the new one. --name and --env-file have no environment variables.`
+starts the new one. The flags of this command have no environment variables.`
 
 const example = `  kelpie cron check /etc/cron.d/shop            # names, next times and warnings
   mv /etc/cron.d/shop /etc/kelpie-cron/cron.d/  # the unit kelpie-cron takes it over
@@ -69,7 +72,7 @@ func (f *hostFlags) add(cmd *cobra.Command, help string) {
 
 func (f *hostFlags) host(paths []string) (h table.Host, _ error) {
 	own, _ := os.Hostname() // the check below fails without one
-	h = table.Host{Name: cmp.Or(f.name, own), OfCron: table.PathsOfCron, LookUp: program.LookUp}
+	h = table.Host{Name: cmp.Or(f.name, own), OfCron: table.PathsOfCron, LookUp: program.LookUp, PAM: program.PAM{Etc: "/etc"}}
 	if h.Name == "" || queue.CheckName("queue", cronqueue.Of(h.Name)) != nil {
 		return h, cli.Errorf(cli.ExitConfig, "choose another with --name", "the name %q must be 1 to 88 of A-Z a-z 0-9 . _ -", h.Name)
 	}
@@ -88,7 +91,7 @@ func (f *hostFlags) host(paths []string) (h table.Host, _ error) {
 
 type agentFlags struct {
 	hostFlags
-	envFile string
+	envFile, bootFile string
 }
 
 // New returns the command "kelpie cron".
@@ -106,7 +109,8 @@ func New() *cobra.Command {
 	}
 	f.add(cmd, "in place of the host's name; agents with one name share their runs")
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "read KELPIE_API, KELPIE_TOKEN and KELPIE_CA from this `FILE`, and again at SIGHUP")
-	cli.CommandLineOnly(cmd, "env-file")
+	cmd.Flags().StringVar(&f.bootFile, "boot-file", "", "start the @reboot lines if this `FILE` exists, and delete it")
+	cli.CommandLineOnly(cmd, "env-file", "boot-file")
 	cmd.AddCommand(newCheck())
 	return cmd
 }
@@ -127,10 +131,11 @@ func (f *agentFlags) variables() (unit.Variables, error) {
 }
 
 func (f *agentFlags) options(cmd *cobra.Command, paths []string) (o agent.Options, err error) {
-	o = agent.Options{IsShared: f.name != "", Log: cli.NewLog(cmd.ErrOrStderr(), zerolog.InfoLevel)}
+	o = agent.Options{IsShared: f.name != "", BootFile: f.bootFile, Log: cli.NewLog(cmd.ErrOrStderr(), zerolog.InfoLevel)}
 	if o.Host, err = f.host(paths); err != nil {
 		return o, err
 	}
+	o.Host.KnowsBoots = f.bootFile != ""
 	if folder := os.Getenv("RUNTIME_DIRECTORY"); folder != "" {
 		o.StatusFile = filepath.Join(folder, unit.StatusName)
 	}
@@ -142,7 +147,9 @@ func (f *agentFlags) options(cmd *cobra.Command, paths []string) (o agent.Option
 		}
 		folder = filepath.Join(cache, unit.Name)
 	}
-	o.StateFile = filepath.Join(folder, "state.json")
+	if folder != "" {
+		o.StateFile = filepath.Join(folder, "state.json")
+	}
 	return o, nil
 }
 
@@ -164,6 +171,9 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 	a, err := agent.New(o, v)
 	if err != nil {
 		return cli.WithCode(cli.ExitConfig, err)
+	}
+	if err := program.HideAgent(); err != nil {
+		a.Log.Warn().Err(err).Msg("cannot hide the environment of the agent from its programs")
 	}
 	if os.Getpid() == 1 {
 		defer cli.Background(command.Reap)()

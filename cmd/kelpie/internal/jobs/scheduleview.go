@@ -19,7 +19,7 @@ func scheduleRow(v view.Schedule) []string {
 	if len(v.Runs) > 0 {
 		last = v.Runs[0]
 	}
-	return []string{v.Name, v.Cron, v.Zone, v.Kind, cmp.Or(v.App, "-"), next, last.Tick, last.Outcome()}
+	return []string{v.Name, v.Cron, v.Zone, v.Kind, cmp.Or(v.App, "-"), next, last.Tick, last.Outcome(), cmp.Or(v.Host, "-"), cmp.Or(fmt.Sprintf("%.60s", cli.OneLine(v.Command)), "-")}
 }
 
 // scheduleText describes one schedule for people.
@@ -79,7 +79,10 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 	}
 	add("payload", payloadText(queue.Record{Payload: s.Job.Payload}))
 	add("next", v.Next...)
-	add("runs", cli.Map(v.Runs, runText)...)
+	add("runs", cli.Map(v.Runs, func(r view.ScheduleRun) string {
+		r.Node = cmp.Or(v.Host, r.Node) // the node has only leased the job to the host's agent
+		return runText(r)
+	})...)
 	return strings.Join(lines, "\n")
 }
 

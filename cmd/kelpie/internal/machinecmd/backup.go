@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +28,7 @@ machine it needs no hosts.
 Each machine also makes a backup of its own each night, and keeps up to seven. --list shows them.
 "kelpie machines restore" takes such a name, or a file. A backup is a snapshot of Redis, with all
 payloads. It also has the settings of the nodes, but no passwords, tokens or other secrets.
+It has no crontabs, so keep your own copy of the files in /etc/kelpie-cron.
 
 The JSON is {dry_run, file, host, size}. With --list it is an array of {name, host, size, time}.`
 
@@ -101,6 +103,9 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	})
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(all, func(h plan.Host) bool { return len(h.Agent.Crontabs) > 0 }) && !f.json {
+		defer fmt.Fprintln(cmd.OutOrStdout(), "It has no crontabs, so keep your own copy of the files in /etc/kelpie-cron.")
 	}
 	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), sizeText(result.Size)))
 }

@@ -35,11 +35,15 @@ Empty hosts are installed as by "kelpie machines apply", and get the settings th
 with settings keep them. A backup has no secrets and no programs. If the settings need some that are
 missing, the command lists them, and the nodes stay stopped until --resume finds them.
 
+A backup has no crontabs either. The command lists the hosts that had lines, and the commands that
+bring their agents back.
+
 Jobs that were running at the backup count as interrupted. Those with one attempt become dead,
 although they may have finished. Cancel the jobs that must not run again, and then use --resume.
 
-The JSON is {` + outcomeHelp + `, variables, missing}. missing has those lines.
-With --resume it has resumed (the names of queues) in place of the last two.`
+The JSON is {` + outcomeHelp + `, variables, missing, lines}.
+missing has what the settings need, and lines has the names of the crontab lines of each host.
+With --resume it has resumed (the names of queues) in place of the last three.`
 
 const restoreExample = `  kelpie machines restore kelpie.rdb
   kelpie machines restore kelpie-2027-01-15-0213.rdb    # a daily backup on a machine
@@ -145,11 +149,13 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 		}
 		text += " No node runs yet, since the settings need:\n" + missing.list() + cli.Capitalize(missingAdvice) + "."
 	}
-	text += "\nCancel the jobs that must not run again. Then run:\n  " + f.next.Line
+	agents, lines := f.restoredAgents()
+	text += agents + "\nCancel the jobs that must not run again. Then run:\n  " + f.next.Line
 	return text, struct {
 		applyJSON
-		Missing []string `json:"missing"`
-	}{applyJSON{f.out, variablesOf(results)}, append([]string{}, missing.lines()...)}, nil
+		Missing []string            `json:"missing"`
+		Lines   map[string][]string `json:"lines"`
+	}{applyJSON{f.out, variablesOf(results)}, append([]string{}, missing.lines()...), lines}, nil
 }
 
 const missingAdvice = `put each secret on its hosts with "install -D -m 640 -g kelpie FILE PATH", and install the programs. ` +

@@ -97,7 +97,7 @@ ones. Only the secrets that no application needs end with the first run: those o
 agents. Each run restarts the nodes in turn, after their jobs have finished.
 
 It leaves alone your own tokens, users of Redis, certificate of HTTP and secret of webhooks. "kelpie
-token" makes and revokes tokens.
+token" makes and revokes tokens. The command names the agents on other hosts, which you must update.
 
 The JSON is {` + outcomeHelp + `, variables}.`
 
@@ -119,6 +119,9 @@ The variables of the first run stay valid. If the old keys were stolen, give app
 so that they stop trusting the old authorities.`
 			}
 			p, err := plan.Rotate(o.all, finishes, fresh())
+			if err == nil && o.all.Scheme() == "https" {
+				o.warnOfOtherAgents()
+			}
 			return o.change(p, err, done)
 		}),
 	}

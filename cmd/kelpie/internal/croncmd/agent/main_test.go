@@ -107,11 +107,13 @@ func (h *host) line(options, script string) string {
 // untilGo is a script that waits for the file go.
 const untilGo = "until [ -e go ]; do sleep 0.05; done"
 
+func (h *host) variables() unit.Variables { return unit.Variables{API: h.url, Token: h.tokens[h.name]} }
+
 func (h *host) start(changes ...func(*Agent)) *host {
 	a := must(New(Options{
-		Host:      table.Host{Name: h.name, Paths: []string{h.path("tabs")}, OfCron: []string{h.path("of-cron")}, LookUp: program.LookUp},
+		Host:      table.Host{Name: h.name, Paths: []string{h.path("tabs")}, OfCron: []string{h.path("of-cron")}, LookUp: program.LookUp, PAM: program.PAM{Etc: h.dir}},
 		StateFile: h.path("state/state.json"), StatusFile: h.path("status"), Log: zerolog.New(testkit.Log(h, h.name)),
-	}, unit.Variables{API: h.url, Token: h.tokens[h.name]}))
+	}, h.variables()))
 	const quick = 100 * time.Millisecond
 	a.times.look, a.times.poll, a.times.heartbeat, a.times.retry, a.times.afterOutage = quick, 3*quick, quick, quick, 3*quick
 	for _, change := range changes {
@@ -178,8 +180,10 @@ func (h *host) awaitOutput(id, want string) {
 // awaitFault waits for a dead run of the host's schedule of faults.
 func (h *host) awaitFault(part string) {
 	h.Helper()
+	var info queue.ScheduleInfo
+	defer func() { h.Log("the last fault was:", info.FailedError) }()
 	testkit.Eventually(h, "a run reports "+part, func() bool {
-		info, _ := h.jobs.Schedule(h.Context(), "crontab."+h.name)
+		info, _ = h.jobs.Schedule(h.Context(), "crontab."+h.name)
 		return strings.Contains(info.FailedError, part)
 	})
 }

@@ -27,7 +27,7 @@ func TestAFailedRunHasItsOutputAndNamesTheCause(t *testing.T) {
 	h.write("go", "")
 	h.await(id, queue.Dead)
 	p := scheduler.CheckOne(t.Context(), h.jobs, must(h.jobs.Schedule(t.Context(), "backup.web1")))
-	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1: dumping … 1 | 2 | no database”") {
+	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1 in "+h.path("tabs/a")+":2: dumping … 1 | 2 | no database”") {
 		t.Errorf("problem %+v", p)
 	}
 	if got := h.output(id); got != "dumping\npassword\n1\n2\nno database\n" || strings.Contains(h.job(id).Errors[0].Error, "password") {

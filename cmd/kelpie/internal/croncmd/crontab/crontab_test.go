@@ -60,7 +60,7 @@ func TestTheSamples(t *testing.T) {
 			4:  {"[0 0 * * *]"},
 			5:  {"[]  as root"},
 			6:  {"[0 5 */2 * +MON]"},
-			7:  {"bad: @reboot", "systemd unit"},
+			7:  {"[]  as root", quiet},
 			8:  {`bad: minute "61"`},
 			9:  {"as /opt/ops/no-user"}, // package table knows the users
 			11: {"bad: ", "did you mean expect?"},

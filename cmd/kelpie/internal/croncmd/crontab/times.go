@@ -58,21 +58,21 @@ func cutTimes(text string) (times []string, rest string) {
 func isJob(text string) bool {
 	times, _ := cutTimes(text)
 	_, err := translate(times)
-	return err == nil || errors.Is(err, errReboot)
+	return err == nil
 }
 
-var errReboot = errors.New("@reboot has no schedule; use a systemd unit, or leave the line in cron")
+func isReboot(times []string) bool { return len(times) == 1 && strings.EqualFold(times[0], "@reboot") }
 
-// translate returns the expression for package cron, or "" if the times never match.
+// translate returns the expression for package cron, or "" if the times never match or are @reboot.
 func translate(times []string) (string, error) {
+	if isReboot(times) {
+		return "", nil
+	}
 	if len(times) == 1 && strings.HasPrefix(times[0], "@") {
 		form := strings.ToLower(times[0])
-		if form == "@reboot" {
-			return "", errReboot
-		}
 		times = strings.Fields(shortForms[form])
 		if len(times) == 0 {
-			return "", fmt.Errorf("%.40q: the short forms are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually", form)
+			return "", fmt.Errorf("%s: the short forms are @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually and @reboot", Quote(form))
 		}
 	}
 	if len(times) == 0 || !strings.ContainsAny(times[0][:1], "*0123456789") {
@@ -160,7 +160,7 @@ func (f field) read(word string) (s set, _ error) {
 			}
 		}
 		if from < 0 || to < 0 {
-			return 0, fmt.Errorf("%s %+.40q: must be *, %d to %d, or a list (1,3), range (1-3) or step (*/2) within these", f.name, word, f.low, f.high)
+			return 0, fmt.Errorf("%s %s: must be *, %d to %d, or a list (1,3), range (1-3) or step (*/2) within these", f.name, Quote(word), f.low, f.high)
 		}
 		s |= f.span(from, to, step)
 	}

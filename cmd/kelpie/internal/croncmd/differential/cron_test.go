@@ -27,13 +27,36 @@ const recorder = `#!/bin/sh
 /bin/mv "%[1]s/$LINE.new" "%[1]s/$LINE.txt"
 `
 
-// inOwnMounts starts a cron that sees only these crontabs, and no variables of PAM.
+// inOwnMounts starts a cron that sees only these crontabs, and only these variables of PAM.
 const inOwnMounts = `for folder in /run /var/spool; do mount -t tmpfs none $folder; done
 mount -t overlay -o "lowerdir=$1/etc:/etc" none /etc
 mount --bind "$1/cron.d" /etc/cron.d
 mkdir /var/spool/cron
 cp -a "$1/crontabs" /var/spool/cron
 exec env -i "$2" -f`
+
+// environment has variables that the crontabs set too, those of cron itself, and odd spellings.
+const environment = `# a comment
+APP_ENV=production
+A=host
+PATH="/snap/bin:/usr/bin"
+HOME=/host
+LOGNAME=host
+SHELL=/bin/false
+USER=host
+LATER=environment
+export EXPORTED='a b'
+  INDENTED=$HOME/x
+COMMENT=a # b
+HASH="a#b"
+QUOTES="a"b'c'
+SPACED = a
+EMPTY=
+GONE=a
+GONE
+LONG=a\
+b
+`
 
 var (
 	timesOfJob          = regexp.MustCompile(`^(@\w+|[*\d]\S*(\s+\S+){4})`)
@@ -83,9 +106,10 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 	for _, folder := range []string{"etc/cron.d", "etc/default", "cron.d", "crontabs", "records"} {
 		testkit.Check(t, os.MkdirAll(filepath.Join(dir, folder), 0o755))
 	}
-	for _, name := range []string{"etc/crontab", "etc/environment", "etc/default/locale"} {
-		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), nil, 0o644))
+	for name, text := range map[string]string{"etc/crontab": "", "etc/environment": environment, "etc/default/locale": "LANG=\"C.UTF-8\"\nLATER=locale\n"} {
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 	}
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, "etc/os-release"), testkit.Must(os.ReadFile("/etc/os-release")), 0o644))
 	testkit.Check(t, os.Chmod(filepath.Dir(dir), 0o755))
 	testkit.Check(t, os.Chmod(records, 0o777))
 	testkit.Check(t, os.WriteFile(shell, fmt.Appendf(nil, recorder, records), 0o755))
@@ -105,7 +129,7 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 			ofCron := strings.ReplaceAll(string(testkit.Must(os.ReadFile(record))), "\r", "") // only cron passes it on
 			ofCron = blanksBeforeCommand.ReplaceAllString(ofCron, "$1")
 			testkit.Check(t, os.Remove(record))
-			testkit.Must(testkit.Must(program.New(l, time.Now())).Run(t.Context(), io.Discard, time.Second))
+			testkit.Must(testkit.Must(program.New(l, time.Now(), program.PAM{Etc: filepath.Join(dir, "etc")})).Run(t.Context(), io.Discard, time.Second))
 			if own := string(testkit.Must(os.ReadFile(record))); own != ofCron {
 				t.Errorf("%s:%d %q\ncron:   %q\nKelpie: %q", path, l.Number, l.Text, ofCron, own)
 			}

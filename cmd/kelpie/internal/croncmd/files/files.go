@@ -2,12 +2,14 @@
 package files
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"syscall"
 	"time"
 
@@ -18,54 +20,79 @@ import (
 // File is a crontab, or a folder that cannot be read.
 type File struct {
 	Path     string
+	RealPath string // Path without the links on the way to its folder
 	Text     []byte
 	Owner    int
 	Modified time.Time
 
 	Fault   string // why it cannot be read or trusted. It may have Text all the same
-	Ignored string // why it is no crontab
+	Ignored string // why it is no crontab. It has Text only if its name does not look like that of a leftover
 }
 
 // Look reads files, and those in folders. modified is the last change of one of them, or of such a folder.
-func Look(paths []string) (all []File, modified time.Time) {
+func Look(paths []string) (all []File, modified time.Time) { return finder{}.look(paths) }
+
+// Preview is Look for "kelpie cron check". It judges a file by the rule for names in its folder, and a file
+// in one of cron's folders as after its move, when the rights of that folder no longer matter.
+func Preview(paths, ofCron []string) (all []File, modified time.Time) {
+	return finder{isPreview: true, ofCron: ofCron}.look(paths)
+}
+
+type finder struct {
+	isPreview bool
+	ofCron    []string
+}
+
+func (f finder) look(paths []string) (all []File, modified time.Time) {
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		if err == nil && info.ModTime().After(modified) {
 			modified = info.ModTime()
 		}
-		if err == nil && info.IsDir() {
-			all = append(all, inFolder(path)...)
-		} else {
-			all = append(all, read(path))
+		switch {
+		case err == nil && info.IsDir():
+			all = append(all, f.inFolder(path)...)
+		case f.isPreview && crontab.SortOf(path) != crontab.Plain:
+			all = append(all, f.entry(path, realPath(filepath.Dir(path))))
+		default:
+			all = append(all, f.read(path, realPath(filepath.Dir(path))))
 		}
 	}
-	for _, f := range all {
-		if f.Modified.After(modified) {
-			modified = f.Modified
+	for _, file := range all {
+		if file.Modified.After(modified) {
+			modified = file.Modified
 		}
 	}
 	return all, modified
 }
 
-func inFolder(folder string) (all []File) {
+func realPath(folder string) string {
+	resolved, _ := filepath.EvalSymlinks(folder) // the read names what is wrong
+	return cmp.Or(resolved, folder)
+}
+
+func (f finder) inFolder(folder string) (all []File) {
 	entries, err := os.ReadDir(folder)
 	if err != nil {
 		return []File{{Path: folder, Fault: cli.FileError(err).Error()}}
 	}
-	refusal := checkFolder(folder)
+	var refusal error
+	if !slices.Contains(f.ofCron, folder) {
+		refusal = checkFolder(folder)
+	}
 	if refusal != nil && len(entries) == 0 {
 		return []File{{Path: folder, Fault: refusal.Error()}}
 	}
+	realFolder := realPath(folder)
 	for _, entry := range entries {
-		f := File{Path: filepath.Join(folder, entry.Name())}
-		f.Ignored = whyIgnored(f.Path, entry)
-		if f.Ignored == "" {
-			f = read(f.Path)
+		file := File{Path: filepath.Join(folder, entry.Name()), Ignored: "it is a folder"}
+		if !entry.IsDir() {
+			file = f.entry(file.Path, realFolder)
 		}
-		if f.Ignored == "" && refusal != nil {
-			f.Fault = refusal.Error()
+		if file.Ignored == "" && refusal != nil {
+			file.Fault = refusal.Error()
 		}
-		all = append(all, f)
+		all = append(all, file)
 	}
 	return all
 }
@@ -73,33 +100,44 @@ func inFolder(folder string) (all []File) {
 var (
 	notInCronD = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 	leftover   = regexp.MustCompile(`^[.#]|^tmp\.|~$|\.(bak|old|orig|save|swp|tmp|disabled|off|[\d-]{6,}|dpkg-\w+|rpm\w+)$`)
+	notInUse   = regexp.MustCompile(`\.(backup|dist|example|sample|cfsaved|ucf-\w+)$`) // outside cron.d, such a file runs
 )
 
-func whyIgnored(path string, entry fs.DirEntry) string {
+// entry reads a file of a folder, unless its name says that it is no crontab.
+func (f finder) entry(path, realFolder string) File {
+	name := filepath.Base(path)
 	switch {
-	case entry.IsDir():
-		return "it is a folder"
-	case crontab.SortOf(path) == crontab.System && notInCronD.MatchString(entry.Name()):
-		return "as in cron, its name may have only letters, digits, _ and -, and no dot"
-	case leftover.MatchString(entry.Name()):
-		return "its name is that of a hidden file or of a backup"
+	case crontab.SortOf(path) == crontab.System && notInCronD.MatchString(name):
+		file := File{Path: path, Ignored: "as in Debian's cron, its name may have only letters, digits, _ and -, and no dot"}
+		if !leftover.MatchString(name) && !notInUse.MatchString(name) {
+			file.Text = f.read(path, realFolder).Text // the cron of RHEL runs such a file, so it may have moved here with its jobs
+		}
+		return file
+	case leftover.MatchString(name):
+		return File{Path: path, Ignored: "its name is that of a hidden file or of a backup"}
 	}
-	return ""
+	return f.read(path, realFolder)
 }
 
 // read checks the way to the file first. If nobody else can change that, the open file is the one that was meant.
-func read(path string) File {
-	f, refusal := File{Path: path}, checkWay(path, rulesFor(path))
-	info, err := f.load()
+func (f finder) read(path, realFolder string) File {
+	file := File{Path: path, RealPath: filepath.Join(realFolder, filepath.Base(path))}
+	var refusal error
+	if !slices.Contains(f.ofCron, filepath.Dir(path)) {
+		refusal = checkWay(path, rulesFor(path))
+	} else if target := realPath(path); target != file.RealPath { // a link keeps its target after the move
+		refusal = checkWay(target, rulesFor(path))
+	}
+	info, err := file.load()
 	if err == nil && refusal == nil {
 		refusal = rulesFor(path).checkFile(info)
 	}
 	if err != nil {
-		f.Fault = cli.FileError(err).Error()
+		file.Fault = cli.FileError(err).Error()
 	} else if refusal != nil {
-		f.Fault = refusal.Error()
+		file.Fault = refusal.Error()
 	}
-	return f
+	return file
 }
 
 func (f *File) load() (fs.FileInfo, error) {

@@ -40,13 +40,17 @@ func wrongOwner(path string) error {
 }
 
 // checkMode is lenient with plain files: laptops give each user but root a group that may write, and
-// containers mount read-only folders with the mode 777.
+// Kubernetes mounts read-only folders with the mode 777. A read-only mount excuses no file, because
+// another user can still change that file through the mount's source.
 func (r rules) checkMode(path string, info fs.FileInfo) error {
 	others := info.Mode().Perm() & 0o022
 	if r.sort == crontab.Plain && os.Geteuid() != 0 && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {
 		others &^= 0o020
 	}
-	if others == 0 || r.sort == crontab.Plain && errors.Is(unix.Access(path, unix.W_OK), syscall.EROFS) {
+	if others == 0 {
+		return nil
+	}
+	if r.sort == crontab.Plain && info.IsDir() && errors.Is(unix.Access(path, unix.W_OK), syscall.EROFS) {
 		return nil
 	}
 	return fmt.Errorf("is refused, since other users can write to %[1]s; run: chmod go-w %[1]s", path)

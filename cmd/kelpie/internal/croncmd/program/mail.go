@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"mime"
+	"mime/quotedprintable"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -36,15 +38,34 @@ func (p *Program) Mail(ctx context.Context, host, output string) error {
 		args = append(args, "-f"+from)
 	}
 	subject := fmt.Sprintf("Cron <%s@%s> %.200s", cmp.Or(p.line.User, OwnName()), host, p.line.Command) // filters of mail know this
-	message := fmt.Sprintf("From: %s (Cron Daemon)\nTo: %s\nSubject: %s\nMIME-Version: 1.0\nContent-Type: text/plain; charset=UTF-8\n"+
-		"Content-Transfer-Encoding: 8bit\nAuto-Submitted: auto-generated\n\n%s",
-		oneLine(cmp.Or(from, "root")), oneLine(to), mime.QEncoding.Encode("UTF-8", oneLine(subject)), output)
+	contentType, encoding, body := p.encode(output)
+	message := fmt.Sprintf("From: %s (Cron Daemon)\nTo: %s\nSubject: %s\nMIME-Version: 1.0\nContent-Type: %s\n"+
+		"Content-Transfer-Encoding: %s\nAuto-Submitted: auto-generated\n\n%s",
+		oneLine(cmp.Or(from, "root")), oneLine(to), mime.QEncoding.Encode("UTF-8", oneLine(subject)), oneLine(contentType), oneLine(encoding), body)
 	ctx, cancel := context.WithTimeout(ctx, mailTimeout)
 	defer cancel()
 	if _, err := p.run(ctx, args, message, io.Discard, time.Second); err != nil {
 		return fmt.Errorf("%s: %w", sendmail, err)
 	}
 	return nil
+}
+
+// encode obeys CONTENT_TYPE and CONTENT_TRANSFER_ENCODING. If the crontab names an encoding, its program
+// has applied that encoding. Otherwise text with a long line is encoded here, because Exim would drop the mail.
+func (p *Program) encode(output string) (contentType, encoding, body string) {
+	const longestLine = 998 // bytes, by RFC 5322
+	contentType, _ = p.line.Getenv("CONTENT_TYPE")
+	contentType = cmp.Or(contentType, "text/plain; charset=UTF-8")
+	encoding, _ = p.line.Getenv("CONTENT_TRANSFER_ENCODING")
+	hasLongLine := slices.ContainsFunc(strings.Split(output, "\n"), func(line string) bool { return len(line) > longestLine })
+	if encoding != "" || !hasLongLine || !strings.HasPrefix(strings.ToLower(contentType), "text/") {
+		return contentType, cmp.Or(encoding, "8bit"), output
+	}
+	var encoded strings.Builder
+	w := quotedprintable.NewWriter(&encoded)
+	_, _ = io.WriteString(w, output) // into memory
+	_ = w.Close()
+	return contentType, "quoted-printable", strings.ReplaceAll(encoded.String(), "\r\n", "\n") // sendmail takes the line ends of Unix
 }
 
 func oneLine(text string) string {

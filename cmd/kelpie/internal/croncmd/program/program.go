@@ -1,6 +1,6 @@
 // Package program runs the command of a crontab's line as cron would, and mails its output.
 //
-// All that a program gets comes from the line and from the users of the host, apart from the due time.
+// All that a program gets comes from the line and from the files of the host, apart from the due time.
 package program
 
 import (
@@ -36,8 +36,8 @@ type Program struct {
 	credential *syscall.Credential // nil: those of this process
 }
 
-// New looks up the user of a line.
-func New(l crontab.Line, due time.Time) (*Program, error) {
+// New looks up the user of a line, and reads the variables that PAM would give it.
+func New(l crontab.Line, due time.Time, pam PAM) (*Program, error) {
 	p := &Program{line: l}
 	last := []string{"KELPIE_JOB_DUE_AT=" + due.UTC().Format(time.RFC3339Nano)}
 	if l.User == "" {
@@ -46,15 +46,16 @@ func New(l crontab.Line, due time.Time) (*Program, error) {
 		return p, nil
 	}
 	u, err := LookUp(l.User)
-	if err != nil {
+	if err := cmp.Or(err, u.CheckExpiry(l.User)); err != nil {
 		return nil, err
 	}
+	ofHost, _ := pam.Variables() // package table reports a file that cannot be read
 	if os.Geteuid() != u.ID || u.ID == 0 {
 		p.credential = &syscall.Credential{Uid: uint32(u.ID), Gid: uint32(u.Group), Groups: u.Groups}
 	}
 	home, _ := l.Getenv("HOME")
 	p.dir = cmp.Or(home, u.Home, "/")
-	p.env = slices.Concat([]string{"SHELL=" + defaultShell, "PATH=" + defaultPath, "HOME=" + u.Home}, l.Env, []string{"LOGNAME=" + l.User}, last)
+	p.env = slices.Concat([]string{"SHELL=" + defaultShell, "PATH=" + defaultPath, "HOME=" + u.Home}, ofHost, l.Env, []string{"LOGNAME=" + l.User}, last)
 	return p, nil
 }
 
@@ -82,8 +83,22 @@ func (p *Program) start(args []string, input string, output *os.File) (cmd *exec
 // Background processes stay, and their further output is discarded. Run does not wait for that:
 // pipeClosed is closed when the last of them has gone.
 func (p *Program) Run(ctx context.Context, output io.Writer, grace time.Duration) (pipeClosed <-chan struct{}, _ error) {
+	return p.run(ctx, p.shell(), p.line.Input, output, grace)
+}
+
+// StartDetached starts a program that may outlive the agent. Its output goes to a file, since a pipe
+// would break when the agent exits. wait returns when the shell has exited.
+func (p *Program) StartDetached(output *os.File) (wait func() error, _ error) {
+	cmd, err := p.start(p.shell(), p.line.Input, output)
+	if err != nil {
+		return nil, fmt.Errorf("cannot start: %w", err)
+	}
+	return func() error { return await(context.Background(), cmd, 0) }, nil
+}
+
+func (p *Program) shell() []string {
 	shell, _ := p.line.Getenv("SHELL")
-	return p.run(ctx, []string{cmp.Or(shell, defaultShell), "-c", p.line.Command}, p.line.Input, output, grace)
+	return []string{cmp.Or(shell, defaultShell), "-c", p.line.Command}
 }
 
 func (p *Program) run(ctx context.Context, args []string, input string, output io.Writer, grace time.Duration) (<-chan struct{}, error) {

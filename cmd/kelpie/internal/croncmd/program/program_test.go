@@ -18,7 +18,7 @@ import (
 
 func programOf(path, text string) *Program {
 	due := time.Date(2027, 1, 4, 2, 0, 0, 0, time.FixedZone("", 3600))
-	return testkit.Must(New(testkit.Must(crontab.Parse(path, []byte(text)))[0], due))
+	return testkit.Must(New(testkit.Must(crontab.Parse(path, []byte(text)))[0], due, PAM{Etc: "/no/etc"}))
 }
 
 func outputOf(t *testing.T, p *Program) string {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
 )
 
 // User is an account of the host.
@@ -18,6 +20,18 @@ type User struct {
 	ID, Group int
 	Groups    []uint32
 	Home      string
+	IsExpired bool // the account, and not only its password
+}
+
+// ErrExpired says that a line does not start, as it would not under cron.
+var ErrExpired = errors.New("has expired, so its lines do not run")
+
+// CheckExpiry returns an error with ErrExpired, or nil.
+func (u User) CheckExpiry(name string) error {
+	if u.IsExpired {
+		return fmt.Errorf(`the account %[1]s %[2]w; delete them, or run "usermod --expiredate '' %[1]s"`, name, ErrExpired)
+	}
+	return nil
 }
 
 // ErrNoUser is the error of LookUp for a name that the host does not know.
@@ -34,7 +48,7 @@ func LookUp(name string) (u User, _ error) {
 	if err != nil {
 		return u, err
 	}
-	groups, err := exec.CommandContext(ctx, "id", "-G", "--", name).Output()
+	groups, err := exec.CommandContext(ctx, "id", "-G", name).Output()
 	if err != nil {
 		return u, fmt.Errorf("cannot read the groups of user %.40q: %w", name, err)
 	}
@@ -46,13 +60,28 @@ func LookUp(name string) (u User, _ error) {
 		}
 		ids = append(ids, uint32(id))
 	}
-	return User{ID: int(ids[0]), Group: int(ids[1]), Groups: ids[2:], Home: entry.HomeDir}, nil
+	return User{ID: int(ids[0]), Group: int(ids[1]), Groups: ids[2:], Home: entry.HomeDir, IsExpired: isExpired(ctx, name)}, nil
+}
+
+// isExpired is false if the entry cannot be read, as for users in LDAP and for an agent that is not root.
+func isExpired(ctx context.Context, name string) bool {
+	const expiryField = 7 // in days since 1970; empty for never
+	text, _ := exec.CommandContext(ctx, "getent", "shadow", name).Output()
+	fields := strings.Split(string(text), ":")
+	if len(fields) <= expiryField {
+		return false
+	}
+	day, err := strconv.ParseInt(fields[expiryField], 10, 32)
+	return err == nil && day >= 0 && !time.Now().Before(time.Unix(day*24*60*60, 0))
 }
 
 func passwdEntry(ctx context.Context, name string) (*user.User, error) {
 	const notFound = 2 // the exit code of getent
-	unknown := fmt.Errorf("%w %.40q", ErrNoUser, name)
-	text, err := exec.CommandContext(ctx, "getent", "passwd", "--", name).Output()
+	unknown := fmt.Errorf("%w %s", ErrNoUser, crontab.Quote(name))
+	if strings.HasPrefix(name, "-") { // it would be an option, and the getent of Alpine does not know "--"
+		return nil, unknown
+	}
+	text, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
 	exit, _ := errors.AsType[*exec.ExitError](err)
 	switch fields := strings.Split(string(text), ":"); {
 	case errors.Is(err, exec.ErrNotFound): // as on macOS
@@ -60,7 +89,7 @@ func passwdEntry(ctx context.Context, name string) (*user.User, error) {
 			return entry, nil
 		}
 	case err != nil && (exit == nil || exit.ExitCode() != notFound):
-		return nil, fmt.Errorf("cannot look up user %.40q: %w", name, err)
+		return nil, fmt.Errorf("cannot look up user %s: %w", crontab.Quote(name), err)
 	case len(fields) >= 7 && strings.EqualFold(fields[0], name): // getent would also take a number
 		return &user.User{Uid: fields[2], Gid: fields[3], HomeDir: fields[5]}, nil
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func host(name string) Host {
-	return Host{Name: name, OnlyTest: true, LookUp: func(name string) (program.User, error) {
+	return Host{Name: name, OnlyTest: true, KnowsBoots: true, PAM: program.PAM{Etc: "/no/etc"}, LookUp: func(name string) (program.User, error) {
 		if id, ok := map[string]int{"root": 0, "deploy": 54321, "www-data": 33, "postgres": 105}[name]; ok {
 			return program.User{ID: id}, nil
 		}
@@ -20,7 +20,9 @@ func host(name string) Host {
 	}}
 }
 
-func file(path, text string) files.File { return files.File{Path: path, Text: []byte(text)} }
+func file(path, text string) files.File {
+	return files.File{Path: path, RealPath: path, Text: []byte(text)}
+}
 
 func describe(lines []Line) string {
 	var all []string
@@ -60,6 +62,7 @@ func TestWhatKeepsALineFromRunning(t *testing.T) {
 		"a name twice":                    {own: system(named("name=b") + named("name=b")), want: "b.web1 in kelpie.cron.web1; bad the line at /k/cron.d/a:2"},
 		"a name for each host":            {own: system(named("name=b on=db1") + named("name=b on=web1")), want: "elsewhere; b.web1"},
 		"the name of the faults":          {own: system(named("name=crontab")), want: "is reserved"},
+		"a boot of any host":              {own: system("# kelpie: name=a on=any\n@reboot root x"), want: "cannot have on=any"},
 		"a long name":                     {own: system(named("name=" + strings.Repeat("a", 96))), want: "too long"},
 		"too many lines":                  {own: system(strings.Repeat("@daily root x\n", 1000)), want: "web1; bad a host can have at most 999"},
 		"a personal file of a stranger":   {own: []files.File{{Path: "/k/crontabs/deploy", Owner: 33}}, want: "belongs neither to root"},

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package program
+
+// HideAgent works only on Linux.
+func HideAgent() error { return nil }

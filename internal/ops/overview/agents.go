@@ -1,0 +1,95 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	ruleAgent         Rule = "agent"
+	ruleScheduleLimit Rule = "schedule-limit"
+)
+
+// nearlyAllSchedules is the number of schedules from which a namespace needs an operator.
+const nearlyAllSchedules = store.MaxSchedules * 9 / 10
+
+// agent is what the nodes know of one process of "kelpie cron" from its polls.
+type agent struct {
+	queue.PullWorkerInfo
+	lines []string // the first ones; nil if a node had no room to list them
+}
+
+// sharesLineWith takes lines that are not listed for equal, since a clone is the usual second agent.
+func (a agent) sharesLineWith(other agent) bool {
+	if a.lines == nil || other.lines == nil {
+		return true
+	}
+	return slices.ContainsFunc(a.lines, func(line string) bool { return line != cronqueue.FaultsKind && slices.Contains(other.lines, line) })
+}
+
+// agentProblems has the problems that the agents for crontabs cannot report through a schedule.
+func agentProblems(live []queue.NodeInfo) (all []Problem) {
+	byHost := map[string][]agent{}
+	for _, n := range live {
+		for _, same := range n.PullWorkers {
+			for _, w := range same.Workers {
+				if host := cronqueue.HostOfAgent(w.Name); host != "" {
+					byHost[host] = append(byHost[host], agent{w, same.Kinds})
+				}
+			}
+		}
+	}
+	for _, host := range slices.Sorted(maps.Keys(byHost)) {
+		agents := byHost[host]
+		if addresses := twinAddresses(agents); addresses != nil {
+			all = append(all, Problem{
+				Key: "agent:" + host + ":twice", Rule: ruleAgent, Queue: cronqueue.Of(host),
+				Title:  fmt.Sprintf("Several agents have the host name %s.", host),
+				Detail: "They call from " + firstNames(addresses) + ", and each run of a line goes to only one of them. One may be a clone of the other.",
+				Advice: "stop kelpie-cron on the clone, or give the clone its own host name and token; agents that should share their runs need --name",
+			})
+		}
+		most := slices.MaxFunc(agents, func(a, b agent) int { return cmp.Compare(a.UnreportedFaults, b.UnreportedFaults) }).UnreportedFaults
+		if most > 0 {
+			all = append(all, Problem{
+				Key: "agent:" + host + ":faults", Rule: ruleAgent, Queue: cronqueue.Of(host),
+				Title:  fmt.Sprintf("The crontabs of %s have %s, so some lines may not run.", host, count(int64(most), "fault")),
+				Detail: fmt.Sprintf("The agent cannot list the faults, because the nodes refuse its schedule %s.%s.", cronqueue.FaultsKind, host),
+				Advice: `"journalctl -u kelpie-cron" there shows the faults, and why the schedule is refused`,
+			})
+		}
+	}
+	return all
+}
+
+// twinAddresses returns the address of each process that polls for the same line as another process.
+func twinAddresses(agents []agent) []string {
+	byID := map[string]string{}
+	for _, a := range agents {
+		isTwin := func(other agent) bool {
+			return other.AgentID != "" && other.AgentID != a.AgentID && a.sharesLineWith(other)
+		}
+		if a.AgentID != "" && slices.ContainsFunc(agents, isTwin) {
+			byID[a.AgentID] = a.Address
+		}
+	}
+	return slices.Sorted(maps.Values(byID))
+}
+
+func (s *Snapshot) scheduleLimitProblems() []Problem {
+	if len(s.Schedules) < nearlyAllSchedules {
+		return nil
+	}
+	return []Problem{{
+		Rule:   ruleScheduleLimit,
+		Title:  fmt.Sprintf("The namespace has %s of at most %s schedules.", digits(int64(len(s.Schedules))), digits(store.MaxSchedules)),
+		Detail: "At the limit, new schedules and new lines of crontabs are refused.",
+		Advice: `remove the lines of retired hosts with "kelpie schedules remove --host HOST", or move some hosts to another namespace`,
+	}}
+}

@@ -1,0 +1,145 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// The job of a crontab's line has one attempt. If the answer to a poll got lost, the run in that answer
+// would never start. So the agent repeats a failed poll with the same Idempotency-Key, and this node
+// then sends the jobs again.
+
+const (
+	pollsKeptFor   = time.Minute
+	maxKeptAnswers = 16 << 20 // bytes of jobs; the job of a line has about 600
+)
+
+// keyedPolls has the polls with a key that are open, or that were answered with jobs.
+type keyedPolls struct {
+	mu       sync.Mutex
+	byKey    map[pollKey]*keyedPoll
+	answered []*keyedPoll // the oldest first
+	bytes    int
+}
+
+type pollKey struct{ caller, queue, key string }
+
+type keyedPoll struct {
+	key   pollKey
+	stop  context.CancelFunc
+	ended chan struct{}
+
+	// These are set when ended is closed.
+	jobs []sentJob
+	at   time.Time
+}
+
+type sentJob struct {
+	lease pull.Lease
+	json  []byte
+}
+
+// isRepeatable reports that a poll is an agent's, and has a key.
+func (c *call) isRepeatable(r pull.Request) bool {
+	return len(r.Queues) == 1 && cronqueue.Is(r.Queues[0]) && r.Durable && c.r.Header.Get(keyHeader) != ""
+}
+
+// leaseOnce is Lease for a poll that isRepeatable. A repeat ends the first poll if that still waits.
+func (c *call) leaseOnce(ctx context.Context, r pull.Request) (jobs []sentJob, err error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	own := &keyedPoll{key: pollKey{c.caller.Name, r.Queues[0], c.r.Header.Get(keyHeader)}, stop: stop, ended: make(chan struct{})}
+	first := c.polls.begin(own)
+	defer c.polls.end(own)
+	if first != nil {
+		first.stop()
+		<-first.ended // its calls to Redis have timeouts
+		own.jobs = first.jobs
+		if jobs, err = c.stillOpen(ctx, first.jobs); err != nil || len(jobs) > 0 {
+			return jobs, err
+		}
+	}
+	claims, err := c.source.Workers.Lease(ctx, r)
+	own.jobs = sentJobs(claims)
+	return own.jobs, err
+}
+
+func sentJobs(claims []*queue.Claim) (jobs []sentJob) {
+	for _, claim := range claims {
+		jobs = append(jobs, sentJob{pull.LeaseOf(claim), appendLeased(nil, claim, time.Now())})
+	}
+	return jobs
+}
+
+// stillOpen leaves out the jobs that have ended or were cancelled since they were sent.
+func (c *call) stillOpen(ctx context.Context, jobs []sentJob) (open []sentJob, _ error) {
+	if len(jobs) == 0 {
+		return nil, nil
+	}
+	beats := make([]pull.Heartbeat, len(jobs))
+	for i, job := range jobs {
+		beats[i].Lease = job.lease
+	}
+	acks, err := c.source.Workers.Heartbeat(ctx, beats)
+	if err != nil {
+		return nil, err
+	}
+	for i, job := range jobs {
+		if acks[i] == store.AckSettled {
+			open = append(open, job)
+		}
+	}
+	return open, nil
+}
+
+// begin notes a poll, and returns the earlier poll with its key, or nil.
+func (k *keyedPolls) begin(p *keyedPoll) *keyedPoll {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for len(k.answered) > 0 && (time.Since(k.answered[0].at) > pollsKeptFor || k.bytes > maxKeptAnswers) {
+		k.bytes -= k.answered[0].size()
+		k.forget(k.answered[0])
+		k.answered = slices.Delete(k.answered, 0, 1)
+	}
+	if k.byKey == nil {
+		k.byKey = map[pollKey]*keyedPoll{}
+	}
+	first := k.byKey[p.key]
+	k.byKey[p.key] = p
+	return first
+}
+
+func (k *keyedPolls) end(p *keyedPoll) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p.at = time.Now()
+	close(p.ended)
+	if len(p.jobs) == 0 {
+		k.forget(p)
+		return
+	}
+	k.answered = append(k.answered, p)
+	k.bytes += p.size()
+}
+
+// forget keeps a repeat that has taken the place of the poll.
+func (k *keyedPolls) forget(p *keyedPoll) {
+	if k.byKey[p.key] == p {
+		delete(k.byKey, p.key)
+	}
+}
+
+func (p *keyedPoll) size() int {
+	bytes := len(p.key.key)
+	for _, job := range p.jobs {
+		bytes += len(job.json)
+	}
+	return bytes
+}
