@@ -57,6 +57,7 @@ func (c *Store) RecordRuns(ctx context.Context, queue string, names []string) er
 type HostReport struct {
 	Handled   []cronqueue.Span
 	Completed time.Time // the tick of its newest run if that has completed, or zero
+	IdleSince time.Time // when its newest run has ended, if no run is open; or zero
 
 	JobID         string // reports a run, or is ""
 	Took          time.Duration
@@ -73,7 +74,7 @@ func (c *Store) TakeHostReport(ctx context.Context, queue, name string, report H
 	if report.StartedByHost {
 		took += byHostMark
 	}
-	args := []any{name, report.JobID, took, max(report.Completed.UnixMilli(), 0)}
+	args := []any{name, report.JobID, took, max(report.Completed.UnixMilli(), 0), max(report.IdleSince.UnixMilli(), 0)}
 	for _, span := range report.Handled {
 		args = append(args, span.First.UnixMilli(), span.Last.UnixMilli())
 	}

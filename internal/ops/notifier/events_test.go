@@ -59,6 +59,13 @@ var events = map[string]struct {
 	}, "+line:tasks +line:tasks -line:tasks", []string{"kelpie: tasks failed on h1. ", "adds to an open problem: tasks failed on h0, h1.", "schedules run tasks.h1 --tick"}},
 	"a run hangs, and blocks the ticks of its line": {func(_ *night, _, _, h2 *host) { h2.nextTakes = 5400 },
 		"+line:feed -line:feed", []string{"its job is still running. A run should have completed by 2040-03-01 21:30 UTC"}},
+	"a restore brings back an active job whose run has ended": {func(n *night, _, _, h2 *host) {
+		h2.nextTakes = 300
+		n.playUntil(1260)
+		n.backUp()
+		n.playUntil(2310)
+		n.restore(90)
+	}, "+missed -missed", []string{"feed.h2 has missed its tick of 2040-03-01 20:40 UTC"}},
 	"the lease of a run ends, and the run completes": {func(n *night, _, _, h2 *host) {
 		h2.nextTakes = 450
 		n.playUntil(1200)

@@ -23,6 +23,9 @@ type host struct {
 	failsUntil         int
 	nextTakes          int // how long the next run takes
 
+	jumpedUntil   int // how far the clock of Redis has ever been ahead
+	wasJumpedOver map[int]bool
+
 	runs      []*hostRun
 	skipped   map[int]bool
 	byClock   bool // the last job came too early
@@ -34,6 +37,7 @@ type host struct {
 
 type hostRun struct {
 	tick, start, end int
+	listedAt         int // when a job has last begun to stand for it
 	fails            bool
 	claims           []*store.Claim // that wait for its end
 	settledBy        *store.Claim
@@ -79,6 +83,10 @@ func (h *host) step() {
 	if isTick && h.blocker() != nil {
 		h.skipped[h.now] = true
 	}
+	if h.ahead > 0 {
+		h.jumpedUntil = max(h.jumpedUntil, h.now+h.ahead)
+	}
+	h.wasJumpedOver[h.now] = h.now <= h.jumpedUntil
 	if h.reaches() {
 		h.inTouch++
 		h.talk()
@@ -138,6 +146,9 @@ func (h *host) take(c *store.Claim) {
 		r = h.start(tick)
 	}
 	h.byClock = h.byClock && cronqueue.IsReport(c.ID)
+	if len(r.claims) == 0 {
+		r.listedAt = h.now
+	}
 	r.claims = append(r.claims, c)
 }
 
@@ -174,6 +185,9 @@ func (h *host) report() {
 	}
 	if newest != nil && !newest.fails {
 		report.Completed = at(newest.tick)
+	}
+	if newest != nil && !slices.ContainsFunc(h.runs, func(r *hostRun) bool { return r.end > h.now }) {
+		report.IdleSince = at(newest.end)
 	}
 	info, err := h.client.Schedule(h.ctx, h.schedule())
 	h.check(err)

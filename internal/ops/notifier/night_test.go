@@ -70,7 +70,7 @@ func newNight(t *testing.T, rdb redis.UniversalClient, bug [2]string) *night {
 	n.hosts = []*host{{name: "h0", kind: "tasks", period: 60}, {name: "h1", kind: "tasks", period: 60}, {name: "h2", kind: "feed", period: 600}}
 	n.setClock()
 	for _, h := range n.hosts {
-		h.night, h.skipped = n, map[int]bool{}
+		h.night, h.skipped, h.wasJumpedOver = n, map[int]bool{}, map[int]bool{}
 		s := queue.Schedule{Name: h.schedule(), Cron: fmt.Sprintf("*/%d * * * *", h.period/60), Expect: queue.ExpectAuto}
 		s.Job.Kind, s.Job.Queue, s.Job.MaxAttempts, s.Job.Expires = h.kind, h.queue(), 1, time.Hour
 		if h.period > 60 {

@@ -132,6 +132,21 @@ func (h *history) newest() (ended, failure *run) {
 	return ended, failure
 }
 
+// idleSince returns when the run that started last has ended. It is zero while a run is open, and if
+// the agent has died during that run.
+func (h *history) idleSince() (since time.Time) {
+	for _, r := range h.Runs {
+		if r.isOpen() {
+			return time.Time{}
+		}
+		since = time.Time{}
+		if r.TookMS > 0 {
+			since = r.Started.Add(time.Duration(r.TookMS) * time.Millisecond)
+		}
+	}
+	return since
+}
+
 // trim keeps the history small. After an outage, only the newest run and the newest failure get a
 // job of their own, and Handled stands for the others. A run that once had a job is reported too,
 // because that job counts as dead.

@@ -87,8 +87,14 @@ func (r *replay) fire(name string, minute int) string {
 	record := must(r.jobs.Store().Schedule(r.Context(), name+".web1"))
 	id := fmt.Sprint(name, "-", minute, "-", rand.Uint32())
 	tick := store.Tick{ScheduleDefinition: record.ScheduleDefinition, After: r.fired[name], At: r.tick(minute).UnixMilli(), JobID: id, Anyway: true}
-	epoch, _ := r.jobs.Store().Redis.HGet(r.Context(), r.jobs.Store().Keys.Of(record.Queue, "meta"), "epoch").Int64()
-	r.fired[name] = must(r.jobs.Store().Fire(r.Context(), record.Queue, max(epoch, 1), []store.Tick{tick}))[0].Last
+	testkit.Eventually(r, "the tick has fired", func() bool { // the node's own sweeper may write its epoch in between
+		epoch, _ := r.jobs.Store().Redis.HGet(r.Context(), r.jobs.Store().Keys.Of(record.Queue, "meta"), "epoch").Int64()
+		results, err := r.jobs.Store().Fire(r.Context(), record.Queue, max(epoch, 1), []store.Tick{tick})
+		if err == nil {
+			r.fired[name] = results[0].Last
+		}
+		return err == nil
+	})
 	return id
 }
 
