@@ -35,7 +35,7 @@ case " $* " in
 	case " $* " in *" secure "*) previous=$(released) ;; esac
 	quietly client sh .ci/clients.sh build typescript
 	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
-*" -three keeper "* | *" -three hazards "* | *" -three commands "* | *" -three interrupts "* | *" -three settings "* | *" -three cron "*) previous=$(released) ;;
+*" -three keeper "* | *" -three hazards "* | *" -three commands "* | *" -three interrupts "* | *" -three settings "* | *" -three cron "* | *" -three outage "*) previous=$(released) ;;
 *" -three "*) ;;
 *)
 	say "tests whose Redis is a container"
