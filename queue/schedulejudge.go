@@ -97,8 +97,9 @@ func (s *ScheduleInfo) judgeLateness(f store.Fired, e *cron.Expression, now time
 
 // waitingSince returns Watch.WaitingSince.
 func waitingSince(runs []store.ListedRun) (since time.Time) {
-	for i, run := range runs {
-		wasReplaced := i > 0 && run.State == Cancelled && run.Origin == store.OriginReplaced
+	for _, run := range runs {
+		// The newest run can be a replaced one too, since the sweeper cancels a job before it stores the next.
+		wasReplaced := run.State == Cancelled && run.Origin == store.OriginReplaced
 		if run.State != Waiting && !wasReplaced {
 			break
 		}

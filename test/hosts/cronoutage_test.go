@@ -2,7 +2,6 @@ package hosts
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +18,7 @@ const notesTick = "* * * * * root echo $KELPIE_JOB_DUE_AT >>/root/%s"
 func (t *three) cronOutage(ctx context.Context) {
 	t.operate(ctx, "kelpie machines apply --cron --package "+t.previous)
 	tryAll(t.nodes, func(h *host) {
-		h.sh(ctx, `printf 'notify: tell\ncommand: {tell: [/bin/true]}\n' >>/etc/kelpie/kelpie.yaml`)
+		h.sh(ctx, `printf 'notify: tell\ncommand: {tell: [/bin/sh, -c, "cat >>/var/lib/kelpie/messages"]}\n' >>/etc/kelpie/kelpie.yaml`)
 	})
 	t.load = &load{isLight: true}
 	t.startLoad(ctx)
@@ -101,16 +100,13 @@ func (t *three) redisOutage(ctx context.Context) {
 	t.holds("the open run gets its true outcome", output == "end\n" && t.nodes[0].sh(ctx, "cat /root/open") == "begin", output)
 	pause(ctx, time.Until(back.Add(170*time.Second))) // by then a gap would have been told
 	said := t.messages(ctx)
-	t.holds("no other line or host is reported", !strings.Contains(said, "[missed]") && !strings.Contains(said, "[line:each]") && !strings.Contains(said, "kelpie.cron"), said)
+	t.holds("no other line or host is reported", !strings.Contains(said, "[missed]") && !strings.Contains(said, "[line:each]") && !strings.Contains(said, "[unserved"), said)
 }
 
-// messages returns the texts of all notifications.
-func (t *three) messages(ctx context.Context) (texts string) {
-	for job, err := range t.client.Jobs(ctx, "kelpie.notify", queue.Completed) {
-		check(err)
-		var message struct{ Text string }
-		check(json.Unmarshal(job.Payload, &message))
-		texts += message.Text + "\n"
+// messages returns the JSON of all notifications.
+func (t *three) messages(ctx context.Context) (all string) {
+	for _, h := range t.nodes {
+		all += h.sh(ctx, "cat /var/lib/kelpie/messages 2>/dev/null || :")
 	}
-	return texts
+	return all
 }

@@ -59,6 +59,11 @@ var events = map[string]struct {
 	}, "+line:tasks +line:tasks -line:tasks", []string{"kelpie: tasks failed on h1. ", "adds to an open problem: tasks failed on h0, h1.", "schedules run tasks.h1 --tick"}},
 	"a run hangs, and blocks the ticks of its line": {func(_ *night, _, _, h2 *host) { h2.nextTakes = 5400 },
 		"+line:feed -line:feed", []string{"its job is still running. A run should have completed by 2040-03-01 21:30 UTC"}},
+	"the next tick replaces a repeat that has not started": {func(n *night, h0, _, _ *host) {
+		h0.limitUntil = 690
+		_, err := n.client.Store().RunSchedule(n.ctx, h0.schedule(), at(120), nil)
+		n.check(err)
+	}, "+missed -missed", []string{"schedules run tasks.h0 --tick 2040-03-01T20:02:00Z"}},
 	"a restore brings back an active job whose run has ended": {func(n *night, _, _, h2 *host) {
 		h2.nextTakes = 300
 		n.playUntil(1260)
