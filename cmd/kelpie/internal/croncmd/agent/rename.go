@@ -20,12 +20,13 @@ func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 	}
 	probe := syncRequest{Revision: r.Revision, Schedules: []schedule{}, Force: true, DryRun: true}
 	for _, l := range own {
-		probe.RemoveOnly = append(probe.RemoveOnly, l.FormerSchedule())
+		probe.RemoveOnly = append(probe.RemoveOnly, l.FormerSchedule(), l.Schedule)
 	}
 	stored, err := s.put(s.hostApp(), probe)
 	if err != nil {
 		return err
 	}
+	defer s.hasRenamed.Store(true)
 	for _, l := range own {
 		former := []string{l.FormerSchedule()}
 		isStored := slices.Contains(stored.Removed, former[0])
@@ -35,8 +36,7 @@ func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 		s.pollForFormerName(l, l.Expires+s.times.resync)
 		if isStored {
 			r.Force, s.isForced = true, true // the next sync has this revision too, but other schedules
-			awaitClearMinute(s.ctx)
-			_, err := s.put(s.hostApp(), syncRequest{Revision: r.Revision, Schedules: []schedule{scheduleOf(l)}, Force: true, RemoveOnly: former})
+			err := s.replaceFormer(l, r.Revision, slices.Contains(stored.Removed, l.Schedule))
 			if isRefusal(err) { // the sync of the whole host meets the same refusal, and reports it
 				continue
 			} else if err != nil {
@@ -47,6 +47,36 @@ func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 		s.state.forget(former)
 	}
 	return nil
+}
+
+// replaceFormer adds the schedule of a line, and removes its former schedule in the same step.
+//
+// hasLeftover says that the new schedule exists already, because the agent was rolled back to 1.8 in between.
+// The former schedule has been the real one since then, so its pause counts, and it has had the ticks for
+// which jobs of the leftover wait. The nodes remember the pause of a removed schedule, so that counts too.
+func (s *syncer) replaceFormer(l table.Line, revision string, hasLeftover bool) error {
+	awaitClearMinute(s.ctx)
+	r := syncRequest{Revision: revision, Schedules: []schedule{}, Force: true, RemoveOnly: []string{l.Schedule}}
+	if hasLeftover {
+		s.update(func() { s.leftoverUntil[l.Name] = time.Now() })
+		if _, err := s.put(s.hostApp(), r); err != nil {
+			return err
+		}
+	}
+	r.Schedules, r.RemoveOnly = []schedule{scheduleOf(l)}, []string{l.FormerSchedule()}
+	_, err := s.put(s.hostApp(), r)
+	return err
+}
+
+// awaitsRename reports that the agent does not know yet whether jobs with the new name of a line are leftovers.
+func (a *Agent) awaitsRename(l table.Line) bool {
+	return l.FormerName != "" && !a.hasRenamed.Load() && time.Since(a.born) < a.times.withoutID
+}
+
+// isLeftover reports a job for a tick that the former schedule of its line has had too.
+func (j *leased) isLeftover() (isLeftover bool) {
+	j.update(func() { isLeftover = j.isOfSweeper() && j.DueAt.Before(j.leftoverUntil[j.Kind]) })
+	return isLeftover
 }
 
 // pollForFormerName lets the agent take the jobs that the former schedule of a line has made.

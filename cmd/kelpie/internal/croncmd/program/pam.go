@@ -120,7 +120,7 @@ func (p PAM) Warnings(name string, u User) (all []string) {
 			}
 		}
 		if limits != nil {
-			all = append(all, fmt.Sprintf("Kelpie does not apply the limits that %s has for %s (%s); begin the command with ulimit",
+			all = append(all, fmt.Sprintf("Kelpie does not apply the limits that %s has for %s (%s); set them in the command, as in \"ulimit -n 4096 && JOB\" or \"prlimit --nproc=500 JOB\"",
 				filepath.Join(p.Etc, file), name, strings.Join(slices.Compact(limits), ", ")))
 		}
 	}

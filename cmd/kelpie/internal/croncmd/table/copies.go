@@ -81,7 +81,7 @@ func (c inCron) changedCopy(f files.File, l crontab.Line) string {
 		}
 		isSameProgram := other.Cron == l.Cron && other.Program == l.Program
 		if isSameProgram || containsAll(words, other.words) || containsAll(other.words, words) {
-			return fmt.Sprintf(`%s:%d looks like a changed copy of this line, and both run; delete one of the two, `+
+			return fmt.Sprintf(`%s:%d looks like a changed copy of this line, and both run; delete one of the two, and let tools such as Ansible write to the new folder; `+
 				`or if both are meant, write "# not moved" above the line in cron`, other.file, other.Number)
 		}
 	}
