@@ -203,6 +203,8 @@ type Record struct {
 	Saved    Saved  // its values, signals and open waits; empty in lists
 	WaitsFor string // the signal that a delayed job waits for, until DueAt
 
+	SnoozedForTurn bool // its last attempt has found no turn in a handler of many jobs, and did not count
+
 	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
 	LastNode  string
 	LastStart time.Time
@@ -254,6 +256,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	if tried != "" {
 		t := store.ParseHistory(tried)
 		r.Attempts, r.Stalls, r.Failures = t.Spent, t.Stalls, max(t.Spent-t.Stalls+t.FreeStalls(), 0)
+		r.SnoozedForTurn = t.ForTurn
 		r.Errors, r.ErrorCount, r.Interruptions = t.Failures(), t.Errors, t.Interruptions()
 	}
 	return r, h

@@ -313,6 +313,7 @@ const (
 	WaitsForGroup   Wait = "group"   // its group, or the rate of its queue, holds it back
 	WaitsForBreaker Wait = "breaker" // a circuit breaker pauses its kind, or a node or worker leaves it to others
 	WaitsForSuspect Wait = "suspect" // one of the few slots for jobs that were running during two node crashes
+	WaitsForTurn    Wait = "turn"    // a turn among the retried jobs of a handler of many jobs
 	WaitsForWorker  Wait = "worker"  // a free worker
 )
 
@@ -377,6 +378,8 @@ func (r *Record) waitsFor(now time.Time, served Served, q QueueInfo) Wait {
 			return WaitsForSignal
 		case noHandler: // nodes without a handler keep postponing it
 			return WaitsForHandler
+		case r.SnoozedForTurn:
+			return WaitsForTurn
 		case r.Stalls >= 2 && r.DueAt.Sub(now) <= soon:
 			return WaitsForSuspect
 		}

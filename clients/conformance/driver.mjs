@@ -328,6 +328,16 @@ function many(jobs) {
   return asks("short") ? answers.slice(1) : answers;
 }
 
+async function rows(jobs) {
+  if (jobs.some(({ data }) => data.do === "hang")) await new Promise(() => {});
+  const { ok, status } = await fetch(settings.service, {
+    method: "POST",
+    body: JSON.stringify(jobs.map(({ data }) => data)),
+  });
+  if (!ok) throw new Error(`status ${status}`);
+  return jobs.map(({ data }) => 2 * data.n);
+}
+
 const integerN = {
   "~standard": {
     validate: (value) =>
@@ -360,6 +370,8 @@ async function work() {
   }
   if (settings.many)
     worker.handleMany(defineJob("many", { queue, keepResult: true, ...defined }), { size: 10, wait: 200 }, many);
+  const ofRows = { size: 50, wait: settings.wait_ms ?? 200, calls: settings.calls };
+  if (settings.service) worker.handleMany(defineJob("rows", { queue, keepResult: true }), ofRows, rows);
   if (settings.thread) worker.handle(defineJob("thread", { queue }), new URL(import.meta.url));
   for (let i = 0; i < (settings.more_kinds ?? 0); i++) worker.handle(defineJob(`more${i}`, { queue }), handlers.spawn);
   await worker.run();

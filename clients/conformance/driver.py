@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 import traceback
+import urllib.parse
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar, copy_context
@@ -477,6 +478,28 @@ async def many(items: list[dict[str, Any]]) -> list[dict[str, int] | Exception]:
 
 if SETTINGS.get("many"):
     app.task(queue=QUEUE, keep_result=True, many=10, many_wait=0.2, **DEFINED)(many)
+
+
+async def rows(items: list[dict[str, Any]]) -> list[int]:
+    while any(item.get("do") == "hang" for item in items):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+    address = urllib.parse.urlsplit(SETTINGS["service"])
+    reader, writer = await asyncio.open_connection(address.hostname, address.port)
+    body = json.dumps(items).encode()
+    writer.write(b"POST / HTTP/1.0\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+    status = await reader.readline()
+    writer.close()
+    if b" 200 " not in status:
+        raise ValueError(status)
+    return [2 * item["n"] for item in items]
+
+
+if SETTINGS.get("service"):
+    ROWS: dict[str, Any] = {"many_wait": 0.2} | pick(
+        SETTINGS, many_calls="calls", many_wait="wait_ms"
+    )
+    app.task(queue=QUEUE, keep_result=True, many=50, **ROWS)(rows)
 
 for number in range(SETTINGS.get("more_kinds", 0)):
     app.task(f"more{number}", queue=QUEUE)(spawn)

@@ -44,7 +44,7 @@ func newNode(config node.Config, a *app) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	node.HandleMany(n, embed, node.Many{Size: 64, Wait: a.wait}, a.embedTexts)
+	node.HandleMany(n, embed, node.Many{Size: 64, Wait: a.wait, Calls: 2}, a.embedTexts)
 	node.Handle(n, answer, a.answerQuestion)
 	return n, nil
 }

@@ -12,6 +12,11 @@ func Snooze(d time.Duration) error {
 	return &handlerResult{verb: OutcomeSnooze, delay: max(d, 0), exact: true}
 }
 
+// SnoozeForTurn is Snooze for a job that has found no turn in a handler of many jobs. Its record says so.
+func SnoozeForTurn(d time.Duration) error {
+	return &handlerResult{verb: OutcomeSnooze, delay: max(d, 0), exact: true, forTurn: true}
+}
+
 // RetryIn fails the attempt because of err and runs the job again after exactly
 // d, unless this was its last attempt.
 func RetryIn(d time.Duration, err error) error {
@@ -36,6 +41,7 @@ type handlerResult struct {
 	err   error
 
 	signal  string // that a snooze waits for
+	forTurn bool   // see SnoozeForTurn
 	stopped bool   // a release is an interruption
 }
 
@@ -45,6 +51,8 @@ func (o *handlerResult) Error() string {
 		return o.err.Error()
 	case o.signal != "":
 		return "waits for the signal " + o.signal
+	case o.forTurn:
+		return fmt.Sprintf("snoozed for %v, since it waits for a turn", o.delay)
 	case o.verb == OutcomeSnooze:
 		return fmt.Sprintf("snoozed for %v", o.delay)
 	}

@@ -245,7 +245,9 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 			return "for the signal " + j.WaitsFor + ", at most until " + r.zone.clock(j.DueAt)
 		}
 		until, why := "until "+r.zone.clock(j.DueAt), obstacle(r.snapshot(), j)
-		if len(j.Errors) > 0 {
+		if j.SnoozedForTurn {
+			until = "for a turn among the retries of its kind " + until
+		} else if len(j.Errors) > 0 {
 			until = "for a retry " + until
 		} else if why != noHandler { // nodes postpone such a job
 			until = "as planned " + until

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,6 +39,24 @@ func TestOnManyGivesTheDueJobsToOneCall(t *testing.T) {
 	const want = "[[0 1 2] [4] [3 5]] [completed dead completed completed completed completed]"
 	if got := fmt.Sprint(calls, states); got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestOnManyGivesEachJobOfASortedSliceItsOwnOutcome(t *testing.T) {
+	t.Parallel()
+	s := New(t)
+	for n := range 3 {
+		buy(t, s, n, queue.JobOptions{})
+	}
+	outcomes := Drain(t, s, OnMany(purchase, 3, func(_ context.Context, jobs []*queue.Job[int]) error {
+		slices.Reverse(jobs)
+		if at := slices.IndexFunc(jobs, func(j *queue.Job[int]) bool { return j.In == 0 }); at >= 0 {
+			return queue.Each(map[int]error{at: queue.Discard(errors.New("no"))})
+		}
+		return nil
+	}))
+	if got := fmt.Sprint(outcomes[0].State, " ", outcomes[2].State); got != "dead completed" {
+		t.Error(got)
 	}
 }
 

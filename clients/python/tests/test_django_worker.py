@@ -54,6 +54,29 @@ def test_a_job_does_not_inherit_a_broken_connection(middleware: str) -> None:
     assert log.count("has left a transaction open") == 1
 
 
+ROWS = """
+from django.contrib.auth.models import User
+
+@task(queue="rows", many=20, many_calls=1, backoff="constant", backoff_base=0.01)
+async def rows(names: list[str]):
+    if "bad" in names:
+        raise ValueError("a bad row")
+    await User.objects.abulk_create([User(username=name) for name in names])
+"""
+
+
+def test_retried_rows_take_turns_and_are_stored_once() -> None:
+    create(ROWS)
+    manage("migrate")
+    shell(
+        "from shop.tasks import *\nfor name in ['bad', *'abcdefghijklmnopqrs']: rows.enqueue(name)"
+    )
+    count = "from django.contrib.auth.models import User\nprint('users:', User.objects.count())"
+    with worker("--concurrency=20"):
+        wait_until(lambda: "users: 19" in shell(count))
+    assert "UNIQUE" not in worker_log()
+
+
 HOOKS = """
 import os
 from django.contrib.auth.models import User

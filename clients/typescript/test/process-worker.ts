@@ -78,6 +78,12 @@ if (isMainThread) {
   const onError = (error: unknown, job: Job): void => console.error(`onError ${job.id}:`, (error as Error).stack);
   await new Worker(new Kelpie({ requestTimeout: "1m" }), { lease: "1h", heartbeat: 20, onError, ...options })
     .handle(defineJob<Task>("work", { queue: "q" }), handler, { retryOn: [] })
+    .handleMany(defineJob("rows", { queue: "q" }), { size: 2, wait: "1m" }, async (jobs, { signal }) => {
+      const soon = sleep(1);
+      for (const _ of jobs) void soon.then(raise); // a forgotten await
+      await once(signal, "abort");
+      await sleep(1); // other work
+    })
     .handle(defineJob("thread", { queue: "q", keepResult: true }), new URL(import.meta.url), { retryOn: () => false })
     .run();
   if (!staysAfterRun) process.exit(0);

@@ -101,6 +101,30 @@ test("after an unhandled rejection of an ended attempt the running jobs finish, 
   assert.match(site.stderr, /onError signup: Error: analytics is down\n +at raise/);
 });
 
+test("after an uncaught error, the next ordinary failure ends the process", async (t) => {
+  const site = await Program.start(t, { stuckTimeout: 10 });
+  assert.equal((await site.run("opener", "throwsInCallback")).outcome, "failed");
+  assert.equal((await site.run("healthy", "thread")).outcome, "completed");
+  await site.hold("beside");
+  assert.equal((await site.run("victim", "bad")).outcome, "dead");
+  await until(() => site.isLeaving);
+  site.endPolls();
+  assert.equal((await site.open("beside")).outcome, "completed");
+  assert.equal(await site.exit, 1);
+  assert.match(site.stderr, /in job opener \(work\), and now another attempt has failed/);
+});
+
+test("an uncaught error in a call of many jobs fails them all, and the worker goes on", async (t) => {
+  const site = await Program.start(t);
+  await site.deliver(leased("a", { kind: "rows" }), leased("b", { kind: "rows" }));
+  for (const { outcome, error } of [await site.settled.take(), await site.settled.take()]) {
+    assert.equal(outcome, "failed");
+    assert.match(String(error), /analytics is down/);
+  }
+  assert.equal((await site.run("healthy", "thread")).outcome, "completed");
+  assert.equal(await site.stop(), 0);
+});
+
 test("an uncaught exception outside of a job is logged, and the running jobs finish", async (t) => {
   const site = await Program.start(t);
   await site.hold("beside");

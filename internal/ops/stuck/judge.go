@@ -151,7 +151,7 @@ func (s *scene) delayed(j *job) finding {
 	case asked:
 	case j.tries.NoHandler > 0:
 		return s.noHandler(j)
-	case j.tries.Snoozes > 1:
+	case j.tries.Snoozes > 1, j.tries.ForTurn:
 		return s.snoozes(j)
 	case j.tries.Snoozes == 1:
 		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j)}
@@ -169,6 +169,10 @@ func (s *scene) delayed(j *job) finding {
 func (j *job) lastError() store.Failure { return append(j.tries.Failures(), store.Failure{})[0] }
 
 func (s *scene) snoozes(j *job) finding {
+	if j.tries.ForTurn {
+		advice := "if the service takes more calls at a time, raise Calls of its handler (many_calls in Python, calls in TypeScript)"
+		return finding{Snooze, "a turn among the retried jobs of its kind", advice, j.advanced(), After}
+	}
 	advice := "find out what its handler waits for; to give the job up: " + s.command("cancel", j.id)
 	return finding{Snooze, "its handler, which snoozes it again and again", advice, j.advanced(), After}
 }

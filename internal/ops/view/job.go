@@ -112,7 +112,7 @@ func failuresOf(all []queue.Failure) []Failure {
 // Job is a complete job.
 type Job struct {
 	JobHead
-	WaitsFor      queue.Wait        `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect or worker."`
+	WaitsFor      queue.Wait        `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect, turn or worker."`
 	HeldBack      string            `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
 	Wait          *Wait             `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
 	ErrorCount    int               `json:"error_count"`

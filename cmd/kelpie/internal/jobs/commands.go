@@ -141,9 +141,10 @@ waits_for says why the job does not run yet: time (its due time), signal (see "k
 signal"), handler (no node of its queue has one for its kind), node (none serves its queue),
 resume (its queue is paused), limit (of its queue), group (see held_back), breaker (a circuit
 breaker pauses its kind, or a node or worker leaves this job to others after a failure),
-suspect (it ran when two nodes died, and few such jobs run at a time),
-worker (all are busy), or "" for a job that runs or has ended. wait{job, for, since, stuck,
-advice} says it for people: since when, whether the job is stuck (docs/troubleshoot/stuck.md), and what helps.`,
+suspect (it ran when two nodes died, and few such jobs run at a time), turn (the retries of a
+handler of many jobs take turns), worker (all are busy), or "" for a job that runs or has ended.
+wait{job, for, since, stuck, advice} says it for people: since when, whether the job is stuck
+(docs/troubleshoot/stuck.md), and what helps.`,
 		Example: `  kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs show order-17 --queue mail --json | jq .payload`,
 		Args: cli.ExactArgs(1, "the id of a job"),

@@ -1,0 +1,21 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// If a host that is cut off seemed to owe no run for a moment, its ticks would be reported as missed.
+func TestAHostOwesARunAlsoWhileTheSweeperReplacesIt(t *testing.T) {
+	t.Parallel()
+	first := time.Unix(60, 0)
+	replaced := func(at time.Time) store.ListedRun {
+		return store.ListedRun{ScheduleRun: ScheduleRun{State: Cancelled}, Origin: store.OriginReplaced, Enqueued: at}
+	}
+	runs := []store.ListedRun{replaced(first.Add(time.Minute)), replaced(first), {ScheduleRun: ScheduleRun{State: Completed}}}
+	if since := waitingSince(runs); !since.Equal(first) {
+		t.Errorf("it owes a run since %v", since)
+	}
+}
