@@ -125,6 +125,13 @@ func (c *Store) Schedules(ctx context.Context) (map[string]ScheduleRecord, error
 	return parseSchedules(texts), WrapError("read schedules", err)
 }
 
+// SchedulesAtOnce is Schedules in one command. That costs Redis half as much as the pages of Schedules,
+// but blocks it for the whole read, so it is only for a hash that is known to be small.
+func (c *Store) SchedulesAtOnce(ctx context.Context) (map[string]ScheduleRecord, error) {
+	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("schedules")).Result()
+	return parseSchedules(texts), WrapError("read schedules", err)
+}
+
 func parseSchedules(texts map[string]string) map[string]ScheduleRecord {
 	all := make(map[string]ScheduleRecord, len(texts))
 	for name, text := range texts {
