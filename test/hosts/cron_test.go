@@ -160,8 +160,14 @@ func (t *three) longRun(ctx context.Context, h *host) {
 	output := t.awaitRun(ctx, h, id, queue.Completed)
 	t.holds("the run completes once, with its output", h.sh(ctx, "cat /root/runs") == "begin" && strings.HasPrefix(output, "begin\nworking\n") && strings.HasSuffix(output, "working\nend\n"),
 		fmt.Sprint(strings.Count(output, "\n"), " lines"))
+	h.awaitNextAgent(ctx, agent)
+}
+
+// awaitNextAgent waits until systemd has started the installed program in place of the agent with this process id.
+func (h *host) awaitNextAgent(ctx context.Context, former string) {
 	await(ctx, "agent with the new program", time.Minute, time.Second, func() bool {
-		return h.sh(ctx, "readlink /proc/$(systemctl show kelpie-cron -p MainPID --value)/exe") == "/usr/bin/kelpie"
+		now := h.property(ctx, "kelpie-cron", "MainPID")
+		return now != former && now != "0"
 	})
 }
 

@@ -23,17 +23,15 @@ func (t *three) bootLine(ctx context.Context, h *host) {
 	await(ctx, "status of the agent", time.Minute, 200*time.Millisecond, func() bool { return h.sh(ctx, "cat /run/kelpie-cron/status.json") != "" })
 	agent := h.property(ctx, "kelpie-cron", "MainPID")
 	h.sh(ctx, "dpkg --install %s; systemd-tmpfiles --create", h.send(ctx, t.current))
-	await(ctx, "agent with the new program", time.Minute, time.Second, func() bool {
-		now := h.property(ctx, "kelpie-cron", "MainPID")
-		return now != agent && now != "0"
-	})
+	h.awaitNextAgent(ctx, agent)
 	printed := h.sh(ctx, "wc -l </var/lib/kelpie-cron/boot/daemon.log")
 	await(ctx, "further output of the daemon", time.Minute, 200*time.Millisecond, func() bool { return h.sh(ctx, "wc -l </var/lib/kelpie-cron/boot/daemon.log") != printed })
 	t.holds("@reboot starts once, and outlives a restart and an upgrade of the agent", starts() == 1, "")
 
 	powerOff(ctx, h)
 	powerOn(ctx, t.nodes...)
-	t.whole(ctx)
+	t.awaitReserve(ctx)
+	t.waitForNodes(ctx)
 	t.runLine(ctx, h, "beside")
 	t.holds("the next boot starts it again", starts() == 2, "")
 }

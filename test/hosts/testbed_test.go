@@ -282,7 +282,7 @@ func (b *testbed) nodeLogs(ctx context.Context) string {
 	for _, h := range b.nodes {
 		out := ""
 		err := try(func() {
-			out = h.sh(context.WithoutCancel(ctx), "systemctl status kelpie --no-pager --lines 0 || true; journalctl --unit kelpie --output cat --no-pager | grep -v '\"started\"' | tail -n 15 | cut -c 1-300")
+			out = h.sh(context.WithoutCancel(ctx), "systemctl status kelpie --no-pager --lines 0 || true; journalctl --unit kelpie --unit kelpie-cron --output cat --no-pager | grep -v '\"started\"' | tail -n 15 | cut -c 1-300")
 		})
 		fmt.Fprintf(&all, "\n--- %s\n%s", h.name, out)
 		if err != nil {
