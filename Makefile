@@ -50,8 +50,8 @@ in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 
 # second call sees the file that the tag leaves out.
 go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; ($(call in_modules,$(1) -tags nocontainer ./...)) && CGO_ENABLED=0 $(1) ./chaos/redistest
 
-lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
-	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows
+lint: need-go ## gofmt, vet, a build for Windows, staticcheck, shellcheck and actionlint
+	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-windows lint-staticcheck lint-scripts lint-workflows
 
 # The gofmt on the PATH may belong to another Go than the one that GOTOOLCHAIN or go.mod selects.
 GOFMT = "$$(go env GOROOT)/bin/gofmt"
@@ -60,6 +60,10 @@ lint-format:
 
 lint-vet:
 	@$(call go_linter,go vet)
+
+# The packages that applications import compile for Windows. Their tests and the command do not.
+lint-windows:
+	@GOOS=windows go build ./queue/... ./node ./node/api ./node/command ./node/dashboard ./node/webhook ./cluster/... ./lock ./sweeper
 
 # ST1005 is off: Redis is a name, and keeps its capital in errors.
 CHECKS = inherit,-ST1005
@@ -152,4 +156,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check manifest-check dev demo test test-stalls test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages release-check release-guard test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check manifest-check dev demo test test-stalls test-all race lint lint-format lint-vet lint-windows lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages release-check release-guard test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

@@ -354,9 +354,16 @@ func (c *Cluster) checkMembers(members []Member, now time.Time) {
 
 // checkScore reports if memberlist rates the health of this node badly for
 // several rounds.
+//
+// The score also rises when the only other member has died, and it falls only while another member
+// answers. So the score of a node that is alone is excused, until it has fallen again.
 func (c *Cluster) checkScore() {
 	score, most := c.score(), c.cfg.tune.maxAwareness-1
-	if score < max(2, most/2) {
+	c.excusedScore = min(c.excusedScore, score)
+	if others, _, _ := c.members.counts(); others == 0 {
+		c.excusedScore = score
+	}
+	if score-c.excusedScore < max(2, most/2) {
 		c.badScores = 0
 		return
 	}

@@ -146,7 +146,7 @@ var (
 	lineTCPOnly = regexp.MustCompile(`^Was able to connect to (\S+) over TCP but UDP probes failed`)
 	lineSuspect = regexp.MustCompile(`^Suspect (\S+) has failed`)
 	lineRefuted = regexp.MustCompile(`^Refuting a (?:suspect|dead) message \(from: (\S*)\)$`)
-	lineUnasked = regexp.MustCompile(`^(?:Err: Could not set the deadline|Failed fallback TCP ping|Failed to send indirect UDP ping|Got ping for unexpected node)`)
+	lineUnasked = regexp.MustCompile(`^(?:Err: Could not set the deadline|Failed fallback TCP ping|Failed to send indirect UDP ping|Push/Pull with \S+ failed|Got ping for unexpected node)`)
 )
 
 // parseLogLine reads a line of memberlist, which may hold its locks. It returns

@@ -191,11 +191,11 @@ func TestAnotherClusterIsReportedOnce(t *testing.T) {
 		trouble Trouble
 		says    string
 	}{
-		"another prefix": {Config{Label: "cluster-a"}, Config{Label: "cluster-b"}, ForeignCluster, `--prefix`},
+		"another prefix": {Config{Label: "cluster-a"}, Config{Label: "cluster-b"}, ForeignCluster, "Config.Prefix"},
 		"another prefix and key": {Config{Label: "cluster-a", Keys: [][]byte{NewKey()}}, Config{Label: "cluster-b", Keys: [][]byte{NewKey()}},
-			ForeignCluster, `--prefix`},
-		"the same prefix, another key":     {Config{Keys: [][]byte{NewKey()}}, Config{Keys: [][]byte{NewKey()}}, WrongKey, "--gossip-key"},
-		"the same prefix, one without key": {Config{Keys: [][]byte{NewKey()}}, Config{}, WrongKey, "--gossip-key"},
+			ForeignCluster, "Config.Prefix"},
+		"the same prefix, another key":     {Config{Keys: [][]byte{NewKey()}}, Config{Keys: [][]byte{NewKey()}}, WrongKey, "Config.GossipKeys"},
+		"the same prefix, one without key": {Config{Keys: [][]byte{NewKey()}}, Config{}, WrongKey, "Config.GossipKeys"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

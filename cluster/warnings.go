@@ -63,9 +63,10 @@ const (
 type warnings struct {
 	log zerolog.Logger
 
-	self       string       // address of this node, set before the first report
-	silent     atomic.Bool  // shutting down
-	suspicions atomic.Int64 // of this node about others
+	self       string                     // address of this node, set before the first report
+	reword     func(advice string) string // replaces flags for an application; also set before the first report
+	silent     atomic.Bool                // shutting down
+	suspicions atomic.Int64               // of this node about others
 
 	mu     sync.Mutex
 	causes map[Trouble]*cause
@@ -82,7 +83,7 @@ type cause struct {
 }
 
 func newWarnings(log zerolog.Logger) *warnings {
-	t := &warnings{log: log, causes: map[Trouble]*cause{}}
+	t := &warnings{log: log, causes: map[Trouble]*cause{}, reword: func(advice string) string { return advice }}
 	for kind := range advice {
 		t.causes[kind] = &cause{who: map[string]bool{}}
 	}
@@ -116,7 +117,7 @@ func (t *warnings) report(kind Trouble, who ...string) {
 	if c.more > 0 {
 		whom += " and more"
 	}
-	t.log.Warn().Str("trouble", string(kind)).Int64("seen", c.seen).Msg(fmt.Sprintf(advice[kind], t.self, whom))
+	t.log.Warn().Str("trouble", string(kind)).Int64("seen", c.seen).Msg(fmt.Sprintf(t.reword(advice[kind]), t.self, whom))
 	c.next, c.gap = now.Add(c.gap), min(2*c.gap, lastGap)
 	clear(c.who)
 	c.more = 0

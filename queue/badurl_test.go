@@ -26,6 +26,14 @@ func TestTheWrongPartOfAnAddressIsNamed(t *testing.T) {
 		"redis://:gehe/im@h:6379":             "/ as %2F",
 		"redis://:gehe?im@h:6379":             "/ as %2F",
 		"redis://:12?geheim@h:6379":           "/ as %2F",
+		"redis://:7002#geheim@h:7001":         "# as %23",
+		"redis://:#geheim@h:6379":             "# as %23",
+		"rediss://geheim#a=b@h:6379":          "# as %23",
+		"redis://:geheim@h1#x@h2":             "# as %23",
+		"redis://:1#a@geheim@h":               "# as %23",
+		"geheim#://x@h":                       "# as %23",
+		"redis+cluster://:7002#geheim=@h:1":   "# as %23",
+		"redis+sentinel://:1/m#geheim@h:1/m":  "# as %23",
 		"redis://:gehe%im@h:6379":             "written as %25",
 		"redis://:gehe im@h:6379":             "a space as %20",
 		"redis://:geheim@h:6379 ":             "no white space",
@@ -40,6 +48,14 @@ func TestTheWrongPartOfAnAddressIsNamed(t *testing.T) {
 		if strings.Contains(err.Error(), "geheim") || strings.Contains(bad.Reason, "gehe") {
 			t.Errorf("%s: the password is in %q", address, err)
 		}
+	}
+}
+
+func TestAFragmentAndAnEncodedHashAreAccepted(t *testing.T) {
+	t.Parallel()
+	o, err := ParseURL("redis://:7002%23x@h:7001/3#prod")
+	if err != nil || o.Addr != "h:7001" || o.Password != "7002#x" || o.DB != 3 {
+		t.Errorf("got %+v, %v", o, err)
 	}
 }
 

@@ -114,7 +114,7 @@ type Handler struct {
 // names every fault in o.
 func New(o Options) (*Handler, error) {
 	path, err := o.check()
-	if err != nil {
+	if err := cmp.Or(checkSystem(), err); err != nil {
 		return nil, err
 	}
 	h := &Handler{

@@ -154,7 +154,7 @@ func (p *process) reapAndKillGroup() {
 	pid := p.cmd.Process.Pid
 	for end := time.Now().Add(childrenWait); groupRemains(pid); time.Sleep(childrenWait / 20) {
 		if p.leftChildren = hasLiveMember(pid); !p.leftChildren || p.stopping.Load() || time.Now().After(end) {
-			_ = syscall.Kill(-pid, syscall.SIGKILL)
+			_ = kill(-pid, syscall.SIGKILL)
 			return
 		}
 	}
@@ -167,7 +167,7 @@ const childrenWait = 250 * time.Millisecond
 // groupRemains reports whether the group of a reaped program has members, zombies included. If a
 // process has the program's PID again, the group was empty, and its id is no longer ours.
 func groupRemains(pid int) bool {
-	return syscall.Kill(-pid, 0) == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+	return kill(-pid, 0) == nil && errors.Is(kill(pid, 0), syscall.ESRCH)
 }
 
 // signal sends s to the whole group.
@@ -175,7 +175,7 @@ func (p *process) signal(s syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.killed {
-		_ = syscall.Kill(-p.cmd.Process.Pid, s) // all may be gone already
+		_ = kill(-p.cmd.Process.Pid, s) // all may be gone already
 	}
 }
 

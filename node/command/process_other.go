@@ -2,13 +2,7 @@
 
 package command
 
-import (
-	"context"
-	"syscall"
-)
-
-// attributes make a child the leader of its own session.
-func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+import "context"
 
 // awaitExit has no portable form.
 func awaitExit(int) bool { return false }

@@ -41,7 +41,7 @@ func openReportFiles(saves *saver) (*reportFiles, error) {
 		return noReportFiles, err
 	}
 	f := &reportFiles{result: dir + "/result", progress: dir + "/progress", dir: dir, lastLine: rand.Text(), done: make(chan struct{})}
-	if err = syscall.Mkfifo(f.progress, 0o600); err == nil {
+	if err = makeFIFO(f.progress); err == nil {
 		f.pipe, err = os.OpenFile(f.progress, os.O_RDWR, 0)
 	}
 	if err != nil {

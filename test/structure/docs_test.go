@@ -27,12 +27,13 @@ func TestAsynqGuideShowsTestedCode(t *testing.T) {
 
 func TestSchedulesPageShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/guides/schedules.md", "node/nightly_test.go")
+	showsTestedCode(t, "docs/guides/schedules.md", "node/nightly_test.go", "examples/service/reload_test.go")
 }
 
 func TestGoGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/reference/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/orders.go", "examples/shop/web.go", "examples/shop/shop_test.go")
+	showsTestedCode(t, "docs/reference/go.md", "examples/service/main.go", "examples/service/reload_test.go",
+		"examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/orders.go", "examples/shop/web.go", "examples/shop/shop_test.go")
 }
 
 // showsTestedCode checks that the Go blocks of a page are parts of files that tests run.

@@ -31,7 +31,7 @@ func ReadRest(pipe *os.File, w io.Writer) (isClosed bool) {
 	_ = raw.Control(func(fd uintptr) {
 		buf := make([]byte, 64<<10)
 		for range 32 { // more than a pipe holds; a background process may write for ever
-			n, err := syscall.Read(int(fd), buf)
+			n, err := syscall.Read(descriptor(fd), buf)
 			if n <= 0 {
 				isClosed = err == nil
 				return

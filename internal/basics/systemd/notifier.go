@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"golang.org/x/sys/unix"
 )
 
 // The times of a node, which those of its unit must fit.
@@ -105,10 +104,3 @@ func (n *Notifier) Reloading(reload func() error) func() error {
 
 // Microseconds formats a duration for the protocol.
 func Microseconds(d time.Duration) string { return strconv.FormatInt(d.Microseconds(), 10) }
-
-// monotonic is the clock that the supervisor uses as well.
-func monotonic() time.Duration {
-	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // exists wherever the protocol does
-	return time.Duration(t.Nano())
-}

@@ -75,3 +75,16 @@ func TestAStepWhoseStartWasLostGoesOnWithoutAScan(t *testing.T) {
 	must(0, q.flow.Refresh(background))
 	q.want("completed, completed 1+0/1, completed 1+0/1")
 }
+
+func TestAnEnqueueRegistersAQueueThatRedisHasJustLost(t *testing.T) {
+	t.Parallel()
+	q := newQuiet(t, delayedStep("s0", 1, 0), delayedStep("s1", 1, 0, "s0"))
+	q.onePass()
+	hint, registry := q.completeNext("a"), q.store.Keys.Shared("queues")
+	must(q.store.Redis.Del(background, registry).Result())
+	must(q.store.Redis.HDel(background, q.store.Keys.Of("a", "meta"), "enqueued").Result())
+	q.onePass(hint)
+	if !q.store.Redis.SIsMember(background, registry, "a").Val() {
+		t.Error("the queue is not registered")
+	}
+}

@@ -28,7 +28,7 @@ func (s *Snapshot) nameProblems() (all []Problem) {
 				Key: "name:" + name, Rule: ruleName, Action: ActionNodes,
 				Title:  fmt.Sprintf("%d running nodes have the name %s.", nodes[name], name),
 				Detail: "A drain or a rolling restart cannot tell them apart.",
-				Advice: "give each its own host name, --name or --instance, and restart it",
+				Advice: "give each its own host name, --name or --instance (in Go: Config.Name or Config.Instance), and restart it",
 			})
 		}
 	}

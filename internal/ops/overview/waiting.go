@@ -168,7 +168,7 @@ func (c capacity) explain(active int64) (why, advice string) {
 	case c.nodes == 0:
 		return "Its nodes are draining, are silent or have no workers.", ""
 	case limit != "" && (active*10 >= c.allowed*9 || !full && len(c.kinds) == 0):
-		return limit, "raise --queue-max on its nodes"
+		return limit, "raise --queue-max on its nodes (in Go: Queue.Max)"
 	case full:
 		why = fmt.Sprintf("All workers are busy: %d on %s.", c.workers, count(c.nodes, "node"))
 	case len(c.kinds) > 0:
@@ -176,7 +176,7 @@ func (c capacity) explain(active int64) (why, advice string) {
 		for _, kind := range first(slices.Sorted(maps.Keys(c.kinds)), 5) {
 			limits = append(limits, kind+" to "+count(c.kinds[kind], "worker"))
 		}
-		why, advice = why+" They limit the kind "+strings.Join(limits, ", ")+" (--kind-max).", "raise --kind-max on its nodes"
+		why, advice = why+" They limit the kind "+strings.Join(limits, ", ")+" (--kind-max).", "raise --kind-max on its nodes (in Go: Config.KindMax)"
 	}
 	return strings.TrimSpace(why + " " + limit), advice
 }

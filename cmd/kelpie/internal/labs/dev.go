@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/devredis"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/devnode"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -175,7 +176,7 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.St
 			cancel()
 		}
 	})
-	err = n.Run(devnode.With(ctx, &devnode.Hooks{Listens: func(address string) { listens <- address }}))
+	err = n.Run(devnode.With(cmdnode.With(ctx), &devnode.Hooks{Listens: func(address string) { listens <- address }}))
 	stop()
 	return cmp.Or(unprinted, err)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/systemd"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
@@ -147,7 +148,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer closeOutboxes()
-	err = p.node.Run(ctx)
+	err = p.node.Run(cmdnode.With(ctx))
 	if errors.Is(err, node.ErrAborted) {
 		return cli.WithCode(cli.SignalCode(abort.Signal), err)
 	}

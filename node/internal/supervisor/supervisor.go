@@ -1,4 +1,11 @@
-package node
+// Package supervisor tells systemd what a node does:
+//
+//	READY      the node has joined the cluster, or has waited 10 s for Redis
+//	STATUS     one line for people, when it changes
+//	WATCHDOG   every second, unless a loop of the node is stuck. It continues without Redis,
+//	           since a restart would not help. After 30 checks with a stuck loop, it asks for the restart
+//	STOPPING   when the context of Run ends, with the time that the drain may take
+package supervisor
 
 import (
 	"context"
@@ -12,13 +19,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// supervision tells a supervisor what a node does:
-//
-//	READY      the node has joined the cluster, or has waited 10 s for Redis
-//	STATUS     one line for people, when it changes
-//	WATCHDOG   every second, unless a loop of the node is stuck. It continues without Redis,
-//	           since a restart would not help. After 30 checks with a stuck loop, it asks for the restart
-//	STOPPING   when the context of Run ends, with the time that the drain may take
+// The values of node.Stage that the reports depend on.
+const (
+	Waiting  = "waiting for Redis"
+	Working  = "working"
+	Draining = "draining"
+	Stopping = "stopping"
+)
+
+// Status has the fields of node.Status.
+type Status struct {
+	Stage           string
+	Active, Workers int
+	Sweeper         bool
+	Epoch           int64
+	Trouble         error
+	Stuck           string
+}
+
 type supervision struct {
 	*systemd.Notifier
 	status func() Status
@@ -34,13 +52,13 @@ type supervision struct {
 // These count checks and not seconds, since each loop looks stuck just after a pause of the machine.
 const stuckAfter, restartAfter = 3, 30
 
-// supervise reports the status of the node until end is called, if Config.Systemd asks for it.
-// ctx is cancelled when the node has to stop.
-func (n *Node) supervise(ctx context.Context) (end func()) {
-	if !n.cfg.Systemd || systemd.Supervisor(n.log) == nil {
+// Report tells the supervisor of this process, if it has one, about a node until end is called. ctx is
+// cancelled when the node has to stop, and stopTimeout is how long that may take.
+func Report(ctx context.Context, status func() Status, stopTimeout time.Duration, log zerolog.Logger) (end func()) {
+	if systemd.Supervisor(log) == nil {
 		return func() {}
 	}
-	s := &supervision{Notifier: systemd.Supervisor(n.log), status: n.Status, stop: n.cfg.StopTimeout(), log: n.log, began: time.Now()}
+	s := &supervision{Notifier: systemd.Supervisor(log), status: status, stop: stopTimeout, log: log, began: time.Now()}
 	over, done := make(chan struct{}), make(chan struct{})
 	go func() { defer close(done); s.follow(ctx.Done(), over) }()
 	return func() { close(over); <-done }
@@ -106,14 +124,14 @@ func (s *supervision) updates(now Status, stops bool, at time.Time) (lines []str
 
 // line is the status that "systemctl status" shows.
 func (s *supervision) line(now Status, stops bool) string {
-	text, why := string(now.Stage), "; "
+	text, why := now.Stage, "; "
 	switch {
 	case now.Stuck != "":
 		return "stuck: loop " + now.Stuck + " does not continue"
 	case now.Stage == Draining:
 		return "draining: " + overview.CountJobs(now.Active) + " left"
 	case stops:
-		return string(Stopping)
+		return Stopping
 	case now.Stage == Waiting:
 		text, why = "waiting", ": "
 	case now.Stage == Working:

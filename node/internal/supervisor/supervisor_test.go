@@ -1,4 +1,4 @@
-package node
+package supervisor
 
 import (
 	"errors"
@@ -30,7 +30,7 @@ func TestMessagesToTheSupervisor(t *testing.T) {
 	}
 	for name, moments := range map[string][]moment{
 		"a node that joins, works and drains": {
-			{0, Status{Stage: Starting}, false, "STATUS=starting|WATCHDOG=1"},
+			{0, Status{Stage: "starting"}, false, "STATUS=starting|WATCHDOG=1"},
 			{time.Second, working, false, "READY=1|STATUS=5 of 10 workers busy|WATCHDOG=1"},
 			{2 * time.Second, working, false, "WATCHDOG=1"},
 			{3 * time.Second, sweeping, false, "STATUS=5 of 10 workers busy, sweeper, epoch 1765962000000000|WATCHDOG=1"},
