@@ -103,13 +103,17 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 	syscall.Umask(0o022)
 	dir := t.TempDir()
 	shell, records := filepath.Join(dir, "shell"), filepath.Join(dir, "records")
-	for _, folder := range []string{"etc/cron.d", "etc/default", "cron.d", "crontabs", "records"} {
+	for _, folder := range []string{"etc/cron.d", "etc/default", "etc/pam.d", "cron.d", "crontabs", "records"} {
 		testkit.Check(t, os.MkdirAll(filepath.Join(dir, folder), 0o755))
 	}
 	for name, text := range map[string]string{"etc/crontab": "", "etc/environment": environment, "etc/default/locale": "LANG=\"C.UTF-8\"\nLATER=locale\n"} {
 		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 	}
 	testkit.Check(t, os.WriteFile(filepath.Join(dir, "etc/os-release"), testkit.Must(os.ReadFile("/etc/os-release")), 0o644))
+	// .ci/run only unpacks the package. Without its rules for PAM, cron would not read /etc/environment.
+	if rules, err := os.ReadFile(filepath.Join(filepath.Dir(cron), "../unpacked/cron/etc/pam.d/cron")); err == nil {
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, "etc/pam.d/cron"), rules, 0o644))
+	}
 	testkit.Check(t, os.Chmod(filepath.Dir(dir), 0o755))
 	testkit.Check(t, os.Chmod(records, 0o777))
 	testkit.Check(t, os.WriteFile(shell, fmt.Appendf(nil, recorder, records), 0o755))
