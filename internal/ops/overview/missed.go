@@ -18,7 +18,7 @@ func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map
 	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick}
 	p.Title, p.Detail = missed.Title, strings.TrimSpace(late.Title+" "+late.Detail)
 	p.Advice = cmp.Or(late.Advice, missed.Advice) // the cause of the lateness must go first, such as a run that hangs
-	// Whoever has silenced the host or the line expects its gaps. They get a key of their own, so that other gaps are still reported.
+	// An operator who has silenced the host or the line expects its gaps. These gaps get a key of their own, so that other gaps are still reported.
 	for _, key := range []string{"missed:" + name, "unserved:" + name, "line:" + info.Job.Kind, "schedule:" + info.Name} {
 		if silence := s.silenceOf(key, silences); silence.Key != "" {
 			p.Key, p.Silence = "missed:"+name, silence

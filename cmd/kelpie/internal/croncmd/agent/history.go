@@ -102,7 +102,8 @@ func (h *history) handle(l table.Line, tick time.Time, hasJob bool) {
 // find returns the newest run of a tick, or nil. A run that waits for a job comes first.
 func (h *history) find(tick time.Time) (found *run) {
 	for _, r := range h.Runs {
-		if r.Tick.Equal(tick) && (found == nil || !found.needsJob()) {
+		keepsFound := found != nil && found.needsJob()
+		if r.Tick.Equal(tick) && !keepsFound {
 			found = r
 		}
 	}

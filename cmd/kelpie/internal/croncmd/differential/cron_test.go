@@ -35,7 +35,7 @@ mkdir /var/spool/cron
 cp -a "$1/crontabs" /var/spool/cron
 exec env -i "$2" -f`
 
-// environment has variables that the crontabs set too, those of cron itself, and odd spellings.
+// environment has variables that the crontabs set too, variables that cron sets itself, and odd spellings.
 const environment = `# a comment
 APP_ENV=production
 A=host

@@ -26,7 +26,7 @@ type File struct {
 	Modified time.Time
 
 	Fault   string // why it cannot be read or trusted. It may have Text all the same
-	Ignored string // why it is no crontab. It has Text only if its name does not look like that of a leftover
+	Ignored string // why it is no crontab. A hidden file or a backup is not read, so it has no Text
 }
 
 // Look reads files, and those in folders. modified is the last change of one of them, or of such a folder.
@@ -114,7 +114,7 @@ func (f finder) entry(path, realFolder string) File {
 		}
 		return file
 	case leftover.MatchString(name):
-		return File{Path: path, Ignored: "its name is that of a hidden file or of a backup"}
+		return File{Path: path, Ignored: "its name marks it as a hidden file or a backup"}
 	}
 	return f.read(path, realFolder)
 }
