@@ -16,6 +16,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
@@ -92,6 +93,16 @@ func (c *File) Err() error {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
 	return cli.Errorf(cli.ExitConfig, `"kelpie config example" explains every setting`, "%w", c.faults)
+}
+
+// CheckNotEmpty refuses a file that has only white space, zero bytes or byte-order marks. A failed template,
+// a full disk or a crash leaves such a file, and applying it would remove all settings.
+func (c *File) CheckNotEmpty() error {
+	isContent := func(r rune) bool { return !unicode.IsSpace(r) && r != 0 && r != '\uFEFF' }
+	if strings.ContainsFunc(c.Source, isContent) {
+		return nil
+	}
+	return cli.Errorf(cli.ExitConfig, "", "%s is empty; a file with only a comment removes all settings", c.Path)
 }
 
 // Find reads the named file, or else the default one. The default one may be missing, or

@@ -89,8 +89,8 @@ func (f *applyFlags) readSettings() (settings.File, error) {
 	if err != nil {
 		return nil, unchanged(err)
 	}
-	if strings.TrimSpace(file.Source) == "" { // as after a failed export; it would remove all settings
-		return nil, unchanged(cli.Errorf(cli.ExitConfig, "", "%s is empty; a file with only a comment removes all settings", file.Path))
+	if err := file.CheckNotEmpty(); err != nil {
+		return nil, unchanged(err)
 	}
 	next, warnings, err := settings.Check(file)
 	f.warn(warnings...)

@@ -140,6 +140,7 @@ type reloader struct {
 	values   map[string]string // of all settings in force
 
 	servesPulls bool // so that it has breakers of any kind
+	hasContent  bool // the file in force is not empty
 
 	app       string
 	schedules []queue.Schedule
@@ -156,6 +157,7 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 		keyFile: f.Config.GossipKeyFile, now: f.Config.Settings(), values: map[string]string{},
 		app: f.Config.App, schedules: f.Config.Schedules, limits: f.Config.Limits,
 		servesPulls: f.Config.Workers == node.NoWorkers || f.Config.HTTPTokens != "" || f.Config.HTTPOpen,
+		hasContent:  p.File.CheckNotEmpty() == nil,
 	}
 	for _, flag := range config.Settings(cmd.Flags()) {
 		r.values[flag.Name] = valueOf(flag)
@@ -177,6 +179,9 @@ func (r *reloader) reload() error {
 	var answer config.Reloaded
 	defer func() { answer.Leave(os.Getenv("STATE_DIRECTORY")) }()
 	flags, f, p, err := buildAgain(r.root, r.args, r.path) // the path is given, so that a missing file is a fault
+	if r.hasContent && p.File != nil {
+		err = cmp.Or(p.File.CheckNotEmpty(), err)
+	}
 	for _, warning := range p.Warnings {
 		r.log.Warn().Msg(warning)
 	}
@@ -197,6 +202,7 @@ func (r *reloader) reload() error {
 		return err
 	}
 	r.now = next
+	r.hasContent = p.File.CheckNotEmpty() == nil
 	zerolog.SetGlobalLevel(f.level)
 	changed := []string{}
 	if app != r.app || !reflect.DeepEqual(f.Config.Schedules, r.schedules) {
