@@ -4,15 +4,26 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"regexp"
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonfault"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
 // BrokenJSON returns the fault of a payload that begins like a JSON object or array, and is none.
+// JSON in another encoding than UTF-8 is such a fault too.
 func BrokenJSON(payload []byte) error {
 	text, hasBOM := bytes.CutPrefix(payload, []byte("\uFEFF"))
+	switch decoded, err := DecodeJSON(text); {
+	case errors.Is(err, plaintext.ErrNotUTF8):
+		return err
+	case err != nil:
+		return fmt.Errorf("it %w", err)
+	case !bytes.Equal(decoded, text) && !hasBOM:
+		return errors.New("it is in UTF-16; save the file as UTF-8")
+	}
 	switch text = bytes.TrimSpace(text); {
 	case len(text) == 0 || text[0] != '{' && text[0] != '[':
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -21,9 +22,11 @@ import (
 
 const editHelp = `Give waiting, delayed or dead jobs another payload, kind, priority or queue. A job keeps its
 id, state, options, metadata, errors and saved values. So a dead job also needs
-"kelpie dead retry". A payload is set for one job only, byte for byte. JSON is not
-replaced by an empty file or by damaged JSON. Only --set-payload-file can replace it with
-other bytes.
+"kelpie dead retry". A payload is set for one job only. JSON is not replaced by an empty
+file or by damaged JSON. Only --set-payload-file can replace it with other bytes.
+
+JSON with a byte-order mark, in UTF-8 or UTF-16, is stored as plain UTF-8. JSON in another
+encoding, such as Windows-1252, is refused. Every other payload is stored byte for byte.
 
 A waiting job keeps its place, unless its priority or its queue changes: then it goes to the
 end. Calls by id in the old queue follow a job that has moved. If a move is interrupted, the
@@ -76,6 +79,11 @@ func (e *editFlags) readPayload(cmd *cobra.Command) (err error) {
 		read := func() ([]byte, error) { return readPayload(cmd, "--set-payload-file", e.payloadFile) }
 		if payload, err = cli.Interruptible(cmd.Context(), "nothing was changed", read); err != nil {
 			return err
+		}
+	}
+	if len(payload) <= queue.DefaultMaxPayload { // a larger file was not read to its end
+		if payload, err = input.DecodeJSON(payload); err != nil {
+			return cli.BadDataf("the new payload: %w; nothing was changed", err)
 		}
 	}
 	if len(payload) > queue.DefaultMaxPayload {
@@ -143,7 +151,9 @@ func (e *editFlags) checkFile(cmd *cobra.Command, old []byte) error {
 	if !cmd.Flags().Changed("set-payload-file") {
 		return nil
 	}
-	if len(bytes.TrimSpace(e.edit.Payload)) == 0 && len(bytes.TrimSpace(old)) > 0 {
+	text, err := plaintext.Decode(e.edit.Payload) // an empty file from Windows can still have a byte-order mark
+	isEmpty := err == nil && len(bytes.TrimSpace(text)) == 0
+	if isEmpty && len(bytes.TrimSpace(old)) > 0 {
 		return cli.BadDataf("the new payload is empty; nothing was changed")
 	}
 	if err := input.DamagedJSON(e.edit.Payload); err != nil && json.Valid(old) {

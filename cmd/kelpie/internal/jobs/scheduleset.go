@@ -129,6 +129,7 @@ func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) err
 		fmt.Fprintf(errOut, "schedule %s is set; its next ticks:\n", s.Name)
 		err = printTicks(out, s.Upcoming)
 	}
+	warnOfBrokenJSON(errOut, f.schedule.Job.Payload)
 	warnOfSync(cmd, s)
 	warnAboutSchedules(cmd, c, s)
 	return err
