@@ -162,7 +162,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	p, cause, err := h.execute(running, job, slices.Concat(h.environment(ctx, job.Info, files), flowEnv, savedEnv))
 	if err != nil {
 		endSpan(span, nil, err)
-		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
+		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), h.explainStart(err))
 	}
 	if errors.Is(p.readErr, os.ErrDeadlineExceeded) {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
@@ -173,7 +173,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		job.Log("warning: " + text)
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg(text)
 	}
-	err = saves.outcome(p, cause)
+	err = h.explainExit(saves.outcome(p, cause))
 	endSpan(span, p, err)
 	if err == nil {
 		h.logSuccess(&job.Info, &p.output)

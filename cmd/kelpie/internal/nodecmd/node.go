@@ -221,6 +221,7 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	if p.File != nil {
 		p.Warnings = append(p.Warnings, cli.Map(p.File.Warnings, config.Fault.String)...)
 	}
+	p.Warnings = append(p.Warnings, f.command.scriptWarnings(cli.PlaceOf(flags.Lookup("command")))...)
 	for _, name := range []string{"queues", "command"} {
 		if flag := flags.Lookup(name); f.Config.Workers == node.NoWorkers && cli.OriginOf(flag) != cli.FromDefault {
 			p.Warnings = append(p.Warnings, cli.PlaceOf(flag)+": a node with workers off ignores the setting "+name)

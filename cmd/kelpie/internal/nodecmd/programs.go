@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -133,6 +136,21 @@ func (p *programs) serve(to *Parts, log zerolog.Logger) (wrong []config.Conflict
 		node.Handle(to.node, command.Kind(one.kind), h.Run)
 	}
 	return wrong
+}
+
+// scriptWarnings names the scripts that cannot start. They are no faults, because a node with such a script
+// can still run its other kinds. place says where the setting comes from.
+func (p *programs) scriptWarnings(place string) (warnings []string) {
+	for _, one := range p.all {
+		path, err := exec.LookPath(one.line[0])
+		if err != nil { // serve reports a missing program
+			continue
+		}
+		if err := child.CheckScript(path, "", os.Environ()); err != nil {
+			warnings = append(warnings, fmt.Sprintf("%s: kind %s: cannot start %s: %v", place, one.kind, path, err))
+		}
+	}
+	return warnings
 }
 
 func (p *programs) handler(one program, log zerolog.Logger) (*command.Handler, error) {
