@@ -107,9 +107,6 @@ func (h Host) Upload(ctx context.Context, content io.Reader, path string) error 
 	return c.finish(io.Discard)
 }
 
-// loginWithin is how long sshd waits for a password by default. It also bounds a wrapper without timeouts.
-const loginWithin = 2 * time.Minute
-
 // call is a command line that runs on a host.
 type call struct {
 	ctx    context.Context
@@ -147,14 +144,18 @@ func (h Host) start(ctx context.Context, line string, m mark, stdin io.Reader, s
 	}
 	context.AfterFunc(c.ctx, func() { _ = stdout.Close() }) // ends a read
 	c.stdout = bufio.NewReaderSize(stdout, 64<<10)
-	late := time.AfterFunc(loginWithin, func() { c.cancel(&Error{lostCode, "no answer within two minutes"}) })
+	var timeout connectTimeout
+	if h.Name != "" {
+		timeout = h.SSH.timeoutOf(h.Name)
+	}
+	late := time.AfterFunc(timeout.loginLimit(), func() { c.cancel(timeout.noAnswer()) })
 	defer late.Stop()
 	var greeting tail
 	if netio.CopyUntil(&greeting, c.stdout, []byte(m)) == nil {
 		return c, nil
 	}
 	_, _ = c.stdout.WriteTo(&greeting) // the rest is in the buffer
-	return nil, cmp.Or(c.wait(), errors.New(strings.TrimSuffix("the login runs no shell commands: "+greeting.String(), ": ")))
+	return nil, cmp.Or(timeout.explain(c.wait()), errors.New(strings.TrimSuffix("the login runs no shell commands: "+greeting.String(), ": ")))
 }
 
 // finish copies the output up to the second mark, and waits for the end.

@@ -21,21 +21,22 @@ type SSH struct {
 	words     []string
 	isOpenSSH bool
 
-	mu     sync.Mutex
-	folder string              // of the sockets; "" before the first
-	shared map[string][]string // by host, the options that share its connection
+	mu       sync.Mutex
+	folder   string                    // of the sockets; "" before the first
+	shared   map[string][]string       // by host, the options that share its connection
+	timeouts map[string]connectTimeout // by host
 }
 
-// forScripts turns off what a configuration may have for people, as scp does. The timeouts notice a host
-// that does not answer, or no longer does.
+// forScripts turns off what a configuration may have for people, as scp does. ServerAliveInterval notices
+// a host that stops answering.
 var forScripts = []string{
 	"RequestTTY=no", "RemoteCommand=none", "PermitLocalCommand=no", "ClearAllForwardings=yes", "ForwardX11=no",
-	"ConnectTimeout=15", "ServerAliveInterval=15",
+	"ServerAliveInterval=15",
 }
 
 // NewSSH takes a command with its options. The caller calls Close.
 func NewSSH(words []string) *SSH {
-	s := &SSH{words: words, shared: map[string][]string{}}
+	s := &SSH{words: words, shared: map[string][]string{}, timeouts: map[string]connectTimeout{}}
 	if filepath.Base(words[0]) == "ssh" {
 		version, _ := askLocally(words[0], "-V")
 		s.isOpenSSH = bytes.Contains(version, []byte("OpenSSH"))
@@ -57,7 +58,7 @@ func (s *SSH) to(host string) []string {
 	if !s.isOpenSSH {
 		return s.words
 	}
-	return s.with(slices.Concat(forScripts, s.sharing(host)))
+	return s.with(slices.Concat(forScripts, s.timeoutOf(host).options(), s.sharing(host)))
 }
 
 // attributes detach OpenSSH from the terminal if this program runs under nohup. On a shared connection,
