@@ -13,10 +13,12 @@ type OutputPart struct {
 	Text    string
 	Skipped int64 // so many bytes are left out before Text
 	Restart bool  // a new attempt has begun: discard the earlier parts
+	Deleted bool  // the skipped bytes were deleted after the end of the job, to make room in Redis
 }
 
 // Output yields the output of a job in any queue from its start, and follows it until the job ends.
-// As with Wait, the job needs JobOptions.Await or a Retention.
+// A job that ends with output stays for a minute, so the loop gets the last words also without a Retention.
+// A job that has written nothing needs JobOptions.Await or a Retention, or the loop ends with ErrNoJob.
 //
 //	for part, err := range client.Output(ctx, id) {
 //		if err != nil {

@@ -38,6 +38,16 @@ func (s *space) wantText(id, want string) {
 	}
 }
 
+// trimOutput does what the sweeper does with output while Redis has room.
+func (s *space) trimOutput() {
+	s.t.Helper()
+	for more := true; more; {
+		got, err := s.c.store.TrimOutput(s.ctx, q, 0)
+		s.ok(err)
+		more = got.More
+	}
+}
+
 // run runs a handler as a node does, and returns its result.
 func run(c *Claim, h Handler) (result *store.Result) {
 	c.Run(context.Background(), h, func(err error) { result = c.Settle("n", err) })
@@ -74,6 +84,8 @@ func TestOutputSurvivesFloodsAndLostRepeatedAndLateCalls(t *testing.T) {
 				s.wantEnds(id, all[:size], firstLoss, lastLoss)
 			}
 			s.settle(n, run(c, func(_ context.Context, c *Claim) error { c.Output(); return nil }))
+			s.pass(store.KeepOutputFor)
+			s.trimOutput()
 			s.wantNoKeys(fmt.Sprint("seed ", seed), "output")
 		}
 	})
@@ -115,7 +127,7 @@ func TestReadersSeeOnlyTheNewestAttempt(t *testing.T) {
 		}
 		s.write(current, 0, "new")
 		out, err := s.c.store.ReadOutput(s.ctx, q, id, at)
-		if got := fmt.Sprint(out.Parts(&at), err); got != "[{new 0 true}] <nil>" {
+		if got := fmt.Sprint(out.Parts(&at), err); got != "[{new 0 true false}] <nil>" {
 			t.Errorf("the follower got %s", got)
 		}
 		if n := s.rdb.HLen(s.ctx, s.key("output")).Val(); n != 2 {
@@ -133,12 +145,17 @@ func TestNoBlockOutlivesItsJob(t *testing.T) {
 		c.MarkReported() // as for each job of a pull worker
 		s.settle(n, c.Settle("n", nil))
 	}
+	completeAndWait := func(s *space, n *store.Session, c *Claim) {
+		complete(s, n, c)
+		s.pass(store.KeepOutputFor)
+		s.trimOutput()
+	}
 	for name, tt := range map[string]struct {
 		o   JobOptions
 		end func(*space, *store.Session, *Claim)
 	}{
-		"it is deleted at its end": {end: complete},
-		"only its id stays":        {JobOptions{ID: "chosen"}, complete},
+		"it has no retention": {end: completeAndWait},
+		"only its id stays":   {JobOptions{ID: "chosen"}, completeAndWait},
 		"its retention ends": {JobOptions{Retention: time.Hour}, func(s *space, n *store.Session, c *Claim) {
 			complete(s, n, c)
 			s.wantText(c.ID, strings.Repeat("x", 2500)+"\n")
@@ -170,7 +187,8 @@ func TestNoBlockOutlivesItsJob(t *testing.T) {
 				c := s.one(n)
 				s.write(c, 0, strings.Repeat("x", 2500))
 				tt.end(s, n, c)
-				s.wantNoKeys(name, "output")
+				s.trimOutput()
+				s.wantNoKeys(name, "output", "texts")
 			})
 		})
 	}

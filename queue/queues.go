@@ -195,7 +195,7 @@ func (c *Client) requireQueue(ctx context.Context, queue string) error {
 
 // sized are the keys of a queue that may become large.
 var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "senders", "dead", "completed", "cancelled", "meta", "minutes",
-	"results", "progress", "lines", "rates", "groups", "turns", "timers", "slots", "unsorted", "relayed", "saved", "output"}
+	"results", "progress", "lines", "rates", "groups", "turns", "timers", "slots", "unsorted", "relayed", "saved", "output", "texts"}
 
 // usageSamples is how many entries of a key Redis looks at to estimate its size.
 const usageSamples = 50

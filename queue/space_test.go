@@ -299,7 +299,7 @@ func ids(claims []*Claim) string {
 // queueKeys lists every key of the queue that there can be.
 var queueKeys = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "holders", "senders", "dead", "completed", "cancelled",
 	"unique", "cancels", "fired", "meta", "minutes", "wake", "poke", "log", "results", "progress", "lines", "ends",
-	"groups", "turns", "timers", "slots", "unsorted", "relayed", "adds", "ties", "saved", "transfers", "output"}
+	"groups", "turns", "timers", "slots", "unsorted", "relayed", "adds", "ties", "saved", "transfers", "output", "texts"}
 
 var clusterKeys = []string{"sessions", "condemned", "lost", "nodes", "sweeper", "epoch", "queues", "schedules", "format", "gossip", "meta", "log"}
 

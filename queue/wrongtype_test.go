@@ -85,6 +85,10 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Fire(s.ctx, q, epoch, []store.Tick{{ScheduleDefinition: d, At: noon.UnixMilli(), JobID: "tick"}})
 			return err
 		},
+		"trimoutput": func() error {
+			_, err := s.c.store.TrimOutput(s.ctx, q, 0)
+			return err
+		},
 		"define": func() error {
 			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
 		},

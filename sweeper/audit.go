@@ -32,6 +32,7 @@ type auditTasks struct {
 	full     bool      // the last trim could not take everything
 	trims    int       // since the last audit
 	cursor   store.TrimCursor
+	output   outputTask
 	moving   atomic.Bool // finishMoves is at work
 }
 
@@ -63,7 +64,8 @@ func (t *term) audit(ctx context.Context) {
 		a.survey(ctx, a.unsurveyed(now, audits))
 		a.checkCounts(ctx, audits)
 		a.countUnserved(ctx, now)
-		if !a.trimAll(ctx) {
+		moreJobs := a.trimAll(ctx)
+		if moreOutput := a.trimOutput(ctx); !moreJobs && !moreOutput {
 			pause(ctx, maxSleep, t.schedule.changed)
 		}
 	}
@@ -231,6 +233,7 @@ func (a *auditor) trimmed(q string, got store.Trimmed) {
 	c.cursor = got.Next
 	c.full = max(got.Forgotten, got.Swept) >= trimBatch || got.Excess > 0 // if jobs are large, a trim drops few
 	c.trims++
+	c.output.noteTrim(got.HasOutput)
 	c.trim = c.full || c.trims*keysPerTrim < got.UniqueKeys
 	a.s.count.forgotten.Add(int64(max(got.Forgotten-len(got.Dropped), 0)))
 	a.s.count.dropped.Add(int64(len(got.Dropped)))

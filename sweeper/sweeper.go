@@ -167,6 +167,8 @@ type Stats struct {
 	Strays    int64 // jobs in no list, returned to waiting
 	Errors    int64 // calls that failed
 
+	OutputsDeleted int64 // completed jobs whose output was deleted to make room in Redis
+
 	Unserved int64 // waiting jobs in queues that no live node serves; 0 for a candidate
 
 	Schedules ScheduleStats
@@ -177,6 +179,7 @@ type Stats struct {
 
 type counters struct {
 	tenures, fenced, promoted, condemned, reclaimed, forgotten, dropped, orphans, strays atomic.Int64
+	outputsDeleted                                                                       atomic.Int64
 
 	unserved atomic.Int64 // in the present term
 
@@ -192,7 +195,7 @@ func (s *Sweeper) Stats() Stats {
 	c := &s.count
 	out := Stats{
 		Tenures: c.tenures.Load(), Fenced: c.fenced.Load(), Promoted: c.promoted.Load(),
-		Condemned: c.condemned.Load(), Reclaimed: c.reclaimed.Load(), Forgotten: c.forgotten.Load(),
+		Condemned: c.condemned.Load(), Reclaimed: c.reclaimed.Load(), Forgotten: c.forgotten.Load(), OutputsDeleted: c.outputsDeleted.Load(),
 		Dropped: c.dropped.Load(), Orphans: c.orphans.Load(), Strays: c.strays.Load(),
 		Errors: s.failures.errors.Load(), Failing: s.failures.failing(),
 	}

@@ -146,3 +146,22 @@ func TestRow47NodesWithoutOutputCostOnlyTheText(t *testing.T) {
 		}
 	})
 }
+
+func TestRow47AJobWithoutARetentionCanBeFollowedToItsEnd(t *testing.T) {
+	each(t, func(s *site) {
+		g := s.newGate()
+		calls := []object{{"op": "write", "text": "begins\r"}, {"op": "sleep", "until": g}, {"op": "write", "text": "17 rows"}}
+		generated := s.enqueue("script", object{"calls": calls}, queue.JobOptions{})
+		chosen := s.enqueue("script", object{"calls": calls}, queue.JobOptions{ID: generated + "-chosen"})
+		s.worker(object{"concurrency": 2})
+		c := s.client(nil)
+		c.send("output", object{"ids": []string{generated, chosen}})
+		s.proxy.await("the first word is read", "GET /v1/queues/{queue}/jobs/{id}/output", func(c call) bool { return strings.Contains(c.answer, "begins") })
+		s.open(g)
+		for _, parts := range c.followed() {
+			if text := shown(parts); text != "begins\r17 rows" {
+				s.Errorf("the follower has %q", text)
+			}
+		}
+	})
+}

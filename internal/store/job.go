@@ -61,35 +61,36 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 
 // Header is the parsed first line of a body. lua/header.lua has its grammar.
 type Header struct {
-	Kind        string
-	MaxAttempts int
-	Priority    int
-	Enqueued    int64 // ms
-	Due         int64 // ms, 0 if none was given
-	Postponed   int64 // ms: the time that a reschedule has given to a job that keeps Due
-	Number      int64 // the order among delayed jobs with the same due time
-	ChosenID    bool
-	Timeout     time.Duration
-	Retention   time.Duration
-	Backoff     Backoff
-	Expires     time.Duration
-	Unique      UniqueKey
-	Origins     string        // the queues from which it has moved here, between commas; only with ChosenID
-	Schedule    string        // that has started the job
-	Expect      time.Duration // only in the header of a schedule
-	Traceparent string
-	Digest      string
-	Group       string
-	Order       Order
-	Meta        Meta
-	Flow        *FlowMark // nil unless the job belongs to a flow
-	IsInput     bool      // a step of that flow reads its result
-	Saved       bool      // it may have values in the hash saved; if false, ignore an entry there
-	OnlyDefault bool      // it has the retention of its queue, and none of its own
-	Await       bool
-	HeaderOnly  bool   // the retention does not keep the payload
-	Removed     bool   // the job was removed; the header only keeps its id reserved
-	MovedTo     string // with Removed: the job has gone to this queue
+	Kind         string
+	MaxAttempts  int
+	Priority     int
+	Enqueued     int64 // ms
+	Due          int64 // ms, 0 if none was given
+	Postponed    int64 // ms: the time that a reschedule has given to a job that keeps Due
+	Number       int64 // the order among delayed jobs with the same due time
+	ChosenID     bool
+	Timeout      time.Duration
+	Retention    time.Duration
+	Backoff      Backoff
+	Expires      time.Duration
+	Unique       UniqueKey
+	Origins      string        // the queues from which it has moved here, between commas; only with ChosenID
+	Schedule     string        // that has started the job
+	Expect       time.Duration // only in the header of a schedule
+	Traceparent  string
+	Digest       string
+	Group        string
+	Order        Order
+	Meta         Meta
+	Flow         *FlowMark // nil unless the job belongs to a flow
+	IsInput      bool      // a step of that flow reads its result
+	Saved        bool      // it may have values in the hash saved; if false, ignore an entry there
+	OnlyDefault  bool      // it has the retention of its queue, and none of its own
+	Await        bool
+	HeaderOnly   bool   // the retention does not keep the payload
+	ForFollowers bool   // the job has ended, and is kept for KeepOutputFor
+	Removed      bool   // the job was removed; the header only keeps its id reserved
+	MovedTo      string // with Removed: the job has gone to this queue
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -131,10 +132,6 @@ func parseHeader(line string) (h Header, err error) {
 }
 
 func (h *Header) option(o string) (err error) {
-	if o == "c" {
-		h.ChosenID = true
-		return nil
-	}
 	if o == "" {
 		return strconv.ErrSyntax
 	}
@@ -142,6 +139,8 @@ func (h *Header) option(o string) (err error) {
 	switch o[0] {
 	case 'a':
 		h.Postponed = ParseInt(value)
+	case 'c':
+		h.ChosenID = h.ChosenID || value == ""
 	case 'd':
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
@@ -154,9 +153,7 @@ func (h *Header) option(o string) (err error) {
 	case 'h':
 		h.Origins = value
 	case 'q':
-		if h.Order = OrderSkipDead; value == OrderLetters[OrderStrict] {
-			h.Order = OrderStrict
-		}
+		h.Order = parseOrder(value)
 	case 'i':
 		h.IsInput = true
 	case 'j':
@@ -171,6 +168,8 @@ func (h *Header) option(o string) (err error) {
 		h.Meta = Meta{value}
 	case 'n':
 		h.Number = ParseInt(value)
+	case 'O':
+		h.ForFollowers = true
 	case 'p':
 		h.Traceparent = value
 	case 't':
@@ -195,6 +194,13 @@ func (h *Header) option(o string) (err error) {
 	default: // ignore options of later minor versions
 	}
 	return err
+}
+
+func parseOrder(letter string) Order {
+	if letter == OrderLetters[OrderStrict] {
+		return OrderStrict
+	}
+	return OrderSkipDead
 }
 
 func parseMillis(s string) (time.Duration, error) {
@@ -224,6 +230,9 @@ func (h Header) PlannedAt() int64 { return cmp.Or(h.Postponed, h.DueAt()) }
 func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	if h.ChosenID {
 		ms = KeepIDFor.Milliseconds()
+	}
+	if h.ForFollowers {
+		ms = KeepOutputFor.Milliseconds()
 	}
 	return max(ms, h.Retention.Milliseconds()), h.HeaderOnly || h.ChosenID && h.Retention == 0
 }

@@ -3,18 +3,26 @@ package store
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 )
 
 // The hash output has the text that the newest attempt of a job has written (format 1.8):
 //
-//	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>
+//	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>[ r]
 //	<id> <number>  the 1,000 bytes from number * 1,000 on
 //
 // Blocks inside the cut are deleted. A text of an earlier attempt or of an earlier job with the same
 // id counts as none. The field outputs of meta tells the exchange that the queue has such texts.
 // Older releases delete a job and leave its text, which lua/trim.lua then finds.
+//
+// Format 1.9 adds the r, which says that the sweeper has deleted the text to make room. The cut then covers
+// the whole text. The sorted set texts lists the jobs that have a text: see lua/trimoutput.lua.
+
+// KeepOutputFor is how long a job that ends with output is kept at least, so that its followers can read
+// the last lines. lua/prelude.lua has the same time.
+const KeepOutputFor = time.Minute
 
 // OutputWrite is a piece of the output of an attempt.
 type OutputWrite struct {
@@ -61,6 +69,8 @@ type OutputText struct {
 	// Pieces has up to two. One that begins behind From or the piece before it follows a cut, and may be empty.
 	Pieces []joboutput.Piece
 
+	IsDeleted bool // the sweeper has deleted the text to make room, so the cut covers all of it
+
 	version string // changes with each write, and at the start and the end of an attempt
 }
 
@@ -83,6 +93,8 @@ func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery)
 		return c.Run(ctx, ReadOutputScript, queue, id, q.Fence, q.From, Flag(!q.NoPrograms))
 	})
 	o := OutputText{State: State(r.Str(2)), Fence: r.Int(4), version: r.Str(5), From: r.Int(7)}
+	const noText, deletedText = 0, 2
+	o.IsDeleted = r.Int(11) == deletedText
 	o.Header, _ = parseHeader(r.Str(3)) // a job with a damaged header has no output
 	switch {
 	case err != nil:
@@ -90,7 +102,7 @@ func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery)
 		err = &MovedError{Queue: o.Header.MovedTo}
 	case r.Status() == "NONE", o.Header.Removed:
 		err = fmt.Errorf("%w: it has completed, was removed or never existed", ErrNoJob)
-	case o.State == Completed && o.Header.Retention == 0:
+	case o.State == Completed && o.Header.Retention == 0 && r.Int(11) == noText:
 		err = ErrOnlyID
 	}
 	if err != nil {
@@ -111,6 +123,15 @@ type OutputPart struct {
 	Text    string `json:"text"`
 	Skipped int64  `json:"skipped"`
 	Restart bool   `json:"restart"`
+	Deleted bool   `json:"deleted,omitempty"`
+}
+
+// Show returns the lines that the part completes on a display.
+func (p OutputPart) Show(d *joboutput.Display) string {
+	if p.Deleted {
+		return d.End() + joboutput.DeletedNote(p.Skipped) + "\n"
+	}
+	return d.Part(p.Skipped, p.Text)
 }
 
 // Parts returns the answer to a query as parts, and moves the query behind them.
@@ -118,7 +139,7 @@ func (o OutputText) Parts(q *OutputQuery) (parts []OutputPart) {
 	isRestart := o.Fence != q.Fence && q.From > 0
 	q.Fence, q.From = o.Fence, o.From
 	for _, p := range o.Pieces {
-		parts = append(parts, OutputPart{string(p.Text), p.Offset - q.From, isRestart})
+		parts = append(parts, OutputPart{string(p.Text), p.Offset - q.From, isRestart, o.IsDeleted})
 		q.From, isRestart = p.End(), false
 	}
 	if isRestart {
@@ -131,7 +152,26 @@ func (o OutputText) Parts(q *OutputQuery) (parts []OutputPart) {
 func (o OutputText) Displayed() (text string) {
 	var d joboutput.Display
 	for _, part := range o.Parts(&OutputQuery{}) {
-		text += d.Part(part.Skipped, part.Text)
+		text += part.Show(&d)
 	}
 	return text + d.End()
+}
+
+// TrimmedOutput is the result of TrimOutput.
+type TrimmedOutput struct {
+	More    bool  // the call has reached its limit before it could make room
+	Deleted int   // jobs whose output was deleted to make room
+	IsShort bool  // the server of the queue used over half of its memory when the call began
+	First   int64 // when (ms) the job expires whose output would be deleted next; 0 if there is none
+}
+
+// TrimOutput deletes a bounded amount of output: of jobs without a retention once KeepOutputFor is over,
+// and, while Redis is short of memory, of completed jobs that expire by a time (ms). With the time 0 it
+// only reports whether memory is short.
+func (c *Store) TrimOutput(ctx context.Context, queue string, expiringBy int64) (TrimmedOutput, error) {
+	r, err := c.Run(ctx, TrimOutputScript, queue, expiringBy)
+	if err != nil {
+		return TrimmedOutput{}, Wrap("trim output", queue, "", err)
+	}
+	return TrimmedOutput{More: r.Int(2) == 1, Deleted: int(r.Int(3)), IsShort: r.Int(4) == 1, First: r.Int(5)}, nil
 }

@@ -212,6 +212,7 @@ type Trimmed struct {
 	Excess     int      // dead jobs over the limit that the next Trim must look at
 	Swept      int      // old entries deleted, such as gone sessions, senders, minute counters, unique keys
 	UniqueKeys int      // unique keys that the queue had; a Trim checks about 200 of them
+	HasOutput  bool     // the queue has output of jobs, so it needs TrimOutput too
 	Next       TrimCursor
 }
 
@@ -262,6 +263,7 @@ func trimmed(r Reply, err error) (Trimmed, error) {
 		return Trimmed{}, err
 	}
 	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), UniqueKeys: int(r.Int(7)), Dropped: r.List(3).Strings(), Young: int(r.Int(8))}
+	out.HasOutput = r.Int(9) == 1
 	for i := range out.Next {
 		out.Next[i] = cmp.Or(r.List(5).Str(i), "0")
 	}

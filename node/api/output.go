@@ -22,13 +22,14 @@ type leaseOutput struct {
 }
 
 type jobOutput struct {
-	Queue  string      `json:"queue" doc:"Another one than in the path if the job has moved."`
-	State  queue.State `json:"state"`
-	Fence  int64       `json:"fence" doc:"Of the newest attempt, or 0. If it is not that of the request, discard the earlier text: from then counts as 0."`
-	Offset int64       `json:"offset" doc:"Of text. If it is above from, the bytes between them are left out."`
-	Text   string      `json:"text"`
-	Next   int64       `json:"next" doc:"The from of the next call."`
-	More   bool        `json:"more,omitempty" doc:"Further text is there already, so call again also if the job has ended."`
+	Queue   string      `json:"queue" doc:"Another one than in the path if the job has moved."`
+	State   queue.State `json:"state"`
+	Fence   int64       `json:"fence" doc:"Of the newest attempt, or 0. If it is not that of the request, discard the earlier text: from then counts as 0."`
+	Offset  int64       `json:"offset" doc:"Of text. If it is above from, the bytes between them are left out."`
+	Text    string      `json:"text"`
+	Next    int64       `json:"next" doc:"The from of the next call."`
+	More    bool        `json:"more,omitempty" doc:"Further text is there already, so call again also if the job has ended."`
+	Deleted bool        `json:"deleted,omitempty" doc:"The output of this completed job was deleted to make room in Redis. All bytes before offset are left out."`
 }
 
 func outputRoutes() []route {
@@ -116,6 +117,7 @@ func getOutput(c *call) error {
 		return forbidden.errorf(`%s lacks the role read, which it needs for the output of a job without "await": true`, c.caller.Label())
 	}
 	answer := jobOutput{Queue: c.jobQueue(), State: out.State, Fence: out.Fence, Offset: out.From, Next: out.From, More: len(out.Pieces) > 1}
+	answer.Deleted = out.IsDeleted
 	if len(out.Pieces) > 0 {
 		first := out.Pieces[0]
 		answer.Offset, answer.Text, answer.Next = first.Offset, string(first.Text), first.End()

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +9,13 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -33,8 +32,9 @@ type process struct {
 	in, out    *os.File // our ends of its standard input and output
 	output     excerpt
 	lines      lineWriter
-	jobOutput  io.Writer // nil without Options.JobOutput
-	readErr    error     // from reading out; nil after EOF
+	redraws    joboutput.RedrawFilter   // passes the text on to output and lines
+	jobOutput  *joboutput.ProgramWriter // nil without Options.JobOutput
+	readErr    error                    // from reading out; nil after EOF
 	copying    sync.WaitGroup
 	stopping   atomic.Bool   // set before SIGTERM is sent
 	outputDone chan struct{} // closed at the end of its output
@@ -90,8 +90,9 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	if h.jobLog.Load() {
 		p.lines.log = job.Log
 	}
+	p.redraws.To = io.MultiWriter(&p.output, &p.lines)
 	if h.jobOutput {
-		p.jobOutput = store.ProgramOutput(&job.Info)
+		p.jobOutput = joboutput.NewProgramWriter(store.ProgramOutput(&job.Info))
 	}
 	started := make(chan error, 1)
 	go p.run(started)
@@ -195,7 +196,7 @@ func (p *process) await(ctx context.Context, grace time.Duration) (cause error) 
 	if os.IsTimeout(p.readErr) && child.ReadRest(p.out, p.writers()) {
 		p.readErr = nil
 	}
-	p.lines.flush()
+	p.flushWriters()
 	_ = p.out.Close()
 	return cause
 }
@@ -287,45 +288,3 @@ type exitError struct {
 
 func (e *exitError) Error() string { return e.text }
 func (e *exitError) Unwrap() error { return e.exit }
-
-// How much output is kept. It must fit into the error text of a job, with the exit status.
-const (
-	headBytes = 1 << 10
-	tailBytes = 2 << 10
-)
-
-// excerpt keeps the beginning and the end of a stream in bounded memory.
-type excerpt struct {
-	head []byte
-	tail []byte // the last bytes after the head, at most twice tailBytes
-	size int64  // of the whole stream
-}
-
-func (e *excerpt) Write(b []byte) (int, error) {
-	written := len(b)
-	e.size += int64(written)
-	n := min(len(b), headBytes-len(e.head))
-	e.head, b = append(e.head, b[:n]...), b[n:]
-	if len(b) >= tailBytes {
-		e.tail, b = e.tail[:0], b[len(b)-tailBytes:]
-	}
-	if e.tail = append(e.tail, b...); len(e.tail) > 2*tailBytes {
-		e.tail = append(e.tail[:0], e.tail[len(e.tail)-tailBytes:]...)
-	}
-	return written, nil
-}
-
-// String returns head and tail, with a note of how much is missing between them.
-func (e *excerpt) String() string {
-	tail := e.tail[max(0, len(e.tail)-tailBytes):]
-	left := e.size - int64(len(e.head)) - int64(len(tail))
-	if left == 0 {
-		return strings.TrimSpace(string(e.head) + string(tail))
-	}
-	return strings.TrimSpace(fmt.Sprintf("%s\n[%d bytes left out]\n%s", e.head, left, tail))
-}
-
-// writers returns all that gets the output of the program.
-func (p *process) writers() io.Writer {
-	return io.MultiWriter(&p.output, &p.lines, cmp.Or(p.jobOutput, io.Discard))
-}

@@ -241,16 +241,6 @@ func TestHowAProgramEnded(t *testing.T) {
 // Case C171.
 func TestAProgramThatCannotBeStarted(t *testing.T) {
 	t.Parallel()
-	write := func(t *testing.T, text string) string {
-		path := filepath.Join(t.TempDir(), "program")
-		// A child that is forked meanwhile would hold the file open: "text file busy".
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
 	for name, tt := range map[string]struct {
 		text   string
 		change func(path string) error
@@ -266,7 +256,7 @@ func TestAProgramThatCannotBeStarted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			path := write(t, tt.text)
+			path := writeProgram(t, tt.text)
 			h := handler(t, Options{Program: path})
 			if tt.change != nil {
 				if err := tt.change(path); err != nil {
@@ -400,6 +390,7 @@ func TestOutputIsKeptWhenItsReaderWasLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := &process{in: in, out: out, readErr: os.ErrDeadlineExceeded, ended: make(chan struct{})}
+	p.redraws.To = &p.output
 	close(p.ended)
 	if err := p.await(t.Context(), 0); err != nil || p.output.String() != "last words" {
 		t.Errorf("%v, output %q", err, p.output.String())

@@ -40,5 +40,16 @@ def test_the_loop_ends_as_the_result_does(app: kelpie.App) -> None:
         with pytest.raises(kelpie.JobDead):
             texts.extend(part.text for part in handle.output())
         assert texts == ["attempt 1: grün"]
+
+
+def test_a_job_without_keep_result_can_be_followed_if_it_writes(app: kelpie.App) -> None:
+    @app.task()
+    def say(text: str) -> None:
+        kelpie.current_job().write(text)
+
+    with Recorder(app) as recorder:
+        loud, silent = say.enqueue("hello"), say.enqueue("")
+        recorder.drain()
+        assert list(loud.output()) == [kelpie.OutputPart("hello")]
         with pytest.raises(kelpie.ResultNotKept):
-            list(task.options(keep_result=False).enqueue(0).output())
+            list(silent.output())

@@ -32,9 +32,18 @@ test("a TestKelpie has the output of the last attempt", async () => {
 });
 
 test("the loop ends as the result does", async () => {
-  const { kelpie, handle } = await drained(1, 1);
+  const { handle } = await drained(1, 1);
   const texts: string[] = [];
   await assert.rejects(follow(handle, texts), { name: "JobDead" });
   assert.deepEqual(texts, ["attempt 1: grün"]);
-  await assert.rejects(follow(await kelpie.enqueue(defineJob("plain"))), { name: "ResultNotKept" });
+});
+
+test("a job without keepResult can be followed if it writes", async () => {
+  const kelpie = new TestKelpie();
+  const say = defineJob<string>("say");
+  const loud = await kelpie.enqueue(say, "hello");
+  const silent = await kelpie.enqueue(say, "");
+  await kelpie.drain(new Worker(kelpie).handle(say, (text, job) => job.write(text)));
+  assert.deepEqual(await follow(loud), ["hello"]);
+  await assert.rejects(follow(silent), { name: "ResultNotKept" });
 });

@@ -3,11 +3,17 @@ package joboutput
 import (
 	"fmt"
 	"strings"
-	"unicode"
 )
 
 // CutNote is the line that stands for so many missing bytes.
-func CutNote(bytes int64) string {
+func CutNote(bytes int64) string { return "[" + sizeText(bytes) + " left out]" }
+
+// DeletedNote is the line that stands for output that the sweeper has deleted.
+func DeletedNote(bytes int64) string {
+	return "[" + sizeText(bytes) + " of output deleted to make room in Redis]"
+}
+
+func sizeText(bytes int64) string {
 	size, unit := float64(bytes), ""
 	for _, larger := range []string{"kB", "MB", "GB"} {
 		if size >= 999.95 {
@@ -15,77 +21,92 @@ func CutNote(bytes int64) string {
 		}
 	}
 	if unit == "" {
-		return fmt.Sprintf("[%d B left out]", bytes)
+		return fmt.Sprintf("%d B", bytes)
 	}
-	return fmt.Sprintf("[%.1f %s left out]", size, unit)
+	return fmt.Sprintf("%.1f %s", size, unit)
 }
 
-// Display turns the parts of one output into text for a page or a terminal. It drops control
-// sequences, such as colors, also those that are split between parts. A carriage return, as in a
-// progress bar, ends the line. The zero value is at the start of an output.
+// Display turns the parts of one output into text for a page, a file or a terminal. A line that a
+// program redraws, such as a progress bar, appears once, in its last state. Control sequences, such as
+// colors, are dropped, also if they are split between parts. The zero value is at the start of an output.
 type Display struct {
-	in      sequence
-	afterCR bool
-	midLine bool
+	// IsTerminal says that the text goes to a terminal, where Unfinished can redraw a line.
+	IsTerminal bool
+
+	line  line
+	shown string // what Unfinished has returned of the current line
 }
 
-// sequence says which kind of control sequence (ECMA-48) has begun.
-type sequence int
-
-const (
-	plain sequence = iota
-	escape
-	control // ESC [, up to a letter or the like
-	command // ESC ] and others with a text, such as the title of a window
-)
-
-const esc, bell = '\x1b', '\a'
-
-// Part returns what to show for a text that follows a cut of skipped bytes, or 0.
+// Part returns the lines that text completes. skipped is the number of bytes that are missing before
+// the text, or 0.
 func (d *Display) Part(skipped int64, text string) string {
 	var out strings.Builder
 	if skipped > 0 {
 		out.WriteString(d.End() + CutNote(skipped) + "\n")
 	}
 	for _, r := range text {
-		switch {
-		case r == '\n': // it ends a sequence too, so a broken one hides only its line
-			out.WriteByte('\n')
-			*d = Display{}
-		case r == '\r':
-			d.afterCR = d.midLine
-		case r == esc || d.in != plain:
-			d.in = d.in.after(r)
-		case r == '\t' || !unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control):
-			if d.afterCR {
-				out.WriteByte('\n')
-			}
-			out.WriteRune(r)
-			*d = Display{midLine: true}
+		if r == '\n' { // it ends a control sequence too, so a broken sequence hides only its own line
+			out.WriteString(d.takeLine() + "\n")
+			continue
 		}
+		if len(d.line.cells) == maxColumns {
+			out.WriteString(d.takeLine())
+		}
+		d.line.put(r)
 	}
 	return out.String()
 }
 
-// End returns a newline if the last line lacks one, and starts anew.
-func (d *Display) End() (text string) {
-	if d.midLine {
-		text = "\n"
+// Unfinished returns what a follower can print of the line that has not ended yet. Text in a file or a
+// pipe cannot be replaced, so there a line that is being redrawn waits for its end.
+func (d *Display) Unfinished() string {
+	if d.line.hasReturned && !d.IsTerminal {
+		return ""
 	}
-	*d = Display{}
-	return text
+	return d.change()
 }
 
-func (s sequence) after(r rune) sequence {
-	switch {
-	case r == esc:
-		return escape
-	case s == escape && r == '[':
-		return control
-	case s == escape && strings.ContainsRune("]PX^_", r):
-		return command
-	case s == escape && ' ' <= r && r <= '/', s == control && ' ' <= r && r <= '?', s == command && r != bell:
-		return s
+// End returns the rest of the last line with a newline, if that line has any text, and starts anew.
+func (d *Display) End() string {
+	hasText := d.shown != "" || d.line.text() != ""
+	if rest := d.takeLine(); hasText {
+		return rest + "\n"
 	}
-	return plain
+	return ""
+}
+
+func (d *Display) takeLine() string {
+	rest := d.change()
+	d.line.clear()
+	d.shown = ""
+	return rest
+}
+
+// change returns the text that turns what was shown of the line into its current state.
+func (d *Display) change() string {
+	const eraseRest = "\x1b[K"
+	text := d.line.text()
+	added, onlyGrew := strings.CutPrefix(text, d.shown)
+	d.shown = text
+	switch {
+	case onlyGrew:
+		return added
+	case d.IsTerminal:
+		return "\r" + text + eraseRest
+	}
+	return "\n" + text
+}
+
+// LastStates replaces each line of text that is redrawn with a carriage return by what a terminal shows of
+// that line. All other lines stay exactly as they are, also if they end with "\r\n".
+func LastStates(text string) string {
+	var out strings.Builder
+	var d Display
+	for line := range strings.Lines(text) {
+		if strings.Contains(strings.TrimSuffix(line, "\r\n"), "\r") {
+			line = d.Part(0, line) + d.takeLine()
+		}
+		out.WriteString(line)
+	}
+	return out.String()
 }

@@ -3,6 +3,7 @@ package joboutput
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -59,13 +60,18 @@ func TestPause(t *testing.T) {
 
 func TestDisplay(t *testing.T) {
 	for text, want := range map[string]string{
-		"plain\n\n\ttext":                          "plain\n\n\ttext\n",
-		"\x1b[1;31mred\x1b[0m\n":                   "red\n",
-		"\x1b]0;title\aa\x1b]52;c;aGk=\x1b\\b":     "ab\n",
-		"\x1b]0;never ends\nnext":                  "\nnext\n",
-		"\r10%\r20%\r\x1b[K30%\r\nwindows\r\n":     "10%\n20%\n30%\nwindows\n",
-		"\x1b(Ba\x00\a\bb\u009b\u202ec\u2028\x1bc": "abc\n",
-		"<b>=SUM(A1)</b>":                          "<b>=SUM(A1)</b>\n",
+		"plain\n\n\ttext":                                "plain\n\n\ttext\n",
+		"\x1b[1;31mred\x1b[0m\n":                         "red\n",
+		"\x1b]0;title\aa\x1b]52;c;aGk=\x1b\\b":           "ab\n",
+		"\x1b]0;never ends\nnext":                        "\nnext\n",
+		"\r10%\r20%\r\x1b[K30%\r\nwindows\r\n":           "30%\nwindows\n",
+		"100 % done\rok\nlong text\rshort\x1b[K\n":       "ok0 % done\nshort\n",
+		"a bar\r     \rwarning\nlast 1\rlast 2\r":        "warning\nlast 2\n",
+		"|\b/\b-\b\\\none\x1b[2K\x1b[1Gtwo\x1b[2Dea":     "\\\ntea\n",
+		"trailing space \r\n\x1b[99999999999999999999Gx": "trailing space \nx\n",
+		"erased\r\x1b[K":                                 "",
+		"\x1b(Ba\x00\a\bb\u009b\u202ec\u2028\x1bc":       "bc\n",
+		"<b>=SUM(A1)</b>":                                "<b>=SUM(A1)</b>\n",
 	} {
 		var whole, split Display
 		var parts string
@@ -78,6 +84,31 @@ func TestDisplay(t *testing.T) {
 	}
 	var d Display
 	if got := d.Part(0, "start \x1b]") + d.Part(41_200_000, "end") + d.Part(7, ""); got != "start \n[41.2 MB left out]\nend\n[7 B left out]\n" {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestAFollowerSeesAnUnfinishedLineAtOnce(t *testing.T) {
+	parts := []string{"It", " is", " 42.\r", "\n", "\r10%", "\r20%", "\ndone: no", "\rdone: yes"}
+	for isTerminal, want := range map[bool][]string{
+		false: {"It", " is", "", " 42.\n", "", "", "20%\ndone: no", "", "\ndone: yes\n"},
+		true:  {"It", " is", " 42.", "\n", "10%", "\r20%\x1b[K", "\ndone: no", "\rdone: yes\x1b[K", "\n"},
+	} {
+		d := Display{IsTerminal: isTerminal}
+		var got []string
+		for _, part := range parts {
+			got = append(got, d.Part(0, part)+d.Unfinished())
+		}
+		got = append(got, d.End())
+		if !slices.Equal(got, want) {
+			t.Errorf("terminal %v: %q, want %q", isTerminal, got, want)
+		}
+	}
+}
+
+func TestLastStatesChangesOnlyRedrawnLines(t *testing.T) {
+	const others = "\x1b[31mred\x1b[0m\nwindows\r\n"
+	if got := LastStates(others + "\r10%\r20%\nend 1\rend 2"); got != others+"20%\nend 2" {
 		t.Errorf("%q", got)
 	}
 }

@@ -1,5 +1,5 @@
 -- appendoutput: adds text to the output of active jobs
--- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 meta HASH  6 output HASH
+-- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 meta HASH  6 output HASH  7 texts ZSET
 -- ARGV  then 5 per item: id, token, writer (h a handler, p a program), offset (of the text in the output), text
 -- REPLY OK ms verdicts, from the first piece on as far as the bytes go: O stored, X stored and marked to be cancelled, S stale
 -- AGAIN the same; no byte is stored twice
@@ -8,6 +8,7 @@
 local HEAD_SIZE, TAIL_SIZE, SHORT_SIZE = 64000, 192000, 4000
 local SHORT_ABOVE, NONE_ABOVE = 0.3, 0.6 -- of the memory of Redis
 check_keys('HLEN', jobs, active, meta, output)
+call('ZCARD', texts)
 local marks, verdicts, bytes = call('SCARD', cancels), {}, 0
 
 -- allowed_sizes returns how much of its start and of its end a text may keep if it needs a new block.
@@ -78,7 +79,10 @@ local function add(id, token, writer, offset, text)
   local fields = new_blocks(id, new, start, string.sub(text, start - offset + 1))
   append(fields, id, table.concat({old.enqueued, token, int(size), int(new.cut_from), int(new.cut_to), writer}, ' '))
   many('HSET', output, fields)
-  if old.size == 0 then call('HSET', meta, 'outputs', '1') end
+  if old.size == 0 then
+    call('HSET', meta, 'outputs', '1')
+    call('ZADD', texts, int(ms + FOLLOWERS_MS), id) -- see trimoutput.lua
+  end
   bytes = bytes + #text + #unused * BLOCK_SIZE
 end
 

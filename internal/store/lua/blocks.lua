@@ -2,12 +2,12 @@
 local BLOCK_SIZE = 1000
 
 -- text_of returns what the field of a job says of its text, or nothing. The bytes from cut_from
--- up to cut_to are missing.
+-- up to cut_to are missing. is_deleted says that trimoutput.lua has deleted all bytes to make room.
 local function text_of(id)
   local value = call('HGET', output, id) or ''
-  local enqueued, token, size, cut_from, cut_to, writer = match(value, '^(%d+) (%d+ %S+) (%d+) (%d+) (%d+) (%a)')
+  local enqueued, token, size, cut_from, cut_to, writer, mark = match(value, '^(%d+) (%d+ %S+) (%d+) (%d+) (%d+) (%a) ?(%a?)')
   return enqueued and {
-    enqueued = enqueued, token = token, writer = writer, value = value,
+    enqueued = enqueued, token = token, writer = writer, value = value, is_deleted = mark == 'r',
     size = size + 0, cut_from = cut_from + 0, cut_to = cut_to + 0,
   }
 end
@@ -43,3 +43,16 @@ local function erase_text(id)
   erasable_fields = erasable_fields - #fields
   plan_all(old_data, 'HDEL', output, fields)
 end
+
+-- delete_for_room deletes the blocks of a text, and returns how many there were. The field of the job stays, and says
+-- that all bytes are missing and why.
+local function delete_for_room(id, text)
+  local fields = fields_of(id, text)
+  fields[#fields] = nil
+  plan_all(old_data, 'HDEL', output, fields)
+  plan(new_place, 'HSET', output, id, table.concat({text.enqueued, text.token, int(text.size), '0', int(text.size), text.writer, 'r'}, ' '))
+  return #fields
+end
+
+-- list_text plans to give a job a score in the sorted set texts: see trimoutput.lua.
+local function list_text(id, score) plan(new_place, 'ZADD', texts, int(score), id) end

@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 active HASH  3 delayed ZSET  4 dead ZSET  5 completed ZSET  6 cancelled ZSET  7 lines HASH  8 output HASH
 -- ARGV  1 id  2 fence (of the attempt that the caller has read)  3 from (counts only with that fence)  4 programs (1: also their output)
 -- REPLY OK ms state header fence (of the newest attempt) version (see outputtext.go) size, and for the text before the cut and
---       behind it: offset text | NONE ms
+--       behind it: offset text; then stored (1: the job has a text, 2: that was deleted to make room, else 0) | NONE ms
 -- AGAIN the same
 -- WHY   One step, so that no text is missing from an answer which says that the job has ended.
 local id, known_fence, from = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
@@ -14,12 +14,17 @@ local text = text_of(id)
 local version = (token or '') .. '\n' .. (text and text.value or '')
 if text and (text.enqueued ~= match(body, HEADER_ENQUEUED) or text.writer == 'p' and ARGV[4] ~= '1') then text = nil end
 
+-- last_fence returns the fence of the last attempt of a job that has ended, or 0 if none is recorded.
+local function last_fence() return tonumber(match(match(call('HGET', lines, id) or '', HEADER_LINE), '(%d+) %S+$') or 0) end
+
+-- A job without a retention records its last attempt only if that attempt could write. Otherwise the text is an older one.
+if text and state == 'completed' and placeholder(body) and last_fence() == 0 then text = nil end
+
 -- Between two attempts nothing names the last one, if it has written nothing. The caller may have seen it run.
 local function newest_fence()
   if token then return tonumber((halves(token))) end
-  local ended = tonumber(match(match(call('HGET', lines, id) or '', HEADER_LINE), '(%d+) %S+$') or 0)
   local seen = (state == 'waiting' or state == 'delayed') and known_fence or 0
-  return math.max(text and halves(text.token) + 0 or 0, ended, seen)
+  return math.max(text and halves(text.token) + 0 or 0, last_fence(), seen)
 end
 
 local function read_bytes(start, stop)
@@ -31,9 +36,10 @@ local function read_bytes(start, stop)
   return string.sub(table.concat(blocks), start - first * BLOCK_SIZE + 1, stop - first * BLOCK_SIZE)
 end
 
-local fence = newest_fence()
+local fence, stored = newest_fence(), 0
+if text then stored = text.is_deleted and 2 or 1 end
 if fence ~= known_fence then from = 0 end
 if not text or halves(text.token) + 0 ~= fence then text = {size = 0, cut_from = 0, cut_to = 0} end
 local behind_cut = math.max(from, text.cut_to)
 return {'OK', int(ms), state, match(body, HEADER_LINE), int(fence), version, int(text.size),
-  int(from), read_bytes(from, text.cut_from), int(behind_cut), read_bytes(behind_cut, text.size)}
+  int(from), read_bytes(from, text.cut_from), int(behind_cut), read_bytes(behind_cut, text.size), stored}

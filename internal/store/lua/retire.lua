@@ -3,7 +3,7 @@
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 cancels SET  14 meta HASH  15 minutes HASH
 --       16 wake LIST  17 poke LIST  18 log LIST  19 unique HASH  20 results HASH  21 progress HASH  22 lines HASH
 --       23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH  27 relayed ZSET  28 adds HASH  29 ties ZSET  30 unsorted SET
---       31 saved HASH  32 output HASH
+--       31 saved HASH  32 output HASH  33 texts ZSET
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)
 -- REPLY OK ms outcome: O marked, H it holds jobs | STALE ms | OLD ms
 -- AGAIN the outcome of the first time
@@ -20,7 +20,7 @@ call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', waiting) call('HLEN', tries
 call('HLEN', unique) call('HLEN', results) call('HLEN', progress) call('HLEN', lines)
 check_keys('HLEN', groups, slots, adds, saved, output)
 check_keys('SCARD', unsorted)
-check_keys('ZCARD', turns, timers, relayed, ties)
+check_keys('ZCARD', turns, timers, relayed, ties, texts)
 local entry, outcome = opened(m[2]), holds > 0 and 'H' or 'O'
 local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke, relayed}
 
@@ -32,7 +32,7 @@ if outcome == 'O' then
   call('HDEL', meta, 'ordered', 'unread', 'lanes', 'unsorted', 'rate_fence', 'saves', 'outputs', 'interrupted')
   clear_fifo()
   write_moves()
-  call('UNLINK', unique, results, progress, lines, groups, turns, timers, slots, adds, ties, unsorted, saved, output)
+  call('UNLINK', unique, results, progress, lines, groups, turns, timers, slots, adds, ties, unsorted, saved, output, texts)
   if entry and not m[1] then note(entry, 'retire') end
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. outcome)

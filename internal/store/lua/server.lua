@@ -5,10 +5,11 @@ local function memory_info()
   return function(name) return tonumber(type(info) == 'string' and match(info, '\n' .. name .. '%p(%d+)') or 0) end
 end
 
--- memory_used returns the share that Redis uses of maxmemory, or else of its machine's memory. It returns
--- nothing if the server does not tell.
+-- memory_used returns the share that Redis uses of maxmemory, or else of its machine's memory, and the
+-- bytes of that limit. It returns nothing if the server does not tell.
 local function memory_used()
   local field = memory_info()
   local room = field('maxmemory') > 0 and field('maxmemory') or field('total_system_memory')
-  return room > 0 and field('used_memory') / room or nil
+  if room == 0 then return nil end
+  return field('used_memory') / room, room
 end

@@ -2,11 +2,12 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
---       23 saved HASH  24 output HASH
+--       23 saved HASH  24 output HASH  25 texts ZSET
 -- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
 --       6 is_strict (1: that limit also holds for young jobs)
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
---       that a further call must look at) keys (fields in unique) young (dropped before their 7 days) | FENCED ms epoch
+--       that a further call must look at) keys (fields in unique) young (dropped before their 7 days)
+--       has_output (1: the queue needs trimoutput.lua) | FENCED ms epoch
 -- AGAIN nothing more to do
 -- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
@@ -19,7 +20,7 @@ if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms),
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 check_keys('HLEN', jobs, tries, active, groups)
 check_keys('ZCARD', waiting, delayed)
-local entry = opened(logged)
+local entry, has_output = opened(logged), outputs and call('HLEN', output) + call('ZCARD', texts) > 0
 local forgotten, dropped = 0, {}
 
 -- expire deletes the jobs of a state whose retention is over. ids are these jobs.
@@ -181,4 +182,4 @@ if young > 0 then -- young_drops is '<jobs> <last ms>'. It counts anew after a d
   call('HINCRBY', meta, 'dropped_young', young)
 end
 tell(entry, 'trim', '-', ARGV[1], last_epoch ~= ARGV[1])
-return {'OK', int(ms), forgotten, dropped, swept, cursors, excess, keys, young}
+return {'OK', int(ms), forgotten, dropped, swept, cursors, excess, keys, young, has_output and 1 or 0}

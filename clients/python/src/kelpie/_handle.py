@@ -75,7 +75,8 @@ class JobHandle(Generic[R]):
     def output(self, timeout: Duration | None = None) -> Iterator[OutputPart]:
         """Yield what the handler writes, from its start until the job ends.
 
-        It raises what `result` raises. The timeout is for the whole loop.
+        It raises what `result` raises. The timeout is for the whole loop. A job without
+        keep_result can be followed too, if it writes something and the token has the role read.
         """
         follower, deadline = self._follower(), deadline_of(timeout)
         while not follower.end:
@@ -95,9 +96,8 @@ class JobHandle(Generic[R]):
             self._check_end(job | {"state": follower.end})
 
     def _follower(self) -> Follower:
-        self._check_kept()
         warn_of_shared_slots(self.queue)
-        return Follower(self._backend, self.queue, self.id)
+        return Follower(self._backend, self.queue, self.id, self._check_kept)
 
     def state(self) -> JobState:
         """Return the state without waiting. Raises JobGone if the job has ended and is not kept."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from ._client import ENDED, Backend, Record
+from ._errors import Forbidden, JobGone
 from ._transport import Interrupt
 
 
@@ -17,13 +19,18 @@ class OutputPart:
     """So many bytes are left out before the text."""
     restart: bool = False
     """A new attempt has begun: discard the earlier parts."""
+    deleted: bool = False
+    """The skipped bytes were deleted after the end of the job, to make room in Redis."""
 
 
 class Follower:
     """Remembers how far an output was read."""
 
-    def __init__(self, backend: Backend, queue: str, id: str) -> None:
-        self._backend, self._id = backend, id
+    def __init__(
+        self, backend: Backend, queue: str, id: str, check_kept: Callable[[], None]
+    ) -> None:
+        """`check_kept` raises ResultNotKept for a job that was enqueued without keep_result."""
+        self._backend, self._id, self._check_kept = backend, id, check_kept
         self._last: Record = {"queue": queue, "state": "", "fence": 0, "next": 0}
 
     @property
@@ -35,8 +42,15 @@ class Follower:
     def read(self, deadline: float, interrupt: Interrupt) -> list[OutputPart]:
         """Wait for the next part, or for the end of the job."""
         queue, fence, start = (self._last[name] for name in ("queue", "fence", "next"))
-        self._last = self._backend.output(queue, self._id, fence, start, deadline, interrupt)
+        try:
+            self._last = self._backend.output(queue, self._id, fence, start, deadline, interrupt)
+        except (Forbidden, JobGone):
+            self._check_kept()  # keep_result would have prevented both errors
+            raise
+        if self.end == "completed" and self._last["next"] == start == 0:
+            self._check_kept()  # such a job is usually gone by now, so the outcome is the same
         is_same = self._last["fence"] == fence
         skipped = self._last["offset"] - (start if is_same else 0)
-        part = OutputPart(self._last["text"], skipped, not is_same and start > 0)
+        restart, deleted = not is_same and start > 0, self._last.get("deleted", False)
+        part = OutputPart(self._last["text"], skipped, restart, deleted and skipped > 0)
         return [] if part == OutputPart("") else [part]

@@ -14,10 +14,12 @@ import (
 )
 
 const outputHelp = `A job keeps the first 64,000 and the last 192,000 bytes of its newest
-attempt. Programs write there with "command_log: output". Colors and other control sequences are
-dropped. --json prints the exact text, as one line {text, skipped, restart} for each part.
+attempt. Programs write there with "command_log: output". A line that is redrawn, such as a
+progress bar, appears once. Colors and other control sequences are dropped. --json prints the
+stored text, as one line {text, skipped, restart} for each part.
 
-With --follow the exit code is 1 if the job is dead or cancelled.`
+A job without a retention keeps its output for a minute after its end. With --follow the exit
+code is 1 if the job is dead or cancelled.`
 
 func newOutput() *cobra.Command {
 	var s connect.Connection
@@ -76,7 +78,7 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 	if follow {
 		read = c.Store().AwaitOutput
 	}
-	p := outputPrinter{out: out}
+	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}
 	defer func() { _ = out.PrintAll(p.display.End()) }() // an earlier write has the error
 	for at := (store.OutputQuery{}); ; {
 		text, err := read(ctx, r.Queue, id, at)
@@ -87,6 +89,9 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 			return err
 		}
 		if follow && !text.HasEnded() {
+			if err := out.PrintAll(p.display.Unfinished()); err != nil {
+				return err
+			}
 			continue
 		}
 		if at.From == 0 {
@@ -113,7 +118,7 @@ func (p *outputPrinter) print(parts []store.OutputPart) (err error) {
 		if part.Restart {
 			err = cmp.Or(err, p.out.PrintAll(p.display.End()+"[a new attempt begins]\n"))
 		}
-		err = cmp.Or(err, p.out.PrintAll(p.display.Part(part.Skipped, part.Text)))
+		err = cmp.Or(err, p.out.PrintAll(part.Show(&p.display)))
 	}
 	return err
 }

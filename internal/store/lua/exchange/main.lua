@@ -4,11 +4,10 @@ if settle_alike then verdicts, stopped_ids = settle_alike(queue) end
 if not verdicts then verdicts, stopped_ids = settle(queue) end
 if results then store_output(queue) end
 if queue.has_texts then -- a job that is deleted at its end takes its text along
-  -- Define here: placeholder, text_of, blocks_of, fields_of, erase_text
+  -- Define here: text_of, blocks_of, fields_of, erase_text
   for _, job in ipairs(queue.settled) do
-    local id, state, time = job[1], job[3], job[4]
-    local has_text = (state == 'completed' or state == 'cancelled') and call('HEXISTS', output, id) == 1
-    if has_text and (not time or placeholder(call('HGET', jobs, id) or '')) then erase_text(id) end
+    local id, state, kept_until = job[1], job[3], job[4]
+    if (state == 'completed' or state == 'cancelled') and not kept_until then erase_text(id) end
   end
   write_moves()
 end

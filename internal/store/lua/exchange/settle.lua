@@ -24,6 +24,16 @@ local function read_act(text)
   return unique_field, output, hold_ms
 end
 
+-- finish_for_followers ends a job that has output, and that would be deleted before its followers could read
+-- the last lines. It returns until when the job is kept. For any other job it does nothing and returns nothing.
+-- Only a call for a queue with output creates this function.
+local finish_for_followers = queue.has_texts and function(id, state, announced)
+  local body = call('HEXISTS', output, id) == 1 and call('HGET', jobs, id)
+  if not body or kept(body) >= FOLLOWERS_MS then return end
+  -- Define here: with_mark_for_followers, finish_followed
+  return finish_followed(id, state, body, announced)
+end
+
 -- The next three functions move a job. Each returns its new state; when it is due, or until when it
 -- is kept; and true if it was cancelled in spite of its outcome.
 --
@@ -31,8 +41,11 @@ end
 -- meanwhile does not come back.
 local BODIES_AT_ONCE = 16
 local result_bodies, bodies_from, bodies_to = nil, 0, 0
-local function complete(queue, j, announced)
+local function complete(queue, j, announced, may_have_text)
   local id, keep_ms, header = ids[j], outcome.delay_ms, nil
+  counts.completed = counts.completed + 1
+  local kept_until = may_have_text and keep_ms < FOLLOWERS_MS and finish_for_followers(id, 'completed', announced)
+  if kept_until then return 'completed', kept_until end
   if keep_ms > 0 and outcome.class_ == CLASS_HEADER_ONLY then
     if j > bodies_to then -- the following results with the same act need their bodies too
       local act = ARGV[RESULT_SIZE * j + RESULT_ACT]
@@ -46,14 +59,14 @@ local function complete(queue, j, announced)
   elseif keep_ms > 0 and not queue.sound and call('HEXISTS', jobs, id) == 0 then
     keep_ms = 0
   end
-  counts.completed = counts.completed + 1
   return 'completed', finish_with(id, 'completed', announced, keep_ms, header)
 end
 
 -- cancel ends a job that an operator has cancelled while it ran.
-local function cancel(id, announced)
+local function cancel(id, announced, may_have_text)
   counts.cancelled = counts.cancelled + 1
-  return 'cancelled', finish(id, 'cancelled', call('HGET', jobs, id) or '', announced), true
+  local kept_until = may_have_text and finish_for_followers(id, 'cancelled', announced)
+  return 'cancelled', kept_until or finish(id, 'cancelled', call('HGET', jobs, id) or '', announced), true
 end
 
 -- move_unfinished is for all other verbs. A unique job does not run again if a newer job has taken its key.
@@ -152,13 +165,14 @@ local function settle(queue)
   local verdicts, seen, stopped, settled = {}, {}, {}, 0
   local plain, marked, new_tries = {}, {}, {} -- completed jobs that are deleted; cancelled ones; (id value ...)
   local unique_fields, unique_owners = unique and {}, unique and {} -- the keys of ended jobs, and their ids
-  local last_act, unique_field, output, hold_ms, announced
+  local last_act, unique_field, output, hold_ms, announced, may_have_text
   for j = 1, #ids do
     local id, token, act = ids[j], ARGV[RESULT_SIZE * j + RESULT_TOKEN], ARGV[RESULT_SIZE * j + RESULT_ACT]
     if act ~= last_act then -- most are like the one before
       last_act = act
       unique_field, output, hold_ms = read_act(act)
       announced = listening or output and match(output, '^%a*e')
+      may_have_text = output and queue.has_texts
     end
     if held[j] ~= token or seen[id] then
       verdicts[j] = VERDICT_STALE
@@ -170,11 +184,11 @@ local function settle(queue)
       local state, time, is_cancelled = 'completed', nil, false
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
         append(marked, id)
-        state, time, is_cancelled = cancel(id, announced)
-      elseif outcome.text == VERB_COMPLETE and not announced then -- most results
+        state, time, is_cancelled = cancel(id, announced, may_have_text)
+      elseif outcome.text == VERB_COMPLETE and not announced and not may_have_text then -- most results
         plain[#plain + 1] = id
       elseif outcome.verb == VERB_COMPLETE then
-        state, time = complete(queue, j, announced)
+        state, time = complete(queue, j, announced, may_have_text)
       else
         state, time, is_cancelled = move_unfinished(queue, id, announced, unique_field)
       end

@@ -115,8 +115,9 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 			err = wait()
 		}
 		var printed output
-		_, _ = io.Copy(&printed, io.NewSectionReader(out, 0, 2*maxBootOutput)) // what can be read is mailed
-		printed.end()
+		printed.capture(func(w io.Writer) {
+			_, _ = io.Copy(w, io.NewSectionReader(out, 0, 2*maxBootOutput)) // what can be read is mailed
+		})
 		if err != nil {
 			a.noteBootFault(folder, f, l, strings.TrimSuffix(fmt.Sprintf("has failed (its output is in %s): %v: %s", out.Name(), err, printed.summary()), ": "))
 		} else {

@@ -15,6 +15,23 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+func TestAProgressBarPushesNoLineOutOfTheOutputOrTheError(t *testing.T) {
+	t.Parallel()
+	h := newSite(t).host("web1")
+	h.write("bar.sh", `bar() { seq -f 'copied %50g' "$1" "$2" | tr '\n' '\r'; echo; }
+echo begins; bar 1 6000; echo warning; bar 6001 12000; echo no space; exit 23`)
+	h.write("tabs/a", h.line("name=copy", "sh "+h.path("bar.sh")))
+	id := h.start().run("copy.web1")
+	h.await(id, queue.Dead)
+	lastState := func(n int) string { return fmt.Sprintf("copied %50d", n) }
+	if got := h.output(id); got != "begins\n"+lastState(6000)+"\nwarning\n"+lastState(12000)+"\nno space\n" {
+		t.Errorf("output %.500q", got)
+	}
+	if got := h.job(id).Errors[0].Error; !strings.HasSuffix(got, "warning\n"+lastState(12000)+"\nno space") {
+		t.Errorf("error %q", got)
+	}
+}
+
 func TestAFailedRunHasItsOutputAndNamesTheCause(t *testing.T) {
 	t.Parallel()
 	h := newSite(t).host("web1")
