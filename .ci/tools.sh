@@ -47,21 +47,30 @@ need_machines() { need ip:iproute2 iptables:iptables cc:gcc; need_packages libc6
 
 need_postgres() { compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need_service postgresql; }
 
+# from_conda_forge NAME PACKAGE OTHER_WAY installs a package into .cache/NAME.
+# OTHER_WAY tells a user who has no micromamba how to provide the program.
+from_conda_forge() {
+	command -v micromamba >/dev/null || { echo "$2 from conda-forge is missing: install micromamba, or $3" >&2; return 1; }
+	micromamba create --yes --quiet --prefix "$PWD/.cache/$1" --override-channels --channel conda-forge "$2"
+}
+
 # Debian has only MariaDB, so MySQL comes from conda-forge.
 need_mysql() {
 	need mariadbd:mariadb-server-core mariadb:mariadb-client-core
 	export KELPIE_TEST_MYSQLD=${KELPIE_TEST_MYSQLD:-$PWD/.cache/mysql/bin/mysqld}
-	[ ! -x "$KELPIE_TEST_MYSQLD" ] || return 0
-	command -v micromamba >/dev/null || { echo "MySQL is missing: install micromamba, or set KELPIE_TEST_MYSQLD" >&2; return 1; }
-	micromamba create --yes --quiet --prefix "$PWD/.cache/mysql" --override-channels --channel conda-forge mysql-server
+	[ -x "$KELPIE_TEST_MYSQLD" ] || from_conda_forge mysql mysql-server "set KELPIE_TEST_MYSQLD"
 }
 
 # Debian has no oauth2-proxy.
 need_oauth2_proxy() {
 	PATH=$PATH:$PWD/.cache/oauth2-proxy/bin
-	! command -v oauth2-proxy >/dev/null || return 0
-	command -v micromamba >/dev/null || { echo "oauth2-proxy is missing: install it, or micromamba" >&2; return 1; }
-	micromamba create --yes --quiet --prefix "$PWD/.cache/oauth2-proxy" --override-channels --channel conda-forge oauth2-proxy
+	command -v oauth2-proxy >/dev/null || from_conda_forge oauth2-proxy oauth2-proxy "put oauth2-proxy on the PATH"
+}
+
+# Debian's Caddy is several years old, and later releases send other headers to a node.
+need_current_caddy() {
+	export KELPIE_TEST_CURRENT_CADDY=${KELPIE_TEST_CURRENT_CADDY:-$PWD/.cache/caddy/bin/caddy}
+	[ -x "$KELPIE_TEST_CURRENT_CADDY" ] || from_conda_forge caddy 'caddy>=2.11' "set KELPIE_TEST_CURRENT_CADDY"
 }
 
 # unpack PROGRAM PACKAGE puts a program into .cache/bin, with the libraries that this machine lacks.

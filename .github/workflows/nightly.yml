@@ -51,7 +51,7 @@ jobs:
           python-version: |
             3.12
             3.10
-      - if: matrix.suite == 'clients' || matrix.suite == 'databases' # for oauth2-proxy and MySQL
+      - if: matrix.suite == 'clients' || matrix.suite == 'databases' # for Caddy, oauth2-proxy and MySQL
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

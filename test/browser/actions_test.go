@@ -2,8 +2,14 @@ package browser
 
 import (
 	"net/url"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	cdpbrowser "github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/queue"
@@ -14,6 +20,7 @@ func TestWithJavaScript(t *testing.T) {
 		b.run("keyboard", useKeyboard)
 		b.run("theme", switchTheme)
 		b.run("live", watchUpdates)
+		b.run("download", updateAfterDownload)
 		b.run("dialog", declineDialog)
 		b.run("hostile", lookAtHostileJob)
 		b.run("form", typeJSON)
@@ -264,6 +271,23 @@ func watchUpdates(b browser) {
 	b.click("a", second)
 	b.see("Timeline")
 	must(b.jobs.Reschedule(b.t.Context(), "invoices", second, 0, time.Time{}))
+	b.see("This job has ended")
+}
+
+// updateAfterDownload follows a link that begins to leave the page, although the page stays.
+func updateAfterDownload(b browser) {
+	must(chromedp.CallBrowser(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{Behavior: "deny"}))
+	id := b.add(b.t, 1, "invoice.pdf", queue.JobOptions{Queue: "invoices", Delay: time.Hour})[0]
+	b.open("/queues/invoices/jobs/" + id)
+	var hasAnswer atomic.Bool
+	b.listen(func(event any) {
+		if e, ok := event.(*network.EventResponseReceived); ok && strings.HasSuffix(e.Response.URL, "/payload") {
+			hasAnswer.Store(true)
+		}
+	})
+	b.click(`a[href$="/payload"]`, "Raw")
+	redistest.Eventually(b.t, "the download has begun", hasAnswer.Load)
+	must(b.jobs.Reschedule(b.t.Context(), "invoices", id, 0, time.Time{}))
 	b.see("This job has ended")
 }
 

@@ -78,7 +78,6 @@ func endSession(b browser) {
 	b.open("/dead")
 	eval[string](b, `document.cookie = "session=over; path=/"`)
 	b.see("Shop login")
-	b.expectError("EventSource") // it got the login page
 	b.login("ada")
 }
 

@@ -29,6 +29,8 @@ type company struct {
 	browser
 	group        *process.Group
 	client       *http.Client // trusts the one certificate of Caddy and the nodes
+	provider     *provider
+	caddy        string // the program
 	tokenFile    string
 	nodes        []string
 	stops        []func() error
@@ -48,20 +50,21 @@ func (c *company) write(name string, text []byte) (path string) {
 	return path
 }
 
-func openCompany(t *testing.T, groups map[string][]string) *company {
-	for _, program := range []string{"caddy", "oauth2-proxy"} {
+func openCompany(t *testing.T, caddy string, groups map[string][]string) *company {
+	for _, program := range []string{caddy, "oauth2-proxy"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("needs " + program + " on the PATH")
+			t.Skipf("needs Caddy and oauth2-proxy, which .ci/run browser installs: %v", err)
 		}
 	}
 	c := &company{browser: start(t, atRoot, false), group: must(process.Open(process.Options{Name: "kelpie-sign-on"}))}
+	c.caddy, c.provider = caddy, startProvider(t, groups)
 	t.Cleanup(func() { check(t, c.group.Close()) })
 	withCertificate := httptest.NewTLSServer(nil)
 	withCertificate.Close()
 	c.client = withCertificate.Client()
 	t.Cleanup(c.client.CloseIdleConnections)
 	key := must(x509.MarshalPKCS8PrivateKey(withCertificate.TLS.Certificates[0].PrivateKey))
-	keyFile := c.write("key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	c.write("key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
 	certFile := c.write("cert.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: withCertificate.Certificate().Raw}))
 	var tokens map[string]string
 	c.tokenFile, tokens = testnode.Tokens(t, access.Operate)
@@ -72,18 +75,24 @@ func openCompany(t *testing.T, groups map[string][]string) *company {
 	front := freeAddress()
 	c.url = "https://" + front
 	c.replacements = strings.NewReplacer(
-		"kelpie.example.com {", fmt.Sprintf("%s {\nbind 127.0.0.1\ntls %s %s", c.url, certFile, keyFile), "kelpie.example.com", front,
-		"https://login.example.com", startProvider(t, groups), "127.0.0.1:4180", freeAddress(), "COOKIE_SECRET", strings.Repeat("ab", 16),
+		"kelpie.example.com", front, "https://login.example.com", c.provider.url, "127.0.0.1:4180", freeAddress(), "COOKIE_SECRET", strings.Repeat("ab", 16),
 		"klp_OPS", tokens["operate"], "klp_VIEW", tokens["read"], "/etc/caddy/kelpie-ca.pem", certFile,
 		"10.0.0.1:9746 10.0.0.2:9746 10.0.0.3:9746", strings.Join(c.nodes, " "),
 	)
-	site := c.replacements.Replace(string(must(os.ReadFile("../../deploy/proxy/sign-on.Caddyfile"))))
-	config := c.write("Caddyfile", []byte("{\nadmin off\nauto_https off\nocsp_stapling off\n}\n"+site))
-	must(c.group.Start(process.Command{
-		Name: "caddy", Program: "caddy", Args: []string{"run", "--config", config}, Env: []string{"XDG_CONFIG_HOME=" + c.group.Dir(), "XDG_DATA_HOME=" + c.group.Dir()},
-	}))
+	c.startCaddy(c.url, string(must(os.ReadFile("../../deploy/proxy/sign-on.Caddyfile"))))
 	c.startLogin()
 	return c
+}
+
+// startCaddy serves the text of a file in deploy/proxy at this URL.
+func (c *company) startCaddy(url, site string) {
+	site = strings.Replace(site, "kelpie.example.com {", fmt.Sprintf("%s {\nbind 127.0.0.1\ntls %[2]s/cert.pem %[2]s/key.pem", url, c.group.Dir()), 1)
+	name := "caddy-" + url[strings.LastIndex(url, ":")+1:]
+	config := c.write(name, []byte("{\nadmin off\nauto_https off\nocsp_stapling off\n}\n"+c.replacements.Replace(site)))
+	must(c.group.Start(process.Command{
+		Name: name, Program: c.caddy, Args: []string{"run", "--adapter", "caddyfile", "--config", config},
+		Env: []string{"XDG_CONFIG_HOME=" + c.group.Dir(), "XDG_DATA_HOME=" + c.group.Dir()},
+	}))
 }
 
 func (c *company) startGateway(i int, name string) {
@@ -110,8 +119,25 @@ func (c *company) startLogin(flags ...string) {
 func (c *company) signIn(name, path string) {
 	act(c.browser, chromedp.Navigate("about:blank")) // an open page would follow to the login by itself
 	act(c.browser, chromedp.Navigate(c.url+"/oauth2/sign_out?rd="+path))
-	c.fill("[name=user]", name)
-	c.press("\r")
+	c.enterName(name)
+}
+
+// enterName waits for the form of the provider, and sends it.
+func (b browser) enterName(name string) {
+	b.t.Helper()
+	b.fill("[name=user]", name)
+	b.press("\r")
+}
+
+// run is a subtest with the same browser and the same servers. Unlike browser.run it accepts errors
+// in the console, because the browser reports each refusal of the proxy there.
+func (c *company) run(name string, f func(*company)) {
+	outer := c.t
+	defer func() { c.t = outer }()
+	outer.Run(name, func(t *testing.T) {
+		c.t = t
+		f(c)
+	})
 }
 
 // pauseMail returns the status of a call of the API, with further headers in JavaScript.
@@ -124,8 +150,22 @@ func TestSingleSignOn(t *testing.T) {
 	for range 600 {
 		groups["bob"] = append(groups["bob"], rand.Text())
 	}
-	c := openCompany(t, groups)
+	for _, caddy := range []struct{ name, program string }{{"debian", "caddy"}, {"current", os.Getenv("KELPIE_TEST_CURRENT_CADDY")}} {
+		t.Run(caddy.name, func(t *testing.T) {
+			c := openCompany(t, caddy.program, groups)
+			c.run("scope", askForGroups)
+			c.run("address", returnToAddress)
+			c.run("slow-provider", waitForSlowProvider)
+			c.run("windows", logInTogether)
+			c.run("dialog", keepDialogOpen)
+			c.run("host", keepHost)
+			c.run("rights", useRightsOfGroups)
+		})
+	}
+}
 
+func useRightsOfGroups(c *company) {
+	t := c.t
 	c.signIn("guest", "/")
 	c.see("You are in no group")
 	c.signIn("eve", "/queues")

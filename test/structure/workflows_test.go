@@ -240,7 +240,7 @@ func TestTheTableOfNeedsFitsTheParts(t *testing.T) {
 		}
 	}
 	for command, need := range map[string]string{
-		"need_mysql": "micromamba", "need_oauth2_proxy": "micromamba",
+		"need_mysql": "micromamba", "need_oauth2_proxy": "micromamba", "need_current_caddy": "micromamba",
 		"need_machines": "root", "on_machines": "root", "make test-deploy": "root",
 	} {
 		parts := partsThatCall(t, command)

@@ -12,12 +12,36 @@
   document.cookie = `kelpie-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=${base || "/"}; max-age=31536000; samesite=lax`;
   const say = text => { if ($("#status").textContent !== text) $("#status").textContent = text; };
 
-  // leaves opens the page that an answer names. A real redirect comes from a login in front of Kelpie.
-  const leaves = answer => {
-    if (answer.type === "opaqueredirect") location.reload();
-    else if (answer.headers.has("Location")) location.assign(answer.headers.get("Location"));
-    else return false;
-    return true;
+  // While the browser loads the next page, this page still runs, and must not interrupt that load with another one.
+  // The page may stay after all, because the link was a download or the user has stopped the load.
+  // No event reports that, so the page counts as leaving for a minute.
+  let isLeaving, isStopped, stayTimer, stream;
+  const stay = () => {
+    isLeaving = false;
+    if (!isStopped) return;
+    isStopped = false;
+    listen();
+  };
+  const beginLeaving = () => {
+    isLeaving = true;
+    clearTimeout(stayTimer);
+    stayTimer = setTimeout(stay, 60000);
+  };
+  addEventListener("beforeunload", beginLeaving);
+  addEventListener("pageshow", e => { if (e.persisted) stay(); });
+  const stopUpdates = () => {
+    isStopped = true;
+    stream?.abort();
+  };
+
+  // Kelpie names the next page in a header. A real redirect comes from a login in front of Kelpie.
+  const isRedirect = answer => answer.type === "opaqueredirect";
+  const leadsAway = answer => isRedirect(answer) || answer.headers.has("Location");
+  const follow = answer => {
+    beginLeaving(); // some browsers send no beforeunload
+    stopUpdates();
+    if (isRedirect(answer)) location.reload();
+    else location.assign(answer.headers.get("Location"));
   };
 
   // update changes only what differs, so that scroll positions and open details stay.
@@ -33,8 +57,8 @@
   };
 
   const offline = "The server does not answer. This page may be out of date.", paused = "Updates are paused. Esc resumes them.";
-  let events, loading, again, pressed;
-  const disturbs = () => document.hidden || pressed || $("dialog[open], form[aria-busy]") || getSelection().toString();
+  let loading, again, pressed;
+  const disturbs = () => isStopped || document.hidden || pressed || $("dialog[open], form[aria-busy]") || getSelection().toString();
   const inUse = part => $(":focus-visible, .here, input:checked:not([checked])", part);
   const refresh = async () => {
     if (getSelection().toString()) say(paused);
@@ -42,7 +66,8 @@
     loading = true;
     try {
       const answer = await fetch(location.href, { headers: { "Kelpie-Part": all("[data-live]").map(e => e.id).join(" ") }, redirect: "manual", signal: AbortSignal.timeout(15000) });
-      if (leaves(answer)) return;
+      if (isRedirect(answer)) say("Your login has ended. If no login opens, reload this page.");
+      if (leadsAway(answer)) return isLeaving ? stopUpdates() : follow(answer);
       const fresh = await parse(answer);
       if (!answer.ok) return say($("#ask p", fresh)?.textContent ?? offline);
       if (disturbs()) return;
@@ -62,12 +87,18 @@
   };
 
   // A hidden page closes its stream: a browser has only six connections to a host.
-  const listen = () => {
-    events?.close();
-    if (document.hidden || !$("main [data-live]")) return;
-    events = new EventSource(base + "/events");
-    events.onmessage = refresh;
-    events.onerror = () => { events.close(); setTimeout(() => { refresh(); listen(); }, 2000); };
+  // An EventSource would follow a redirect, and so begin a login that nobody sees.
+  const listen = async () => {
+    stream?.abort();
+    if (isStopped || document.hidden || !$("main [data-live]")) return;
+    stream = new AbortController();
+    const { signal } = stream;
+    try {
+      const answer = await fetch(base + "/events", { headers: { Accept: "text/event-stream" }, redirect: "manual", cache: "no-store", signal });
+      const events = answer.ok && answer.body.getReader();
+      while (events && !(await events.read()).done) refresh(); // the events carry no data
+    } catch { /* the next refresh says what is wrong */ }
+    setTimeout(() => { if (!signal.aborted) { refresh(); listen(); } }, 2000);
   };
   document.addEventListener("visibilitychange", listen);
   addEventListener("pointerdown", e => { pressed = e.button === 0; });
@@ -116,9 +147,9 @@
       const answer = await fetch(attribute("action") ?? location.href, {
         method: "POST", redirect: "manual", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
       });
-      const hasInput = form.matches("#job-form"), wantsLogin = answer.type === "opaqueredirect" || answer.headers.get("Location")?.startsWith(base + "/login");
+      const hasInput = form.matches("#job-form"), wantsLogin = isRedirect(answer) || answer.headers.get("Location")?.startsWith(base + "/login");
       if (hasInput && wantsLogin) content = $("#no-login").content.cloneNode(true);
-      else if (leaves(answer)) return;
+      else if (leadsAway(answer)) return follow(answer);
       const page = await parse(answer);
       if (hasInput && $("#job-form", page)) return showRefusal(form, $("#job-form", page));
       content ??= $("#ask", page);
