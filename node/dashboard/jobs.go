@@ -154,7 +154,7 @@ func (f jobFilter) lead(s *overview.Snapshot) string {
 		return "Jobs with the cause " + f.Cause + "."
 	}
 	if f.state == queue.Completed || f.state == queue.Cancelled {
-		return "Completed and cancelled jobs stay for their retention. Without one, only those with their own id or an idempotency key are listed, for 10 minutes."
+		return "Completed and cancelled jobs stay for their retention. Without one, only those with their own id or an idempotency key are listed, for 10 minutes, and those with output, for a minute."
 	}
 	return ""
 }

@@ -52,7 +52,7 @@ func HasOnlyID(r queue.Record) bool { return r.Forgotten && r.Retention == 0 }
 // What people are told of a job that has only its id.
 const (
 	NotKept    = "not kept"
-	WhyNotKept = "only its id stays taken, for up to 10 minutes; a retention keeps the payload and the log"
+	WhyNotKept = "only its id stays taken, for up to 10 minutes; a retention keeps the payload, the log and the output"
 )
 
 // Backoff is the wait between attempts, as users write it. It is empty for the default.

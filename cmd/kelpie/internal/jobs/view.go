@@ -191,7 +191,7 @@ func logLines(r queue.Record) (lines []string) {
 // errorLines returns a line for each error. The last error is also given whole, if that line is not all of it.
 func errorLines(errors []queue.Failure) (lines []string) {
 	for i, f := range errors {
-		whole := strings.TrimSpace(view.AfterReason(f.Reason, f.Error))
+		whole := strings.ReplaceAll(strings.TrimSpace(view.AfterReason(f.Reason, f.Error)), "\r\n", "\n")
 		text := whole
 		if i > 0 || strings.Contains(whole, "\n") {
 			text = store.CutError(view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), 500)
