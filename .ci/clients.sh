@@ -368,6 +368,8 @@ bench)
 	copy_source
 	install python typescript server
 	node_tools bench
+	export KELPIE_TEST_AGE="$root/bin/age"
+	CGO_ENABLED=0 go build -C test/bench -o "$KELPIE_TEST_AGE" ./age
 	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
 *) fail "what to do: build [NAME], test [STEP...], record, yarn or bench [ARGS...]" ;;
 esac

@@ -10,6 +10,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,6 +40,7 @@ func drainRate(b *testing.B, url string, jobs int) float64 {
 	defer func() { _ = rdb.Close() }()
 	ctx := context.Background()
 	rdb.FlushAll(ctx)
+	defer testkit.Must(aged.Prepare(ctx, rdb, "kelpie", queue.DefaultQueue))()
 	c, err := queue.New(rdb, queue.Options{})
 	if err != nil {
 		b.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -83,8 +84,8 @@ func BenchmarkEnqueueAll(b *testing.B) {
 	})
 }
 
-// enqueueRates lets one round after the other enqueue benchJobs into an empty
-// Redis and reports, of a round, the rate beside the reference, how many jobs a
+// enqueueRates lets one round after the other enqueue benchJobs into a queue that has
+// worked for an hour, and reports, of a round, the rate beside the reference, how many jobs a
 // flight carried, and what a job costs the client and Redis in µs of CPU.
 func enqueueRates(b *testing.B, round func(b *testing.B, c *queue.Client)) {
 	server := redistest.Dedicated(b)
@@ -103,6 +104,10 @@ func enqueueRates(b *testing.B, round func(b *testing.B, c *queue.Client)) {
 		}
 		reference := redistest.Reference(b, server.Addr(), benchJobs/2)
 		rdb.FlushAll(context.Background())
+		stopAging, err := aged.Prepare(b.Context(), rdb, "kelpie", queue.DefaultQueue)
+		if err != nil {
+			b.Fatal(err)
+		}
 		mine, theirs, calls, began := cpuOfClient(b), info(b, rdb, "used_cpu_user")+info(b, rdb, "used_cpu_sys"), info(b, rdb, "cmdstat_evalsha:calls"), time.Now()
 		b.StartTimer()
 		round(b, c)
@@ -116,6 +121,7 @@ func enqueueRates(b *testing.B, round func(b *testing.B, c *queue.Client)) {
 		if q, err := c.Queue(context.Background(), "default"); err != nil || q.Waiting != benchJobs {
 			b.Fatalf("%d jobs wait, want %d (%v)", q.Waiting, benchJobs, err)
 		}
+		stopAging()
 		_ = c.Close()
 		b.StartTimer()
 	}

@@ -24,6 +24,7 @@ from systems import BARS, KELPIE_COMPLETED, SYSTEMS, System
 
 HERE = Path(__file__).parent
 KELPIE = os.environ["KELPIE_TEST_BINARY"]
+AGE = os.environ["KELPIE_TEST_AGE"]
 RUN_LIMIT = 600  # seconds; then the worker is killed
 MEMORY_JOBS = 500_000
 MEMORY_GROWTH = 8 << 20  # bytes over 300,000 jobs: a leak of 28 bytes a job is more
@@ -105,14 +106,27 @@ def kelpie_node() -> Iterator[int]:
         yield node.pid
 
 
+@contextmanager
+def aged_queue() -> Iterator[None]:
+    """Give Kelpie's queue the history, the producers and the running jobs of an hour of work."""
+    ready = Path("aged")
+    ready.unlink(missing_ok=True)
+    flags = f"-address {os.environ['KELPIE_REDIS']} -queue bench -out {ready}"
+    with running(AGE, *flags.split()) as age:
+        wait_until("the queue was prepared", age, ready.exists)
+        yield
+
+
 def measure(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
     """Let a producer fill an empty Redis, or a worker empty a full one. Each job counts once."""
+
+    earlier = 0  # the running jobs of the prepared queue
 
     def stored() -> int:
         sizes = {b"list": "LLEN", b"hash": "HLEN"}
         ask: Callable[..., bytes] = redis.execute_command
         held = sum(int(ask(sizes.get(ask("TYPE", key), "EXISTS"), key)) for key in system.keys)
-        return held - int(ask("ZCARD", KELPIE_COMPLETED))
+        return held - int(ask("ZCARD", KELPIE_COMPLETED)) - earlier
 
     assert jobs // 5 % 500 == 0, "the clock starts at a line of tally"
     redis.flushall()
@@ -121,6 +135,8 @@ def measure(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
     with ExitStack() as stack:
         pids = {"client": [], "node": [], "Redis": [redis_pid]}
         if system.is_kelpie:
+            stack.enter_context(aged_queue())
+            earlier = stored()
             pids["node"] = [stack.enter_context(kelpie_node())]
 
         if system.fill:

@@ -173,14 +173,17 @@ func (s observation) removesDump() bool {
 	return (s.own.isLinked() || s.own.serves()) && (s.dump == leftOver || s.dump == notRewritten && isWritten)
 }
 
-// missingSettings returns the names and values of what redis.conf of 1.6 lacks. It leaves what an
-// operator has chosen, if the keeper can work with it.
+// missingSettings returns the names and values of what the redis.conf of an earlier release lacks. It leaves
+// what an operator has chosen, if the keeper can work with it.
 func (s observation) missingSettings() (pairs []any) {
 	if s.config["repl-diskless-sync-delay"] == "0" {
 		pairs = append(pairs, "repl-diskless-sync-delay", 1)
 	}
 	if s.config["shutdown-timeout"] == "10" {
 		pairs = append(pairs, "shutdown-timeout", 1)
+	}
+	if s.config["hash-max-listpack-entries"] == "512" {
+		pairs = append(pairs, "hash-max-listpack-entries", 32)
 	}
 	if text := s.config["latency-monitor-threshold"]; text == "0" || number(text) > noted.Milliseconds() {
 		pairs = append(pairs, "latency-monitor-threshold", noted.Milliseconds())

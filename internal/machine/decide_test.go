@@ -217,6 +217,16 @@ func TestTheKeeperLeavesSettingsThatWork(t *testing.T) {
 	}
 }
 
+func TestTheKeeperLowersOnlyTheDefaultSizeOfUnindexedHashes(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[string]string{"512": "[hash-max-listpack-entries 32]", "32": "[]", "256": "[]"} {
+		s := observation{config: fields{"hash-max-listpack-entries": size}}
+		if got := fmt.Sprint(s.missingSettings()); got != want {
+			t.Errorf("%s: sets %s, want %s", size, got, want)
+		}
+	}
+}
+
 func TestAReplicaReadsAndOffersItsCopyOnlyWhenNeeded(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

@@ -69,7 +69,7 @@ func (k *keeper) look(ctx context.Context, due time.Duration) observation {
 	neededCPU := needsOnlyCPU(k.redisPID)
 	replies := k.own.askAll(ctx, []any{"info"}, []any{"time"},
 		[]any{"latency", "history", "aof-fsync-always"}, []any{"latency", "history", "aof-write"},
-		[]any{"config", "get", "appendfsync", "repl-diskless-sync-delay", "shutdown-timeout", "latency-monitor-threshold"})
+		[]any{"config", "get", "appendfsync", "repl-diskless-sync-delay", "shutdown-timeout", "latency-monitor-threshold", "hash-max-listpack-entries"})
 	now := uptime()
 	s := k.collected()
 	s.self, s.others, s.own, s.config = k.self, k.others, infoOf(replies[0]), pairsOf(replies[4])

@@ -157,16 +157,20 @@ func (r *rates) fold(counted *rates, until int64) (changed bool) {
 }
 
 // Fold adds the counters of each minute that ended before now to the History of each queue, and to that of
-// all queues. It deletes counters that are older than an hour. queues must list all queues. A queue that
-// was idle for an hour costs one HLEN. Fold skips a queue that has a key of the wrong type or whose Redis
-// master is unavailable. The error names the first such queue.
+// all queues. It deletes counters that are older than an hour, and has Redis index the hashes of busy queues.
+// queues must list all queues. A queue that was idle for an hour costs one HLEN. Fold skips a queue that has a
+// key of the wrong type or whose Redis master is unavailable. The error names the first such queue.
 func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
 	defer cancel()
 	until, sum, old := minuteOf(now.UnixMilli()), newRates(), map[string][]string{}
 	var broken error
+	var busy []string
 	for _, q := range c.withMinutes(ctx, queues) {
-		fields, err := c.foldQueue(ctx, q, until, sum)
+		fields, isBusy, err := c.foldQueue(ctx, q, until, sum)
+		if isBusy {
+			busy = append(busy, q)
+		}
 		switch err = Wrap("fold", q, "", err); {
 		case err == nil:
 			old[q] = fields
@@ -186,6 +190,7 @@ func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error 
 			}
 		}
 	}
+	c.indexHashes(ctx, busy)
 	return broken
 }
 
@@ -207,17 +212,18 @@ func (c *Store) withMinutes(ctx context.Context, queues []string) (busy []string
 	return busy
 }
 
-// foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete.
-func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, err error) {
+// foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete. isBusy says
+// that enough jobs came and completed in the last minute for an index to pay.
+func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, isBusy bool, err error) {
 	ahead, err := c.minutesAhead(ctx, queue)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	fields := map[string]int64{} // a scan can return a field twice
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		var page []string
 		if page, cursor, err = c.Redis.HScan(ctx, c.Keys.Of(queue, "minutes"), cursor, "", fieldsAtOnce).Result(); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		for i := 0; i+1 < len(page); i += 2 {
 			fields[page[i]] = ParseInt(page[i+1])
@@ -233,7 +239,9 @@ func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *r
 			old = append(old, field)
 		}
 	}
-	return old, c.foldInto(ctx, queue, counted, until+ahead)
+	last := counted.slots[hourRing][until+ahead-1]
+	enqueued, completed := last[0], last[1]
+	return old, enqueued+completed >= busyMinute, c.foldInto(ctx, queue, counted, until+ahead)
 }
 
 // minutesAhead compares the clock of a queue with that of the shared keys. Counters keep the minute

@@ -52,7 +52,6 @@ type output struct {
 	changes  int           // counts the calls of Progress and Log
 	sent     Report        // the last one that Redis has answered
 	hold     time.Duration // of the job's group
-	call     string        // see SetCall
 
 	text        *outputWriter // nil unless the handler has asked for it
 	hasReturned bool          // the handler

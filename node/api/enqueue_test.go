@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -259,7 +260,9 @@ var (
 // BenchmarkBatches enqueues batches of 100 jobs, in turns over one HTTP connection and with
 // EnqueueMany. The ratio should be 0.5 or more. Use -benchtime 1000x.
 func BenchmarkBatches(b *testing.B) {
-	c := siteOn(b, redistest.Dedicated(b)).start("n1")
+	server := redistest.Dedicated(b)
+	c := siteOn(b, server).start("n1")
+	defer must(aged.Prepare(b.Context(), server.Client(b), c.jobs.Store().Prefix(), "mail", "direct"))()
 	body := bytes.Repeat(benchLine, 100)
 	requests := slices.Repeat([]queue.Request{{Kind: "mail.send", Payload: benchPayload, JobOptions: queue.JobOptions{Queue: "direct"}}}, 100)
 	callers := []client{c, c.as("mail"), c.as("enqueue")} // one token would reach its limit on a fast machine

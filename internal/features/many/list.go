@@ -77,6 +77,7 @@ type list[In any] struct {
 	timer    *time.Timer   // fires at startAt
 	closed   chan struct{} // no job can join or leave
 	isClosed bool
+	started  chan struct{} // each member of the call has onEnd; it stays open if no call is made
 	returned chan struct{} // each member has its error
 	gone     atomic.Int64  // members that have timed out in a call that hangs
 }
@@ -86,6 +87,7 @@ type member[In any] struct {
 	claim *queue.Claim
 	job   *queue.Job[In]
 	err   error
+	onEnd func(context.Context) // tells the call that ctx has ended; nil if the call has left this job out
 
 	began     time.Time
 	isRepeat  bool // it was in doubt after its first call
@@ -128,7 +130,11 @@ func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, 
 	case <-l.returned:
 	case <-ctx.Done():
 		overdueAt := began.Add(c.Timeout + 2*store.Overrun) // the node has decided the job by then
-		if h.leave(l, m) || l.leaveAt(overdueAt) {
+		if h.leave(l, m) {
+			return nil, context.Cause(ctx)
+		}
+		l.tellEnd(m)
+		if l.leaveAt(overdueAt) {
 			return nil, context.Cause(ctx)
 		}
 		<-l.returned
@@ -190,6 +196,18 @@ func (h *Handler[In]) leave(l *list[In], m *member[In]) bool {
 	return true
 }
 
+// tellEnd tells the call that the context of a member has ended. The goroutine of the member does this,
+// because it waits for that context anyway, and a context.AfterFunc for each job would cost allocations.
+func (l *list[In]) tellEnd(m *member[In]) {
+	select {
+	case <-l.started:
+		if m.onEnd != nil {
+			m.onEnd(m.ctx)
+		}
+	case <-l.returned:
+	}
+}
+
 // leaveAt reports whether a job gives up its slot, because its call still runs at that time. The last
 // job stays, so a call that hangs keeps one slot, like any handler.
 func (l *list[In]) leaveAt(at time.Time) bool {
@@ -222,7 +240,8 @@ func (h *Handler[In]) closeLocked(l *list[In]) {
 // begin returns an empty list, and starts the goroutine that will make its call.
 func (h *Handler[In]) begin(first *queue.Claim, size int, wait time.Duration, inTurn bool) *list[In] {
 	l := &list[In]{
-		size: size, startAt: time.Now().Add(wait), timer: time.NewTimer(wait), closed: make(chan struct{}), returned: make(chan struct{}),
+		size: size, startAt: time.Now().Add(wait), timer: time.NewTimer(wait),
+		closed: make(chan struct{}), started: make(chan struct{}), returned: make(chan struct{}),
 	}
 	go func() {
 		defer close(l.returned)
@@ -234,9 +253,9 @@ func (h *Handler[In]) begin(first *queue.Claim, size int, wait time.Duration, in
 			h.o.Short(first, size)
 		}
 		if inTurn && h.o.Turns != nil && len(l.members) > 0 {
-			h.runInTurn(l.members)
+			h.runInTurn(l)
 		} else {
-			h.run(l.members)
+			h.run(l)
 		}
 	}()
 	return l

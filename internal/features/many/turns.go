@@ -48,7 +48,8 @@ func (m *member[In]) maySnooze() bool {
 
 // runInTurn is run after a wait for a turn. If no turn comes, the jobs are snoozed. If one of them may
 // not be snoozed, they all wait longer, and then start without a turn.
-func (h *Handler[In]) runInTurn(members []*member[In]) {
+func (h *Handler[In]) runInTurn(l *list[In]) {
+	members := l.members
 	wait, maySnooze := time.Duration(math.MaxInt64), true
 	for _, m := range members {
 		wait = min(wait, longestWait(m.claim)-time.Since(m.began))
@@ -57,8 +58,12 @@ func (h *Handler[In]) runInTurn(members []*member[In]) {
 	if maySnooze {
 		wait = min(wait, turnWait)
 	}
-	ctx, release := contextOf(context.Background(), members)
+	ctx, onEnd, release := contextOf(context.Background(), members)
 	defer release()
+	for _, m := range members {
+		stop := context.AfterFunc(m.ctx, func() { onEnd(m.ctx) })
+		defer stop()
+	}
 	if h.takeTurn(ctx, members[0].claim, wait) {
 		context.AfterFunc(ctx, func() { <-h.turns }) // when the call returns, or at its timeout if it hangs
 	} else if maySnooze {
@@ -69,7 +74,7 @@ func (h *Handler[In]) runInTurn(members []*member[In]) {
 		}
 		return
 	}
-	h.run(members)
+	h.run(l)
 }
 
 // takeTurn gives up when the wait or ctx is over, or the node drains or stops.

@@ -72,6 +72,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -284,6 +285,14 @@ func (b *bench) round(ctx context.Context, m definition, n int) (found []outcome
 			return nil, err
 		}
 		defer (*one.client).Close()
+	}
+	// The measure memory divides by the number of its jobs, so it needs a queue without others.
+	if b.o.Aged && b.other == nil && m.Name != "memory" {
+		stop, err := aged.Prepare(ctx, b.rdb, b.o.Prefix, r.queues()...)
+		if err != nil {
+			return nil, err
+		}
+		defer stop()
 	}
 	if found, err = m.run(ctx, r); err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // other errors follow from it

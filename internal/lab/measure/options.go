@@ -39,6 +39,7 @@ type Options struct {
 	Far       int `json:"far"`       // jobs due in a year, besides, in lateness; default 500,000, negative: none
 
 	Unique bool `json:"unique"` // each job without a delay has a unique key of its own
+	Aged   bool `json:"-"`      // the queues of Kelpie have worked for an hour: see package aged
 
 	Spread    time.Duration `json:"spread_ns"`    // over which the due times of lateness lie; default 5 s
 	Watch     time.Duration `json:"watch_ns"`     // how long idle and trickle measure; default 10 s, in which a node does all its periodic work

@@ -130,6 +130,15 @@ func reset(ctx context.Context, three *machines.Three, slowReplica time.Duration
 }
 
 func (h *hosts) kelpieTrial(ctx context.Context, version checkout, c benchCase, redis string) (figures, error) {
+	prepared := h.newFile()
+	age, err := h.start(h.app, nil, version.age, "-address", redis, "-queue", "q0", "-out", prepared)
+	if err != nil {
+		return nil, err
+	}
+	defer age.Kill()
+	if _, err := awaitFigures(ctx, age, prepared); err != nil {
+		return nil, err
+	}
 	args := append(c.loadArgs(), "-address", redis)
 	if c.trial != serveTrial {
 		return h.trial(ctx, version.load, args)

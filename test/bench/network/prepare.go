@@ -26,6 +26,7 @@ type checkout struct {
 	label  string
 	kelpie string // path of the program that runs the three machines
 	load   string // path of the program
+	age    string // path of the program that prepares the first queue
 	worker string // path of the TypeScript worker; "": there is none
 
 	isPlain bool // its machines have no TLS
@@ -114,9 +115,11 @@ func (b *bench) build(ctx context.Context, root, dir, to string) (c checkout, er
 	}
 	module, modFile := filepath.Join(root, "test/bench"), filepath.Join(to, "go.mod")
 	c.load, c.kelpie = filepath.Join(to, "load"), filepath.Join(to, "kelpie")
+	c.age = filepath.Join(to, "age")
 	for _, command := range [][]string{
 		{"mkdir", "-p", to},
 		{"go", "build", "-C", dir, "-o", c.kelpie, "./cmd/kelpie"},
+		{"go", "build", "-o", c.age, "./age"},
 		{"cp", "go.mod", "go.sum", to},
 		{"go", "mod", "edit", "-replace", "github.com/kelpiehq/kelpie=" + dir, modFile},
 		{"go", "build", "-mod=mod", "-modfile", modFile, "-buildvcs=false", "-o", c.load, "./network/load"},

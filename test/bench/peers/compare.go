@@ -119,7 +119,7 @@ type peer struct {
 
 func describePeers(names []string) (all []peer) {
 	modules := map[string]string{"asynq": "github.com/hibiken/asynq", "river": "github.com/riverqueue/river"}
-	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound", "outbox: one relay with its defaults, on River's PostgreSQL and pool", "rows: HandleMany with Size 1,000; single: Handle"}, "asynq": asynqSettings, "river": riverSettings}
+	settings := map[string][]string{"kelpie": {"as in kelpie bench, on queues that have worked for an hour", "bare: only the commands that its promises need, as a lower bound", "outbox: one relay with its defaults, on River's PostgreSQL and pool", "rows: HandleMany with Size 1,000; single: Handle"}, "asynq": asynqSettings, "river": riverSettings}
 	for _, name := range names {
 		p := peer{Name: name, Version: "this tree", Settings: settings[name]}
 		if info, ok := debug.ReadBuildInfo(); ok && name != "kelpie" {
@@ -222,12 +222,18 @@ func (c comparison) run(ctx context.Context, o options, redis, label string, sto
 	if err != nil {
 		return nil, err
 	}
+	if outbox, isOutbox := system.(*outboxSystem); isOutbox {
+		if err := outbox.age(ctx); err != nil {
+			return nil, errors.Join(err, closeSystem())
+		}
+	}
 	text, err := json.Marshal(who)
 	if err != nil {
 		return nil, errors.Join(err, closeSystem())
 	}
 	m := c.options
 	m.Redis, m.System, m.Measures, m.Runs, m.Args = redis, system, []string{c.measure}, 1, []string{workerArgument, string(text)}
+	m.Aged = true
 	m.Jobs, m.Samples, m.Far, m.Watch = o.sizes.Jobs, o.sizes.Samples, o.sizes.Far, o.sizes.Watch
 	if m.Program, err = os.Executable(); err != nil {
 		return nil, errors.Join(err, closeSystem())

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/lab/callcount"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -44,6 +45,17 @@ func (c *fleetCase) run(ctx context.Context, address, label string, watch time.D
 	}
 	r := &fleetRun{fleetCase: c, redis: redis.NewClient(&redis.Options{Addr: o.Addr}), due: map[uint64]time.Time{}}
 	defer func() { err = errors.Join(err, r.redis.FlushAll(context.WithoutCancel(ctx)).Err(), r.redis.Close()) }()
+	if label == "kelpie" {
+		queues := c.queueNames()
+		if c.limit > 0 { // the running jobs would use up the limit of the first queue
+			queues = queues[1:]
+		}
+		stopAging, err := aged.Prepare(ctx, r.redis, "kelpie", queues...)
+		if err != nil {
+			return err
+		}
+		defer stopAging()
+	}
 	if r.counter, err = callcount.Start(o.Addr, c.rtt); err != nil {
 		return err
 	}

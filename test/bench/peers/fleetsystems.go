@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/hibiken/asynq"
@@ -85,13 +86,17 @@ func (k *kelpieFleet) runNode(ctx context.Context, number int, handle func([]byt
 	return n.Run(ctx)
 }
 
+// agedSessions counts the session that holds the running jobs of the prepared queues.
+const agedSessions = 1
+
 func (k *kelpieFleet) started(ctx context.Context) int {
 	s := k.client.Store()
-	return int(s.Redis.ZCard(ctx, s.Keys.Shared("sessions")).Val())
+	return int(s.Redis.ZCard(ctx, s.Keys.Shared("sessions")).Val()) - agedSessions
 }
 
 func (k *kelpieFleet) isComplete(ctx context.Context) bool {
-	nodes, _ := k.client.Nodes(ctx) // the caller asks again
+	nodes, _ := k.client.Nodes(ctx)                                                         // the caller asks again
+	nodes = slices.DeleteFunc(nodes, func(n queue.NodeInfo) bool { return n.Workers == 0 }) // the aged session
 	for _, n := range nodes {
 		if k.gossip && n.KnownMembers() < k.nodes {
 			return false

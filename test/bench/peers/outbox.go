@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -38,6 +39,8 @@ type outboxSystem struct {
 	pool   *pgxpool.Pool
 	rdb    *redis.Client
 	client *queue.Client
+
+	stopAging func() // nil in the process of the workers
 }
 
 func openOutbox(ctx context.Context, c contender) (measure.System, func() error, error) {
@@ -53,7 +56,29 @@ func openOutbox(ctx context.Context, c contender) (measure.System, func() error,
 	if err != nil {
 		return nil, nil, errors.Join(err, client.Close(), rdb.Close())
 	}
-	return &outboxSystem{c, pool, rdb, client}, func() error { pool.Close(); return errors.Join(client.Close(), rdb.Close()) }, nil
+	o := &outboxSystem{contender: c, pool: pool, rdb: rdb, client: client}
+	return o, o.close, nil
+}
+
+func (o *outboxSystem) close() (err error) {
+	if o.stopAging != nil {
+		o.stopAging()
+		err = o.rdb.FlushAll(context.Background()).Err()
+	}
+	o.pool.Close()
+	return errors.Join(err, o.client.Close(), o.rdb.Close())
+}
+
+// age empties Redis, which belongs to this program, and prepares a queue that has worked for an hour.
+func (o *outboxSystem) age(ctx context.Context) (err error) {
+	if o.stopAging != nil {
+		o.stopAging()
+	}
+	if err := o.rdb.FlushAll(ctx).Err(); err != nil {
+		return err
+	}
+	o.stopAging, err = aged.Prepare(context.WithoutCancel(ctx), o.rdb, "kelpie", queue.DefaultQueue)
+	return err
 }
 
 func (o *outboxSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
@@ -96,15 +121,15 @@ func (o *outboxSystem) Unfinished(ctx context.Context) (rows int, err error) {
 		return 0, err
 	}
 	q, err := o.client.Queue(ctx, queue.DefaultQueue)
-	return rows + int(q.Waiting+q.Delayed+q.Active), err
+	return rows + int(q.Waiting+q.Delayed+q.Active) - aged.Running, err
 }
 
-// Clear empties the tables as that of River does, and removes Kelpie's keys.
+// Clear empties the tables as River's Clear does, and prepares Kelpie's queue anew.
 func (o *outboxSystem) Clear(ctx context.Context) error {
 	if _, err := o.pool.Exec(ctx, "TRUNCATE kelpie_outbox, orders; ANALYZE kelpie_outbox"); err != nil {
 		return err
 	}
-	return o.rdb.FlushAll(ctx).Err() // the Redis is that of this program
+	return o.age(ctx)
 }
 
 // Usage reads the CPU time of PostgreSQL and Redis together.

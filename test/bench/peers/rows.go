@@ -58,7 +58,7 @@ func runRows(ctx context.Context, redisURL, postgresURL, label string, jobs int,
 	if err := r.prepare(ctx); err != nil {
 		return err
 	}
-	system, closeSystem, err := openRows(label, redisURL)
+	system, closeSystem, err := openRows(ctx, label, redisURL)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hibiken/asynq"
 
+	"github.com/kelpiehq/kelpie/internal/lab/aged"
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -31,7 +32,7 @@ type rowsSystem interface {
 }
 
 // openRows connects the system of a label to the Redis at address.
-func openRows(label, address string) (_ rowsSystem, closeSystem func() error, err error) {
+func openRows(ctx context.Context, label, address string) (_ rowsSystem, closeSystem func() error, err error) {
 	if label == "asynq" {
 		var system measure.System
 		if system, closeSystem, err = openAsynq(contender{Address: address}); err != nil {
@@ -47,7 +48,14 @@ func openRows(label, address string) (_ rowsSystem, closeSystem func() error, er
 	if err != nil {
 		return nil, nil, errors.Join(err, rdb.Close())
 	}
-	return kelpieRows{address, client, label == rowsSingle}, func() error { return errors.Join(client.Close(), rdb.Close()) }, nil
+	stopAging, err := aged.Prepare(ctx, rdb, "kelpie", queue.DefaultQueue)
+	if err != nil {
+		return nil, nil, errors.Join(err, client.Close(), rdb.Close())
+	}
+	return kelpieRows{address, client, label == rowsSingle}, func() error {
+		stopAging()
+		return errors.Join(client.Close(), rdb.Close())
+	}, nil
 }
 
 type kelpieRows struct {
@@ -89,7 +97,7 @@ func (k kelpieRows) work(ctx context.Context, r *rowsRun) error {
 
 func (k kelpieRows) Unfinished(ctx context.Context) (int, error) {
 	q, err := k.client.Queue(ctx, queue.DefaultQueue)
-	return int(q.Waiting + q.Delayed + q.Active), err
+	return int(q.Waiting+q.Delayed+q.Active) - aged.Running, err
 }
 
 type asynqRows struct{ *asynqSystem }

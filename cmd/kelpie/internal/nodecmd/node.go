@@ -130,6 +130,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		log.Warn().Str("file", f.UnreadableConfig).Msg("this user may not read the configuration file: it is ignored")
 	}
 	defer StartTraces(log)()
+	defer relaxCollector()()
 	reload := supervisor.Reloading(newReload(cmd, f, p, log))
 	ctx, release := DrainOnSignal(cmd.Context(), log, cli.IsTerminal(cmd.ErrOrStderr()), abort, reload)
 	defer release()
