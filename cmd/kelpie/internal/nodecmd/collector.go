@@ -6,12 +6,14 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"time"
 )
 
 // A node keeps only a few MB alive, and each job allocates about 3 kB. By default Go collects garbage
-// whenever the heap has doubled, which is then every 900 jobs, and takes a fifth of the node's time. So a
-// small heap may grow to five times its live size instead. A large heap, as with large payloads, keeps
-// the default, because there the same factor would cost hundreds of MB.
+// whenever the heap has doubled, which is then every 900 jobs, and takes a fifth of the node's time. So the
+// small heap of a busy node may grow to five times its live size instead. A large heap keeps the default,
+// because there the same factor would cost hundreds of MB. So does a node with few jobs, such as one with
+// large payloads: it would gain no speed for the memory.
 
 const (
 	defaultGCPercent = 100
@@ -19,34 +21,42 @@ const (
 
 	// smallHeap bounds the memory that the relaxed setting adds: three times this size.
 	smallHeap = 10 << 20
+
+	// busyRate is the allocations in a second that about 1,000 enqueues over HTTP cause.
+	busyRate = 100_000
 )
 
-// gcPercentFor returns the setting for a process in which the collector has found so many live bytes.
-func gcPercentFor(live uint64) int {
-	if live <= smallHeap {
+// heapReading is what the runtime reports after a collection.
+type heapReading struct {
+	at          time.Time
+	live        uint64 // bytes; by this size Go plans its next collection
+	allocations uint64 // since the start of the process
+}
+
+func readHeap() heapReading {
+	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}, {Name: "/gc/heap/allocs:objects"}}
+	metrics.Read(s)
+	return heapReading{time.Now(), s[0].Value.Uint64() + s[1].Value.Uint64() + s[2].Value.Uint64(), s[3].Value.Uint64()}
+}
+
+// gcPercentAfter returns the setting that suits the time between two collections.
+func gcPercentAfter(before, now heapReading) int {
+	isBusy := float64(now.allocations-before.allocations) >= busyRate*now.at.Sub(before.at).Seconds()
+	if isBusy && now.live <= smallHeap {
 		return relaxedGCPercent
 	}
 	return defaultGCPercent
 }
 
-// liveBytes returns the size by which Go plans its next collection.
-func liveBytes() (sum uint64) {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"}}
-	metrics.Read(samples)
-	for _, s := range samples {
-		sum += s.Value.Uint64()
-	}
-	return sum
-}
-
 // collector adjusts the setting after each collection.
 type collector struct {
 	mu        sync.Mutex
+	last      heapReading
 	percent   int
 	isStopped bool
 }
 
-// relaxCollector makes Go collect less often while the heap is small, until stop is called. It changes
+// relaxCollector makes Go collect less often while the heap is small and busy, until stop is called. It changes
 // nothing if the operator has set GOGC or GOMEMLIMIT.
 func relaxCollector() (stop func()) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
@@ -68,7 +78,9 @@ func (c *collector) adjust() {
 	if c.isStopped {
 		return
 	}
-	if percent := gcPercentFor(liveBytes()); percent != c.percent {
+	before := c.last
+	c.last = readHeap()
+	if percent := gcPercentAfter(before, c.last); percent != c.percent {
 		c.percent = percent
 		debug.SetGCPercent(percent) // it stops all goroutines for a moment, so it is called only for a change
 	}

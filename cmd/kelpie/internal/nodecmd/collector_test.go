@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"testing"
+	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
@@ -15,6 +16,18 @@ func gcPercent() int {
 	return int(sample[0].Value.Uint64())
 }
 
+var garbage **int
+
+func TestANodeWithFewJobsKeepsTheDefaultOfTheCollector(t *testing.T) {
+	before := heapReading{at: time.Unix(0, 0), allocations: 5_000_000}
+	for allocations, want := range map[uint64]int{2*busyRate - 1: defaultGCPercent, 2 * busyRate: relaxedGCPercent} {
+		now := heapReading{at: time.Unix(2, 0), live: smallHeap, allocations: before.allocations + allocations}
+		if got := gcPercentAfter(before, now); got != want {
+			t.Errorf("after %d allocations in 2 s: %d, want %d", allocations, got, want)
+		}
+	}
+}
+
 func TestTheCollectorRelaxesOnlyWhileTheHeapIsSmall(t *testing.T) {
 	t.Setenv("GOGC", "")
 	t.Setenv("GOMEMLIMIT", "")
@@ -22,6 +35,9 @@ func TestTheCollectorRelaxesOnlyWhileTheHeapIsSmall(t *testing.T) {
 	await := func(want int) {
 		t.Helper()
 		redistest.Eventually(t, "the setting follows the heap", func() bool {
+			for range 10 * busyRate {
+				garbage = new(*int)
+			}
 			runtime.GC()
 			return gcPercent() == want
 		})
