@@ -3,7 +3,9 @@ package session
 import (
 	"context"
 	"testing"
+	"time"
 
+	"github.com/kelpiehq/kelpie/node/internal/slots"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -26,4 +28,19 @@ func TestIdleQueueStaysIdle(t *testing.T) {
 	}
 	s.cancelAll(queue.ErrShutdown)
 	eventually(t, patience, "the handler ends", func() bool { return s.active() == 0 })
+}
+
+func TestAQueueWithAThousandSlotsKeepsTwoRequestsInFlight(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t).lone()
+	f := s.fetchers[0]
+	s.rtt.observe(50 * time.Microsecond)
+	// A busy start can make a near Redis look far, so that one request takes jobs ahead. That must not last.
+	f.ahead.gotSome, f.ahead.hasMore = true, true
+	for workers, want := range map[int]bool{999: false, 1000: true} {
+		f.pool.Resize(slots.Limits{Workers: workers, Queues: []slots.QueueLimits{{Name: f.queue, Weight: 1}}})
+		if got := f.state().Pipelined(); got != want {
+			t.Errorf("with %d slots: %v, want %v", workers, got, want)
+		}
+	}
 }

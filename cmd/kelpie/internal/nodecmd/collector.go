@@ -39,21 +39,26 @@ func readHeap() heapReading {
 	return heapReading{time.Now(), s[0].Value.Uint64() + s[1].Value.Uint64() + s[2].Value.Uint64(), s[3].Value.Uint64()}
 }
 
-// gcPercentAfter returns the setting that suits the time between two collections.
-func gcPercentAfter(before, now heapReading) int {
-	isBusy := float64(now.allocations-before.allocations) >= busyRate*now.at.Sub(before.at).Seconds()
-	if isBusy && now.live <= smallHeap {
-		return relaxedGCPercent
-	}
-	return defaultGCPercent
-}
-
 // collector adjusts the setting after each collection.
 type collector struct {
 	mu        sync.Mutex
-	last      heapReading
+	since     heapReading // the start of the time in which allocations are being counted
+	isBusy    bool
 	percent   int
 	isStopped bool
+}
+
+// percentAfter returns the setting that suits a new reading. Allocations are counted over at least a second,
+// so that the start of the process does not count as work.
+func (c *collector) percentAfter(now heapReading) int {
+	if seconds := now.at.Sub(c.since.at).Seconds(); seconds >= 1 {
+		c.isBusy = float64(now.allocations-c.since.allocations) >= busyRate*seconds
+		c.since = now
+	}
+	if c.isBusy && now.live <= smallHeap {
+		return relaxedGCPercent
+	}
+	return defaultGCPercent
 }
 
 // relaxCollector makes Go collect less often while the heap is small and busy, until stop is called. It changes
@@ -78,9 +83,7 @@ func (c *collector) adjust() {
 	if c.isStopped {
 		return
 	}
-	before := c.last
-	c.last = readHeap()
-	if percent := gcPercentAfter(before, c.last); percent != c.percent {
+	if percent := c.percentAfter(readHeap()); percent != c.percent {
 		c.percent = percent
 		debug.SetGCPercent(percent) // it stops all goroutines for a moment, so it is called only for a change
 	}

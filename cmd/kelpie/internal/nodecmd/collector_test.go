@@ -18,12 +18,19 @@ func gcPercent() int {
 
 var garbage **int
 
-func TestANodeWithFewJobsKeepsTheDefaultOfTheCollector(t *testing.T) {
-	before := heapReading{at: time.Unix(0, 0), allocations: 5_000_000}
-	for allocations, want := range map[uint64]int{2*busyRate - 1: defaultGCPercent, 2 * busyRate: relaxedGCPercent} {
-		now := heapReading{at: time.Unix(2, 0), live: smallHeap, allocations: before.allocations + allocations}
-		if got := gcPercentAfter(before, now); got != want {
-			t.Errorf("after %d allocations in 2 s: %d, want %d", allocations, got, want)
+func TestOnlyASecondOfWorkRelaxesTheCollector(t *testing.T) {
+	for name, tt := range map[string]struct {
+		after       time.Duration
+		allocations uint64
+		want        int
+	}{
+		"a busy node":            {2 * time.Second, 2 * busyRate, relaxedGCPercent},
+		"a node with few jobs":   {2 * time.Second, 2*busyRate - 1, defaultGCPercent},
+		"the start of a process": {100 * time.Millisecond, busyRate, defaultGCPercent},
+	} {
+		c := collector{since: heapReading{at: time.Unix(0, 0), allocations: 5000}}
+		if got := c.percentAfter(heapReading{c.since.at.Add(tt.after), smallHeap, 5000 + tt.allocations}); got != tt.want {
+			t.Errorf("%s: %d, want %d", name, got, tt.want)
 		}
 	}
 }
