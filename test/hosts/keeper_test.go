@@ -26,6 +26,8 @@ func (t *three) keeper(ctx context.Context) {
 	})
 	got := hosts[1].sh(ctx, "/usr/share/kelpie/kelpie-redis cli config get repl-diskless-sync-delay | xargs; ls /var/lib/kelpie-redis/dump.rdb 2>/dev/null || :")
 	t.holds("Redis is set up, and the keeper deletes the last copy", got == "repl-diskless-sync-delay 1", got)
+	got = hosts[1].sh(ctx, "/usr/share/kelpie/kelpie-redis cli config get hash-max-listpack-entries | xargs")
+	t.holds("Redis indexes its hashes", got == "hash-max-listpack-entries 32", got)
 
 	began = time.Now()
 	hosts[0].sh(ctx, "systemctl restart kelpie-redis")

@@ -37,10 +37,18 @@ func TestAQueueWithAThousandSlotsKeepsTwoRequestsInFlight(t *testing.T) {
 	s.rtt.observe(50 * time.Microsecond)
 	// A busy start can make a near Redis look far, so that one request takes jobs ahead. That must not last.
 	f.ahead.gotSome, f.ahead.hasMore = true, true
-	for workers, want := range map[int]bool{999: false, 1000: true} {
-		f.pool.Resize(slots.Limits{Workers: workers, Queues: []slots.QueueLimits{{Name: f.queue, Weight: 1}}})
-		if got := f.state().Pipelined(); got != want {
-			t.Errorf("with %d slots: %v, want %v", workers, got, want)
+	for name, tt := range map[string]struct {
+		workers, lastBatch int
+		want               bool
+	}{
+		"1,000 slots":                     {1000, maxClaims, true},
+		"fewer slots":                     {999, maxClaims, false},
+		"slow jobs, which end one by one": {1000, 10, false},
+	} {
+		f.pool.Resize(slots.Limits{Workers: tt.workers, Queues: []slots.QueueLimits{{Name: f.queue, Weight: 1}}})
+		f.lastBatch = tt.lastBatch
+		if got := f.state().Pipelined(); got != tt.want {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}
 }

@@ -91,6 +91,7 @@ func (f *fetcher) startJobs(r *request) {
 		return
 	}
 	reply, now := r.reply, time.Now()
+	f.lastBatch = len(r.reply.Claims)
 	claims := f.keepAhead(r, now)
 	f.pool.CommitSuspects(r.exchange.Suspects, claims)
 	kinds := make([]string, len(claims))
