@@ -10,7 +10,7 @@ import (
 )
 
 // Old output must not take the room of new jobs. Suppose that Redis uses 60 % of its memory, and that the
-// completed jobs of queue a expire tomorrow and those of queue b next week. The sweeper then deletes output
+// completed jobs of queue a expire tomorrow, and the jobs of queue b next week. The sweeper then deletes output
 // in queue a, and goes on with queue b only if that was not enough to get down to 50 %.
 
 // outputTask is what the auditor knows of the output in one queue.
