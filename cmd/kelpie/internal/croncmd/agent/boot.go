@@ -21,36 +21,46 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 
-// A line with @reboot has no schedule and no job, and needs no node. It may be a daemon, so the agent
-// never stops it and never waits for it.
+// This file starts the crontab entries with @reboot. Such an entry has no schedule and no job, and needs no
+// node. It may be a daemon, so the agent never terminates it, and does not wait for it at a stop.
+//
+// The agent must tell a boot from its own restart. For that, systemd or a container's entrypoint creates a boot
+// file at each boot. If the host boots at 06:00, the agent deletes that file and starts the entries. If the
+// agent is restarted at 09:00, it finds no boot file and starts nothing, while a daemon from 06:00 keeps
+// running.
 
 const (
 	bootFaultsFile = "faults.json"
 	bootLogSuffix  = ".log"
 
-	// The output of a line is cut to its last keptBootOutput bytes once it has passed maxBootOutput.
+	// Once the log file of an entry is larger than maxBootOutput, it is cut to its last keptBootOutput bytes.
 	maxBootOutput  = 512 << 10
 	keptBootOutput = 64 << 10
 )
 
-// boot has what the agent knows of the lines of this boot.
+// boot contains what the agent knows about the @reboot entries since the host's last boot.
 type boot struct {
 	mu     sync.Mutex
-	folder string // for their output and their faults; "" until it exists
+	folder string // contains their log files and their faults; "" until it exists
 	faults []bootFault
 }
 
-// bootFault lasts until the next boot, or until its crontab is edited.
+// bootFault says that a @reboot entry has failed or could not start. No later run can clear such a fault, so it
+// lasts until the next boot, or until the entry's crontab is edited.
 type bootFault struct {
 	File   string `json:"file"`
-	Digest string `json:"digest"` // of the crontab at the boot
+	Digest string `json:"digest"` // a hash of the crontab at the boot, to detect an edit
 	Text   string `json:"text"`
 }
 
 func digestOf(f files.File) string { return fmt.Sprintf("%.8x", sha256.Sum256(f.Text)) }
 
-// startBootLines starts the lines if it can delete the boot file. It deletes the file also if there are
-// no such lines, so that a line which comes later waits for the next boot.
+// startBootLines starts the @reboot entries if it can delete the boot file. If there is no boot file, the agent
+// has only restarted, and takes over the files of the previous agent. If the file cannot be deleted, the
+// entries become faults and do not start, because each restart of the agent would start them again.
+//
+// The boot file is deleted even if there are no such entries, so that an entry which is added later waits for
+// the next boot.
 func (a *Agent) startBootLines() {
 	folder := ""
 	if a.StateFile != "" {
@@ -62,7 +72,7 @@ func (a *Agent) startBootLines() {
 		return
 	}
 	if removal == nil && folder != "" {
-		_ = os.RemoveAll(folder) // what stays of the last boot only takes room
+		_ = os.RemoveAll(folder) // files of the previous boot that cannot be deleted only take up space
 	}
 	applied := a.applied.Load()
 	for _, f := range applied.look.Files {
@@ -79,14 +89,17 @@ func (a *Agent) startBootLines() {
 	}
 }
 
-// bootLinesOf returns the lines of a file that should start at a boot of this host, also the bad ones.
+// bootLinesOf returns the @reboot entries of the file f that are meant for this host. It includes bad entries,
+// so that the caller can report that they have not started.
 func (a *Agent) bootLinesOf(f files.File, all []table.Line) (found []table.Line) {
 	for _, l := range all {
 		switch isDue := l.State == table.AtBoot || l.State == table.Bad; {
 		case l.File != f.Path || !isDue:
 		case l.AtBoot && l.RunsOn(a.Host.Name):
 			found = append(found, l)
-		case l.Number == 0: // the whole file is refused, so the table lacks its lines
+		// l stands for a file that is refused as a whole, so all lacks the file's entries. Parse the file to
+		// see whether a @reboot entry is affected.
+		case l.Number == 0:
 			parsed, _ := crontab.Parse(f.Path, f.Text)
 			if slices.ContainsFunc(parsed, func(l crontab.Line) bool { return l.AtBoot && l.RunsOn(a.Host.Name) }) {
 				found = append(found, l)
@@ -96,6 +109,9 @@ func (a *Agent) bootLinesOf(f files.File, all []table.Line) (found []table.Line)
 	return found
 }
 
+// startBootLine starts one @reboot entry in the background. Its output goes to a log file, because a pipe would
+// break when the agent restarts. If the program ends while this agent runs, the agent mails the output, and
+// records a failure as a fault.
 func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 	log := a.Log.With().Str("line", l.Name).Logger()
 	p, err := program.New(l.Line, time.Now(), a.Host.PAM)
@@ -107,7 +123,7 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 		a.noteBootFault(folder, f, l, "has not started at the boot: "+err.Error())
 		return
 	}
-	go func() { // the start can wait for a home folder, which must not delay other lines
+	go func() { // the start can wait for a home folder that hangs, which must not delay other entries
 		defer out.Close()
 		wait, err := p.StartDetached(out)
 		if err == nil {
@@ -116,7 +132,7 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 		}
 		var printed output
 		printed.capture(func(w io.Writer) {
-			_, _ = io.Copy(w, io.NewSectionReader(out, 0, 2*maxBootOutput)) // what can be read is mailed
+			_, _ = io.Copy(w, io.NewSectionReader(out, 0, 2*maxBootOutput)) // after an error, use what was read
 		})
 		if err != nil {
 			a.noteBootFault(folder, f, l, strings.TrimSuffix(fmt.Sprintf("has failed (its output is in %s): %v: %s", out.Name(), err, printed.summary()), ": "))
@@ -129,6 +145,8 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 	}()
 }
 
+// noteBootFault records that a @reboot entry has failed or has not started, and wakes the syncer to report the
+// fault. It also saves the fault in a file, so that the fault survives a restart of the agent.
 func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what string) {
 	fault := bootFault{f.Path, digestOf(f), l.Place() + ": the @reboot line " + what + "; an edit of the file or the next boot ends this fault"}
 	a.Log.Error().Msg(fault.Text)
@@ -136,7 +154,7 @@ func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what st
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.faults = append(b.faults, fault)
-	text, _ := json.Marshal(b.faults) // plain fields
+	text, _ := json.Marshal(b.faults) // cannot fail for these plain fields
 	err := b.makeFolder(folder)
 	if err == nil {
 		err = machine.ReplaceFile(filepath.Join(b.folder, bootFaultsFile), string(text)+"\n", 0o600, func(*os.File) error { return nil })
@@ -147,7 +165,8 @@ func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what st
 	notify(a.changed)
 }
 
-// makeFolder uses a temporary folder if the agent has no folder for its state, or cannot write there. The caller holds mu.
+// makeFolder creates the folder for log files and faults at its first use. If wanted is "" or cannot be
+// created, it creates a temporary folder, so that the entries can still start. The caller holds b.mu.
 func (b *boot) makeFolder(wanted string) (err error) {
 	if b.folder != "" {
 		return nil
@@ -159,7 +178,8 @@ func (b *boot) makeFolder(wanted string) (err error) {
 	return err
 }
 
-// createLog returns a file to which each write appends, so that trim can shorten it while a program has it open.
+// createLog opens the log file of the entry name. The file is opened for appending, so that the program
+// continues at the new end after keepEnd has shortened the file.
 func (b *boot) createLog(folder, name string) (*os.File, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -169,7 +189,8 @@ func (b *boot) createLog(folder, name string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(b.folder, name+bootLogSuffix), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 }
 
-// resume takes over the files of an earlier agent of this boot. The results of its open runs stay unknown.
+// resume takes over the log files and the faults that an earlier agent has left since the same boot. The agent
+// cannot wait for programs that the earlier agent has started, so their results stay unknown.
 func (b *boot) resume(folder string) {
 	if _, err := os.Stat(folder); err != nil {
 		return
@@ -177,11 +198,12 @@ func (b *boot) resume(folder string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.folder = folder
-	text, _ := os.ReadFile(filepath.Join(folder, bootFaultsFile)) // it exists only after a fault
+	text, _ := os.ReadFile(filepath.Join(folder, bootFaultsFile)) // the file exists only after a fault
 	_ = json.Unmarshal(text, &b.faults)
 }
 
-// openFaults returns the faults whose crontabs have not changed since the boot.
+// openFaults returns the faults that still count, because their crontabs have not changed since the boot. now
+// contains the present crontabs.
 func (b *boot) openFaults(now []files.File) (all []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -193,7 +215,8 @@ func (b *boot) openFaults(now []files.File) (all []string) {
 	return all
 }
 
-// trimBootOutput keeps the output of daemons from filling the disk.
+// trimBootOutput checks the log files of the @reboot entries each second, and shortens any file above 512 KiB,
+// so that the output of a daemon cannot fill the disk.
 func (a *Agent) trimBootOutput() {
 	a.boot.mu.Lock()
 	folder := a.boot.folder
@@ -208,7 +231,9 @@ func (a *Agent) trimBootOutput() {
 	}
 }
 
-// keepEnd shortens a file in place, because a program still has it open. What it prints meanwhile is lost.
+// keepEnd cuts a log file of the given size down to its last 64 KiB. It rewrites the file in place, because a
+// program may still have the file open. Output that the program prints between the measurement of size and the
+// cut is lost.
 func keepEnd(path string, size int64) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND, 0)
 	if err != nil {

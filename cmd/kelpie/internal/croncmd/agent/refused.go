@@ -7,13 +7,18 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
 )
 
-// A sync sets all schedules of a host or none. So that one line, such as one whose name is taken, does not
-// stop the others, the agent finds the refused lines with dry runs, and then syncs without them.
+// This file finds the crontab entries for which the nodes refuse a sync. A sync sets all schedules of a host or
+// none, so one bad entry would otherwise keep all other entries from being synced.
+//
+// Suppose that an operator adds eight entries at 10:00, and another app already owns the name of one of their
+// schedules. The sync is refused. The agent repeats it as dry runs, and halves the refused part each time: four
+// entries, two, one. It then syncs the other seven entries, and reports the eighth as a fault.
 
-// maxRefused ends the search. If so many lines are refused, the cause is probably one of the whole host.
+// maxRefused ends the search. If more entries than this are refused, the cause probably concerns the whole
+// host.
 const maxRefused = 20
 
-// refusedLine is a line whose schedule the nodes do not accept.
+// refusedLine is an entry whose schedule the nodes do not accept.
 type refusedLine struct {
 	table.Line
 	cause error
@@ -23,10 +28,11 @@ func (l refusedLine) fault() string {
 	return fmt.Sprintf("%s: its schedule is refused: %v", l.Place(), l.cause)
 }
 
-// findRefused follows a sync of the lines own that was refused with the error cause. It returns cause
-// if no single lines are to blame.
+// findRefused returns the entries to blame after the nodes have refused a sync of own with the error cause. It
+// finds them by bisection with dry runs. It returns the error cause if no single entries are to blame, or too
+// many.
 func (s *syncer) findRefused(own []table.Line, revision string, cause error) (refused []refusedLine, _ error) {
-	var added []string
+	var added []string // the schedules that the accepted dry runs would create
 	var search func(some []table.Line) error
 	search = func(some []table.Line) error {
 		answer, err := s.put(s.hostApp(), syncRequest{Revision: revision, Schedules: schedulesOf(some), Force: true, DryRun: true, RemoveOnly: []string{}})
@@ -45,6 +51,7 @@ func (s *syncer) findRefused(own []table.Line, revision string, cause error) (re
 		}
 		return search(some[len(some)/2:])
 	}
+	// Try an empty sync first. If even that is refused, as for a token without the right, no entry is to blame.
 	for _, some := range [][]table.Line{nil, own} {
 		if err := search(some); err != nil {
 			return nil, err
@@ -53,7 +60,9 @@ func (s *syncer) findRefused(own []table.Line, revision string, cause error) (re
 	if refused != nil {
 		return refused, nil
 	}
-	for _, l := range own { // a dry run does not meet the limit of the namespace, which only new schedules can exceed
+	// Every dry run was accepted. A dry run does not check the namespace's limit on the number of schedules, so
+	// that limit is the likely cause. Only new schedules can exceed it, so blame those.
+	for _, l := range own {
 		if slices.Contains(added, l.Schedule) {
 			refused = append(refused, refusedLine{l, cause})
 		}

@@ -7,17 +7,30 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
 )
 
-// Release 1.8 could put a password into the name of a line. Such a line has another name now, and this
-// file moves it from its former schedule to the new one. The agent sends a former name in its polls only
-// if the nodes already have that name, because operators can see what a worker polls for.
+// This file renames schedules after an upgrade from release 1.8. That release could put a password into the
+// default name of a crontab entry. Such an entry gets another name, so its former schedule must be replaced
+// without losing a pause, and without losing or repeating a tick.
+//
+// For example, the command "PGPASSWORD=x pg_dump" in the file shop had the name shop.PGPASSWORD-x-HASH, and
+// gets the name shop.pg_dump-HASH. Suppose that the agent is upgraded at 01:00:30, while the job for 01:00
+// waits under the former name. The agent replaces the schedule, and also polls for the former name for a while,
+// so that job still runs.
+//
+// The agent polls for a former name only if the nodes already know that name, because operators can see what a
+// worker polls for, and the name may contain the password.
 
-// rename replaces the former schedules that the nodes still have. Each line gets a sync of its own, because
-// a node carries the pause of a removed schedule over to each new schedule that has the same times.
+// rename replaces the former schedules that the nodes still store for the entries in own. If it finds any, it
+// forces r, the sync of the whole host that follows.
+//
+// Each entry is renamed by a sync of its own. A node carries the pause of a removed schedule over to every new
+// schedule of the same file with the same times, so one sync for all entries could pause a neighbor.
 func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 	own = slices.DeleteFunc(slices.Clone(own), func(l table.Line) bool { return l.FormerName == "" })
 	if len(own) == 0 {
 		return nil
 	}
+	// Find out which of the former and new schedules exist: a dry run that removes them lists those that it
+	// finds.
 	probe := syncRequest{Revision: r.Revision, Schedules: []schedule{}, Force: true, DryRun: true}
 	for _, l := range own {
 		probe.RemoveOnly = append(probe.RemoveOnly, l.FormerSchedule(), l.Schedule)
@@ -35,7 +48,9 @@ func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 		}
 		s.pollForFormerName(l, l.Expires+s.times.resync)
 		if isStored {
-			r.Force, s.isForced = true, true // the next sync has this revision too, but other schedules
+			// The host's sync has the same revision as the rename but other schedules, so it must be forced.
+			r.Force = true
+			s.isForced = true
 			err := s.replaceFormer(l, r.Revision, slices.Contains(stored.Removed, l.Schedule))
 			if isRefusal(err) { // the sync of the whole host meets the same refusal, and reports it
 				continue
@@ -49,11 +64,15 @@ func (s *syncer) rename(own []table.Line, r *syncRequest) error {
 	return nil
 }
 
-// replaceFormer adds the schedule of a line, and removes its former schedule in the same step.
+// replaceFormer adds the new schedule of an entry and removes its former schedule in one sync, so that only one
+// of them fires, and the node carries a pause over.
 //
-// hasLeftover says that the new schedule exists already, because the agent was rolled back to 1.8 in between.
-// The former schedule has been the real one since then, so its pause counts, and it has had the ticks for
-// which jobs of the leftover wait. The nodes remember the pause of a removed schedule, so that counts too.
+// hasLeftover is true if the new schedule exists already, because the agent was upgraded before and then rolled
+// back to 1.8. Since the rollback the former schedule has run the entry, and jobs have piled up for the
+// leftover. replaceFormer then removes the leftover first, so that the schedule is added anew and inherits the
+// pause of the former schedule. A pause of the leftover survives too, because the nodes remember the pause of a
+// removed schedule. replaceFormer also records the time, so that the jobs which have piled up start nothing
+// (see isLeftover).
 func (s *syncer) replaceFormer(l table.Line, revision string, hasLeftover bool) error {
 	awaitClearMinute(s.ctx)
 	r := syncRequest{Revision: revision, Schedules: []schedule{}, Force: true, RemoveOnly: []string{l.Schedule}}
@@ -68,23 +87,28 @@ func (s *syncer) replaceFormer(l table.Line, revision string, hasLeftover bool) 
 	return err
 }
 
-// awaitsRename reports that the agent does not know yet whether jobs with the new name of a line are leftovers.
+// awaitsRename reports whether the agent must not poll for the new name of a renamed entry yet. Until rename
+// has run, the agent cannot tell whether jobs with that name are leftovers, which would repeat old ticks. The
+// wait ends 20 s after the agent's start at the latest.
 func (a *Agent) awaitsRename(l table.Line) bool {
 	return l.FormerName != "" && !a.hasRenamed.Load() && time.Since(a.born) < a.times.withoutID
 }
 
-// isLeftover reports a job for a tick that the former schedule of its line has had too.
+// isLeftover reports whether the sweeper has created the job for a leftover schedule (see replaceFormer). The
+// former schedule of the entry has fired the same tick, so this job must not start a run.
 func (j *leased) isLeftover() (isLeftover bool) {
 	j.update(func() { isLeftover = j.isOfSweeper() && j.DueAt.Before(j.leftoverUntil[j.Kind]) })
 	return isLeftover
 }
 
-// pollForFormerName lets the agent take the jobs that the former schedule of a line has made.
+// pollForFormerName makes the agent poll for the former name of an entry for the time d, so that the jobs which
+// the former schedule has already created still run.
 func (a *Agent) pollForFormerName(l table.Line, d time.Duration) {
 	a.update(func() { a.formerUntil[l.FormerName] = time.Now().Add(d) })
 }
 
-// isJobOf reports that the schedule of a line has made the job, under its present or its former name.
+// isJobOf reports whether the entry's own schedule has created the job. A job whose kind is the entry's former
+// name must come from the former schedule.
 func (j job) isJobOf(l table.Line) bool {
 	if j.Kind == l.Name {
 		return j.Schedule == l.Schedule
