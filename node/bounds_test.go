@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -266,7 +267,7 @@ func TestBlameAWorkerCountsAgainAfterItsPause(t *testing.T) {
 		wantCount := func(want int) {
 			t.Helper()
 			pass(12 * time.Second)
-			if got := testkit.Must(f.client.Store().WorkersOfKind(t.Context(), "default", "raw")); len(got) != want {
+			if got := testkit.Must(breakerstore.Of(f.client.Store()).WorkersOfKind(t.Context(), "default", "raw")); len(got) != want {
 				t.Errorf("the workers are %v, want %d", got, want)
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -97,13 +97,13 @@ func (w *waitJudge) judgeHolds(waiting []queue.Record) {
 	w.mu.Lock()
 	live := slices.DeleteFunc(slices.Clone(w.processes), func(p *takerProcess) bool { return p.life.Err() != nil })
 	w.mu.Unlock()
-	held, rows := map[hold]time.Time{}, map[string]store.Streaks{}
+	held, rows := map[hold]time.Time{}, map[string]breakerstore.Streaks{}
 	for _, j := range waiting {
 		if j.Group != "" && !w.isHead(j.ID) {
 			continue
 		}
 		if rows[j.Kind] == nil {
-			rows[j.Kind] = testkit.Must(w.client.Store().AllStreaks(w.t.Context(), j.Kind))
+			rows[j.Kind] = testkit.Must(breakerstore.Of(w.client.Store()).AllStreaks(w.t.Context(), j.Kind))
 		}
 		for _, p := range live {
 			for _, most := range boundsBeside(p, live, rows[j.Kind]) {
@@ -131,7 +131,7 @@ func (w *waitJudge) isHead(id string) bool {
 }
 
 // boundsBeside returns the bounds that hold for a due job beside a taker.
-func boundsBeside(p *takerProcess, live []*takerProcess, rows store.Streaks) []time.Duration {
+func boundsBeside(p *takerProcess, live []*takerProcess, rows breakerstore.Streaks) []time.Duration {
 	isDoubtful := func(p *takerProcess) bool {
 		own, shared := rows[p.id], rows[blame.Newcomers]
 		return own.IsDoubtful() || shared.DecidesFor(p.id)

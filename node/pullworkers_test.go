@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -142,8 +143,8 @@ func TestPullWorkersAreShownWithTheirJobs(t *testing.T) {
 		}
 		shows := func(jobs int) func() bool {
 			return func() bool {
-				got, _ := h.client.Store().Workers(t.Context(), "default")
-				return slices.EqualFunc(got, []store.Worker{{Name: "idle"}, {Name: name, Jobs: jobs}}, func(got, want store.Worker) bool {
+				got, _ := breakerstore.Of(h.client.Store()).Workers(t.Context(), "default")
+				return slices.EqualFunc(got, []breakerstore.Worker{{Name: "idle"}, {Name: name, Jobs: jobs}}, func(got, want breakerstore.Worker) bool {
 					return got.Name == want.Name && got.Jobs == want.Jobs && time.Since(got.LastCall).Abs() < time.Hour
 				})
 			}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -156,8 +157,8 @@ func TestAuditMendsOrphansAndStrays(t *testing.T) {
 		s.ok(s.rdb.HDel(s.ctx, s.key("jobs"), "gone-waiting", "gone-delayed", "gone-dead").Err())
 		s.ok(s.rdb.ZRem(s.ctx, s.key("waiting"), "high").Err())
 		s.ok(s.rdb.LRem(s.ctx, s.key("fifo"), 1, "stray").Err())
-		r, err := s.c.store.Audit(s.ctx, q, epoch)
-		if err != nil || r != (store.Repaired{Orphans: 3, Strays: 2}) {
+		r, err := sweepstore.Of(s.c.store).Audit(s.ctx, q, epoch)
+		if err != nil || r != (sweepstore.Repaired{Orphans: 3, Strays: 2}) {
 			t.Errorf("repaired %+v, %v", r, err)
 		}
 		if s.conserved() != 6 {
@@ -175,7 +176,7 @@ func TestAuditMendsOrphansAndStrays(t *testing.T) {
 			t.Errorf("totals %+v", got)
 		}
 		before := s.snapshot()
-		if r, err := s.c.store.Audit(s.ctx, q, epoch); err != nil || r != (store.Repaired{}) {
+		if r, err := sweepstore.Of(s.c.store).Audit(s.ctx, q, epoch); err != nil || r != (sweepstore.Repaired{}) {
 			t.Errorf("again: %+v, %v", r, err)
 		}
 		s.unchanged(before)
@@ -191,7 +192,7 @@ func TestHoldersAreAllThatMayClaimOrStillHold(t *testing.T) {
 		s.exchange(s.session("holds-1"), store.Fetch{})
 		s.ok(s.rdb.HSet(s.ctx, s.key("holders"), "holds", "gone 1").Err())
 		s.ok(s.rdb.Set(s.ctx, s.c.store.Keys.Of("odd", "active"), "", 0).Err())
-		got := s.c.store.Holders(s.ctx, []string{q, "odd", "nobody"})
+		got := sweepstore.Of(s.c.store).Holders(s.ctx, []string{q, "odd", "nobody"})
 		slices.Sort(got[0].Sessions)
 		if fmt.Sprint(got[0].Sessions) != "[holds holds-1 idle]" || got[0].Err != nil {
 			t.Errorf("holders %v", got[0])

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -69,10 +70,10 @@ func TestACondemnedSessionNeverComesBack(t *testing.T) {
 		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1", Info: []byte(`{}`)}); !errors.Is(err, ErrGone) {
 			t.Errorf("its next beat: %v", err)
 		}
-		if got, _, err := s.c.store.Sessions(s.ctx); len(got) != 0 || err != nil || s.rdb.HLen(s.ctx, s.c.store.Keys.Shared("nodes")).Val() != 0 {
+		if got, _, err := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 0 || err != nil || s.rdb.HLen(s.ctx, s.c.store.Keys.Shared("nodes")).Val() != 0 {
 			t.Errorf("sessions %v, %v", got, err)
 		}
-		if _, got, err := s.c.store.Sessions(s.ctx); got["web-1"] != s.now.UnixMilli() || err != nil {
+		if _, got, err := sweepstore.Of(s.c.store).Sessions(s.ctx); got["web-1"] != s.now.UnixMilli() || err != nil {
 			t.Errorf("condemned %v, %v", got, err)
 		}
 	})
@@ -107,7 +108,7 @@ func TestByeCondemnsTheSessionItself(t *testing.T) {
 		if _, err := s.c.store.Heartbeat(s.ctx, store.Heartbeat{Session: "web-1"}); !errors.Is(err, ErrGone) {
 			t.Errorf("after bye: %v", err)
 		}
-		if _, got, _ := s.c.store.Sessions(s.ctx); len(got) != 1 {
+		if _, got, _ := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 1 {
 			t.Errorf("condemned %v: the sweeper looks there for what it might still hold", got)
 		}
 	})
@@ -129,12 +130,12 @@ func TestCondemnedOfADayAgoAreForgottenWithTheNextOne(t *testing.T) {
 			do(by + "-old-1")
 			s.pass(24*time.Hour - time.Millisecond)
 			do(by + "-young-1")
-			if _, got, _ := s.c.store.Sessions(s.ctx); len(got) != 2 {
+			if _, got, _ := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 2 {
 				t.Errorf("%s: condemned %v a millisecond early", by, got)
 			}
 			s.pass(time.Millisecond)
 			do(by + "-new-1")
-			if _, got, _ := s.c.store.Sessions(s.ctx); len(got) != 2 || got[by+"-old-1"] != 0 {
+			if _, got, _ := sweepstore.Of(s.c.store).Sessions(s.ctx); len(got) != 2 || got[by+"-old-1"] != 0 {
 				t.Errorf("%s: condemned %v after a day", by, got)
 			}
 		}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"fmt"
@@ -83,7 +84,7 @@ func TestSetsOfAnySizeAreWorkedOffInSteps(t *testing.T) {
 				"reclaim": {Active, func() { s.reclaim(epoch, "dead-1") }, Waiting},
 				"trim": {Completed, func() {
 					for range size / 100 {
-						_, err := s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{})
+						_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 						s.ok(err)
 					}
 				}, ""},

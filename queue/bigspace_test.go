@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"fmt"
@@ -249,7 +250,7 @@ func (b *bigSpace) acts() map[string]func(i int) {
 		},
 		"repair": func(i int) {
 			b.ok(b.rdb.ZAdd(b.ctx, b.key("dead"), redis.Z{Score: 1, Member: fmt.Sprint("orphan-", i)}).Err())
-			_, err := b.c.store.Audit(b.ctx, q, b.sweeps)
+			_, err := sweepstore.Of(b.c.store).Audit(b.ctx, q, b.sweeps)
 			b.ok(err)
 		},
 		"cancel": func(int) {
@@ -300,7 +301,7 @@ func (b *bigSpace) lose(int) {
 		ids = append(ids, c.ID)
 	}
 	for _, some := range [][]string{nil, ids} {
-		_, err := b.c.store.Reclaim(b.ctx, q, b.sweeps, lost.name, lost.name, some)
+		_, err := sweepstore.Of(b.c.store).Reclaim(b.ctx, q, b.sweeps, lost.name, lost.name, some)
 		b.ok(err)
 	}
 	_, err := b.c.store.Heartbeat(b.ctx, store.Heartbeat{Session: lost.name, Bye: true})

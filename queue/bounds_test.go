@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"bytes"
 	"fmt"
@@ -36,10 +37,10 @@ func TestAStepReadsABoundedNumberOfBytes(t *testing.T) {
 			s.claim(n, 1)
 			s.wantState(id, Active)
 		}
-		_, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", nil)
+		_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", nil)
 		s.ok(err)
 		calls := s.sent(func() {
-			if got, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", all); err != nil || got.Waiting != count {
+			if got, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", all); err != nil || got.Waiting != count {
 				t.Errorf("reclaimed %+v, %v", got, err)
 			}
 		})

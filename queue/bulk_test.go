@@ -2,6 +2,8 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"context"
@@ -77,7 +79,7 @@ func TestAFilterMeansWhatItSays(t *testing.T) {
 			count, err := s.c.Count(s.ctx, q, Dead, tt.f)
 			s.ok(err)
 			var got []string
-			tt.f.scope.Start, err = s.c.startOf(s.ctx, q, store.Scope{})
+			tt.f.scope.Start, err = s.c.startOf(s.ctx, q, bulkstore.Scope{})
 			s.ok(err)
 			for part, err := range s.c.walk(s.ctx, q, Dead, tt.f) {
 				s.ok(err)
@@ -211,7 +213,7 @@ func TestPurgeTakesWhatWasThereAndRemembersChosenIDs(t *testing.T) {
 			s.wantReserved(all[state], state, noon)
 		}
 		s.pass(store.KeepIDFor)
-		_, err := s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})
+		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		if left := s.conserved(); left != 4 {
 			t.Errorf("%d jobs are left, want 4", left)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // An operation on many jobs first walks through its states in their order. Jobs that move meanwhile
@@ -31,7 +32,7 @@ var formerStates = map[byte]State{'W': Waiting, 'D': Delayed, 'A': Active, 'X': 
 var bulkRefusals = map[string]map[byte]error{"retry": retryRefusals, "edit": editRefusals, "reschedule": rescheduleRefusals}
 
 // send acts on the jobs that are in one of the states. Of large jobs it looks only at the first ones.
-func (b bulk) send(ctx context.Context, states []State, ids []string) (step store.Ended, refused []Result, err error) {
+func (b bulk) send(ctx context.Context, states []State, ids []string) (step bulkstore.Ended, refused []Result, err error) {
 	var from []string
 	for _, s := range states {
 		from = append(from, string(s))
@@ -61,7 +62,7 @@ func (b bulk) send(ctx context.Context, states []State, ids []string) (step stor
 }
 
 // add counts a step, of which the jobs in refused have failed.
-func (p *Progress) add(step store.Ended, refused []Result) {
+func (p *Progress) add(step bulkstore.Ended, refused []Result) {
 	p.Looked += step.Looked
 	p.Done += int64(len(step.IDs))
 	p.Skipped += step.Looked - int64(len(step.IDs)+len(refused))
@@ -112,7 +113,7 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		// In each other state a group has one strict job at most.
 		ownsStrict := scope.Strict == nil && (b.state == Waiting || b.state == Delayed || b.state == Unfinished)
 		if ownsStrict {
-			scope.Strict = store.NewSetAside(r.states...)
+			scope.Strict = bulkstore.NewSetAside(r.states...)
 		}
 		r.adaptScope()
 		if r.run(ctx) && ownsStrict {
@@ -124,7 +125,7 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 // adaptScope prepares the scope for the operations that end no job.
 func (r *bulkRun) adaptScope() {
 	scope := &r.filter.scope
-	aside := cmp.Or(scope.Strict, store.NewSetAside())
+	aside := cmp.Or(scope.Strict, bulkstore.NewSetAside())
 	switch r.op {
 	case "edit": // it leaves no gap in a group
 		aside.Takes = func(Order, State) bool { return false }
@@ -132,13 +133,13 @@ func (r *bulkRun) adaptScope() {
 		r.willLookAgain = true
 	case "reschedule":
 		aside.Takes = func(o Order, s State) bool { return o != "" && s == Delayed }
-		aside.Sort = (*store.Store).InDueOrder
+		aside.Sort = bulkstore.Store.InDueOrder
 	}
 }
 
 // run deals with all jobs but the strict ones. It returns false if the iteration must stop.
 func (r *bulkRun) run(ctx context.Context) bool {
-	counted := r.filter.scope.Only.Exact() && slices.Contains(store.UnfinishedStates, r.states[0])
+	counted := r.filter.scope.Only.Exact() && slices.Contains(bulkstore.UnfinishedStates, r.states[0])
 	if counted {
 		r.filter = r.filter.lasting()
 	}
@@ -147,7 +148,7 @@ func (r *bulkRun) run(ctx context.Context) bool {
 		return ok && r.lookAgain(ctx)
 	}
 	r.willScan = false
-	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, store.UnfinishedStates, r.filter))) && r.lookAgain(ctx); !ok || !counted {
+	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, bulkstore.UnfinishedStates, r.filter))) && r.lookAgain(ctx); !ok || !counted {
 		return ok
 	}
 	return r.followDead(ctx)
@@ -203,7 +204,7 @@ func (r *bulkRun) pass(ctx context.Context, parts iter.Seq2[filtered, error]) bo
 	for part, err := range parts {
 		r.progress = r.progress.totals()
 		if err == nil {
-			r.progress.add(store.Ended{Looked: part.looked - int64(len(part.fit))}, part.failed)
+			r.progress.add(bulkstore.Ended{Looked: part.looked - int64(len(part.fit))}, part.failed)
 			err = r.change(ctx, r.choose(part))
 		}
 		if !r.yield(r.progress, store.Wrap(r.op, r.queue, "", err)) || err != nil {
@@ -227,10 +228,10 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 			return ids
 		case r.handled[id] || r.moved.has(id) || strict && scope.Strict.Groups[id] != "": // a job may be listed twice
 		case !scope.Only.Has(r.queue, r.states, id):
-			r.progress.add(store.Ended{Looked: 1}, nil)
+			r.progress.add(bulkstore.Ended{Looked: 1}, nil)
 		case !slices.Contains(r.from, part.state):
 			if scope.Only.Exact() || part.started[id] || r.willLookAgain {
-				r.record(store.Ended{Looked: 1, Left: []string{id}}, nil)
+				r.record(bulkstore.Ended{Looked: 1, Left: []string{id}}, nil)
 			}
 		case strict:
 			r.setAside(id, group)
@@ -267,7 +268,7 @@ func (r *bulkRun) change(ctx context.Context, ids []string) error {
 }
 
 // record adds a step to the progress, and sees to it that its jobs are not reported again.
-func (r *bulkRun) record(step store.Ended, refused []Result) {
+func (r *bulkRun) record(step bulkstore.Ended, refused []Result) {
 	if r.willLookAgain {
 		for _, id := range step.Left {
 			r.handled[id] = true

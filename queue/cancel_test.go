@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -99,7 +100,7 @@ func TestAChosenIDIsRememberedAfterACancel(t *testing.T) {
 			t.Errorf("enqueued again at once: %v", err)
 		}
 		s.pass(store.KeepIDFor)
-		_, err = s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})
+		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		s.adds("j")
 		s.wantState("j", Waiting)

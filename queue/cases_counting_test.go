@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -162,13 +163,13 @@ func TestAStaleListReclaimsNothingThatEnded(t *testing.T) {
 		s.add(JobOptions{ID: "retained", Retention: time.Hour})
 		claims := s.claim(n, 5)
 		var stale []string
-		for id, err := range s.c.store.HeldBy(s.ctx, q, "n-1") {
+		for id, err := range sweepstore.Of(s.c.store).HeldBy(s.ctx, q, "n-1") {
 			s.ok(err)
 			stale = append(stale, id)
 		}
 		s.settle(n, claims[0].Settle("n", nil), claims[1].Settle("n", errBroke), claims[2].Released(), claims[4].Settle("n", nil))
 		s.one(other) // "back" is another's now
-		r, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", stale)
+		r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", stale)
 		if err != nil || r.Jobs() != 1 || r.Waiting != 1 {
 			t.Errorf("reclaimed %+v, %v; want the one that is still held", r, err)
 		}
@@ -192,11 +193,11 @@ func TestNothingIsReclaimedBetweenClaimAndLease(t *testing.T) {
 		go func() {
 			moved := 0
 			for {
-				r, err := s.c.store.Audit(s.ctx, q, epoch)
+				r, err := sweepstore.Of(s.c.store).Audit(s.ctx, q, epoch)
 				if err != nil {
 					t.Error(err)
 				}
-				holders := s.c.store.Holders(s.ctx, []string{q})[0]
+				holders := sweepstore.Of(s.c.store).Holders(s.ctx, []string{q})[0]
 				if holders.Err != nil {
 					t.Error(holders.Err)
 				}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -30,7 +31,7 @@ func TestThePromoterDiesInTheMiddle(t *testing.T) {
 		for s.promote(second).Moved > 0 {
 		}
 		fenced := (*store.FencedError)(nil)
-		if _, err := s.c.store.Promote(s.ctx, q, first); !errors.As(err, &fenced) {
+		if _, err := sweepstore.Of(s.c.store).Promote(s.ctx, q, first); !errors.As(err, &fenced) {
 			t.Errorf("the first one wakes up: %v", err)
 		}
 		if n := len(s.members("waiting")); n != count+1 {
@@ -104,9 +105,9 @@ func TestHouseKeepingTakesNoLateArrival(t *testing.T) {
 			defer close(swept)
 			for {
 				for _, name := range queues {
-					_, _ = s.c.store.Trim(s.ctx, name, epoch, store.TrimCursor{})
-					_, _ = s.c.store.Promote(s.ctx, name, epoch)
-					if r, err := s.c.store.Audit(s.ctx, name, epoch); err != nil || r != (store.Repaired{}) {
+					_, _ = sweepstore.Of(s.c.store).Trim(s.ctx, name, epoch, sweepstore.TrimCursor{})
+					_, _ = sweepstore.Of(s.c.store).Promote(s.ctx, name, epoch)
+					if r, err := sweepstore.Of(s.c.store).Audit(s.ctx, name, epoch); err != nil || r != (sweepstore.Repaired{}) {
 						t.Errorf("audit: %+v, %v", r, err)
 					}
 				}
@@ -218,7 +219,7 @@ func TestAnIDWithoutABodyStopsNobody(t *testing.T) {
 				t.Errorf("revive %s: %v", id, err)
 			}
 		}
-		if _, err := s.c.store.Audit(s.ctx, q, epoch); err != nil {
+		if _, err := sweepstore.Of(s.c.store).Audit(s.ctx, q, epoch); err != nil {
 			t.Fatal(err)
 		}
 		if s.conserved() != 3 || s.rdb.HLen(s.ctx, s.key("tries")).Val() != 0 {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -99,7 +100,7 @@ func TestAGoneSessionSettlesAndNeverClaims(t *testing.T) {
 		n, epoch := s.session("n-1"), s.epoch("n-2")
 		s.adds("a", "b", "c")
 		got := s.claim(n, 2)
-		if r, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", nil); err != nil || r.Jobs() != 0 {
+		if r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", nil); err != nil || r.Jobs() != 0 {
 			t.Fatalf("the mark alone: %+v, %v", r, err)
 		}
 		x := s.exchange(n, store.Fetch{Settle: []*store.Result{got[0].Settle("n", nil)}, Want: 5})

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Count returns how many jobs in a state match a filter, at most Filter.Limit. The state may be
@@ -42,7 +43,7 @@ func (f *Filter) room(n int64) int64 {
 func (c *Client) countAll(ctx context.Context, queue string, s State, f Filter, sizes map[State]int64) (n int64, err error) {
 	all := map[State]int64{}
 	if s == Unfinished {
-		all, err = c.store.UnfinishedSizes(ctx, queue)
+		all, err = bulkstore.Of(c.store).UnfinishedSizes(ctx, queue)
 	} else {
 		all[s], err = c.size(ctx, queue, s)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // week is how long a dead job is young.
@@ -34,7 +35,7 @@ func (s *space) failAll(n *store.Session) (dead []string) {
 func (s *space) trimDead(epoch int64) (dropped, young, calls int) {
 	s.t.Helper()
 	for more := true; more; calls++ {
-		got, err := s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{})
+		got, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 		if s.ok(err); calls > 50 {
 			s.t.Fatalf("the trims do not end: %+v", got)
 		}
@@ -156,7 +157,7 @@ func TestAQueueOfCrontabLinesKeepsAThousandDeadRuns(t *testing.T) {
 			}
 		}
 		s.pass(time.Millisecond)
-		got, err := s.c.store.Trim(s.ctx, lines, epoch, store.TrimCursor{})
+		got, err := sweepstore.Of(s.c.store).Trim(s.ctx, lines, epoch, sweepstore.TrimCursor{})
 		s.ok(err)
 		if len(got.Dropped) != 3 {
 			t.Errorf("%d runs were dropped, want 3", len(got.Dropped))

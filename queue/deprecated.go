@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // Deprecated: the protocol between nodes and Redis may change with any release.
@@ -13,20 +14,20 @@ type (
 	Beat        = store.Heartbeat
 	Beats       = store.HeartbeatReply
 	Condemned   = store.MarkDeadResult
-	Due         = store.Due
+	Due         = sweepstore.Due
 	Exchange    = store.Fetch
 	Exchanged   = store.FetchReply
 	FencedError = store.FencedError
-	Holders     = store.Holders
+	Holders     = sweepstore.Holders
 	LogEntry    = store.LogEntry
 	LogMove     = store.LogMove
-	Promoted    = store.Promoted
-	Reclaimed   = store.Reclaimed
-	Repaired    = store.Repaired
+	Promoted    = sweepstore.Promoted
+	Reclaimed   = sweepstore.Reclaimed
+	Repaired    = sweepstore.Repaired
 	Settlement  = store.Result
-	Soundness   = store.CountCheck
-	TrimCursor  = store.TrimCursor
-	Trimmed     = store.Trimmed
+	Soundness   = sweepstore.CountCheck
+	TrimCursor  = sweepstore.TrimCursor
+	Trimmed     = sweepstore.Trimmed
 	Verb        = store.Outcome
 	Verdict     = store.Ack
 )
@@ -40,8 +41,8 @@ const (
 	MaxDead      = store.MaxDead
 	MaxSettle    = store.MaxSettle
 	Overrun      = store.Overrun
-	PromoteBatch = store.PromoteBatch
-	ReclaimBatch = store.ReclaimBatch
+	PromoteBatch = sweepstore.PromoteBatch
+	ReclaimBatch = sweepstore.ReclaimBatch
 	Settled      = store.AckSettled
 	Stale        = store.AckStale
 	VerbComplete = store.OutcomeComplete
@@ -79,27 +80,27 @@ func (s *Session) Poll(ctx context.Context, on *Client, queue string, x Exchange
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Holders(ctx context.Context, queues []string) []Holders {
-	return c.store.Holders(ctx, queues)
+	return sweepstore.Of(c.store).Holders(ctx, queues)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Sessions(ctx context.Context) (live map[string]int64, condemned map[string]int64, err error) {
-	return c.store.Sessions(ctx)
+	return sweepstore.Of(c.store).Sessions(ctx)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Roster(ctx context.Context) (queues []string, condemned map[string]int64, err error) {
-	return c.store.Registry(ctx)
+	return sweepstore.Of(c.store).Registry(ctx)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Audit(ctx context.Context, queue string, epoch int64) (Repaired, error) {
-	return c.store.Audit(ctx, queue, epoch)
+	return sweepstore.Of(c.store).Audit(ctx, queue, epoch)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Sound(ctx context.Context, queues []string) []Soundness {
-	return c.store.CheckCounts(ctx, queues)
+	return sweepstore.Of(c.store).CheckCounts(ctx, queues)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
@@ -195,42 +196,42 @@ func (c *Client) Info(ctx context.Context) (map[string]string, error) { return c
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Raise(ctx context.Context, lockValue string, seen int64) (int64, error) {
-	return c.store.NewEpoch(ctx, lockValue, seen)
+	return sweepstore.Of(c.store).NewEpoch(ctx, lockValue, seen)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Promote(ctx context.Context, queue string, epoch int64) (Promoted, error) {
-	return c.store.Promote(ctx, queue, epoch)
+	return sweepstore.Of(c.store).Promote(ctx, queue, epoch)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) NextDue(ctx context.Context, queues []string) []Due {
-	return c.store.NextDue(ctx, queues)
+	return sweepstore.Of(c.store).NextDue(ctx, queues)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Knowing(ctx context.Context, session string, queues []string) (known []string) {
-	return c.store.QueuesJoined(ctx, session, queues)
+	return sweepstore.Of(c.store).QueuesJoined(ctx, session, queues)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) HeldBy(ctx context.Context, queue string, session string) iter.Seq2[string, error] {
-	return c.store.HeldBy(ctx, queue, session)
+	return sweepstore.Of(c.store).HeldBy(ctx, queue, session)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Reclaim(ctx context.Context, queue string, epoch int64, session string, node string, ids []string) (Reclaimed, error) {
-	return c.store.Reclaim(ctx, queue, epoch, session, node, ids)
+	return sweepstore.Of(c.store).Reclaim(ctx, queue, epoch, session, node, ids)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) Trim(ctx context.Context, queue string, epoch int64, from TrimCursor) (Trimmed, error) {
-	return c.store.Trim(ctx, queue, epoch, from)
+	return sweepstore.Of(c.store).Trim(ctx, queue, epoch, from)
 }
 
 // Deprecated: for nodes and operators only; it may change with any release.
 func (c *Client) TrimMany(ctx context.Context, queues []string, epoch int64, from []TrimCursor) ([]Trimmed, []error) {
-	return c.store.TrimMany(ctx, queues, epoch, from)
+	return sweepstore.Of(c.store).TrimMany(ctx, queues, epoch, from)
 }
 
 // Deprecated: use RetryBatch.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Edit is a change of a stored job. A field with its zero value changes nothing.
@@ -118,7 +119,7 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 			err = fmt.Errorf("a payload is set for one job only%w", store.BadInput)
 		}
 		var run *editor
-		var finished store.Ended
+		var finished bulkstore.Ended
 		if err == nil {
 			run = c.newEditor(ctx, queue, e)
 			finished, err = run.finishEarlier(ctx)

@@ -1,14 +1,14 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func TestJobsRunInOrderOfPriorityAndThenOfArrival(t *testing.T) {
@@ -86,14 +86,14 @@ func TestAChosenIDIsKnownUntilTenMinutesAfterTheEnd(t *testing.T) {
 }
 
 // trim sweeps until there is nothing more.
-func (s *space) trim(epoch int64) (all store.Trimmed) {
+func (s *space) trim(epoch int64) (all sweepstore.Trimmed) {
 	s.t.Helper()
 	for range 100 {
-		r, err := s.c.store.Trim(s.ctx, q, epoch, all.Next)
+		r, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, all.Next)
 		s.ok(err)
 		all.Forgotten, all.Swept, all.Next = all.Forgotten+r.Forgotten, all.Swept+r.Swept, r.Next
 		all.Dropped = append(all.Dropped, r.Dropped...)
-		if r.Forgotten+r.Swept+len(r.Dropped) == 0 && r.Next == (store.TrimCursor{"0", "0", "0"}) {
+		if r.Forgotten+r.Swept+len(r.Dropped) == 0 && r.Next == (sweepstore.TrimCursor{"0", "0", "0"}) {
 			return all
 		}
 	}

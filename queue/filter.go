@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Filter selects jobs of one state. A job must match every field that is set. The zero
@@ -31,11 +32,11 @@ type Filter struct {
 	// back from now on a Redis Cluster, where each master has its own clock.
 	Shift func(queue string) (since, until time.Duration) `json:"-"`
 
-	scope store.Scope
+	scope bulkstore.Scope
 }
 
 // Within is for Kelpie's own packages and may change with any release.
-func (f Filter) Within(s store.Scope) Filter {
+func (f Filter) Within(s bulkstore.Scope) Filter {
 	f.scope = s
 	return f
 }
@@ -48,7 +49,7 @@ func (f *Filter) statesOf(s State) []State {
 	case f.scope.States != nil:
 		return f.scope.States
 	}
-	return store.UnfinishedStates
+	return bulkstore.UnfinishedStates
 }
 
 // lasting returns the filter without the fields whose verdict changes when a job runs or moves.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 var callsByID = map[string]func(s *space, ctx context.Context, queue, id string) error{
@@ -35,7 +36,7 @@ var callsByID = map[string]func(s *space, ctx context.Context, queue, id string)
 func (s *space) forget(queue string) {
 	s.t.Helper()
 	s.pass(store.KeepIDFor + time.Second)
-	_, err := s.c.store.Trim(s.ctx, queue, 1, store.TrimCursor{})
+	_, err := sweepstore.Of(s.c.store).Trim(s.ctx, queue, 1, sweepstore.TrimCursor{})
 	s.ok(err)
 }
 

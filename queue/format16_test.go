@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -81,7 +82,7 @@ func checkSavedBookmark(t *testing.T, c *queue.Client) {
 func checkSavedRunTimes(t *testing.T, c *queue.Client) {
 	s := c.Store()
 	testkit.Check(t, s.Redis.HSetNX(t.Context(), "kelpie:{mixed}:kindruns", "new", "1798683285628 1 1 12\n").Err())
-	runs, err := s.KindRuns(t.Context(), "mixed")
+	runs, err := historystore.Of(s).KindRuns(t.Context(), "mixed")
 	testkit.Check(t, err)
 	var got []string
 	for kind, r := range runs {

@@ -5,15 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 func TestTheLatestRunsOfAKindStandBesideEarlierOnes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		a := &store.Activity{Queue: q, Kind: "send"}
+		a := &historystore.Activity{Queue: q, Kind: "send"}
 		run := func(took time.Duration) {
 			a.Ran(s.now.Add(-took).UnixMilli(), s.now)
-			s.ok(s.c.store.SendActivity(s.ctx, []*store.Activity{a}))
+			s.ok(historystore.Of(s.c.store).SendActivity(s.ctx, []*historystore.Activity{a}))
 		}
 		for range 100 {
 			run(time.Second)
@@ -22,10 +22,10 @@ func TestTheLatestRunsOfAKindStandBesideEarlierOnes(t *testing.T) {
 		a.Failed()
 		run(2 * time.Second)
 		run(4 * time.Second)
-		all, err := s.c.store.KindRuns(s.ctx, q)
+		all, err := historystore.Of(s.c.store).KindRuns(s.ctx, q)
 		s.ok(err)
 		got := all["send"]
-		if got.Latest != (store.RunCounts{Completed: 2, Failed: 1, Took: 6 * time.Second}) || got.Earlier.Mean() != time.Second || got.Earlier.Completed != 30 {
+		if got.Latest != (historystore.RunCounts{Completed: 2, Failed: 1, Took: 6 * time.Second}) || got.Earlier.Mean() != time.Second || got.Earlier.Completed != 30 {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -33,13 +33,13 @@ func TestTheLatestRunsOfAKindStandBesideEarlierOnes(t *testing.T) {
 
 func TestTheRunsOfKindsAreBoundedAndExpire(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		var all []*store.Activity
+		var all []*historystore.Activity
 		for i := range 300 {
-			all = append(all, &store.Activity{Queue: q, Kind: fmt.Sprint("k", i)})
+			all = append(all, &historystore.Activity{Queue: q, Kind: fmt.Sprint("k", i)})
 			all[i].Failed()
 		}
-		s.ok(s.c.store.SendActivity(s.ctx, all))
-		got, err := s.c.store.KindRuns(s.ctx, q)
+		s.ok(historystore.Of(s.c.store).SendActivity(s.ctx, all))
+		got, err := historystore.Of(s.c.store).KindRuns(s.ctx, q)
 		if ttl := s.rdb.PTTL(s.ctx, s.key("kindruns")).Val(); err != nil || len(got) != 200 || got["k299"].Latest.Failed != 1 || ttl <= 0 {
 			t.Errorf("%d kinds for %v: %v", len(got), ttl, err)
 		}

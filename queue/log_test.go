@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -121,9 +122,9 @@ func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 		s.ok(s.rdb.SAdd(s.ctx, s.key("cancels"), "marked").Err())
 		s.ok(s.rdb.HDel(s.ctx, s.key("jobs"), "lost").Err())
 		s.told(q)
-		_, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", nil)
+		_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", nil)
 		s.ok(err)
-		_, err = s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", []string{"first", "second", "marked", "last", "lost", "nobody"})
+		_, err = sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", []string{"first", "second", "marked", "last", "lost", "nobody"})
 		s.ok(err)
 		s.wantTold(q, "reclaim",
 			"reclaim - +0us | gone n-1 || reclaim - +0us | reclaim first waiting +1us n-1 0 - - | reclaim second delayed +2us n-1 1 +4000 -"+
@@ -145,7 +146,7 @@ func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 		s.ok(err)
 		s.wantTold(q, "dead is full", "trim - +0us | drop old - - | drop last cancelled +600000")
 		s.pass(store.KeepIDFor)
-		_, err = s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{})
+		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 		s.ok(err)
 		s.wantTold(q, "trim", "trim - +0us | forget last cancelled | forget marked cancelled")
 	})

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"context"
 	"fmt"
@@ -317,7 +318,7 @@ func (a *machine) raise(t *rapid.T) {
 	seen := pick(t, "seen", 0, a.m.epoch)
 	value := strings.Repeat("x", store.LockTokenLength) + a.name(t)
 	a.s.ok(a.s.rdb.Set(a.s.ctx, a.s.c.store.SweeperKey(), value, 0).Err())
-	e, err := a.s.c.store.NewEpoch(a.s.ctx, value, seen)
+	e, err := sweepstore.Of(a.s.c.store).NewEpoch(a.s.ctx, value, seen)
 	a.s.ok(err)
 	a.epochs = append(a.epochs, e)
 	a.did(t, "raise", func() string { return fmt.Sprint("OK ", a.m.raise(seen)) })
@@ -326,14 +327,14 @@ func (a *machine) raise(t *rapid.T) {
 
 func (a *machine) promote(t *rapid.T) {
 	e := a.epoch(t)
-	_, _ = a.s.c.store.Promote(a.s.ctx, q, e)
+	_, _ = sweepstore.Of(a.s.c.store).Promote(a.s.ctx, q, e)
 	a.did(t, "promote", func() string { return a.fencedOr(e, a.m.promote(e)) })
 }
 
 func (a *machine) reclaim(t *rapid.T) {
 	e, name, ids := a.epoch(t), a.name(t), a.ids(t, Active)
 	culprit := pick(t, "culprit", append([]string{""}, ids...)...)
-	_, _ = a.s.c.store.ReclaimBlaming(a.s.ctx, store.JobRef{Queue: q, ID: culprit}, q, e, name, store.NodeName(name), ids)
+	_, _ = sweepstore.Of(a.s.c.store).ReclaimBlaming(a.s.ctx, store.JobRef{Queue: q, ID: culprit}, q, e, name, store.NodeName(name), ids)
 	a.did(t, "reclaim", func() string { return a.fencedOr(e, a.m.reclaim(e, name, culprit, ids)) })
 }
 
@@ -345,7 +346,7 @@ func room(t *rapid.T) store.Room {
 
 func (a *machine) trim(t *rapid.T) {
 	e := a.epoch(t)
-	_, _ = a.s.c.store.Trim(a.s.ctx, q, e, store.TrimCursor{})
+	_, _ = sweepstore.Of(a.s.c.store).Trim(a.s.ctx, q, e, sweepstore.TrimCursor{})
 	a.did(t, "trim", func() string { return a.fencedOr(e, a.m.trim(e)) })
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns
@@ -166,8 +167,8 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 
 // purgeByID is Purge through RemoveAll. Its progress begins at total.
 func (c *Client) purgeByID(ctx context.Context, queue string, states []State, start store.Snapshot, total Progress, yield func(Progress, error) bool) {
-	scope := store.Scope{Start: &start, Strict: store.NewSetAside(states...)}
-	for _, together := range store.JoinUnfinished(states) {
+	scope := bulkstore.Scope{Start: &start, Strict: bulkstore.NewSetAside(states...)}
+	for _, together := range bulkstore.JoinUnfinished(states) {
 		before, s := total, together[0]
 		if len(together) > 1 {
 			s = Unfinished

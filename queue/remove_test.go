@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
@@ -73,7 +74,7 @@ func TestAJobIsRemovedInEachState(t *testing.T) {
 			}
 		}
 		s.pass(store.KeepIDFor)
-		_, err := s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})
+		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		if left := s.conserved(); left != 0 {
 			t.Errorf("%d jobs are left after 10 minutes", left)
@@ -107,7 +108,7 @@ func TestAForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
 					}
 				}
 				s.pass(store.KeepIDFor)
-				_, err := s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{})
+				_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 				s.ok(err)
 				s.add(JobOptions{ID: id})
 				if c = s.one(n); c.ID != id || c.Attempt != 1 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -31,7 +32,7 @@ func TestNoRescheduleRevivesAnExpiredRetry(t *testing.T) {
 				t.Errorf("a reschedule by %v: %v", delay, err)
 			}
 		}
-		p := s.finalProgress(s.c.rescheduleAll(s.ctx, q, Delayed, Filter{}, store.DueTime{Over: time.Minute}))
+		p := s.finalProgress(s.c.rescheduleAll(s.ctx, q, Delayed, Filter{}, bulkstore.DueTime{Over: time.Minute}))
 		if after := s.record(id); len(p.Failed) != 1 || !after.DueAt.Equal(before.DueAt) || !after.ExpiresAt.Equal(before.ExpiresAt) {
 			t.Errorf("a spread: %+v; the job is due at %v and expires at %v", p, after.DueAt, after.ExpiresAt)
 		}
@@ -43,7 +44,7 @@ func TestOnlyAPostponementShiftsTheExpiryOfARetry(t *testing.T) {
 		id, first := s.addRetry(JobOptions{Expires: time.Minute}), s.now
 		failed := Filter{HasFailed: new(true)}
 		s.pass(time.Second)
-		s.finalProgress(s.c.rescheduleAll(s.ctx, q, Delayed, failed, store.DueTime{Delay: time.Second, Over: time.Second}))
+		s.finalProgress(s.c.rescheduleAll(s.ctx, q, Delayed, failed, bulkstore.DueTime{Delay: time.Second, Over: time.Second}))
 		if r := s.record(id); !r.ExpiresAt.Equal(first.Add(time.Minute)) || r.DueAt.After(first.Add(time.Minute)) {
 			t.Errorf("after a spread the job is due at %v and expires at %v", r.DueAt, r.ExpiresAt)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Reschedule changes when a waiting or delayed job is due: at the time at, or if that is
@@ -37,7 +38,7 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 	if err := c.requireJobs(ctx, o.Queue); err != nil {
 		return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
 	}
-	outcome, due, err := c.reschedule(ctx, o, store.SpreadOf(ctx), "", []string{id})
+	outcome, due, err := c.reschedule(ctx, o, bulkstore.SpreadOf(ctx), "", []string{id})
 	switch outcome {
 	case "":
 	case "W", "D":
@@ -54,7 +55,7 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 
 // reschedule sends one command for the queue and the due time of o. It returns a letter for each id, and
 // the due time of the last job.
-func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *store.Spread, from State, ids []string) (string, time.Time, error) {
+func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *bulkstore.Spread, from State, ids []string) (string, time.Time, error) {
 	at := ""
 	if !o.At.IsZero() {
 		at = fmt.Sprint(store.UnixMillis(o.At))
@@ -73,7 +74,7 @@ var rescheduleRefusals = map[byte]error{
 }
 
 // rescheduleAll gives the jobs that match a filter a new due time, in steps like CancelAll. They keep their order.
-func (c *Client) rescheduleAll(ctx context.Context, queue string, s State, f Filter, due store.DueTime) iter.Seq2[Progress, error] {
+func (c *Client) rescheduleAll(ctx context.Context, queue string, s State, f Filter, due bulkstore.DueTime) iter.Seq2[Progress, error] {
 	return func(yield func(Progress, error) bool) {
 		o := JobOptions{Queue: queue, Delay: due.Delay, At: due.At}
 		var jobs int64
@@ -85,7 +86,7 @@ func (c *Client) rescheduleAll(ctx context.Context, queue string, s State, f Fil
 			yield(Progress{}, err)
 			return
 		}
-		spread := store.NewSpread(due.Over, jobs)
+		spread := bulkstore.NewSpread(due.Over, jobs)
 		act := func(ctx context.Context, from State, ids []string) (string, error) {
 			outcomes, _, err := c.reschedule(ctx, o, spread, from, ids)
 			return outcomes, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -51,7 +52,7 @@ func TestARemovedJobIsNoJobAndAnEnqueueUnderItsIDFails(t *testing.T) {
 					t.Errorf("an enqueue under its id: %v, want ErrReserved alone", err)
 				}
 				s.pass(store.KeepIDFor)
-				_, err := s.c.store.Trim(s.ctx, q, 1, store.TrimCursor{})
+				_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, 1, sweepstore.TrimCursor{})
 				s.ok(err)
 				s.wantState(s.add(o), Waiting)
 			})

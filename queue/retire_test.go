@@ -3,6 +3,7 @@ package queue
 import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
@@ -27,7 +28,7 @@ func TestAQueueIsRemovedOnlyWhenItIsEmptyAndUnserved(t *testing.T) {
 			_, _ = s.c.Remove(s.ctx, q, id, true)
 		}
 		s.pass(time.Hour)
-		_, err := s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})
+		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		s.beat(store.Heartbeat{Session: "n-1", Info: []byte(`{"name":"kelpie-1","queues":{"mail":1}}`)})
 		if err := s.c.RemoveQueue(s.ctx, q); !errors.Is(err, ErrWrongState) || !strings.Contains(err.Error(), "kelpie-1") {

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
 // Schedule starts a job at the times of a cron expression, its ticks. Each tick starts one job,
@@ -60,9 +61,9 @@ const (
 
 // Limits of schedules.
 const (
-	MissedAfter        = 10 * time.Second   // a tick that is later than this is missed
-	MaxSchedules       = store.MaxSchedules // in a namespace
-	MaxSchedulePayload = 64 << 10           // bytes
+	MissedAfter        = 10 * time.Second           // a tick that is later than this is missed
+	MaxSchedules       = schedulestore.MaxSchedules // in a namespace
+	MaxSchedulePayload = 64 << 10                   // bytes
 )
 
 // scheduleRetention is the default of a schedule's job: see scheduled_retention in header.lua.
@@ -95,21 +96,21 @@ func (s Schedule) Check() error {
 
 // Definition checks the schedule and returns the form that Redis stores. It is for Kelpie's own
 // packages and may change with any release.
-func (s Schedule) Definition() (store.ScheduleDefinition, error) {
+func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
 	if err := CheckName("schedule", s.Name); err != nil {
-		return store.ScheduleDefinition{}, err
+		return schedulestore.ScheduleDefinition{}, err
 	}
 	given := s.Job.Retention
 	if err := s.prepare(); err != nil {
-		return store.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, store.BadInput)
+		return schedulestore.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, store.BadInput)
 	}
 	header := strings.SplitN(s.Job.terms(), " ", 4)[3] // without class, delay and due time
 	if ms := store.Millis(given); ms == scheduleRetention.Milliseconds() {
 		header += fmt.Sprint(" l", ms) // it only looks like the default
 	}
-	return store.ScheduleDefinition{
+	return schedulestore.ScheduleDefinition{
 		Name: s.Name, Cron: strings.Join(strings.Fields(s.Cron), " "), Zone: s.Zone, Missed: string(s.Missed), Overlap: string(s.Overlap),
-		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header + store.ExpectOption(s.Expect),
+		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header + schedulestore.ExpectOption(s.Expect),
 	}, nil
 }
 
@@ -137,7 +138,7 @@ func (s *Schedule) prepare() error {
 }
 
 // scheduleOf is the inverse of Definition.
-func scheduleOf(d store.ScheduleDefinition) Schedule {
+func scheduleOf(d schedulestore.ScheduleDefinition) Schedule {
 	h := d.JobHeader()
 	return Schedule{
 		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap), Expect: h.Expect,

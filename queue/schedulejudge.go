@@ -8,28 +8,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
 // This file works out from the history of a schedule whether it has failed, is late, or has missed ticks.
 
 // runsToJudge leaves out the ended runs that say nothing about the present state of a schedule.
-func runsToJudge(all []store.ListedRun) []store.ListedRun {
-	return slices.DeleteFunc(slices.Clone(all), func(r store.ListedRun) bool {
+func runsToJudge(all []schedulestore.ListedRun) []schedulestore.ListedRun {
+	return slices.DeleteFunc(slices.Clone(all), func(r schedulestore.ListedRun) bool {
 		// The job died because its host was cut off, but the host has reported that the run completed.
-		isLostJob := r.State == Dead && r.Origin == store.OriginTick && hasCompleted(all, r.Tick)
-		isOldRepeat := r.Origin == store.OriginPast && hasEnded(r.ScheduleRun) &&
-			slices.ContainsFunc(all, func(other store.ListedRun) bool { return other.Tick.After(r.Tick) })
+		isLostJob := r.State == Dead && r.Origin == schedulestore.OriginTick && hasCompleted(all, r.Tick)
+		isOldRepeat := r.Origin == schedulestore.OriginPast && hasEnded(r.ScheduleRun) &&
+			slices.ContainsFunc(all, func(other schedulestore.ListedRun) bool { return other.Tick.After(r.Tick) })
 		return isLostJob || isOldRepeat
 	})
 }
 
-func hasCompleted(runs []store.ListedRun, tick time.Time) bool {
-	return slices.ContainsFunc(runs, func(r store.ListedRun) bool { return r.State == Completed && r.Tick.Equal(tick) })
+func hasCompleted(runs []schedulestore.ListedRun, tick time.Time) bool {
+	return slices.ContainsFunc(runs, func(r schedulestore.ListedRun) bool { return r.State == Completed && r.Tick.Equal(tick) })
 }
 
 // judgeFailure sets Failed.
-func (s *ScheduleInfo) judgeFailure(r store.ScheduleRecord, f store.Fired) {
+func (s *ScheduleInfo) judgeFailure(r schedulestore.ScheduleRecord, f schedulestore.Fired) {
 	failed := failedRun(f.Runs[:min(len(f.Runs), judgedRuns)])
 	// A person who has paused, resumed or retimed the schedule since an earlier failure has seen it.
 	hasEarlierFailure := s.Expect != 0 && f.Failed.State == Dead && f.Failed.Tick.UnixMilli() > r.From
@@ -41,18 +41,18 @@ func (s *ScheduleInfo) judgeFailure(r store.ScheduleRecord, f store.Fired) {
 }
 
 // failedRun returns the newest ended run if it is dead, or the third cancelled one in a row.
-func failedRun(runs []store.ListedRun) store.ListedRun {
-	ended := slices.DeleteFunc(slices.Clone(runs), func(r store.ListedRun) bool { return !hasEnded(r.ScheduleRun) })
+func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
+	ended := slices.DeleteFunc(slices.Clone(runs), func(r schedulestore.ListedRun) bool { return !hasEnded(r.ScheduleRun) })
 	isDead := len(ended) > 0 && ended[0].State == Dead
-	areCancelled := len(ended) >= badStreak && !slices.ContainsFunc(ended[:badStreak], func(r store.ListedRun) bool { return r.State != Cancelled })
+	areCancelled := len(ended) >= badStreak && !slices.ContainsFunc(ended[:badStreak], func(r schedulestore.ListedRun) bool { return r.State != Cancelled })
 	if isDead || areCancelled {
 		return ended[0]
 	}
-	return store.ListedRun{}
+	return schedulestore.ListedRun{}
 }
 
 // watch sets the fields that only a schedule with Expect has.
-func (s *ScheduleInfo) watch(r store.ScheduleRecord, f store.Fired, e *cron.Expression, now time.Time) {
+func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
 	s.Watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
 	s.Watch.IsUnrecorded = f.IsUnrecorded
 	s.judgeLateness(f, e, now)
@@ -66,9 +66,9 @@ var lateCauses = map[State]string{
 	Waiting: lateness.Waiting, Delayed: lateness.Waiting, Active: lateness.StillRunning, Dead: lateness.Dead, Cancelled: lateness.Cancelled,
 }
 
-func (s *ScheduleInfo) judgeLateness(f store.Fired, e *cron.Expression, now time.Time) {
+func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, now time.Time) {
 	judged := lateness.Schedule{Expect: s.Expect, IsPaused: s.Paused, LastTick: time.UnixMilli(f.Last), Tick: e.Next(s.Watch.Settled)}
-	runWithCause := map[string]store.ListedRun{} // the newest ended run, or the oldest open one
+	runWithCause := map[string]schedulestore.ListedRun{} // the newest ended run, or the oldest open one
 	isBeforeSuccess := false
 	for _, run := range f.Runs {
 		one := lateness.Run{Cause: lateCauses[run.State], Enqueued: run.Enqueued, Started: run.Started, Ended: run.Ended}
@@ -96,10 +96,10 @@ func (s *ScheduleInfo) judgeLateness(f store.Fired, e *cron.Expression, now time
 }
 
 // waitingSince returns Watch.WaitingSince.
-func waitingSince(runs []store.ListedRun) (since time.Time) {
+func waitingSince(runs []schedulestore.ListedRun) (since time.Time) {
 	for _, run := range runs {
 		// The newest run can be a replaced one too, since the sweeper cancels a job before it stores the next.
-		wasReplaced := run.State == Cancelled && run.Origin == store.OriginReplaced
+		wasReplaced := run.State == Cancelled && run.Origin == schedulestore.OriginReplaced
 		if run.State != Waiting && !wasReplaced {
 			break
 		}
@@ -110,10 +110,10 @@ func waitingSince(runs []store.ListedRun) (since time.Time) {
 
 // judgeGaps counts the ticks of the spans. Ticks up to from do not count, since the schedule was
 // paused then, or had other times.
-func (s *ScheduleInfo) judgeGaps(spans []store.GapSpan, e *cron.Expression, from time.Time) {
+func (s *ScheduleInfo) judgeGaps(spans []schedulestore.GapSpan, e *cron.Expression, from time.Time) {
 	var missed ScheduleGap
 	var noted time.Time
-	for _, span := range slices.SortedFunc(slices.Values(spans), func(a, b store.GapSpan) int { return a.After.Compare(b.After) }) {
+	for _, span := range slices.SortedFunc(slices.Values(spans), func(a, b schedulestore.GapSpan) int { return a.After.Compare(b.After) }) {
 		after := later(later(span.After, from), missed.Last) // spans can overlap
 		last, count := e.Last(after, span.Last, 1)
 		if count == 0 {

@@ -4,17 +4,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
 // If a host that is cut off seemed to owe no run for a moment, its ticks would be reported as missed.
 func TestAHostOwesARunAlsoWhileTheSweeperReplacesIt(t *testing.T) {
 	t.Parallel()
 	first := time.Unix(60, 0)
-	replaced := func(at time.Time) store.ListedRun {
-		return store.ListedRun{ScheduleRun: ScheduleRun{State: Cancelled}, Origin: store.OriginReplaced, Enqueued: at}
+	replaced := func(at time.Time) schedulestore.ListedRun {
+		return schedulestore.ListedRun{ScheduleRun: ScheduleRun{State: Cancelled}, Origin: schedulestore.OriginReplaced, Enqueued: at}
 	}
-	runs := []store.ListedRun{replaced(first.Add(time.Minute)), replaced(first), {ScheduleRun: ScheduleRun{State: Completed}}}
+	runs := []schedulestore.ListedRun{replaced(first.Add(time.Minute)), replaced(first), {ScheduleRun: ScheduleRun{State: Completed}}}
 	if since := waitingSince(runs); !since.Equal(first) {
 		t.Errorf("it owes a run since %v", since)
 	}

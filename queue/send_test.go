@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"context"
 	"errors"
@@ -46,11 +47,11 @@ func TestWhatWasNotSentIsNoEmptyAnswer(t *testing.T) {
 		s.rdb.AddHook(refusal{why: badLogin})
 		for name, call := range map[string]func() error{
 			"a long poll": func() error { _, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); return err },
-			"due times":   func() error { return s.c.store.NextDue(s.ctx, []string{q})[0].Err },
-			"holders":     func() error { return s.c.store.Holders(s.ctx, []string{q})[0].Err },
-			"counts":      func() error { return s.c.store.CheckCounts(s.ctx, []string{q})[0].Err },
+			"due times":   func() error { return sweepstore.Of(s.c.store).NextDue(s.ctx, []string{q})[0].Err },
+			"holders":     func() error { return sweepstore.Of(s.c.store).Holders(s.ctx, []string{q})[0].Err },
+			"counts":      func() error { return sweepstore.Of(s.c.store).CheckCounts(s.ctx, []string{q})[0].Err },
 			"trims": func() error {
-				_, errs := s.c.store.TrimMany(s.ctx, []string{q}, 1, make([]store.TrimCursor, 1))
+				_, errs := sweepstore.Of(s.c.store).TrimMany(s.ctx, []string{q}, 1, make([]sweepstore.TrimCursor, 1))
 				return errs[0]
 			},
 			"with replicas": func() error {
@@ -62,7 +63,7 @@ func TestWhatWasNotSentIsNoEmptyAnswer(t *testing.T) {
 				t.Errorf("%s: %v (unknown: %v), want ErrRefused", name, err, IsUnknown(err))
 			}
 		}
-		if known := s.c.store.QueuesJoined(s.ctx, "n-1", []string{q}); len(known) != 1 {
+		if known := sweepstore.Of(s.c.store).QueuesJoined(s.ctx, "n-1", []string{q}); len(known) != 1 {
 			t.Error("a queue that could not be asked does not count as one that knows the session")
 		}
 	})
@@ -84,7 +85,7 @@ func TestKnowing(t *testing.T) {
 		s.exchange(s.session("n-1"), store.Fetch{})
 		s.ok(s.rdb.Set(s.ctx, s.c.store.Keys.Of("broken", "holders"), "x", 0).Err())
 		for session, want := range map[string]int{"n-1": 2, "n-2": 1} {
-			if known := s.c.store.QueuesJoined(s.ctx, session, []string{"broken", q, "other"}); len(known) != want {
+			if known := sweepstore.Of(s.c.store).QueuesJoined(s.ctx, session, []string{"broken", q, "other"}); len(known) != want {
 				t.Errorf("%s is known to %v", session, known)
 			}
 		}

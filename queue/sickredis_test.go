@@ -10,7 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/patient"
 )
@@ -71,10 +72,10 @@ func TestAFullRedisAnswersWhatOnlyReads(t *testing.T) {
 func (s *space) reads() map[string]func() error {
 	return map[string]func() error{
 		"Nodes":    func() error { _, err := s.c.Nodes(s.ctx); return err },
-		"Sessions": func() error { _, _, err := s.c.store.Sessions(s.ctx); return err },
-		"Roster":   func() error { _, _, err := s.c.store.Registry(s.ctx); return err },
-		"Sound":    func() error { return s.c.store.CheckCounts(s.ctx, []string{q})[0].Err },
-		"Holders":  func() error { return s.c.store.Holders(s.ctx, []string{q})[0].Err },
+		"Sessions": func() error { _, _, err := sweepstore.Of(s.c.store).Sessions(s.ctx); return err },
+		"Roster":   func() error { _, _, err := sweepstore.Of(s.c.store).Registry(s.ctx); return err },
+		"Sound":    func() error { return sweepstore.Of(s.c.store).CheckCounts(s.ctx, []string{q})[0].Err },
+		"Holders":  func() error { return sweepstore.Of(s.c.store).Holders(s.ctx, []string{q})[0].Err },
 		"Queues":   func() error { _, err := s.c.Queues(s.ctx); return err },
 		"Find":     func() error { _, err := s.c.Find(s.ctx, "kept"); return err },
 		"Count":    func() error { _, err := s.c.Count(s.ctx, q, Waiting, Filter{}); return err },
@@ -266,12 +267,12 @@ func TestAFullRedisKeepsTheJobThatAScheduleWouldReplace(t *testing.T) {
 	s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Overlap: OverlapReplace, Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q}}}))
 	_, err := s.c.RunSchedule(s.ctx, "s")
 	s.ok(err)
-	record, err := s.c.store.Schedule(s.ctx, "s")
+	record, err := schedulestore.Of(s.c.store).Schedule(s.ctx, "s")
 	s.ok(err)
 	s.promote(1) // the queue knows the epoch
 	server.Config("maxmemory", "1")
-	tick := store.Tick{ScheduleDefinition: record.ScheduleDefinition, At: noon.UnixMilli(), JobID: "next"}
-	if got, err := s.c.store.Fire(s.ctx, q, 1, []store.Tick{tick}); !errors.Is(err, ErrFull) {
+	tick := schedulestore.Tick{ScheduleDefinition: record.ScheduleDefinition, At: noon.UnixMilli(), JobID: "next"}
+	if got, err := schedulestore.Of(s.c.store).Fire(s.ctx, q, 1, []schedulestore.Tick{tick}); !errors.Is(err, ErrFull) {
 		t.Errorf("%+v, %v; want no advice to cancel the last job", got, err)
 	}
 }

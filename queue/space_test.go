@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"cmp"
 	"context"
@@ -219,29 +220,29 @@ func (s *space) epoch(session string) int64 {
 	s.t.Helper()
 	value := strings.Repeat("x", store.LockTokenLength) + session
 	s.ok(s.rdb.Set(s.ctx, s.c.store.SweeperKey(), value, 0).Err())
-	e, err := s.c.store.NewEpoch(s.ctx, value, 0)
+	e, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, value, 0)
 	s.ok(err)
 	return e
 }
 
 // reclaim does what a sweeper does about a dead session.
-func (s *space) reclaim(epoch int64, session string) store.Reclaimed {
+func (s *space) reclaim(epoch int64, session string) sweepstore.Reclaimed {
 	s.t.Helper()
-	_, err := s.c.store.Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
+	_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
 	s.ok(err)
 	var ids []string
-	for id, err := range s.c.store.HeldBy(s.ctx, q, session) {
+	for id, err := range sweepstore.Of(s.c.store).HeldBy(s.ctx, q, session) {
 		s.ok(err)
 		ids = append(ids, id)
 	}
-	r, err := s.c.store.Reclaim(s.ctx, q, epoch, session, store.NodeName(session), ids)
+	r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), ids)
 	s.ok(err)
 	return r
 }
 
-func (s *space) promote(epoch int64) store.Promoted {
+func (s *space) promote(epoch int64) sweepstore.Promoted {
 	s.t.Helper()
-	p, err := s.c.store.Promote(s.ctx, q, epoch)
+	p, err := sweepstore.Of(s.c.store).Promote(s.ctx, q, epoch)
 	s.ok(err)
 	return p
 }

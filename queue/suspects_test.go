@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"fmt"
 	"slices"
@@ -13,10 +14,10 @@ import (
 // die does what a sweeper does about a session that held some jobs.
 func (s *space) die(epoch int64, session string) {
 	s.t.Helper()
-	marked, err := s.c.store.Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
+	marked, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
 	s.ok(err)
 	var ids []string
-	for id, err := range s.c.store.HeldBy(s.ctx, q, session) {
+	for id, err := range sweepstore.Of(s.c.store).HeldBy(s.ctx, q, session) {
 		s.ok(err)
 		ids = append(ids, id)
 	}
@@ -24,7 +25,7 @@ func (s *space) die(epoch int64, session string) {
 	if !marked.Known {
 		culprit = s.c.store.Culprit(s.ctx, map[string][]string{q: ids})
 	}
-	_, err = s.c.store.ReclaimBlaming(s.ctx, culprit, q, epoch, session, store.NodeName(session), ids)
+	_, err = sweepstore.Of(s.c.store).ReclaimBlaming(s.ctx, culprit, q, epoch, session, store.NodeName(session), ids)
 	s.ok(err)
 }
 
@@ -158,7 +159,7 @@ func TestNobodyIsBlamedForWhatIsLeftOfASession(t *testing.T) {
 		for _, name := range []string{"n-1", "n-2"} {
 			s.claim(s.session(name), 2)
 			if name == "n-2" {
-				_, err := s.c.store.Reclaim(s.ctx, q, epoch, name, "n", []string{"first"})
+				_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, name, "n", []string{"first"})
 				s.ok(err)
 			}
 			s.die(epoch, name)

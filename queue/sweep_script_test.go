@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func TestReclaimTakesOnlyWhatTheSessionHolds(t *testing.T) {
 		s.claim(gone, 1)
 		s.claim(lives, 1)
 		s.settle(gone, s.one(gone).Settle("n", nil))
-		r, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", []string{"dead", "alive", "ended", "waiting", "never", "dead"})
+		r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", []string{"dead", "alive", "ended", "waiting", "never", "dead"})
 		if err != nil || r.Waiting != 1 || r.Jobs() != 1 {
 			t.Errorf("reclaimed %+v, %v; want one", r, err)
 		}
@@ -81,9 +82,15 @@ func TestAnOlderEpochIsFencedAndMovesNothing(t *testing.T) {
 		s.pass(time.Minute)
 		before := s.snapshot()
 		calls := map[string]func() error{
-			"promote": func() error { _, err := s.c.store.Promote(s.ctx, q, old); return err },
-			"reclaim": func() error { _, err := s.c.store.Reclaim(s.ctx, q, old, "n-3", "n", []string{"a"}); return err },
-			"trim":    func() error { _, err := s.c.store.Trim(s.ctx, q, old, store.TrimCursor{}); return err },
+			"promote": func() error { _, err := sweepstore.Of(s.c.store).Promote(s.ctx, q, old); return err },
+			"reclaim": func() error {
+				_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, old, "n-3", "n", []string{"a"})
+				return err
+			},
+			"trim": func() error {
+				_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, old, sweepstore.TrimCursor{})
+				return err
+			},
 			"repair": func() error {
 				_, err := s.c.store.RunAsSweeper(s.ctx, store.RepairScript, q, []any{old, "a"})
 				return err
@@ -105,29 +112,29 @@ func TestAnOlderEpochIsFencedAndMovesNothing(t *testing.T) {
 func TestRaiseNeedsTheWholeLockAndGoesAboveWhatWasSeen(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		lock := strings.Repeat("t", store.LockTokenLength) + "n-1"
-		if _, err := s.c.store.NewEpoch(s.ctx, lock, 0); !errors.Is(err, ErrLockLost) {
+		if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0); !errors.Is(err, ErrLockLost) {
 			t.Errorf("nobody holds it: %v", err)
 		}
 		s.ok(s.rdb.Set(s.ctx, s.c.store.SweeperKey(), lock, 0).Err())
 		for _, other := range []string{lock[:store.LockTokenLength], lock + "x", lock[1:], ""} {
-			if _, err := s.c.store.NewEpoch(s.ctx, other, 0); !errors.Is(err, ErrLockLost) {
+			if _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, other, 0); !errors.Is(err, ErrLockLost) {
 				t.Errorf("with %q: %v", other, err)
 			}
 		}
-		first, err := s.c.store.NewEpoch(s.ctx, lock, 0)
+		first, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0)
 		s.ok(err)
 		if first != s.now.UnixMicro() {
 			t.Errorf("epoch %d, want Redis's time", first)
 		}
-		second, err := s.c.store.NewEpoch(s.ctx, lock, 0)
+		second, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0)
 		s.ok(err)
-		third, err := s.c.store.NewEpoch(s.ctx, lock, second+1000)
+		third, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, second+1000)
 		s.ok(err)
 		if second != first+1 || third != second+1001 {
 			t.Errorf("epochs %d %d %d", first, second, third)
 		}
 		s.pass(-time.Hour)
-		if fourth, err := s.c.store.NewEpoch(s.ctx, lock, 0); err != nil || fourth != third+1 {
+		if fourth, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0); err != nil || fourth != third+1 {
 			t.Errorf("after a clock step back: %d, %v", fourth, err)
 		}
 	})

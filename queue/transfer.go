@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // This file moves jobs to another queue. internal/store/transfer.go has the protocol.
@@ -109,20 +110,20 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 
 // finishEarlier finishes the transfers between the two queues that others have left. It returns the
 // jobs that have arrived in the target.
-func (r *editor) finishEarlier(ctx context.Context) (store.Ended, error) {
+func (r *editor) finishEarlier(ctx context.Context) (bulkstore.Ended, error) {
 	if r.edit.Queue == "" {
-		return store.Ended{}, nil
+		return bulkstore.Ended{}, nil
 	}
 	// These reserve their ids in the target.
 	if _, _, err := r.finish(ctx, r.edit.Queue, func(t store.Transfer) bool { return t.Target == r.queue }); err != nil {
-		return store.Ended{}, err
+		return bulkstore.Ended{}, err
 	}
 	arrived, _, err := r.finish(ctx, r.queue, func(t store.Transfer) bool { return t.Target == r.edit.Queue })
 	return arrived, err
 }
 
 // finish carries out the wanted transfers of a queue, also if ctx ends. refused has the jobs that are back in that queue.
-func (r *editor) finish(ctx context.Context, source string, wanted func(store.Transfer) bool) (arrived store.Ended, refused []string, err error) {
+func (r *editor) finish(ctx context.Context, source string, wanted func(store.Transfer) bool) (arrived bulkstore.Ended, refused []string, err error) {
 	ctx = context.WithoutCancel(ctx) // each step has its own bound
 	all, err := r.client.store.Transfers(ctx, source)
 	for _, t := range all {

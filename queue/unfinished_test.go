@@ -9,6 +9,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // withBothScans runs a test with the scan of a short queue, and with that of a long one.
@@ -105,17 +107,17 @@ func TestARemovalNamesOnlyTheJobsThatHaveStartedMeanwhile(t *testing.T) {
 func TestANewJobWithACountedIDStays(t *testing.T) {
 	withBothScans(t, func(t *testing.T, s *space) {
 		s.add(JobOptions{ID: "a"})
-		start, err := s.c.startOf(s.ctx, q, store.Scope{})
+		start, err := s.c.startOf(s.ctx, q, bulkstore.Scope{})
 		s.ok(err)
-		counted := store.NewIDSet(9)
-		_, err = s.c.Count(s.ctx, q, Unfinished, Filter{scope: store.Scope{Start: start, Record: counted}})
+		counted := bulkstore.NewIDSet(9)
+		_, err = s.c.Count(s.ctx, q, Unfinished, Filter{scope: bulkstore.Scope{Start: start, Record: counted}})
 		s.ok(err)
 		s.runJobs(s.session("n-1"), 1)
 		s.pass(store.KeepIDFor + time.Second)
-		_, err = s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})
+		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		s.add(JobOptions{ID: "a"})
-		finish(t, s.c.CancelAll(s.ctx, q, Unfinished, Filter{scope: store.Scope{Start: start, Only: counted}}))
+		finish(t, s.c.CancelAll(s.ctx, q, Unfinished, Filter{scope: bulkstore.Scope{Start: start, Only: counted}}))
 		s.wantWaiting("a")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // keyModel says who holds each unique key, by the rules of docs/guides/unique.md and docs/reference/job-rules.md.
@@ -180,7 +181,7 @@ func (m *keyModel) edit(t *rapid.T) {
 func (m *keyModel) sweep(*rapid.T) {
 	m.pass(time.Second)
 	m.promote(m.epoch)
-	_, err := m.c.store.Trim(m.ctx, q, m.epoch, store.TrimCursor{})
+	_, err := sweepstore.Of(m.c.store).Trim(m.ctx, q, m.epoch, sweepstore.TrimCursor{})
 	m.ok(err)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func keyed(key string) Request {
@@ -183,7 +184,7 @@ func TestTrimFindsEveryLeftOverKey(t *testing.T) {
 		s.ok(err)
 	}
 	for range 8 {
-		_, err := s.c.store.Trim(s.ctx, q, 1, store.TrimCursor{})
+		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, 1, sweepstore.TrimCursor{})
 		s.ok(err)
 	}
 	if got := s.uniqueKeys(); got != 900 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 )
 
 // Wait is what has to happen before a job runs.
@@ -71,7 +72,7 @@ func (c *Client) waitOfReady(ctx context.Context, r *Record) (Wait, error) {
 	if r.Failures+r.Stalls == 0 {
 		return WaitsForWorker, nil
 	}
-	switch takers, err := c.store.LeftBy(ctx, r.Queue, r.ID); {
+	switch takers, err := breakerstore.Of(c.store).LeftBy(ctx, r.Queue, r.ID); {
 	case err != nil:
 		return "", err
 	case len(takers) > 0:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // predates reports whether a job is older than the snapshot, in states whose scores do not show it.
@@ -40,7 +41,7 @@ type filtered struct {
 }
 
 // startOf returns the snapshot of the scope, or takes one.
-func (c *Client) startOf(ctx context.Context, queue string, s store.Scope) (*store.Snapshot, error) {
+func (c *Client) startOf(ctx context.Context, queue string, s bulkstore.Scope) (*store.Snapshot, error) {
 	if s.Start != nil {
 		return s.Start, nil
 	}
@@ -77,17 +78,17 @@ func (c *Client) scan(ctx context.Context, queue string, states []State, f Filte
 	return c.filterPages(ctx, queue, Unfinished, f, start, c.unfinishedPages(ctx, queue, states, &f))
 }
 
-// unfinishedPages is pages for Store.ScanUnfinished.
+// unfinishedPages is pages for bulkstore.Store.ScanUnfinished.
 func (c *Client) unfinishedPages(ctx context.Context, queue string, states []State, f *Filter) iter.Seq2[idPage, error] {
 	group := f.Group
 	if group == NoGroup {
 		group = ""
 	}
 	return func(yield func(idPage, error) bool) {
-		for jobs, err := range c.store.ScanUnfinished(ctx, queue, group) {
+		for jobs, err := range bulkstore.Of(c.store).ScanUnfinished(ctx, queue, group) {
 			var p idPage
 			for _, j := range jobs {
-				if slices.Contains(states, j.State) && f.scope.Only.Has(queue, store.UnfinishedStates, j.ID) {
+				if slices.Contains(states, j.State) && f.scope.Only.Has(queue, bulkstore.UnfinishedStates, j.ID) {
 					p.ids = append(p.ids, match{id: j.ID, token: j.Token, score: j.Score, state: j.State})
 				}
 			}

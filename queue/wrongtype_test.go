@@ -3,6 +3,8 @@ package queue
 import (
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
@@ -32,13 +34,16 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return err
 		},
 		"condemn": func() error { _, err := s.c.store.MarkDead(s.ctx, "n-2", noon.UnixMilli()); return err },
-		"raise":   func() error { _, err := s.c.store.NewEpoch(s.ctx, lock, 0); return err },
-		"promote": func() error { _, err := s.c.store.Promote(s.ctx, q, epoch); return err },
+		"raise":   func() error { _, err := sweepstore.Of(s.c.store).NewEpoch(s.ctx, lock, 0); return err },
+		"promote": func() error { _, err := sweepstore.Of(s.c.store).Promote(s.ctx, q, epoch); return err },
 		"reclaim": func() error {
-			_, err := s.c.store.Reclaim(s.ctx, q, epoch, "n-1", "n", []string{got[0].ID, got[1].ID})
+			_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", []string{got[0].ID, got[1].ID})
 			return err
 		},
-		"trim": func() error { _, err := s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{}); return err },
+		"trim": func() error {
+			_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
+			return err
+		},
 		"repair": func() error {
 			_, err := s.c.store.RunAsSweeper(s.ctx, store.RepairScript, q, []any{epoch, "gone", "stray"})
 			return err
@@ -81,8 +86,8 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return store.Wrap("retire", q, "", err)
 		},
 		"fire": func() error {
-			d := store.ScheduleDefinition{Name: "s", Overlap: "skip", Header: "1 k 3 5\n"}
-			_, err := s.c.store.Fire(s.ctx, q, epoch, []store.Tick{{ScheduleDefinition: d, At: noon.UnixMilli(), JobID: "tick"}})
+			d := schedulestore.ScheduleDefinition{Name: "s", Overlap: "skip", Header: "1 k 3 5\n"}
+			_, err := schedulestore.Of(s.c.store).Fire(s.ctx, q, epoch, []schedulestore.Tick{{ScheduleDefinition: d, At: noon.UnixMilli(), JobID: "tick"}})
 			return err
 		},
 		"trimoutput": func() error {
@@ -93,8 +98,8 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
 		},
 		"sync": func() error {
-			return s.c.store.SyncSchedules(s.ctx, "shop", func(*store.SyncedApp, map[string]store.ScheduleRecord, int64) (map[string]store.ScheduleRecord, error) {
-				return map[string]store.ScheduleRecord{"s": {}}, nil
+			return schedulestore.Of(s.c.store).SyncSchedules(s.ctx, "shop", func(*schedulestore.SyncedApp, map[string]schedulestore.ScheduleRecord, int64) (map[string]schedulestore.ScheduleRecord, error) {
+				return map[string]schedulestore.ScheduleRecord{"s": {}}, nil
 			})
 		},
 		"report": func() error {

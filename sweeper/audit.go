@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -31,7 +32,7 @@ type auditTasks struct {
 	trim     bool      // there may be something to trim
 	full     bool      // the last trim could not take everything
 	trims    int       // since the last audit
-	cursor   store.TrimCursor
+	cursor   sweepstore.TrimCursor
 	output   outputTask
 	moving   atomic.Bool // finishMoves is at work
 }
@@ -120,7 +121,7 @@ func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 		return
 	}
 	var unsound []string
-	for _, s := range a.s.o.Space.Store().CheckCounts(ctx, queues) {
+	for _, s := range a.s.store.CheckCounts(ctx, queues) {
 		if s.HasTransfers {
 			a.finishMoves(ctx, s.Queue)
 		}
@@ -145,7 +146,7 @@ func (a *auditor) repair(ctx context.Context, q string) {
 		return
 	}
 	err := a.callWithEpoch(ctx, "audit", q, func(epoch int64) error {
-		r, err := a.s.o.Space.Store().Audit(ctx, q, epoch)
+		r, err := a.s.store.Audit(ctx, q, epoch)
 		if r.Orphans+r.Strays > 0 { // also before an error
 			a.s.count.orphans.Add(int64(r.Orphans))
 			a.s.count.strays.Add(int64(r.Strays))
@@ -185,11 +186,11 @@ func (a *auditor) trimMany(ctx context.Context, queues []string) {
 	if !a.isCurrent(ctx, auditing) {
 		return
 	}
-	var from []store.TrimCursor
+	var from []sweepstore.TrimCursor
 	for _, q := range queues {
 		from = append(from, a.tasks[q].cursor)
 	}
-	got, errs := a.s.o.Space.Store().TrimMany(ctx, queues, a.epoch.Load(), from)
+	got, errs := a.s.store.TrimMany(ctx, queues, a.epoch.Load(), from)
 	for i, q := range queues {
 		switch _, fenced := errors.AsType[*store.FencedError](errs[i]); {
 		case fenced:
@@ -208,9 +209,9 @@ func (a *auditor) trimBatch(ctx context.Context, q string) {
 	if !a.isCurrent(ctx, auditing) {
 		return
 	}
-	var got store.Trimmed
+	var got sweepstore.Trimmed
 	err := a.callWithEpoch(ctx, "trim", q, func(epoch int64) (err error) {
-		got, err = a.s.o.Space.Store().Trim(ctx, q, epoch, a.tasks[q].cursor)
+		got, err = a.s.store.Trim(ctx, q, epoch, a.tasks[q].cursor)
 		return err
 	})
 	if err != nil {
@@ -228,7 +229,7 @@ func (a *auditor) trimFailed(q string) {
 
 // trimmed counts what a trim has deleted. If it reached its limit, more may be
 // left.
-func (a *auditor) trimmed(q string, got store.Trimmed) {
+func (a *auditor) trimmed(q string, got sweepstore.Trimmed) {
 	c := a.tasks[q]
 	c.cursor = got.Next
 	c.full = max(got.Forgotten, got.Swept) >= trimBatch || got.Excess > 0 // if jobs are large, a trim drops few
@@ -265,7 +266,7 @@ func (a *auditor) countUnserved(ctx context.Context, now time.Time) {
 	names := slices.DeleteFunc(slices.Clone(a.queues), served.Queue)
 	var infos []queue.QueueInfo
 	if len(names) > 0 {
-		infos, err = a.s.o.Space.Store().Describe(ctx, names...)
+		infos, err = a.s.store.Describe(ctx, names...)
 	}
 	a.s.record(ctx, "look for unserved queues", err)
 	var jobs int64

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -109,7 +110,7 @@ func TestOtherQueuesStayQuickBesideAnOverdueOne(t *testing.T) {
 	if i := w.info("a"); i.Waiting != overdue || i.Delayed != 0 {
 		t.Errorf("%+v", i)
 	}
-	if calls := n.line.calls("promote"); calls < overdue/store.PromoteBatch {
+	if calls := n.line.calls("promote"); calls < overdue/sweepstore.PromoteBatch {
 		t.Errorf("%d calls moved %d jobs", calls, overdue)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 const (
@@ -73,7 +74,7 @@ func (s *Sweeper) silent(now time.Time) []string {
 
 // isSilentInTotal reports that the silences between the stalls of Redis add up to too much. silent is the latest.
 func (s *Sweeper) isSilentInTotal(session string, beat int64, silent time.Duration) bool {
-	return silent >= watchGap && silent+s.o.Watch.earlierSilence(session, beat) >= store.SilentLeases*s.o.Lease
+	return silent >= watchGap && silent+s.o.Watch.earlierSilence(session, beat) >= sweepstore.SilentLeases*s.o.Lease
 }
 
 func (s *Sweeper) isSweeper() bool {
@@ -89,10 +90,10 @@ func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Tim
 	switch {
 	case !ok:
 	case silent >= s.o.Lease, s.isSilentInTotal(session, beat, silent):
-		s.markDead(ctx, session, beat, silent, store.DeathLease)
+		s.markDead(ctx, session, beat, silent, sweepstore.DeathLease)
 	case silent < s.o.Silence:
 	case s.askWitness(ctx, session):
-		s.markDead(ctx, session, beat, silent, store.DeathWitnessed)
+		s.markDead(ctx, session, beat, silent, sweepstore.DeathWitnessed)
 	}
 }
 
@@ -105,7 +106,7 @@ func (s *Sweeper) askWitness(ctx context.Context, session string) bool {
 // markDead marks a session dead in Redis. If the reply is lost, the result shows
 // up in the registry within a second.
 func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, silent time.Duration, why string) {
-	result, err := s.o.Space.Store().MarkDead(ctx, session, beat)
+	result, err := s.store.MarkDead(ctx, session, beat)
 	s.record(ctx, "mark a session dead", err)
 	if err != nil || result == store.Alive {
 		return
@@ -122,7 +123,7 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 		s.o.Lock.Nudge()
 	}
 	if result == store.Done {
-		s.logHistoryError(ctx, s.o.Space.Store().NoteDeath(ctx, session, beat, why, store.NodeName(s.o.Session)))
+		s.logHistoryError(ctx, s.store.NoteDeath(ctx, session, beat, why, store.NodeName(s.o.Session)))
 	}
 }
 
@@ -139,7 +140,7 @@ func (a *auditor) survey(ctx context.Context, queues []string) {
 	if len(holders) == 0 {
 		return
 	}
-	sessions, condemned, err := a.s.o.Space.Store().Sessions(ctx)
+	sessions, condemned, err := a.s.store.Sessions(ctx)
 	a.s.record(ctx, "survey", err)
 	if err != nil {
 		return
@@ -167,7 +168,7 @@ func (a *auditor) holders(ctx context.Context, queues []string) map[string][]str
 		if !a.isCurrent(ctx, auditing) {
 			return nil
 		}
-		for _, h := range a.s.o.Space.Store().Holders(ctx, batch) {
+		for _, h := range a.s.store.Holders(ctx, batch) {
 			a.s.recordIn(ctx, "survey", h.Queue, h.Err)
 			if h.Err != nil {
 				a.tasks[h.Queue].surveyed = false

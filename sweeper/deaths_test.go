@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -265,7 +266,7 @@ func TestAStaleListReclaimsNothing(t *testing.T) {
 		_, err = n2.Fetch(w.ctx, "q", store.Fetch{Settle: settled})
 	}
 	w.must(err)
-	got, err := w.client.Store().Reclaim(w.ctx, "q", 1, "n2-b", "n2", ids)
+	got, err := sweepstore.Of(w.client.Store()).Reclaim(w.ctx, "q", 1, "n2-b", "n2", ids)
 	w.must(err)
 	x, err := s.Fetch(w.ctx, "q", store.Fetch{Want: 10})
 	w.must(err)

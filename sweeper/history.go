@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // foldAfter is how long after the start of a term and of each minute the sweeper folds.
@@ -24,7 +26,7 @@ func (t *term) fold(ctx context.Context) {
 		next := time.Now().Add(now.Truncate(time.Minute).Add(time.Minute + foldAfter).Sub(now))
 		queues, err := space.QueueNames(ctx)
 		if err == nil {
-			err = space.Fold(ctx, queues, now)
+			err = historystore.Of(space).Fold(ctx, queues, now)
 		}
 		t.s.logHistoryError(ctx, err)
 		wait = time.Until(next)
@@ -32,9 +34,9 @@ func (t *term) fold(ctx context.Context) {
 }
 
 // noteRecovery stores a recovery for the dashboard. The next recovery does not wait for that.
-func (t *term) noteRecovery(ctx context.Context, session string, sum store.Reclaimed) {
+func (t *term) noteRecovery(ctx context.Context, session string, sum sweepstore.Reclaimed) {
 	t.s.waiters.Go(func() {
-		t.s.logHistoryError(ctx, t.s.o.Space.Store().NoteRecovery(ctx, session, sum, store.NodeName(t.s.o.Session)))
+		t.s.logHistoryError(ctx, t.s.store.NoteRecovery(ctx, session, sum, store.NodeName(t.s.o.Session)))
 	})
 }
 

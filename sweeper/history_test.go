@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -28,12 +30,12 @@ func (w *world) counted(q string, before time.Time, minutes, n int64, names stri
 
 func (w *world) foldAt(at time.Time, queues ...string) {
 	w.t.Helper()
-	w.must(w.client.Store().Fold(w.ctx, queues, at))
+	w.must(historystore.Of(w.client.Store()).Fold(w.ctx, queues, at))
 }
 
 func (w *world) wantEnqueued(q string, hour, day, week int64) {
 	w.t.Helper()
-	h, err := w.client.Store().History(w.ctx, q)
+	h, err := historystore.Of(w.client.Store()).History(w.ctx, q)
 	w.must(err)
 	if got := [3]int64{h.Hour.Sum().Enqueued, h.Day.Sum().Enqueued, h.Week.Sum().Enqueued}; got != [3]int64{hour, day, week} {
 		w.t.Errorf("%s has %v in hour, day and week, want %d %d %d", q, got, hour, day, week)
@@ -57,7 +59,7 @@ func TestHistoryCountsOnceAfterAFoldThatFailed(t *testing.T) {
 			}
 			return nil
 		})
-		if err = failing.Store().Fold(w.ctx, []string{"a", "b"}, foldTime); left >= 0 {
+		if err = historystore.Of(failing.Store()).Fold(w.ctx, []string{"a", "b"}, foldTime); left >= 0 {
 			w.must(err)
 		}
 		w.foldAt(foldTime.Add(time.Minute), "a", "b")
@@ -98,7 +100,7 @@ func TestHistorySkipsIdleAndBrokenQueues(t *testing.T) {
 	w := onRedis(t)
 	w.counted("a", foldTime, 1, 3, "enqueued")
 	w.must(w.rdb.Set(w.ctx, w.key("broken", "minutes"), "foreign", 0).Err())
-	if err := w.client.Store().Fold(w.ctx, []string{"broken", "idle", "a"}, foldTime); !errors.Is(err, queue.ErrWrongType) {
+	if err := historystore.Of(w.client.Store()).Fold(w.ctx, []string{"broken", "idle", "a"}, foldTime); !errors.Is(err, queue.ErrWrongType) {
 		t.Errorf("got %v, want a wrong type", err)
 	}
 	w.wantEnqueued(store.SharedName, 3, 3, 3)
@@ -149,11 +151,11 @@ func TestHistoryAndDeathsOutliveTheSweeper(t *testing.T) {
 		w.must(err)
 		w.pass(50 * time.Second)
 		w.wantEnqueued(store.SharedName, 4, 4, 4)
-		deaths, err := w.client.Store().Deaths(w.ctx)
+		deaths, err := sweepstore.Of(w.client.Store()).Deaths(w.ctx)
 		if err != nil || len(deaths) != 1 {
 			t.Fatalf("deaths %+v, %v", deaths, err)
 		}
-		if d := deaths[0]; d.Node() != "n1" || d.By != "n2" || d.Why != store.DeathWitnessed || d.Jobs != 2 || d.Took() < 2*time.Second || d.Took() > 10*time.Second {
+		if d := deaths[0]; d.Node() != "n1" || d.By != "n2" || d.Why != sweepstore.DeathWitnessed || d.Jobs != 2 || d.Took() < 2*time.Second || d.Took() > 10*time.Second {
 			t.Errorf("death %+v", d)
 		}
 	})

@@ -18,7 +18,7 @@ func (a *auditor) finishMoves(ctx context.Context, q string) {
 	}
 	a.s.waiters.Go(func() {
 		defer moving.Store(false)
-		finished, err := a.s.o.Space.Store().FinishAbandoned(ctx, q, abandonedAfter)
+		finished, err := a.s.store.FinishAbandoned(ctx, q, abandonedAfter)
 		a.s.recordIn(ctx, "finish a move", q, err)
 		if err != nil {
 			return

@@ -57,7 +57,7 @@ func (a *auditor) serversShortOfMemory() (servers []string) {
 	return servers
 }
 
-func (a *auditor) serverOf(q string) string { return a.s.o.Space.Store().MasterOf(q) }
+func (a *auditor) serverOf(q string) string { return a.s.store.MasterOf(q) }
 
 // makeRoom deletes a batch of the output that expires first on one server. It reports whether that server
 // may need another batch.
@@ -86,7 +86,7 @@ func (a *auditor) callTrimOutput(ctx context.Context, q string, expiringBy int64
 	var got store.TrimmedOutput
 	if a.isCurrent(ctx, auditing) {
 		var err error
-		got, err = a.s.o.Space.Store().TrimOutput(ctx, q, expiringBy)
+		got, err = a.s.store.TrimOutput(ctx, q, expiringBy)
 		a.s.recordIn(ctx, "trim output", q, err)
 	}
 	a.s.count.outputsDeleted.Add(int64(got.Deleted))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/precisetimer"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -67,7 +67,7 @@ func (t *term) promoteAll(ctx context.Context, due []string) {
 // findDue returns the queues that have a due job, and plans the others.
 func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 	sent := time.Now()
-	for _, d := range t.s.o.Space.Store().NextDue(ctx, queues) {
+	for _, d := range t.s.store.NextDue(ctx, queues) {
 		t.markSwept(d.Err)
 		t.s.recordIn(ctx, "look for due jobs", d.Queue, d.Err)
 		switch {
@@ -83,11 +83,11 @@ func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 }
 
 func (t *term) promoteBatch(ctx context.Context, q string) {
-	var p store.Promoted
+	var p sweepstore.Promoted
 	var sent time.Time
 	err := t.callWithEpoch(ctx, "promote", q, func(epoch int64) (err error) {
 		sent = time.Now()
-		p, err = t.s.o.Space.Store().Promote(ctx, q, epoch)
+		p, err = t.s.store.Promote(ctx, q, epoch)
 		return err
 	})
 	t.markSwept(err)

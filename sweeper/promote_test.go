@@ -8,26 +8,26 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestNextCheck(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		p    store.Promoted
+		p    sweepstore.Promoted
 		age  time.Duration
 		want time.Duration
 		due  bool
 	}{
-		"with nothing delayed the net serves":            {store.Promoted{Next: -1}, time.Minute, checkEvery, false},
-		"the next due time is met by a call just behind": {store.Promoted{Next: 1234 * ms}, time.Minute, 1234*ms + dueMargin, true},
-		"a due time far off is asked for again":          {store.Promoted{Next: time.Hour}, time.Minute, checkEvery, false},
-		"after a full batch there is no pause":           {store.Promoted{Moved: 100, Next: 0}, time.Minute, 0, true},
-		"a call that came too early is made again soon":  {store.Promoted{Next: 1}, time.Minute, dueMargin + 1, true},
-		"a strange answer makes no busy loop":            {store.Promoted{Moved: 0, Next: 0}, time.Minute, ms, true},
-		"at the start of a term a poke may go astray":    {store.Promoted{Next: time.Hour}, 100 * ms, handoverCheckEvery, false},
-		"and a due time before that look is still exact": {store.Promoted{Next: 7 * ms}, 100 * ms, 7*ms + dueMargin, true},
+		"with nothing delayed the net serves":            {sweepstore.Promoted{Next: -1}, time.Minute, checkEvery, false},
+		"the next due time is met by a call just behind": {sweepstore.Promoted{Next: 1234 * ms}, time.Minute, 1234*ms + dueMargin, true},
+		"a due time far off is asked for again":          {sweepstore.Promoted{Next: time.Hour}, time.Minute, checkEvery, false},
+		"after a full batch there is no pause":           {sweepstore.Promoted{Moved: 100, Next: 0}, time.Minute, 0, true},
+		"a call that came too early is made again soon":  {sweepstore.Promoted{Next: 1}, time.Minute, dueMargin + 1, true},
+		"a strange answer makes no busy loop":            {sweepstore.Promoted{Moved: 0, Next: 0}, time.Minute, ms, true},
+		"at the start of a term a poke may go astray":    {sweepstore.Promoted{Next: time.Hour}, 100 * ms, handoverCheckEvery, false},
+		"and a due time before that look is still exact": {sweepstore.Promoted{Next: 7 * ms}, 100 * ms, 7*ms + dueMargin, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got, due := nextCheck(tt.p.Next, tt.p.Moved, tt.age); got != tt.want || due != tt.due {

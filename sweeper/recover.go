@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 const (
@@ -108,11 +110,11 @@ func (b *recoveryBacklog) take(now time.Time) (one backlogItem, ok bool) {
 // and adds the other queues to the backlog. So the next dead session does not
 // wait for them.
 func (t *term) recoverSession(ctx context.Context, session string, queues []string, backlog *recoveryBacklog) {
-	known := t.s.o.Space.Store().QueuesJoined(ctx, session, queues)
+	known := t.s.store.QueuesJoined(ctx, session, queues)
 	held, untouched, failed := t.markAndList(ctx, session, known)
 	var culprit store.JobRef
 	if untouched { // otherwise some of its jobs may be gone, and the wrong one would be blamed
-		culprit = t.s.o.Space.Store().Culprit(ctx, held)
+		culprit = t.s.store.Culprit(ctx, held)
 		defer t.countCrash(ctx, session, held)()
 	}
 	sum, more := t.moveJobs(ctx, session, held, culprit)
@@ -132,7 +134,7 @@ func (t *term) countCrash(ctx context.Context, session string, held map[string][
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		t.s.record(ctx, "count a crash", t.s.o.Space.Store().CountCrash(ctx, store.NodeName(session), held))
+		t.s.record(ctx, "count a crash", breakerstore.Of(t.s.o.Space.Store()).CountCrash(ctx, store.NodeName(session), held))
 	}()
 	pause(ctx, 50*time.Millisecond, done)
 	return func() { <-done }
@@ -167,7 +169,7 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 // handled one by one: the first survey of each queue finds the jobs that they
 // still hold.
 func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[string]bool {
-	queues, condemned, features, err := t.s.o.Space.Store().RegistryAndFeatures(ctx)
+	queues, condemned, features, err := t.s.store.RegistryAndFeatures(ctx)
 	t.s.record(ctx, "read the registry", err)
 	if err != nil {
 		return taken
@@ -213,7 +215,7 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 }
 
 func (t *term) heldBy(ctx context.Context, q, session string) (ids []string, err error) {
-	for id, err := range t.s.o.Space.Store().HeldBy(ctx, q, session) {
+	for id, err := range t.s.store.HeldBy(ctx, q, session) {
 		if err != nil {
 			t.s.recordIn(ctx, "list held jobs", q, err)
 			return nil, err
@@ -238,10 +240,10 @@ func (t *term) takeOver(ctx context.Context, q, session string, ids []string) ([
 
 // moveJobs moves the jobs that markAndList found, and returns the queues where
 // that failed.
-func (t *term) moveJobs(ctx context.Context, session string, held map[string][]string, culprit store.JobRef) (sum store.Reclaimed, failed []string) {
+func (t *term) moveJobs(ctx context.Context, session string, held map[string][]string, culprit store.JobRef) (sum sweepstore.Reclaimed, failed []string) {
 	var mu sync.Mutex
 	failed = forEachQueue(slices.Sorted(maps.Keys(held)), func(q string) error {
-		for ids := range slices.Chunk(held[q], store.ReclaimBatch) {
+		for ids := range slices.Chunk(held[q], sweepstore.ReclaimBatch) {
 			got, err := t.reclaim(ctx, q, session, ids, culprit)
 			if err != nil {
 				return err
@@ -280,12 +282,12 @@ func forEachQueue(queues []string, do func(q string) error) (failed []string) {
 }
 
 // reclaim moves one batch of jobs.
-func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit store.JobRef) (got store.Reclaimed, err error) {
+func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit store.JobRef) (got sweepstore.Reclaimed, err error) {
 	if !t.isCurrent(ctx, recovering) {
 		return got, context.Cause(ctx)
 	}
 	err = t.callWithEpoch(ctx, "reclaim", q, func(epoch int64) (err error) {
-		got, err = t.s.o.Space.Store().ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
+		got, err = t.s.store.ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
 		return err
 	})
 	if err != nil {
@@ -299,7 +301,7 @@ func (t *term) reclaim(ctx context.Context, q, session string, ids []string, cul
 	return got, nil
 }
 
-func (t *term) logRecovered(session string, sum store.Reclaimed) {
+func (t *term) logRecovered(session string, sum sweepstore.Reclaimed) {
 	node, n := store.NodeName(session), sum.Jobs()
 	if n == 0 {
 		t.s.o.Log.Debug().Str("of", node).Str("session", session).Msgf("node %s had no jobs to recover", node)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -149,7 +150,7 @@ func TestANewSweeperFinishesWhatTheLastOneBegan(t *testing.T) {
 		_, err := w.client.Store().MarkDead(w.ctx, "n2-b", w.beatOf("n2-b"))
 		w.must(err)
 		// the last one came as far as the mark in a, and half of b
-		_, err = w.client.Store().Reclaim(w.ctx, "a", 1, "n2-b", "n2", nil)
+		_, err = sweepstore.Of(w.client.Store()).Reclaim(w.ctx, "a", 1, "n2-b", "n2", nil)
 		w.must(err)
 		w.must(w.rdb.HSet(w.ctx, w.key("b", "holders"), "n2-b", "gone 1").Err())
 		w.node("n1-a").start()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -80,6 +81,7 @@ func (o Options) check() error {
 // for concurrent use.
 type Sweeper struct {
 	o        Options
+	store    sweepstore.Store // the calls to the Redis of Options.Space
 	born     time.Time
 	count    counters
 	failures *failureTracker
@@ -97,7 +99,7 @@ func New(o Options) (*Sweeper, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	return &Sweeper{o: o, born: time.Now(), failures: newFailureTracker(o.Log)}, nil
+	return &Sweeper{o: o, store: sweepstore.Of(o.Space.Store()), born: time.Now(), failures: newFailureTracker(o.Log)}, nil
 }
 
 // Run competes for the lock, and does the background work while it holds it. It

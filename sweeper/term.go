@@ -92,7 +92,7 @@ func (t *term) newEpoch(ctx context.Context, seen int64) error {
 	if t.epoch.Load() > seen {
 		return nil
 	}
-	epoch, err := t.s.o.Space.Store().NewEpoch(ctx, t.Value(), seen)
+	epoch, err := t.s.store.NewEpoch(ctx, t.Value(), seen)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -65,7 +66,7 @@ func ReadFinal(ctx context.Context, rdb redis.UniversalClient, space *queue.Clie
 			f.Settled = f.Settled && len(held.Places[string(s)]) == 0
 		}
 	}
-	live, condemned, err := space.Store().Sessions(ctx)
+	live, condemned, err := sweepstore.Of(space.Store()).Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -49,7 +50,7 @@ func (d *driver) join(i int) {
 func (d *driver) raise() {
 	lock := "0123456789012345678901" + d.sessions[0].ID()
 	d.must(d.rdb.Set(d.t.Context(), d.space.Store().Key("cluster", "sweeper"), lock, 0).Err())
-	epoch, err := d.space.Store().NewEpoch(d.t.Context(), lock, 0)
+	epoch, err := sweepstore.Of(d.space.Store()).NewEpoch(d.t.Context(), lock, 0)
 	d.must(err)
 	d.epoch = epoch
 }
@@ -75,9 +76,9 @@ func (d *driver) act() {
 	case 3, 4, 5, 6, 7:
 		d.exchange(i)
 	case 8:
-		_, err := d.space.Store().Promote(ctx, "q", d.epoch)
+		_, err := sweepstore.Of(d.space.Store()).Promote(ctx, "q", d.epoch)
 		d.must(err)
-		_, err = d.space.Store().Trim(ctx, "q", d.epoch, store.TrimCursor{})
+		_, err = sweepstore.Of(d.space.Store()).Trim(ctx, "q", d.epoch, sweepstore.TrimCursor{})
 		d.must(err)
 	case 9:
 		d.die(i)
@@ -184,12 +185,12 @@ func (d *driver) die(i int) {
 	}
 	d.raise()
 	var held []string
-	for id, err := range d.space.Store().HeldBy(ctx, "q", s.ID()) {
+	for id, err := range sweepstore.Of(d.space.Store()).HeldBy(ctx, "q", s.ID()) {
 		d.must(err)
 		held = append(held, id)
 	}
 	for _, ids := range [][]string{nil, held} {
-		_, err := d.space.Store().Reclaim(ctx, "q", d.epoch, s.ID(), "n", ids)
+		_, err := sweepstore.Of(d.space.Store()).Reclaim(ctx, "q", d.epoch, s.ID(), "n", ids)
 		d.must(err)
 	}
 	d.exchange(i) // what it still thinks to have is settled late

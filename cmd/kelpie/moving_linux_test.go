@@ -16,6 +16,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,7 +54,7 @@ func (s *mailQueue) keepFailing(n int) (stop func()) {
 
 // unfinished returns the sorted ids of the jobs that have not ended. They must be at rest.
 func (s *mailQueue) unfinished() (ids []string) {
-	for _, state := range store.UnfinishedStates {
+	for _, state := range bulkstore.UnfinishedStates {
 		for r, err := range s.c.Jobs(s.t.Context(), "mail", state) {
 			testkit.Check(s.t, err)
 			ids = append(ids, r.ID)

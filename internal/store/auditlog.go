@@ -91,7 +91,7 @@ func Actor(ctx context.Context) string {
 func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
-	now, err := c.ask(ctx, SharedName)
+	now, err := c.AskTime(ctx, SharedName)
 	if err == nil {
 		a.At, a.Who = now.Truncate(time.Millisecond), cmp.Or(a.Who, Actor(ctx))
 		a.Target, a.Detail = Shorten(a.Target, 250), Shorten(a.Detail, 300)
@@ -99,7 +99,7 @@ func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 		if a.IsRoutine {
 			list = "routine"
 		}
-		err = c.pushJSON(ctx, list, a, auditListSize)
+		err = c.PushJSON(ctx, list, a, auditListSize)
 	}
 	return Wrap("write the audit log", "", "", err)
 }
@@ -109,7 +109,7 @@ func (c *Store) AuditLog(ctx context.Context, n int) ([]AuditEntry, error) {
 	pipe := c.Redis.Pipeline()
 	acts, routine := pipe.LRange(ctx, c.Keys.Shared("acts"), 0, int64(n-1)), pipe.LRange(ctx, c.Keys.Shared("routine"), 0, int64(n-1))
 	err := PipelineError(pipe.Exec(ctx))
-	a, b := decodeEach[AuditEntry](acts.Val()), decodeEach[AuditEntry](routine.Val())
+	a, b := DecodeEach[AuditEntry](acts.Val()), DecodeEach[AuditEntry](routine.Val())
 	all := make([]AuditEntry, 0, min(n, len(a)+len(b)))
 	for len(all) < cap(all) { // each list keeps its order, also if the clock was set back
 		if len(b) == 0 || len(a) > 0 && !a[0].At.Before(b[0].At) {
@@ -121,8 +121,8 @@ func (c *Store) AuditLog(ctx context.Context, n int) ([]AuditEntry, error) {
 	return all, Wrap("read the audit log", "", "", err)
 }
 
-// pushJSON adds v to the head of a shared list of limited length.
-func (c *Store) pushJSON(ctx context.Context, list string, v any, most int64) error {
+// PushJSON adds v to the head of a shared list of limited length.
+func (c *Store) PushJSON(ctx context.Context, list string, v any, most int64) error {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -133,8 +133,8 @@ func (c *Store) pushJSON(ctx context.Context, list string, v any, most int64) er
 	})
 }
 
-// decodeEach skips values that it cannot read.
-func decodeEach[T any](list []string) []T {
+// DecodeEach skips values that it cannot read.
+func DecodeEach[T any](list []string) []T {
 	out := make([]T, 0, len(list))
 	for _, text := range list {
 		var v T

@@ -74,7 +74,7 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 	for _, s := range Settings {
 		fields = append(fields, s.DeclaredField())
 	}
-	for some := range slices.Chunk(queues, queuesAtOnce) {
+	for some := range slices.Chunk(queues, QueuesAtOnce) {
 		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
 		for i, q := range some {
 			replies[i] = pipe.HMGet(ctx, c.Keys.Of(q, "meta"), fields...)

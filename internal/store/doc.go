@@ -16,6 +16,13 @@
 // The header of a script lists its KEYS, its arguments (ARGV) and its possible replies (REPLY),
 // says what a repeated call returns (AGAIN), and gives the reasons for its form (WHY).
 //
+// # Packages below this one
+//
+// This package contains the connection, all scripts, and the calls that the life of a job needs. Calls
+// that serve only one feature are in five packages below it: historystore, schedulestore, breakerstore,
+// sweepstore and bulkstore. Each imports this package and none of the other four. To use one, wrap a
+// Store, as in historystore.Of(st).History(ctx, ...).
+//
 // # Terms
 //
 // docs/glossary.md explains the words that users meet. This package also uses these:

@@ -79,7 +79,7 @@ const listenFor = time.Minute
 
 // Listen makes a queue announce the end of every job for the next minute.
 func (c *Store) Listen(ctx context.Context, queue string) error {
-	now, err := c.ask(ctx, queue)
+	now, err := c.AskTime(ctx, queue)
 	if err == nil {
 		err = c.Force(ctx, func(pipe redis.Pipeliner) {
 			pipe.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli())

@@ -46,7 +46,7 @@ func (c *Store) ForceTx(ctx context.Context, add func(redis.Pipeliner)) error {
 func (c *Store) force(ctx context.Context, pipe redis.Pipeliner, add func(redis.Pipeliner)) error {
 	add(pipe)
 	cmds, err := pipe.Exec(ctx)
-	first := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return isFull(cmd.Err()) })
+	first := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return IsFullError(cmd.Err()) })
 	if first < 0 {
 		return PipelineError(cmds, err)
 	}
@@ -83,7 +83,8 @@ func (c *Store) sendOpened(ctx context.Context, cmds []redis.Cmder) error {
 	return PipelineError(pipe.Exec(ctx))
 }
 
-func isFull(err error) bool {
+// IsFullError reports whether err is the reply with which Redis refuses a write at maxmemory.
+func IsFullError(err error) bool {
 	kind, _ := Explain(err)
 	return kind == ErrFull
 }
@@ -114,7 +115,7 @@ func (c *Store) Variant(s *Script) *Script {
 // IsFull reports whether the Redis of a queue is out of memory. It writes nothing.
 func (c *Store) IsFull(ctx context.Context, queue string) (bool, error) {
 	err := c.probeWrite(ctx, queue)
-	if isFull(err) {
+	if IsFullError(err) {
 		return true, nil
 	}
 	return false, Wrap("ask Redis", queue, "", err)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
 // Info describes the job and this attempt of it.
@@ -99,11 +101,12 @@ func ParseBody(body []byte) (h Header, payload []byte, err error) {
 	if !ok {
 		return h, nil, fmt.Errorf("body of %d bytes: no header", len(body))
 	}
-	h, err = parseHeader(string(line))
+	h, err = ParseHeaderLine(string(line))
 	return h, payload, err
 }
 
-func parseHeader(line string) (h Header, err error) {
+// ParseHeaderLine parses the first line of a job's body, without the newline.
+func ParseHeaderLine(line string) (h Header, err error) {
 	version, rest, _ := strings.Cut(line, " ")
 	kind, rest, _ := strings.Cut(rest, " ")
 	most, rest, _ := strings.Cut(rest, " ")
@@ -345,4 +348,14 @@ func parseBackoff(s string) (Backoff, error) {
 		return Backoff{}, fmt.Errorf("backoff %q: not understood", s)
 	}
 	return out, nil
+}
+
+// parseExpect parses the header option E: how soon after a tick a run must have succeeded.
+func parseExpect(value string) time.Duration {
+	if d, err := parseMillis(value); err == nil {
+		return d
+	} else if value == "off" {
+		return lateness.Off
+	}
+	return lateness.Auto
 }

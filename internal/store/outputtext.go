@@ -95,7 +95,7 @@ func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery)
 	o := OutputText{State: State(r.Str(2)), Fence: r.Int(4), version: r.Str(5), From: r.Int(7)}
 	const noText, deletedText = 0, 2
 	o.IsDeleted = r.Int(11) == deletedText
-	o.Header, _ = parseHeader(r.Str(3)) // a job with a damaged header has no output
+	o.Header, _ = ParseHeaderLine(r.Str(3)) // a job with a damaged header has no output
 	switch {
 	case err != nil:
 	case o.Header.MovedTo != "":

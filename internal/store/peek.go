@@ -47,7 +47,7 @@ func (c *Store) Headers(ctx context.Context, queue string, ids []any) ([]Header,
 	jobs, err := c.Peek(ctx, queue, ids, 0)
 	headers := make([]Header, len(ids))
 	for i, job := range jobs {
-		if h, err := parseHeader(job.Header); err == nil {
+		if h, err := ParseHeaderLine(job.Header); err == nil {
 			headers[i] = h
 		}
 	}

@@ -13,15 +13,15 @@ import (
 // AnyKind stands for all kinds. It is no valid name.
 const AnyKind = "*"
 
-// pulledFor is how long nodes leave a kind to pull workers after the last one asked for it.
-const pulledFor = 10 * time.Minute
+// PulledFor is how long nodes leave a kind to pull workers after the last one asked for it.
+const PulledFor = 10 * time.Minute
 
 // MarkPulled registers a queue and tells all nodes that pull workers take these kinds from it.
 func (c *Store) MarkPulled(ctx context.Context, queue string, kinds []string) error {
 	return Wrap("register", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) {
 		pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
 		for _, kind := range kinds {
-			pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", pulledFor)
+			pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", PulledFor)
 		}
 	}))
 }
@@ -114,4 +114,18 @@ func stall(c *Claim, t AttemptHistory, node string, shared bool, why error) *Res
 		s.Delay = time.Duration(min((t.Stalls-1)*(t.Stalls-1), 86400)) * time.Second
 	}
 	return s
+}
+
+// HeldJob names the attempt that a pull worker holds.
+type HeldJob struct{ Queue, ID, Token string }
+
+// IsStillSuspect reports whether the attempt j of a suspect job is still active and has saved no new value.
+func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
+	pipe := c.Redis.Pipeline()
+	token, text := pipe.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID), pipe.HGet(ctx, c.Keys.Of(j.Queue, "saved"), j.ID)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return false, Wrap("read", j.Queue, j.ID, err)
+	}
+	fence, _ := SplitToken(j.Token)
+	return token.Val() == j.Token && ParseSaved(text.Val()).advanced != ParseInt(fence), nil
 }

@@ -238,3 +238,7 @@ const (
 // ConfigureArgs returns the arguments of configure.lua that change the settings of a queue. changes has four
 // items for each change: verb, setting, value and old declaration.
 func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }
+
+// MaxDead is the default limit of dead jobs in a queue. lua/trim.lua says which jobs are deleted when a
+// queue has more.
+const MaxDead = 100_000

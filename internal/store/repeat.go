@@ -61,8 +61,8 @@ func RepeatRead[T any](ctx context.Context, c *Store, read func() (T, error)) (v
 	return value, err
 }
 
-// repeatPipeline is RepeatRead for the reads of a pipeline.
-func (c *Store) repeatPipeline(ctx context.Context, pipe redis.Pipeliner) error {
+// RepeatPipeline is RepeatRead for the reads of a pipeline.
+func (c *Store) RepeatPipeline(ctx context.Context, pipe redis.Pipeliner) error {
 	cmds := pipe.Cmds()
 	_, err := RepeatRead(ctx, c, func() (any, error) {
 		try := c.Redis.Pipeline()

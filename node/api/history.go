@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 type auditLog struct {
@@ -45,7 +46,7 @@ func getHistory(c *call) error {
 	} else if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; /v1/queues/{queue}/history has the history of one", c.caller.Name)
 	}
-	h, err := c.client.Store().History(c.ctx, cmp.Or(c.queue(), store.SharedName))
+	h, err := historystore.Of(c.client.Store()).History(c.ctx, cmp.Or(c.queue(), store.SharedName))
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,12 +53,12 @@ func TestHistoryHasTheJobsOfANode(t *testing.T) {
 	before := must(space.Now(ctx)).Add(-time.Second)
 	c.do("POST /v1/queues/default/jobs", `{"kind":"echo","payload":1}`).want(201)
 	redistest.Eventually(t, "the node reports the kind", func() bool {
-		_, works := must(space.Worked(ctx, queue.DefaultQueue))["echo"].Since(before)
+		_, works := must(historystore.Of(space).Worked(ctx, queue.DefaultQueue))["echo"].Since(before)
 		return works
 	})
 	check(t, c.stop()) // its sweeper would fold too, by the real clock
-	check(t, space.Fold(ctx, []string{queue.DefaultQueue}, must(space.Now(ctx)).Add(time.Minute)))
-	if waits := must(space.History(ctx, queue.DefaultQueue)).Waited(60); slices.Max(waits[:]) != 1 {
+	check(t, historystore.Of(space).Fold(ctx, []string{queue.DefaultQueue}, must(space.Now(ctx)).Add(time.Minute)))
+	if waits := must(historystore.Of(space).History(ctx, queue.DefaultQueue)).Waited(60); slices.Max(waits[:]) != 1 {
 		t.Errorf("waits %v, want one", waits)
 	}
 	c = c.start("n2")

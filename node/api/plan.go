@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -20,13 +21,13 @@ func statesOf(a admin.JobAction, s queue.State) []queue.State {
 	if s != queue.Unfinished {
 		return []queue.State{s}
 	}
-	return slices.DeleteFunc(slices.Clone(a.States), func(s queue.State) bool { return !slices.Contains(store.UnfinishedStates, s) })
+	return slices.DeleteFunc(slices.Clone(a.States), func(s queue.State) bool { return !slices.Contains(bulkstore.UnfinishedStates, s) })
 }
 
 // countOrApply counts the jobs of a plan, and carries it out if the caller expects that number.
 func (c *call) countOrApply(plan admin.Plan, in manyJobs, count jobCount) error {
 	if in.Searches() || in.Expect != nil || count.State == queue.Unfinished {
-		plan.Counted = store.NewIDSet(countedLimit)
+		plan.Counted = bulkstore.NewIDSet(countedLimit)
 	}
 	plan, err := c.operator().Count(c.ctx, plan)
 	count.Jobs = plan.Total()

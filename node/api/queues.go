@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -165,7 +166,7 @@ func getQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	workers, err := c.client.Store().Workers(c.ctx, q.Name)
+	workers, err := breakerstore.Of(c.client.Store()).Workers(c.ctx, q.Name)
 	if err != nil {
 		return err
 	}

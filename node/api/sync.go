@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
 type appSchedules struct {
@@ -53,7 +53,7 @@ type timesInForce struct {
 	TimeoutMS int64  `json:"timeout_ms"`
 }
 
-func timesOf(d store.ScheduleDefinition) timesInForce {
+func timesOf(d schedulestore.ScheduleDefinition) timesInForce {
 	h := d.JobHeader()
 	return timesInForce{d.Name, d.Cron, d.Zone, d.Overlap, view.FormatExpect(h.Expect), h.Expires.Milliseconds(), h.Timeout.Milliseconds()}
 }
@@ -78,7 +78,7 @@ func syncSchedules(c *call) error {
 			return err
 		}
 	}
-	s.Check = func(r store.ScheduleRecord) error {
+	s.Check = func(r schedulestore.ScheduleRecord) error {
 		if c.hidden(r.Queue) {
 			return forbidden.errorf("a schedule of this app, or with one of these names, belongs to a queue that token %s may not use", c.caller.Name)
 		}
@@ -88,8 +88,8 @@ func syncSchedules(c *call) error {
 	if err != nil {
 		return err
 	}
-	names := func(all []store.ScheduleDefinition) []string {
-		return view.Map(all, func(d store.ScheduleDefinition) string { return d.Name })
+	names := func(all []schedulestore.ScheduleDefinition) []string {
+		return view.Map(all, func(d schedulestore.ScheduleDefinition) string { return d.Name })
 	}
 	var inForce []timesInForce
 	if s.DryRun {
@@ -133,7 +133,7 @@ func (c *call) readSync() (s scheduler.Sync, err error) {
 	seen := map[string]bool{}
 	for i, one := range in.Schedules {
 		at := fmt.Sprintf("body.schedules[%d]", i)
-		var d store.ScheduleDefinition
+		var d schedulestore.ScheduleDefinition
 		schedule, err := one.schedule(one.Name, raw.Schedules[i])
 		if p, ok := errors.AsType[*problem](err); ok {
 			for _, f := range p.Errors {

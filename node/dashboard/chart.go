@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 // The box of a chart. Completed jobs are above its axis, and failed attempts are below it.
@@ -21,7 +21,7 @@ type historyView struct {
 	Range           string // hour, day or week
 	Counting, Empty bool
 	Queue           *overview.Queue
-	Sum             store.Counts
+	Sum             historystore.Counts
 	Failed, Wait    string
 	Caption         string
 	Drawing         template.HTML
@@ -47,7 +47,7 @@ func (r *request) history(q *overview.Queue) historyView {
 		v.StuckAt = h.Until
 	}
 	v.Sum, v.Counting = series.Sum(), series.Slots == nil && r.snapshot().Counting.History
-	if v.Failed, v.Empty = percent(failedShare(v.Sum)), v.Sum == (store.Counts{}); v.Empty {
+	if v.Failed, v.Empty = percent(failedShare(v.Sum)), v.Sum == (historystore.Counts{}); v.Empty {
 		return v
 	}
 	v.draw(series, step, r.zone)
@@ -59,16 +59,16 @@ func (r *request) history(q *overview.Queue) historyView {
 
 // waitText names a bucket of waits by its bound. The last bucket has none.
 func waitText(bound time.Duration) string {
-	switch last := len(store.WaitBounds) - 1; bound {
+	switch last := len(historystore.WaitBounds) - 1; bound {
 	case 0:
 		return ""
-	case store.WaitBounds[last]:
-		return "> " + duration(store.WaitBounds[last-1])
+	case historystore.WaitBounds[last]:
+		return "> " + duration(historystore.WaitBounds[last-1])
 	}
 	return "< " + duration(bound)
 }
 
-func failedShare(c store.Counts) float64 {
+func failedShare(c historystore.Counts) float64 {
 	return float64(c.Failed) / float64(max(c.Failed+c.Completed, 1))
 }
 
@@ -80,7 +80,7 @@ func percent(share float64) string {
 }
 
 // draw sets the drawing, which contains only numbers and times, its scale and its caption.
-func (v *historyView) draw(s store.Series, step string, z zone) {
+func (v *historyView) draw(s historystore.Series, step string, z zone) {
 	var most, mostFailed int64
 	for _, c := range s.Slots {
 		most, mostFailed = max(most, c.Completed, c.Enqueued), max(mostFailed, c.Failed)
@@ -169,8 +169,8 @@ func shortNumber(n int64) string {
 }
 
 // sparkline returns the path of the completed jobs of a series in a box of 120 by 26.
-func sparkline(s store.Series) string {
-	points := view.Map(slices.Collect(slices.Chunk(s.Slots, 2)), func(two []store.Counts) int64 { return store.Series{Slots: two}.Sum().Completed })
+func sparkline(s historystore.Series) string {
+	points := view.Map(slices.Collect(slices.Chunk(s.Slots, 2)), func(two []historystore.Counts) int64 { return historystore.Series{Slots: two}.Sum().Completed })
 	if len(points) < 2 || slices.Max(points) == 0 {
 		return "M0 24H120"
 	}

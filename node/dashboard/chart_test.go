@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 func TestTheAxisOfAChartHasRoundNumbers(t *testing.T) {
-	for want, counts := range map[string]store.Counts{
+	for want, counts := range map[string]historystore.Counts{
 		"0 1":                  {Completed: 1},
 		"0 500 1,000":          {Completed: 1481},
 		"0 500 1,000 500":      {Completed: 1481, Failed: 400},
@@ -19,7 +19,7 @@ func TestTheAxisOfAChartHasRoundNumbers(t *testing.T) {
 		"0 500 1,000 1,500 50": {Completed: 1500, Failed: 1},
 	} {
 		var v historyView
-		v.draw(store.Series{Step: time.Minute, Slots: []store.Counts{counts}}, "minute", zone{time.UTC})
+		v.draw(historystore.Series{Step: time.Minute, Slots: []historystore.Counts{counts}}, "minute", zone{time.UTC})
 		if got := strings.Join(view.Map(v.Scale, func(m scaleMark) string { return m.Text }), " "); got != want {
 			t.Errorf("%+v has the marks %s, want %s", counts, got, want)
 		}

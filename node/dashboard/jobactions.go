@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -58,7 +59,7 @@ func (a jobAction) serve(r *request) error {
 	}
 	note := leftOutNote(skipped)
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
-		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: store.NewIDSet(jobsInForm),
+		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: bulkstore.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
 	hasGrown := r.confirmed() && plan.Exceeds(store.ParseInt(r.value("expect")))

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -162,7 +163,7 @@ func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 			case f.merges(state):
 				found, at.after, err = f.newestEnded(ctx, c, state, names[:read], at.after)
 			default:
-				found, at.after, err = c.JobPage(ctx, at.queue, f.Within(store.Scope{NewestFirst: hasEnded(state)}), at.after, state)
+				found, at.after, err = c.JobPage(ctx, at.queue, f.Within(bulkstore.Scope{NewestFirst: hasEnded(state)}), at.after, state)
 			}
 			if err != nil && !errors.Is(err, queue.ErrNoQueue) {
 				return l, err

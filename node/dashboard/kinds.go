@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,12 +22,12 @@ const (
 
 // kindRow is a kind on the page of its queue.
 type kindRow struct {
-	store.KindRuns
+	historystore.KindRuns
 	Kind, Share     string // of the stored jobs; "" if the sample has none
 	Fails, IsSlower bool
 }
 
-func failedShareOf(c store.RunCounts) float64 {
+func failedShareOf(c historystore.RunCounts) float64 {
 	return float64(c.Failed) / float64(max(c.Completed+c.Failed, 1))
 }
 
@@ -35,7 +36,7 @@ func (k kindRow) Failed() string { return percent(failedShareOf(k.Latest)) }
 
 // FailedEarlier is the same for the attempts before them, or "".
 func (k kindRow) FailedEarlier() string {
-	if k.Earlier == (store.RunCounts{}) || k.Earlier.Failed+k.Latest.Failed == 0 {
+	if k.Earlier == (historystore.RunCounts{}) || k.Earlier.Failed+k.Latest.Failed == 0 {
 		return ""
 	}
 	return percent(failedShareOf(k.Earlier))
@@ -74,7 +75,7 @@ func readKinds(ctx context.Context, s *store.Store, name string) ([]kindRow, err
 	if err != nil {
 		return nil, err
 	}
-	runs, err := s.KindRuns(ctx, name)
+	runs, err := historystore.Of(s).KindRuns(ctx, name)
 	rows, now := map[string]kindRow{}, time.UnixMilli(reply.Int(1))
 	for kind, r := range runs {
 		isCurrent := now.Sub(r.LastAt) < currentRuns

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -119,7 +120,7 @@ func (l *load) fill() {
 		}
 	}
 	must(l.jobs.Enqueue(ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "q0", ID: "one"}}))
-	check(l.t, l.jobs.Store().Fold(ctx, names, time.Now().Add(time.Minute)))
+	check(l.t, historystore.Of(l.jobs.Store()).Fold(ctx, names, time.Now().Add(time.Minute)))
 	for _, name := range names[:20] {
 		check(l.t, l.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "@yearly", Job: queue.Request{Kind: "echo"}}))
 	}

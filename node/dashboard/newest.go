@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -26,7 +26,7 @@ func (f jobFilter) newestEnded(ctx context.Context, c *queue.Client, state queue
 	var lists []*endedJobs
 	for _, name := range names {
 		l, err := new(endedJobs), error(nil)
-		oneMore := queue.Filter{Limit: f.Limit + 1}.Within(store.Scope{NewestFirst: true, Cursors: &l.cursors})
+		oneMore := queue.Filter{Limit: f.Limit + 1}.Within(bulkstore.Scope{NewestFirst: true, Cursors: &l.cursors})
 		if l.jobs, _, err = c.JobPage(ctx, name, oneMore, cursors.Get(name), state); err != nil && !errors.Is(err, queue.ErrNoQueue) {
 			return nil, "", err
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -38,9 +38,9 @@ func TestAQueueNamesTheKindsThatFailOrHaveBecomeSlow(t *testing.T) {
 	earlier := fmt.Sprintln(now.Add(-time.Hour).UnixMilli(), 10, 0, 2000)
 	check(t, jobs.Redis.HSet(t.Context(), jobs.Keys.Of("a", "kindruns"), "steady", earlier, "upload", earlier).Err())
 	for kind, took := range map[string]int64{"steady": 250, "upload": 3000} {
-		a := &store.Activity{Queue: "a", Kind: kind}
+		a := &historystore.Activity{Queue: "a", Kind: kind}
 		a.Ran(now.UnixMilli()-took, now)
-		check(t, jobs.SendActivity(t.Context(), []*store.Activity{a}))
+		check(t, historystore.Of(jobs).SendActivity(t.Context(), []*historystore.Activity{a}))
 	}
 	s.addJobs(1, "fail", "", queue.JobOptions{Queue: "a", MaxAttempts: 1})
 	c := s.start("n1", func(c *node.Config) { c.Queues = []node.Queue{{Name: "a"}} })

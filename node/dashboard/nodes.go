@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,7 +68,7 @@ type nodesView struct {
 	Page           listPage[nodeRow]
 	Pictures       []clusterPicture
 	Steps          []recoveryStep // of the newest recovery
-	Recoveries     []store.Death
+	Recoveries     []sweepstore.Death
 }
 
 type nodeRow struct {
@@ -129,11 +129,11 @@ func nodesLead(s *overview.Snapshot, z zone) (text string) {
 type recoveryStep struct{ Class, Title, Text string }
 
 var deathReasons = map[string]string{
-	store.DeathWitnessed: "It sent no heartbeat, and another node confirmed the failure.",
-	store.DeathLease:     "It sent no heartbeat for a whole lease.",
+	sweepstore.DeathWitnessed: "It sent no heartbeat, and another node confirmed the failure.",
+	sweepstore.DeathLease:     "It sent no heartbeat for a whole lease.",
 }
 
-func recoverySteps(d store.Death, now time.Time) (steps []recoveryStep) {
+func recoverySteps(d sweepstore.Death, now time.Time) (steps []recoveryStep) {
 	after := func(time.Time) string { return "" }
 	if !d.LastBeat.IsZero() {
 		after = func(t time.Time) string { return " after " + duration(t.Sub(d.LastBeat)) }

@@ -10,6 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -113,7 +116,7 @@ func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
 	check(t, st.Redis.HSet(t.Context(), st.Keys.Of("mail", "minutes"), field(at), 1200, field(at.Add(-3*time.Hour)), 34).Err())
 	c := s.withoutNode()
 	c.until("/queues/mail", "No history for the last hour")
-	check(t, st.Fold(t.Context(), []string{"mail"}, time.Now()))
+	check(t, historystore.Of(st).Fold(t.Context(), []string{"mail"}, time.Now()))
 	c.until("/?range=day", "Completed 1,234")
 	c.until("/queues/mail", "Completed 1,200", "count full minutes, up to")
 	redistest.Eventually(t, "the chart has the time of Kolkata", func() bool {
@@ -144,7 +147,7 @@ func TestASyncedScheduleShowsItsApp(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	d := must(queue.Schedule{Name: "digest", Cron: "@yearly", Job: queue.Request{Kind: "echo"}}.Definition())
-	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []store.ScheduleDefinition{d}}.Apply(t.Context(), c.jobs.Store()))
+	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []schedulestore.ScheduleDefinition{d}}.Apply(t.Context(), c.jobs.Store()))
 	c.until("/schedules/digest", `<dt>App</dt><dd>shop <span class="soft">42<`)
 	c.post("/schedules/digest/remove").want(200, "The next sync of app shop brings it back")
 }
@@ -176,7 +179,7 @@ func TestAJobThatCrashedNodesIsShownAndItsRetryWarns(t *testing.T) {
 	for _, name := range []string{"vm8", "vm10"} {
 		s, held := c.jobs.Store(), map[string][]string{"mail": {id}}
 		must(must(s.Session(name+"-a")).Fetch(ctx, "mail", store.Fetch{Want: 1}))
-		must(s.ReclaimBlaming(ctx, s.Culprit(ctx, held), "mail", 1<<52, name+"-a", name, []string{id}))
+		must(sweepstore.Of(s).ReclaimBlaming(ctx, s.Culprit(ctx, held), "mail", 1<<52, name+"-a", name, []string{id}))
 	}
 	const crashed = " probably crashed vm8 and vm10."
 	c.until("/", "This job"+crashed, `class="button main" href="/queues/mail/jobs/`+id+`">Show job`).without("Retry 1")

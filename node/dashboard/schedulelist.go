@@ -11,7 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -107,7 +107,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 	if len(rows) == 0 {
 		return
 	}
-	records, key := make([]store.ScheduleRecord, len(rows)), crc32.NewIEEE()
+	records, key := make([]schedulestore.ScheduleRecord, len(rows)), crc32.NewIEEE()
 	for i, row := range rows {
 		records[i].Name, records[i].Queue = row.Name, row.Job.Queue
 		fmt.Fprintln(key, row.Name, row.Job.Queue)
@@ -116,7 +116,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 	defer cancel()
 	runs, _ := overview.Cached(ctx, r.monitor, fmt.Sprint("runs ", key.Sum32()), func(ctx context.Context, c *queue.Client) (map[[2]string][]queue.ScheduleRun, error) {
 		runs := map[[2]string][]queue.ScheduleRun{}
-		for i, f := range c.Store().ReadFired(ctx, records, store.ListedRuns) {
+		for i, f := range schedulestore.Of(c.Store()).ReadFired(ctx, records, schedulestore.ListedRuns) {
 			for _, run := range slices.Backward(f.Runs) {
 				at := [2]string{records[i].Name, records[i].Queue}
 				runs[at] = append(runs[at], run.ScheduleRun)

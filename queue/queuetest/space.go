@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/redis/embedded"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -265,8 +266,8 @@ func (s *Space) sweep(ctx context.Context) error {
 
 func (s *Space) promote(ctx context.Context, name string) error {
 	for {
-		p, err := s.jobs.Store().Promote(ctx, name, epoch)
-		if err != nil || p.Moved < store.PromoteBatch {
+		p, err := sweepstore.Of(s.jobs.Store()).Promote(ctx, name, epoch)
+		if err != nil || p.Moved < sweepstore.PromoteBatch {
 			return err
 		}
 	}
@@ -274,9 +275,9 @@ func (s *Space) promote(ctx context.Context, name string) error {
 
 // trim repeats the bounded Trim until nothing is left to delete.
 func (s *Space) trim(ctx context.Context, name string) error {
-	var from store.TrimCursor
+	var from sweepstore.TrimCursor
 	for {
-		done, err := s.jobs.Store().Trim(ctx, name, epoch, from)
+		done, err := sweepstore.Of(s.jobs.Store()).Trim(ctx, name, epoch, from)
 		if err != nil || done.Forgotten+done.Excess == 0 {
 			return err
 		}

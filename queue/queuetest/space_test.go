@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -37,7 +37,7 @@ func TestTheClockStandsStillUntilItIsAdvanced(t *testing.T) {
 func TestMoreThanOneBatchBecomesDue(t *testing.T) {
 	t.Parallel()
 	s := New(t)
-	requests := make([]queue.Request, 2*store.PromoteBatch+1)
+	requests := make([]queue.Request, 2*sweepstore.PromoteBatch+1)
 	for i := range requests {
 		requests[i] = queue.Request{Kind: send.Name(), JobOptions: queue.JobOptions{Delay: time.Minute}, Payload: []byte("{}")}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -66,7 +67,7 @@ func (w *world) kill() {
 				ids = append(ids, c.ID)
 			}
 		}
-		testkit.Must(s.Reclaim(ctx, q, epoch, w.session.ID(), "node", ids))
+		testkit.Must(sweepstore.Of(s).Reclaim(ctx, q, epoch, w.session.ID(), "node", ids))
 	}
 	testkit.Must(s.Heartbeat(ctx, store.Heartbeat{Session: w.session.ID(), Bye: true}))
 	w.newSession()
@@ -77,10 +78,10 @@ func (w *world) kill() {
 func (w *world) sweep() {
 	s := w.client.Store()
 	for _, q := range queues {
-		for testkit.Must(s.Promote(ctx, q, epoch)).Moved == store.PromoteBatch {
+		for testkit.Must(sweepstore.Of(s).Promote(ctx, q, epoch)).Moved == sweepstore.PromoteBatch {
 			w.follow()
 		}
-		testkit.Must(s.Trim(ctx, q, epoch, store.TrimCursor{}))
+		testkit.Must(sweepstore.Of(s).Trim(ctx, q, epoch, sweepstore.TrimCursor{}))
 	}
 	w.follow()
 	due := w.redis.ZRangeArgs(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", "due"), ByScore: true, Start: 0, Stop: w.now.Load()}).Val()

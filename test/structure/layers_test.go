@@ -34,6 +34,20 @@ var bans = []ban{
 	{"internal/store queue queue/outbox queue/queuetest", "node sweeper lock cluster", "a program that only enqueues must not depend on nodes, locks or gossip"},
 }
 
+// storeFeatures are the packages below internal/store. Each serves one feature, and can be read alone only as long as
+// it uses nothing of the others. Go itself keeps package store from importing them, since each imports store.
+var storeFeatures = []string{"breakerstore", "bulkstore", "historystore", "schedulestore", "sweepstore"}
+
+// storeFeatureOf returns the entry of storeFeatures that contains pkg, or "".
+func storeFeatureOf(pkg string) string {
+	for _, name := range storeFeatures {
+		if below(pkg, "internal/store/"+name) {
+			return name
+		}
+	}
+	return ""
+}
+
 // forTests are the packages that only tests may import.
 var forTests = []string{"tools/gotest", "chaos/redistest", "queue/queuetest", "internal/testkit"}
 
@@ -82,6 +96,9 @@ func broken(e edge) string {
 		if (slices.Contains(importers, from) || slices.Contains(importers, e.from)) && slices.Contains(strings.Fields(b.to), to) {
 			return fmt.Sprintf("%s: %s may not import %s: %s", e.at, from, e.to, b.why)
 		}
+	}
+	if a, b := storeFeatureOf(e.from), storeFeatureOf(e.to); a != "" && b != "" && a != b {
+		return fmt.Sprintf("%s: %s may not import %s: put the code that both need into package store", e.at, a, b)
 	}
 	isKit := func(pkg string) bool {
 		return slices.ContainsFunc(forTests, func(kit string) bool { return below(pkg, kit) })
@@ -190,6 +207,8 @@ func TestTheImportRulesCanBreak(t *testing.T) {
 		"nor what is below it":                    {ours("queue/internal/wire", "lock"), "not import lock"},
 		"its own parts are its own":               {ours("queue", "queue/lua"), ""},
 		"a lower layer is free":                   {ours("queue/queuetest", "queue"), ""},
+		"a feature of the store uses the store":   {ours("internal/store/sweepstore", "internal/store"), ""},
+		"but no other feature":                    {ours("internal/store/sweepstore", "internal/store/bulkstore"), "sweepstore may not import bulkstore"},
 		"lock knows no jobs":                      {ours("lock", "queue"), `of the higher layer "the client"`},
 		"nor does gossip":                         {ours("cluster", "internal/store"), "higher layer"},
 		"the sweeper uses lock":                   {ours("sweeper", "lock"), ""},

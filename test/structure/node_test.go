@@ -16,7 +16,7 @@ const (
 	parts      = "node/internal"
 	sessionPkg = parts + "/session"
 
-	maxNodeLines    = 2500
+	maxNodeLines    = 1950 // of code
 	maxEnvFunctions = 5
 )
 
@@ -91,7 +91,7 @@ func TestThePackageNodeStaysSmall(t *testing.T) {
 		}
 	}
 	if lines > maxNodeLines {
-		t.Errorf("node has %d lines, more than %d: it is the API and the wiring, and a mechanism belongs in %s", lines, maxNodeLines, parts)
+		t.Errorf("node has %d lines of code, more than %d: it is the API and the wiring, and a mechanism belongs in %s", lines, maxNodeLines, parts)
 	}
 }
 

@@ -11,9 +11,10 @@ import (
 )
 
 // A longer file or function is a sign that a second concept wants a place of its own. A function
-// is measured in statements, so that joining two of them on a line gains nothing.
+// is measured in statements, so that joining two of them on a line gains nothing. A file is measured
+// in lines of code, so that nobody shortens a comment to stay within the limit.
 const (
-	maxFile = 400 // lines
+	maxFile = 400 // lines of code
 	maxFunc = 60  // statements
 )
 
@@ -74,7 +75,7 @@ func judge(long map[string]int, allowed map[string]string) []string {
 	var words []string
 	for _, name := range slices.Sorted(maps.Keys(long)) {
 		if allowed[name] == "" {
-			words = append(words, fmt.Sprintf("%s has the size %d; more than %d lines in a file or %d statements in a function hide a second concept: give it its own place, or allow it in test/structure with the reason",
+			words = append(words, fmt.Sprintf("%s has the size %d; more than %d lines of code in a file or %d statements in a function hide a second concept: give it its own place, or allow it in test/structure with the reason",
 				name, long[name], maxFile, maxFunc))
 		}
 	}
@@ -114,10 +115,12 @@ func TestTheSizesCanBreak(t *testing.T) {
 		"the most statements":             {"queue/a.go", "package queue\n" + fn(maxFunc, "f()\n// why"), ""},
 		"one more is too many":            {"queue/a.go", "package queue\n" + fn(maxFunc+1, "f()"), "queue/a.go:long has the size"},
 		"also if they share lines":        {"queue/a.go", "package queue\n" + fn(maxFunc/2+1, "if f(); ok {}"), "queue/a.go:long has the size"},
-		"400 lines are a file":            {"queue/a.go", "package queue\n" + strings.Repeat("\n", 399), ""},
-		"401 are too many":                {"queue/a.go", "package queue\n" + strings.Repeat("\n", 400), "queue/a.go has the size 401"},
+		"400 lines are a file":            {"queue/a.go", "package queue\n" + strings.Repeat("var _ int // why\n", 399), ""},
+		"comments do not count":           {"queue/a.go", "package queue\n" + strings.Repeat("\n// why\nvar _ int\n", 399), ""},
+		"the lines of a string count":     {"queue/a.go", "package queue\nvar _ = `" + strings.Repeat("\n", 399) + "`\n", "queue/a.go has the size 401"},
+		"401 are too many":                {"queue/a.go", "package queue\n" + strings.Repeat("var _ int\n", 400), "queue/a.go has the size 401"},
 		"tests may be long":               {"queue/a_test.go", "package queue\n" + fn(500, "f()"), ""},
-		"what is allowed may be long":     {"queue/allowed.go", "package queue\n" + strings.Repeat("\n", 400), ""},
+		"what is allowed may be long":     {"queue/allowed.go", "package queue\n" + strings.Repeat("var _ int\n", 400), ""},
 		"a package util says nothing":     {"queue/util/a.go", "package util\n", `named "util" says nothing`},
 		"nor in a folder of another name": {"queue/x/a.go", "package common\n", `named "common" says nothing`},
 	} {

@@ -3,6 +3,7 @@ package structure
 import (
 	"go/ast"
 	"go/parser"
+	"go/scanner"
 	"go/token"
 	"io/fs"
 	"os"
@@ -22,7 +23,7 @@ type file struct {
 	path  string // slash-separated, from the top
 	dir   string // of path, which is the package's path within the module
 	test  bool
-	lines int
+	lines int // that contain code: comments and empty lines do not count
 	fset  *token.FileSet
 	tree  *ast.File
 }
@@ -74,10 +75,30 @@ var parseAll = sync.OnceValues(func() ([]file, error) {
 
 func parse(name string, text []byte) (file, error) {
 	f := file{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet()}
-	f.lines = strings.Count(string(text), "\n")
+	f.lines = codeLines(text)
 	var err error
 	f.tree, err = parser.ParseFile(f.fset, name, text, parser.SkipObjectResolution)
 	return f, err
+}
+
+// codeLines counts the lines on which a token stands, including each line of a string that spans several.
+func codeLines(text []byte) (count int) {
+	source := token.NewFileSet().AddFile("", -1, len(text))
+	var s scanner.Scanner
+	s.Init(source, text, nil, 0)
+	for counted := 0; ; {
+		pos, kind, literal := s.Scan()
+		switch kind {
+		case token.EOF:
+			return count
+		case token.SEMICOLON: // the scanner inserts one at the end of a line
+			continue
+		}
+		first := source.Line(pos)
+		last := first + strings.Count(literal, "\n")
+		count += last - max(first-1, counted)
+		counted = last
+	}
 }
 
 func edges(files []file) []edge {

@@ -91,7 +91,7 @@
 // while an undo job is active.
 //
 // A retry of dead jobs handles the jobs of undo steps last, and checks their flow before it revives one
-// (flowretry.go in package store). It locks the flow meanwhile (flowlock.go).
+// (flowretry.go in package bulkstore). It locks the flow meanwhile (flowlock.go).
 //
 // # Sleep
 //

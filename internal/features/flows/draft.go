@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -296,7 +297,7 @@ func (d *Draft) send(ctx context.Context, total, plan, status any, queues string
 		}
 		d.written = true
 	}
-	reply, err := s.RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
+	reply, err := bulkstore.Of(s).RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
 	switch {
 	case reply.Status() == "TAKEN":
 		err = store.ErrFlowExists

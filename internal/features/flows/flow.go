@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -233,7 +234,7 @@ func (f *Flow) mark(ctx context.Context, act string) error {
 
 // send calls flowmark.lua.
 func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
-	reply, err := f.record.store.RequestOnFlow(ctx, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text(), f.record.Started()}, numbers...)...)
+	reply, err := bulkstore.Of(f.record.store).RequestOnFlow(ctx, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text(), f.record.Started()}, numbers...)...)
 	switch state := reply.Str(2); reply.Status() {
 	case "GONE":
 		err = store.ErrNoFlow

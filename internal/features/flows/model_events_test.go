@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // This file has the model's clock, sweepers and users.
@@ -34,7 +35,7 @@ func (w *world) trim() {
 	for _, name := range modelQueues {
 		if w.redis.ZCount(background, w.store.Key(name, "completed"), "-inf", fmt.Sprint(w.now)).Val()+
 			w.redis.ZCount(background, w.store.Key(name, "cancelled"), "-inf", fmt.Sprint(w.now)).Val() > 0 {
-			must(w.store.Trim(background, name, 1, store.TrimCursor{}))
+			must(sweepstore.Of(w.store).Trim(background, name, 1, sweepstore.TrimCursor{}))
 			w.trim()
 		}
 	}

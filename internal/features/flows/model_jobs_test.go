@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // This file has the model's workers and its operator.
@@ -141,7 +142,7 @@ func (w *world) operate() {
 // retry comes between its calls.
 func (w *world) reviveDead(name, id string) {
 	var decided map[string]error
-	w.atOnce("operator", func(ctx context.Context) { decided = must(w.store.HandOver(ctx, name, []string{id})) })
+	w.atOnce("operator", func(ctx context.Context) { decided = must(bulkstore.Of(w.store).HandOver(ctx, name, []string{id})) })
 	if refusal, isDecided := decided[id]; refusal != nil {
 		w.meet("refused retry", id)
 		return
@@ -157,7 +158,7 @@ func (w *world) reviveDead(name, id string) {
 	w.free()
 	w.failures, w.revived = true, true
 	if w.undoing || w.chance(50) { // this call may get lost
-		w.atOnce("operator", func(ctx context.Context) { w.store.ResumeFlows(ctx, []string{id}) })
+		w.atOnce("operator", func(ctx context.Context) { bulkstore.Of(w.store).ResumeFlows(ctx, []string{id}) })
 	}
 }
 

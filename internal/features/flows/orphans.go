@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // An orphan is a job in a queue whose step has not started: a failover has lost that start. If it has
@@ -45,7 +46,7 @@ func (p *pass) findOrphans(ctx context.Context) (steps []int) {
 func (p *pass) cancelOrphans(ctx context.Context, steps []int) {
 	for _, i := range steps {
 		s, prefix := &p.Plan.Steps[i], p.idPrefix(i)
-		ids, err := p.store.FindLastFirst(ctx, s.Queue, []string{s.Group()}, func(id string) bool { return strings.HasPrefix(id, prefix) })
+		ids, err := bulkstore.Of(p.store).FindLastFirst(ctx, s.Queue, []string{s.Group()}, func(id string) bool { return strings.HasPrefix(id, prefix) })
 		if err != nil {
 			p.failure = err
 			return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // record is a flow as one read has found it.
@@ -32,7 +33,7 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 		return nil, store.WrapError("read flow", reply.Err())
 	}
 	r := &record{Flow: flowrules.Flow{UID: uid}, store: s}
-	if !store.LoadFlow(&r.Flow, reply.Val()) {
+	if !bulkstore.LoadFlow(&r.Flow, reply.Val()) {
 		return nil, r.damaged()
 	}
 	return r, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // cancelLastFirst cancels the strict jobs of a flow from the last to the first, unless one call ends
@@ -22,7 +23,7 @@ func (p *pass) cancelLastFirst(ctx context.Context) bool {
 		if inPage == 0 || open <= inPage && len(split[name]) <= flowrules.PageJobs && p.Bytes < store.MaxBatchBytes/2 {
 			continue
 		}
-		ids, err := p.store.FindLastFirst(ctx, name, groups, func(id string) bool {
+		ids, err := bulkstore.Of(p.store).FindLastFirst(ctx, name, groups, func(id string) bool {
 			uid, _, _ := store.FlowOfJob(id)
 			return uid == p.UID
 		})

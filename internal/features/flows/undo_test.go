@@ -11,6 +11,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -256,7 +258,7 @@ func TestADeferredJobKeepsItsIDAndItsSavedValues(t *testing.T) {
 	testkit.Check(t, r.flow.Retry(t.Context()))
 	r.sweep()
 	r.ageValues(first.ID, time.Hour)
-	testkit.Must(r.store.Trim(t.Context(), "q", 1, store.TrimCursor{}))
+	testkit.Must(sweepstore.Of(r.store).Trim(t.Context(), "q", 1, sweepstore.TrimCursor{}))
 	r.runs("a0", errDead)
 	r.sweep()
 	second := r.next()[0]
@@ -309,7 +311,7 @@ func TestADeferredStepRetriesNoOtherJob(t *testing.T) {
 
 func TestARetryOfDeadJobsWaitsForAnotherInItsFlow(t *testing.T) {
 	r := outageRig(t)
-	unlock := testkit.Must(r.store.LockFlows(t.Context(), []string{r.id(0, 0)}))
+	unlock := testkit.Must(bulkstore.Of(r.store).LockFlows(t.Context(), []string{r.id(0, 0)}))
 	if left := r.store.Redis.PTTL(t.Context(), r.store.Keys.Flow(r.flow.UID(), "retrying")).Val(); left <= 0 {
 		t.Errorf("the lock has the lease %v", left)
 	}

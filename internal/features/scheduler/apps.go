@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,7 +37,7 @@ type apps struct {
 type declaredSet struct {
 	used      time.Time // when a live node last had it
 	read      bool
-	schedules []store.ScheduleDefinition
+	schedules []schedulestore.ScheduleDefinition
 }
 
 // reset takes the sets of a new version of the schedules.
@@ -163,7 +164,7 @@ func compareRevisions(a, b string) int {
 
 // change sets a schedule as a node declares it. Without Cron it removes the schedule.
 type change struct {
-	store.ScheduleDefinition
+	schedulestore.ScheduleDefinition
 	by queue.NodeInfo
 }
 
@@ -188,7 +189,7 @@ func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) 
 	if len(removed) == 0 {
 		return changed, true, nil
 	}
-	verdicts, err := Judge(ctx, s.store, nodes, s.apps.unnamedSince)
+	verdicts, err := Judge(ctx, s.store.Store, nodes, s.apps.unnamedSince)
 	for _, c := range removed {
 		s.apps.waiting[c.Name] = verdicts[DefaultApp] != Keep
 	}
@@ -260,7 +261,7 @@ func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []c
 	}
 	for name, r := range s.records {
 		if AppOf(r.App) == app && !wanted[name] && !r.Paused { // its pause must survive a rollback and the next rollout
-			removed = append(removed, change{store.ScheduleDefinition{Name: name, Queue: r.Queue}, deciders[0]})
+			removed = append(removed, change{schedulestore.ScheduleDefinition{Name: name, Queue: r.Queue}, deciders[0]})
 		}
 	}
 	return removed, changed
@@ -273,12 +274,12 @@ func (s *Scheduler) apply(ctx context.Context, app string, changes []change) (wr
 	began := time.Now()
 	for _, c := range changes {
 		taken := false // by another owner, a moment ago
-		err := s.store.ChangeSchedule(ctx, c.Name, func(r *store.ScheduleRecord, now int64) error {
+		err := s.store.ChangeSchedule(ctx, c.Name, func(r *schedulestore.ScheduleRecord, now int64) error {
 			taken = r.Name != "" && AppOf(r.App) != app
 			switch {
 			case taken:
 			case c.Cron == "":
-				*r = store.ScheduleRecord{}
+				*r = schedulestore.ScheduleRecord{}
 			default:
 				r.Define(c.ScheduleDefinition, c.by.App, c.by.Revision, now)
 			}

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // startNode registers a node that declares schedules of these names.
 func (w *world) startNode(name, app, revision string, schedules ...string) (stop func()) {
-	var all []store.ScheduleDefinition
+	var all []schedulestore.ScheduleDefinition
 	for _, s := range schedules {
 		d, err := minutely(s).Definition()
 		w.must(err)
@@ -24,8 +25,8 @@ func (w *world) startNode(name, app, revision string, schedules ...string) (stop
 	return w.startWith(name, app, revision, all...)
 }
 
-func (w *world) startWith(name, app, revision string, all ...store.ScheduleDefinition) (stop func()) {
-	set := store.NewScheduleSet(app, all)
+func (w *world) startWith(name, app, revision string, all ...schedulestore.ScheduleDefinition) (stop func()) {
+	set := schedulestore.NewScheduleSet(app, all)
 	w.must(w.store.DeclareSet(w.t.Context(), set))
 	now, err := w.store.Now(w.t.Context())
 	w.must(err)

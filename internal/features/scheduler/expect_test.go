@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -186,7 +187,7 @@ func TestSchedulesOfEachPeriodAreJudgedAlsoAfterAPurge(t *testing.T) {
 		n := newNight(t, func(s *queue.Schedule) { s.Cron = cron })
 		n.start(period)
 		n.end(period+0.5, nil)
-		_, err := n.store.Trim(t.Context(), queue.DefaultQueue, 5, store.TrimCursor{})
+		_, err := sweepstore.Of(n.store.Store).Trim(t.Context(), queue.DefaultQueue, 5, sweepstore.TrimCursor{})
 		n.must(err)
 		n.wantAt(2*period-0.1, "")
 		ticks := max(2, 62/period)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
 // CheckGroup returns queue.ErrWrongState if a group belongs to the line of a crontab. The runs of a line
@@ -19,7 +20,7 @@ func CheckGroup(ctx context.Context, st *store.Store, queue, group string) error
 	if host := cronqueue.Host(queue); host != "" {
 		name += "." + host
 	}
-	r, err := st.Schedule(ctx, name)
+	r, err := schedulestore.Of(st).Schedule(ctx, name)
 	if err != nil || r.Queue != queue {
 		return store.WrapError("read schedules", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -79,8 +80,8 @@ func RecordRuns(ctx context.Context, s *store.Store, all []queue.ScheduleInfo) (
 		}
 	}
 	for q, names := range byQueue {
-		for some := range slices.Chunk(names, store.FireBatch) {
-			err = errors.Join(err, s.RecordRuns(ctx, q, some))
+		for some := range slices.Chunk(names, schedulestore.FireBatch) {
+			err = errors.Join(err, schedulestore.Of(s).RecordRuns(ctx, q, some))
 		}
 	}
 	return err

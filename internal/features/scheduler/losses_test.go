@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -22,7 +22,7 @@ func (n *night) purge(state queue.State) {
 func (n *night) record() {
 	all, err := n.client.Schedules(n.t.Context())
 	n.must(err)
-	n.must(RecordRuns(n.t.Context(), n.store, all))
+	n.must(RecordRuns(n.t.Context(), n.store.Store, all))
 }
 
 func (n *night) repeat(minute float64) error {
@@ -149,7 +149,7 @@ func TestAWatchedScheduleGoesOnAfterAJumpOfTheClock(t *testing.T) {
 		want   int     // further jobs in the ten minutes after the clock has returned
 	}{
 		"it leaves out the tick that has fired":  {queue.ExpectAuto, 1, 9},
-		"it waits if its list may lack a tick":   {queue.ExpectAuto, store.ListedRuns + 1, 0},
+		"it waits if its list may lack a tick":   {queue.ExpectAuto, schedulestore.ListedRuns + 1, 0},
 		"a schedule without expect always waits": {0, 1, 5},
 	} {
 		n := newNight(t, func(s *queue.Schedule) {

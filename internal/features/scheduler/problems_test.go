@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -97,7 +98,7 @@ func TestAScheduleThatIsNotInForceIsAProblem(t *testing.T) {
 func TestAReloadBeginsARollout(t *testing.T) {
 	var c Checker
 	d, _ := minutely("a").Definition()
-	c.sets = map[string][]store.ScheduleDefinition{"old": {d}}
+	c.sets = map[string][]schedulestore.ScheduleDefinition{"old": {d}}
 	nodes := []queue.NodeInfo{{App: "shop", Revision: "1", ScheduleSet: "old"}, {App: "shop", Revision: "2", ScheduleSet: "new", SchedulesSince: noon}}
 	if got := c.Problems(nil, nodes, noon.Add(time.Minute)); len(got) != 1 || !got[0].Early {
 		t.Errorf("got %+v", got)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,12 +49,12 @@ type Counters struct {
 // Scheduler fires the schedules of one namespace. It is not safe for concurrent use.
 type Scheduler struct {
 	client *queue.Client
-	store  *store.Store
+	store  schedulestore.Store
 	log    zerolog.Logger
 	count  *Counters
 
 	version    string
-	records    map[string]store.ScheduleRecord
+	records    map[string]schedulestore.ScheduleRecord
 	entries    []*entry             // the active schedules, sorted by name
 	refreshed  time.Time            // when their last ticks were read
 	registered map[string]bool      // queues that were registered since then
@@ -68,7 +69,7 @@ func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Active.Store(0)
 	count.Overdue.Store(0)
 	count.InUse.Store(false)
-	return &Scheduler{client: c, store: c.Store(), log: log, count: count, served: map[string]time.Time{}, warned: map[string]bool{}}
+	return &Scheduler{client: c, store: schedulestore.Of(c.Store()), log: log, count: count, served: map[string]time.Time{}, warned: map[string]bool{}}
 }
 
 // Idle reports whether Step has nothing to do while the schedules have this version.
@@ -158,7 +159,7 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 // refresh reads the last ticks. An entry keeps its value after an error: Fire corrects it, or
 // reports the error.
 func (s *Scheduler) refresh(ctx context.Context) {
-	records := make([]store.ScheduleRecord, len(s.entries))
+	records := make([]schedulestore.ScheduleRecord, len(s.entries))
 	for i, e := range s.entries {
 		records[i] = e.ScheduleRecord
 	}
@@ -192,7 +193,7 @@ func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	}
 	slices.SortStableFunc(due, func(a, b *entry) int { return cmp.Compare(a.next.Unix(), b.next.Unix()) })
 	byQueue := map[string][]*entry{}
-	for _, e := range due[:min(len(due), store.FireBatch)] {
+	for _, e := range due[:min(len(due), schedulestore.FireBatch)] {
 		byQueue[e.Queue] = append(byQueue[e.Queue], e)
 	}
 	return byQueue
@@ -231,7 +232,7 @@ func (s *Scheduler) wait(now time.Time) time.Duration {
 }
 
 func (s *Scheduler) warnOnce(text string) {
-	if len(s.warned) > 2*store.MaxSchedules {
+	if len(s.warned) > 2*schedulestore.MaxSchedules {
 		clear(s.warned)
 	}
 	if !s.warned[text] {

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -170,7 +171,7 @@ func TestTwoSchedulersFireEachTickOnce(t *testing.T) {
 	}
 	early, err := w.store.Fire(t.Context(), queue.DefaultQueue, 5, w.entries[0].plan(noon.Add(3*time.Minute)))
 	w.must(err)
-	w.want("a tick in the future", early[0].Outcome, store.TickEarly)
+	w.want("a tick in the future", early[0].Outcome, schedulestore.TickEarly)
 	w.redis.SetTime(noon.Add(3 * time.Minute))
 	_, err = w.Step(t.Context(), 4)
 	w.want("a lower epoch is refused", errors.As(err, new(*store.FencedError)), true)

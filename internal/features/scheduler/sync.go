@@ -12,13 +12,14 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Sync has all schedules of one revision of an app that has no nodes, such as a Python program.
 type Sync struct {
 	App, Revision string
-	Schedules     []store.ScheduleDefinition // with different names
+	Schedules     []schedulestore.ScheduleDefinition // with different names
 	DryRun        bool
 	Force         bool // apply it whatever revision is in force
 
@@ -26,15 +27,15 @@ type Sync struct {
 	RemoveOnly []string
 
 	// Check gets each stored schedule that the sync concerns. Its error stops the sync.
-	Check func(store.ScheduleRecord) error
+	Check func(schedulestore.ScheduleRecord) error
 }
 
 // Synced is the outcome of a Sync. The lists are sorted by name.
 type Synced struct {
 	Revision                                   string // in force
 	Outdated                                   bool   // that revision is higher, so the lists are empty
-	Added, Changed, Removed, Unchanged, Paused []store.ScheduleDefinition
-	Previous                                   []store.ScheduleDefinition // what the Changed ones were before
+	Added, Changed, Removed, Unchanged, Paused []schedulestore.ScheduleDefinition
+	Previous                                   []schedulestore.ScheduleDefinition // what the Changed ones were before
 }
 
 var (
@@ -62,8 +63,8 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 	if err := st.CheckFormat(ctx); err != nil {
 		return done, err
 	}
-	set := store.NewScheduleSet(s.App, s.Schedules).ID
-	err = st.SyncSchedules(ctx, s.App, func(app *store.SyncedApp, all map[string]store.ScheduleRecord, now int64) (map[string]store.ScheduleRecord, error) {
+	set := schedulestore.NewScheduleSet(s.App, s.Schedules).ID
+	err = schedulestore.Of(st).SyncSchedules(ctx, s.App, func(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, now int64) (map[string]schedulestore.ScheduleRecord, error) {
 		owned, err := s.owned(all)
 		if err != nil {
 			return nil, err
@@ -89,7 +90,7 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 }
 
 // owned returns the sorted names of the stored schedules of the app.
-func (s Sync) owned(all map[string]store.ScheduleRecord) (names []string, err error) {
+func (s Sync) owned(all map[string]schedulestore.ScheduleRecord) (names []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if app, _ := all[name].SyncedBy(); app == s.App {
 			if err := s.Check(all[name]); err != nil {
@@ -103,7 +104,7 @@ func (s Sync) owned(all map[string]store.ScheduleRecord) (names []string, err er
 
 // checkNames refuses a name that has another owner. The app takes over a schedule without an
 // owner if that has the same kind, so that a program can move from single calls to a sync.
-func (s Sync) checkNames(all map[string]store.ScheduleRecord) error {
+func (s Sync) checkNames(all map[string]schedulestore.ScheduleRecord) error {
 	for _, d := range s.Schedules {
 		r := all[d.Name]
 		app, _ := r.SyncedBy()
@@ -131,10 +132,10 @@ func (s Sync) checkNames(all map[string]store.ScheduleRecord) error {
 
 // plan returns the records to write, and notes them in done. The app remembers the pause of a
 // schedule that it removes, so that the pause survives a rollback and the next rollout.
-func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, owned []string, now int64, done *Synced) map[string]store.ScheduleRecord {
-	writes := map[string]store.ScheduleRecord{}
+func (s Sync) plan(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, owned []string, now int64, done *Synced) map[string]schedulestore.ScheduleRecord {
+	writes := map[string]schedulestore.ScheduleRecord{}
 	removed := slices.DeleteFunc(owned, func(name string) bool {
-		return s.RemoveOnly != nil && !slices.Contains(s.RemoveOnly, name) || slices.ContainsFunc(s.Schedules, func(d store.ScheduleDefinition) bool { return d.Name == name })
+		return s.RemoveOnly != nil && !slices.Contains(s.RemoveOnly, name) || slices.ContainsFunc(s.Schedules, func(d schedulestore.ScheduleDefinition) bool { return d.Name == name })
 	})
 	for _, d := range s.Schedules {
 		r := all[d.Name]
@@ -155,7 +156,7 @@ func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, ow
 	}
 	app.Paused = slices.DeleteFunc(app.Paused, func(name string) bool { return writes[name].Name != "" })
 	for _, name := range removed {
-		writes[name], done.Removed = store.ScheduleRecord{}, append(done.Removed, all[name].ScheduleDefinition)
+		writes[name], done.Removed = schedulestore.ScheduleRecord{}, append(done.Removed, all[name].ScheduleDefinition)
 		if all[name].Paused {
 			app.Paused = append(app.Paused, name)
 		}
@@ -165,7 +166,7 @@ func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, ow
 
 // isSameLine reports whether two schedules may be one line of a crontab, before and after an edit of its
 // command. Unless the line has a name, that of its schedule is FILE.COMMAND.HOST.
-func isSameLine(a, b store.ScheduleDefinition) bool {
+func isSameLine(a, b schedulestore.ScheduleDefinition) bool {
 	file, _, _ := strings.Cut(a.Name, ".")
 	return cronqueue.Is(a.Queue) && a.Queue == b.Queue && a.Cron == b.Cron && strings.HasPrefix(b.Name, file+".")
 }

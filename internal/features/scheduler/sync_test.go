@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // syncOf returns a Sync of app shop with a minutely schedule for each name.
 func (w *world) syncOf(revision string, names ...string) Sync {
-	s := Sync{App: "shop", Revision: revision, Check: func(store.ScheduleRecord) error { return nil }}
+	s := Sync{App: "shop", Revision: revision, Check: func(schedulestore.ScheduleRecord) error { return nil }}
 	for _, name := range names {
 		d, err := minutely(name).Definition()
 		w.must(err)
@@ -24,13 +24,13 @@ func (w *world) syncOf(revision string, names ...string) Sync {
 // sync applies s, and checks its outcome: + is added, ~ changed, - removed, = unchanged, ! paused.
 func (w *world) sync(s Sync, want string) {
 	w.t.Helper()
-	done, err := s.Apply(w.t.Context(), w.store)
+	done, err := s.Apply(w.t.Context(), w.store.Store)
 	w.must(err)
 	got := done.Revision
 	if done.Outdated {
 		got += " stays"
 	}
-	for i, list := range [][]store.ScheduleDefinition{done.Added, done.Changed, done.Removed, done.Unchanged, done.Paused} {
+	for i, list := range [][]schedulestore.ScheduleDefinition{done.Added, done.Changed, done.Removed, done.Unchanged, done.Paused} {
 		for _, d := range list {
 			got += fmt.Sprintf(" %c%s", "+~-=!"[i], d.Name)
 		}
@@ -42,7 +42,7 @@ func (w *world) sync(s Sync, want string) {
 func (w *world) refused(s Sync, text string) {
 	w.t.Helper()
 	before := w.redis.Dump()
-	if _, err := s.Apply(w.t.Context(), w.store); !errors.Is(err, queue.ErrWrongState) || !strings.Contains(err.Error(), text) {
+	if _, err := s.Apply(w.t.Context(), w.store.Store); !errors.Is(err, queue.ErrWrongState) || !strings.Contains(err.Error(), text) {
 		w.t.Errorf("error %v, want ErrWrongState with %q", err, text)
 	}
 	w.want("Redis has changed", w.redis.Dump() != before, false)
@@ -125,7 +125,7 @@ func TestASyncStartsAgainAfterAConcurrentChange(t *testing.T) {
 		w := newWorld(t)
 		w.sync(w.syncOf("1", "a"), "1 +a")
 		s, first := w.syncOf("2", "a", "b"), true
-		s.Check = func(store.ScheduleRecord) error { // between the read and the write
+		s.Check = func(schedulestore.ScheduleRecord) error { // between the read and the write
 			if first {
 				first = false
 				meanwhile(w)
@@ -139,10 +139,10 @@ func TestASyncStartsAgainAfterAConcurrentChange(t *testing.T) {
 func TestASyncKeepsToTheLimitOfSchedules(t *testing.T) {
 	w := newWorld(t)
 	w.sync(w.syncOf("1", "a"), "1 +a")
-	for i := range store.MaxSchedules - 1 {
+	for i := range schedulestore.MaxSchedules - 1 {
 		w.redis.HSet(w.store.Keys.Shared("schedules"), fmt.Sprint(i), "{}")
 	}
-	if _, err := w.syncOf("2", "a", "b").Apply(t.Context(), w.store); !errors.Is(err, queue.ErrBadInput) {
+	if _, err := w.syncOf("2", "a", "b").Apply(t.Context(), w.store.Store); !errors.Is(err, queue.ErrBadInput) {
 		t.Errorf("error %v, want ErrBadInput", err)
 	}
 	w.sync(w.syncOf("2", "b"), "2 +b -a")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -96,7 +97,7 @@ func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since ti
 // lastDeparture returns when the last node left that is not back, or the zero time. Redis remembers
 // a node for at least a day.
 func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) (last time.Time, err error) {
-	_, ended, err := s.Sessions(ctx)
+	_, ended, err := sweepstore.Of(s).Sessions(ctx)
 	back := map[string]bool{}
 	for _, n := range nodes {
 		if described := n.App != "" || n.Queues != nil; described {

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,7 +49,7 @@ func Prepare(ctx context.Context, rdb redis.UniversalClient, prefix string, queu
 		}
 	}
 	if err == nil {
-		err = s.Fold(ctx, queues, now) // as the sweeper does each minute
+		err = historystore.Of(s).Fold(ctx, queues, now) // as the sweeper does each minute
 	}
 	if err != nil {
 		stop()
@@ -68,10 +69,10 @@ func writeHistory(ctx context.Context, s *store.Store, q string, now time.Time) 
 	if err := s.Redis.HSet(ctx, s.Key(q, "minutes"), fields...).Err(); err != nil {
 		return err
 	}
-	report := &store.Activity{Queue: q, Kind: kind} // as nodes send it of the jobs that they have run
+	report := &historystore.Activity{Queue: q, Kind: kind} // as nodes send it of the jobs that they have run
 	report.Completed(now)
 	report.Ran(now.UnixMilli(), now)
-	return s.SendActivity(ctx, []*store.Activity{report})
+	return historystore.Of(s).SendActivity(ctx, []*historystore.Activity{report})
 }
 
 // produce lets each producer enqueue its share of the running jobs.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -25,8 +26,8 @@ type JobAction struct {
 	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
 
 	retry  queue.RetryOptions
-	due    *store.DueTime // of a reschedule
-	target string         // the queue to which an edit moves jobs
+	due    *bulkstore.DueTime // of a reschedule
+	target string             // the queue to which an edit moves jobs
 }
 
 // The actions on jobs. ForceRemove also takes active jobs from their handlers.
@@ -91,18 +92,18 @@ type Batch struct {
 	operator Operator
 	action   JobAction
 	entries  []store.AuditEntry
-	spread   *store.Spread
+	spread   *bulkstore.Spread
 	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
-	undo     *store.UndoJobs
+	undo     *bulkstore.UndoJobs
 }
 
 // Batch starts a batch. The caller ends it with Record, also after an error.
 func (o Operator) Batch(a JobAction) *Batch {
-	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: store.NewUndoJobs()}
+	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}, undo: bulkstore.NewUndoJobs()}
 }
 
 // Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
-func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, jobs) }
+func (b *Batch) Expect(jobs int64) { b.spread = bulkstore.NewSpread(b.action.Over, jobs) }
 
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
 func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
@@ -111,7 +112,7 @@ func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error
 	if !slices.ContainsFunc(b.entries, isOfQueue) {
 		entry = b.operator.jobEntry(ctx, b.action.Name, q, id)
 	}
-	state, err := b.action.one(b.operator.Client, store.ReportQueue(store.WithSpread(ctx, b.spread), &q), q, id)
+	state, err := b.action.one(b.operator.Client, store.ReportQueue(bulkstore.WithSpread(ctx, b.spread), &q), q, id)
 	if err != nil {
 		return state, err
 	}
@@ -144,7 +145,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 	}
 	return JobAction{
 		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
-		due: &store.DueTime{Delay: delay, At: at, Over: over},
+		due: &bulkstore.DueTime{Delay: delay, At: at, Over: over},
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			before, _ := ReadJob(ctx, c, q, id) // Reschedule has the error
 			_, err := c.Reschedule(ctx, q, id, delay, at)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -30,7 +31,7 @@ func TestAPlanFollowsItsJobsAsFarAsItsStatesAllow(t *testing.T) {
 			enqueue(t, o, 1, queue.JobOptions{Queue: "q", ID: id})
 		}
 		f := queue.Filter{Until: time.Now().Add(time.Hour)} // the delayed job will no longer match
-		plan := testkit.Must(o.Count(ctx, admin.Plan{Action: tt.action, Filter: f, Parts: admin.Parts([]string{"q"}, tt.states...), Counted: store.NewIDSet(9)}))
+		plan := testkit.Must(o.Count(ctx, admin.Plan{Action: tt.action, Filter: f, Parts: admin.Parts([]string{"q"}, tt.states...), Counted: bulkstore.NewIDSet(9)}))
 		session := testkit.Must(o.Client.Store().Session("n-1"))
 		first := testkit.Must(session.Fetch(ctx, "q", store.Fetch{Want: 2})).Claims[0]
 		testkit.Must(session.Fetch(ctx, "q", store.Fetch{Settle: []*store.Result{first.Settle("n", queue.Discard(io.EOF))}}))

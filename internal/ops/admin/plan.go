@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -25,7 +26,7 @@ type Plan struct {
 
 	// Counted, if set, gets the jobs that Count finds, and Apply changes no others. Without it, an
 	// older job that enters a state after the count can take the place of a counted one. Apply uses it up.
-	Counted *store.IDSet
+	Counted *bulkstore.IDSet
 	// Brief lets an entry name its job if the plan has only one. It also joins more than 20 entries
 	// into one, so that the action cannot flush the audit log.
 	Brief bool
@@ -67,7 +68,7 @@ func (p Plan) calls() (all []call) {
 		if i > 0 && p.Parts[i-1].Queue == part.Queue {
 			continue
 		}
-		for _, states := range store.JoinUnfinished(p.statesOf(part.Queue)) {
+		for _, states := range bulkstore.JoinUnfinished(p.statesOf(part.Queue)) {
 			all = append(all, call{queue: part.Queue, states: states})
 		}
 	}
@@ -110,7 +111,7 @@ func (p Plan) filterOf(c call, done int64) (queue.Filter, bool) {
 		}
 	}
 	// A confirmed job that has moved may be missing from the second count.
-	followsConfirmed := p.confirmed && slices.Contains(store.UnfinishedStates, c.states[0])
+	followsConfirmed := p.confirmed && slices.Contains(bulkstore.UnfinishedStates, c.states[0])
 	if c.jobs > 0 && !followsConfirmed && (f.Limit == 0 || f.Limit > int(c.jobs)) {
 		f.Limit = int(c.jobs)
 	}
@@ -138,7 +139,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 		}
 		start.ByTime = c.state() == queue.Active // active jobs have no position
 		c.start = &start
-		scope := store.Scope{States: c.states, Start: c.start, Record: p.Counted, Sizes: map[queue.State]int64{}}
+		scope := bulkstore.Scope{States: c.states, Start: c.start, Record: p.Counted, Sizes: map[queue.State]int64{}}
 		if c.jobs, err = o.Client.Count(ctx, c.queue, c.state(), f.Within(scope)); err != nil {
 			return Plan{}, err
 		}
@@ -163,7 +164,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (Plan, error) {
 // KeepTo limits a counted plan to the jobs of an earlier count, whose Counted had this text. It
 // serves callers that count again when the answer comes.
 func (p *Plan) KeepTo(counted string) {
-	p.Counted = store.ParseIDSet(counted)
+	p.Counted = bulkstore.ParseIDSet(counted)
 	p.confirmed = p.Counted.Exact()
 }
 
@@ -219,12 +220,12 @@ type Step struct {
 // count. Another plan changes all matching jobs that exist when it gets to their queue. Both follow a
 // job that moves between waiting, delayed and active, as far as the plan has these states.
 //
-// A cancel or a removal ends the strict jobs of a queue after its other jobs: see store.SetAside.
-// A retry takes the jobs of undo steps after the other jobs of all queues: see store.UndoJobs.
+// A cancel or a removal ends the strict jobs of a queue after its other jobs: see bulkstore.SetAside.
+// A retry takes the jobs of undo steps after the other jobs of all queues: see bulkstore.UndoJobs.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
-		a := application{Plan: p, client: o.Client, yield: yield, entryOf: map[Part]int{}, undo: store.NewUndoJobs()}
-		ctx, _ := store.WithResumedFlows(ctx)
+		a := application{Plan: p, client: o.Client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
+		ctx, _ := bulkstore.WithResumedFlows(ctx)
 		defer func() {
 			if p.Brief && len(a.entries) > briefEntries {
 				a.entries = []store.AuditEntry{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}
@@ -253,19 +254,19 @@ type application struct {
 	entries []store.AuditEntry
 	entryOf map[Part]int // by queue and state
 	done    int64
-	undo    *store.UndoJobs
+	undo    *bulkstore.UndoJobs
 }
 
 // changeQueue makes the calls of one queue. It returns false if Apply must end.
 func (a *application) changeQueue(ctx context.Context, calls []call) bool {
 	q := calls[0].queue
-	aside := store.NewSetAside(a.statesOf(q)...)
+	aside := bulkstore.NewSetAside(a.statesOf(q)...)
 	for _, c := range calls {
 		f, ok := a.filterOf(c, a.done+int64(len(aside.Groups))+a.undo.Len())
 		if !ok {
 			break
 		}
-		scope := store.Scope{States: c.states, Start: c.start, Due: a.Action.due}
+		scope := bulkstore.Scope{States: c.states, Start: c.start, Due: a.Action.due}
 		if a.Action.Name != store.ActionRetry {
 			scope.Strict = aside
 		} else {

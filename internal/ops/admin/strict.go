@@ -8,11 +8,12 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // SetAside finds the strict jobs among some jobs of a queue, or for a retry those of undo steps. The
 // caller skips these for now, and changes them in the order of LastFirst after all others: see
-// store.SetAside and store.UndoJobs.
+// bulkstore.SetAside and bulkstore.UndoJobs.
 func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
 	if b.action.Name == store.ActionRetry {
 		_, err := b.undo.Take(ctx, b.operator.Client.Store(), q, ids)
@@ -51,7 +52,7 @@ func (b *Batch) LastFirst(ctx context.Context) iter.Seq2[QueueJobs, error] {
 			}
 		}
 		for _, q := range slices.Sorted(maps.Keys(b.aside)) {
-			ids, err := b.operator.Client.Store().LastFirst(ctx, q, b.aside[q])
+			ids, err := bulkstore.Of(b.operator.Client.Store()).LastFirst(ctx, q, b.aside[q])
 			if !yield(QueueJobs{q, ids}, err) {
 				return
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -24,7 +25,7 @@ func TestAPlanEndsAStrictGroupFromItsBackOverAllStates(t *testing.T) {
 		strict.Delay = time.Duration(i+1) * time.Hour
 		all = append(all, enqueue(t, o, 1, strict)...)
 	}
-	plan := testkit.Must(o.Count(ctx, admin.Plan{Action: admin.Cancel, Parts: admin.Parts([]string{"q"}, admin.Cancel.States...), Counted: store.NewIDSet(999)}))
+	plan := testkit.Must(o.Count(ctx, admin.Plan{Action: admin.Cancel, Parts: admin.Parts([]string{"q"}, admin.Cancel.States...), Counted: bulkstore.NewIDSet(999)}))
 	testkit.Must(o.Client.Reschedule(ctx, "q", all[150], 0, time.Time{}))
 	left := slices.Clone(all)
 	var sizes []int

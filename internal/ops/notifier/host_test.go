@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -164,7 +165,7 @@ func (h *host) loseLeases() {
 
 // report tells of the handled ticks, and asks for jobs for the newest run and the newest failure.
 func (h *host) report() {
-	var report store.HostReport
+	var report schedulestore.HostReport
 	for tick := h.period; tick <= h.now; tick += h.period {
 		switch n := len(report.Handled); {
 		case h.runOf(tick) == nil && !h.skipped[tick]:
@@ -191,7 +192,7 @@ func (h *host) report() {
 	}
 	info, err := h.client.Schedule(h.ctx, h.schedule())
 	h.check(err)
-	isComplete, err := h.client.Store().TakeHostReport(h.ctx, h.queue(), h.schedule(), report)
+	isComplete, err := schedulestore.Of(h.client.Store()).TakeHostReport(h.ctx, h.queue(), h.schedule(), report)
 	h.check(err)
 	h.owesTicks = !isComplete
 	for _, r := range h.runs {

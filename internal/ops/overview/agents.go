@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -17,7 +17,7 @@ const (
 )
 
 // nearlyAllSchedules is the number of schedules from which a namespace needs an operator.
-const nearlyAllSchedules = store.MaxSchedules * 9 / 10
+const nearlyAllSchedules = schedulestore.MaxSchedules * 9 / 10
 
 // agent is what the nodes know of one process of "kelpie cron" from its polls.
 type agent struct {
@@ -88,7 +88,7 @@ func (s *Snapshot) scheduleLimitProblems() []Problem {
 	}
 	return []Problem{{
 		Rule:   ruleScheduleLimit,
-		Title:  fmt.Sprintf("The namespace has %s of at most %s schedules.", digits(int64(len(s.Schedules))), digits(store.MaxSchedules)),
+		Title:  fmt.Sprintf("The namespace has %s of at most %s schedules.", digits(int64(len(s.Schedules))), digits(schedulestore.MaxSchedules)),
 		Detail: "At the limit, new schedules and new lines of crontabs are refused.",
 		Advice: `remove the lines of retired hosts with "kelpie schedules remove --host HOST", or move some hosts to another namespace`,
 	}}

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -69,7 +70,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
 		r.readPart("acts", []any{act.Val(), routine.Val()}, func() (err error) { s.AuditLog, err = r.store.AuditLog(ctx, store.MaxAuditEntries); return err }),
-		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
+		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = sweepstore.Of(r.store).Deaths(ctx); return err }),
 		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
 		r.readSweeper(ctx, live, lock.Val(), lockTTL.Val()),

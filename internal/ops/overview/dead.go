@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +39,7 @@ type deadIndex struct {
 
 	groups    []DeadGroup
 	groupedAt time.Time
-	works     map[string]store.Worked // by kind
+	works     map[string]historystore.Worked // by kind
 	worksAt   time.Time
 }
 
@@ -275,9 +276,9 @@ func (r *reader) readWorks(ctx context.Context) (bool, error) {
 	if len(old) == 0 {
 		return false, nil
 	}
-	lists, err := survey(ctx, r.store, "command", old, []string{"worked"}, slices.Repeat([]any{"zrange", 3, -store.MaxWorked, -1, "withscores"}, len(old))...)
+	lists, err := survey(ctx, r.store, "command", old, []string{"worked"}, slices.Repeat([]any{"zrange", 3, -historystore.MaxWorked, -1, "withscores"}, len(old))...)
 	for i, q := range old[:len(lists)] {
-		works := store.WorkedOf(parseSortedSet(lists.List(i)))
+		works := historystore.WorkedOf(parseSortedSet(lists.List(i)))
 		if q.dead.worksAt = period; !maps.Equal(works, q.dead.works) {
 			q.dead.works, r.dead = works, nil
 		}

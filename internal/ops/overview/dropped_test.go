@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -24,7 +25,7 @@ func TestDroppedYoungJobsAreAProblemForADay(t *testing.T) {
 		t.Helper()
 		s.kill("mail", deaths, "refused")
 		s.read()
-		must(s.Store().Trim(s.ctx, "mail", 1, store.TrimCursor{}))
+		must(sweepstore.Of(s.Store()).Trim(s.ctx, "mail", 1, sweepstore.TrimCursor{}))
 		check(s.reader.poll(s.ctx, nil))
 		if must(s.reader.readDead(s.ctx)); s.reader.queues[0].dead.partial {
 			t.Error("a drop behind a head makes the reader start anew")

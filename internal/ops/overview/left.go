@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 )
 
 const ruleLeft Rule = "left"
@@ -42,7 +43,7 @@ func (r *reader) readLeft(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	q := due[at]
-	all, err := r.store.StreaksOfKinds(ctx, r.kindsOf(q))
+	all, err := breakerstore.Of(r.store).StreaksOfKinds(ctx, r.kindsOf(q))
 	q.left, q.leftAt = leftJobs{}, time.Now()
 	for kind, rows := range all {
 		for taker, row := range rows {

@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +32,7 @@ func TestAJobThatIsLeftToOthersNeedsNoMoreWorkers(t *testing.T) {
 		time.Sleep(leftPeriod)
 		now := time.Now().UnixMilli()
 		row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, LeavesSince: map[string]blame.Millis{"mail": now - 20_000}, ViewedAt: now}
-		if err := s.Store().WriteStreaks(s.ctx, map[string]store.Streaks{"send": {"vm1": row}}); err != nil {
+		if err := breakerstore.Of(s.Store()).WriteStreaks(s.ctx, map[string]breakerstore.Streaks{"send": {"vm1": row}}); err != nil {
 			t.Fatal(err)
 		}
 		got := s.snapshot()

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -119,7 +120,7 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 	if !due(&r.historyDue, 3*time.Second) {
 		return false, nil
 	}
-	h, err := r.store.History(ctx, store.SharedName)
+	h, err := historystore.Of(r.store).History(ctx, store.SharedName)
 	if err == nil {
 		if old := r.known.Total.History; h.Until.Equal(old.Until) && h.Week.Sum() != old.Week.Sum() { // the first fold ever
 			for _, q := range r.queues {
@@ -143,13 +144,13 @@ func (r *reader) readHistories(ctx context.Context) (bool, error) {
 	})
 	old = first(old, commandsPerCall)
 	values, err := survey(ctx, r.store, "command", old, []string{"rates"}, slices.Repeat([]any{"get", 0}, len(old))...)
-	empty := store.HistoryOf("", until)
+	empty := historystore.HistoryOf("", until)
 	for i := range values {
 		if old[i].Away {
 			continue
 		}
 		if old[i].History, old[i].historyUntil = empty, until; values.Str(i) != "" {
-			old[i].History = store.HistoryOf(values.Str(i), until.Add(old[i].Ahead.Round(time.Minute)))
+			old[i].History = historystore.HistoryOf(values.Str(i), until.Add(old[i].Ahead.Round(time.Minute)))
 		}
 	}
 	return true, err

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -142,9 +143,9 @@ func TestADeadGroupSaysThatOtherJobsHaveCompleted(t *testing.T) {
 	s.enqueue(1, queue.JobOptions{Queue: "mail"})
 	claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
 	must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Settle("n1", nil)}}))
-	activity, at := &store.Activity{Queue: "mail", Kind: "send"}, g.Last.Add(time.Second)
+	activity, at := &historystore.Activity{Queue: "mail", Kind: "send"}, g.Last.Add(time.Second)
 	activity.Completed(at)
-	check(s.Store().SendActivity(s.ctx, []*store.Activity{activity}))
+	check(historystore.Of(s.Store()).SendActivity(s.ctx, []*historystore.Activity{activity}))
 	if got := s.snapshot().Dead[0].WorksSince; !g.WorksSince.IsZero() || !got.Equal(at) {
 		t.Errorf("works since %v, then since %v; want never, then %v", g.WorksSince, got, at)
 	}
@@ -212,7 +213,7 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 	info := `{"queues":{"mail":1,"secret":1},"kinds":["secret"],"queue_max":{"secret":1},"kind_max":{"secret":1},"pulled":{"secret":["a"]},"unserved":{"secret":["b"]},` +
 		`"pull_workers":[{"queues":["mail","secret"],"kinds":["secret"],"workers":[{"name":"both"}]},{"queues":["secret"],"workers":[{"name":"secret"}]}]}`
 	now := must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)})).At
-	check(s.Store().Fold(s.ctx, []string{"mail", "secret"}, now.Add(2*time.Minute)))
+	check(historystore.Of(s.Store()).Fold(s.ctx, []string{"mail", "secret"}, now.Add(2*time.Minute)))
 	all := s.snapshot()
 	before := string(must(json.Marshal(all)))
 	some := all.For(onlyQueue("mail"))

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -27,7 +28,7 @@ func (s *scene) die(n int64) {
 }
 
 func (s *scene) fallBehind() {
-	s.q.OldestWaiting, s.q.History.Hour.Slots[59] = 7*time.Minute, store.Counts{Enqueued: 300, Completed: 100}
+	s.q.OldestWaiting, s.q.History.Hour.Slots[59] = 7*time.Minute, historystore.Counts{Enqueued: 300, Completed: 100}
 }
 
 func (s *scene) limitQueue(active int64, busy int) {
@@ -229,7 +230,7 @@ func (s *scene) join(ahead, workers int, state NodeState) {
 func judged(change func(*scene), silence store.Silence) *scene {
 	s := &scene{node: queue.NodeInfo{Name: "n1", Workers: 4, MinorFormat: store.MinorFormat, Queues: map[string]int{"mail": 1}}}
 	s.info = map[string]string{"redis_version": "7.0.0", "aof_enabled": "1", "maxmemory": "100", "used_memory": "79"}
-	s.q = Queue{QueueInfo: queue.QueueInfo{Name: "mail", Waiting: 5}, Nodes: 1, History: store.HistoryOf("", noon)}
+	s.q = Queue{QueueInfo: queue.QueueInfo{Name: "mail", Waiting: 5}, Nodes: 1, History: historystore.HistoryOf("", noon)}
 	s.q.History.Hour.Slots[0].Completed = 100
 	change(s)
 	s.At, s.Queues, s.silences = noon, []*Queue{&s.q}, map[string]store.Silence{silence.Key: silence}

@@ -16,6 +16,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -53,8 +55,8 @@ func (w *world) jump(d time.Duration) {
 // pass lets time pass while the sweeper works.
 func (w *world) pass(d time.Duration) {
 	w.jump(d)
-	must(w.Store().Promote(w.ctx, "mail", 1))
-	check(w.Store().Fold(w.ctx, []string{"mail"}, w.now))
+	must(sweepstore.Of(w.Store()).Promote(w.ctx, "mail", 1))
+	check(historystore.Of(w.Store()).Fold(w.ctx, []string{"mail"}, w.now))
 }
 
 func (w *world) add(n int, o queue.JobOptions) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -45,7 +45,7 @@ func (r *reader) readUnserved(ctx context.Context) (bool, error) {
 			continue
 		}
 		q.unservedAt, q.unservedFor = time.Now(), kinds
-		counts, err := r.store.CountKinds(ctx, q.Name, kinds, q.openJobs)
+		counts, err := historystore.Of(r.store).CountKinds(ctx, q.Name, kinds, q.openJobs)
 		if err != nil {
 			return true, err
 		}
@@ -123,7 +123,7 @@ func (s *Snapshot) unservedKinds(q *Queue) *Problem {
 	return p
 }
 
-func jobsOfKind(counts store.KindCounts, kind string) string {
+func jobsOfKind(counts historystore.KindCounts, kind string) string {
 	text := count(counts.Jobs[kind], "job") + " of kind " + kind
 	if counts.IsPartial {
 		return "at least " + text

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -112,7 +113,7 @@ func (s *scene) readLeft(ctx context.Context, st *store.Store, jobs []job) (err 
 		if _, isRead := s.leftBy[j.id]; isRead || j.state != queue.Waiting || !risk.IsAtRisk() {
 			continue
 		}
-		if s.leftBy[j.id], err = st.LeftBy(ctx, s.Name, j.id); err != nil {
+		if s.leftBy[j.id], err = breakerstore.Of(st).LeftBy(ctx, s.Name, j.id); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 // Act is the JSON of an entry of the audit log. Its name is that of a released schema in OpenAPI.
@@ -47,11 +48,11 @@ type HistorySlot struct {
 }
 
 // HistoryOf returns the JSON of the last "day" or "week", or else of the last hour.
-func HistoryOf(h store.History, span string) History {
+func HistoryOf(h historystore.History, span string) History {
 	v := History{Until: Time(h.Until), Slots: []HistorySlot{}}
-	s, long := map[string]store.Series{"day": h.Day, "week": h.Week}[span]
+	s, long := map[string]historystore.Series{"day": h.Day, "week": h.Week}[span]
 	if !long {
-		s, v.WaitBoundsMS = h.Hour, Map(store.WaitBounds[:], time.Duration.Milliseconds)
+		s, v.WaitBoundsMS = h.Hour, Map(historystore.WaitBounds[:], time.Duration.Milliseconds)
 	}
 	v.StepMS = s.Step.Milliseconds()
 	for i, c := range s.Slots {

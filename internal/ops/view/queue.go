@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -54,7 +56,7 @@ func unservedKinds(ctx context.Context, c *queue.Client, name string, served que
 	if len(kinds) == 0 {
 		return nil
 	}
-	counts, err := c.Store().CountKinds(ctx, name, kinds, store.KindCounts{})
+	counts, err := historystore.Of(c.Store()).CountKinds(ctx, name, kinds, historystore.KindCounts{})
 	if err != nil {
 		return kinds
 	}
@@ -179,7 +181,7 @@ type Worker struct {
 }
 
 // WorkerOf returns the JSON of a pull worker.
-func WorkerOf(w store.Worker) Worker { return Worker{w.Name, Time(w.LastCall), w.Jobs} }
+func WorkerOf(w breakerstore.Worker) Worker { return Worker{w.Name, Time(w.LastCall), w.Jobs} }
 
 // Flow is how many jobs came and left.
 type Flow struct {

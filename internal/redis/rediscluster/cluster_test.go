@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -225,7 +226,7 @@ func TestEachMasterHasItsClock(t *testing.T) {
 	for _, name := range on {
 		w.enqueue("quick", queue.JobOptions{Queue: name, Delay: time.Hour})
 	}
-	for i, due := range w.jobs.Store().NextDue(w.ctx, on) {
+	for i, due := range sweepstore.Of(w.jobs.Store()).NextDue(w.ctx, on) {
 		if due.In.Round(5*time.Minute) != time.Hour {
 			t.Errorf("wrong due time: %+v", due)
 		}

@@ -19,7 +19,7 @@ var bugs = []bug{
 		"TestWaitAsks", "confirmed without a replica"},
 	{"one-clock", "../../store/rediscluster.go", "ClockOf(queue string) *ServerClock {", "if BUG { return &c.Clock }",
 		"TestEachMaster", "the wrong clock"},
-	{"due-by-one-clock", "../../store/sweep.go", "now; c.Cluster != nil", " && !BUG",
+	{"due-by-one-clock", "../../store/sweepstore/sweep.go", "= now\n\t\tif c.Cluster != nil", " && !BUG",
 		"TestEachMaster", "wrong due time"},
 	{"no-reconciliation", "../../../node/internal/session/reconcile.go", "checkReconnected() {", "if BUG { return }",
 		"TestAFailover", "the job runs again"},

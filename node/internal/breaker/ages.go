@@ -12,7 +12,7 @@ import (
 // worker has left another node. It is no newcomer then. So the nodes share the first poll of each
 // worker in Redis, and a worker joins the newcomers only once its age is known.
 
-const renewAgeAfter = time.Minute // well within store.FirstPollKept
+const renewAgeAfter = time.Minute // well within breakerstore.FirstPollKept
 
 // hasKnownAge reports that bornAt holds for the whole cluster. The caller holds mu.
 func (t *taker) hasKnownAge() bool { return t.worker == "" || !t.ageSharedAt.IsZero() }
@@ -40,7 +40,7 @@ func (s *Set) shareAges(ctx context.Context, isDue func(*taker) bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	stored, err := s.env.Store.ShareFirstPolls(ctx, due)
+	stored, err := s.store.ShareFirstPolls(ctx, due)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for worker := range due {

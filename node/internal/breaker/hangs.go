@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
 const (
@@ -38,7 +39,7 @@ type hang struct {
 	signs  map[*store.Claim]sign
 }
 
-// sign is the last result of store.SignsOfLife for an attempt, and when it was new.
+// sign is the last result of historystore.Store.SignsOfLife for an attempt, and when it was new.
 type sign struct {
 	text string
 	at   time.Time
@@ -96,7 +97,7 @@ func (s *Set) findGroupHolders(ctx context.Context, hangs map[hangKey]*hang) map
 	holds := map[holder]bool{}
 	for who, names := range groups {
 		var err error
-		if holds[who], err = s.env.Store.HoldGroups(ctx, who.queue, names); err != nil {
+		if holds[who], err = historystore.Of(s.env.Store).HoldGroups(ctx, who.queue, names); err != nil {
 			s.warn(ctx, err)
 		}
 	}
@@ -147,7 +148,7 @@ func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Atte
 	}
 	sample := attempts[:min(len(attempts), signSample)]
 	if slices.ContainsFunc(sample, isOverdue) || time.Since(h.readAt) > time.Since(attempts[0].Began)/4 {
-		if h.runs, h.limit, err = s.env.Store.Runs(ctx, key.queue, key.breaker.kind); err != nil {
+		if h.runs, h.limit, err = historystore.Of(s.env.Store).Runs(ctx, key.queue, key.breaker.kind); err != nil {
 			return nil, err
 		}
 		h.readAt = time.Now()
@@ -173,7 +174,7 @@ func (s *Set) readSigns(ctx context.Context, queue string, h *hang, sample []Att
 	for i, a := range sample {
 		claims[i] = a.Claim
 	}
-	texts, err := s.env.Store.SignsOfLife(ctx, queue, claims)
+	texts, err := historystore.Of(s.env.Store).SignsOfLife(ctx, queue, claims)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,7 @@ package breaker
 
 import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
@@ -95,7 +95,7 @@ func (s *Set) completeAsNewcomer(b *breaker) {
 
 // watchNewcomers picks up the crashes that others have counted. The takers that are being compared
 // join at once, since their next job may crash them.
-func (s *Set) watchNewcomers(kind string, streaks store.Streaks) {
+func (s *Set) watchNewcomers(kind string, streaks breakerstore.Streaks) {
 	if streaks[blame.Newcomers].Points == 0 {
 		return
 	}

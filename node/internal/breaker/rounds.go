@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 )
 
 const (
@@ -52,7 +53,7 @@ func (s *Set) Load(ctx context.Context, kinds []string) {
 func (s *Set) load(ctx context.Context, kinds []string, isStart bool) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	all, err := s.env.Store.StreaksOf(ctx, kinds, blame.Taker(s.env.Node), blame.Newcomers)
+	all, err := s.store.StreaksOf(ctx, kinds, blame.Taker(s.env.Node), blame.Newcomers)
 	s.warn(ctx, err)
 	for kind, streaks := range all {
 		if s.restore(kind, streaks, isStart) {
@@ -63,7 +64,7 @@ func (s *Set) load(ctx context.Context, kinds []string, isStart bool) {
 
 // restore takes over the streaks of earlier processes, and reports whether there are any. The last crash
 // may not be counted yet, so they are read again for a while, and a probe counts as still running.
-func (s *Set) restore(kind string, streaks store.Streaks, isStart bool) bool {
+func (s *Set) restore(kind string, streaks breakerstore.Streaks, isStart bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.breaker(s.taker(""), kind)
@@ -82,17 +83,17 @@ func (s *Set) restore(kind string, streaks store.Streaks, isStart bool) bool {
 
 // Close deletes the streaks of the node's handlers, so that a planned restart begins anew.
 func (s *Set) Close() {
-	empty := map[string]store.Streaks{}
+	empty := map[string]breakerstore.Streaks{}
 	s.mu.Lock()
 	for kind, b := range s.taker("").breakers {
 		if b.stored.IsWorthSharing() {
-			empty[kind] = store.Streaks{b.id: {}}
+			empty[kind] = breakerstore.Streaks{b.id: {}}
 		}
 	}
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	_ = s.env.Store.WriteStreaks(ctx, empty) // else they end with the next completion
+	_ = s.store.WriteStreaks(ctx, empty) // else they end with the next completion
 }
 
 func (s *Set) warn(ctx context.Context, err error) {
@@ -240,11 +241,11 @@ func (s *Set) share(ctx context.Context, kind string) (err error) {
 	if len(changed) == 0 {
 		return nil
 	}
-	found := map[string]store.Streaks{}
+	found := map[string]breakerstore.Streaks{}
 	if hasNew {
-		found[kind], err = s.env.Store.AllStreaks(ctx, kind)
+		found[kind], err = s.store.AllStreaks(ctx, kind)
 	} else {
-		found, err = s.env.Store.StreaksOf(ctx, []string{kind}, ids...)
+		found, err = s.store.StreaksOf(ctx, []string{kind}, ids...)
 	}
 	if err != nil {
 		return err
@@ -258,7 +259,7 @@ func (s *Set) share(ctx context.Context, kind string) (err error) {
 }
 
 // merge adds what others have written to a streak. The caller holds mu.
-func (s *Set) merge(b *breaker, found store.Streaks) {
+func (s *Set) merge(b *breaker, found breakerstore.Streaks) {
 	pausedAt := b.streak.PausedAt
 	b.streak, b.stored = blame.Merge(b.stored, b.streak, found[b.id]), found[b.id]
 	if b.streak.PausedAt != pausedAt {
@@ -268,7 +269,7 @@ func (s *Set) merge(b *breaker, found store.Streaks) {
 }
 
 // write stores the streaks of breakers that have just been merged with found.
-func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found store.Streaks) error {
+func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found breakerstore.Streaks) error {
 	streaks := maps.Clone(found)
 	maps.DeleteFunc(streaks, func(_ blame.Taker, r blame.Streak) bool { return !r.Equal(blame.Streak{}) })
 	s.mu.Lock()
@@ -277,7 +278,7 @@ func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found s
 		streaks[b.id] = b.streak
 	}
 	s.mu.Unlock()
-	if err := s.env.Store.WriteStreaks(ctx, map[string]store.Streaks{kind: streaks}); err != nil {
+	if err := s.store.WriteStreaks(ctx, map[string]breakerstore.Streaks{kind: streaks}); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
@@ -143,7 +144,7 @@ func TestAKindAboveTheLimitOfLabelsIsForgottenAfterTwoSends(t *testing.T) {
 	c := &queue.Claim{Info: queue.Info{Queue: "default", Kind: "thumb"}}
 	m.PulledMeters(c).Started(c, time.Now())
 	for send, want := range []bool{true, true, false} {
-		if got := slices.ContainsFunc(m.activities.toSend(), func(a *store.Activity) bool { return a.Kind == "thumb" }); got != want {
+		if got := slices.ContainsFunc(m.activities.toSend(), func(a *historystore.Activity) bool { return a.Kind == "thumb" }); got != want {
 			t.Errorf("send %d has the kind: %v, want %v", send+1, got, want)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -163,7 +163,7 @@ func TestStallsOfTheOthersDoNotExtendALeaseForEver(t *testing.T) {
 	for i := range 6 {
 		tr.extendByPeers(began.Add(time.Duration(i)*6*time.Second), limit)
 	}
-	if age := tr.age(began.Add(store.SilentLeases * limit)); age <= limit {
+	if age := tr.age(began.Add(sweepstore.SilentLeases * limit)); age <= limit {
 		t.Errorf("age %v: the handlers would still run when the sweeper gives their jobs away", age)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -107,7 +107,7 @@ func TestPullAnOpenPollKeepsItsWorkerKnown(t *testing.T) {
 			t.Fatal(err)
 		}
 		notes.addPresent(p.polls.Workers(), nil)
-		if got := notes.takeKinds(); len(got) != 1 || got[store.WorkerKind{Worker: "w1", Kind: "raw"}].IsZero() {
+		if got := notes.takeKinds(); len(got) != 1 || got[breakerstore.WorkerKind{Worker: "w1", Kind: "raw"}].IsZero() {
 			t.Errorf("noted %v, want only w1", got)
 		}
 	})
@@ -124,7 +124,7 @@ func TestTheKindsOfAWorkerAreNotedAgainAfterAFailedWrite(t *testing.T) {
 		p.notes.addPoll("w1", []string{"raw"})
 		p.storePolls(ctx, s)
 	}
-	if got, err := s.WorkersOfKind(t.Context(), "default", "raw"); len(got) != 1 {
+	if got, err := breakerstore.Of(s).WorkersOfKind(t.Context(), "default", "raw"); len(got) != 1 {
 		t.Errorf("Redis lists %v (%v), want w1", got, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
@@ -24,7 +25,7 @@ const (
 func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 	ctx, cancel := context.WithTimeout(p.handlersCtx, time.Second)
 	defer cancel()
-	held, assigned, err := p.redis.Data.Store().AssignSuspect(ctx, worker, c)
+	held, assigned, err := breakerstore.Of(p.redis.Data.Store()).AssignSuspect(ctx, worker, c)
 	lift := p.pulls.board.Bar(worker)
 	go func() {
 		defer lift()
@@ -51,10 +52,10 @@ type workerNotes struct {
 	polled  map[string]time.Time // by worker
 	savedAt time.Time            // of polled
 
-	asked  map[store.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
-	stored map[store.WorkerKind]time.Time // when each was last taken
-	heldAt time.Time                      // of the last addPresent; only puller.serve uses it
-	left   map[string]*departure          // by worker, until it polls again
+	asked  map[breakerstore.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
+	stored map[breakerstore.WorkerKind]time.Time // when each was last taken
+	heldAt time.Time                             // of the last addPresent; only puller.serve uses it
+	left   map[string]*departure                 // by worker, until it polls again
 }
 
 // departure says that a worker has broken off a poll or has gone silent. It has stopped, or finishes its last jobs.
@@ -105,16 +106,16 @@ func (n *workerNotes) takeLeases() []namedLease {
 // storePolls writes what is due of the notes about polls. After an error further polls follow.
 func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	if polled := p.notes.takePolls(); polled != nil {
-		_ = s.MarkPolls(ctx, p.queue, polled)
+		_ = breakerstore.Of(s).MarkPolls(ctx, p.queue, polled)
 	}
 	if time.Since(p.notes.heldAt) >= pollsEvery {
 		p.notes.addPresent(p.polls.Workers(), p.jobs.attempts.all())
 	}
-	if asked := p.notes.takeKinds(); asked != nil && s.MarkWorkerKinds(ctx, p.queue, asked) != nil {
+	if asked := p.notes.takeKinds(); asked != nil && breakerstore.Of(s).MarkWorkerKinds(ctx, p.queue, asked) != nil {
 		p.notes.forgetStored()
 	}
 	if left := p.notes.takeLeft(p.polls.Workers); left != nil {
-		_ = s.UnmarkWorkerKinds(ctx, p.queue, left)
+		_ = breakerstore.Of(s).UnmarkWorkerKinds(ctx, p.queue, left)
 	}
 }
 
@@ -131,7 +132,7 @@ func (n *workerNotes) addLeft(worker string, kinds []string) {
 }
 
 // takeLeft returns the kinds of the workers that have not polled again in the second after their departure.
-func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []store.WorkerKind) {
+func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []breakerstore.WorkerKind) {
 	n.mu.Lock()
 	hasNone := len(n.left) == 0
 	n.mu.Unlock()
@@ -146,7 +147,7 @@ func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []store
 			delete(n.left, worker)
 		} else if age >= time.Second {
 			for _, kind := range d.kinds {
-				w := store.WorkerKind{Worker: worker, Kind: kind}
+				w := breakerstore.WorkerKind{Worker: worker, Kind: kind}
 				left = append(left, w)
 				delete(n.stored, w)
 			}
@@ -162,12 +163,12 @@ func (n *workerNotes) addKinds(worker string, kinds []string) {
 		kinds = []string{store.AnyKind}
 	}
 	for _, kind := range kinds {
-		w := store.WorkerKind{Worker: worker, Kind: kind}
+		w := breakerstore.WorkerKind{Worker: worker, Kind: kind}
 		if time.Since(n.stored[w]) < pollsEvery || len(n.asked) >= pull.MaxPolls {
 			continue
 		}
 		if n.asked == nil {
-			n.asked = map[store.WorkerKind]time.Time{}
+			n.asked = map[breakerstore.WorkerKind]time.Time{}
 		}
 		n.asked[w] = time.Now()
 	}
@@ -189,11 +190,11 @@ func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt
 }
 
 // takeKinds returns the noted kinds: those of a new worker at once, and the others every pollsEvery.
-func (n *workerNotes) takeKinds() (asked map[store.WorkerKind]time.Time) {
+func (n *workerNotes) takeKinds() (asked map[breakerstore.WorkerKind]time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stored == nil {
-		n.stored = map[store.WorkerKind]time.Time{}
+		n.stored = map[breakerstore.WorkerKind]time.Time{}
 	}
 	asked, n.asked = n.asked, nil
 	maps.Copy(n.stored, asked)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -56,7 +56,7 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 	for i, s := range stored {
 		rest[s.Name] = &stored[i]
 	}
-	var set []store.ScheduleDefinition
+	var set []schedulestore.ScheduleDefinition
 	var different, taken []string
 	for _, s := range own {
 		def, _ := s.Definition() // the file has only valid ones
@@ -74,7 +74,7 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 		}
 	}
 	const sameApp = `give nodes with different schedules different apps (the setting "app")`
-	id := store.NewScheduleSet(app, set).ID
+	id := schedulestore.NewScheduleSet(app, set).ID
 	lives := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.App == app })
 	loaded := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.ScheduleSet == id })
 	switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,7 +102,7 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	r := actionRun{actionFlags: a, cmd: cmd, client: c, operator: connect.Operator(cmd, c), out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
 	r.out.Strict = !a.confirm.DryRun
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
-	ctx, resumed := store.WithResumedFlows(cmd.Context())
+	ctx, resumed := bulkstore.WithResumedFlows(cmd.Context())
 	defer r.warnOfFlows(ctx, resumed)
 	if a.beforehand != nil {
 		if err := a.beforehand(ctx, &r); err != nil {

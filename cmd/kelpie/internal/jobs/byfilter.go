@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -76,7 +77,7 @@ func (m *bulkAction) run(ctx context.Context) error {
 	}
 	plan := admin.Plan{Action: m.action, Filter: f, Parts: admin.Parts(m.queues, m.states...), Words: m.filter.selection().Words()}
 	if !m.confirm.Yes && !m.confirm.DryRun {
-		plan.Counted = store.NewIDSet(math.MaxInt64)
+		plan.Counted = bulkstore.NewIDSet(math.MaxInt64)
 	}
 	m.total = -1
 	searching, bar := m.filter.searchBar(ctx, m.cmd, m.client, m.queues, m.states...)

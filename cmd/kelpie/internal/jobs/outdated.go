@@ -7,7 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // namedFlows is how many flows a retry warns of.
@@ -27,7 +27,7 @@ func SayDeferred(w io.Writer, f *flows.Flow) {
 }
 
 // warnOfFlows says what the action has done to flows beyond reviving their jobs.
-func (r *actionRun) warnOfFlows(ctx context.Context, resumed *store.ResumedFlows) {
+func (r *actionRun) warnOfFlows(ctx context.Context, resumed *bulkstore.ResumedFlows) {
 	if deferred := resumed.Deferred(); deferred > 0 {
 		r.say("not moved to waiting, but left to the flow:", cli.CountJobs(deferred, ""), "of undo steps")
 	}

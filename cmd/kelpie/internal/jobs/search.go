@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -56,10 +57,10 @@ func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Cli
 // of several unfinished states then looks at these together. It holds the ids of its hits.
 func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f queue.Filter) iter.Seq2[queue.Record, error] {
 	states := slices.Clone(l.states)
-	together := store.JoinUnfinished(states)[0]
+	together := bulkstore.JoinUnfinished(states)[0]
 	follows := len(together) > 1 && l.filter.selection().Searches()
 	if follows {
-		states, f = append(states, queue.Unfinished), f.Within(store.Scope{States: together})
+		states, f = append(states, queue.Unfinished), f.Within(bulkstore.Scope{States: together})
 	}
 	return func(yield func(queue.Record, error) bool) {
 		listed := map[string]bool{}

@@ -26,6 +26,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -81,7 +82,7 @@ func newForgetNodes() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "forget-nodes", Short: "End the sessions in a backup that is being restored", Hidden: true, Args: cobra.NoArgs,
 		RunE: c.Run(connect.Write, nil, func(cmd *cobra.Command, client *queue.Client, _ []string) error {
-			return client.Store().ForgetNodes(cmd.Context())
+			return sweepstore.Of(client.Store()).ForgetNodes(cmd.Context())
 		}),
 	}
 	c.AddFlags(cmd)

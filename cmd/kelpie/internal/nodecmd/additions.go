@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +37,7 @@ func (p *preview) bringsIn(what, old string, by queue.NodeInfo) string {
 }
 
 // comingSchedules returns warnings, and the names of the stored schedules that another node would replace.
-func (p *preview) comingSchedules(stored map[string]store.ScheduleRecord, own []store.ScheduleDefinition, sets *scheduler.Checker) (warnings []string, replaced map[string]bool) {
+func (p *preview) comingSchedules(stored map[string]schedulestore.ScheduleRecord, own []schedulestore.ScheduleDefinition, sets *scheduler.Checker) (warnings []string, replaced map[string]bool) {
 	seen, replaced := map[string]bool{}, map[string]bool{}
 	for _, n := range p.inForce() {
 		set := own

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -50,12 +51,12 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 	if p.self.App == "" {
 		return unserved, nil
 	}
-	var own []store.ScheduleDefinition
+	var own []schedulestore.ScheduleDefinition
 	for _, s := range f.Config.Schedules {
 		d, _ := s.Definition() // the file is valid
 		own = append(own, d)
 	}
-	p.self.ScheduleSet = store.NewScheduleSet(p.self.App, own).ID
+	p.self.ScheduleSet = schedulestore.NewScheduleSet(p.self.App, own).ID
 	p.self.Limits, _ = limits.NewSet(f.Config.Limits) // the same
 	p.others = scheduler.NodesOf(p.self.App, slices.DeleteFunc(nodes, replaced))
 	if differ := scheduler.FilesDiffer(p.self, p.others); differ != "" {
@@ -127,15 +128,15 @@ func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bo
 	p.warnings = append(p.warnings, text)
 }
 
-func isSameSchedule(a, b store.ScheduleDefinition) bool {
+func isSameSchedule(a, b schedulestore.ScheduleDefinition) bool {
 	if len(a.Payload)+len(b.Payload) == 0 { // one may be nil
 		a.Payload = b.Payload
 	}
 	return reflect.DeepEqual(a, b)
 }
 
-func (p *preview) addSchedules(ctx context.Context, own []store.ScheduleDefinition) error {
-	stored, err := p.store.Schedules(ctx)
+func (p *preview) addSchedules(ctx context.Context, own []schedulestore.ScheduleDefinition) error {
+	stored, err := schedulestore.Of(p.store).Schedules(ctx)
 	var sets scheduler.Checker
 	if err := cmp.Or(err, sets.Load(ctx, p.store, p.others, nil)); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -84,12 +84,12 @@ func (r *replay) tick(minute int) time.Time { return r.hour.Add(time.Duration(mi
 
 // fire does what the sweeper does for a tick, and returns the id of the job.
 func (r *replay) fire(name string, minute int) string {
-	record := must(r.jobs.Store().Schedule(r.Context(), name+".web1"))
+	record := must(schedulestore.Of(r.jobs.Store()).Schedule(r.Context(), name+".web1"))
 	id := fmt.Sprint(name, "-", minute, "-", rand.Uint32())
-	tick := store.Tick{ScheduleDefinition: record.ScheduleDefinition, After: r.fired[name], At: r.tick(minute).UnixMilli(), JobID: id, Anyway: true}
+	tick := schedulestore.Tick{ScheduleDefinition: record.ScheduleDefinition, After: r.fired[name], At: r.tick(minute).UnixMilli(), JobID: id, Anyway: true}
 	testkit.Eventually(r, "the tick has fired", func() bool { // the node's own sweeper may write its epoch in between
 		epoch, _ := r.jobs.Store().Redis.HGet(r.Context(), r.jobs.Store().Keys.Of(record.Queue, "meta"), "epoch").Int64()
-		results, err := r.jobs.Store().Fire(r.Context(), record.Queue, max(epoch, 1), []store.Tick{tick})
+		results, err := schedulestore.Of(r.jobs.Store()).Fire(r.Context(), record.Queue, max(epoch, 1), []schedulestore.Tick{tick})
 		if err == nil {
 			r.fired[name] = results[0].Last
 		}

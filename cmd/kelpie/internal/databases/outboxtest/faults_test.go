@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -207,7 +208,7 @@ func receiptsAreShortenedAndDeleted(f *fixture) {
 	f.flush()
 	f.equal("receipts after a pass", f.redis().ZRange(f.ctx, key, 0, -1).Val(), ids)
 	expire(ids[0])
-	must(f.client.Store().Trim(f.ctx, queue.DefaultQueue, 1, store.TrimCursor{}))
+	must(sweepstore.Of(f.client.Store()).Trim(f.ctx, queue.DefaultQueue, 1, sweepstore.TrimCursor{}))
 	f.equal("receipts after a trim", f.redis().ZRange(f.ctx, key, 0, -1).Val(), ids[1:])
 }
 

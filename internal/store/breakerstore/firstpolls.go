@@ -1,0 +1,45 @@
+package breakerstore
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// FirstPollKept is how long Redis keeps the time of a worker's first poll after the last call of
+// ShareFirstPolls that named the worker.
+const FirstPollKept = 10 * time.Minute
+
+// ShareFirstPolls lets the nodes agree on when each pull worker first polled. here has the times at which
+// workers first called this node, by name. A time is stored unless it is 0 or Redis has one for that worker
+// already. ShareFirstPolls returns the times that Redis has for these workers. It works on a full Redis.
+func (c Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis) (map[string]blame.Millis, error) {
+	key := func(worker string) string { return c.Keys.Shared("firstpoll:" + worker) }
+	err := c.Force(ctx, func(pipe redis.Pipeliner) {
+		for worker, at := range here {
+			if at != 0 {
+				pipe.Do(ctx, "set", key(worker), at, "nx", "px", FirstPollKept.Milliseconds())
+			}
+			pipe.Expire(ctx, key(worker), FirstPollKept)
+		}
+	})
+	if err != nil {
+		return nil, store.Wrap("note workers", "", "", err)
+	}
+	pipe, replies := c.Redis.Pipeline(), map[string]*redis.StringCmd{}
+	for worker := range here {
+		replies[worker] = pipe.Get(ctx, key(worker))
+	}
+	err = store.PipelineError(pipe.Exec(ctx))
+	stored := map[string]blame.Millis{}
+	for worker, reply := range replies {
+		if at := store.ParseInt(reply.Val()); at > 0 {
+			stored[worker] = at
+		}
+	}
+	return stored, store.Wrap("note workers", "", "", err)
+}

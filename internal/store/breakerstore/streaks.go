@@ -1,0 +1,186 @@
+package breakerstore
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Streaks has the streak of each taker for one kind. A taker is a node or a pull worker. Its streak adds up
+// points for its failures since its last completed job: see package blame. Redis has the streaks as JSON in
+// the hash rows:KIND.
+//
+// A write is not atomic with the read before it, so an update can be lost. Then either a few points are
+// missing, or the next completed job repeats the write.
+type Streaks map[blame.Taker]blame.Streak
+
+// streaksKept is how long the hash outlives its last write.
+const streaksKept = 24 * time.Hour
+
+func (c Store) streaksKey(kind string) string { return c.Keys.Shared("rows:" + kind) }
+
+// parseStreak returns an empty streak for a text that it cannot read.
+func parseStreak(text string, now blame.Millis) (r blame.Streak) {
+	if json.Unmarshal([]byte(text), &r) != nil {
+		return blame.Streak{}
+	}
+	r.Forget(now)
+	return r
+}
+
+// readStreaks sends some reads, and sets StreakClock.
+func (c Store) readStreaks(ctx context.Context, pipe redis.Pipeliner) error {
+	now := pipe.Time(ctx)
+	err := store.PipelineError(pipe.Exec(ctx))
+	if err == nil {
+		c.ClockOf(store.SharedName).Saw(now.Val().UnixMilli())
+	}
+	return store.Wrap("read failures", "", "", err)
+}
+
+// AllStreaks returns the streaks of a kind. An expired streak is included, as an empty one.
+func (c Store) AllStreaks(ctx context.Context, kind string) (Streaks, error) {
+	all, err := c.StreaksOfKinds(ctx, []string{kind})
+	return all[kind], err
+}
+
+// StreaksOfKinds is AllStreaks for several kinds.
+func (c Store) StreaksOfKinds(ctx context.Context, kinds []string) (map[string]Streaks, error) {
+	pipe, replies := c.Redis.Pipeline(), map[string]*redis.MapStringStringCmd{}
+	for _, kind := range kinds {
+		replies[kind] = pipe.HGetAll(ctx, c.streaksKey(kind))
+	}
+	err := c.readStreaks(ctx, pipe)
+	all := map[string]Streaks{}
+	for kind, texts := range replies {
+		all[kind] = Streaks{}
+		for taker, text := range texts.Val() {
+			all[kind][blame.Taker(taker)] = parseStreak(text, c.StreakClock())
+		}
+	}
+	return all, err
+}
+
+// StreaksOf returns, by kind, the streaks that some takers have.
+func (c Store) StreaksOf(ctx context.Context, kinds []string, takers ...blame.Taker) (map[string]Streaks, error) {
+	fields := make([]string, len(takers))
+	for i, taker := range takers {
+		fields[i] = string(taker)
+	}
+	pipe, replies := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
+	for _, kind := range kinds {
+		replies[kind] = pipe.HMGet(ctx, c.streaksKey(kind), fields...)
+	}
+	if err := c.readStreaks(ctx, pipe); err != nil {
+		return nil, err
+	}
+	all := map[string]Streaks{}
+	for kind, reply := range replies {
+		all[kind] = Streaks{}
+		for i, taker := range takers {
+			if text := store.Reply(reply.Val()).Str(i); text != "" {
+				all[kind][taker] = parseStreak(text, c.StreakClock())
+			}
+		}
+	}
+	return all, nil
+}
+
+// WriteStreaks stores streaks by kind, and deletes the empty ones. It works on a full Redis.
+func (c Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error {
+	return store.Wrap("write failures", "", "", c.Force(ctx, func(pipe redis.Pipeliner) {
+		for kind, streaks := range all {
+			for taker, streak := range streaks {
+				if text, _ := json.Marshal(streak); streak.Equal(blame.Streak{}) { // plain fields: cannot fail
+					pipe.HDel(ctx, c.streaksKey(kind), string(taker))
+				} else {
+					pipe.HSet(ctx, c.streaksKey(kind), string(taker), string(text))
+				}
+			}
+			if len(streaks) > 0 {
+				pipe.Expire(ctx, c.streaksKey(kind), streaksKept)
+			}
+		}
+	}))
+}
+
+// crashSample is how many jobs of a queue show which kinds a dead node has run.
+const crashSample = 32
+
+// CountCrash records the crash of a node, for each kind that the node was running. It adds the crash to the
+// node's streak, and to the shared streak blame.Newcomers if that counts the node. held lists the jobs of
+// the dead session by queue. Call it before they are reclaimed, so that their next taker knows of the crash.
+func (c Store) CountCrash(ctx context.Context, node string, held map[string][]string) error {
+	misses := map[string]blame.Miss{}
+	for queue, ids := range held {
+		reports, now, err := c.LastReports(ctx, queue, ids[:min(len(ids), crashSample)])
+		if err != nil {
+			return err
+		}
+		var own, tokens []string
+		for id, r := range reports {
+			if r.Worker == "" {
+				own, tokens = append(own, id), append(tokens, r.Token)
+			}
+		}
+		claims, err := c.Resume(ctx, queue, own, tokens)
+		if err != nil {
+			return err
+		}
+		for _, claim := range claims {
+			took := max(now.UnixMilli()-store.StartOf(claim), 0)
+			if known, found := misses[claim.Kind]; claim.Broken() == nil && (!found || took < known.Took) {
+				misses[claim.Kind] = blame.Miss{Points: blame.CrashPoints, Took: took, Queue: queue, Error: "the node died or was cut off", IsCrash: true}
+			}
+		}
+	}
+	if len(misses) == 0 {
+		return nil
+	}
+	taker := blame.Taker(node)
+	all, err := c.StreaksOf(ctx, slices.Collect(maps.Keys(misses)), taker, blame.Newcomers)
+	if err != nil {
+		return err
+	}
+	for kind, streaks := range all {
+		streak := streaks[taker]
+		streak.Miss(c.StreakClock(), misses[kind])
+		all[kind] = Streaks{taker: streak}
+		if shared := streaks[blame.Newcomers]; shared.Counts(taker) {
+			shared.Miss(c.StreakClock(), misses[kind])
+			shared.Remove(taker)
+			all[kind][blame.Newcomers] = shared
+		}
+	}
+	return c.WriteStreaks(ctx, all)
+}
+
+// LeftBy returns the nodes and pull workers that do not run this waiting job, because it is at risk and
+// others do better with its kind: see package blame. The result is sorted.
+func (c Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Taker, _ error) {
+	claims, err := c.Resume(ctx, queue, []string{id}, []string{""})
+	if err != nil || !store.RiskOf(claims[0]).IsAtRisk() {
+		return nil, err
+	}
+	streaks, err := c.AllStreaks(ctx, claims[0].Kind)
+	for taker, streak := range streaks {
+		if streak.Leaves[queue].Covers(store.RiskOf(claims[0]), taker) {
+			takers = append(takers, taker)
+		}
+	}
+	slices.Sort(takers)
+	return takers, err
+}
+
+// StreakClock returns the current time for streaks, without a call to Redis. All nodes must use one clock to
+// compare their streaks, so the time is an estimate of Redis's time.
+func (c Store) StreakClock() blame.Millis {
+	return c.ClockOf(store.SharedName).Estimate().UnixMilli()
+}

@@ -1,0 +1,125 @@
+package breakerstore
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
+// workers of open polls and leases every 10 s.
+const workerKept = 20 * time.Second
+
+// WorkerKind says that a pull worker takes a kind, or AnyKind.
+type WorkerKind struct{ Worker, Kind string }
+
+// MarkWorkerKinds stores when pull workers last asked a queue for kinds.
+func (c Store) MarkWorkerKinds(ctx context.Context, queue string, asked map[WorkerKind]time.Time) error {
+	byKey := map[string]map[string]time.Time{}
+	for w, at := range asked {
+		key := c.Keys.Of(queue, "workers:"+w.Kind)
+		if byKey[key] == nil {
+			byKey[key] = map[string]time.Time{}
+		}
+		byKey[key][w.Worker] = at
+	}
+	return c.markWorkers(ctx, queue, byKey)
+}
+
+// UnmarkWorkerKinds undoes MarkWorkerKinds for workers that have left.
+func (c Store) UnmarkWorkerKinds(ctx context.Context, queue string, left []WorkerKind) error {
+	pipe := c.Redis.Pipeline()
+	for _, w := range left {
+		pipe.ZRem(ctx, c.Keys.Of(queue, "workers:"+w.Kind), w.Worker)
+	}
+	return store.Wrap("note workers", queue, "", store.PipelineError(pipe.Exec(ctx)))
+}
+
+// leavingKey is the sorted set of the workers that have said that they take no more jobs, and when.
+const leavingKey = "leaving"
+
+// MarkLeaving notes that the pull worker that holds this lease is stopping or pausing. WorkersOfKind leaves
+// the worker out, for all kinds of the queue, until it polls again.
+func (c Store) MarkLeaving(ctx context.Context, lease store.HeldJob) error {
+	reports, _, err := c.LastReports(ctx, lease.Queue, []string{lease.ID})
+	r := reports[lease.ID]
+	if err != nil || r.Token != lease.Token || r.Worker == "" {
+		return err
+	}
+	return c.markWorkers(ctx, lease.Queue, map[string]map[string]time.Time{c.Keys.Of(lease.Queue, leavingKey): {r.Worker: time.Now()}})
+}
+
+// WorkersOfKind returns the names of the pull workers that take a kind from a queue, sorted.
+func (c Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string, error) {
+	now, err := c.NowOf(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	pipe, recent := c.Redis.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
+	named := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+kind), recent)
+	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+store.AnyKind), recent)
+	leaving := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, leavingKey), 0, -1)
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, store.Wrap("list workers", queue, "", err)
+	}
+	names := slices.Concat(named.Val(), unnamed.Val())
+	slices.Sort(names)
+	return c.withoutLeaving(ctx, queue, slices.Compact(names), leaving.Val())
+}
+
+// withoutLeaving drops the workers that have not polled since they said that they leave.
+func (c Store) withoutLeaving(ctx context.Context, queue string, names []string, leaving []redis.Z) ([]string, error) {
+	pipe, leftAt, polledAt := c.Redis.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}
+	for _, z := range leaving {
+		name := z.Member.(string)
+		if _, isListed := slices.BinarySearch(names, name); isListed {
+			leftAt[name], polledAt[name] = z.Score, pipe.ZScore(ctx, c.Keys.Of(queue, "workers"), name)
+		}
+	}
+	err := store.PipelineError(pipe.Exec(ctx))
+	names = slices.DeleteFunc(names, func(name string) bool { return polledAt[name] != nil && polledAt[name].Val() <= leftAt[name] })
+	return names, store.Wrap("list workers", queue, "", err)
+}
+
+// Run describes the current attempt of an active job.
+type Run struct {
+	Taker   blame.Taker // node or pull worker; just after a lease began, it may name the worker's node
+	Start   blame.Millis
+	IsRetry bool
+}
+
+// runsSample is about how many jobs SomeRuns reads.
+const runsSample = 200
+
+// SomeRuns returns the active jobs of a queue, or a sample of many.
+func (c Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
+	pairs, _, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runsSample).Result()
+	if err != nil || len(pairs) == 0 {
+		return nil, store.Wrap("list active jobs", queue, "", err)
+	}
+	var ids, tokens []string
+	for pair := range slices.Chunk(pairs, 2) {
+		ids, tokens = append(ids, pair[0]), append(tokens, pair[1])
+	}
+	pipe := c.Redis.Pipeline()
+	reports, records := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "tries"), ids...)
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, store.Wrap("list active jobs", queue, "", err)
+	}
+	runs := make([]Run, len(ids))
+	for i, token := range tokens {
+		fence, session := store.SplitToken(token)
+		tries := store.ParseHistory(store.Reply(records.Val()).Str(i))
+		runs[i] = Run{blame.Taker(store.NodeName(session)), store.ParseInt(fence) / 1000, tries.Spent+tries.Stalls > 0}
+		if _, worker, _ := store.ParseProgress(store.Reply(reports.Val()).Str(i), token); worker != "" {
+			runs[i].Taker = blame.Worker(worker)
+		}
+	}
+	return runs, nil
+}

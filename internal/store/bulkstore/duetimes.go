@@ -1,0 +1,57 @@
+package bulkstore
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Spread gives the jobs of a retry or a reschedule evenly spaced due times, over many calls of a script.
+// With a nil Spread they are all due at the same time. A Spread is not safe for concurrent use.
+type Spread struct {
+	step, offset int64            // µs: between two jobs, and from the start to the next job
+	starts       map[string]int64 // ms, by queue: each master has its own clock
+}
+
+// NewSpread returns a Spread that distributes the given number of jobs over a duration. It returns nil if
+// the duration is 0 or less.
+func NewSpread(over time.Duration, jobs int64) *Spread {
+	if over <= 0 {
+		return nil
+	}
+	return &Spread{step: max(over.Microseconds()/max(jobs, 1), 1), starts: map[string]int64{}}
+}
+
+// Args returns the arguments of revive.lua and reschedule.lua for the next jobs of a queue.
+func (s *Spread) Args(queue string) []any {
+	if s == nil {
+		return []any{0, 0, 0}
+	}
+	return []any{s.step, s.starts[queue], s.offset}
+}
+
+// Advance reads the outcomes in a reply of revive.lua or reschedule.lua. It stores where the next call must
+// continue the spread, and returns the rest: one letter for the outcome of each job.
+func (s *Spread) Advance(queue, outcomes string) string {
+	parts := strings.Split(outcomes, " ")
+	if s != nil && len(parts) >= 3 {
+		s.starts[queue], s.offset = store.ParseInt(parts[1]), store.ParseInt(parts[2])
+	}
+	return parts[0]
+}
+
+type spreadKey struct{}
+
+// WithSpread returns a context that carries s. Calls that retry or reschedule jobs by id with this context
+// share s, so each continues the due times of the one before.
+func WithSpread(ctx context.Context, s *Spread) context.Context {
+	return context.WithValue(ctx, spreadKey{}, s)
+}
+
+// SpreadOf returns the spread of ctx, or nil.
+func SpreadOf(ctx context.Context) *Spread {
+	s, _ := ctx.Value(spreadKey{}).(*Spread)
+	return s
+}

@@ -1,0 +1,98 @@
+package historystore
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// The sorted set longest:KIND has the longest completed run of each of the last days. A member is the
+// number of the day modulo longestDays, so a weekly job stays known, and a single outlier does not.
+const (
+	longestDays = 9
+	dayMillis   = 24 * 60 * 60 * 1000
+)
+
+// sendLongest adds the commands that store a run of a kind. A run that cannot move the time after
+// which attempts are overdue needs none.
+func (c Store) sendLongest(ctx context.Context, pipe redis.Pipeliner, a *Activity, now, took blame.Millis) {
+	if blame.OverdueFactor*took <= blame.MinOverdue {
+		return
+	}
+	key, day := c.Keys.Of(a.Queue, "longest:"+a.Kind), now/dayMillis
+	pipe.ZAddGT(ctx, key, redis.Z{Score: float64(took), Member: strconv.FormatInt(day%longestDays, 10)})
+	pipe.ZRem(ctx, key, strconv.FormatInt((day+1)%longestDays, 10))
+	pipe.Expire(ctx, key, longestDays*dayMillis*time.Millisecond)
+}
+
+// Runs returns the times that nodes have reported for the completed attempts of a kind. It also returns the
+// queue's limit of active jobs, or 0 if there is none.
+func (c Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, limit int, _ error) {
+	pipe, worked := c.Redis.Pipeline(), c.Keys.Of(queue, "worked")
+	start, last := pipe.ZScore(ctx, worked, "start "+kind), pipe.ZScore(ctx, worked, "last "+kind)
+	longest := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "longest:"+kind), -1, -1)
+	places := pipe.HGet(ctx, c.Keys.Of(queue, "meta"), "limit")
+	err := store.PipelineError(pipe.Exec(ctx))
+	runs.NewestStart, runs.LastEnd = int64(start.Val()), int64(last.Val())
+	if top := longest.Val(); len(top) > 0 {
+		runs.Longest = int64(top[0].Score)
+	}
+	return runs, int(store.ParseInt(places.Val())), store.Wrap("read completions", queue, "", err)
+}
+
+// HoldGroups reports whether some running attempts keep the waiting jobs of a queue from starting, because
+// their groups are ordered or at their limit of active jobs. groups names the group of each attempt. It is
+// enough that the attempts hold back 90% of the waiting jobs, since new jobs are not yet sorted into their
+// groups. HoldGroups changes nothing.
+func (c Store) HoldGroups(ctx context.Context, queue string, groups []string) (bool, error) {
+	attempts := map[string]int64{}
+	for _, name := range groups {
+		attempts[name]++
+	}
+	queues, err := c.Describe(ctx, queue)
+	if err != nil || queues[0].Waiting == 0 || queues[0].Paused {
+		return false, err
+	}
+	infos, err := c.Groups(ctx, queue, slices.Collect(maps.Keys(attempts))...)
+	var held int64
+	for _, g := range infos {
+		if (g.State == store.GroupInOrder || g.State == store.GroupAtLimit) && g.Active <= attempts[g.Name] {
+			held += g.Waiting
+		}
+	}
+	return 10*held >= 9*queues[0].Waiting, err
+}
+
+// SignsOfLife returns an opaque string for each claim of one queue. Compare it with an earlier one to see
+// whether the attempt advances. The string changes whenever the attempt saves a value or reports new
+// progress, through any node. It is empty until the attempt does either.
+func (c Store) SignsOfLife(ctx context.Context, queue string, claims []*store.Claim) ([]string, error) {
+	ids := make([]string, len(claims))
+	for i, claim := range claims {
+		ids[i] = claim.ID
+	}
+	pipe := c.Redis.Pipeline()
+	reports, saved := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "saved"), ids...)
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, store.Wrap("read progress", queue, "", err)
+	}
+	signs := make([]string, len(claims))
+	for i, claim := range claims {
+		if head, _, _ := strings.Cut(store.Reply(saved.Val()).Str(i), "\n"); strings.HasPrefix(head, fmt.Sprint(claim.Fence, " ")) {
+			signs[i] = strings.Clone(head)
+		}
+		if progress, _, _ := store.ParseProgress(store.Reply(reports.Val()).Str(i), claim.Token()); progress != nil {
+			signs[i] += fmt.Sprint(*progress)
+		}
+	}
+	return signs, nil
+}

@@ -1,0 +1,63 @@
+package historystore
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Redis stores a hash of up to 512 short values as a plain list, which it searches from the start. After an
+// hour of work the hash minutes has about 130 fields, and each job counts in the last ones. That search made
+// an enqueue 30 % more expensive. The setting hash-max-listpack-entries prevents this, but many users cannot
+// change the settings of their Redis.
+//
+// One value of over 64 bytes makes Redis convert the hash to a table with an index. The table stays when
+// the value is deleted again, until the hash becomes empty or Redis restarts.
+
+// searchedForEachJob are the hashes of a queue that can grow to hundreds of short values.
+var searchedForEachJob = []string{"minutes", "senders", "holders", "active"}
+
+const (
+	busyMinute  = 100 // jobs that came or completed; with fewer, the search costs less than the index
+	shortList   = 32  // fields; to search so few is as quick as an index
+	longestList = 512 // fields; Redis builds an index by itself beyond that
+)
+
+// indexHashes makes Redis index the hashes of some queues. It ignores errors, because a missing index only
+// costs time, and the next Fold tries again.
+func (c Store) indexHashes(ctx context.Context, queues []string) {
+	for some := range slices.Chunk(queues, store.QueuesAtOnce) {
+		pipe, sizes := c.Redis.Pipeline(), map[string]*redis.IntCmd{}
+		for _, q := range some {
+			for _, key := range c.Keys.List(q, searchedForEachJob) {
+				sizes[key] = pipe.HLen(ctx, key)
+			}
+		}
+		store.SendPipeline(ctx, pipe)
+		for _, q := range some {
+			long := slices.DeleteFunc(c.Keys.List(q, searchedForEachJob), func(key string) bool {
+				return sizes[key].Val() <= shortList || sizes[key].Val() > longestList
+			})
+			c.index(ctx, long)
+		}
+	}
+}
+
+// index writes and deletes a long value in one transaction, so that no script or reader ever sees that value.
+// No job, client or counter has the empty name.
+func (c Store) index(ctx context.Context, keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	_ = c.ForceTx(sentinel.Unconfirmed(ctx), func(tx redis.Pipeliner) {
+		for _, key := range keys {
+			tx.HSet(ctx, key, "", strings.Repeat("-", 65))
+			tx.HDel(ctx, key, "")
+		}
+	})
+}

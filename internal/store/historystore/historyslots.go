@@ -1,0 +1,282 @@
+package historystore
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Scripts count jobs in the hash minutes of their queue. The sweeper folds these counters into
+// the string rates, and the sums of all queues into the shared rates.
+//
+// A fold needs no script and no epoch. rates has the counters of its last 60 minutes, and a fold
+// adds only what minutes has beyond them. So a repeated fold adds nothing, and counts that come
+// late are still added. A fold reads minutes before rates, and deletes counters only after it has
+// written all rates. So each value that it writes is complete up to its time. If a former sweeper
+// overwrites a newer value, the next fold adds the missing minutes again.
+
+// slot has the fields of Counts in their order, or the buckets of Waits.
+type slot [8]int64
+
+// ring is the shape of a series: so many slots of step minutes each.
+type ring struct{ step, slots int64 }
+
+// first returns the number of the oldest slot of a ring that ends before the minute until.
+func (r ring) first(until int64) int64 { return (until-1)/r.step - r.slots + 1 }
+
+const (
+	hourRing = iota
+	dayRing
+	weekRing
+	waitRing
+)
+
+var rings = [...]ring{hourRing: {1, 60}, dayRing: {15, 96}, weekRing: {60, 168}, waitRing: {1, 60}}
+
+const (
+	ratesKept    = 7 * 24 * time.Hour
+	minutesKept  = 60 // in the hash minutes
+	waitsKept    = 5  // minutes, for the wait buckets there
+	fieldsAtOnce = 500
+	foldTimeout  = 10 * time.Minute
+)
+
+// rates is a value of the key rates. Minutes and slots are numbered from 1970.
+type rates struct {
+	until int64 // the first minute that is not folded
+	slots [len(rings)]map[int64]slot
+}
+
+func newRates() *rates {
+	r := &rates{}
+	for i := range r.slots {
+		r.slots[i] = map[int64]slot{}
+	}
+	return r
+}
+
+// encode returns until, and for each slot of each ring a byte with a bit for each counter
+// that is not zero, followed by these counters. All numbers are varints.
+func (r *rates) encode() (b []byte, empty bool) {
+	b, empty = binary.AppendUvarint(nil, uint64(r.until)), true
+	for ring, shape := range rings {
+		for i := range shape.slots {
+			mask := len(b)
+			b = append(b, 0)
+			for bit, n := range r.slots[ring][shape.first(r.until)+i] {
+				if n > 0 {
+					b[mask] |= 1 << bit
+					b, empty = binary.AppendUvarint(b, uint64(n)), false
+				}
+			}
+		}
+	}
+	return b, empty
+}
+
+// parseRates undoes encode. A damaged value counts as empty.
+func parseRates(value string) *rates {
+	r, in := newRates(), strings.NewReader(value)
+	until, err := binary.ReadUvarint(in)
+	if err != nil || until > 1<<31 {
+		return r
+	}
+	r.until = int64(until)
+	for ring, shape := range rings {
+		for i := range shape.slots {
+			mask, err := in.ReadByte()
+			for bit := 0; mask>>bit != 0 && err == nil; bit++ {
+				if mask>>bit&1 == 1 {
+					var n uint64
+					n, err = binary.ReadUvarint(in)
+					r.add(ring, shape.first(r.until)+i, bit, int64(n))
+				}
+			}
+			if err != nil {
+				return newRates()
+			}
+		}
+	}
+	return r
+}
+
+func (r *rates) add(ring int, number int64, counter int, n int64) {
+	s := r.slots[ring][number]
+	s[counter] += n
+	r.slots[ring][number] = s
+}
+
+// counterNames are those in minutes, in the order of slot.
+var (
+	counterNames = []string{"enqueued", "completed", "failed", "retried", "dead", "stalled", "promoted", "cancelled"}
+	waitNames    = []string{"w0", "w1", "w2", "w3", "w4", "w5", "w6", "w7"}
+)
+
+// count adds a field of minutes.
+func (r *rates) count(minute int64, name string, n int64) {
+	if name == "expired" {
+		name = "cancelled"
+	}
+	if i := slices.Index(counterNames, name); i >= 0 {
+		r.add(hourRing, minute, i, n)
+	} else if i := slices.Index(waitNames, name); i >= 0 {
+		r.add(waitRing, minute, i, n)
+	}
+}
+
+// fold adds what the minutes of counted have beyond those of r.
+func (r *rates) fold(counted *rates, until int64) (changed bool) {
+	if r.until > until+minutesKept { // the clock of Redis was set back
+		r.until, changed = until, true
+	}
+	for _, ring := range []int{hourRing, waitRing} {
+		for minute, s := range counted.slots[ring] {
+			if minute < rings[ring].first(r.until) || minute >= until {
+				continue
+			}
+			for i, had := range r.slots[ring][minute] {
+				if more := s[i] - had; more > 0 {
+					changed = true
+					r.add(ring, minute, i, more)
+					if ring == hourRing {
+						r.add(dayRing, minute/rings[dayRing].step, i, more)
+						r.add(weekRing, minute/rings[weekRing].step, i, more)
+					}
+				}
+			}
+		}
+	}
+	r.until = max(r.until, until)
+	return changed
+}
+
+// Fold adds the counters of each minute that ended before now to the History of each queue, and to that of
+// all queues. It deletes counters that are older than an hour, and has Redis index the hashes of busy queues.
+// queues must list all queues. A queue that was idle for an hour costs one HLEN. Fold skips a queue that has a
+// key of the wrong type or whose Redis master is unavailable. The error names the first such queue.
+func (c Store) Fold(ctx context.Context, queues []string, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
+	defer cancel()
+	until, sum, old := minuteOf(now.UnixMilli()), newRates(), map[string][]string{}
+	var broken error
+	var busy []string
+	for _, q := range c.withMinutes(ctx, queues) {
+		fields, isBusy, err := c.foldQueue(ctx, q, until, sum)
+		if isBusy {
+			busy = append(busy, q)
+		}
+		switch err = store.Wrap("fold", q, "", err); {
+		case err == nil:
+			old[q] = fields
+		case errors.Is(err, store.ErrWrongType), c.IsMasterAway(err):
+			broken = cmp.Or(broken, err)
+		default:
+			return err
+		}
+	}
+	if err := c.foldInto(ctx, store.SharedName, sum, until); err != nil {
+		return store.Wrap("fold", "", "", err)
+	}
+	for q, fields := range old {
+		for some := range slices.Chunk(fields, fieldsAtOnce) {
+			if err := c.Redis.HDel(ctx, c.Keys.Of(q, "minutes"), some...).Err(); err != nil {
+				return store.Wrap("fold", q, "", err)
+			}
+		}
+	}
+	c.indexHashes(ctx, busy)
+	return broken
+}
+
+// withMinutes returns the queues that have counters or cannot be read.
+func (c Store) withMinutes(ctx context.Context, queues []string) (busy []string) {
+	for some := range slices.Chunk(queues, store.QueuesAtOnce) {
+		pipe := c.Redis.Pipeline()
+		sizes := make([]*redis.IntCmd, len(some))
+		for i, q := range some {
+			sizes[i] = pipe.HLen(ctx, c.Keys.Of(q, "minutes"))
+		}
+		store.SendPipeline(ctx, pipe)
+		for i, q := range some {
+			if sizes[i].Val() > 0 || sizes[i].Err() != nil {
+				busy = append(busy, q)
+			}
+		}
+	}
+	return busy
+}
+
+// foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete. isBusy says
+// that enough jobs came and completed in the last minute for an index to pay.
+func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, isBusy bool, err error) {
+	ahead, err := c.minutesAhead(ctx, queue)
+	if err != nil {
+		return nil, false, err
+	}
+	fields := map[string]int64{} // a scan can return a field twice
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		var page []string
+		if page, cursor, err = c.Redis.HScan(ctx, c.Keys.Of(queue, "minutes"), cursor, "", fieldsAtOnce).Result(); err != nil {
+			return nil, false, err
+		}
+		for i := 0; i+1 < len(page); i += 2 {
+			fields[page[i]] = store.ParseInt(page[i+1])
+		}
+	}
+	counted := newRates()
+	for field, n := range fields {
+		number, name, _ := strings.Cut(field, " ")
+		minute := store.ParseInt(number)
+		counted.count(minute, name, n)
+		sum.count(minute, name, n)
+		if age := min(until, until+ahead) - minute; age > minutesKept || age > waitsKept && slices.Contains(waitNames, name) {
+			old = append(old, field)
+		}
+	}
+	last := counted.slots[hourRing][until+ahead-1]
+	enqueued, completed := last[0], last[1]
+	return old, enqueued+completed >= busyMinute, c.foldInto(ctx, queue, counted, until+ahead)
+}
+
+// minutesAhead compares the clock of a queue with that of the shared keys. Counters keep the minute
+// of their own clock, also in the sum: if they were shifted, a change of the difference would count
+// them twice.
+func (c Store) minutesAhead(ctx context.Context, queue string) (int64, error) {
+	if c.ClockOf(queue) == c.ClockOf(store.SharedName) {
+		return 0, nil
+	}
+	own, err := c.AskTime(ctx, queue)
+	if err != nil {
+		return 0, err
+	}
+	shared, err := c.AskTime(ctx, store.SharedName)
+	if err != nil {
+		return 0, err
+	}
+	return int64(own.Sub(shared).Round(time.Minute) / time.Minute), nil
+}
+
+func (c Store) foldInto(ctx context.Context, queue string, counted *rates, until int64) error {
+	key := c.Keys.Of(queue, "rates")
+	before, err := c.Redis.Get(ctx, key).Result()
+	if err != nil && !store.IsNil(err) {
+		return err
+	}
+	r := parseRates(before)
+	if !r.fold(counted, until) && (queue != store.SharedName || before == "") {
+		return nil
+	}
+	value, empty := r.encode()
+	if empty {
+		return c.Redis.Del(ctx, key).Err()
+	}
+	return c.Redis.Set(ctx, key, value, ratesKept).Err()
+}

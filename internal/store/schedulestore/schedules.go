@@ -1,0 +1,234 @@
+package schedulestore
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// The shared hash schedules has a ScheduleRecord for each name. The shared hash apps has the
+// sets of schedules that nodes declare; the sweeper turns them into records. Each change gives
+// the field schedules of the shared meta a new random value, the version. A counter could
+// repeat a value after Redis has lost writes.
+
+// MaxSchedules is the most schedules of a namespace.
+const MaxSchedules = 10_000
+
+// ScheduleDefinition is a valid schedule with its defaults filled in.
+type ScheduleDefinition struct {
+	Name    string `json:"name"`
+	Cron    string `json:"cron"`
+	Zone    string `json:"zone"`
+	Missed  string `json:"missed"`
+	Overlap string `json:"overlap"`
+	Queue   string `json:"queue"`
+	Header  string `json:"header"` // of its jobs; a newline stands in for their times
+	Payload []byte `json:"payload,omitempty"`
+}
+
+// JobHeader parses Header. Unreadable fields stay empty.
+func (d ScheduleDefinition) JobHeader() store.Header {
+	h, _ := store.ParseHeaderLine(strings.Replace(d.Header, "\n", " 0", 1))
+	return h
+}
+
+// expectOption matches the option of a schedule's header that holds its expect.
+var expectOption = regexp.MustCompile(` E\S*`)
+
+// ExpectOption returns that option, or "" for 0. It is in the header because older releases drop unknown
+// fields of a record.
+func ExpectOption(expect time.Duration) string {
+	switch expect {
+	case 0:
+		return ""
+	case lateness.Auto:
+		return " Eauto"
+	case lateness.Off:
+		return " Eoff"
+	}
+	return fmt.Sprint(" E", store.Millis(expect))
+}
+
+// ScheduleRecord is a schedule that is in force. The zero value means no schedule.
+type ScheduleRecord struct {
+	ScheduleDefinition
+	App      string `json:"app,omitempty"`
+	Revision string `json:"revision,omitempty"`
+	Paused   bool   `json:"paused,omitempty"`
+	Start    int64  `json:"start"` // ms; @every counts from here
+	From     int64  `json:"from"`  // ms; only later ticks fire
+}
+
+// Define replaces the definition. If the cron expression, the zone or the queue changes, ticks count from
+// now (in ms).
+func (r *ScheduleRecord) Define(d ScheduleDefinition, app, revision string, now int64) {
+	if r.Cron != d.Cron || r.Zone != d.Zone || r.Queue != d.Queue {
+		r.Start, r.From = now, now
+	}
+	r.ScheduleDefinition, r.App, r.Revision = d, app, revision
+}
+
+// text returns the stored form, which is "" for the zero value.
+func (r ScheduleRecord) text() string {
+	if r.Name == "" {
+		return ""
+	}
+	text, _ := json.Marshal(r) // plain fields: cannot fail
+	return string(text)
+}
+
+// parseSchedule returns only the name of an unreadable record. Such a schedule never fires,
+// but can be listed, replaced and removed.
+func parseSchedule(name, text string) (r ScheduleRecord) {
+	if text == "" {
+		return r
+	}
+	if json.Unmarshal([]byte(text), &r) != nil {
+		r = ScheduleRecord{}
+	}
+	r.Name = name
+	return r
+}
+
+// Schedule returns one record, or the zero value.
+func (c Store) Schedule(ctx context.Context, name string) (ScheduleRecord, error) {
+	text, err := c.Redis.HGet(ctx, c.Keys.Shared("schedules"), name).Result()
+	if store.IsNil(err) {
+		err = nil
+	}
+	return parseSchedule(name, text), err
+}
+
+// Schedules returns all records by name.
+func (c Store) Schedules(ctx context.Context) (map[string]ScheduleRecord, error) {
+	texts, err := c.scheduleTexts(ctx)
+	return parseSchedules(texts), store.WrapError("read schedules", err)
+}
+
+// SchedulesAtOnce is Schedules in one command. That costs Redis half as much as the pages of Schedules,
+// but blocks it for the whole read, so it is only for a hash that is known to be small.
+func (c Store) SchedulesAtOnce(ctx context.Context) (map[string]ScheduleRecord, error) {
+	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("schedules")).Result()
+	return parseSchedules(texts), store.WrapError("read schedules", err)
+}
+
+func parseSchedules(texts map[string]string) map[string]ScheduleRecord {
+	all := make(map[string]ScheduleRecord, len(texts))
+	for name, text := range texts {
+		all[name] = parseSchedule(name, text)
+	}
+	return all
+}
+
+// scheduleTexts reads the hash of the schedules in pages.
+func (c Store) scheduleTexts(ctx context.Context) (map[string]string, error) {
+	all := map[string]string{}
+	for cursor := uint64(0); ; {
+		page, next, err := c.Redis.HScan(ctx, c.Keys.Shared("schedules"), cursor, "", 200).Result()
+		for pair := range slices.Chunk(page, 2) {
+			all[pair[0]] = pair[1]
+		}
+		cursor = next
+		if err != nil || cursor == 0 {
+			return all, err
+		}
+	}
+}
+
+// ScheduleVersion returns the version of the schedules and the time of Redis.
+func (c Store) ScheduleVersion(ctx context.Context) (string, time.Time, error) {
+	pipe := c.Redis.Pipeline()
+	version, now := pipe.HGet(ctx, c.Keys.Shared("meta"), "schedules"), pipe.Time(ctx)
+	err := store.PipelineError(pipe.Exec(ctx))
+	return version.Val(), now.Val(), store.WrapError("read schedules", err)
+}
+
+// ChangeSchedule reads a record, lets change edit it, and writes it. It starts again after a concurrent
+// change. now is the time of Redis in ms. A schedule that is removed or gets another queue loses its history
+// (see Fired).
+func (c Store) ChangeSchedule(ctx context.Context, name string, change func(r *ScheduleRecord, now int64) error) error {
+	for {
+		pipe := c.Redis.Pipeline()
+		old, now := pipe.HGet(ctx, c.Keys.Shared("schedules"), name), pipe.Time(ctx)
+		if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+			return err
+		}
+		r := parseSchedule(name, old.Val())
+		oldQueue := r.Queue
+		if err := change(&r, now.Val().UnixMilli()); err != nil {
+			return err
+		}
+		text := r.text()
+		if text == old.Val() {
+			return nil
+		}
+		switch reply, err := c.Run(ctx, store.DefineScript, store.SharedName, name, old.Val(), text, rand.Text(), MaxSchedules); {
+		case err != nil:
+			return err
+		case reply.Status() == "CHANGED":
+			continue
+		case reply.Status() == "LIMIT":
+			return errTooManySchedules
+		case oldQueue != "" && oldQueue != r.Queue:
+			return c.Redis.HDel(ctx, c.Keys.Of(oldQueue, "fired"), firedFields(name)...).Err()
+		}
+		return nil
+	}
+}
+
+// ScheduleSet is all schedules of one version of an app.
+type ScheduleSet struct {
+	ID   string // "<app> <hash>"; equal sets of one app have the same ID
+	text []byte
+}
+
+// NewScheduleSet returns the set of these schedules, and sorts them.
+func NewScheduleSet(app string, all []ScheduleDefinition) ScheduleSet {
+	slices.SortFunc(all, func(a, b ScheduleDefinition) int { return cmp.Compare(a.Name, b.Name) })
+	text, _ := json.Marshal(all) // plain fields: cannot fail
+	return ScheduleSet{fmt.Sprintf("%s %.8x", app, sha256.Sum256(text)), text}
+}
+
+// DeclareSet stores a set unless Redis has it.
+func (c Store) DeclareSet(ctx context.Context, s ScheduleSet) error {
+	found, err := c.Redis.HExists(ctx, c.Keys.Shared("apps"), s.ID).Result()
+	if err == nil && !found {
+		err = c.ForceTx(ctx, func(pipe redis.Pipeliner) {
+			pipe.HSet(ctx, c.Keys.Shared("apps"), s.ID, s.text)
+			pipe.HSet(ctx, c.Keys.Shared("meta"), "schedules", rand.Text())
+		})
+	}
+	return store.WrapError("declare schedules", err)
+}
+
+// SetIDs returns the ids of the declared sets.
+func (c Store) SetIDs(ctx context.Context) ([]string, error) {
+	ids, err := c.Redis.HKeys(ctx, c.Keys.Shared("apps")).Result()
+	return ids, store.WrapError("read schedules", err)
+}
+
+// ReadSet returns the schedules of a declared set.
+func (c Store) ReadSet(ctx context.Context, id string) (all []ScheduleDefinition, err error) {
+	text, err := c.Redis.HGet(ctx, c.Keys.Shared("apps"), id).Bytes()
+	if err == nil {
+		err = json.Unmarshal(text, &all)
+	}
+	return all, store.WrapError("read the schedules of app "+id, err)
+}
+
+// DeleteSet deletes a declared set. Records that were made from it stay.
+func (c Store) DeleteSet(ctx context.Context, id string) error {
+	return store.WrapError("delete unused schedules", c.Redis.HDel(ctx, c.Keys.Shared("apps"), id).Err())
+}

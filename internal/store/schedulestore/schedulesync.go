@@ -1,0 +1,93 @@
+package schedulestore
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// A synced schedule belongs to an app that has no nodes. Its record has no App, and its Revision
+// is "<app> <revision>".
+
+// SyncedBy returns the app that has synced the schedule, and its revision. Both are "" for other
+// schedules.
+func (r ScheduleRecord) SyncedBy() (app, revision string) {
+	if r.App == "" {
+		app, revision, _ = strings.Cut(r.Revision, " ")
+	}
+	return app, revision
+}
+
+// DefineSynced is Define for a synced schedule.
+func (r *ScheduleRecord) DefineSynced(d ScheduleDefinition, app, revision string, now int64) {
+	r.Define(d, "", app+" "+revision, now)
+}
+
+// SyncedApp is the state of an app after its last sync. Redis has it as JSON in the field "synced APP" of
+// the shared hash meta. It stays when the app has no schedules.
+type SyncedApp struct {
+	Revision string   `json:"revision"`
+	Set      string   `json:"set"`              // ScheduleSet.ID
+	Paused   []string `json:"paused,omitempty"` // names of schedules that were removed while paused
+}
+
+// SyncPlan decides what a sync changes. It gets all schedules, edits the state of the app, and returns the
+// records to write, by name. A zero record removes a schedule. If the map is nil, nothing is written, not
+// even the state. now is the time of Redis in ms.
+type SyncPlan func(app *SyncedApp, all map[string]ScheduleRecord, now int64) (map[string]ScheduleRecord, error)
+
+// SyncSchedules reads all schedules, and writes the changes of a plan in one step. It starts again
+// after a concurrent change.
+func (c Store) SyncSchedules(ctx context.Context, app string, plan SyncPlan) error {
+	for {
+		if again, err := c.trySync(ctx, "synced "+app, plan); !again {
+			return store.WrapError("sync the schedules of app "+app, err)
+		}
+	}
+}
+
+func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again bool, err error) {
+	old, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), field).Result() // first: it guards the reads below
+	if err != nil && !store.IsNil(err) {
+		return false, err
+	}
+	texts, err := c.scheduleTexts(ctx)
+	if err != nil {
+		return false, err
+	}
+	now, err := c.Now(ctx)
+	if err != nil {
+		return false, err
+	}
+	var state SyncedApp
+	_ = json.Unmarshal([]byte(old), &state) // any revision replaces a missing or unreadable one
+	all := parseSchedules(texts)
+	writes, err := plan(&state, all, now.UnixMilli())
+	if err != nil || writes == nil {
+		return false, err
+	}
+	text, _ := json.Marshal(state) // plain fields: cannot fail
+	args, history := []any{field, old, text, rand.Text(), MaxSchedules}, c.Redis.Pipeline()
+	for name, r := range writes {
+		args = append(args, name, texts[name], r.text())
+		if queue := all[name].Queue; queue != "" && queue != r.Queue {
+			history.HDel(ctx, c.Keys.Of(queue, "fired"), firedFields(name)...)
+		}
+	}
+	switch reply, err := c.Run(ctx, store.SyncScript, store.SharedName, args...); {
+	case err != nil:
+		return false, err
+	case reply.Status() == "CHANGED":
+		return true, nil
+	case reply.Status() == "LIMIT":
+		return false, errTooManySchedules
+	}
+	_, _ = history.Exec(ctx) // the sync is done, and a history that stays starts no job
+	return false, nil
+}
+
+var errTooManySchedules = fmt.Errorf("a namespace can have at most %d schedules%w", MaxSchedules, store.BadInput)

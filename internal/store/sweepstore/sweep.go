@@ -1,0 +1,251 @@
+package sweepstore
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// The operations of the sweeper. Each one carries its epoch; a queue that has seen a
+// higher one answers with a FencedError.
+
+// NewEpoch gives the holder of the sweeper lock a new epoch, a number by which queues refuse earlier
+// sweepers. It is higher than both the last epoch and seen. NewEpoch returns ErrLockLost if the value of the
+// lock is not lockValue.
+func (c Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int64, error) {
+	r, err := c.Run(ctx, store.RaiseScript, store.SharedName, lockValue, seen)
+	if err != nil {
+		return 0, store.Wrap("raise", "", "", err)
+	}
+	if r.Status() != "OK" {
+		return 0, store.Wrap("raise", "", "", store.ErrLockLost)
+	}
+	return r.Int(1), nil
+}
+
+// Promoted is the answer to Promote.
+type Promoted struct {
+	Moved int
+	Next  time.Duration // until the next job is due, 0 if one is due now; negative if there is none
+}
+
+// PromoteBatch is the most that one Promote moves.
+const PromoteBatch = 100
+
+// Promote moves due jobs to waiting, at most PromoteBatch.
+func (c Store) Promote(ctx context.Context, queue string, epoch int64) (Promoted, error) {
+	r, err := c.RunAsSweeper(ctx, store.PromoteScript, queue, []any{epoch, PromoteBatch})
+	if err != nil {
+		return Promoted{}, err
+	}
+	p := Promoted{Moved: int(r.Int(2)), Next: -1}
+	if r.Str(3) != "" {
+		p.Next = time.Duration(r.Int(3)) * time.Microsecond
+	}
+	return p, nil
+}
+
+// Due says when the next job of a queue is due.
+type Due struct {
+	Queue string
+	In    time.Duration // until then, 0 if one is due now; negative if there is none
+	Err   error         // affects this queue only
+}
+
+// NextDue returns when the next job of each queue is due, in one round trip. It runs no script
+// and moves nothing, so it is cheap even for many queues.
+func (c Store) NextDue(ctx context.Context, queues []string) []Due {
+	pipe := c.Redis.Pipeline()
+	first, clocks := make([]*redis.ZSliceCmd, len(queues)), make([]*redis.TimeCmd, len(queues))
+	now := pipe.Time(ctx)
+	for i, q := range queues {
+		first[i] = pipe.ZRangeWithScores(ctx, c.Keys.Of(q, "delayed"), 0, 0)
+		clocks[i] = now
+		if c.Cluster != nil { // each master has its own clock
+			clocks[i] = pipe.Time(ctx)
+		}
+	}
+	store.SendPipeline(ctx, pipe)
+	out := make([]Due, len(queues))
+	for i, q := range queues {
+		out[i] = Due{Queue: q, In: -1}
+		z, now := first[i].Val(), clocks[i]
+		switch err := cmp.Or(first[i].Err(), now.Err()); {
+		case err != nil:
+			out[i].Err = store.Wrap("look at", q, "", err)
+		case len(z) > 0:
+			out[i].In = max(time.UnixMilli(int64(z[0].Score)).Sub(now.Val()), 0) // the fraction of the score is not part of the time
+		}
+	}
+	return out
+}
+
+// QueuesJoined returns those of the queues whose hash holders lists the session, in one round trip. The
+// session holds no job in the other queues. A queue that cannot be read is returned too.
+func (c Store) QueuesJoined(ctx context.Context, session string, queues []string) (known []string) {
+	pipe := c.Redis.Pipeline()
+	joined := make([]*redis.BoolCmd, len(queues))
+	for i, q := range queues {
+		joined[i] = pipe.HExists(ctx, c.Keys.Of(q, "holders"), session)
+	}
+	store.SendPipeline(ctx, pipe)
+	for i, q := range queues {
+		if joined[i].Val() || joined[i].Err() != nil {
+			known = append(known, q)
+		}
+	}
+	return known
+}
+
+// HeldBy walks the ids that a session holds in a queue.
+func (c Store) HeldBy(ctx context.Context, queue, session string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for e, err := range c.ActiveJobs(ctx, queue) {
+			if err != nil || e.Session == session {
+				if !yield(e.ID, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Reclaimed says where the jobs of a dead session went.
+type Reclaimed struct {
+	Waiting, Delayed, Dead, Cancelled int
+	DeadIDs                           []string
+	Known                             bool // the queue had already marked the session as gone
+}
+
+// Jobs returns how many moved.
+func (r Reclaimed) Jobs() int { return r.Waiting + r.Delayed + r.Dead + r.Cancelled }
+
+// ReclaimBatch is the most ids that one Reclaim takes.
+const ReclaimBatch = 100
+
+// Reclaim marks a dead session as gone in a queue and then recovers the given jobs, if the
+// session holds them. Call it without ids before listing those jobs. node is the name for the
+// failure record. Large bodies take several steps; after an error the result covers the
+// completed steps.
+func (c Store) Reclaim(ctx context.Context, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
+	return c.ReclaimBlaming(ctx, store.JobRef{}, queue, epoch, session, node, ids)
+}
+
+// ReclaimBlaming is Reclaim for a crash whose cause is known: culprit is the job that killed the session.
+// This crash and earlier ones count as attempts of the culprit, but not of the other jobs.
+func (c Store) ReclaimBlaming(ctx context.Context, culprit store.JobRef, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
+	if culprit.Queue != queue {
+		culprit.ID = ""
+	}
+	var out Reclaimed
+	for first := true; ; first = false {
+		args := []any{epoch, session, node, culprit.ID}
+		for _, id := range ids {
+			args = append(args, id)
+		}
+		r, err := c.RunAsSweeper(ctx, store.ReclaimScript, queue, args)
+		if err != nil {
+			return out, err
+		}
+		out.add(r.List(2))
+		out.Known = out.Known || first && r.Int(4) == 1
+		looked := int(r.Int(3))
+		if looked >= len(ids) {
+			return out, nil
+		}
+		ids = ids[max(looked, 1):] // always make progress
+	}
+}
+
+// add counts a list of ids and their new places.
+func (r *Reclaimed) add(moved store.Reply) {
+	for i := 0; i+1 < len(moved); i += 2 {
+		switch store.State(moved.Str(i + 1)) {
+		case store.Waiting:
+			r.Waiting++
+		case store.Delayed:
+			r.Delayed++
+		case store.Dead:
+			r.Dead++
+			r.DeadIDs = append(r.DeadIDs, moved.Str(i))
+		case store.Cancelled:
+			r.Cancelled++
+		}
+	}
+}
+
+// TrimCursor says how far a trim has come through the queue's small hashes. The
+// zero value starts at their beginning.
+type TrimCursor [3]string
+
+// Trimmed is the result of Trim.
+type Trimmed struct {
+	Forgotten  int      // jobs deleted after their retention, plus those in Dropped
+	Dropped    []string // ids of dead jobs that were deleted because the queue had too many
+	Young      int      // of them, those that were dead for less than 7 days
+	Excess     int      // dead jobs over the limit that the next Trim must look at
+	Swept      int      // old entries deleted, such as gone sessions, senders, minute counters, unique keys
+	UniqueKeys int      // unique keys that the queue had; a Trim checks about 200 of them
+	HasOutput  bool     // the queue has output of jobs, so it needs TrimOutput too
+	Next       TrimCursor
+}
+
+// Trim deletes a bounded amount of expired data.
+func (c Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCursor) (Trimmed, error) {
+	return trimmed(c.RunAsSweeper(ctx, store.TrimScript, queue, trimArgs(queue, epoch, from)))
+}
+
+// TrimMany is Trim for several queues in one round trip, with a cursor, result and error for
+// each. It blocks other Redis clients meanwhile, so pass few queues.
+func (c Store) TrimMany(ctx context.Context, queues []string, epoch int64, from []TrimCursor) ([]Trimmed, []error) {
+	pipe := c.Redis.Pipeline()
+	calls := make([]*redis.Cmd, len(queues))
+	for i, q := range queues {
+		calls[i] = store.TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, store.TrimScript.Keys), trimArgs(q, epoch, from[i])...)
+	}
+	store.SendPipeline(ctx, pipe)
+	out, errs := make([]Trimmed, len(queues)), make([]error, len(queues))
+	for i, q := range queues {
+		v, err := calls[i].Result()
+		if store.IsNoScript(err) { // nothing ran; Trim sends the script's source
+			out[i], errs[i] = c.Trim(ctx, q, epoch, from[i])
+			continue
+		}
+		var r store.Reply
+		if err == nil {
+			r, err = store.ParseReply(store.TrimScript.Name, v)
+		}
+		out[i], errs[i] = trimmed(c.CheckFence(store.TrimScript, q, r, err))
+	}
+	return out, errs
+}
+
+// DefaultDeadLimit returns the limit of dead jobs of a queue that sets none.
+func DefaultDeadLimit(queue string) int64 {
+	if cronqueue.Is(queue) {
+		return cronqueue.DeadLimit
+	}
+	return store.MaxDead
+}
+
+func trimArgs(queue string, epoch int64, from TrimCursor) []any {
+	return []any{epoch, DefaultDeadLimit(queue), cmp.Or(from[0], "0"), cmp.Or(from[1], "0"), cmp.Or(from[2], "0"), store.Flag(cronqueue.Is(queue))}
+}
+
+func trimmed(r store.Reply, err error) (Trimmed, error) {
+	if err != nil {
+		return Trimmed{}, err
+	}
+	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), UniqueKeys: int(r.Int(7)), Dropped: r.List(3).Strings(), Young: int(r.Int(8))}
+	out.HasOutput = r.Int(9) == 1
+	for i := range out.Next {
+		out.Next[i] = cmp.Or(r.List(5).Str(i), "0")
+	}
+	return out, nil
+}
