@@ -61,7 +61,7 @@ const example = `  kelpie cron check /etc/cron.d/shop            # names, next t
   kelpie cron my.crontab                        # on a laptop, beside "kelpie dev"
   kelpie cron --name shop /app/crontab          # in containers, which share the runs`
 
-// hostFlags say whose lines are meant.
+// hostFlags select the host whose crontab entries are meant.
 type hostFlags struct{ name string }
 
 func (f *hostFlags) add(cmd *cobra.Command, help string) {

@@ -16,19 +16,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Options come from the comments "# kelpie:" above a line.
+// Options come from the comments "# kelpie:" above a crontab entry.
 type Options struct {
 	name string
 
-	OnAny   bool     // one host runs it for all
-	On      []string // patterns of hosts; none: each host that has the file
+	OnAny   bool     // on=any: each tick runs on only one of the hosts that have the entry
+	On      []string // patterns of host names; nil means each host that has the file
 	Expect  time.Duration
 	Overlap queue.OverlapPolicy
 	Expires time.Duration
 	Timeout time.Duration
 }
 
-// RunsOn compares the whole name of a host, and its part before the first dot.
+// RunsOn reports whether the option on allows the entry to run on host. A pattern may match the whole name of
+// the host, or the part before the first dot.
 func (o Options) RunsOn(host string) bool {
 	host = strings.ToLower(host)
 	short, _, _ := strings.Cut(host, ".")
@@ -96,8 +97,11 @@ func readOn(o *Options, value string) error {
 
 var ownLock = regexp.MustCompile(`\b(flock|run-one)\b`)
 
-// readOptions lets the runs of a line of each minute overlap, as in cron: the scheduler of a framework
-// needs every minute. A line with its own lock would only fail meanwhile.
+// readOptions returns the options of an entry: the defaults, overridden by the comments above the entry.
+//
+// The default for overlap is skip. But the runs of an entry that is due each minute may overlap, as in cron,
+// because such an entry is often the scheduler of a framework, which needs every minute. If that entry takes a
+// lock of its own, the default stays skip, because an overlapping run would only fail.
 func readOptions(comments []string, expression, command string) (Options, error) {
 	o := Options{Expect: queue.ExpectAuto, Overlap: queue.OverlapSkip, Expires: time.Hour, Timeout: 365 * 24 * time.Hour}
 	if expression == everyMinute && !ownLock.MatchString(command) {

@@ -13,8 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 )
 
-// Package cron finds the ticks. But cron accepts fields that it refuses, such as */24, and reads others
-// differently. So each field is turned into its set of values, and written again.
+// This file translates the times of a crontab entry into an expression for Kelpie's package cron, which
+// computes the ticks. The times cannot be passed on unchanged: Debian's cron accepts fields that package cron
+// rejects, such as */24, and reads other fields differently. So each field is expanded into its set of values,
+// and then written again. For example, "0 */24 * * *" becomes "0 0 * * *".
 
 // field is one of the five columns of times.
 type field struct {
@@ -40,7 +42,7 @@ var shortForms = map[string]string{
 	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
 }
 
-// cutTimes takes a short form or five words from the start of a line.
+// cutTimes splits the times from the start of an entry: a short form such as @daily, or five words.
 func cutTimes(text string) (times []string, rest string) {
 	count := len(fields)
 	if strings.HasPrefix(text, "@") {
@@ -54,7 +56,7 @@ func cutTimes(text string) (times []string, rest string) {
 	return times, rest
 }
 
-// isJob reports whether a text begins with times.
+// isJob reports whether a text begins with valid times, and so looks like a crontab entry.
 func isJob(text string) bool {
 	times, _ := cutTimes(text)
 	_, err := translate(times)
@@ -91,7 +93,9 @@ func translate(times []string) (string, error) {
 	return write(sets, times[day][0] == '*' || times[weekday][0] == '*'), nil
 }
 
-// write applies cron's rule for days: one of the two fields must match, unless one begins with *.
+// write returns the expression for package cron that matches the given sets, or "" if they never match. It
+// keeps cron's rule for the fields day and weekday: a date must match one of the two fields, but both fields if
+// either was written with a leading * (needsBoth).
 func write(sets [len(fields)]set, needsBoth bool) string {
 	allDays, allWeekdays := fields[day].every(1), fields[weekday].every(1)
 	switch {

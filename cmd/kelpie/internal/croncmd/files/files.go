@@ -29,11 +29,13 @@ type File struct {
 	Ignored string // why it is no crontab. A hidden file or a backup is not read, so it has no Text
 }
 
-// Look reads files, and those in folders. modified is the last change of one of them, or of such a folder.
+// Look reads each path that is a file, and the files in each path that is a folder. modified is the time of the
+// last change to any of these files or folders.
 func Look(paths []string) (all []File, modified time.Time) { return finder{}.look(paths) }
 
-// Preview is Look for "kelpie cron check". It judges a file by the rule for names in its folder, and a file
-// in one of cron's folders as after its move, when the rights of that folder no longer matter.
+// Preview is Look for "kelpie cron check", and shows how files would be treated after a move to the agent. It
+// applies the rules for file names also to a file that is given directly. For a file in one of cron's folders
+// (ofCron), it does not check the permissions of the folder, because they do not matter after the move.
 func Preview(paths, ofCron []string) (all []File, modified time.Time) {
 	return finder{isPreview: true, ofCron: ofCron}.look(paths)
 }
@@ -119,7 +121,8 @@ func (f finder) entry(path, realFolder string) File {
 	return f.read(path, realFolder)
 }
 
-// read checks the way to the file first. If nobody else can change that, the open file is the one that was meant.
+// read reads a crontab, and sets its Fault if another user could change it. It checks the folders and links of
+// the path before it opens the file: if no other user can change those, nobody can swap the file in between.
 func (f finder) read(path, realFolder string) File {
 	file := File{Path: path, RealPath: filepath.Join(realFolder, filepath.Base(path))}
 	var refusal error

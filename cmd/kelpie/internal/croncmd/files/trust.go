@@ -14,7 +14,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
 )
 
-// rules say who may be able to change a crontab. That is always root, and the user of this process.
+// rules decide who may have write access to a crontab and its folders. Root and the user of this process always
+// may.
 type rules struct {
 	path string
 	sort crontab.Sort
@@ -27,7 +28,8 @@ func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid
 // IsTrusted reports whether a user id is that of root or of this process.
 func IsTrusted(owner int) bool { return owner == 0 || owner == os.Geteuid() }
 
-// checkFile leaves the owner of a personal crontab to the caller, which knows the users.
+// checkFile returns an error if another user owns the file or can write to it. It does not check the owner of a
+// personal crontab: package table does that, because it can look up users.
 func (r rules) checkFile(info fs.FileInfo) error {
 	if r.sort != crontab.Personal && !IsTrusted(ownerOf(info)) {
 		return wrongOwner(r.path)

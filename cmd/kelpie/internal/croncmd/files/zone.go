@@ -28,7 +28,9 @@ func knownZone(name string) string {
 	return name
 }
 
-// zoneIn trusts the file timezone only if it agrees with localtime, which is often a copy in a container.
+// zoneIn returns the name of the time zone that the folder etc sets, or "" if the name is unknown. Usually
+// localtime is a link whose target contains the name. In a container it is often a copy. The name then comes
+// from the file timezone, but only if that zone has the same offsets as localtime, today and in six months.
 func zoneIn(etc string) string {
 	if target, err := os.Readlink(etc + "/localtime"); err == nil && knownZone(target) != "" {
 		return knownZone(target)

@@ -10,11 +10,13 @@ import (
 
 const folderWait = 30 * time.Second
 
-// probes has a channel for each folder that is being asked. It is closed at the answer.
+// probes contains a channel for each folder whose check is under way, so that a folder which hangs ties up only
+// one goroutine. The channel is closed when the file system answers.
 var probes sync.Map
 
-// awaitFolder returns an error if a folder hangs, as on a dead NFS server. Go cannot interrupt a start that
-// enters such a folder, so the next garbage collection would stop the whole agent.
+// awaitFolder returns an error if the folder dir does not answer within limit, as on an NFS server that is
+// down. The check must come before a program is started in dir: Go cannot interrupt a start that hangs while it
+// enters the folder, so the next garbage collection would stop the whole agent.
 func awaitFolder(dir string, limit time.Duration, ask func(dir string)) error {
 	pending, isOld := probes.LoadOrStore(dir, make(chan struct{}))
 	answered := pending.(chan struct{})
@@ -33,5 +35,6 @@ func awaitFolder(dir string, limit time.Duration, ask func(dir string)) error {
 	}
 }
 
-// askFileSystem is not answered from a cache. Any answer will do, also an error.
+// askFileSystem makes a call that is not answered from a cache. Any answer, even an error, shows that the
+// folder does not hang.
 func askFileSystem(dir string) { _ = unix.Statfs(dir, new(unix.Statfs_t)) }

@@ -16,8 +16,9 @@ import (
 
 const mailTimeout = time.Minute
 
-// Mail passes the output of a run to sendmail, as the user of the line. It does nothing if the host has no
-// sendmail, or if MAILTO is empty. Without MAILTO it writes to that user, but a plain file sends no mail.
+// Mail passes the output of a run to sendmail, which runs as the entry's user. It does nothing if there is no
+// output, if the host has no sendmail, or if MAILTO is empty. If MAILTO is not set, the mail goes to the
+// entry's user. The entries of a plain file have no user, so they then send no mail.
 func (p *Program) Mail(ctx context.Context, host, output string) error {
 	to, isSet := p.line.Getenv("MAILTO")
 	if !isSet {

@@ -102,7 +102,8 @@ func (p PAM) isUbuntu() bool {
 	return slices.ContainsFunc(lines, ubuntu.MatchString)
 }
 
-// Warnings names what PAM gives the lines of a user under cron, and the agent does not.
+// Warnings names the limits and variables that PAM gives a user's entries under cron, but that the agent does
+// not apply.
 func (p PAM) Warnings(name string, u User) (all []string) {
 	more, _ := os.ReadDir(filepath.Join(p.Etc, "security/limits.d")) // many hosts lack the folder
 	files := []string{"security/limits.conf"}

@@ -1,6 +1,8 @@
-// Package program runs the command of a crontab's line as cron would, and mails its output.
+// Package program runs the command of a crontab entry as cron would, and mails its output. The code calls an
+// entry a line.
 //
-// All that a program gets comes from the line and from the files of the host, apart from the due time.
+// The command, user and environment of a program come only from the host, and never from a node. The one
+// exception is the due time.
 package program
 
 import (
@@ -28,15 +30,16 @@ const (
 	outputWait = 250 * time.Millisecond
 )
 
-// Program is a line with its user and environment.
+// Program is a crontab entry with its user and environment.
 type Program struct {
 	line       crontab.Line
 	env        []string
 	dir        string
-	credential *syscall.Credential // nil: those of this process
+	credential *syscall.Credential // nil keeps the user and groups of this process
 }
 
-// New looks up the user of a line, and reads the variables that PAM would give it.
+// New prepares the program of an entry. It looks up the entry's user, and builds the environment that cron and
+// PAM would give the command. An entry without a user gets the agent's environment, without the token.
 func New(l crontab.Line, due time.Time, pam PAM) (*Program, error) {
 	p := &Program{line: l}
 	last := []string{"KELPIE_JOB_DUE_AT=" + due.UTC().Format(time.RFC3339Nano)}

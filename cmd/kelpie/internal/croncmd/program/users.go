@@ -23,7 +23,7 @@ type User struct {
 	IsExpired bool // the account, and not only its password
 }
 
-// ErrExpired says that a line does not start, as it would not under cron.
+// ErrExpired says that an entry does not start because its account has expired. Cron would not start it either.
 var ErrExpired = errors.New("has expired, so its lines do not run")
 
 // CheckExpiry returns an error with ErrExpired, or nil.
@@ -63,7 +63,8 @@ func LookUp(name string) (u User, _ error) {
 	return User{ID: int(ids[0]), Group: int(ids[1]), Groups: ids[2:], Home: entry.HomeDir, IsExpired: isExpired(ctx, name)}, nil
 }
 
-// isExpired is false if the entry cannot be read, as for users in LDAP and for an agent that is not root.
+// isExpired reports whether the account has expired. It returns false if the account's shadow record cannot be
+// read, as for users in LDAP and for an agent that is not root.
 func isExpired(ctx context.Context, name string) bool {
 	const expiryField = 7 // in days since 1970; empty for never
 	text, _ := exec.CommandContext(ctx, "getent", "shadow", name).Output()

@@ -12,23 +12,26 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/program"
 )
 
-// A moved line can come back to cron, for example when Ansible or a package writes the old file again.
-// Both would then run it. An exact copy stops the moved line. A copy that only looks similar is reported
-// and stops nothing, because a wrong guess would lose work.
+// This file detects crontab entries that both cron and Kelpie would run. An entry that was moved to Kelpie can
+// come back to cron, for example when Ansible or a package writes the old file again.
+//
+// If cron has an exact copy, the agent leaves the entry to cron. If the copy only looks similar, for example
+// with --quiet added, the agent reports it and keeps running its own entry, because a wrong guess would lose
+// work.
 
-// inCron has the lines that cron runs.
+// inCron contains the entries of cron's own files, indexed for both kinds of comparison.
 type inCron struct {
 	exact   map[job][]cronLine
 	similar map[origin][]cronLine
 }
 
-// job is what makes two lines the same.
+// job contains the fields that must be equal for an exact copy of an entry.
 type job struct {
 	cron, user, command string
 	atBoot              bool
 }
 
-// origin is what a line keeps when a tool writes it again.
+// origin contains the fields that an entry keeps when a tool writes it again with changes.
 type origin struct{ fileName, user string }
 
 type cronLine struct {
@@ -62,7 +65,7 @@ func (l cronLine) isInOtherFile(f files.File) bool {
 	return l.file != f.Path && l.realFile != f.RealPath
 }
 
-// exactCopy returns the fault of a line of the file f that cron runs too, or "".
+// exactCopy returns a fault if cron runs an exact copy of the entry l from the file f, and otherwise "".
 func (c inCron) exactCopy(f files.File, l crontab.Line) string {
 	for _, other := range c.exact[jobOf(l)] {
 		if other.isInOtherFile(f) {
@@ -72,7 +75,9 @@ func (c inCron) exactCopy(f files.File, l crontab.Line) string {
 	return ""
 }
 
-// changedCopy returns the fault of a line that cron seems to run in another form, or "".
+// changedCopy returns a fault if cron seems to run the entry l in a changed form, and otherwise "". The copy
+// must have the same file name and user. It must also have the same times and program, or one of the two
+// commands must contain all words of the other.
 func (c inCron) changedCopy(f files.File, l crontab.Line) string {
 	words := strings.Fields(l.Text)
 	for _, other := range c.similar[origin{filepath.Base(f.Path), userOf(l)}] {

@@ -48,7 +48,7 @@ func (v Variables) Digest() string {
 type Status struct {
 	Variables string   `json:"variables"`       // the Digest of those with which a poll has last succeeded
 	Error     string   `json:"error,omitempty"` // of the last poll
-	Runs      []string `json:"runs,omitempty"`  // the names of the lines that run now
+	Runs      []string `json:"runs,omitempty"`  // the names of the crontab entries that are running
 }
 
 // ReadStatus returns the zero value if no agent runs.
