@@ -1,4 +1,4 @@
-"""Lists the public names and signatures of the package, and compares them with those of releases.
+"""Lists the public names and signatures of the package, and compares them with past releases.
 
 As a program it prints the lines that released_api.txt lacks.
 """

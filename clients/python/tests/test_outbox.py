@@ -1,4 +1,4 @@
-"""The conformance suite relays these rows, and compares the checks with those of a node."""
+"""The conformance suite relays these rows, and checks that a node rejects the same jobs."""
 
 import json
 import uuid

@@ -1,4 +1,11 @@
-"""Typed background jobs on Kelpie. Start with `App`."""
+"""Typed background jobs on Kelpie, a distributed job scheduler.
+
+Declare tasks on an `App`, enqueue jobs from any process, and run them with
+`python -m kelpie worker`. The client talks to Kelpie's servers, called nodes, over HTTP. The
+docstring of `App` has a first example.
+
+A blocking call usually has a twin for asyncio whose name begins with `a`, such as `aenqueue`.
+"""
 
 from ._app import App
 from ._errors import (

@@ -20,7 +20,7 @@ _WRONG_AUTHORITY = (2, 7, 18, 19, 20, 21)
 
 
 def trusting(ca_file: str | os.PathLike[str] | None) -> ssl.SSLContext:
-    """Return a context that trusts these authorities, or with None those of the system."""
+    """Return a TLS context that trusts the CAs in `ca_file`, or the system's CAs for None."""
     word = os.fsdecode(ca_file or "").strip("\"'` \t\r\n")
     if ca_file and _LOOKS_INLINE.search(word) and not os.path.exists(ca_file):
         try:

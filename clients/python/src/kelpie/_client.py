@@ -181,7 +181,7 @@ class Client:
     def _alone(
         self, job: Request[Any], key: str, failures: list[NodeFailure], deadline: float
     ) -> Record:
-        """Send a job in requests of its own. `failures` are those of its tries so far."""
+        """Send a job in requests of its own. `failures` lists how its earlier tries failed."""
         if len(job.body) >= MAX_BODY:
             raise _too_large(job)
         path, headers = f"/v1/queues/{job.queue}/jobs", _headers(key, job)

@@ -9,21 +9,25 @@ if TYPE_CHECKING:
 
 
 class KelpieError(Exception):
-    """The base of the errors of this package."""
+    """The base class of the errors that calls to Kelpie raise."""
 
 
 class Unavailable(KelpieError):
-    """No node accepted the call in time. Nothing was changed."""
+    """No node (Kelpie server) accepted the call in time.
+
+    Nothing was changed, so try again later.
+    """
 
 
 class QueueFull(Unavailable):
-    """The queue is at its capacity. The job was not stored."""
+    """The job was not stored, because its queue has reached its capacity."""
 
 
 class OutcomeUnknown(KelpieError):
-    """A node may have applied the call.
+    """The call may or may not have taken effect, for example because the answer was lost.
 
-    To repeat an enqueue, pass `key` as `idempotency_key`. For `start_flow`, pass it as `id`.
+    To retry an enqueue without storing the job twice, pass this error's `key` as the option
+    `idempotency_key`. To retry `start_flow`, pass `key` as `id`.
     """
 
     def __init__(self, message: str, key: str | None = None) -> None:
@@ -32,7 +36,13 @@ class OutcomeUnknown(KelpieError):
 
 
 class APIError(KelpieError):
-    """A node refused the call. `problem` is its whole answer."""
+    """Kelpie has rejected the call. Subclasses stand for the common HTTP statuses.
+
+    Attributes:
+        detail: The reason, as text.
+        status: The HTTP status, or 0 if there is none.
+        problem: The whole JSON body of the answer.
+    """
 
     def __init__(self, detail: str, status: int = 0, problem: dict[str, Any] | None = None) -> None:
         super().__init__(detail)
@@ -42,39 +52,45 @@ class APIError(KelpieError):
 
 
 class Unauthorized(APIError):
-    """401: the token is missing or unknown."""
+    """HTTP 401: the access token is missing or unknown."""
 
 
 class Forbidden(APIError):
-    """403: the token lacks a role or a queue."""
+    """HTTP 403: the access token lacks a role for this call, or access to this queue."""
 
 
 class NotFound(APIError):
-    """404: there is no such flow or path, or the API is off."""
+    """HTTP 404: there is no such flow, queue or path, or the node's API is turned off."""
 
 
 class Conflict(APIError):
-    """409: the call is not possible in this state."""
+    """HTTP 409: the current state does not allow the call, as in an edit of a running job."""
 
 
 class JobExists(Conflict):
-    """409: another job has this id. That job may be open, completed or dead."""
+    """HTTP 409: another job in the queue has this id.
+
+    That does not mean that the work is done: the other job may be unfinished, completed or dead.
+    """
 
 
 class FlowExists(Conflict):
-    """409: another flow has this id."""
+    """HTTP 409: another flow has this id."""
 
 
 class TooLarge(APIError):
-    """413: the payload or the request is too large."""
+    """HTTP 413: the payload or the request is too large."""
 
 
 class BadInput(APIError):
-    """422: a field is wrong."""
+    """HTTP 422: an option or another field of the request is invalid. `detail` explains why."""
 
 
 class BatchError(KelpieError):
-    """Some of many jobs failed. `outcomes` has a handle or an error for each job, in order."""
+    """`App.enqueue_many` could not store some or all of its jobs.
+
+    `outcomes` lists a JobHandle or an error for each job, in the order of the requests.
+    """
 
     def __init__(
         self, message: str, outcomes: list[JobHandle[Any] | KelpieError] | None = None
@@ -84,7 +100,12 @@ class BatchError(KelpieError):
 
 
 class JobDead(KelpieError):
-    """The job has failed for good. `error` is empty unless the token has the role read."""
+    """The job that you waited for has failed for good, and is not retried automatically.
+
+    Attributes:
+        reason: Kelpie's short name for the cause of the last failure.
+        error: The text of the last error. It is empty unless the token has the role `read`.
+    """
 
     def __init__(self, message: str, reason: str = "", error: str = "") -> None:
         super().__init__(message)
@@ -93,19 +114,19 @@ class JobDead(KelpieError):
 
 
 class JobCancelled(KelpieError):
-    """The job was cancelled, or has expired."""
+    """The job that you waited for was cancelled, or has expired."""
 
 
 class JobGone(KelpieError):
-    """The job was removed, is no longer kept, or never existed."""
+    """The job does not exist: it was removed, was not kept after its end, or never existed."""
 
 
 class ResultNotKept(KelpieError):
-    """The job was enqueued without `keep_result` or a retention."""
+    """The job has no result to wait for, because it lacks `keep_result=True` or a `retention`."""
 
 
 class DecodeError(KelpieError):
-    """A payload or a result does not fit the annotations of its task."""
+    """A payload, a result or a saved value does not fit the type that it should be converted to."""
 
 
 def full_queue_in(error: BaseException) -> QueueFull | None:

@@ -23,56 +23,77 @@ FlowState: TypeAlias = Literal["running", "completed", "failed", "cancelled"]
 
 @dataclass(frozen=True, slots=True)
 class StepWait:
-    """What the oldest open job of a running step waits for, or one that is stuck."""
+    """Why a running step has not ended yet.
+
+    It describes what the oldest unfinished job of the step, or a stuck job, waits for.
+    """
 
     job: str
+    """The id of that job."""
     reason: str
-    """For people. It completes the words "It waits for"."""
+    """A text for people, which completes the sentence "It waits for ..."."""
     since: datetime
-    """When the job last advanced."""
+    """When the job last made progress."""
     stuck: bool
+    """Whether Kelpie considers the job stuck."""
     advice: str
-    """What an operator can do, or empty."""
+    """What an operator can do about it, or an empty string."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepInfo:
+    """The state of one step of a flow, and the counts of its jobs."""
+
     step: str
+    """The name of the step."""
     kind: str
     queue: str
     after: list[str]
+    """The names of the steps that this step waits for."""
     state: Literal["blocked", "running", "completed", "failed", "skipped"]
+    """A "blocked" step waits for earlier steps. A "skipped" step has a `when` that is not met."""
     jobs: int
+    """How many jobs the step contains."""
     completed: int
     failed: int
     waits_for: str
     """Always empty."""
     held: int = 0
-    """Those of the failed jobs that wait behind a dead strict job of this flow."""
+    """How many of the `failed` jobs are only waiting behind a dead job of this flow.
+
+    That happens in a group with `order="strict"`, where no job may pass a job that has failed.
+    """
     skipped: int = 0
+    """How many jobs were skipped. They count neither as completed nor as failed."""
     outdated: bool = False
-    """It has started after a failure that a retry has taken back."""
+    """True if the step started after a failure, and the failed job was retried later.
+
+    The step keeps its old results until you call `FlowHandle.retry_outdated`.
+    """
     started_at: datetime | None = None
     finished_at: datetime | None = None
     wait: StepWait | None = None
-    """Only `FlowHandle.get` sets it, and only with the role read."""
+    """What a running step waits for. Only `FlowHandle.get` sets it, and needs the role `read`."""
 
 
 @dataclass(frozen=True, slots=True)
 class FlowInfo:
+    """The state of a flow and of its steps, at the moment when it was read."""
+
     id: str
     state: FlowState
     started_at: datetime
     finished_at: datetime | None
     steps: list[StepInfo]
     cancelling: bool
-    """It was cancelled, and some jobs have not ended yet."""
+    """True if the flow was cancelled, and some of its jobs have not ended yet."""
 
 
 class FlowHandle:
-    """Reads and changes a flow. `App.flow(id)` makes one in another process.
+    """A reference to a started flow (a workflow of jobs), to wait for it, retry it or cancel it.
 
-    Its calls raise NotFound if the flow was removed, is no longer kept, or never existed.
+    `App.start_flow` returns a handle. In another process, get one with `App.flow(id)`. The calls
+    raise NotFound if the flow was removed, is not kept any more, or never existed.
     """
 
     def __init__(self, backend: Backend, id: str) -> None:
@@ -84,7 +105,7 @@ class FlowHandle:
         return f"FlowHandle(id={self.id!r})"
 
     def get(self) -> FlowInfo:
-        """Return the state of the flow and of its steps."""
+        """Return the current state of the flow and of its steps."""
         return _info(self._backend.request("GET", self._path, None))
 
     async def aget(self) -> FlowInfo:
@@ -92,7 +113,11 @@ class FlowHandle:
         return await in_thread(self.get)
 
     def wait(self, timeout: Duration | None = None) -> FlowInfo:
-        """Return the flow when it has ended, also if it has failed. Raise TimeoutError before."""
+        """Wait until the flow has ended, and return its final state.
+
+        A failed or cancelled flow raises no error, so check `state`. Raises TimeoutError if the
+        flow has not ended within `timeout`. None waits without a limit.
+        """
         return wait_here(self._wait, deadline_of(timeout))
 
     async def async_wait(self, timeout: Duration | None = None) -> FlowInfo:
@@ -100,7 +125,10 @@ class FlowHandle:
         return await wait_in_thread(self._wait, timeout, f"flow {self.id}")
 
     def jobs(self, step: str, *, failed: bool = False) -> Iterator[FlowJob]:
-        """Yield the jobs of a step in order, or only the failed ones. They are read in pages."""
+        """Iterate over the jobs of a step in order, with their results and errors.
+
+        `failed=True` selects only the failed jobs. The jobs are fetched page by page.
+        """
         for page in self._job_pages(step, failed):
             yield from page
 
@@ -117,7 +145,10 @@ class FlowHandle:
         return await in_thread(self.retry)
 
     def skip(self, step: str, index: int | None = None) -> bool:
-        """Give up the failed jobs of a step, or one of them. Return False if there is none."""
+        """Give up the failed jobs of a step, so that they do not make the step fail.
+
+        With `index`, only that job is given up. Returns False if there is no such failed job.
+        """
         query = "" if index is None else "?" + urlencode({"index": index})
         return self._change("POST", f"/steps/{segment(step)}/skip{query}", "/problems/wrong-state")
 
@@ -126,7 +157,11 @@ class FlowHandle:
         return await in_thread(lambda: self.skip(step, index))
 
     def retry_outdated(self) -> None:
-        """Retry, and run the outdated steps again. Raise Conflict if there is nothing to run."""
+        """Like `retry`, but also run the outdated steps again.
+
+        A step is outdated if it started after a failure that was retried later, such as a report
+        with `when="ended"`. Raises Conflict if there is nothing to run.
+        """
         self._backend.request("POST", self._path + "/retry?outdated=true", None)
 
     async def aretry_outdated(self) -> None:
@@ -134,7 +169,10 @@ class FlowHandle:
         await in_thread(self.retry_outdated)
 
     def cancel(self) -> bool:
-        """Cancel the jobs, and start no more steps. Return False if the flow has completed."""
+        """Cancel the flow's jobs, and start no more steps.
+
+        Return False if the flow has completed.
+        """
         return self._change("POST", "/cancel", "/problems/wrong-state")
 
     async def acancel(self) -> bool:
@@ -142,7 +180,10 @@ class FlowHandle:
         return await in_thread(self.cancel)
 
     def remove(self) -> bool:
-        """Remove the flow and free its id; False if it is gone. Raise Conflict while it runs."""
+        """Remove a flow that has ended, and free its id.
+
+        Returns False if the flow does not exist. Raises Conflict if the flow is still running.
+        """
         return self._change("DELETE", "", "/problems/not-found")
 
     async def aremove(self) -> bool:

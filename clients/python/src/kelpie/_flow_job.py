@@ -15,17 +15,27 @@ _MAX_ADDED, _MAX_ADDED_BYTES = 10_000, 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class FlowJob:
-    """A job of a step. Inputs have ended, so they are never open."""
+    """One job of a flow, with its result or error, from `Job.inputs` or `FlowHandle.jobs`."""
 
     step: str
+    """The name of the job's step."""
     index: int
+    """The position of the job within its step."""
     id: str
     state: Literal["open", "completed", "failed"]
+    """The value "open" means unfinished. In `Job.inputs` it occurs only for a skipped step.
+
+    A job counts as "failed" if it has failed for good, or was cancelled, removed or has expired.
+    """
     result: Any = None
-    """The parsed JSON, or bytes if the result is not JSON."""
+    """What the job has returned: parsed JSON, or bytes if the result is not JSON."""
     error: str = ""
+    """The error of a failed job."""
     skipped: bool = False
-    """It has failed and was skipped, so it does not fail its step, or its step is skipped."""
+    """True if the job's whole step is skipped, or if the job has failed and was given up.
+
+    A job that was given up with `FlowHandle.skip` does not make its step fail.
+    """
 
 
 def result_of(record: dict[str, Any]) -> Any:

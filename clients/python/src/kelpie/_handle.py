@@ -33,24 +33,36 @@ T = TypeVar("T")
 _LATE = 3  # seconds after its timeout at which an async wait gives up on its thread
 
 JobState: TypeAlias = Literal["delayed", "waiting", "active", "completed", "dead", "cancelled"]
+"""The state of a job.
+
+A "delayed" job is not due yet, a "waiting" job is due and waits for its turn, and an "active" job
+is running. A "dead" job has failed for good.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class JobProgress:
+    """What a running task last reported with `Job.progress`: 0 to 100 percent, and a text."""
+
     percent: float
     text: str
 
 
 class JobHandle(Generic[R]):
-    """Waits for a job, or changes it. `App.job(queue, id)` makes one elsewhere."""
+    """A reference to an enqueued job, to wait for its result, inspect it, cancel it or change it.
+
+    `enqueue` returns a handle. In another process, get one with `App.job(queue, id)`.
+    """
 
     __slots__ = ("_backend", "_decode", "_not_kept", "duplicate", "id", "queue")
 
     def __init__(self, backend: Backend, queue: str, id: str) -> None:
         self.queue = queue
+        """The name of the job's queue."""
         self.id = id
+        """The id of the job."""
         self.duplicate = False
-        """Another job had the unique key, and this handle is that of the other job."""
+        """True if another job already had the `unique` key. The handle then refers to that job."""
         self._backend = backend
         self._decode: Decoder = unchanged
         self._not_kept = ""
@@ -59,10 +71,25 @@ class JobHandle(Generic[R]):
         return f"JobHandle(queue={self.queue!r}, id={self.id!r})"
 
     def result(self, timeout: Duration | None = None) -> R:
-        """Wait for the end of the job, and return what its handler has returned.
+        """Wait until the job has ended, and return what its task has returned.
 
-        Raises JobDead, JobCancelled, JobGone, ResultNotKept or TimeoutError. A handler keeps its
-        slot while it waits, and gets Stopped if it must end.
+        Example::
+
+            @app.task(keep_result=True)
+            def add(a: int, b: int) -> int:
+                return a + b
+
+            print(add.enqueue(2, 3).result(timeout=10))  # 5
+
+        `timeout` is seconds or a timedelta, and None waits without a limit. A task that calls this
+        occupies its worker while it waits, and gets Stopped if it must end.
+
+        Raises:
+            TimeoutError: The job has not ended in time. The job itself is not affected.
+            JobDead: The job has failed for good.
+            JobCancelled: The job was cancelled, or has expired.
+            JobGone: The job does not exist, or is not kept any more.
+            ResultNotKept: The job has neither `keep_result=True` nor a `retention`.
         """
         warn_of_shared_slots(self.queue)
         return wait_here(self._wait, deadline_of(timeout))
@@ -73,10 +100,11 @@ class JobHandle(Generic[R]):
         return await wait_in_thread(self._wait, timeout, f"job {self.id}")
 
     def output(self, timeout: Duration | None = None) -> Iterator[OutputPart]:
-        """Yield what the handler writes, from its start until the job ends.
+        """Stream the text that the task writes with `Job.write`, from the start until the job ends.
 
-        It raises what `result` raises. The timeout is for the whole loop. A job without
-        keep_result can be followed too, if it writes something and the token has the role read.
+        This raises the same errors as `result`, and `timeout` applies to the whole loop. A job
+        without `keep_result` can be streamed too, if it writes something and the token has the role
+        `read`.
         """
         follower, deadline = self._follower(), deadline_of(timeout)
         while not follower.end:
@@ -100,7 +128,7 @@ class JobHandle(Generic[R]):
         return Follower(self._backend, self.queue, self.id, self._check_kept)
 
     def state(self) -> JobState:
-        """Return the state without waiting. Raises JobGone if the job has ended and is not kept."""
+        """Return the job's current state. Raises JobGone if the job has ended and is not kept."""
         state: JobState = self._backend.read(self.queue, self.id)["state"]
         return state
 
@@ -109,9 +137,9 @@ class JobHandle(Generic[R]):
         return await in_thread(self.state)
 
     def progress(self) -> JobProgress | None:
-        """Return the last report of the running attempt, or None. The token needs the role read.
+        """Return what the running attempt last reported with `Job.progress`, or None.
 
-        Raises JobGone like `state`.
+        The token needs the role `read`. Raises JobGone if the job has ended and is not kept.
         """
         job = self._backend.read(self.queue, self.id)
         if "kind" not in job:  # the short answer for the role enqueue
@@ -124,9 +152,10 @@ class JobHandle(Generic[R]):
         return await in_thread(self.progress)
 
     def cancel(self) -> bool:
-        """Cancel the job, and stop its handler. Return False if it has completed or is dead.
+        """Cancel the job, and stop its task if it is running.
 
-        Raises JobGone if the job has ended and is not kept.
+        Returns False if the job has already completed or failed for good. Raises JobGone if the job
+        has ended and is not kept.
         """
         return self._backend.cancel(self.queue, self.id)
 
@@ -135,10 +164,11 @@ class JobHandle(Generic[R]):
         return await in_thread(self.cancel)
 
     def reschedule(self, *, delay: Duration | None = None, at: datetime | None = None) -> datetime:
-        """Make a waiting or delayed job due after `delay` or at `at`, and return that time.
+        """Change when a waiting or delayed job runs, and return the new due time.
 
-        Raises Conflict if the job runs or has ended, and JobGone if it is not kept. The token
-        needs the roles enqueue and cancel, or operate.
+        Give either `delay`, which counts from now, or `at`. Raises Conflict if the job is running
+        or has ended, and JobGone if it is not kept. The token needs the roles `enqueue` and
+        `cancel`, or the role `operate`.
         """
         answer = self._backend.reschedule(self.queue, self.id, due_fields(delay, at))
         if warning := answer.get("warning"):
@@ -152,11 +182,12 @@ class JobHandle(Generic[R]):
         return await in_thread(lambda: self.reschedule(delay=delay, at=at))
 
     def retry(self) -> bool:
-        """Give a dead job its attempts again. Return False if it is not dead.
+        """Run a dead job (one that has failed for good) again, with all its attempts.
 
-        Raises JobGone like `state`, and Conflict if the job must stay dead, as when its unique
-        key is taken. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
-        The token needs the role retry or operate.
+        Returns False if the job is not dead. Raises JobGone if the job is not kept, and Conflict if
+        it must stay dead, for example because another job has its `unique` key. If the answer is
+        lost, this raises OutcomeUnknown instead of repeating the call, which could run the work
+        twice. The token needs the role `retry` or `operate`.
         """
         return self._backend.retry(self.queue, self.id)
 
@@ -167,10 +198,13 @@ class JobHandle(Generic[R]):
     def edit(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
         """Change the `payload`, `kind`, `priority` or `queue` of a waiting, delayed or dead job.
 
-        It returns the job's handle for the new queue. The job keeps its id, state and options, so
-        a dead one also needs `retry`. For a task, write `payload=task.payload(...)`. Raises JobGone
-        like `state`, and Conflict if the job runs or has ended, or if the edit would break a
-        promise of its flow, unique key or order. The token needs the roles operate and payload.
+        Returns a handle with the job's new queue. The job keeps its id, state and other options, so
+        a dead job also needs `retry` to run again. To change the arguments of a task, write
+        `payload=task.payload(...)`.
+
+        Raises JobGone if the job is not kept. Raises Conflict if the job is running or has ended,
+        or if the edit would break a guarantee of its flow, `unique` key or `order`. The token needs
+        the roles `operate` and `payload`.
         """
         if not (fields := edit_fields(**changes)):
             raise ValueError("the edit is empty: give a payload, a kind, a priority or a queue")
@@ -181,11 +215,12 @@ class JobHandle(Generic[R]):
         return await in_thread(lambda: self.edit(**changes))
 
     def copy(self, **changes: Unpack[Changes]) -> JobHandle[Any]:
-        """Enqueue a new job like this one, with changes as in `edit`, and return its handle.
+        """Enqueue a copy of this job, with the same optional changes as `edit`. Return its handle.
 
-        Raises JobGone like `state`, and Conflict if the payload is deleted or another job has the
-        unique key. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
-        The token needs the role payload, and enqueue or operate.
+        Raises JobGone if the job is not kept, and Conflict if its payload was deleted or another
+        job has its `unique` key. If the answer is lost, this raises OutcomeUnknown instead of
+        repeating the call, which could run the work twice. The token needs the role `payload`, and
+        `enqueue` or `operate`.
         """
         fields = edit_fields(**changes)
         return self._handle_after(self._backend.copy(self.queue, self.id, fields), changes)
@@ -195,7 +230,7 @@ class JobHandle(Generic[R]):
         return await in_thread(lambda: self.copy(**changes))
 
     def _handle_after(self, answer: Record, changes: Changes) -> JobHandle[Any]:
-        """The result of another kind is plain JSON."""
+        """Return the handle after an edit or a copy. With a new kind, its result is plain JSON."""
         handle: JobHandle[Any] = JobHandle(self._backend, answer["queue"], answer["id"])
         if changes.get("kind") is None:
             handle._decode = self._decode
@@ -203,10 +238,11 @@ class JobHandle(Generic[R]):
         return handle
 
     def signal(self, name: str, value: Any = True) -> None:
-        """Send the job a signal, before or while it waits for it. The value must not be None.
+        """Send the job a named JSON value, which its task receives from `Job.wait_for`.
 
-        Raises Conflict if the name has another value or has timed out, and JobGone if the job has
-        ended.
+        A signal that arrives before the job waits is kept. The value must not be None, because
+        `wait_for` returns None for a timeout. Raises Conflict if this name already has a different
+        value or its wait has timed out, and JobGone if the job has ended.
         """
         self._backend.signal(self.queue, self.id, check_name("signal", name), encode(value))
         log_change("signal", name, value, "send plain JSON, unless wait_for has as_type")

@@ -46,11 +46,18 @@ running: ContextVar[Job | None] = ContextVar("kelpie.job", default=None)
 
 
 class Discard(Exception):
-    """Raise it in a handler to make the job dead at once, even if it has attempts left."""
+    """Raise this in a task to fail the job for good, even if it has attempts left.
+
+    The job is then dead: it runs again only if someone retries it.
+    """
 
 
 class RetryIn(Exception):
-    """Raise it in a handler to fail the attempt, and to replace the backoff by `delay`."""
+    """Raise this in a task to fail the attempt, and retry after `delay` instead of the backoff.
+
+    `delay` is seconds or a timedelta, and `message` becomes the attempt's error. Unlike Snooze,
+    this spends an attempt, so the job is dead if that was its last.
+    """
 
     def __init__(self, delay: Duration, message: str = "") -> None:
         super().__init__(delay, message)
@@ -61,7 +68,10 @@ class RetryIn(Exception):
 
 
 class Snooze(Exception):
-    """Raise it in a handler to run the job again after `delay`, without spending an attempt."""
+    """Raise this in a task to run the job again after `delay`, without spending an attempt.
+
+    `delay` is seconds or a timedelta. A snooze does not count as a failure.
+    """
 
     def __init__(self, delay: Duration) -> None:
         super().__init__(delay)
@@ -69,19 +79,38 @@ class Snooze(Exception):
 
 
 class Stopped(BaseException):
-    """The handler must end: its job was cancelled, timed out or lost, or the worker stops.
+    """Raised in a task that must end now. Let it propagate, and clean up in `finally`.
 
-    It also ends a handler whose job moves at a save, or waits for a signal. Like
-    asyncio.CancelledError it is no Exception, so `except Exception` lets it pass.
+    The job was cancelled, has timed out or was given to another worker, or the worker is shutting
+    down. `save`, `once` and `wait_for` also raise it to end the run of a job that will resume
+    later. Like asyncio.CancelledError it is not an Exception, so `except Exception` does not catch
+    it.
     """
 
 
 class TimedOut(KelpieError):
-    """What error hooks get after a time-out. Its message says where the handler was."""
+    """The error that `App.on_error` hooks get after a job has timed out.
+
+    Its message shows where the task was at that moment.
+    """
 
 
 class Job:
-    """One attempt of a job."""
+    """The running job, as its task sees it. Get it with `kelpie.current_job()`.
+
+    A Job describes one attempt. Through it, the task (also called the handler) reports progress,
+    notices a cancel, saves checkpoints, and reads the results of earlier steps of a flow. To
+    control a job from outside, use `JobHandle`.
+
+    Example::
+
+        @app.task
+        def send_all(emails: list[str]) -> None:
+            job = kelpie.current_job()
+            for done, email in enumerate(emails):
+                job.progress(100 * done / len(emails))  # raises Stopped after a cancel
+                send(email)
+    """
 
     __slots__ = (
         "_added",
@@ -101,7 +130,7 @@ class Job:
         "_waits",
         "_watches_stop",
     )
-    _is_test = False  # a helper of kelpie.testing runs it
+    _is_test = False  # true if kelpie.testing runs the job
 
     def __init__(self, fields: dict[str, Any], report: Report, read_inputs: ReadInputs) -> None:
         self._fields = fields
@@ -111,9 +140,9 @@ class Job:
         self._hold = 0.0  # seconds
         self._resume: Resume | None = None  # few jobs need it
         self._ending: bytes | None = None  # the settlement, if the attempt has ended itself
-        self._stop = ""
-        self._is_halted = False  # by the worker, and not only by itself
-        self._knows_stop = False  # then a return does not mean that the work is done
+        self._stop = ""  # why the handler must end, or empty
+        self._is_halted = False  # the worker has stopped the job, as opposed to a yield or a wait
+        self._knows_stop = False  # the handler has seen the stop, so a return does not mean success
         self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
         self._waits: list[Callable[[], None]] = []  # each ends a wait for another job or a flow
         self._thread: threading.Thread | None = None  # while Stopped may be raised in it
@@ -129,128 +158,171 @@ class Job:
 
     @property
     def id(self) -> str:
-        """The same in all attempts."""
+        """The id of the job. It is the same in all attempts."""
         return str(self._fields["id"])
 
     @property
     def kind(self) -> str:
+        """The job type, which selects the task. By default it is the name of the function."""
         return str(self._fields["kind"])
 
     @property
     def queue(self) -> str:
+        """The name of the queue that the job came from."""
         return str(self._fields["queue"])
 
     @property
     def group(self) -> str | None:
+        """The job's option `group`, such as a tenant, or None."""
         return self._fields.get("group")
 
     @property
     def order(self) -> str | None:
-        """strict, skip-dead or None."""
+        """The job's option `order`: "strict", "skip-dead" or None."""
         return self._fields.get("order")
 
     @property
     def meta(self) -> dict[str, str]:
-        """A copy of the metadata from its enqueue."""
+        """A copy of the metadata that the job was enqueued with."""
         return dict(self._fields.get("meta", ()))
 
     @property
     def flow(self) -> str | None:
-        """The id of its flow."""
+        """The id of the flow (workflow) that the job belongs to, or None."""
         return self._fields.get("flow")
 
     @property
     def step(self) -> str | None:
-        """The name of its step in the flow."""
+        """The name of the job's step in its flow, or None."""
         return self._fields.get("step")
 
     @property
     def attempt(self) -> int:
-        """Counts from 1."""
+        """The number of this attempt, counted from 1."""
         return int(self._fields["attempt"])
 
     @property
     def max_attempts(self) -> int:
+        """How many attempts the job may use before it fails for good."""
         return int(self._fields["max_attempts"])
 
     @property
     def fence(self) -> int:
-        """Rises with each attempt. Use it to protect side effects from an older attempt."""
+        """A fencing token: a number that is higher in each later attempt of the job.
+
+        An old attempt can still be running when a new attempt starts. Store the fence with your
+        writes and reject a write with a lower fence, so that the old attempt cannot overwrite the
+        new attempt's work.
+        """
         return int(self._fields["fence"])
 
     @property
     def due_at(self) -> datetime:
-        """When the job was first due, such as the tick of its schedule."""
+        """When the job was first due to run. For a periodic job, this is its scheduled time."""
         return parse_time(self._fields["due_at"])
 
     @property
     def deadline(self) -> datetime:
-        """When this attempt times out. A new value after half of the timeout puts it off."""
+        """When this attempt times out.
+
+        Saving a changed value after half of the timeout restarts the timeout, and so postpones the
+        deadline. That does not apply to a job with `max_attempts=1`.
+        """
         return parse_time(self._fields["deadline"])
 
     @property
     def traceparent(self) -> str | None:
-        """The W3C trace context of this attempt."""
+        """The W3C trace context of this attempt, or None."""
         return self._fields.get("traceparent")
 
     @property
     def payload(self) -> Any:
-        """The parsed JSON, before annotations convert it."""
+        """The job's payload as parsed JSON, before it is converted to the task's annotations."""
         return self._fields.get("payload")
 
     @property
     def stopped(self) -> bool:
-        """Whether the handler must end. If it then returns, the job does not complete."""
+        """Whether the task should end now, for example because the job was cancelled.
+
+        Once the task has read True here, returning normally does not complete the job. To get an
+        exception instead, call `check`.
+        """
         self._watches_stop = True
         if self._stop:
             self._knows_stop = True
         return self._knows_stop
 
     def check(self) -> None:
-        """Raise Stopped if the handler must end."""
+        """Raise Stopped if the task should end now, for example after a cancel or a timeout.
+
+        Call it regularly in the long loops of a `def` task, which usually runs in a thread and
+        cannot be interrupted at once.
+        """
         if self._stop:
             self._knows_stop = True
             raise Stopped(self._stop)
 
     def sleep(self, duration: Duration) -> None:
-        """Block, and raise Stopped as soon as the handler must end. Not for `async def`."""
+        """Sleep like `time.sleep`, but raise Stopped as soon as the task should end.
+
+        The job keeps its worker meanwhile. In an `async def`, use `asyncio.sleep`.
+        """
         await_stop(self, seconds(duration))
         self.check()
 
     def progress(self, percent: float, text: str = "") -> None:
-        """Report progress from 0 to 100, without waiting. Raise Stopped like `check`."""
+        """Report progress from 0 to 100, which callers read with `JobHandle.progress`.
+
+        This does not block. Like `check`, it raises Stopped if the task should end, except in a
+        task with `many`.
+        """
         if not self._joined:  # the cancel of one job must not end the call of many
             self.check()
         progress = {"percent": min(max(0, float(percent)), 100), "text": str(text)[:_MAX_TEXT]}
         self._report(self._fields["lease"], progress, None)
 
     def log(self, line: str) -> None:
-        """Add a line to the log of the job, without waiting. A job keeps its last 20 lines."""
+        """Add a line to the job's log, without blocking. A job keeps its last 20 lines."""
         self._report(self._fields["lease"], None, str(line)[:_MAX_TEXT])
 
     def write(self, text: str) -> None:
-        """Add text to the output of this attempt, without waiting. Callers can follow it.
+        """Append text to the job's output, which callers can stream with `JobHandle.output`.
 
-        The job keeps the first 64,000 and the last 192,000 bytes.
+        This does not block. The job keeps the first 64,000 and the last 192,000 bytes that this
+        attempt writes.
         """
         self._write(text.decode(errors="replace") if isinstance(text, bytes) else str(text))
 
     def hold_group(self, duration: Duration) -> None:
-        """Let no job of this group start for so long after this attempt, at most for 24 hours.
+        """Pause this job's group: none of its jobs starts for `duration` after this attempt.
 
-        The handler still decides about its own job. The longest of several holds counts. Without
-        a group it does nothing.
+        Use it, for example, when a tenant has hit a rate limit. The pause lasts at most 24 hours,
+        and the longest of several calls counts. Whether this job completes or fails is still up to
+        the task. For a job without a group, this does nothing.
         """
         hold = seconds(duration)
         if self.group and hold > self._hold:
             self._hold = min(hold, _MAX_HOLD)
 
     def save(self, name: str, value: Any) -> None:
-        """Store a value for later attempts. Not for `async def`.
+        """Save a checkpoint, which later attempts of this job can read with `load`.
 
-        It then raises Stopped if the handler must end, or if the job moves to another worker.
-        The job does not move while a `once` is open. If `load` would not return the value as it
-        is, the job logs a warning.
+        Example::
+
+            job = kelpie.current_job()
+            for page in range(job.load("page", 0), pages):
+                export(page)
+                job.save("page", page + 1)
+
+        The call blocks until the value is stored, so use `asave` in an `async def`. The value is
+        stored as JSON, and a warning is logged if `load` would return something else. A job can use
+        200 names and 64 KiB of values. Beyond that, this raises Discard.
+
+        After storing the value, this may raise Stopped, which you must let propagate. Either the
+        job was stopped, or it yields: it ends this run, and starts again from the top on any worker
+        without spending an attempt. A job yields if its worker is shutting down, or if it saves a
+        changed value after half of its timeout, but never during a call of `once`. A job with
+        `max_attempts=1` never yields.
         """
         self._values().save(name, value)
 
@@ -259,7 +331,12 @@ class Job:
         await self._values().asave(name, value)
 
     def load(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
-        """Return a saved value as `as_type` or the class of `default`. Not for `async def`."""
+        """Return the value that this job has saved under `name`, or `default` if there is none.
+
+        The stored JSON is converted to `as_type`, or else to the class of `default`, as in
+        `job.load("since", as_type=datetime)`. If the value does not fit that type, this raises
+        DecodeError. The call can block, so use `aload` in an `async def`.
+        """
         return self._values().saved.load(name, default, as_type)
 
     async def aload(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
@@ -267,27 +344,50 @@ class Job:
         return await in_wait_thread(lambda: self.load(name, default, as_type=as_type))
 
     def once(self, name: str, fn: Callable[[], R], *, as_type: Any = None) -> R:
-        """Return the saved result of `fn`, or call it and save its result. Not for `async def`.
+        """Call `fn` and save its result, so that later attempts get the result without the call.
 
-        A crash before the save repeats `fn`. The result is plain JSON, unless `as_type` is given.
-        If it cannot be stored, this call returns it with a warning. Later attempts and `load` get
-        a placeholder, and any use of that makes the job dead.
+        Example::
 
-        The job may move before `fn`, but never after it. It first lets the other calls finish.
-        After a move or a wait has ended the attempt, this raises Stopped and does not call `fn`.
+            job = kelpie.current_job()
+            charge_id = job.once("charge", lambda: charge(order))
+            job.once("ship", lambda: ship(order, charge_id))
+
+        If `ship` raises, the retry does not charge again. But `fn` does run again if the worker
+        crashes before the result is saved. Give each call its own name, and use `aonce` in an
+        `async def`.
+
+        The result is returned as plain JSON, unless you pass `as_type`. If the result is too large
+        or not JSON, this call returns it with a warning. Later attempts and `load` then get a
+        placeholder, and any use of the placeholder fails the job for good.
+
+        This may raise Stopped, which you must let propagate. The job can yield (see `save`) before
+        `fn` is called, but never after, and first lets other running calls of `once` finish. After
+        a yield or `wait_for` has ended the run, this raises Stopped without calling `fn`.
         """
         return cast(R, self._values().once(name, fn, as_type))
 
     async def aonce(self, name: str, fn: Callable[[], Awaitable[R]], *, as_type: Any = None) -> R:
-        """Like `once`, for asyncio. A cancel of its task reaches `fn`, but not the save."""
+        """Like `once`, for asyncio. `fn` returns an awaitable.
+
+        Cancelling the calling task cancels `fn`. If `fn` has already returned, its result is still
+        saved.
+        """
         return cast(R, await self._values().aonce(name, fn, as_type))
 
     def wait_for(self, name: str, timeout: Duration, *, as_type: Any = None) -> Any:
-        """Return a signal, or None if the timeout has passed without it. Not for `async def`.
+        """Wait for a signal from `JobHandle.signal` and return its value, or None after `timeout`.
 
-        Until then it raises Stopped, and the job waits without a worker. Its handler starts again.
-        Open calls of `once` finish first. A job waits for one name at a time, and each name has
-        only one answer.
+        Example::
+
+            approval = kelpie.current_job().wait_for("approved", timedelta(days=3))
+
+        The job does not occupy a worker while it waits. If the signal has not arrived, this lets
+        unfinished calls of `once` finish and raises Stopped, which you must let propagate. After
+        the signal or the timeout, the task runs again from the top, and this call then returns at
+        once. So wrap earlier work that must not repeat in `once`.
+
+        A job waits for one name at a time, and each name gets only one answer. The value is plain
+        JSON, unless you pass `as_type`. In an `async def`, use `async_wait_for`.
         """
         return self._values().wait_for(name, timeout, as_type)
 
@@ -296,9 +396,11 @@ class Job:
         return await self._values().async_wait_for(name, timeout, as_type)
 
     def add(self, step: str, payload: Any) -> None:
-        """Add a job with a `task.payload(...)` to a step in `adds_to`, without waiting.
+        """Add a job to a step of this job's flow, for example one job for each file that was found.
 
-        It counts only if this attempt completes. A bad job raises Discard.
+        Build the payload with `task.payload(...)`. The step must be listed in `adds_to` of this
+        job's own step. The call does not block: the new job is stored only if this attempt
+        completes. An invalid job raises Discard.
         """
         try:
             (self._added or Added([])).add(step, payload)
@@ -306,9 +408,11 @@ class Job:
             raise Discard(f"cannot add a job to step {step}: {error}") from None
 
     def inputs(self, step: str | None = None) -> Iterator[FlowJob]:
-        """Yield the jobs of all steps in `inputs` or of one, in order. Not for `async def`.
+        """Iterate over the jobs of earlier steps of the flow, with their results and errors.
 
-        They are read in pages. If a page cannot be read, this raises Snooze: let it pass.
+        This covers all steps that this job's step lists in `inputs`, or only `step`, in order. The
+        jobs are fetched page by page. If a page cannot be read, this raises Snooze: let that
+        propagate, and the job runs again shortly. In an `async def`, use `ainputs`.
         """
         for page in self._pages(step):
             yield from page
@@ -318,7 +422,12 @@ class Job:
         return each_in_thread(self._pages(step))
 
     def results(self, step: str, task: Enqueuer[..., R]) -> Iterator[R]:
-        """Like `inputs`, but yield the results of the completed jobs, as `task` annotates them."""
+        """Iterate over the results of the completed jobs of an earlier step of the flow.
+
+        Each result is converted to the return annotation of `task`, as in
+        `sum(job.results("count", count_words))`. Failed jobs are left out. Otherwise this works
+        like `inputs`.
+        """
         for page in self._results(step, task):
             yield from page
 
@@ -327,7 +436,10 @@ class Job:
         return each_in_thread(self._results(step, task))
 
     def result(self, step: str, task: Enqueuer[..., R]) -> R:
-        """Like `results`, for a step with one job. Raise Discard if that has not completed."""
+        """Return the result of an earlier step of the flow that has one job. See `results`.
+
+        Raises Discard unless the step has exactly one completed job.
+        """
         return _only(step, list(itertools.islice(self.results(step, task), 2)))
 
     async def aresult(self, step: str, task: Enqueuer[..., R]) -> R:
@@ -335,6 +447,10 @@ class Job:
         return await in_thread(lambda: self.result(step, task))
 
     def _values(self) -> Resume:
+        """Return the object that runs this attempt's saves and waits.
+
+        It is created at first use.
+        """
         if self._joined:
             raise KelpieError(
                 f"task {self.kind} has many, so its jobs cannot save, load, call once or wait for"
@@ -415,12 +531,17 @@ def _only(step: str, results: list[R]) -> R:
 
 
 def await_stop(job: Job, timeout: float) -> None:
+    """Block until the handler must end, but for at most `timeout` seconds."""
     with _stops:
         _stops.wait_for(lambda: job._stop, timeout)
 
 
 def current_job() -> Job:
-    """Return the job of the calling handler. Raise LookupError outside of a job."""
+    """Return the Job that the calling task is running, as in `kelpie.current_job().attempt`.
+
+    Raises LookupError outside of a job, which includes a task that is called directly. In a task
+    with `many`, use `current_jobs`.
+    """
     job = running.get()
     if not job:
         raise LookupError("no job runs here: enqueue the task, in a test with kelpie.testing")
@@ -430,7 +551,10 @@ def current_job() -> Job:
 
 
 def current_jobs() -> list[Job]:
-    """Return the job of each item, in a task with `many`. Raise LookupError elsewhere."""
+    """In a task with `many`, return the Job of each item, in the order of the list.
+
+    Raises LookupError anywhere else.
+    """
     job = running.get()
     if job and job._joined and job._joined.stand_in is job:
         return list(job._joined.items)

@@ -1,4 +1,9 @@
-"""A lock and a condition that both threads and coroutines can wait for."""
+"""A lock and a condition that both threads and coroutines can wait for.
+
+One handler can use both. For example, a coroutine in `aonce` may have to wait until a `once` in a
+thread has saved its result. threading.Condition would block the event loop, and asyncio.Condition
+does not work across threads.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +15,16 @@ from concurrent.futures import Future
 
 
 class Monitor:
-    """A coroutine waits without a thread. So waiting calls never take the threads of saves."""
+    """Lets callers wait until a condition holds, and checks it again after each `notify`.
+
+    A coroutine waits without a thread, so waiting calls never use up the threads that saves need.
+    """
 
     def __init__(self, patience: float | None, give_up: Callable[[], None]) -> None:
-        """A wait calls `give_up` after `patience` seconds without a change, and checks again."""
+        """After `patience` seconds without a `notify`, a waiter calls `give_up` and checks again.
+
+        With None, a waiter never gives up.
+        """
         self._patience = patience
         self._give_up = give_up
         self.lock = threading.RLock()
@@ -21,13 +32,14 @@ class Monitor:
         self._has_timer = False
 
     def notify(self) -> None:
+        """Wake all waiters, so that they check their conditions again."""
         with self.lock:
             change, self._change = self._change, None
             if change:
                 change.set_result(None)
 
     def notify_in(self, delay: float) -> None:
-        """Notify after so many seconds, unless an earlier call is still to do so."""
+        """Call `notify` after `delay` seconds. Do nothing if such a timer is already running."""
         with self.lock:
             if not self._has_timer:
                 timer = threading.Timer(delay, self._end_timer)
@@ -56,6 +68,10 @@ class Monitor:
             self.notify()
 
     def _next_change(self, is_ready: Callable[[], bool]) -> Future[None] | None:
+        """Return None if the condition holds, or else a future that the next `notify` completes.
+
+        Both happen under the lock, so that no `notify` is missed between the check and the wait.
+        """
         with self.lock:
             if is_ready():
                 return None

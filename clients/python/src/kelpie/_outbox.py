@@ -19,22 +19,32 @@ _COLUMNS = ("uuid", "kind", "queue", "payload", "options")
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """An INSERT for `cursor.execute(statement.sql, statement.args)`."""
+    """An INSERT from `Outbox.insert`. Run it with `execute(statement.sql, statement.args)`."""
 
     sql: str
     args: tuple[str | None, ...] = field(repr=False)
     ids: list[str]
-    """Of the jobs, in their order. A duplicate of a unique job never gets its id."""
+    """The ids that the jobs will get, in order. A duplicate of a `unique` job never gets its id."""
 
 
 class Outbox:
-    """A table whose committed rows become jobs. It needs no node and no database driver.
+    """A transactional outbox: it enqueues a job only if your database transaction commits.
+
+    You insert the job as a row of an outbox table, and a Kelpie node that is set up to read the
+    table turns each committed row into a job. This class only builds the SQL, so it needs neither a
+    connection to Kelpie nor a database driver.
+
+    Example::
+
+        outbox = kelpie.Outbox("postgres")
+        statement = outbox.insert(welcome.request("ada@example.com"))
+        cursor.execute(statement.sql, statement.args)  # within your transaction
 
     Args:
-        dialect: The database. MariaDB is "mysql".
-        table: Its name, or schema.name.
-        placeholder: The style of the driver. The default is "?" for SQLite, and else "%s".
-            Django always needs "%s", and asyncpg "$1".
+        dialect: The type of the database. For MariaDB, use "mysql".
+        table: The name of the outbox table, or schema.name.
+        placeholder: The parameter style of your driver. The default is "?" for SQLite, and "%s"
+            otherwise. Django always needs "%s", and asyncpg needs "$1".
     """
 
     def __init__(
@@ -57,9 +67,9 @@ class Outbox:
         self._placeholder = placeholder or ("?" if dialect == "sqlite" else "%s")
 
     def insert(self, requests: Request[Any] | Iterable[Request[Any]], /) -> Statement:
-        """Return the statement for one `task.request(...)`, or for up to 1,000.
+        """Return the INSERT statement for one `task.request(...)`, or for up to 1,000 requests.
 
-        Execute it once, in your transaction. An invalid job raises ValueError.
+        Execute the statement once, in your transaction. An invalid job raises ValueError.
         """
         jobs = list(requests) if isinstance(requests, Iterable) else [requests]
         if not 1 <= len(jobs) <= _MAX_JOBS:

@@ -12,15 +12,15 @@ from ._transport import Interrupt
 
 @dataclass(frozen=True, slots=True)
 class OutputPart:
-    """The next part of the output of a job."""
+    """A piece of the text that a task has written, from `JobHandle.output`."""
 
     text: str
     skipped: int = 0
-    """So many bytes are left out before the text."""
+    """How many bytes of the output are missing before `text`."""
     restart: bool = False
-    """A new attempt has begun: discard the earlier parts."""
+    """True if a new attempt has begun. Discard the earlier parts then."""
     deleted: bool = False
-    """The skipped bytes were deleted after the end of the job, to make room in Redis."""
+    """True if the missing bytes were deleted after the job's end, to free memory in Redis."""
 
 
 class Follower:

@@ -15,26 +15,39 @@ _RETRY_ROUNDS = 5
 
 @dataclass(frozen=True, slots=True)
 class QueueCounts:
+    """How many jobs a queue contains in each state, and whether it is paused or limited."""
+
     waiting: int = 0
+    """Jobs that are due, and have not started."""
     delayed: int = 0
+    """Jobs that are due later."""
     active: int = 0
+    """Jobs that are running."""
     dead: int = 0
+    """Jobs that have failed for good."""
     paused: bool = False
     limit: int = 0
-    """How many jobs may be active at a time. 0 is no limit."""
+    """How many jobs may run at a time. 0 means no limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Retried:
+    """The outcome of `QueueHandle.retry_dead`."""
+
     done: int
+    """How many jobs will run again."""
     failed: int
-    """These jobs stay dead: they have expired, their unique key is taken, or their flow is gone."""
+    """How many jobs could not be retried.
+
+    Such a job has expired, another job has its `unique` key, or its flow is gone.
+    """
 
 
 class QueueHandle:
-    """Reads and changes a queue. `counts` needs the role read, and the others operate.
+    """Inspects and controls a queue. Get it with `App.queue(name)`.
 
-    A queue exists from its first job, poll or limit. Before that, the other calls raise NotFound.
+    The token needs the role `read` for `counts`, and `operate` for the other calls. A queue is
+    created by its first job, worker or limit. Before that, all calls but `limit` raise NotFound.
     """
 
     def __init__(self, backend: Backend, name: str) -> None:
@@ -55,7 +68,7 @@ class QueueHandle:
         return await in_thread(self.counts)
 
     def pause(self) -> None:
-        """Let no more jobs start. Active jobs go on."""
+        """Stop starting the queue's jobs, until `resume`. Running jobs go on."""
         self._change(paused=True)
 
     async def apause(self) -> None:
@@ -63,7 +76,7 @@ class QueueHandle:
         await in_thread(self.pause)
 
     def resume(self) -> None:
-        """Undo `pause`."""
+        """Let the jobs of a paused queue start again."""
         self._change(paused=False)
 
     async def aresume(self) -> None:
@@ -71,7 +84,10 @@ class QueueHandle:
         await in_thread(self.resume)
 
     def limit(self, active: int) -> None:
-        """Let so many jobs run at a time, over all workers. 0 is no limit. It creates the queue."""
+        """Let at most `active` jobs of the queue run at a time, across all workers.
+
+        0 removes the limit. The queue is created if it does not exist.
+        """
         self._change(limit=active, create=True)
 
     async def alimit(self, active: int) -> None:
@@ -79,7 +95,12 @@ class QueueHandle:
         await in_thread(lambda: self.limit(active))
 
     def retry_dead(self, *, kind: str | None = None) -> Retried:
-        """Give all dead jobs, or those of one kind, their attempts again."""
+        """Run the queue's dead jobs (jobs that have failed for good) again, with all their
+        attempts.
+
+        With `kind`, only jobs of that type are retried. Raises OutcomeUnknown if the call could not
+        get through all jobs. Then call it again.
+        """
         selection = {} if kind is None else {"kind": check_name("kind", kind)}
         path, done, cause = f"{self._path}/dead/retry", 0, ""
         for _ in range(_RETRY_ROUNDS):

@@ -18,62 +18,93 @@ from ._warnings import log, take_turn
 R = TypeVar("R", covariant=True)
 
 Duration: TypeAlias = float | timedelta
-"""Seconds, or a timedelta."""
+"""A length of time: a number of seconds, or a timedelta."""
 
 _MAX_DELAY = 100 * 365 * 24 * 3600
 
 
 class JobOptions(TypedDict, total=False):
-    """The options of a job. None means the default."""
+    """The options of a job, for `@app.task(...)`, `task.options(...)` and `App.enqueue`.
+
+    None means the default. Durations are seconds or a timedelta.
+    """
 
     queue: str | None
-    """The default is "default"."""
+    """The queue in which the job waits. The default is "default"."""
     priority: int | None
-    """0 to 9, higher runs first. The default is 5."""
+    """From 0 to 9. Jobs with a higher priority run first. The default is 5."""
     max_attempts: int | None
-    """The default is 3."""
+    """How often the job is tried before it is dead (has failed for good). The default is 3."""
     timeout: Duration | None
-    """Of one attempt. The default is 30 minutes."""
+    """How long one attempt may run. The default is 30 minutes."""
     backoff: Literal["quadratic", "exponential", "constant"] | None
-    """How the wait between attempts grows. The default is quadratic."""
+    """How the wait between attempts grows. The default is quadratic (1 s, 4 s, 9 s)."""
     backoff_base: Duration | None
-    """The first wait. The default is 1 s."""
+    """The wait before the first retry. The default is 1 s."""
     backoff_max: Duration | None
-    """The longest wait. The default is 24 hours."""
+    """The longest wait between two attempts. The default is 24 hours."""
     keep_result: bool | None
-    """Keep state and result for an hour after the end, for `result()`."""
+    """Keep the job's state and result after its end, so that `JobHandle.result` works.
+
+    They are kept for an hour, or for the job's `retention`.
+    """
     retention: Duration | None
-    """Keep the whole job so long after it has completed."""
+    """How long the whole job, with its payload, is kept after it has completed."""
     delay: Duration | None
-    """The job is due after this time. A negative delay counts as 0."""
+    """Run the job no earlier than this long from now. A negative delay counts as 0."""
     at: datetime | None
-    """The job is due at this time, which needs a time zone."""
+    """Run the job no earlier than this time, which needs a time zone.
+
+    Do not combine with `delay`.
+    """
     expires: Duration | None
-    """Cancel the job if an attempt would start so long after it was due."""
+    """Cancel the job instead of starting an attempt this long after the job was due."""
     id: str | int | UUID | None
-    """A second job with this id raises JobExists while the first is open, dead, or kept by its own
-    retention or result. It also does for 10 minutes after the end, so that a repeated enqueue
-    stores no second job."""
+    """Your own id for the job, instead of a generated id.
+
+    A second job with this id in the same queue raises JobExists while the first job is unfinished,
+    dead, or kept by its own `retention` or `keep_result`. The id also stays taken for 10 minutes
+    after the first job has ended, so that a repeated enqueue stores no second job.
+    """
     unique: str | int | UUID | None
-    """A key that only one job of this kind and queue has at a time."""
+    """A key to deduplicate jobs. Only one job of this task and queue has the key at a time.
+
+    By default a duplicate is not stored, and `enqueue` returns the handle of the existing job with
+    `duplicate` set to True.
+    """
     unique_for: Duration | None
-    """Hold the key at least so long."""
+    """Keep the `unique` key taken for at least this long, even after the job has ended."""
     unique_while: Literal["waiting"] | None
-    """Hold the key only until the job starts."""
+    """With "waiting", the `unique` key is free again as soon as the job starts."""
     on_duplicate: Literal["refuse", "replace", "update"] | None
-    """What happens if the key is held. The default is refuse."""
+    """What to do if another job has the `unique` key.
+
+    "refuse", the default, drops the new job. "replace" replaces the waiting job, and "update" does
+    so but keeps the due time of the waiting job. If the other job is already running, both store a
+    new job.
+    """
     group: str | int | UUID | None
-    """A key such as a tenant. The groups of a queue share its workers fairly."""
+    """A key such as a tenant. The groups of a queue get a fair share of its workers."""
     order: Literal["strict", "skip-dead"] | None
-    """The jobs of the group run one after the other. With strict, a dead job blocks the group."""
+    """Run the jobs of the `group` one after the other.
+
+    With "strict", a job that has failed for good blocks the later jobs of its group. With
+    "skip-dead", the later jobs go on.
+    """
     meta: Mapping[str, str | int | UUID | None] | None
-    """Short pairs of text, such as a request id. They are added to the pairs of the task."""
+    """Up to 16 short pairs of text, such as a request id.
+
+    They are merged with the task's `meta`.
+    """
     wait_replicas: int | None
-    """So many replicas of Redis must confirm the job."""
+    """Fail the enqueue unless this many Redis replicas confirm the job. It is stored either way."""
     idempotency_key: str | None
-    """A repeat with this key stores nothing. The default is a new key for each call."""
+    """An enqueue that is repeated with this key stores no second job.
+
+    The default is a new key for each call.
+    """
     traceparent: str | None
-    """W3C trace context. The default is the current span or job."""
+    """The W3C trace context. The default comes from the current span or job."""
 
 
 def seconds(duration: Duration) -> float:
@@ -113,9 +144,10 @@ def key_text(key: Any) -> Any:
 
 
 def partition(queue: str, key: str | int | UUID) -> str:
-    """Return one of the queues `queue-1of8` to `queue-8of8`, always the same one for a key.
+    """Spread the jobs of a busy queue over eight queues, by a key such as a customer id.
 
-    A Redis Cluster spreads these eight evenly over its masters.
+    Returns a name from `QUEUE-1of8` to `QUEUE-8of8`, and always the same name for the same key. A
+    Redis Cluster spreads these eight queues evenly over its masters.
     """
     if not isinstance(text := key_text(key), str):
         raise TypeError(f"key: must be a string, an int or a UUID, not {type(key).__name__}")
@@ -199,18 +231,24 @@ def keeps_result(fields: Mapping[str, Any]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Request(Generic[R]):
-    """An encoded job that is not stored yet, for `enqueue_many`, flows, schedules and `Outbox`."""
+    """A job that is built but not enqueued yet. `task.request(...)` returns it.
+
+    Pass it to `App.enqueue_many`, `Step.job`, `App.schedule` or `Outbox.insert`.
+    """
 
     kind: str
+    """The job type, which selects the task."""
     queue: str
     id: str | None
+    """The job's option `id`, or None if the id will be generated."""
     body: bytes = field(repr=False)
+    """The job as JSON, without `meta`, `idempotency_key` and `traceparent`."""
     idempotency_key: str | None
     traceparent: str | None
     keeps_result: bool
     decode_result: Decoder = field(repr=False)
     meta: dict[str, Any] = field(default_factory=dict, repr=False, hash=False)
-    """Its metadata, which `body` lacks. A hook of `App.on_enqueue` may change it."""
+    """The job's metadata. A hook of `App.on_enqueue` may change this dictionary."""
     _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)  # for an Outbox
 
 

@@ -25,28 +25,32 @@ class ScheduleOptions(TypedDict, total=False):
     """When a schedule starts its job. It needs either `cron` or `every`."""
 
     cron: str | None
-    """Such as "30 2 * * *" or "@daily"."""
+    """A cron expression, such as "30 2 * * *" or "@daily"."""
     every: float | timedelta | None
     """An interval of whole seconds."""
     zone: str | None
-    """Such as "Europe/Berlin". The default is UTC, and with Django its TIME_ZONE."""
+    """The time zone, such as "Europe/Berlin". The default is UTC, or Django's TIME_ZONE."""
     missed: Missed | None
-    """For ticks that are over 10 s late. The default is once."""
+    """Which runs to make up for if they are over 10 s late. The default is only the latest."""
     overlap: Overlap | None
-    """While the previous job has not ended. The default is allow."""
+    """What to do if the previous job has not ended. The default allows a second job."""
     expect: Expect | None
-    """How long after its tick a run must have completed, or the schedule is late."""
+    """Report the schedule as late if no run has succeeded this long after a run was due."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduleSync:
-    """What a sync has done, or would do in a dry run. The lists have names of schedules."""
+    """What `App.sync_schedules` has changed, or would change in a dry run.
+
+    All lists but `warnings` contain names of schedules.
+    """
 
     app: str
+    """The name of the App."""
     revision: str
-    """The revision that is in force after the sync."""
+    """The revision that applies after the sync."""
     outdated: bool
-    """A higher revision is in force, so nothing was changed."""
+    """True if nothing was changed, because a higher revision was synced before."""
     added: list[str]
     changed: list[str]
     removed: list[str]
@@ -54,6 +58,7 @@ class ScheduleSync:
     paused: list[str]
     """The declared schedules that an operator has paused."""
     warnings: list[str]
+    """Kelpie's warnings about the sync. They are also logged."""
 
 
 def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 While two enqueues are under way, further ones wait in a line for their queue. A thread sends all
 that wait as one request, with the idempotency key of each. That is their first try. A job that it
-has not stored goes on alone with the same key, so retries and errors are those of a single call.
+has not stored goes on alone with the same key, so it is retried and fails as in a single call.
 Only after a 429 do the jobs stay together, since more requests would make that worse.
 """
 

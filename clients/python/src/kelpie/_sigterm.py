@@ -52,7 +52,11 @@ def _has_sigterm(job: Job, error: BaseException) -> bool:
 
 
 def _names_sigterm(error: BaseException | None, depth: int = 0) -> bool:
-    """For the programs that the worker cannot tie to the job, such as those of its own threads."""
+    """Return whether the error, or one of its causes, reports a program that SIGTERM has ended.
+
+    This finds programs that the worker cannot tie to the job, such as programs that the handler's
+    own threads have started.
+    """
     if error is None or depth > _MOST_CAUSES:
         return False
     if isinstance(error, subprocess.CalledProcessError):

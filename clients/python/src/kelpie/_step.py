@@ -35,20 +35,24 @@ _KEPT_BY_FLOW = ("await", "retention")  # a task may have them for its jobs outs
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One job or a batch of jobs, for `App.start_flow`. Make it with `Step.job` or `Step.batch`.
+    """One step of a flow, for `App.start_flow`: a single job, or a batch of jobs of one task.
 
-    Both take these arguments. All but `when` are the name of a step, or several names.
+    Create it with `Step.job` or `Step.batch`, which both take the arguments below. All but `when`
+    are the name of a step, or a list of names.
 
     Args:
-        after: The earlier steps to wait for.
-        inputs: Like `after`, and the jobs can read the results of these steps.
-        when: How these steps must end. The default is "completed".
-        adds_to: The steps to which its jobs may add: its own, or batches that wait for it.
+        after: The earlier steps that must end before this step starts.
+        inputs: Like `after`, but this step's jobs can also read the results of those steps, with
+            `Job.results` or `Job.inputs`.
+        when: How the earlier steps must end for this step to run. The default is "completed". Use
+            "failed" for a fallback or an undo, and "ended" to run in either case.
+        adds_to: The steps to which this step's jobs may add jobs with `Job.add`: this step itself,
+            or batches that wait directly for it.
     """
 
     name: str
     lines: bytes = field(repr=False)
-    """Its part of a flow file, without metadata."""
+    """The step as JSON lines, in the form that is sent to Kelpie, but without metadata."""
     _job: Request[Any] | None = field(default=None, repr=False, compare=False)  # for the hooks
 
     @staticmethod
@@ -61,7 +65,10 @@ class Step:
         when: When | None = None,
         adds_to: Names = (),
     ) -> Step:
-        """Return a step with one job, such as `Step.job("scan", scan.request(17))`."""
+        """Return a step with one job, such as `Step.job("scan", scan.request(17))`.
+
+        The docstring of `Step` explains `after`, `inputs`, `when` and `adds_to`.
+        """
         check_request(request)
         fields = json.loads(request.body) | {"idempotency_key": request.idempotency_key}
         return Step(name, _definition(name, fields, when, after, inputs, adds_to), request)
@@ -78,9 +85,15 @@ class Step:
         adds_to: Names = (),
         **options: Unpack[JobOptions],
     ) -> Step:
-        """Return a step with a job for each `task.payload(...)`. All have the same options.
+        """Return a step with one job for each payload. All its jobs get the same options.
 
-        For another program, `task` is a kind, and each payload is any JSON value.
+        Example::
+
+            Step.batch("resize", resize, [resize.payload(path, 200) for path in paths])
+
+        The batch may start empty, if an earlier step fills it with `Job.add`. For jobs that another
+        program handles, `task` is their kind (job type), and each payload is any JSON value. The
+        docstring of `Step` explains `after`, `inputs`, `when` and `adds_to`.
         """
         handler = None
         if isinstance(task, Enqueuer):

@@ -90,10 +90,14 @@ def _error_classes(kind: str, given: RetryOn) -> tuple[type[BaseException], ...]
 
 
 class Enqueuer(Generic[P, R]):
-    """A task with the options of its jobs."""
+    """A task together with the options for its jobs. It enqueues jobs of that task.
+
+    Every task is an Enqueuer, and `task.options(...)` returns another Enqueuer.
+    """
 
     def __init__(self, app: App, handler: Handler, options: JobOptions) -> None:
         self.kind = handler.kind
+        """The job type, by which workers find the task."""
         self._app = app
         self._handler = handler
         self._options = options
@@ -103,7 +107,15 @@ class Enqueuer(Generic[P, R]):
         return f"<{type(self).__name__} {self.kind}>"
 
     def options(self, **options: Unpack[JobOptions]) -> Enqueuer[P, R]:
-        """Return the task with other options, as in `resize.options(delay=60).enqueue(...)`."""
+        """Return an Enqueuer of this task with other options. The task itself is unchanged.
+
+        Example::
+
+            welcome.options(delay=60, priority=9).enqueue("ada@example.com")
+
+        `JobOptions` lists the options. They override the options in `@app.task`, except that `meta`
+        is merged. `keep_result=True` works only if the task itself keeps results.
+        """
         if options.get("keep_result") and not self._handler.keeps_result:
             raise ValueError(
                 f"task {self.kind}: set keep_result in @app.task, or workers send no result"
@@ -111,12 +123,18 @@ class Enqueuer(Generic[P, R]):
         return Enqueuer(self._app, self._handler, combined(self._options, options))
 
     def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
-        """Return the payload for these arguments, for `Step.batch` and `Job.add`."""
+        """Return only the JSON payload for these arguments, without any options.
+
+        `Step.batch`, `Job.add` and `JobHandle.edit` take such a payload.
+        """
         payload = self._handler.payload(args, kwargs)
         return as_json(payload) if self._handler.many else CheckedPayload(payload)
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> Request[R]:
-        """Encode a job without sending it, for `enqueue_many`, flows, schedules and `Outbox`."""
+        """Build a job with these arguments, without sending it.
+
+        Pass the request to `App.enqueue_many`, `Step.job`, `App.schedule` or `Outbox.insert`.
+        """
         handler = self._handler
         return new_request(
             self.kind,
@@ -129,7 +147,22 @@ class Enqueuer(Generic[P, R]):
         )
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
-        """Store a job that calls the task with these arguments."""
+        """Enqueue a job that calls the task with these arguments, and return the job's handle.
+
+        The call returns when the job is stored, and a worker runs the job later. All arguments go
+        to the task, so set options with `options`.
+
+        Example::
+
+            handle = welcome.enqueue("ada@example.com")
+            welcome.options(delay=60).enqueue("bob@example.com")
+
+        Raises:
+            TypeError: An argument does not fit the task's signature or annotations.
+            Unavailable: The job was not stored. Try again later.
+            OutcomeUnknown: The job may have been stored. The error tells how to retry safely.
+            APIError: Kelpie has rejected the job, for example with JobExists.
+        """
         return self._app._enqueue(self.request(*args, **kwargs))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
@@ -137,12 +170,21 @@ class Enqueuer(Generic[P, R]):
         return await self._app._aenqueue(self.request(*args, **kwargs))
 
     def enqueue_on_commit(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Store the job if Django's transaction commits. Only for `@kelpie.django.task`."""
+        """Enqueue the job only if the current Django transaction commits.
+
+        This needs `@kelpie.django.task`, and returns no handle. Outside of a transaction the job
+        does not wait for a commit. With `"outbox": True` in the setting KELPIE, the job is written
+        to a table in the same transaction. Without that, a crash or an outage right after the
+        commit loses the job.
+        """
         self._app._enqueue_on_commit(self.request(*args, **kwargs))
 
 
 class Task(Enqueuer[P, R]):
-    """A task from `def`. A call runs the function here and now."""
+    """What `@app.task` makes of a `def`. Use `enqueue` to run it on a worker.
+
+    Calling the task directly runs the function in this process, without a job.
+    """
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         fn: Callable[P, R] = self._handler.fn
@@ -150,7 +192,10 @@ class Task(Enqueuer[P, R]):
 
 
 class AsyncTask(Enqueuer[P, R]):
-    """A task from `async def`. A call returns the coroutine of the function."""
+    """What `@app.task` makes of an `async def`. Use `enqueue` or `aenqueue` to run it on a worker.
+
+    Calling the task directly returns the function's coroutine, without a job.
+    """
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         fn: Callable[P, Coroutine[Any, Any, R]] = self._handler.fn

@@ -24,7 +24,7 @@ def is_traced() -> bool:
 
 
 def current_traceparent() -> str | None:
-    """Return the context of the current span, or else that of the current job."""
+    """Return the trace context of the current span. Without a span, use the running job's."""
     carrier: dict[str, str] = {}
     if is_traced():
         with _optional():

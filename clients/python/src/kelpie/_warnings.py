@@ -1,4 +1,8 @@
-"""Warnings that go to logs. Unlike those of the module `warnings`, they never raise an error."""
+"""Warnings that go to logs, at a limited rate.
+
+A mistake in a handler can repeat in thousands of jobs, so a process logs each topic at most once a
+minute. Unlike `warnings.warn`, these warnings can never be turned into errors.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,13 @@ _warned_at: dict[tuple[str, ...], float] = {}
 
 
 def is_paused(*topic: str) -> bool:
+    """Return whether this process has warned about the topic within the last minute."""
     last = _warned_at.get(topic)
     return last is not None and time.monotonic() - last < _PAUSE
 
 
 def take_turn(*topic: str) -> bool:
-    """Return whether this process may warn about a topic now."""
+    """Return whether this process may warn about a topic now. If so, start the topic's pause."""
     if is_paused(*topic):
         return False
     if len(_warned_at) >= _MAX_TOPICS:
@@ -32,7 +37,7 @@ def take_turn(*topic: str) -> bool:
 
 
 class Warnings:
-    """Warns once for each topic and name of an attempt."""
+    """The warnings of one attempt. Each pair of a topic and a name is given only once."""
 
     def __init__(self, job: Job) -> None:
         self._job = job
@@ -42,7 +47,11 @@ class Warnings:
         return (topic, name) in self._given
 
     def add(self, topic: str, name: str, text: str, *, each_name: bool = False) -> None:
-        """The worker's log gets one warning a minute for a topic and kind, or for `each_name`."""
+        """Write a warning to the job's own log, and to the worker's log.
+
+        The worker's log gets at most one warning a minute for each topic and kind of job. With
+        `each_name`, that limit applies to each name separately.
+        """
         job = self._job
         if self.has(topic, name):
             return

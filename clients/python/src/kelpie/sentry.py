@@ -1,4 +1,4 @@
-"""Reports failed attempts to Sentry, each with a scope of its own. It needs sentry-sdk 2."""
+"""Reports the failed attempts of jobs to Sentry. Call `install`. It needs sentry-sdk 2."""
 
 from __future__ import annotations
 
@@ -27,9 +27,16 @@ _scopes: WeakKeyDictionary[Job, tuple[sentry_sdk.Scope, sentry_sdk.Scope]] = Wea
 
 
 def install(app: App) -> None:
-    """Give each job its own user, tags and breadcrumbs, and report each attempt that fails.
+    """Report each failed attempt of the app's jobs to Sentry.
 
-    Call `sentry_sdk.init` too, before or after. A second call changes nothing.
+    Example::
+
+        sentry_sdk.init()
+        kelpie.sentry.install(app)
+
+    Each job gets its own Sentry scope, so that users, tags and breadcrumbs of different jobs do not
+    mix. A Snooze is not reported, and a RetryIn only in the job's last attempt. You can call
+    `sentry_sdk.init` before or after this function. A second call changes nothing.
     """
     if _report in app._hooks.on_error:
         return
@@ -68,7 +75,10 @@ def _report(job: Job, error: BaseException) -> None:
 
 
 def _drop_logged_failure(event: Event, hint: Hint) -> Event | None:
-    """Sentry makes an event of each logged error. That one would come first, and lack the scope."""
+    """Drop the event that Sentry makes of the worker's log line about a failed attempt.
+
+    That event would come before the event of `_report`, and would lack the job's scope.
+    """
     record = hint.get("log_record")
     if not record or (record.name, record.funcName) != ("kelpie", log_failure.__name__):
         return event

@@ -1,8 +1,9 @@
-"""Runs the jobs of an App in a test.
+"""Helpers that run the jobs of an App in a test, without a worker.
 
-`Jobs` has all rules of a node, since it starts the packaged server. `Recorder` needs no server. Its
-jobs pass the real encoding, middleware and hooks, but it does not imitate unique keys, ids,
-priorities, timeouts, schedules and the rules of groups. It records a flow, and does not run it.
+`Jobs` starts a real Kelpie server, so all of Kelpie's rules apply. `Recorder` needs no server, and
+keeps jobs in memory. Its jobs go through the real encoding, middleware and hooks, but it does not
+imitate unique keys, ids, priorities, timeouts, schedules or the rules of groups. It records flows,
+but does not run them.
 """
 
 from __future__ import annotations
@@ -33,20 +34,31 @@ __all__ = ["Jobs", "RecordedJob", "Recorder"]
 
 
 class Recorder:
-    """Within `with Recorder(app) as recorder:`, the app stores its jobs in `recorder.jobs`.
+    """An in-memory stand-in for Kelpie: it records an App's jobs, and runs them when you ask.
+
+    Example::
+
+        with Recorder(app) as recorder:
+            welcome.enqueue("ada@example.com")
+            recorder.drain()
+        assert recorder.jobs[0].state == "completed"
 
     Args:
-        twice: Run each attempt that completes again, with a higher fence and its saved values, as
-            if its result were lost. Only the second run counts. The first save of each name is lost
-            too, so the function of `once` runs twice. Jobs with one attempt run once. Ids and
-            idempotency keys refuse a second job, as on a node.
+        app: The App whose jobs are recorded within the `with` block.
+        twice: Check that tasks are idempotent. Each attempt that completes runs again, with a
+            higher `Job.fence` and its saved values, as if its result were lost. Only the second run
+            counts. The first save of each name is lost too, so the function of a `once` runs twice.
+            Jobs with one attempt run once. In this mode, ids and idempotency keys also reject a
+            second job, as on a real server.
     """
 
     def __init__(self, app: App, *, twice: bool = False) -> None:
         self.jobs: list[RecordedJob] = []
+        """All jobs that were enqueued, in order, including the jobs that have ended."""
         self.schedules: dict[str, dict[str, Any]] = {}
+        """The recorded schedules, by name."""
         self.flows: dict[str, list[dict[str, Any]]] = {}
-        """The lines of the flow file of each started flow, by its id."""
+        """For the id of each started flow, its steps and payloads as parsed JSON lines."""
         self._app = app
         self._twice = twice
         self._keys: dict[tuple[str, str], str] = {}  # the id for a queue and an idempotency key
@@ -71,9 +83,11 @@ class Recorder:
         inputs: Mapping[str, Iterable[Any]] | None = None,
         adds_to: Names = (),
     ) -> RecordedJob:
-        """Record a job of a step in the flow "test". `drain` runs it.
+        """Record one job as a step of a flow, to test that step alone. `drain` runs the job.
 
-        `inputs` has the results of each step. An exception among them stands for a failed job.
+        `inputs` maps the name of each earlier step to the results of its jobs, as in
+        `inputs={"resize": [3, 4]}`. An exception among the results stands for a failed job. The id
+        of the flow is "test".
         """
         check_request(request)
         Memory(self).enqueue(tagged(request, self._app._hooks.on_enqueue))
@@ -84,7 +98,7 @@ class Recorder:
         return job
 
     def time_out_waits(self) -> None:
-        """Let the timeout of each job pass that waits for a signal. `drain` runs these jobs."""
+        """Let each `Job.wait_for` that is waiting time out. The next `drain` runs those jobs."""
         for job in self.jobs:
             if job.waits_for:
                 deliver(job, job.waits_for, None)
@@ -92,18 +106,21 @@ class Recorder:
     def drain(
         self, *, raise_errors: bool = True, interrupt_at: int | None = None, overlap: bool = False
     ) -> None:
-        """Run all jobs of the app's tasks, and those that they enqueue, within its lifespans.
+        """Run the recorded jobs of the app's tasks, and the jobs that they enqueue.
 
-        Plain handlers run in this thread, unless the app has async middleware or error hooks.
-        Delays are skipped and retries follow at once. Jobs that are snoozed or enqueued with a
-        delay meanwhile wait for the next drain. The error of a dead job is raised.
+        The app's lifespans run around the jobs. `def` tasks run in this thread, unless the app has
+        async middleware or error hooks. Delays are skipped, and retries follow at once. But a job
+        that is snoozed or enqueued with a delay during this call waits for the next `drain`.
 
-        With `interrupt_at`, a handler ends after so many saves, as if its worker stopped. Its job
-        goes on in the next drain.
-
-        With `overlap`, a stale attempt with a lower fence runs beside each attempt. Its saves and
-        its outcome do not count. Plain handlers then run in two new threads, and async ones on one
-        event loop. Jobs with one attempt run alone. Ids and idempotency keys refuse a second job.
+        Args:
+            raise_errors: If a job fails for good, raise its error.
+            interrupt_at: End each task after this many saves, as if its worker shut down. The job
+                resumes in the next `drain`.
+            overlap: Run a stale attempt with a lower `Job.fence` beside each attempt, as can happen
+                when a job was given to another worker. The saves and the outcome of the stale
+                attempt do not count. `def` tasks then run in two new threads, and async tasks on
+                one event loop. Jobs with one attempt run alone. Ids and idempotency keys reject a
+                second job.
         """
         hooks = self._app._hooks
         with self._draining(overlap), contextlib.closing(asyncio.new_event_loop()) as loop:
@@ -122,7 +139,7 @@ class Recorder:
     async def adrain(
         self, *, raise_errors: bool = True, interrupt_at: int | None = None, overlap: bool = False
     ) -> None:
-        """Like `drain`, on the running event loop. Plain handlers run in a thread."""
+        """Like `drain`, on the running event loop. `def` tasks run in a thread."""
         with self._draining(overlap):
             async with self._app._hooks.async_lifespan():
                 for handler, jobs, stale in self._attempts(interrupt_at):

@@ -68,7 +68,7 @@ class _Attempt(Job):
 class Drain:
     def __init__(self, app: App, node: TestNode, flush: Callable[[], Awaitable[None]]) -> None:
         self.ran: list[RecordedJob] = []
-        self._open: dict[tuple[str, str], RecordedJob] = {}  # those of them that have not ended
+        self._open: dict[tuple[str, str], RecordedJob] = {}  # the unfinished jobs in `ran`
         self._app = app
         self._node = node
         self._api = LeaseAPI(node.transport, 3 * PATIENCE)

@@ -43,9 +43,16 @@ def project_app() -> App:
 
 
 class Jobs:
-    """Within `with Jobs(app) as jobs:`, the app uses an empty test server. `drain` runs its jobs.
+    """Connects an App to an empty, real Kelpie server for one test. `drain` runs its jobs.
 
-    The default app is `kelpie.django.app`. The pytest fixture `kelpie_jobs` is such an object.
+    Example::
+
+        with Jobs(app) as jobs:
+            welcome.enqueue("ada@example.com")
+            assert [job.state for job in jobs.drain()] == ["completed"]
+
+    The default app is `kelpie.django.app`. With pytest, the fixture `kelpie_jobs` provides such an
+    object. The server is the program `kelpie`, which the extra `kelpie-jobs[server]` installs.
     """
 
     def __init__(self, app: App | None = None) -> None:
@@ -99,15 +106,19 @@ class Jobs:
         return self._entered
 
     def watch_outbox(self, outbox: Outbox, query: Query) -> None:
-        """Let the rows of this table become jobs. `kelpie.django` needs no such call.
+        """Turn the rows of this outbox table into jobs, at each `pending` and `drain`.
 
-        `query(sql)` executes a statement on the connection of the test, and returns the rows of a
-        SELECT. `connection.execute` of sqlite3 or psycopg will do. It may be async.
+        `query(sql)` must execute a statement on the test's database connection, and return the rows
+        of a SELECT. `connection.execute` of sqlite3 or psycopg works, and so does an async
+        function. The outbox of `kelpie.django` is watched without this call.
         """
         self._relays.append(Relay(outbox, query))
 
     def pending(self) -> list[RecordedJob]:
-        """Return the waiting and delayed jobs, the oldest first. Outbox rows become jobs first."""
+        """Return the waiting and delayed jobs, the oldest first, without running them.
+
+        Rows of a watched outbox are turned into jobs first.
+        """
         return self._run(self._pending)
 
     async def apending(self) -> list[RecordedJob]:
@@ -115,17 +126,22 @@ class Jobs:
         return await self._pending(loop.call_here)
 
     def drain(self, *, raise_errors: bool = True, limit: int = 10_000) -> list[RecordedJob]:
-        """Run jobs, outbox rows and whole flows in this thread, and return the jobs that have run.
+        """Run the pending jobs, outbox rows and whole flows in this thread. Return the jobs that
+        ran.
 
-        Delays are skipped and retries follow at once. Jobs that a handler snoozes or enqueues with
-        a delay wait for the next drain. At the end, the error of the first dead job is raised.
-        After `limit` attempts it raises KelpieError.
+        Delays are skipped, and retries follow at once. But a job that a task snoozes or enqueues
+        with a delay waits for the next `drain`.
+
+        Args:
+            raise_errors: At the end, raise the error of the first job that has failed for good.
+            limit: Raise KelpieError after this many attempts, so that an endless chain of jobs
+                ends.
         """
         with self._app._hooks.lifespan():
             return self._run(lambda call: self._drain(call, call, raise_errors, limit))
 
     async def adrain(self, *, raise_errors: bool = True, limit: int = 10_000) -> list[RecordedJob]:
-        """Like `drain`, on the running event loop. Plain handlers run in a thread."""
+        """Like `drain`, on the running event loop. `def` tasks run in a thread."""
         with self._app._hooks.lifespan():
             return await self._drain(self._in_thread, loop.call_here, raise_errors, limit)
 

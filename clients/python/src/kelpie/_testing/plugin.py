@@ -12,7 +12,7 @@ from .jobs import Jobs, project_app
 
 @pytest.fixture
 def kelpie_app() -> App:
-    """The App of `kelpie_jobs`. Define this fixture yourself, unless you use kelpie.django."""
+    """The App that `kelpie_jobs` uses. Override this fixture, unless you use kelpie.django."""
     return project_app()
 
 

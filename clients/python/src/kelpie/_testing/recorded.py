@@ -10,37 +10,48 @@ from .._client import Record
 
 @dataclass
 class RecordedJob:
+    """A job in a test, with what it was enqueued with and what its task has done so far."""
+
     id: str
     kind: str
+    """The job type. By default it is the name of the task's function."""
     queue: str
     payload: Any
-    """The parsed JSON."""
+    """The job's arguments, as parsed JSON."""
     options: dict[str, Any]
-    """The other fields as a node would get them, such as {"delay": "60000ms", "group": "a"}."""
+    """The other options in the form of the HTTP API, such as {"delay": "60000ms", "group": "a"}."""
     traceparent: str | None = None
     state: str = "waiting"
-    """waiting, delayed, completed, dead or cancelled."""
+    """One of waiting, delayed, completed, dead (failed for good) and cancelled."""
     result: Any = None
     errors: list[BaseException] = field(default_factory=list)
+    """The exception of each failed attempt, the oldest first."""
     progress: tuple[float, str] | None = None
+    """The percent and the text of the last call of `Job.progress`."""
     log: list[str] = field(default_factory=list)
+    """The lines from `Job.log`."""
     hold: float = 0
-    """For how many seconds its last attempt has held its group. No job waits for that."""
+    """The seconds that the last attempt passed to `Job.hold_group`.
+
+    No job really waits for them.
+    """
     step: str | None = None
+    """The name of the job's step, if the job belongs to a flow."""
     inputs: dict[str, list[Record]] = field(default_factory=dict, repr=False)
     adds_to: list[str] = field(default_factory=list)
     added: list[tuple[str, Any]] = field(default_factory=list)
-    """The step and the payload of each job that its completing attempt has added."""
+    """The step and the payload of each `Job.add` in the attempt that completed."""
     saved: dict[str, Any] = field(default_factory=dict)
-    """Its values as parsed JSON. Set some before a drain to test how it resumes."""
+    """The job's saved values, as parsed JSON. Set some before a drain to test how a job resumes."""
     signals: dict[str, Any] = field(default_factory=dict)
-    """None stands for a wait that has timed out."""
+    """The signals that the job has received, by name. None stands for a wait that has timed out."""
     waits_for: str | None = None
     """The name of the signal that the delayed job waits for."""
     interruptions: int = 0
+    """How often a run of the job has ended early to resume later, as with `interrupt_at`."""
     meta: dict[str, str] = field(default_factory=dict)
     output: str = ""
-    """What its last attempt has written."""
+    """The text that the last attempt has written with `Job.write`."""
     _output_fence = 0
     _errors_before_retry = 0
     _old_queues = tuple[str, ...]()

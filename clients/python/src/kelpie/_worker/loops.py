@@ -125,8 +125,8 @@ class Loops:
             if jobs:
                 self._ledger.add(jobs, now, room.free)
                 ahead = self._ahead
-            # A poll without a free slot pays off only while the nodes give jobs ahead. Some queues
-            # never do, so they need a free slot now and then.
+            # A poll without a free slot pays off only while the nodes let the worker prefetch. Some
+            # queues never allow that, so they need a poll with a free slot now and then.
             asked_free_at = now if room.free else asked_free_at
             is_fair = len(self._request["queues"]) == 1 or now - asked_free_at < _FREE_SLOT_EVERY
             only_ahead = len(jobs) > room.free and is_fair
@@ -201,7 +201,8 @@ class Loops:
         if any(lease.has_log for lease in leases):
             with self._logs_in_flight:
                 self._send_heartbeats([lease for lease in leases if lease.log])
-        # Each call puts its released jobs before those of earlier calls, so the newest go first.
+        # A node puts released jobs in front of the jobs that earlier calls have released. So the
+        # newest jobs are sent first, which keeps the order of the queue.
         released = [lease for lease in reversed(leases) if lease.settlement in _RELEASES]
         leases = [lease for lease in leases if lease.settlement not in _RELEASES] + released
         by_call: dict[str, list[Lease]] = {}

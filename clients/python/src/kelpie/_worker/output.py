@@ -1,6 +1,6 @@
 """Sends the output of the jobs of a child. One thread serves all of them.
 
-The rules are those of docs/reference/output-rules.md. The thread calls the nodes itself, so that
+docs/reference/output-rules.md describes the rules. The thread calls the nodes itself, so that
 the parent never holds the text.
 """
 

@@ -49,7 +49,8 @@ Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 
 AHEAD_TIME = 0.02  # seconds of work that a child holds beyond its slots, if polls are quick
 MAX_AHEAD = 200
-UNKNOWN_TIME = 0.1  # of a handler; so about a dozen short jobs must end before a worker asks ahead
+# The assumed seconds of a handler. So about a dozen short jobs must end before a worker prefetches.
+UNKNOWN_TIME = 0.1
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 # Applications rarely use these two. Windows has neither.

@@ -1,4 +1,4 @@
-"""Keeps the worker's use of multiprocessing apart from that of the app.
+"""Keeps the worker and the app from disturbing each other's use of multiprocessing.
 
 multiprocessing has no public way to change its default method, or to prepare each new process.
 """

@@ -118,4 +118,4 @@ def _is_text(value: Any) -> bool:
 
 text_checks.append(_is_text)
 app: App = _new_app()
-"""The App of the project, made from the setting KELPIE."""
+"""The project's `kelpie.App`, configured by the Django setting KELPIE."""

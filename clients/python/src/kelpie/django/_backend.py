@@ -33,7 +33,14 @@ _WITHOUT_OWN_ID = {"id", "idempotency_key", "unique", "wait_replicas"}
 
 
 class Backend(BaseTaskBackend):
-    """For the setting TASKS. Its OPTIONS are the options of all its jobs."""
+    """A backend for Django's own task framework, `django.tasks`, in Django 6 and later.
+
+    Example::
+
+        TASKS = {"default": {"BACKEND": "kelpie.django.Backend", "OPTIONS": {"max_attempts": 5}}}
+
+    OPTIONS takes the names in `kelpie.JobOptions`, and applies to all jobs of the backend.
+    """
 
     supports_async_task = True
     supports_defer = True
@@ -41,6 +48,7 @@ class Backend(BaseTaskBackend):
     supports_priority = True
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
+        """Enqueue a job for a Django task. With the outbox, it joins the current transaction."""
         self.validate_task(task)  # type: ignore[no-untyped-call, unused-ignore]
         at = task.run_after
         if at and timezone.is_naive(at):
@@ -49,7 +57,8 @@ class Backend(BaseTaskBackend):
         payload = normalize_json({"args": args, "kwargs": kwargs})
         settings = config()
         if not settings.outbox and _WITHOUT_OWN_ID.isdisjoint(self.options):
-            options["id"] = new_id()  # it has the time for enqueued_at, like that of a row
+            # Like the id of an outbox row, this id contains the time for `enqueued_at`.
+            options["id"] = new_id()
         request = self._declare(task).options(**options).request(**payload)
         id = _outbox.insert(settings, request) if settings.outbox else app._enqueue(request).id
         result = _results.of_new_job(task, id, payload)
@@ -57,6 +66,10 @@ class Backend(BaseTaskBackend):
         return result
 
     def get_result(self, result_id: str) -> TaskResult:
+        """Return the current state of an enqueued task, or raise TaskResultDoesNotExist.
+
+        The token needs the role `read`. By default, results are kept for an hour.
+        """
         if not (job := _results.read_job(result_id)):
             raise TaskResultDoesNotExist(result_id)
         try:
@@ -68,6 +81,7 @@ class Backend(BaseTaskBackend):
         return _results.of_job(task.using(backend=self.alias, queue_name=job["queue"]), job)
 
     def check(self, **_: Any) -> list[checks.CheckMessage]:
+        """Report mistakes in the backend's settings to `manage.py check`."""
         faults = []
         if not apps.is_installed("kelpie.django"):
             faults.append('needs "kelpie.django" in INSTALLED_APPS')
@@ -165,7 +179,10 @@ def _backends() -> list[Backend]:
 
 
 def declare_tasks() -> None:
-    """Give the app all imported tasks. `using` can send those of other backends here too."""
+    """Declare all imported Django tasks in the app.
+
+    That includes the tasks of other backends, because `using` can send them to Kelpie too.
+    """
     if not (backends := _backends()):
         return
     for task in _imported_tasks():
