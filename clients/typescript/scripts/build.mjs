@@ -35,7 +35,7 @@ if (warnings.length > 0) process.exit(1); // such as for import.meta
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs", "sideEffects": false }\n');
 
 // Both builds have the same declarations, or a Kelpie of one would not fit a Worker of the other.
-// An ES module can import those of CommonJS with any compiler, but not the other way round.
+// An ES module can import CommonJS declarations with any compiler, but not the other way round.
 for (const file of files.filter((name) => name.endsWith(".d.ts"))) {
   renameSync(`dist/${file}`, `dist/cjs/${file}`);
   const target = relative(dirname(file), `cjs/${file.replace(/\.d\.ts$/, ".js")}`).replaceAll(sep, "/");

@@ -17,27 +17,37 @@ import type { Step } from "./step.js";
 import { type ScheduleDefinition, type ScheduleSync, type SyncOptions, syncSchedules } from "./sync.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 
+/** The options of `new Kelpie()`. */
 export interface KelpieOptions extends ConnectionOptions {
-  /** How long a call is repeated while no node answers. Default 10 s. */
+  /** How long the client keeps retrying a call while no server accepts it. Default 10 s. */
   retryFor?: Duration | undefined;
-  /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
+  /**
+   * Returns the caller's W3C trace context, which is sent with requests so that jobs continue the trace. By
+   * default, a call from inside a handler uses the trace context of the running job.
+   */
   traceparent?: (() => string | undefined) | undefined;
-  /** Sends each call with this function, which ignores `ca`, `cert` and `proxy`. Workers do not use it. */
+  /** A custom `fetch` for all requests. `ca`, `cert` and `proxy` do not apply to it, and workers do not use it. */
   fetch?: typeof fetch | undefined;
 }
 
 /** Options of an enqueue that are not stored with the job. */
 export interface CallOptions {
-  /** A repeat with this key stores nothing. Default: a random one. */
+  /**
+   * Deduplicates the call: if you repeat it with the same key, no second job is stored. Use a new key for each job
+   * or list of jobs. Default: a random key, which makes the client's own retries safe.
+   */
   idempotencyKey?: string | undefined;
   /** The W3C trace context that the job continues. */
   traceparent?: string | undefined;
+  /** Aborts the call. The job may be stored all the same. */
   signal?: AbortSignal | undefined;
 }
 
+/** The options of `Kelpie.request`. */
 export interface RequestOptions {
-  /** How long a node may take to answer. Default: `requestTimeout`. */
+  /** How long a server may take to answer. Default: the client's `requestTimeout`. */
   timeout?: Duration | undefined;
+  /** Aborts the request. */
   signal?: AbortSignal | undefined;
 }
 
@@ -55,7 +65,17 @@ const optionNames: Record<keyof KelpieOptions, true> = {
   fetch: true,
 };
 
-/** A client of the nodes. It connects at its first call, and needs no closing. */
+/**
+ * A client that enqueues jobs and manages queues, workflows and schedules through the HTTP API of your Kelpie
+ * servers ("nodes"). Create one for the whole process. It connects at its first call, fails over between the
+ * servers, and does not need to be closed.
+ *
+ * @example
+ * ```ts
+ * const kelpie = new Kelpie({ url: "http://10.0.0.1:9746,http://10.0.0.2:9746" });
+ * await kelpie.enqueue(welcome, { email: "ada@example.org" });
+ * ```
+ */
 export class Kelpie {
   readonly #hooks = new Hooks();
   readonly #connection: Connection;
@@ -63,6 +83,10 @@ export class Kelpie {
   readonly #sharing: Sharing;
   readonly #traceparent: KelpieOptions["traceparent"];
 
+  /**
+   * Creates a client without connecting. `url` and `token` default to KELPIE_API and KELPIE_TOKEN.
+   * @throws TypeError if an option is unknown or invalid
+   */
   constructor(options: KelpieOptions = {}) {
     checkNames(options, optionNames);
     const connection = connectionOf(options);
@@ -73,20 +97,35 @@ export class Kelpie {
     this.#traceparent = options.traceparent;
   }
 
-  /** Adds a hook that sets metadata. It runs for each enqueued job and each step of a flow, but not for schedules. */
+  /**
+   * Adds a hook that can set metadata, such as a request id, before a job is sent. The hook runs for each enqueued
+   * job and each step of a flow, but not for schedules.
+   */
   onEnqueue(hook: EnqueueHook): this {
     this.#hooks.add(hook);
     return this;
   }
 
   /**
-   * Stores a job. Give its definition, or the kind of another program.
-   * @throws Unavailable if the job is not stored, OutcomeUnknown if it may be, an ApiError if a node refuses it
+   * Enqueues a job, and returns its handle once the job is stored. The options override the defaults of the
+   * definition.
+   * @throws Unavailable if the job was not stored, OutcomeUnknown if it may have been stored, or an ApiError if a
+   * server rejects it
+   * @example
+   * ```ts
+   * await kelpie.enqueue(welcome, { email: "ada@example.org" }, { delay: "10m" });
+   * ```
    */
   enqueue<Input, Result>(
     job: JobDefinition<Input, Result, unknown>,
     ...args: Arguments<NoInfer<Input>, Overrides & CallOptions>
   ): Promise<JobHandle<Result>>;
+  /**
+   * Enqueues a job by the name of its kind, for example for a worker in another language. The data is not
+   * validated.
+   * @throws Unavailable if the job was not stored, OutcomeUnknown if it may have been stored, or an ApiError if a
+   * server rejects it
+   */
   enqueue<Result = unknown>(
     kind: string,
     data?: unknown,
@@ -106,9 +145,14 @@ export class Kelpie {
   }
 
   /**
-   * Stores any number of jobs, and returns their handles in the same order. A job that fails affects
-   * only the later jobs of its strict group, which fail too.
-   * @throws EnqueueManyError with the outcome of each job
+   * Enqueues any number of jobs in bulk, and returns their handles in the same order. The call is not atomic: if a
+   * job is rejected, the others are still stored. Only later jobs of the same strictly ordered group fail with it.
+   * @throws EnqueueManyError if any job fails. It contains the handle or the error of each job
+   * @example
+   * ```ts
+   * const emails = ["ada@example.org", "bob@example.org"];
+   * await kelpie.enqueueMany(emails.map((email) => welcome.request({ email })));
+   * ```
    */
   enqueueMany<Result = unknown>(
     jobs: Iterable<JobRequest<Result>>,
@@ -119,32 +163,44 @@ export class Kelpie {
     return enqueueAll(this.#api, jobs, this.#envelope(options), this.#hooks);
   }
 
-  /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
+  /**
+   * Returns a handle for an existing job, given its id and either its definition or the name of its queue. It sends
+   * no request, so it does not check that the job exists.
+   */
   job<Result = unknown>(queue: Definition<Result> | string, id: string): JobHandle<Result> {
     if (typeof queue === "string") return new JobHandle(this.#api, queue, id);
     return new JobHandle(this.#api, queueOf(queue.options), id, { definition: queue });
   }
 
-  /** Returns the handle of a queue, by its name or a definition. It does no I/O. */
+  /** Returns a handle for a queue, given its name or a job definition that uses it. It sends no request. */
   queue(queue: Definition | string): QueueHandle {
     return new QueueHandle(this.#api, typeof queue === "object" ? queueOf(queue.options) : queue);
   }
 
   /**
-   * Starts a flow. If a step is wrong, nothing starts.
-   * @throws FlowExists, and the errors of `enqueue`
+   * Starts a flow: a workflow whose steps run jobs after the steps that they depend on. A step can depend only on
+   * steps before it in the list. If any step is invalid, nothing starts.
+   * @throws FlowExists if the id is taken, and the errors of `enqueue`
+   * @example
+   * ```ts
+   * const flow = await kelpie.startFlow([
+   *   Step.batch("resize", resize, [{ file: "cat.jpg" }, { file: "dog.jpg" }]),
+   *   Step.job("notify", welcome.request({ email: "ada@example.org" }), { after: "resize" }),
+   * ]);
+   * console.log((await flow.wait()).state);
+   * ```
    */
   async startFlow(steps: Iterable<Step>, options: FlowOptions = {}): Promise<FlowHandle> {
     checkNames(options, { id: true, retention: true, traceparent: true, signal: true });
     return startFlow(this.#api, steps, options, this.#trace(options.traceparent), this.#hooks);
   }
 
-  /** Returns the handle of a started flow. It does no I/O. */
+  /** Returns a handle for an existing flow. It sends no request, so it does not check that the flow exists. */
   flow(id: string): FlowHandle {
     return new FlowHandle(this.#api, id);
   }
 
-  /** Yields all flows or those in one state, newest first. They are read in pages. */
+  /** Iterates over all flows, or over the flows in one state, newest first. It fetches them page by page. */
   flows(
     options: { state?: FlowState | undefined; signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<FlowInfo, void> {
@@ -152,12 +208,18 @@ export class Kelpie {
     return listFlows(this.#api, options.state, options.signal);
   }
 
-  /** Sets the schedules of an app and removes its other ones, all or nothing. */
+  /**
+   * Atomically replaces all schedules of an application with this list from `defineSchedule`. `app` is a name that
+   * you choose. Schedules that were synced under that name before and are missing from the list are removed.
+   */
   syncSchedules(app: string, schedules: Iterable<ScheduleDefinition>, options: SyncOptions): Promise<ScheduleSync> {
     return syncSchedules(this.#api, app, schedules, options);
   }
 
-  /** Creates or replaces a schedule. A repeat changes nothing. For schedules in the code, see `syncSchedules`. */
+  /**
+   * Creates or replaces a schedule, which enqueues the job at the times of a cron expression. Repeating the call
+   * changes nothing. For schedules that are declared in your code, use `syncSchedules`.
+   */
   async setSchedule(name: string, cron: string, job: JobRequest, options: ScheduleOptions = {}): Promise<Schedule> {
     const body = await encodeSchedule(cron, job, options);
     const path = `/v1/schedules/${segment("name", name)}`;
@@ -165,7 +227,7 @@ export class Kelpie {
     return this.#api.nodes.repeat(call, this.#api.retryFor) as Promise<Schedule>;
   }
 
-  /** Removes a schedule if it exists. Its jobs stay. */
+  /** Removes a schedule if it exists. Jobs that the schedule has already enqueued are not removed. */
   async removeSchedule(name: string): Promise<void> {
     try {
       await this.#call("DELETE", `/v1/schedules/${segment("name", name)}`);
@@ -174,13 +236,14 @@ export class Kelpie {
     }
   }
 
+  /** Lists all schedules. */
   async schedules(): Promise<Schedule[]> {
     return (await this.#call<{ schedules: Schedule[] }>("GET", "/v1/schedules")).schedules;
   }
 
   /**
-   * Calls any route of the API, such as `request("GET", "/v1/queues")`, and returns the answer. A POST
-   * is repeated only if it has certainly not taken effect.
+   * Calls any route of the HTTP API, such as `request("GET", "/v1/queues")`, and returns the parsed response.
+   * `body` is sent as JSON. A POST is retried only if it has certainly not taken effect.
    */
   async request<T = unknown>(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<T> {
     if (!/^\/[!-~]*$/.test(path)) throw new TypeError(`path ${path}: must be percent-encoded and begin with /`);

@@ -2,25 +2,30 @@ import { authoritiesOf } from "./authorities.js";
 import { type Duration, millis } from "./duration.js";
 import type { Connection } from "./nodes.js";
 
+/** How the client reaches the Kelpie servers. */
 export interface ConnectionOptions {
-  /** The addresses of nodes, as a list or between commas. Default: KELPIE_API, or http://127.0.0.1:9746. */
+  /**
+   * The URLs of the servers, as an array or separated by commas. Default: the environment variable KELPIE_API, or
+   * http://127.0.0.1:9746.
+   */
   url?: string | readonly string[] | undefined;
-  /** Default: KELPIE_TOKEN. */
+  /** The access token. Default: the environment variable KELPIE_TOKEN. */
   token?: string | undefined;
   /**
-   * The certificates of private CAs, as PEM or as base64. They replace the usual authorities. Default: KELPIE_CA,
-   * which is such a text or the name of a file. That file is read again after a certificate that it cannot verify.
+   * The certificates of private CAs, as PEM or base64. They replace the CAs that are trusted by default. Default:
+   * the environment variable KELPIE_CA, which contains such a text or the path of a file. The client reads that
+   * file again when it cannot verify a server's certificate.
    */
   ca?: string | Uint8Array | undefined;
-  /** A client certificate as PEM, for a gateway that demands one. It needs `key`. */
+  /** A client certificate as PEM, for a gateway that requires mutual TLS. Set `key` too. */
   cert?: string | Uint8Array | undefined;
   /** The private key of `cert` as PEM, without a passphrase. */
   key?: string | Uint8Array | undefined;
   /** A forward proxy, such as http://user:password@proxy:3128. Default: none. HTTP_PROXY is not read. */
   proxy?: string | undefined;
-  /** More headers for each request, such as the key of a gateway. */
+  /** Extra headers for each request, such as the API key of a gateway. */
   headers?: Readonly<Record<string, string>> | undefined;
-  /** How long a node may take to answer. Default 3 s. */
+  /** How long a server may take to answer before the client tries the next server. Default 3 s. */
   requestTimeout?: Duration | undefined;
 }
 

@@ -4,7 +4,7 @@ import { metaFirst } from "./meta.js";
 import { checkNames, type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
 import { checkData } from "./values.js";
 
-/** The part of Standard Schema that Kelpie uses. Zod, Valibot and ArkType have it. */
+/** A validation schema that implements Standard Schema, as the schemas of Zod, Valibot and ArkType do. */
 export interface StandardSchema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly validate: (value: unknown) => Validated<Output> | Promise<Validated<Output>>;
@@ -25,44 +25,67 @@ export type Arguments<Input, Options> = undefined extends Input
   ? [data?: Input, options?: Options]
   : [data: Input, options?: Options];
 
-/** Workers send a result only if the definition keeps it, so a single call cannot ask for one. */
+/**
+ * The options that a single enqueue can override. `keepResult` is not among them, because a worker sends a result
+ * only if its definition keeps it.
+ */
 export type Overrides = Omit<JobOptions, "keepResult">;
 
-/** One job with its data, for `enqueueMany`, flows, schedules and `Outbox`. For a foreign kind, write it out. */
+/**
+ * A job that is not enqueued yet, for `enqueueMany`, flows, schedules and `Outbox`. Create it with
+ * `definition.request(data)`. For a kind without a definition, write `{ kind, data, options }`.
+ */
 export interface JobRequest<Result = unknown> {
+  /** The name of the job type, which selects the handler. */
   readonly kind: string;
+  /** The payload, which is sent as JSON. */
   readonly data?: unknown;
+  /** The job's options. `request()` has merged the definition's defaults into them. */
   readonly options?: JobOptions | undefined;
+  /** The definition whose schema validates `data`. `request()` sets it. */
   readonly definition?: Definition<Result> | undefined;
-  /** Keeps a definition from passing for a request. */
+  /** Never set. It makes the compiler reject a definition where a request is expected. */
   readonly request?: never;
 }
 
-/** A JobDefinition with any input. */
+/** A JobDefinition with any input type. */
 export interface Definition<Result = unknown, Data = unknown> {
+  /** The name of the job type. */
   readonly kind: string;
+  /** The default options of the jobs. */
   readonly options: JobOptions;
+  /** The schema that validates the payload, if any. */
   readonly schema: StandardSchema<unknown, Data> | undefined;
+  /** True if `keepResult` or `retention` makes workers store the handler's result. */
   readonly keepsResult: boolean;
-  /** Only for the type checker. */
+  /** Carries the types for the compiler. It does not exist at run time. */
   readonly types?: (input: never) => [Data, Result];
 }
 
-/** A kind of job. Producers send an Input, and the handler gets Data: they differ if a schema converts. */
+/**
+ * A job type ("kind") with its default options, as `defineJob` returns it. Producers enqueue an `Input`, and the
+ * handler receives `Data` and returns a `Result`. `Input` and `Data` differ only if a schema transforms the
+ * payload.
+ */
 export class JobDefinition<Input, Result = unknown, Data = Input> implements Definition<Result, Data> {
+  /** Carries the types for the compiler. It does not exist at run time. */
   declare readonly types?: (input: Input) => [Data, Result];
+  /** True if `keepResult` or `retention` makes workers store the handler's result. */
   readonly keepsResult: boolean;
 
   constructor(
+    /** The name of the job type, which selects the handler. */
     readonly kind: string,
+    /** The default options of the jobs. */
     readonly options: JobOptions,
+    /** The schema that validates the payload, if any. */
     readonly schema: StandardSchema<unknown, Data> | undefined,
   ) {
     jobFields(options); // a mistake shows where the job is defined
     this.keepsResult = keepsResult(options);
   }
 
-  /** Describes one job. It stores nothing. */
+  /** Describes one job for `enqueueMany`, a flow, a schedule or an Outbox. It does not enqueue the job. */
   request(...args: Arguments<Input, Overrides>): JobRequest<Result>;
   request(data?: Input, options: JobOptions = {}): JobRequest<Result> {
     if (options.keepResult && !this.keepsResult) throw new TypeError(`keepResult: set it in defineJob("${this.kind}")`);
@@ -73,15 +96,27 @@ export class JobDefinition<Input, Result = unknown, Data = Input> implements Def
 brand({ JobDefinition });
 
 /**
- * Defines a kind of job, with the defaults of its options. Producers and workers share the definition.
+ * Defines a job type ("kind") and its default options. Share the definition between producers and workers. The
+ * `schema` supplies the type of the payload, and validates the payload at the enqueue and again in the worker.
  *
- *     const resize = defineJob<{ file: string }, string>("image.resize", { keepResult: true });
- *     const greet = defineJob("greet", { schema: z.object({ name: z.string() }) });
+ * @example
+ * ```ts
+ * const greet = defineJob("greet", { schema: z.object({ name: z.string() }), maxAttempts: 5 });
+ * ```
  */
 export function defineJob<Input, Result = unknown, Data = Input>(
   kind: string,
   options: JobOptions & { schema: StandardSchema<Input, Data> },
 ): JobDefinition<Input, Result, Data>;
+/**
+ * Defines a job type ("kind") and its default options. Share the definition between producers and workers. The type
+ * arguments are the types of the payload and of the result.
+ *
+ * @example
+ * ```ts
+ * const resize = defineJob<{ file: string }, string>("image.resize", { queue: "images", keepResult: true });
+ * ```
+ */
 export function defineJob<Input = undefined, Result = unknown>(
   kind: string,
   options?: JobOptions,

@@ -1,4 +1,4 @@
-/** Milliseconds, or a text such as "250ms", "90s", "1h30m" or "2d". */
+/** A number of milliseconds, or a string such as "250ms", "90s", "1h30m" or "2d". */
 export type Duration = number | string;
 
 const units: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };

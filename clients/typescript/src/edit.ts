@@ -5,19 +5,24 @@ import { parseJson, toJson } from "./json.js";
 import { checkNames } from "./options.js";
 import { checkData } from "./values.js";
 
-/** What is left out stays as it is. */
+/** The changes for `JobHandle.edit` and `JobHandle.copy`. Fields that you omit keep their values. */
 export interface JobChanges<Result = unknown> {
-  /** The new payload. The schema of the definition checks it, if the handle or `kind` has one. */
+  /**
+   * The new payload. If `kind` is a definition, its schema validates the payload. Without `kind`, the schema of the
+   * handle's definition does, if there is one.
+   */
   data?: unknown;
-  /** The new kind. A definition does not change the queue or the options. */
+  /** The new job type, as a definition or a name. The definition's queue and options are not applied. */
   kind?: Definition<Result> | string | undefined;
-  /** 0 to 9. */
+  /** The new priority, from 0 to 9. Jobs with a higher priority run first. */
   priority?: number | undefined;
+  /** The name of the new queue. */
   queue?: string | undefined;
+  /** Aborts the call. */
   signal?: AbortSignal | undefined;
 }
 
-/** @internal Returns the body of the call. The definition is that of the job after the change. */
+/** @internal Returns the request body. `definition` describes the kind that the job has after the change. */
 export async function encodeChanges(changes: JobChanges, definition: Definition | undefined): Promise<string> {
   checkNames(changes, { data: true, kind: true, priority: true, queue: true, signal: true });
   const { data, kind, priority, queue } = changes;

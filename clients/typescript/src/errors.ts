@@ -1,12 +1,12 @@
 import { brand } from "./brand.js";
 import type { JobHandle } from "./handle.js";
 
-/** The base of the errors of this package. A wrong argument throws a TypeError instead. */
+/** The base class of the errors that this package throws. An invalid argument throws a TypeError instead. */
 export class KelpieError extends Error {
   override name = "KelpieError";
 }
 
-/** The body of a refusal (RFC 9457). */
+/** The body of an error response (RFC 9457). ApiError describes the fields. */
 export interface Problem {
   status: number;
   type: string;
@@ -17,16 +17,18 @@ export interface Problem {
   id?: string;
 }
 
-/** A node has refused the call. */
+/** A server has rejected the call. Common cases have subclasses, such as Unauthorized and BadInput. */
 export class ApiError extends KelpieError {
   override name = "ApiError";
+  /** The HTTP status code. */
   readonly status: number;
-  /** Such as "/problems/wrong-state". */
+  /** Identifies the problem for programs, such as "/problems/wrong-state". */
   readonly type: string;
+  /** The server's explanation, for people. */
   readonly detail: string;
-  /** The wrong fields. */
+  /** The location and the error message of each invalid field of the request. */
   readonly errors: { location: string; message: string }[];
-  /** The state of the job, after a conflict. */
+  /** The job's state, if the call conflicts with that state (status 409). */
   readonly state: string | undefined;
   /** @internal */
   readonly id: string | undefined;
@@ -47,17 +49,18 @@ export class Unauthorized extends ApiError {
   override name = "Unauthorized";
 }
 
-/** 403: the token lacks a role or a queue. */
+/** 403: the token lacks a role that the call needs, or has no access to the queue. */
 export class Forbidden extends ApiError {
   override name = "Forbidden";
 }
 
 /**
- * 409: another job has this id. That job is open, dead or kept, or has completed in the last 10 minutes. If it was
- * cancelled or removed, the error is a plain ApiError with the status 409: no job does the work.
+ * 409: another job has this id. That job is unfinished, dead (failed for good) or still kept, or has completed in
+ * the last 10 minutes. If that job was cancelled or removed, you get a plain ApiError with the status 409 instead,
+ * because then no job does the work.
  *
- * To drop duplicates without an error, use `unique`. Its key is free when the job ends, so add `uniqueFor` if a
- * duplicate can come later.
+ * To drop duplicates without an error, use `unique`. Its key is released when the job ends, so add `uniqueFor` if a
+ * duplicate can arrive later.
  */
 export class JobExists extends ApiError {
   override name = "JobExists";
@@ -78,7 +81,7 @@ export class TooLarge extends ApiError {
   override name = "TooLarge";
 }
 
-/** 422: the request is wrong. */
+/** 422: the request is invalid. See `detail` and `errors`. */
 export class BadInput extends ApiError {
   override name = "BadInput";
 }
@@ -95,36 +98,43 @@ export function errorOf(problem: Problem, message?: string): ApiError {
   return new Class(problem, message);
 }
 
-/** No node has taken the call. Nothing was changed. */
+/** No server accepted the call, for example because Redis is down. Nothing was changed, so you can try again. */
 export class Unavailable extends KelpieError {
   override name = "Unavailable";
 }
 
-/** The queue is at its capacity. The job was not stored. */
+/** The job was not stored, because its queue has reached its capacity. */
 export class QueueFull extends Unavailable {
   override name = "QueueFull";
 }
 
-/** The call may have taken effect. Repeat an enqueue with `key` as its `idempotencyKey`, or a start as its `id`. */
+/**
+ * The call may or may not have taken effect, for example because its response was lost. To repeat it without
+ * creating a duplicate, pass `key` as the `idempotencyKey` of an enqueue, or as the `id` of `startFlow`.
+ */
 export class OutcomeUnknown extends KelpieError {
   override name = "OutcomeUnknown";
 
   constructor(
     message: string,
+    /** The idempotency key of the enqueue, or the id of the flow. Other calls have none. */
     readonly key?: string,
   ) {
     super(message);
   }
 }
 
-/** Some of many jobs were not stored. */
+/** `enqueueMany` has failed for at least one job. The other jobs are stored: see `outcomes`. */
 export class EnqueueManyError extends KelpieError {
   override name = "EnqueueManyError";
 
   constructor(
     /** The handle or the error of each job, in the order of the call. */
     readonly outcomes: (JobHandle | Error)[],
-    /** Send all jobs again with this `idempotencyKey`, or only the failed ones without it. */
+    /**
+     * The call's idempotency key. Either repeat the whole call with this `idempotencyKey`, or send only the failed
+     * jobs without it.
+     */
     readonly key: string,
   ) {
     const errors = outcomes.filter((outcome) => outcome instanceof Error);
@@ -132,15 +142,15 @@ export class EnqueueManyError extends KelpieError {
   }
 }
 
-/** The job has failed for good. */
+/** The awaited job has failed for good: it has used all its attempts, or its error allowed no retry. */
 export class JobDead extends KelpieError {
   override name = "JobDead";
 
   constructor(
     id: string,
-    /** Such as "error", "timeout" or "stalled". */
+    /** Why the job failed, such as "error", "timeout" or "stalled" (the process that ran it died). */
     readonly reason: string | undefined,
-    /** The error of its last attempt. It needs a token with the role read. */
+    /** The error of the last attempt. It is undefined unless the token has the role `read`. */
     readonly lastError: string | undefined,
   ) {
     super(`job ${id} is dead: ${lastError ?? reason}`);
@@ -152,17 +162,17 @@ export class JobCancelled extends KelpieError {
   override name = "JobCancelled";
 }
 
-/** The job is unknown: it was removed, is no longer kept, or never existed. */
+/** The job does not exist: it was removed, was deleted after its end, or never existed. */
 export class JobGone extends KelpieError {
   override name = "JobGone";
 }
 
-/** The job keeps no result to wait for. */
+/** The job stores no result to wait for. Set `keepResult` in its definition. */
 export class ResultNotKept extends KelpieError {
   override name = "ResultNotKept";
 }
 
-/** The job or flow has not ended in time. It goes on. */
+/** The `timeout` of a wait has passed before the job or flow ended. The job or flow itself continues. */
 export class TimeoutError extends KelpieError {
   override name = "TimeoutError";
 }

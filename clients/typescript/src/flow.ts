@@ -6,73 +6,113 @@ import type { Hooks } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { flowFile, type Step } from "./step.js";
 
+/** The state of a flow (a workflow of jobs). A flow is "running" until none of its steps can run any more. */
 export type FlowState = "running" | "completed" | "failed" | "cancelled";
 
+/** The options of `Kelpie.startFlow`. */
 export interface FlowOptions {
-  /** A second flow with this id is refused until the first one is deleted. Default: a random one. */
+  /** Your own id for the flow. A second flow with this id is rejected until the first is deleted. Default: random. */
   id?: string | undefined;
-  /** How long the flow is kept after its end. Default 1 hour. */
+  /** How long the flow is kept after it ends. Default 1 hour. A failed flow is kept for at least 7 days. */
   retention?: Duration | undefined;
-  /** The W3C trace context that its jobs continue. */
+  /** The W3C trace context that the flow's jobs continue. */
   traceparent?: string | undefined;
+  /** Aborts the call. The flow may start all the same. */
   signal?: AbortSignal | undefined;
 }
 
+/** A snapshot of a flow and its steps. */
 export interface FlowInfo {
+  /** The flow's id. */
   id: string;
+  /** Whether the flow is still running, or how it has ended. */
   state: FlowState;
+  /** When the flow was started. */
   startedAt: Date;
+  /** When the flow ended, or undefined while it is running. */
   finishedAt: Date | undefined;
+  /** The state of each step. */
   steps: StepInfo[];
-  /** It was cancelled, and some jobs have not ended yet. */
+  /** True if the flow was cancelled, and some of its jobs have not ended yet. */
   cancelling: boolean;
 }
 
+/** A snapshot of one step of a flow. */
 export interface StepInfo {
+  /** The step's name. */
   step: string;
+  /** The job type of the step's jobs. */
   kind: string;
+  /** The queue of the step's jobs. */
   queue: string;
+  /** The names of the steps that this step waits for, including its `inputs`. */
   after: string[];
+  /**
+   * A step is `blocked` while it waits for earlier steps, and `skipped` if its `when` is not met. It is `failed` if
+   * it has ended and at least one of its jobs has failed.
+   */
   state: "blocked" | "running" | "completed" | "failed" | "skipped";
+  /** The number of jobs in the step. */
   jobs: number;
+  /** The number of jobs that have completed. */
   completed: number;
+  /** The number of jobs that have failed for good, expired, or were cancelled or removed. */
   failed: number;
-  /** Those of the failed jobs that wait behind a dead strict job of this flow. Absent if there is none. */
+  /**
+   * How many of the `failed` jobs only wait behind a dead job of this flow in a strictly ordered group. Absent if
+   * there are none.
+   */
   held?: number;
-  /** Absent if no job was skipped. */
+  /** The number of failed jobs that were given up with `FlowHandle.skip`. Absent if there are none. */
   skipped?: number;
-  /** It has started after a failure that a retry has taken back. */
+  /**
+   * True if the step started after an earlier step had failed, and that failure was retried afterwards. The step's
+   * results may be stale. `FlowHandle.retryOutdated` runs it again.
+   */
   outdated?: boolean;
   /** Always undefined. */
   waitsFor: string | undefined;
+  /** When the step started. Absent if it has not started. */
   startedAt?: Date;
+  /** When the step ended. Absent if it has not ended. */
   finishedAt?: Date;
-  /** Only `FlowHandle.get` sets it, and only with the role read. */
+  /**
+   * Why a running step has not ended yet. Only `FlowHandle.get` sets it, and only if the token has the role `read`.
+   */
   wait?: StepWait;
 }
 
-/** What the oldest open job of a running step waits for, or one that is stuck. */
+/** Explains what a running step is waiting for. It describes the step's oldest unfinished job, or a stuck job. */
 export interface StepWait {
+  /** The id of that job. */
   job: string;
-  /** For people. It completes the words "It waits for". */
+  /** A text for people, which completes the sentence "It waits for ...". */
   reason: string;
-  /** When the job last advanced. */
+  /** When the job last made progress. */
   since: Date;
+  /** True if the job has made no progress for long, and no due time, short pause or limit explains that. */
   stuck: boolean;
-  /** What an operator can do. */
+  /** A suggestion for what an operator can do, if there is any. */
   advice: string | undefined;
 }
 
-/** A job of a step. Inputs have ended, so they are never open. */
+/** One job of a step, as `FlowHandle.jobs` and `job.inputs` return it. */
 export interface FlowJob<Result = unknown> {
+  /** The name of the job's step. */
   step: string;
+  /** The job's position within its step. */
   index: number;
+  /** The job's id. */
   id: string;
+  /**
+   * `open` means that the job has not ended. Among a handler's inputs, only the jobs of a skipped step are `open`.
+   */
   state: "open" | "completed" | "failed";
-  /** One that is not JSON comes as a Uint8Array. */
+  /** The result of a completed job. A result that is not JSON is a Uint8Array. */
   result: Result | undefined;
+  /** The error of a failed job. */
   error: string | undefined;
-  /** Present if it has failed and was skipped, so that it does not fail its step, or if its step is skipped. */
+  /** Present if the job has failed and was given up with `FlowHandle.skip`, or if its whole step is skipped. */
   skipped?: true;
 }
 
@@ -97,6 +137,7 @@ interface SentStep extends Omit<StepInfo, "waitsFor" | "startedAt" | "finishedAt
 }
 
 interface Abortable {
+  /** Aborts the call. */
   signal?: AbortSignal | undefined;
 }
 
@@ -104,8 +145,12 @@ const warned = new Set<string>(); // each warning about a flow is logged once
 
 const slowestStart = 100; // bytes a millisecond; a node that stores a flow more slowly counts as silent
 
-/** A started flow. Its calls throw an ApiError with the status 404 if it was removed, or is no longer kept. */
+/**
+ * A reference to a started flow (a workflow of jobs). Its methods throw an ApiError with the status 404 if the flow
+ * was removed, or was deleted after its retention.
+ */
 export class FlowHandle {
+  /** The flow's id. `Kelpie.flow` creates this handle again from it. */
   readonly id: string;
   readonly #api: Api;
   readonly #path: string;
@@ -123,15 +168,19 @@ export class FlowHandle {
   }
 
   /**
-   * Returns the flow when it has ended, also if it has failed. It waits through restarts of nodes and Redis.
-   * @throws TimeoutError, or the reason of the signal
+   * Waits until the flow ends, and returns its final state. A failed flow throws no error, so check `state`. The
+   * wait survives restarts of the servers and of Redis.
+   * @throws TimeoutError, or the abort reason of `signal`
    */
   async wait(options: WaitOptions = {}): Promise<FlowInfo> {
     const hasEnded = ({ state }: SentFlow): boolean => ["completed", "failed", "cancelled"].includes(state);
     return infoOf(await waitFor(this.#api, `flow ${this.id}`, this.#path, hasEnded, options));
   }
 
-  /** Yields the jobs of a step in order, or only the failed ones. They are read in pages. */
+  /**
+   * Iterates over the jobs of a step in order, or with `failed: true` over its failed jobs. It fetches them in
+   * pages.
+   */
   async *jobs<Result = unknown>(
     step: string,
     { failed, signal }: Abortable & { failed?: boolean | undefined } = {},
@@ -142,33 +191,37 @@ export class FlowHandle {
     }
   }
 
-  /** Runs the failed jobs again. It returns false if the flow has completed or is cancelled. */
+  /** Runs the flow's failed jobs again. Returns false if the flow has completed or was cancelled. */
   retry({ signal }: Abortable = {}): Promise<boolean> {
     return this.#change("POST", "/retry", "/problems/wrong-state", signal);
   }
 
-  /** Gives up the failed jobs of a step, or the one with an index. It returns false if there is none. */
+  /**
+   * Gives up the failed jobs of a step, or only the job at `index`. They never run again, and do not make the step
+   * fail. Returns false if there is no such failed job.
+   */
   async skip(step: string, { index, signal }: Abortable & { index?: number | undefined } = {}): Promise<boolean> {
     const path = `/steps/${segment("step", step)}/skip${index === undefined ? "" : `?index=${index}`}`;
     return await this.#change("POST", path, "/problems/wrong-state", signal);
   }
 
   /**
-   * Retries the flow, and runs its outdated steps again.
+   * Like `retry`, but also runs the outdated steps again: the steps that started after a failure which was then
+   * retried.
    * @throws an ApiError with the status 409 if there is nothing to run
    */
   async retryOutdated({ signal }: Abortable = {}): Promise<void> {
     await send(this.#api, "POST", `${this.#path}/retry?outdated=true`, signal);
   }
 
-  /** Cancels the jobs, and starts no more steps. It returns false if the flow has completed. */
+  /** Cancels the flow's jobs, and starts no further steps. Returns false if the flow has already completed. */
   cancel({ signal }: Abortable = {}): Promise<boolean> {
     return this.#change("POST", "/cancel", "/problems/wrong-state", signal);
   }
 
   /**
-   * Removes the flow, and frees its id. It returns false if the flow is gone.
-   * @throws an ApiError with the status 409 while the flow runs
+   * Removes a flow that has ended, and frees its id. Returns false if the flow does not exist.
+   * @throws an ApiError with the status 409 while the flow is running
    */
   remove({ signal }: Abortable = {}): Promise<boolean> {
     return this.#change("DELETE", "", "/problems/not-found", signal);

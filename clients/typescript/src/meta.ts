@@ -4,23 +4,30 @@ import type { JobRequest } from "./definition.js";
 import { byteLength } from "./json.js";
 import { warnOnce } from "./values.js";
 
-/** A few short pairs of text, such as a request id or a tenant. */
+/** The metadata of a job: up to 16 short pairs of strings, such as a request id or a tenant. */
 export type Meta = Readonly<Record<string, string>>;
 
-/** A job that is about to be enqueued, or a step of a flow that is about to start. */
+/**
+ * The argument of an enqueue hook: a job that is about to be enqueued, or a step of a flow that is about to start.
+ */
 export interface EnqueueRequest {
+  /** The name of the job type. */
   readonly kind: string;
+  /** The name of the job's queue. */
   readonly queue: string;
-  /** A batch of a flow has none. */
+  /** The payload. It is undefined for a step from `Step.batch`, whose jobs share one call of the hook. */
   readonly data: unknown;
   /**
-   * It has the pairs of the definition and the call. A hook may change it. Undefined values are left out.
-   * So is a pair of a hook that breaks a limit, with a warning.
+   * The metadata from the definition and the enqueue, which the hook may change. Pairs whose value is undefined are
+   * dropped. If a pair that a hook sets exceeds a limit, it is dropped with a warning.
    */
   meta: Record<string, string | undefined>;
 }
 
-/** Runs in the context of the caller, and must not be async. If it throws, the job is not stored. */
+/**
+ * A hook for `onEnqueue`, which sets a job's metadata. It runs in the caller's async context, so it can read an
+ * AsyncLocalStorage. It must be synchronous. If it throws, the job is not enqueued.
+ */
 export type EnqueueHook = (request: EnqueueRequest) => void;
 
 /** @internal */

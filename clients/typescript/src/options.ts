@@ -5,56 +5,79 @@ import { type Duration, durationText } from "./duration.js";
 import { pairsOf } from "./meta.js";
 import { warnOnce } from "./values.js";
 
-/** The wait between attempts. */
+/** How long a failed job waits before each retry. */
 export interface Backoff {
-  /** Default "quadratic": 1 s, 4 s, 9 s. */
+  /** How the wait grows from one retry to the next. Default "quadratic": 1 s, 4 s, 9 s. */
   type?: "quadratic" | "exponential" | "constant" | undefined;
-  /** The first wait. Default 1 s. */
+  /** The wait before the first retry. Default 1 s. */
   delay?: Duration | undefined;
-  /** The longest wait. Default 24 hours. */
+  /** The upper limit of the wait. Default 24 hours, which is also the maximum. */
   max?: Duration | undefined;
 }
 
+/** The options of a job. Set defaults in `defineJob`, and override them for one job in `enqueue`. */
 export interface JobOptions {
-  /** Default "default". */
+  /** The name of the queue in which the job waits. Default "default". */
   queue?: string | undefined;
-  /** The job is due after this time. */
+  /** Delays the job by this long. It cannot be combined with `at`. */
   delay?: Duration | undefined;
-  /** The job is due at this time. */
+  /** Delays the job until this time. It cannot be combined with `delay`. */
   at?: Date | undefined;
   /**
-   * A second job with this id is refused while the first is open, dead, or kept by its own retention or result. It is
-   * also refused for 10 minutes after the end, so that a repeated enqueue stores no second job. See also `unique`.
+   * Your own id for the job. A second job with this id in the same queue is rejected while the first is unfinished,
+   * dead (failed for good), or kept by its own `retention` or `keepResult`. It is also rejected for 10 minutes
+   * after the first has ended, so that a repeated enqueue stores no second job. To deduplicate without an error,
+   * use `unique` instead.
    */
   id?: string | undefined;
-  /** 0 to 9. Higher runs first. Default 5. */
+  /** From 0 to 9. Jobs with a higher priority run first. Default 5. */
   priority?: number | undefined;
-  /** Default 3. */
+  /** The maximum number of attempts, including the first. Default 3. */
   maxAttempts?: number | undefined;
+  /** How long the job waits before each retry. Default: 1 s, 4 s, 9 s and so on. */
   backoff?: Backoff | undefined;
-  /** Of one attempt. Default 30 minutes. */
+  /** The time limit of each attempt. Default 30 minutes. */
   timeout?: Duration | undefined;
-  /** Keep state and result for an hour after the end, for `result()`. */
+  /** Keeps the job's state and result after it ends, for `retention` or else an hour, so that `result()` works. */
   keepResult?: boolean | undefined;
-  /** How long the completed job is kept, with its payload and result. Default: not at all. */
+  /**
+   * How long the completed job is kept, with its payload and result. Default: the retention of its queue, or else
+   * not at all.
+   */
   retention?: Duration | undefined;
-  /** Cancel the job if an attempt would start this long after it was due. */
+  /** Cancels the job if an attempt would start more than this long after the job was due. Default: no expiry. */
   expires?: Duration | undefined;
-  /** A key that only one job of this kind and queue has at a time. */
+  /**
+   * A deduplication key. Only one unfinished job of this kind and queue can have the key. Enqueueing a duplicate
+   * throws no error: it returns the handle of the existing job, with `duplicate` set.
+   */
   unique?: string | undefined;
-  /** Hold the key at least this long. */
+  /** Keeps the `unique` key taken for at least this long after the enqueue, even if the job ends earlier. */
   uniqueFor?: Duration | undefined;
-  /** Hold the key only until the job starts. */
+  /** With "waiting", the `unique` key is released when the job starts instead of when it ends. */
   uniqueWhile?: "waiting" | undefined;
-  /** What happens if the key is held. Default "refuse". */
+  /**
+   * What an enqueue does if the `unique` key is taken:
+   * - "refuse" (the default) drops the new job.
+   * - "update" gives the waiting job the new payload and options, and keeps its due time.
+   * - "replace" also sets the new due time, which debounces the job.
+   *
+   * If the existing job is already running, "update" and "replace" store a new job.
+   */
   onDuplicate?: "refuse" | "replace" | "update" | undefined;
-  /** A key such as a tenant. The groups of a queue share its workers fairly. */
+  /** A key such as a tenant id. The groups of a queue share its workers fairly, so a large group starves no other. */
   group?: string | undefined;
-  /** The jobs of the group run one after the other. With "strict", a dead job blocks the group. */
+  /**
+   * Runs the jobs of the `group` one at a time, in order. If a job fails for good, "strict" blocks the group until
+   * you retry or remove that job, and "skip-dead" continues with the next job.
+   */
   order?: "strict" | "skip-dead" | undefined;
-  /** A few short pairs of text for `job.meta`. Those of a call join those of the definition. */
+  /**
+   * Up to 16 short pairs of strings, such as a request id, which the handler reads as `job.meta`. The pairs of an
+   * enqueue are merged with the definition's pairs.
+   */
   meta?: Readonly<Record<string, string | undefined>> | undefined;
-  /** The enqueue fails unless this many replicas of Redis confirm the job. */
+  /** The enqueue fails unless this many Redis replicas confirm the job. The job is stored even then. Default 0. */
   waitReplicas?: number | undefined;
 }
 
@@ -127,7 +150,7 @@ export function jobFields(options: JobOptions): Fields {
   return translate(fields, options);
 }
 
-/** Lays the options of a call over those of a definition. */
+/** Merges the options of a call into the definition's options. The call wins where both set an option. */
 export function mergeOptions(base: JobOptions, call: JobOptions): JobOptions {
   const given: JobOptions = Object.fromEntries(Object.entries(call).filter(([, value]) => value !== undefined));
   if (base.meta && given.meta) given.meta = { ...base.meta, ...pairsOf(given.meta) };

@@ -8,29 +8,46 @@ import { checkNames } from "./options.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 import { checkData } from "./values.js";
 
+/** The options of `new Outbox()`. */
 export interface OutboxOptions {
-  /** Its name, or schema.name. Default "kelpie_outbox". */
+  /** The name of the outbox table, or "schema.name". Default "kelpie_outbox". */
   table?: string | undefined;
-  /** The style of the driver. Default "$1" for PostgreSQL, and else "?". Knex always needs "?". */
+  /** The parameter style of your driver. Default "$1" for PostgreSQL, and "?" otherwise. Knex always needs "?". */
   placeholder?: "?" | "$1" | undefined;
-  /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
+  /**
+   * Returns the caller's W3C trace context, which the jobs continue. By default, a call from inside a handler uses
+   * the trace context of the running job.
+   */
   traceparent?: (() => string | undefined) | undefined;
 }
 
-/** An INSERT for `connection.query(sql, args)`. */
+/** An INSERT statement with its parameters, for a call such as `connection.query(sql, args)`. */
 export interface Statement {
+  /** The SQL text, with placeholders. */
   sql: string;
+  /** The values of the placeholders. */
   args: (string | null)[];
-  /** The SQL around the arguments, for a template tag such as Drizzle's: `sql(strings, ...args)`. */
+  /** The pieces of SQL between the placeholders, for a template tag such as Drizzle's: `sql(strings, ...args)`. */
   strings: TemplateStringsArray;
-  /** Of the jobs, in their order. A duplicate of a unique job never gets its id. */
+  /** The ids that the jobs will have, in order. If a job is dropped as a `unique` duplicate, its id is never used. */
   ids: string[];
 }
 
 const mostJobs = 1000;
 const largestPayload = 1 << 20;
 
-/** A table whose committed rows become jobs. It needs no node and no database driver. */
+/**
+ * A transactional outbox: it lets you enqueue jobs as part of your own database transaction. The class only builds
+ * an INSERT, which you execute, so it needs no Kelpie server and no database driver. After the commit, a server
+ * that is set up to read the table turns the rows into jobs.
+ *
+ * @example
+ * ```ts
+ * const outbox = new Outbox("postgres");
+ * const { sql, args } = outbox.insert(welcome.request({ email: "ada@example.org" }));
+ * await transaction.query(sql, args);
+ * ```
+ */
 export class Outbox {
   readonly #hooks = new Hooks();
   readonly #table: string;
@@ -38,7 +55,7 @@ export class Outbox {
   readonly #dialect: string;
   readonly #traceparent: OutboxOptions["traceparent"];
 
-  /** MariaDB is "mysql". */
+  /** Creates an outbox for a SQL dialect. Use "mysql" for MariaDB. */
   constructor(dialect: "postgres" | "mysql" | "sqlite", options: OutboxOptions = {}) {
     checkNames(options, { table: true, placeholder: true, traceparent: true });
     const { table = "kelpie_outbox", placeholder = dialect === "postgres" ? "$1" : "?" } = options;
@@ -56,14 +73,15 @@ export class Outbox {
     this.#traceparent = options.traceparent;
   }
 
-  /** Adds a hook that sets the metadata of each inserted job. The hooks of a Kelpie do not run here. */
+  /** Adds a hook that can set the metadata of each inserted job. The hooks of a Kelpie client do not run here. */
   onEnqueue(hook: EnqueueHook): this {
     this.#hooks.add(hook);
     return this;
   }
 
   /**
-   * Returns the statement for one `job.request(data)`, or for up to 1,000. Execute it once, in your transaction.
+   * Builds the INSERT for one job from `definition.request(data)`, or for up to 1,000 jobs. Execute the statement
+   * once, inside your transaction.
    * @throws TypeError if a job is invalid, or if its schema is asynchronous
    */
   insert(jobs: JobRequest | Iterable<JobRequest>, options: { traceparent?: string | undefined } = {}): Statement {

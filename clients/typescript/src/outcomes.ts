@@ -1,15 +1,27 @@
 import { brand } from "./brand.js";
 import { type Duration, millis } from "./duration.js";
 
-/** Throw it in a handler if another attempt would not help. The job is dead at once. */
+/**
+ * Throw it in a handler to fail the job for good, without further retries.
+ *
+ * @example
+ * ```ts
+ * worker.handle(welcome, ({ email }) => {
+ *   if (!email.includes("@")) throw new Discard(`invalid address: ${email}`);
+ * });
+ * ```
+ */
 export class Discard extends Error {
   override name = "Discard";
 }
 
-/** Throw it in a handler to fail the attempt, with your own delay instead of the backoff. */
+/**
+ * Throw it in a handler to fail the attempt, and retry after your own delay instead of the backoff, as in
+ * `throw new RetryIn("30s")`. It uses an attempt, unlike Snooze.
+ */
 export class RetryIn extends Error {
   override name = "RetryIn";
-  /** Milliseconds. */
+  /** The delay before the retry, in milliseconds. */
   readonly delay: number;
 
   constructor(delay: Duration, message = "the handler asked for a retry", options?: ErrorOptions) {
@@ -18,10 +30,13 @@ export class RetryIn extends Error {
   }
 }
 
-/** Throw it in a handler to run the job again later. It spends no attempt. */
+/**
+ * Throw it in a handler to run the job again later, as in `throw new Snooze("5m")`. It is not a failure, and uses
+ * no attempt.
+ */
 export class Snooze extends Error {
   override name = "Snooze";
-  /** Milliseconds. */
+  /** The delay before the job runs again, in milliseconds. */
   readonly delay: number;
 
   constructor(delay: Duration) {

@@ -1,7 +1,7 @@
 /**
- * Returns one of the eight queues `QUEUE-1of8` to `QUEUE-8of8`, which a Redis Cluster spreads over its masters.
- * A key always gets the same one, also in Python and Go. Use the group of the job as the key, or else
- * its unique key or its id.
+ * Maps a key to one of the eight queues `QUEUE-1of8` to `QUEUE-8of8`, and returns that queue's name. Use it to
+ * shard a busy queue, because a Redis Cluster spreads these queues over its masters. A key always maps to the same
+ * queue, also in Python and Go. As the key, use the job's group, or else its unique key or its id.
  */
 export function partition(queue: string, key: string): string {
   if (typeof queue !== "string" || typeof key !== "string") throw new TypeError("queue and key: must be texts");

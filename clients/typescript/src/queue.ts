@@ -6,28 +6,36 @@ import { failed, Tries } from "./nodes.js";
 import { checkNames, type FieldTable, translate } from "./options.js";
 import { countJobs } from "./values.js";
 
-/** How many jobs a queue has in each state, and what holds them back. */
+/** The number of jobs in each state of a queue, and the settings that can keep jobs from starting. */
 export interface QueueCounts {
+  /** Jobs that are due, and wait for a worker. */
   waiting: number;
+  /** Jobs that wait for their due time, a retry or a signal. */
   delayed: number;
+  /** Jobs that workers are running. */
   active: number;
+  /** Jobs that have failed for good. */
   dead: number;
+  /** True if the queue is paused, so that no job starts. */
   paused: boolean;
-  /** How many jobs may be active at a time. 0 means no limit. */
+  /** The maximum number of active jobs across all workers. 0 means no limit. */
   limit: number;
 }
 
+/** The options of `QueueHandle.retryDead`. */
 export interface RetryDeadOptions {
-  /** Only jobs of this kind. */
+  /** Retries only jobs of this kind (job type). */
   kind?: string | undefined;
-  /** Only jobs whose last error has this text. */
+  /** Retries only jobs whose last error contains this text. */
   error?: string | undefined;
-  /** Spreads the jobs evenly over this time. Default: all are due at once. */
+  /** Spreads the retries evenly over this period. Default: all jobs are due immediately. */
   over?: Duration | undefined;
+  /** Aborts the call. */
   signal?: AbortSignal | undefined;
 }
 
 interface Abortable {
+  /** Aborts the call. */
   signal?: AbortSignal | undefined;
 }
 
@@ -39,8 +47,12 @@ const retryFields: FieldTable<Omit<RetryDeadOptions, "signal">> = {
 
 const longestRetry = 600_000;
 
-/** A queue. `counts` needs a token with the role read, and the other calls one with the role operate. */
+/**
+ * A reference to a queue, from `Kelpie.queue`. For `counts` the token needs the role `read`, and for the other
+ * methods the role `operate`.
+ */
 export class QueueHandle {
+  /** The queue's name. */
   readonly name: string;
   readonly #api: Api;
   readonly #path: string;
@@ -52,30 +64,38 @@ export class QueueHandle {
     this.#path = `/v1/queues/${segment("queue", name)}`;
   }
 
-  /** @throws an ApiError with the status 404 if the queue has had no job, worker or limit yet */
+  /**
+   * Returns the number of jobs in each state, and whether the queue is paused or limited.
+   * @throws an ApiError with the status 404 if the queue has had no job, worker or limit yet
+   */
   async counts(options: Abortable = {}): Promise<QueueCounts> {
     const { waiting, delayed, active, dead, paused, limit } = await this.#send<QueueCounts>("GET", undefined, options);
     return { waiting, delayed, active, dead, paused, limit };
   }
 
-  /** Lets no more jobs start. Running jobs go on. */
+  /** Pauses the queue for all workers: no further jobs start until `resume`. Running jobs continue. */
   async pause(options: Abortable = {}): Promise<void> {
     await this.#send("PATCH", { paused: true }, options);
   }
 
+  /** Lets the jobs of a paused queue start again. */
   async resume(options: Abortable = {}): Promise<void> {
     await this.#send("PATCH", { paused: false }, options);
   }
 
-  /** Sets how many jobs may be active at a time, over all workers. 0 removes the limit. It creates the queue. */
+  /**
+   * Sets the maximum number of jobs that run at a time, across all workers. 0 removes the limit. The call creates
+   * the queue if it does not exist.
+   */
   async limit(active: number, options: Abortable = {}): Promise<void> {
     if (!Number.isInteger(active) || active < 0) throw new TypeError(`limit ${active}: must be a whole number from 0`);
     await this.#send("PATCH", { limit: active, create: true }, options);
   }
 
   /**
-   * Gives the dead jobs all their attempts again, and returns how many it has retried.
-   * @throws OutcomeUnknown if it may have retried only some. Call it again then
+   * Retries the queue's dead jobs (the jobs that have failed for good), each with all its attempts again. Returns
+   * the number of retried jobs.
+   * @throws OutcomeUnknown if only some jobs may have been retried. In that case, call it again
    */
   async retryDead({ signal, ...options }: RetryDeadOptions = {}): Promise<number> {
     const { nodes, retryFor } = this.#api;

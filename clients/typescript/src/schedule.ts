@@ -3,31 +3,48 @@ import { type Duration, durationText } from "./duration.js";
 import type { Meta } from "./meta.js";
 import { type FieldTable, translate } from "./options.js";
 
+/** The options of a schedule: its time zone, and the rules for missed, overlapping and late runs. */
 export interface ScheduleOptions {
-  /** Such as "Europe/Berlin". Default UTC. */
+  /** The time zone of the cron expression, such as "Europe/Berlin". Default UTC. */
   zone?: string | undefined;
-  /** For ticks that are over 10 s late. Default "once". */
+  /**
+   * How the schedule catches up on runs that could not be enqueued within 10 s, as after an outage. "once" (the
+   * default) enqueues the latest missed run, "skip" none, and "all" up to the last 100.
+   */
   missed?: "once" | "skip" | "all" | undefined;
-  /** While the previous job has not ended. Default "allow". */
+  /**
+   * What happens if a run is due while the previous job has not ended. "allow" (the default) enqueues another job,
+   * "skip" leaves out the run, and "replace" cancels the previous job and enqueues a new one.
+   */
   overlap?: "allow" | "skip" | "replace" | undefined;
-  /** How long after its tick a run must have completed, or the schedule is late. Default: none. */
+  /**
+   * How soon after its scheduled time a run must have completed. Otherwise Kelpie reports the schedule as late.
+   * "auto" allows an hour, or a day for a run that is active by then. Default: no such check.
+   */
   expect?: Duration | "auto" | "off" | undefined;
 }
 
+/** A stored schedule, as `Kelpie.schedules` and `Kelpie.setSchedule` return it. */
 export interface Schedule {
+  /** The schedule's name. */
   name: string;
+  /** The cron expression. */
   cron: string;
+  /** The time zone of the cron expression. */
   zone: string;
+  /** The job type that the schedule enqueues. */
   kind: string;
+  /** The queue of the schedule's jobs. */
   queue: string;
+  /** "overdue" means that a job should have been enqueued and was not yet. A "broken" schedule never fires. */
   state: "active" | "paused" | "overdue" | "broken";
-  /** The next ticks, in RFC 3339. */
+  /** The next scheduled times, as RFC 3339 strings. */
   next: string[];
-  /** The metadata of its jobs, if there is any. It needs a token with the role payload. */
+  /** The metadata of the schedule's jobs, if there is any. It is absent unless the token has the role `payload`. */
   meta?: Meta;
-  /** Why the expression looks mistaken. */
+  /** Present if the cron expression probably does not mean what was intended. It explains why. */
   warning?: string;
-  /** Why the schedule needs an operator. */
+  /** Present if the schedule needs an operator's attention. It explains why. */
   problem?: string;
 }
 

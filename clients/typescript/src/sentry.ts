@@ -1,7 +1,7 @@
 import type { Job } from "./worker/job.js";
 import type { Worker } from "./worker/worker.js";
 
-/** The part of a scope of Sentry that Kelpie uses. */
+/** The methods of a Sentry scope that `install` uses. */
 export interface SentryScope {
   clearBreadcrumbs(): unknown;
   setTags(tags: Record<string, string>): unknown;
@@ -9,7 +9,7 @@ export interface SentryScope {
   setTransactionName(name: string): unknown;
 }
 
-/** The part of Sentry that Kelpie uses. `@sentry/node` has it, and so do the SDKs that build on that. */
+/** The functions of the Sentry SDK that `install` uses. `@sentry/node` and the SDKs built on it provide them. */
 export interface SentrySdk {
   withIsolationScope<T>(run: (scope: SentryScope) => T): T;
   continueTrace<T>(headers: { sentryTrace: string | undefined; baggage: undefined }, run: () => T): T;
@@ -19,11 +19,13 @@ export interface SentrySdk {
 const installed = new WeakSet<Worker>();
 
 /**
- * Gives each attempt of the worker a scope of its own, and sends Sentry each error that `onError` gets.
- * It sends no payload and no metadata.
+ * Reports a worker's errors to Sentry. Each attempt gets its own isolation scope, and each error that `onError`
+ * would get is captured. Payloads and metadata are not sent.
  *
- *     import * as Sentry from "@sentry/node";
- *     install(worker, Sentry);
+ * @example
+ * ```ts
+ * install(worker, Sentry); // after: import * as Sentry from "@sentry/node"
+ * ```
  */
 export function install(worker: Worker, sentry: SentrySdk): void {
   if (!worker?.handlers) throw new TypeError("the first argument must be a Worker");

@@ -1,6 +1,6 @@
 // Lets concurrent enqueues share a request. While two requests for a queue are under way, further
 // enqueues wait, and then travel as lines with their own idempotency keys. That is their first round.
-// A job that it has not stored goes on alone, so retries and errors are those of a single call.
+// A job that the shared request has not stored goes on alone, with the same retries and errors as a single call.
 // Only after the 429 of a token's limit do the jobs wait together, because single calls would use it up.
 
 import { takeBatch } from "./json.js";

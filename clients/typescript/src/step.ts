@@ -7,18 +7,25 @@ import { type FieldTable, type JobOptions, jobFields, mergeOptions, translate } 
 /** The name of a step, or several. */
 type Names = string | readonly string[];
 
+/** How a step of a flow depends on other steps. */
 export interface StepLinks {
-  /** The earlier steps to wait for. */
+  /** The names of the earlier steps that this step waits for. */
   after?: Names | undefined;
-  /** Like `after`, and the jobs can read the results of these steps. */
+  /** Like `after`, but this step's handlers can also read the results of these steps, with `job.results`. */
   inputs?: Names | undefined;
-  /** How these steps must end. Default "completed". */
+  /**
+   * How the steps in `after` and `inputs` must end for this step to run. Use "failed" for a fallback or a
+   * compensation, and "ended" to run in either case. Default "completed".
+   */
   when?: "completed" | "ended" | "failed" | undefined;
-  /** The steps to which its jobs may add: its own, or batches that wait for it. */
+  /** The steps to which this step's handlers may add jobs with `job.add`: this step, or batches that wait for it. */
   addsTo?: Names | undefined;
 }
 
-/** A flow gives its jobs their ids, and keeps them. */
+/**
+ * The dependencies and job options of `Step.batch`. The options for ids, deduplication and retention are excluded,
+ * because the flow assigns the ids of its jobs and keeps their results.
+ */
 export type BatchOptions = StepLinks &
   Omit<JobOptions, "id" | "keepResult" | "retention" | `unique${string}` | "onDuplicate">;
 
@@ -32,11 +39,12 @@ const linkFields: FieldTable<StepLinks> = {
 /** A definition may have these for its jobs outside of flows. JSON omits them. */
 const keptByFlow = { await: undefined, retention: undefined };
 
-/** One job or a batch of jobs, for `startFlow`. */
+/** A step of a flow (a workflow of jobs), for `Kelpie.startFlow`. Create it with `Step.job` or `Step.batch`. */
 export class Step {
   readonly #encode: (hooks: Hooks) => Promise<string>;
 
   private constructor(
+    /** The name by which other steps refer to this step. It must be unique within the flow. */
     readonly name: string,
     encode: (hooks: Hooks) => Promise<string>,
   ) {
@@ -49,13 +57,17 @@ export class Step {
     return new Step(name, (hooks) => encodeJob(hooks.apply(job), fields));
   }
 
-  /** Returns a step with a job for each payload. All have the same options. Give a definition, or a foreign kind. */
+  /**
+   * Returns a step that fans out into one job for each payload. All its jobs have the same kind and options. Omit
+   * the payloads if an earlier step adds the jobs with `job.add`.
+   */
   static batch<Input>(
     name: string,
     job: JobDefinition<Input, unknown, unknown>,
     payloads?: Iterable<NoInfer<Input>>,
     options?: BatchOptions,
   ): Step;
+  /** Returns a step with one job for each payload, by the name of a kind that has no definition in this program. */
   static batch(name: string, kind: string, payloads?: Iterable<unknown>, options?: BatchOptions): Step;
   static batch(
     name: string,

@@ -10,12 +10,12 @@ import { warnOnce } from "./values.js";
 
 type Timing =
   | {
-      /** Such as "30 2 * * *" or "@daily". */
+      /** A cron expression, such as "30 2 * * *" or "@daily". Set either `cron` or `every`. */
       cron: string;
       every?: undefined;
     }
   | {
-      /** An interval of whole seconds, such as "15m". */
+      /** An interval of whole seconds, such as "15m". Set either `cron` or `every`. */
       every: Duration;
       cron?: undefined;
     };
@@ -38,43 +38,60 @@ const settingNames = Object.fromEntries(
     .map((name) => [name, true]),
 );
 
-/** When a schedule starts its job, the payload of that job, and options that replace those of its definition. */
+/**
+ * The settings of `defineSchedule`: when the job runs (`cron` or `every`), its `payload`, the options of the
+ * schedule, and job options that override the definition's defaults.
+ */
 export type ScheduleSettings<Input> = Timing &
   ScheduleOptions &
   Omit<Overrides, NotInSchedules> &
   (undefined extends Input ? { payload?: Input } : { payload: Input });
 
+/** The options of `Kelpie.syncSchedules`. */
 export interface SyncOptions {
-  /** Rises with each deploy, such as 42 or "v1.10.0". A lower one than that in force changes nothing. */
+  /**
+   * The version of your deploy, such as 42 or "v1.10.0". It must rise with each deploy. A sync with a lower
+   * revision than the stored revision changes nothing, so an old instance cannot undo a new deploy.
+   */
   revision: number | string;
-  /** Only say what would change. */
+  /** Reports what would change, without changing anything. */
   dryRun?: boolean | undefined;
-  /** Apply it whatever revision is in force. */
+  /** Applies the schedules whatever the stored revision is. */
   force?: boolean | undefined;
 }
 
-/** What a sync has done, or would do in a dry run. The lists have names of schedules. */
+/** The changes that `syncSchedules` has made, or would make in a dry run. */
 export interface ScheduleSync {
+  /** The name of the application. */
   app: string;
-  /** The revision that is in force after the sync. */
+  /** The revision that is stored after the sync. */
   revision: string;
-  /** A higher revision is in force, so nothing was changed. */
+  /** True if a higher revision was already stored, so nothing was changed. */
   outdated: boolean;
+  /** The names of the schedules that were created. */
   added: string[];
+  /** The names of the schedules that were updated. */
   changed: string[];
+  /** The names of the schedules that were removed, because the list does not contain them. */
   removed: string[];
+  /** The names of the schedules that were already up to date. */
   unchanged: string[];
-  /** The declared schedules that an operator has paused. */
+  /** The names of the declared schedules that an operator has paused. */
   paused: string[];
+  /** The server's warnings about this sync. The client also emits them as process warnings. */
   warnings: string[];
 }
 
-/** A schedule from `defineSchedule`. */
+/** A schedule that is declared in code. Create it with `defineSchedule`, and store it with `syncSchedules`. */
 export class ScheduleDefinition {
   constructor(
+    /** The schedule's name. */
     readonly name: string,
+    /** The cron expression. An interval from `every` has the form "@every 900s". */
     readonly cron: string,
+    /** The job that the schedule enqueues. */
     readonly job: JobRequest,
+    /** The time zone, and the rules for missed, overlapping and late runs. */
     readonly options: ScheduleOptions,
   ) {}
 }
@@ -82,9 +99,13 @@ export class ScheduleDefinition {
 brand({ ScheduleDefinition });
 
 /**
- * Declares a schedule for `syncSchedules`. It stores nothing.
+ * Declares a recurring job. The schedule takes effect only when you pass it to `Kelpie.syncSchedules`.
  *
- *     const nightly = defineSchedule("nightly", report, { cron: "30 2 * * *", payload: { name: "sales" } });
+ * @example
+ * ```ts
+ * const nightly = defineSchedule("nightly", report, { cron: "30 2 * * *", payload: { name: "sales" } });
+ * await kelpie.syncSchedules("shop", [nightly], { revision: 42 });
+ * ```
  */
 export function defineSchedule<Input>(
   name: string,

@@ -27,7 +27,7 @@ class RandomHandler {
   readonly calls = new Map<string, number>();
   /** Each once that has thrown although its function was called. */
   readonly torn: string[] = [];
-  /** If it is set, nested calls run in this context, and not in that of their parent. */
+  /** If it is set, nested calls run in this context, and not in their parent's context. */
   context: AsyncResource | undefined;
   #state: number;
   #names = 0;

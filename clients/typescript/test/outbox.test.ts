@@ -1,4 +1,4 @@
-// The conformance suite relays these rows, and compares the checks with those of a node.
+// The conformance suite relays these rows, and compares the client's checks with a node's checks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-// Lists the public names and signatures of the built package, and compares them with those of releases.
+// Lists the public names and signatures of the built package, and compares them with the released lists.
 // As a program it prints the lines that released-api.txt lacks.
 
 import { readdirSync, readFileSync } from "node:fs";

@@ -12,15 +12,16 @@ import { findBinary } from "./server.js";
 
 export type { DrainOptions, RecordedJob, TestStep };
 
+/** The options of `new TestKelpie()`. */
 export interface TestOptions {
   /**
-   * `drain` also runs flows. The first flow starts a server: KELPIE_BINARY, that of the package
-   * `@kelpiehq/server`, or `kelpie` on the PATH. `close` ends it.
+   * Makes `drain` also run flows. That needs a real server, which the first flow starts and `close` stops. The
+   * binary is taken from KELPIE_BINARY, the package `@kelpiehq/server`, or `kelpie` on the PATH.
    */
   flows?: boolean | undefined;
-  /** `drain` also runs the rows of this outbox. It needs `query`. */
+  /** Makes `drain` also run the jobs that are in this outbox's table. Set `query` too. */
   outbox?: Outbox | undefined;
-  /** Runs a statement on the connection of the test, and returns its rows: `(sql) => db.query(sql)`. */
+  /** Runs SQL on the test's database connection, and returns the rows, as in `(sql) => db.query(sql)`. */
   query?: Query | undefined;
 }
 
@@ -28,9 +29,19 @@ export interface TestOptions {
 const forgotten = new FinalizationRegistry<Flows>((flows) => void flows.close());
 
 /**
- * A Kelpie for tests. It records jobs, and runs them through the real encoding,
- * schema and middleware. It has no unique keys, schedules, timeouts or rules of groups, and checks fewer
- * options than a node: use `kelpie dev` for those. Only the option `flows` needs a server.
+ * An in-memory Kelpie client for unit tests. It records enqueued jobs, and `drain` runs them with the real JSON
+ * encoding, schemas and middleware. Only the option `flows` needs a server.
+ *
+ * It does not implement unique keys, schedules, timeouts or the rules of groups, and validates fewer options than a
+ * server. To test these features, use `kelpie dev`.
+ *
+ * @example
+ * ```ts
+ * const kelpie = new TestKelpie();
+ * await kelpie.enqueue(welcome, { email: "ada@example.org" });
+ * await kelpie.drain(new Worker(kelpie).handle(welcome, ({ email }) => sendMail(email)));
+ * assert.equal(kelpie.jobs(welcome)[0]?.state, "completed");
+ * ```
  */
 export class TestKelpie extends Kelpie {
   readonly #memory = new Memory();
@@ -50,7 +61,9 @@ export class TestKelpie extends Kelpie {
     this.#binary = flows ? findBinary() : undefined;
   }
 
-  /** Returns all jobs or those of one kind, oldest first. Jobs stay in the list when they end. */
+  /**
+   * Returns all recorded jobs, or only the jobs of one kind, oldest first. The list includes jobs that have ended.
+   */
   jobs<Input = unknown, Result = unknown>(
     kind?: JobDefinition<Input, Result, unknown> | string,
   ): RecordedJob<Input, Result>[];
@@ -59,12 +72,17 @@ export class TestKelpie extends Kelpie {
     return this.#memory.jobs().filter((job) => name === undefined || job.kind === name);
   }
 
-  /** Returns the lines of the flow file of each started flow, by its id. */
+  /**
+   * Returns the started flows by id. Each is a list of its steps and batch payloads, as they are sent to a server.
+   */
   startedFlows(): ReadonlyMap<string, Record<string, unknown>[]> {
     return this.#memory.flows;
   }
 
-  /** Records a job of a step in the flow "test". `drain` runs it. */
+  /**
+   * Records a job as the step `name` of a fake flow with the id "test", so that you can test one step alone. `step`
+   * supplies the results of earlier steps. `drain` runs the job.
+   */
   enqueueStep<Result>(name: string, job: JobRequest<Result>, step?: TestStep): Promise<RecordedJob<unknown, Result>>;
   async enqueueStep(name: string, job: JobRequest, step: TestStep = {}): Promise<RecordedJob> {
     checkNames(step, { inputs: true, addsTo: true });
@@ -72,10 +90,12 @@ export class TestKelpie extends Kelpie {
   }
 
   /**
-   * Runs the jobs that the worker has handlers for, one at a time, also those that they enqueue. Delays
-   * and retries take no time. A snoozed job waits for the next call, and a job in `waitFor` for its signal.
-   * With the options `outbox` and `flows` it also runs rows and the steps of flows. A handler of many jobs
-   * gets the due ones together, but those of a flow one by one.
+   * Runs the recorded jobs that the worker has handlers for, one at a time, including the jobs that these handlers
+   * enqueue. Use it instead of `worker.run()`. Delays and retries take no time. A snoozed job waits for the next
+   * `drain`, and a job in `waitFor` waits for its signal.
+   *
+   * With the options `outbox` and `flows`, it also runs the jobs of the outbox and of flows. A `handleMany` handler
+   * receives the due jobs together, but receives the jobs of a flow one by one.
    */
   drain(worker: Worker, options?: DrainOptions): Promise<void> {
     checkNames(options ?? {}, { interruptions: true, timeOutWaits: true, twice: true, overlap: true });
@@ -86,7 +106,7 @@ export class TestKelpie extends Kelpie {
     );
   }
 
-  /** Turns the rows of the outbox into recorded jobs, and deletes them. It runs no job. */
+  /** Turns the rows of the outbox table into recorded jobs, and deletes the rows. It runs no job. */
   async flush(): Promise<void> {
     if (!this.#options.outbox) throw new TypeError("flush needs new TestKelpie({ outbox, query })");
     await this.#moveRows();
@@ -98,7 +118,7 @@ export class TestKelpie extends Kelpie {
     void this.close();
   }
 
-  /** Ends the server, if a flow has started one. Without this call it ends with the process. */
+  /** Stops the server, if a flow has started one. Without this call, the server stops when the process exits. */
   async close(): Promise<void> {
     const flows = this.#flows;
     this.#flows = undefined;

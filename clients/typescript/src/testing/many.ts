@@ -1,4 +1,8 @@
-// How a TestKelpie gives a handler many jobs.
+// Runs a handler of many jobs in a TestKelpie.
+//
+// A worker collects jobs until a timer fires, but a test should neither wait nor depend on timing. For example,
+// with three due jobs and `size: 100`, `drain` starts the three attempts, and the call starts as soon as all three
+// have passed their schema and middleware.
 
 import timers from "node:timers";
 import type { Attempt } from "../worker/attempt.js";
@@ -9,7 +13,9 @@ import type { Entry } from "./entry.js";
 
 const { setImmediate } = timers; // before a user's test installs fake timers
 
-/** @internal Starts its call when each of its attempts has joined or ended. */
+/**
+ * @internal A JobList that starts its call as soon as each of its attempts has joined or has ended without joining.
+ */
 export class TestList extends JobList {
   readonly #expected = new Set<Attempt>();
 
@@ -17,6 +23,7 @@ export class TestList extends JobList {
     super(many, () => {});
   }
 
+  /** Runs an attempt, and makes the call wait for that attempt. */
   run(handlers: Handlers, job: Attempt): Promise<Outcome> {
     job.list = this;
     this.#expected.add(job);
@@ -28,6 +35,7 @@ export class TestList extends JobList {
     return super.join(job);
   }
 
+  /** Records that an attempt has joined or ended, and starts the call if no other attempt is expected. */
   #arrive(job: Attempt): void {
     this.#expected.delete(job);
     if (this.#expected.size > 0) return;
@@ -35,7 +43,10 @@ export class TestList extends JobList {
   }
 }
 
-/** @internal Returns the jobs of the next call. An ordered group has one job in a call. */
+/**
+ * @internal Returns the due jobs for the next call, up to `size`. It skips the jobs of flows, and takes only one
+ * job of each ordered group, because such jobs must run one at a time.
+ */
 export function nextCall(entries: Iterable<Entry>, { kind, size }: Many, isDue: (entry: Entry) => boolean): Entry[] {
   const call: Entry[] = [];
   const groups = new Set<string>();

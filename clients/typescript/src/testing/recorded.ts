@@ -1,43 +1,57 @@
-// What a test gives a TestKelpie, and reads from it.
+// The types that a test passes to a TestKelpie, and reads from it.
 
 import type { JobState } from "../handle.js";
 import type { Meta } from "../meta.js";
 
-/** A job in a TestKelpie. */
+/** A job that a TestKelpie has recorded. `drain` updates its fields as the job runs. */
 export interface RecordedJob<Data = unknown, Result = unknown> {
+  /** The job's id. */
   readonly id: string;
+  /** The name of the job's queue. */
   readonly queue: string;
+  /** The name of the job type. */
   readonly kind: string;
-  /** The payload, after its way through JSON. */
+  /** The payload, after conversion to JSON and back. */
   readonly data: Data;
-  /** The options by their names in the HTTP API, such as `{ delay: "60000ms", group: "t1" }`. */
+  /** The job's options, with their names in the HTTP API, such as `{ delay: "60000ms", group: "t1" }`. */
   readonly fields: Record<string, unknown>;
-  /** Its metadata, if any. */
+  /** The job's metadata, if any. */
   readonly meta?: Meta;
+  /** The job's current state. */
   state: JobState;
-  /** How often a handler has started. */
+  /** How many times the handler has started. */
   runs: number;
+  /** The handler's result, if the job has completed and keeps its result. */
   result?: Result;
-  /** The errors of its failed attempts, oldest first. */
+  /** The error of each failed attempt, oldest first. */
   readonly errors: string[];
+  /** The last report from `job.progress`. */
   progress?: { percent: number; text: string };
+  /** The lines from `job.log`. */
   readonly log: string[];
-  /** For how many milliseconds its last attempt has held its group. No job waits for that. */
+  /**
+   * The milliseconds that the last attempt passed to `job.holdGroup`, or 0. A TestKelpie does not enforce the
+   * pause.
+   */
   hold: number;
-  /** The jobs that its completing attempt has added to its flow. */
+  /** The jobs that the handler has added with `job.add`, in the attempt that completed. */
   added: { step: string; data: unknown }[];
-  /** What its last attempt has written, if anything. */
+  /** The text that the last attempt has written with `job.write`, if any. */
   output?: string;
-  /** The values that it has saved, if any. */
+  /** The values from `job.save` and `job.once` by name, if any. */
   saved?: Record<string, unknown>;
-  /** The name of the signal that it waits for. */
+  /** The name of the signal that the job is waiting for in `job.waitFor`. */
   waitsFor?: string | undefined;
 }
 
+/** The options of `TestKelpie.drain`, which simulate shutdowns, crashes and timeouts of waits. */
 export interface DrainOptions {
-  /** Each job moves at so many of its next saves, as if its worker stopped, and starts again. Default 0. */
+  /**
+   * Interrupts each job at this many of its next saves, as if its worker were shutting down, and starts the handler
+   * again. Use it to test that a handler resumes from its checkpoints. Default 0.
+   */
   interruptions?: number | undefined;
-  /** Each wait without a signal times out at once. By default its job stays delayed. */
+  /** Makes each `job.waitFor` without a signal time out immediately. By default the job stays delayed. */
   timeOutWaits?: boolean | undefined;
   /**
    * Tests whether handlers are idempotent. Each attempt that completes runs again with a higher fence, as after
@@ -46,16 +60,18 @@ export interface DrainOptions {
    */
   twice?: boolean | undefined;
   /**
-   * Finds handlers that look and then act. Two attempts of each job start together. The one with the lower fence
-   * is stale: its outcome does not count, and its first save stops it. A job with one attempt runs alone.
-   * A handler in a thread starts when its thread is ready, so pass its function to test a short gap.
+   * Finds check-then-act races in handlers, by starting two attempts of each job concurrently. The attempt with the
+   * lower `job.fence` is stale: its outcome is ignored, and its first save stops it. A job with one attempt runs
+   * alone. A handler in a thread starts only when its thread is ready, so to test a narrow race, pass the handler's
+   * function instead of its URL.
    */
   overlap?: boolean | undefined;
 }
 
-/** What the job of a step gets from its flow. */
+/** The fake flow around a job, for `TestKelpie.enqueueStep`. */
 export interface TestStep {
-  /** The results of each step. An Error among them stands for a failed job. */
+  /** The results of the earlier steps, by step name. An Error in a list stands for a failed job. */
   inputs?: Record<string, readonly unknown[]> | undefined;
+  /** The steps to which the handler may add jobs with `job.add`. */
   addsTo?: string | readonly string[] | undefined;
 }

@@ -1,5 +1,5 @@
 // Moves the rows of an outbox into a TestKelpie. It reads them through the connection of the application,
-// so it also sees those of a transaction that the test never commits.
+// so it also sees the rows of a transaction that the test never commits.
 
 import { KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";

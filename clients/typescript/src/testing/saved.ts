@@ -1,17 +1,25 @@
+// Stores the saved values and signals of one job in a TestKelpie, in place of a node and Redis.
+//
+// It enforces the same limits as a node. For example, a handler that saves 65 KiB is rejected in a unit test as it
+// would be in production.
+
 import { parseJson } from "../json.js";
 import { roomFault } from "../worker/room.js";
 import type { Stored, Write } from "../worker/saved.js";
 
-/** @internal The values, signals and open waits of a job in a TestKelpie. Values and signals are JSON. */
+/** @internal The values and signals of a job as JSON, and the names of the signals that it waits for. */
 export class SavedMemory {
   readonly values = new Map<string, string>();
   readonly signals = new Map<string, string>();
   readonly waits = new Set<string>();
   readonly #dropped = new Set<string>();
-  /** The last attempt that has lost a save. Nothing more of it counts. */
+  /** The last attempt whose save was dropped to simulate a crash. Nothing else that this attempt does counts. */
   droppedIn: object | undefined;
 
-  /** Says whether the option twice loses this save: the first of each name, and all later ones of that attempt. */
+  /**
+   * Reports whether the option `twice` drops this save, to simulate a crash just before it. The first save of each
+   * name is dropped, and so are all later saves of the same attempt.
+   */
   drops(name: string, attempt: object): boolean {
     if (this.droppedIn !== attempt && !this.#dropped.has(name)) {
       this.#dropped.add(name);
@@ -20,18 +28,19 @@ export class SavedMemory {
     return this.droppedIn === attempt;
   }
 
+  /** Returns the values, signals and waits in the form of a node's reply. */
   read(): Stored {
     const saved = parseAll([...this.values, ...this.signals]);
     return { saved, signals: [...this.signals.keys()], waits: [...this.waits] };
   }
 
-  /** Returns why a node would refuse the value. */
+  /** Stores a value, or returns the reason why a node would reject it. */
   save({ name, text }: Write): string | undefined {
     if (this.signals.has(name) || this.waits.has(name)) return `the name ${name} is used for both a value and a signal`;
     return this.#put(this.values, name, text);
   }
 
-  /** Returns why a node would refuse the signal. */
+  /** Stores a signal and ends the wait for it, or returns the reason why a node would reject it. */
   signal(name: string, text: string): string | undefined {
     const refusal = this.#put(this.signals, name, text);
     if (!refusal) this.waits.delete(name);

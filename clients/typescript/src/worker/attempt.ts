@@ -1,3 +1,9 @@
+// The `job` object that a handler receives, which also contains the worker's state of that attempt.
+//
+// A handler must not be able to swallow the end of its run. For example, `job.save` throws JobSuspended when the
+// job *yields* (ends its run early, to resume from its saved values). If the handler catches that error and
+// returns, the job must not complete. So `end` records the error, and `call` throws it again after the handler.
+
 import { setMaxListeners } from "node:events";
 import timers from "node:timers";
 import type { StandardSchema } from "../definition.js";
@@ -12,7 +18,10 @@ import type { Timing } from "./move.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
 import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js";
 
-/** @internal How an attempt reaches its job. */
+/**
+ * @internal The operations through which an attempt reaches its stored job. A worker, a thread and a TestKelpie
+ * each supply them.
+ */
 export interface JobIo {
   report(lease: string, report: Report): void;
   /** `finish` resolves when the rest of the text has arrived, or is given up. */
@@ -34,7 +43,9 @@ const { setTimeout, clearTimeout } = timers; // before a user's test installs fa
 const longestText = 1024; // that a node keeps
 const longestHold = 86_400_000;
 
-/** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
+/**
+ * @internal Implements Job. It creates its signal and its dates only on demand, because most handlers use neither.
+ */
 export class Attempt implements WritingJob {
   readonly id: string;
   readonly queue: string;
@@ -50,24 +61,24 @@ export class Attempt implements WritingJob {
   readonly traceparent: string | undefined;
   /** Where the handler was when it had to stop, as frames of a stack. */
   place: string | undefined;
-  /** Names it in memory that the threads share. */
+  /** Identifies the attempt in the memory that the threads share. */
   serial = 0;
-  /** It has sent progress or a line. */
+  /** True once the attempt has sent progress or a log line. */
   hasReported = false;
   hasWritten = false;
-  /** Its handler has returned. */
+  /** True once the handler has returned. */
   hasReturned = false;
-  /** Its code has left an error uncaught while its handler ran. */
+  /** True if the job's code has left an error uncaught while the handler ran. */
   hasUncaught = false;
-  /** The queues whose jobs need the same slots as it. */
+  /** The queues whose jobs compete with this job for the same slots. */
   sharesSlotsWith: readonly string[] = [];
-  /** Its outcome is about to be sent, so a new once could not save its result. */
+  /** True when the outcome is about to be sent, so that a new `once` could not save its result. */
   isFinishing = false;
-  /** Its timeout is the cause of its stop. */
+  /** True if the handler was stopped because of the job's timeout. */
   hasTimedOut = false;
-  /** Where it waits for its call, if its handler takes many jobs. */
+  /** The list in which the job waits for its call, if its handler takes many jobs. */
   list: JobList | undefined;
-  /** How many saves it has sent. */
+  /** The number of saves that the attempt has sent. */
   saves = 0;
   readonly #startedAt = Date.now();
   readonly #leased: LeasedJob;
@@ -121,12 +132,12 @@ export class Attempt implements WritingJob {
     return this.#leased.lease;
   }
 
-  /** Of its group, in whole milliseconds. */
+  /** How long the job's group must pause after this attempt, in whole milliseconds. */
   get hold(): number {
     return this.#hold;
   }
 
-  /** The JSON of each job that it adds. */
+  /** The JSON of each job that the handler has added to its flow. */
   get added(): string[] | undefined {
     return this.#added?.entries;
   }
@@ -148,16 +159,21 @@ export class Attempt implements WritingJob {
     return new Date((this.#renewedAt ?? this.#startedAt) + timeoutOf(this.#leased));
   }
 
-  /** The node keeps the time too, and then only says that the lease is lost. */
+  /**
+   * Reports whether the attempt's timeout has passed. The node watches the timeout too, but then reports only that
+   * the lease is lost, so the worker needs this to tell a timeout from other causes.
+   */
   get isOver(): boolean {
     return (this.#renewedAt ? this.deadline.getTime() : Date.parse(this.#leased.deadline)) <= Date.now();
   }
 
+  /** The attempt's age, its timeout, and the age at which a save restarted that timeout: see Timing. */
   get times(): Pick<Timing, "age" | "timeout" | "renewedAt"> {
     const renewedAt = (this.#renewedAt ?? this.#startedAt) - this.#startedAt;
     return { age: Date.now() - this.#startedAt, timeout: timeoutOf(this.#leased), renewedAt };
   }
 
+  /** The error that `end` has recorded, if any. */
   get ending(): Error | undefined {
     return this.#ending;
   }
@@ -214,6 +230,7 @@ export class Attempt implements WritingJob {
     return this.#io.readInputs(request);
   }
 
+  /** Reads or saves values, and moves `deadline` forward if the save has restarted the timeout. */
   async callSaved(write: Write | undefined): Promise<SavedAnswer> {
     const answer = await this.#io.callSaved(this, write);
     this.#renewedAt = answer.renewedAt ?? this.#renewedAt;
@@ -238,13 +255,20 @@ export class Attempt implements WritingJob {
     return io === this.#io;
   }
 
-  /** Decides how the attempt ends, whatever its handler catches or returns. It returns the first such error. */
+  /**
+   * Records the error with which the attempt ends, whatever the handler catches or returns afterwards. Only the
+   * first error counts, and that error is returned.
+   */
   end(error: Error): Error {
     this.#ending ??= error;
     return this.#ending;
   }
 
-  /** Runs a handler and waits for its saves. It throws the error of `end`, if there is one. */
+  /**
+   * Runs a handler, and then waits for its unfinished saves and calls of `once`. If `end` has recorded an error, it
+   * throws that error in place of the handler's outcome. The exception is a postponed yield or signal wait during
+   * which a `once` failed: then the handler's error counts, so that the job is retried (see `Saved.isOwnFailure`).
+   */
   async call(handler: (data: never, job: WritingJob<never>) => unknown): Promise<unknown> {
     this.throwEnding(); // a middleware may call it again
     let hasFailed = false;
@@ -263,7 +287,10 @@ export class Attempt implements WritingJob {
     }
   }
 
-  /** Lets the open calls of save and once end, and refuses a new once. */
+  /**
+   * Waits for the unfinished calls of `save` and `once`, and keeps the function of a new outer `once` from
+   * starting.
+   */
   finish(): Promise<void> | undefined {
     this.isFinishing = true;
     return this.#saved?.finish();
@@ -289,6 +316,7 @@ export class Attempt implements WritingJob {
     return this.#openSaved().waitFor(name, timeout, schema) as Promise<Value | null>;
   }
 
+  /** Returns the attempt's saved values, which are set up at their first use. It throws in a handler of many jobs. */
   #openSaved(): Saved {
     if (this.list) {
       throw new TypeError(

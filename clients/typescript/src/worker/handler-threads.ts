@@ -165,7 +165,7 @@ class HandlerThread {
     noteThreadPrograms(this, [...this.#programs, ...programsOfThread(this.#task)]);
   }
 
-  /** All of them end with the thread, also those of its earlier jobs. */
+  /** Ends all child processes of the thread, including the processes that its earlier jobs have started. */
   #endPrograms(): void {
     this.#notePrograms();
     endThreadPrograms(this);

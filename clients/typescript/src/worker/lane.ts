@@ -23,7 +23,7 @@ export class Lane {
   readonly ahead = new Ahead();
   /** Slots with a handler. */
   taken = 0;
-  /** Those of them whose handler ignores its stop. */
+  /** How many of the taken slots have a handler that ignores its stop. */
   stuck = 0;
   /** Starts that wait for their turn of the event loop. */
   starting = 0;

@@ -3,11 +3,12 @@ import { checkNames } from "../options.js";
 
 type ErrorClass = abstract new (...args: never[]) => Error;
 
+/** The options of `Worker.handle`. */
 export interface HandleOptions {
   /**
-   * The errors that deserve another attempt: a list of classes, or a function that says so. Any other error
-   * makes the job dead. `RetryIn`, `Snooze`, time-outs, crashes and outages of the nodes work as always.
-   * Default: all errors.
+   * Selects the errors that are retried: an array of error classes, or a synchronous function that returns true for
+   * them. Any other error fails the job for good. It does not apply to RetryIn, Snooze, timeouts, crashes and
+   * outages of the Kelpie servers. Default: all errors are retried.
    */
   retryOn?: readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
 }

@@ -1,4 +1,7 @@
-// The calls of a worker that read and save the values of its jobs.
+// Sends a job's reads and saves to the nodes, and turns each reply into a SavedAnswer for saved.ts.
+//
+// An outage should not fail a long job. For example, if Redis is down for 20 s while a handler awaits `job.save`,
+// the request is retried until a node accepts it, and the handler only sees a slow save.
 
 import { BadInput, TooLarge } from "../errors.js";
 import { parseJson } from "../json.js";
@@ -10,31 +13,42 @@ import { postponed } from "./outcome.js";
 import type { CallSaved, Stored, Write } from "./saved.js";
 import type { Logger } from "./settings.js";
 
-/** @internal */
+/**
+ * @internal Tells the rest of the worker what the reply to a read or save has revealed. `lease` identifies the
+ * attempt.
+ */
 export interface SavedEvents {
   /** A node has said that the handler must stop. */
   stop(lease: string, reason: StopReason): void;
   /** The job has saved a new value. */
   advance(lease: string): void;
-  /** Its timeout has started again so many milliseconds ago. */
+  /** The job's timeout was restarted `ago` milliseconds ago. */
   renew(lease: string, ago: number): void;
 }
 
 interface Reply extends Stored {
   status: "ok" | "cancelled" | "lost";
+  /** True if the saved value differs from the previous value with that name. */
   new?: boolean;
-  /** The node of the lease drains or stops. */
+  /** True if the node that gave the job to this worker is draining or stopping. */
   move?: boolean;
-  /** The save has started the timeout again. */
+  /** Present if the save has restarted the job's timeout. */
   deadline?: string;
-  /** By Date.now(). It is not from the node. */
+  /** When the request was sent, by Date.now(). The worker adds this field. */
   sentAt: number;
 }
 
-const lastTry = 500; // for a stopped handler; the request may take as long again
+/** The milliseconds for the last try of a stopped handler. A request in flight may take as long again. */
+const lastTry = 500;
 const warnEvery = 30_000;
 
-/** @internal It repeats a call until a node answers or the handler is stopped. */
+/**
+ * @internal Returns the function through which attempts read and save values. That function retries until a node
+ * answers or the handler is stopped.
+ *
+ * If a node rejects the value as invalid or too large, the answer contains a `refusal`, which a retry cannot cure.
+ * Any other rejection, such as a refused token, is not the job's fault, so the job is snoozed for 2 s.
+ */
 export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): CallSaved {
   let warnedAt = Number.NEGATIVE_INFINITY;
   const warn = (job: Attempt, why: string): void => {
@@ -43,6 +57,7 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     logger.warn(`job ${job.id} (${job.kind}) cannot reach its saved values now, and waits: ${why}`);
   };
 
+  /** Sends the request to the nodes until one answers. After a stop it tries once more, and then returns `failed`. */
   async function ask(job: Attempt, body: string): Promise<Reply | typeof failed> {
     const call = { method: "POST", path: "/v1/lease/saved", body, askAll: true, read };
     for (const tries = new Tries(); ; await tries.pause(job.signal).catch(() => {})) {
@@ -77,13 +92,18 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     if (reply.new) events.advance(job.lease);
     if (!write) return { stored: reply };
     const answer = { isNew: reply.new, isNodeLeaving: reply.move };
+    // The timeout restarts here only if the node has restarted it, and half of it is over by this worker's clock.
     if (!reply.deadline || !isHalfOver(job.times)) return answer;
     events.renew(job.lease, Date.now() - reply.sentAt);
     return { ...answer, renewedAt: reply.sentAt };
   };
 }
 
-/** @internal The log of the job gets each warning. The worker's log gets one of a kind and topic in 30 s. */
+/**
+ * @internal Returns the function that logs the warnings of attempts. Each warning goes to the job's own log. The
+ * worker's log gets at most one warning for each job kind and topic in 30 s, so that many jobs with the same
+ * mistake do not flood it.
+ */
 export function warningsTo(logger: Logger): JobIo["warn"] {
   const warnedAt = new Map<string, number>();
   return (job, { topic, text }) => {
@@ -103,12 +123,13 @@ export function warningsTo(logger: Logger): JobIo["warn"] {
   };
 }
 
-/** The number lets a node ignore a late copy of an earlier save. */
+/** Returns the request body. Saves are numbered, so that a node can ignore a late copy of an earlier save. */
 function bodyOf(job: Attempt, write: Write | undefined): string {
   const value = write ? `,"number":${++job.saves},"name":"${write.name}","value":${write.text}` : "";
   return `{"lease":${JSON.stringify(job.lease)}${value}}`;
 }
 
+/** Parses a reply. It throws if the reply has no known status, so that it does not pass for a successful save. */
 function read(text: string): Reply {
   const reply = parseJson(text) as Reply;
   if (!["ok", "cancelled", "lost"].includes(reply?.status)) throw new Error("the answer has no status");

@@ -5,51 +5,66 @@ import { checkNames } from "../options.js";
 import type { ErrorHook } from "./handlers.js";
 import type { Address } from "./protocol.js";
 
-/** console, pino and winston fit. */
+/** Receives the worker's log messages. `console`, pino and winston all fit this interface. */
 export interface Logger {
   info(message: string): void;
   warn(message: string): void;
   error(message: string): void;
 }
 
+/** The options of `new Worker()`. */
 export interface WorkerOptions {
-  /** How many jobs run at a time. Default 10. */
+  /** The maximum number of jobs that run at a time. Default 10. */
   concurrency?: number | undefined;
   /**
-   * A list of queues that share `concurrency`, or the concurrency of each one: `{ thumbs: 3, video: 1 }`.
-   * Default: the queues of the definitions that have a handler.
+   * The queues to take jobs from. Pass an array of queues that share `concurrency`, or an object with a separate
+   * concurrency for each queue, such as `{ thumbs: 3, video: 1 }`. Default: the queues of all definitions that have
+   * a handler.
    */
   queues?: readonly string[] | Readonly<Record<string, number>> | undefined;
-  /** With short jobs the worker takes up to 20 ms of work more than it has slots for. Default true. */
+  /**
+   * Prefetches a few jobs while jobs are very short, so that the worker does not wait for the network. Default
+   * true.
+   */
   ahead?: boolean | undefined;
-  /** Learns of each failed attempt, and of an error that a job leaves uncaught. Default: a line in the log. */
+  /** Called for each failed attempt, and for an error that a job leaves uncaught. Default: the error is logged. */
   onError?: ErrorHook | undefined;
-  /** Default: lines on stderr. */
+  /** Receives the worker's log messages. Default: they are written to stderr. */
   logger?: Logger | undefined;
-  /** The name in the dashboard. Each worker needs its own. Default HOST:PID:NUMBER, with a random number. */
+  /** The worker's name in the dashboard. It must be unique. Default HOST:PID:NUMBER, with a random number. */
   name?: string | undefined;
-  /** How long the jobs of a silent worker stay with it, from 1 s to 1 hour. Default 10 s. */
+  /**
+   * How long the worker keeps its jobs without a heartbeat. If the worker is killed, its jobs run again after this
+   * time. From 1 s to 1 hour. Default 10 s.
+   */
   lease?: Duration | undefined;
-  /** The time between heartbeats. Default 1 s, or a third of a shorter lease. */
+  /**
+   * The interval between heartbeats. At most half of `lease`. Default 1 s, or a third of `lease` if that is
+   * shorter.
+   */
   heartbeat?: Duration | undefined;
-  /** Jobs stay with the worker when the node that leased them stops or dies. Default true. */
+  /** Lets the worker keep its running jobs if the server that handed them out stops or crashes. Default true. */
   durable?: boolean | undefined;
-  /** How long handlers may run on after a signal or `close()`. Default 25 s. */
+  /** How long a shutdown (SIGTERM, SIGINT or `close()`) waits for running handlers. Default 25 s. */
   shutdownTimeout?: Duration | undefined;
   /**
-   * How long a handler may ignore its stop before its slot counts as stuck. After an uncaught error the slot is
-   * freed instead. Default 10 s.
+   * How long a handler may keep running after `job.signal` has aborted, before it counts as stuck. A stuck handler
+   * still counts toward the concurrency, and if stuck handlers use all of it, that is a fatal error. A handler that
+   * was stopped by an uncaught error is abandoned after this time instead. Default 10 s.
    */
   stuckTimeout?: Duration | undefined;
   /**
-   * By default the worker listens for SIGTERM and SIGINT, and ends the process if it cannot go on. An uncaught
-   * error of a running handler fails its attempt. After any other, the running jobs finish before the process ends.
-   * With false it does none of this: you call `close()`, and `run()` rejects instead.
+   * Lets the worker manage the process. Default true, which means:
+   * - It shuts down at SIGTERM and SIGINT, and exits the process after a fatal error.
+   * - An uncaught error from a running handler fails that attempt.
+   * - After any other uncaught error, the running jobs finish, and then the process exits.
+   *
+   * With false it does none of this: call `close()` yourself, and `run()` rejects after a fatal error.
    */
   manageProcess?: boolean | undefined;
-  /** Report readiness, the watchdog and a stop to systemd. Default: true if KELPIE_SYSTEMD is 1. */
+  /** Sends readiness, watchdog and stopping notifications to systemd. Default: true if KELPIE_SYSTEMD is 1. */
   systemd?: boolean | undefined;
-  /** Serve /livez and /readyz at this HOST:PORT. Default: KELPIE_HEALTH, or "off". */
+  /** The HOST:PORT at which to serve the health checks /livez and /readyz. Default: KELPIE_HEALTH, or "off". */
   health?: string | undefined;
 }
 

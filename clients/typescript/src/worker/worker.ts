@@ -12,9 +12,15 @@ import { Session } from "./session.js";
 import { concurrencyFault, ownConcurrency, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
 
 /**
- * Runs jobs. A job runs at least once, so write handlers that can run twice.
+ * Fetches jobs from the Kelpie servers, and runs their handlers. Jobs run at least once, so a job can run again
+ * after a crash. Write handlers that are idempotent.
  *
- *     await new Worker(kelpie, { concurrency: 20 }).handle(resize, ({ file }, job) => shrink(file, job.signal)).run();
+ * @example
+ * ```ts
+ * const worker = new Worker(new Kelpie(), { concurrency: 20 });
+ * worker.handle(welcome, ({ email }) => sendMail(email));
+ * await worker.run(); // until SIGTERM or SIGINT
+ * ```
  */
 export class Worker {
   /** @internal For the test helper. */
@@ -25,6 +31,10 @@ export class Worker {
   readonly #concurrency = new Map<string, number>(); // from setConcurrency
   #paused = false;
 
+  /**
+   * Creates a worker that connects with the client's settings. It takes no jobs until you call `run`.
+   * @throws TypeError if an option is unknown or invalid
+   */
   constructor(kelpie: Kelpie, options: WorkerOptions = {}) {
     if (typeof kelpie?.connection !== "function") throw new TypeError("the first argument must be a Kelpie");
     this.#kelpie = kelpie;
@@ -32,8 +42,9 @@ export class Worker {
     this.handlers = new Handlers(this.#settings.onError, this.#settings.logger);
   }
 
-  /** Adds a middleware. The first one is the outermost. */
+  /** Adds a middleware, which wraps the handler of each job. The first middleware that you add is the outermost. */
   use(middleware: (job: Job & { readonly meta: Meta }, next: () => Promise<unknown>) => unknown): this;
+  /** Adds a middleware, which wraps the handler of each job. The first middleware that you add is the outermost. */
   use(middleware: Middleware): this;
   use(middleware: (job: never, next: () => Promise<unknown>) => unknown): this {
     this.#checkIdle();
@@ -41,23 +52,40 @@ export class Worker {
     return this;
   }
 
-  /** Sets the handler of a kind. It can throw Discard, RetryIn or Snooze; any other error fails the attempt. */
+  /**
+   * Registers the handler of a job type. Call it before `run`. The job completes when the handler returns. If the
+   * handler throws, the attempt fails, and the job is retried while it has attempts left. Throw Discard, RetryIn or
+   * Snooze to control the retry.
+   *
+   * @example
+   * ```ts
+   * worker.handle(ping, async ({ url }, job) => {
+   *   const response = await fetch(url, { signal: job.signal });
+   *   if (!response.ok) throw new Error(`status ${response.status}`);
+   * });
+   * ```
+   */
   handle<Data, Result>(
     job: Definition<Result, Data>,
     handler: NoInfer<WritingHandler<Data, Result>>,
     options?: HandleOptions,
   ): this;
+  /** Registers a handler whose job parameter is a ResumableJob. Call it before `run`. */
   handle<Data, Result>(
     job: Definition<Result, Data>,
     handler: NoInfer<ResumableHandler<Data, Result>>,
     options?: HandleOptions,
   ): this;
+  /** Registers a handler whose job parameter is a plain Job. Call it before `run`. */
   handle<Data, Result>(
     job: Definition<Result, Data>,
     handler: NoInfer<Handler<Data, Result>>,
     options?: HandleOptions,
   ): this;
-  /** The default export of the module is the handler. It runs in a thread, which a time-out or another stop ends. */
+  /**
+   * Registers a module's default export as the handler of a job type, and runs it in a worker thread. Use it for
+   * CPU-bound work. If the job times out or is stopped otherwise, the worker can terminate the thread.
+   */
   handle(job: Definition, module: URL, options?: HandleOptions): this;
   handle(job: Definition, handler: WritingHandler<never, unknown> | URL, options: HandleOptions = {}): this {
     this.#checkIdle();
@@ -66,10 +94,17 @@ export class Worker {
   }
 
   /**
-   * Sets a handler that gets up to `size` jobs of a kind in one call. Each job keeps its own slot, timeout,
-   * middleware and outcome. A job runs its last attempt alone.
+   * Registers a batch handler, which receives up to `size` jobs of one type in a single call. Each job still counts
+   * toward `concurrency`, and has its own timeout, middleware and outcome. A job's last attempt runs alone, so that
+   * another job cannot fail it.
    *
-   *     worker.handleMany(record, { size: 100 }, (jobs, { signal }) => insert(jobs.map((job) => job.data), signal));
+   * @example
+   * ```ts
+   * const worker = new Worker(kelpie, { concurrency: 200 });
+   * worker.handleMany(record, { size: 100 }, async (jobs, { signal }) => {
+   *   await insertRows(jobs.map((job) => job.data), signal);
+   * });
+   * ```
    */
   handleMany<Data, Result>(
     job: Definition<Result, Data>,
@@ -81,7 +116,10 @@ export class Worker {
     return this;
   }
 
-  /** Runs jobs until SIGTERM, SIGINT or `close()`, and resolves when the worker has drained. */
+  /**
+   * Starts the worker, and runs jobs until SIGTERM, SIGINT or `close()`. It resolves when the worker has shut down.
+   * After a fatal error, such as a rejected token, it exits the process, or rejects if `manageProcess` is false.
+   */
   async run(): Promise<void> {
     this.#checkIdle();
     if (this.handlers.kinds().length === 0) throw new TypeError("the worker has no handler: call handle() first");
@@ -110,18 +148,25 @@ export class Worker {
     if (manageProcess) exitIfAbandoned(session.abandoned);
   }
 
-  /** Takes no more jobs until `resume()`, and resolves when the running ones have ended. It works before `run()` too. */
+  /**
+   * Stops taking jobs until `resume()`, and resolves when the running jobs have ended, so a handler must not await
+   * it. You can also call it before `run()`.
+   */
   async pause(): Promise<void> {
     this.#paused = true;
     await this.#running?.session.pause();
   }
 
+  /** Lets a paused worker take jobs again. */
   resume(): void {
     this.#paused = false;
     this.#running?.session.resume();
   }
 
-  /** Changes how many jobs of a queue run at a time. It stops no handler. The queue must have slots of its own. */
+  /**
+   * Changes how many jobs of a queue run at a time. Lowering the number stops no running handler. The queue must
+   * not share its concurrency with other queues: see the option `queues`.
+   */
   setConcurrency(queue: string, concurrency: number): void {
     const fault = concurrencyFault("concurrency", concurrency);
     if (fault) throw new TypeError(fault);
@@ -152,8 +197,9 @@ export class Worker {
   }
 
   /**
-   * Takes no more jobs, and waits for the running ones up to `shutdownTimeout`. Then, or with force at
-   * once, it stops their handlers and returns the jobs to their queues.
+   * Shuts the worker down gracefully: it takes no more jobs, and waits up to `shutdownTimeout` for the running
+   * jobs. It then stops the remaining handlers, and returns their jobs to the queue. A job with `maxAttempts: 1`
+   * fails instead. With `force: true` it stops the handlers immediately.
    */
   async close(options: { force?: boolean | undefined } = {}): Promise<void> {
     const { force = false, ...others } = options;

@@ -56,7 +56,10 @@ export class Leases {
     this.data.port.postMessage(message);
   }
 
-  /** Asks each node at most once. It throws a refusal, that of the token only if all nodes agree. */
+  /**
+   * Sends a request to each node at most once, and returns `failed` if none answers. It throws if a node rejects
+   * the request. A rejected token counts only if all nodes reject it.
+   */
   async post<T>(call: Omit<Call<T>, "method">, tries: Tries): Promise<T | typeof failed> {
     const answer = await this.nodes.round({ method: "POST", askAll: true, ...call }, tries);
     if (answer !== failed) {
