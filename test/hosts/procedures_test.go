@@ -12,7 +12,7 @@ import (
 // procedures follows docs/operate/machines.md under load.
 func (t *three) procedures(ctx context.Context) {
 	t.moveFromOneRedis(ctx)
-	t.follow(ctx, "Check the reserve", 0)
+	t.follow(ctx, "Check that the cluster is ready for a failover", 0)
 
 	began, old := time.Now(), t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis")
 	t.follow(ctx, "Change all secrets", 0)
@@ -71,7 +71,7 @@ func (t *three) backUpAndRestore(ctx context.Context) {
 	check(t.client.Pause(ctx, "parked"))
 	t.masterNow(ctx).sh(ctx, "/usr/share/kelpie/kelpie-redis cli config set repl-diskless-sync-delay 11") // so that each Sentinel sees the backup
 	t.follow(ctx, "Back up", 0)
-	t.follow(ctx, "Check the reserve", 0)
+	t.follow(ctx, "Check that the cluster is ready for a failover", 0)
 	for _, err := range t.client.Purge(ctx, "parked") {
 		check(err)
 	}
