@@ -80,7 +80,7 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 		return Record{}, err
 	}
 	var r Record
-	err := c.followPatiently(ctx, queue, id, func(queue string) (err error) {
+	err := c.followPatiently(ctx, c.call.Reach, queue, id, func(queue string) (err error) {
 		r, err = c.waitHere(ctx, queue, id)
 		return err
 	})
@@ -88,13 +88,13 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 }
 
 // followPatiently is Store.Follow for a wait. The search for a job that has moved outlasts an outage.
-func (c *Client) followPatiently(ctx context.Context, queue, id string, wait func(queue string) error) error {
+func (c *Client) followPatiently(ctx context.Context, reach store.Reach, queue, id string, wait func(queue string) error) error {
 	missed := wait(queue)
 	if !errors.Is(missed, ErrNoJob) {
 		return missed
 	}
 	for {
-		if err := c.store.FollowAfter(ctx, missed, queue, id, wait); err == nil || !isOutage(err) {
+		if err := c.store.FollowAfter(ctx, reach, missed, queue, id, wait); err == nil || !isOutage(err) {
 			return err
 		}
 		if err := c.sleep(ctx, &listener{queue: queue, id: id}, 200*time.Millisecond); err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 func (s *space) wantFull(o JobOptions) {
@@ -47,7 +47,7 @@ func TestACapacityCountsOpenJobs(t *testing.T) {
 		s.ok(s.c.Retry(s.ctx, q, []string{running.ID})[0].Err) // accepted jobs pass
 		s.ok(s.c.LimitCapacity(s.ctx, q, 1))
 		s.settle(n, s.one(n).Settle("n", errBroke))
-		_, err = s.c.Enqueue(store.WithExemption(s.ctx), Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b"}})
+		_, err = s.c.WithCallOptions(callopts.Options{IgnoreCapacity: true}).Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "b"}})
 		s.ok(err)
 		if info, err := s.c.Queue(s.ctx, q); err != nil || info.Waiting+info.Delayed != 6 || !info.RefusedAt.Equal(s.now) {
 			t.Errorf("the queue is %+v, %v", info, err)

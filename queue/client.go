@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // Options tunes a Client, and JobOptions a job. The zero value suits production.
@@ -26,6 +27,12 @@ const DefaultMaxPayload = 1 << 20
 // Client enqueues, finds and manages the jobs of one namespace. It is safe for concurrent
 // use. Concurrent calls share round trips.
 type Client struct {
+	*clientState
+	call callopts.Options // see WithCallOptions
+}
+
+// clientState is shared by a client from New and all clients that WithCallOptions derives from it.
+type clientState struct {
 	store   *store.Store
 	opts    Options
 	id      string        // as a sender
@@ -65,10 +72,10 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
-	c := &Client{
+	c := &Client{clientState: &clientState{
 		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
 		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
-	}
+	}}
 	s.Deliver, s.AwaitOutput, s.RunSchedule = c.deliver, c.awaitOutput, c.runScheduleAt
 	return c, nil
 }
@@ -101,3 +108,14 @@ func (c *Client) isClosed() bool {
 // Store returns the protocol between nodes and Redis. It is for Kelpie's own packages
 // and may change with any release.
 func (c *Client) Store() *store.Store { return c.store }
+
+// WithCallOptions returns a client whose calls use the options o in addition to the options of c. Both clients
+// share their connections and hooks, and Close closes both. It is for Kelpie's own packages and may change with
+// any release.
+func (c *Client) WithCallOptions(o callopts.Options) *Client {
+	return &Client{c.clientState, c.call.Merge(o)}
+}
+
+// CallOptions returns the options that WithCallOptions has set. It is for Kelpie's own packages and may change
+// with any release.
+func (c *Client) CallOptions() callopts.Options { return c.call }

@@ -180,7 +180,7 @@ func (r *editor) send(ctx context.Context, from State, ids []string) (string, er
 	if err != nil {
 		return "", err
 	}
-	return r.client.sender(r.queue).do(ctx, r.command(ctx, from, "", jobs))
+	return r.client.sender(r.queue).do(ctx, r.command(from, "", jobs))
 }
 
 // derive returns the arguments of edit.lua for some jobs: each id, and the options that an enqueue
@@ -216,7 +216,7 @@ func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]sto
 }
 
 // command returns the call of edit.lua. token is that of a transfer, or "".
-func (r *editor) command(ctx context.Context, from State, token string, ids []string) *command {
+func (r *editor) command(from State, token string, ids []string) *command {
 	priority, payload, room := "", "", ""
 	if r.room > 0 {
 		room = strconv.FormatInt(r.room, 10)
@@ -227,7 +227,7 @@ func (r *editor) command(ctx context.Context, from State, token string, ids []st
 	if r.edit.Payload != nil {
 		payload = "=" + string(r.edit.Payload)
 	}
-	args := []any{string(from), r.edit.Kind, priority, payload, store.VersionOf(ctx), r.edit.Queue, token, r.queue, room}
+	args := []any{string(from), r.edit.Kind, priority, payload, r.client.call.EditVersion, r.edit.Queue, token, r.queue, room}
 	return &command{script: store.EditScript, args: append(args, anys(ids)...), bytes: len(payload)}
 }
 

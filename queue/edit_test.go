@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -205,9 +206,9 @@ func TestAnEditRefusesAnotherVersion(t *testing.T) {
 		for _, id := range []string{"dead", "waiting"} {
 			r := s.record(id)
 			h := store.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
-			ctx := store.WithVersion(s.ctx, store.EditVersion(h, r.State, r.Payload))
+			c := s.c.WithCallOptions(callopts.Options{EditVersion: store.EditVersion(h, r.State, r.Payload)})
 			for i, want := range []error{nil, store.ErrChanged} {
-				if _, err := s.c.Edit(ctx, q, id, Edit{Payload: fmt.Append(nil, i)}); !errors.Is(err, want) {
+				if _, err := c.Edit(s.ctx, q, id, Edit{Payload: fmt.Append(nil, i)}); !errors.Is(err, want) {
 					t.Errorf("edit %d of the %s job: %v, want %v", i+1, id, err, want)
 				}
 			}

@@ -59,7 +59,8 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := c.prepare(ctx, &r); err != nil {
 		return "", err
 	}
-	r.exempt, r.copied = r.chosen && store.HasExemption(ctx), store.CopiedOf(ctx)
+	r.exempt = r.chosen && c.call.IgnoreCapacity
+	r.copied = c.call.Copied
 	result := c.enqueuePrepared(ctx, &r)
 	return result.ID, result.Err
 }
@@ -90,7 +91,7 @@ func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 		}
 		return []Result{c.enqueuePrepared(ctx, &r)}
 	}
-	if hasStrictJobs(requests) && store.HasStops(ctx) {
+	if hasStrictJobs(requests) && !c.call.IndependentJobs {
 		return c.enqueueInOrder(ctx, requests)
 	}
 	results := make([]Result, len(requests))

@@ -7,28 +7,29 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
-var callsByID = map[string]func(s *space, ctx context.Context, queue, id string) error{
-	"cancel": func(s *space, ctx context.Context, queue, id string) error {
-		_, err := s.c.Cancel(ctx, queue, id)
+var callsByID = map[string]func(ctx context.Context, c *Client, queue, id string) error{
+	"cancel": func(ctx context.Context, c *Client, queue, id string) error {
+		_, err := c.Cancel(ctx, queue, id)
 		return err
 	},
-	"remove": func(s *space, ctx context.Context, queue, id string) error {
-		_, err := s.c.Remove(ctx, queue, id, false)
+	"remove": func(ctx context.Context, c *Client, queue, id string) error {
+		_, err := c.Remove(ctx, queue, id, false)
 		return err
 	},
-	"reschedule": func(s *space, ctx context.Context, queue, id string) error {
-		_, err := s.c.Reschedule(ctx, queue, id, 0, time.Time{})
+	"reschedule": func(ctx context.Context, c *Client, queue, id string) error {
+		_, err := c.Reschedule(ctx, queue, id, 0, time.Time{})
 		return err
 	},
-	"edit": func(s *space, ctx context.Context, queue, id string) error {
-		_, err := s.c.Edit(ctx, queue, id, Edit{Priority: Priority(1)})
+	"edit": func(ctx context.Context, c *Client, queue, id string) error {
+		_, err := c.Edit(ctx, queue, id, Edit{Priority: Priority(1)})
 		return err
 	},
-	"signal": func(s *space, ctx context.Context, queue, id string) error {
-		return s.c.Signal(ctx, queue, id, "go", nil)
+	"signal": func(ctx context.Context, c *Client, queue, id string) error {
+		return c.Signal(ctx, queue, id, "go", nil)
 	},
 }
 
@@ -64,11 +65,11 @@ func TestACallByIDFollowsItsJob(t *testing.T) {
 					s.reset()
 					id := s.add(JobOptions{ID: chosen, Delay: 24 * time.Hour})
 					home, found := move(s, id), ""
-					hidden := call(s, store.WithinQueues(s.ctx, func(queue string) bool { return queue == q }), q, id)
+					hidden := call(s.ctx, s.c.WithCallOptions(callopts.Options{Reach: store.Reach{MayUse: func(queue string) bool { return queue == q }}}), q, id)
 					if moved, ok := errors.AsType[*store.MovedError](hidden); !ok || moved.Queue != "" {
 						t.Errorf("%s of %q, %s, without a right there: %v", name, chosen, way, hidden)
 					}
-					if err := call(s, store.ReportQueue(s.ctx, &found), q, id); err != nil || found != home {
+					if err := call(s.ctx, s.c.WithCallOptions(callopts.ReportQueue(&found)), q, id); err != nil || found != home {
 						t.Errorf("%s of %q, %s: %v in queue %q", name, chosen, way, err, found)
 					}
 				}
@@ -83,7 +84,7 @@ func TestACallInTheNewQueueReachesAJobOnItsWay(t *testing.T) {
 			s.reset()
 			id := s.add(JobOptions{})
 			s.beginMove(1, id)
-			if err := call(s, s.ctx, otherQueue, id); err != nil {
+			if err := call(s.ctx, s.c, otherQueue, id); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 			s.wantNoTransfer()
@@ -125,7 +126,7 @@ func TestAWaitAndARetryFollowTheirJob(t *testing.T) {
 			ended <- r
 		}()
 		s.edit(id, Edit{Queue: "third"})
-		s.ok(callsByID["cancel"](s, s.ctx, q, id))
+		s.ok(callsByID["cancel"](s.ctx, s.c, q, id))
 		if r := <-ended; r.State != Cancelled || r.Queue != "third" {
 			t.Errorf("the wait returns a job that is %q in queue %q", r.State, r.Queue)
 		}

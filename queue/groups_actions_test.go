@@ -2,13 +2,13 @@ package queue
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // actions has each step of the model of groups as often as it should happen in a hundred.
@@ -155,10 +155,10 @@ func (m *groupModel) kill() {
 
 func (m *groupModel) revive() {
 	m.fetch(m.nodes[1], store.Fetch{}) // a head stays one until an exchange has seen it dead
-	spread := map[time.Duration]context.Context{0: m.ctx, time.Second: bulkstore.WithSpread(m.ctx, bulkstore.NewSpread(time.Second, 2))}
+	spread := map[time.Duration]*bulkstore.Spread{time.Second: bulkstore.NewSpread(time.Second, 2)}
 	for _, j := range m.in(nil, Dead) {
 		o := RetryOptions{Over: oneOf(m, 0, time.Second), Priority: oneOf(m, nil, nil, Priority(1), Priority(8))}
-		if err := m.c.RetryWith(spread[o.Over], q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
+		if err := m.c.WithCallOptions(callopts.Options{Spread: spread[o.Over]}).RetryWith(m.ctx, q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
 			m.ok(err)
 			j.priority = *cmp.Or(o.Priority, &j.priority)
 		}

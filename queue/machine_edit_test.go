@@ -77,7 +77,7 @@ func (a *machine) editIn(t *rapid.T, queue, target string, ids []string) {
 	run := &editor{client: a.s.c, queue: queue, edit: e}
 	jobs, err := run.derive(a.s.ctx, ids)
 	a.s.ok(err)
-	_, _ = run.do(a.s.ctx, queue, run.command(a.s.ctx, from, token, jobs))
+	_, _ = run.do(a.s.ctx, queue, run.command(from, token, jobs))
 	a.asked(t, "edit", func(client string, turn, age int64) (string, string) {
 		return a.modelOf(queue).edit(client, turn, age, from, e, token, ids)
 	})

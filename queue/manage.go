@@ -24,7 +24,7 @@ func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
 
 // follow makes a call by id, and repeats it in the new queue of a job that has moved.
 func follow[T any](ctx context.Context, c *Client, queue, id string, call func(queue string) (T, error)) (out T, _ error) {
-	err := c.store.Follow(ctx, queue, id, func(queue string) (err error) {
+	err := c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) (err error) {
 		out, err = call(queue)
 		return err
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
 // OutputPart is the next part of the output of a job.
@@ -42,8 +43,9 @@ func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPa
 		return err
 	}
 	queue := r.Queue
+	reach := c.call.Merge(callopts.ReportQueue(&queue)).Reach
 	for at := (store.OutputQuery{}); ; {
-		out, err := c.awaitOutput(store.ReportQueue(ctx, &queue), queue, id, at)
+		out, err := c.awaitOutput(ctx, reach, queue, id, at)
 		if err != nil {
 			return err
 		}
@@ -66,8 +68,8 @@ func (c *Client) yieldOutput(ctx context.Context, id string, yield func(OutputPa
 }
 
 // awaitOutput is Store.AwaitOutput.
-func (c *Client) awaitOutput(ctx context.Context, queue, id string, at store.OutputQuery) (out store.OutputText, _ error) {
-	err := c.followPatiently(ctx, queue, id, func(queue string) (err error) {
+func (c *Client) awaitOutput(ctx context.Context, reach store.Reach, queue, id string, at store.OutputQuery) (out store.OutputText, _ error) {
+	err := c.followPatiently(ctx, reach, queue, id, func(queue string) (err error) {
 		out, err = c.awaitOutputHere(ctx, queue, id, at)
 		return err
 	})

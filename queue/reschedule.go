@@ -38,7 +38,7 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 	if err := c.requireJobs(ctx, o.Queue); err != nil {
 		return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
 	}
-	outcome, due, err := c.reschedule(ctx, o, bulkstore.SpreadOf(ctx), "", []string{id})
+	outcome, due, err := c.reschedule(ctx, o, c.call.Spread, "", []string{id})
 	switch outcome {
 	case "":
 	case "W", "D":

@@ -46,7 +46,7 @@ func (c *Client) Signal(ctx context.Context, queue, id, name string, v any) erro
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return err
 	}
-	return c.store.Follow(ctx, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })
+	return c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })
 }
 
 // readSaved fills in the values of a job that has not ended, or is dead.

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 

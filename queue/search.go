@@ -66,6 +66,9 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 				time.Sleep(pause) // leaves Redis to others for as long as the last step took
 				began := time.Now()
 				read, hits, err := c.store.Search(ctx, queue, f.Payload, f.Meta, idsOf(rest[:min(len(rest), size)]))
+				if err == nil && c.call.OnSearched != nil {
+					c.call.OnSearched(read)
+				}
 				pause = min(time.Since(began), maxSearchPause)
 				if err = cmp.Or(err, ctx.Err()); err != nil {
 					yield(idPage{}, err)

@@ -34,7 +34,7 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 		return "", err
 	}
 	token := rand.Text()
-	outcomes, err := r.do(ctx, r.queue, r.command(ctx, from, token, jobs))
+	outcomes, err := r.do(ctx, r.queue, r.command(from, token, jobs))
 	if err == nil && len(outcomes) != len(jobs) {
 		err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
 	}

@@ -18,7 +18,7 @@ func (s *space) beginMove(steps int, ids ...string) store.Transfer {
 	s.ok(run.findRoom(s.ctx))
 	jobs, err := run.derive(s.ctx, ids)
 	s.ok(err)
-	_, err = run.do(s.ctx, q, run.command(s.ctx, "", "token", jobs))
+	_, err = run.do(s.ctx, q, run.command("", "token", jobs))
 	s.ok(err)
 	all, err := s.c.store.Transfers(s.ctx, q)
 	s.ok(err)

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"slices"
 	"strings"
 )
@@ -87,17 +86,4 @@ func withOwnRetention(body string) string {
 		return body
 	}
 	return strings.Join(slices.Concat(fields[:fixedFields], ownRetention(fields[fixedFields:])), " ") + "\n" + payload
-}
-
-type copiedKey struct{}
-
-// WithCopied returns a context with which Client.Enqueue stores a copy.
-func WithCopied(ctx context.Context, c Copied) context.Context {
-	return context.WithValue(ctx, copiedKey{}, c)
-}
-
-// CopiedOf returns the zero value unless the context is that of a copy.
-func CopiedOf(ctx context.Context) Copied {
-	c, _ := ctx.Value(copiedKey{}).(Copied)
-	return c
 }

@@ -21,7 +21,8 @@
 // This package contains the connection, all scripts, and the calls that the life of a job needs. Calls
 // that serve only one feature are in five packages below it: historystore, schedulestore, breakerstore,
 // sweepstore and bulkstore. Each imports this package and none of the other four. To use one, wrap a
-// Store, as in historystore.Of(st).History(ctx, ...).
+// Store, as in historystore.Of(st).History(ctx, ...). Package callopts has the options with which
+// Kelpie's own packages change a call of queue.Client.
 //
 // # Terms
 //

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"crypto/sha1"
 	"fmt"
 )
@@ -18,18 +17,5 @@ func EditVersion(h Header, s State, payload []byte) string {
 	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
-// ErrChanged is the ErrWrongState of an edit whose job does not have the version given to WithVersion.
+// ErrChanged is the ErrWrongState of an edit whose job has another EditVersion than the caller expects.
 var ErrChanged = fmt.Errorf("%w: the job has changed meanwhile", ErrWrongState)
-
-type versionKey struct{}
-
-// WithVersion makes an edit refuse a job that has another EditVersion.
-func WithVersion(ctx context.Context, version string) context.Context {
-	return context.WithValue(ctx, versionKey{}, version)
-}
-
-// VersionOf returns the version that WithVersion has set, or "".
-func VersionOf(ctx context.Context) string {
-	version, _ := ctx.Value(versionKey{}).(string)
-	return version
-}

@@ -359,3 +359,8 @@ func parseExpect(value string) time.Duration {
 	}
 	return lateness.Auto
 }
+
+// Exempt marks jobs that a queue must accept even if it is at its capacity. Kelpie has accepted these jobs
+// earlier, and no caller could handle a refusal. Exempt is a prefix of the argument of enqueue.lua that holds
+// their priority, due time and options.
+const Exempt = "!"

@@ -43,16 +43,5 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 		}
 	}
 	slices.Sort(hits)
-	if report, ok := ctx.Value(searchProgressKey{}).(func(int)); ok {
-		report(read)
-	}
 	return read, hits, nil
-}
-
-type searchProgressKey struct{}
-
-// WithSearchProgress returns a context under which each Search calls report with the number of jobs that it
-// has read.
-func WithSearchProgress(ctx context.Context, report func(jobs int)) context.Context {
-	return context.WithValue(ctx, searchProgressKey{}, report)
 }

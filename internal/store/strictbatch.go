@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -15,17 +14,6 @@ type Stops struct {
 	mu    sync.Mutex
 	first map[stopKey]stop
 }
-
-type withoutStopsKey struct{}
-
-// WithoutStops returns a context for a batch whose jobs each come from a different caller. A job that is not
-// stored then stops no later job: see Stops.
-func WithoutStops(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutStopsKey{}, true)
-}
-
-// HasStops reports whether Stops applies to a batch. It does, unless ctx comes from WithoutStops.
-func HasStops(ctx context.Context) bool { return ctx.Value(withoutStopsKey{}) == nil }
 
 // BatchJob is what Stops must know of a job.
 type BatchJob struct {

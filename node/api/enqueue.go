@@ -18,7 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -246,10 +246,11 @@ func (s *jobStream) storeRun(items []input.Item) (failure error) {
 		}
 	}
 	ctx := context.WithoutCancel(s.traced())
+	client := s.client
 	if items[0].Key != "" {
-		ctx = store.WithoutStops(ctx)
+		client = client.WithCallOptions(callopts.Options{IndependentJobs: true})
 	}
-	for i, res := range s.client.EnqueueMany(ctx, requests) {
+	for i, res := range client.EnqueueMany(ctx, requests) {
 		outcomes[i].set(res)
 	}
 	s.checkRepeats(outcomes)

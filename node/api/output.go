@@ -88,9 +88,10 @@ func getOutput(c *call) error {
 	id, mayRead := c.r.PathValue("id"), c.caller.Has(access.Read)
 	q := store.OutputQuery{Fence: store.ParseInt(c.query.Get("fence")), From: store.ParseInt(c.query.Get("from")), NoPrograms: !mayRead}
 	wait, _ := input.Duration(c.query.Get("wait")) // it was checked
+	reach := c.client.CallOptions().Reach
 	var out store.OutputText
 	read := func() error {
-		return c.client.Store().Follow(c.ctx, c.jobQueue(), id, func(name string) (err error) {
+		return c.client.Store().Follow(c.ctx, reach, c.jobQueue(), id, func(name string) (err error) {
 			out, err = c.client.Store().ReadOutput(c.ctx, name, id, q)
 			return err
 		})
@@ -99,7 +100,7 @@ func getOutput(c *call) error {
 	err := c.await(maxJobWait, func(context.Context) error { return read() }, read)
 	if err == nil && isAllowed() && wait > 0 && !out.IsNews(q) {
 		err = c.await(wait, func(ctx context.Context) (err error) {
-			out, err = c.client.Store().AwaitOutput(ctx, c.jobQueue(), id, q)
+			out, err = c.client.Store().AwaitOutput(ctx, reach, c.jobQueue(), id, q)
 			return err
 		}, read)
 	}

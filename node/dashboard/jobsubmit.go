@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -87,7 +88,9 @@ func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bo
 	}
 	edits := e.Payload != nil || e.Kind != "" || e.Priority != nil || e.Queue != ""
 	if edits {
-		if _, err := r.operator().EditJob(store.ReportQueue(ctx, &f.Home), f.Home, f.ID, e, f.Version); err != nil {
+		operator := r.operator()
+		operator.Client = operator.Client.WithCallOptions(callopts.ReportQueue(&f.Home))
+		if _, err := operator.EditJob(ctx, f.Home, f.ID, e, f.Version); err != nil {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -51,7 +52,6 @@ func (r *request) run(rt route) (err error) {
 		_ = r.readForm(maxForm) // it only says where to go after the login
 		return r.askForLogin(err)
 	}
-	r.ctx = store.WithinQueues(r.ctx, r.caller.MayUse)
 	if err := r.readForm(rt.formLimit()); err != nil {
 		return err
 	}
@@ -61,6 +61,7 @@ func (r *request) run(rt route) (err error) {
 	if r.client, err = r.source.Client(); err != nil {
 		return err
 	}
+	r.client = r.client.WithCallOptions(callopts.Options{Reach: store.Reach{MayUse: r.caller.MayUse}})
 	if r.monitor, err = r.source.Monitor(); err != nil {
 		return err
 	}

@@ -142,7 +142,9 @@ func (w *world) operate() {
 // retry comes between its calls.
 func (w *world) reviveDead(name, id string) {
 	var decided map[string]error
-	w.atOnce("operator", func(ctx context.Context) { decided = must(bulkstore.Of(w.store).HandOver(ctx, name, []string{id})) })
+	w.atOnce("operator", func(ctx context.Context) {
+		decided = must(bulkstore.Of(w.store).HandOver(ctx, name, []string{id}, bulkstore.NewResumedFlows()))
+	})
 	if refusal, isDecided := decided[id]; refusal != nil {
 		w.meet("refused retry", id)
 		return
@@ -158,7 +160,9 @@ func (w *world) reviveDead(name, id string) {
 	w.free()
 	w.failures, w.revived = true, true
 	if w.undoing || w.chance(50) { // this call may get lost
-		w.atOnce("operator", func(ctx context.Context) { bulkstore.Of(w.store).ResumeFlows(ctx, []string{id}) })
+		w.atOnce("operator", func(ctx context.Context) {
+			bulkstore.Of(w.store).ResumeFlows(ctx, []string{id}, bulkstore.NewResumedFlows())
+		})
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -58,7 +59,8 @@ func Version(r queue.Record) string {
 
 // EditJob edits one job, and returns the state that it had. store.ErrChanged: the job no longer has this Version.
 func (o Operator) EditJob(ctx context.Context, q, id string, e queue.Edit, version string) (queue.State, error) {
-	return o.ChangeJob(store.WithVersion(ctx, version), EditWith(e), q, id)
+	o.Client = o.Client.WithCallOptions(callopts.Options{EditVersion: version})
+	return o.ChangeJob(ctx, EditWith(e), q, id)
 }
 
 // countMoving adds the jobs of a call to sizes whose move to the target of an action is unfinished, and
@@ -81,7 +83,7 @@ func (o Operator) countMoving(ctx context.Context, a JobAction, c call, sizes ma
 
 // ReadJob is Client.Job, but follows a job that has moved to another queue.
 func ReadJob(ctx context.Context, c *queue.Client, q, id string) (r queue.Record, _ error) {
-	err := c.Store().Follow(ctx, q, id, func(q string) (err error) {
+	err := c.Store().Follow(ctx, c.CallOptions().Reach, q, id, func(q string) (err error) {
 		r, err = c.Job(ctx, q, id)
 		return err
 	})
@@ -117,7 +119,7 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 		return r, store.Wrap("copy", q, id, err)
 	}
 	r.SetKeyed(key)
-	r.ID, err = o.Client.Enqueue(store.WithCopied(ctx, store.CopyOf(stored[0].Header)), r)
+	r.ID, err = o.Client.WithCallOptions(callopts.Options{Copied: store.CopyOf(stored[0].Header)}).Enqueue(ctx, r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
 	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: detail})
 }

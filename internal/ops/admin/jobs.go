@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,7 +85,8 @@ func removal(force bool, states ...queue.State) JobAction {
 func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (queue.State, error) {
 	b := o.Batch(a)
 	defer b.Record(ctx)
-	return b.ChangeJob(ctx, q, id)
+	state, _, err := b.ChangeJob(ctx, q, id)
+	return state, err
 }
 
 // Batch does an action to many jobs by id. The jobs of one queue share an entry of the audit log.
@@ -105,16 +107,19 @@ func (o Operator) Batch(a JobAction) *Batch {
 // Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
 func (b *Batch) Expect(jobs int64) { b.spread = bulkstore.NewSpread(b.action.Over, jobs) }
 
-// ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
-func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
+// ChangeJob is Operator.ChangeJob, but leaves the audit log to Record. It also returns the job's queue, which
+// is not q if the job was moved.
+func (b *Batch) ChangeJob(ctx context.Context, q, id string) (_ queue.State, home string, _ error) {
 	isOfQueue := func(e store.AuditEntry) bool { return e.Queue == q }
 	entry := store.AuditEntry{What: b.action.Name, Target: id, Job: id, Count: 1}
 	if !slices.ContainsFunc(b.entries, isOfQueue) {
 		entry = b.operator.jobEntry(ctx, b.action.Name, q, id)
 	}
-	state, err := b.action.one(b.operator.Client, store.ReportQueue(bulkstore.WithSpread(ctx, b.spread), &q), q, id)
+	options := callopts.ReportQueue(&q)
+	options.Spread = b.spread
+	state, err := b.action.one(b.operator.Client.WithCallOptions(options), ctx, q, id)
 	if err != nil {
-		return state, err
+		return state, q, err
 	}
 	entry.Queue, entry.Detail = q, b.action.Words
 	if i := slices.IndexFunc(b.entries, isOfQueue); i >= 0 {
@@ -122,7 +127,7 @@ func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error
 	} else {
 		b.entries = append(b.entries, entry)
 	}
-	return state, nil
+	return state, q, nil
 }
 
 // Record writes the entries for the jobs that were changed since its last call.
@@ -160,7 +165,7 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 // Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
-	due, err := o.Client.Reschedule(store.ReportQueue(ctx, &entry.Queue), q, id, delay, at)
+	due, err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, delay, at)
 	entry.Detail = "due " + view.Time(due).String()
 	return due, o.finish(ctx, err, entry)
 }
@@ -168,7 +173,7 @@ func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Durat
 // Signal sends a signal to a job. The audit log gets its name, and never its value.
 func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
 	entry := o.jobEntry(ctx, store.ActionSignal, q, id)
-	err := o.Client.Signal(store.ReportQueue(ctx, &entry.Queue), q, id, name, value)
+	err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Signal(ctx, q, id, name, value)
 	entry.Detail = name
 	return o.finish(ctx, err, entry)
 }
@@ -176,7 +181,7 @@ func (o Operator) Signal(ctx context.Context, q, id, name string, value json.Raw
 // RunNow makes a job due at once.
 func (o Operator) RunNow(ctx context.Context, q, id string) error {
 	entry := o.jobEntry(ctx, store.ActionReschedule, q, id)
-	_, err := o.Client.Reschedule(store.ReportQueue(ctx, &entry.Queue), q, id, 0, time.Time{})
+	_, err := o.Client.WithCallOptions(callopts.ReportQueue(&entry.Queue)).Reschedule(ctx, q, id, 0, time.Time{})
 	entry.Detail = "now"
 	return o.finish(ctx, err, entry)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -224,8 +226,9 @@ type Step struct {
 // A retry takes the jobs of undo steps after the other jobs of all queues: see bulkstore.UndoJobs.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
-		a := application{Plan: p, client: o.Client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
-		ctx, _ := bulkstore.WithResumedFlows(ctx)
+		resumed := cmp.Or(o.Client.CallOptions().Resumed, bulkstore.NewResumedFlows()) // one record for all queues
+		client := o.Client.WithCallOptions(callopts.Options{Resumed: resumed})
+		a := application{Plan: p, client: client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
 		defer func() {
 			if p.Brief && len(a.entries) > briefEntries {
 				a.entries = []store.AuditEntry{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}

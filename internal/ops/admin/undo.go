@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -13,7 +13,8 @@ func (a *application) retryUndoJobs(ctx context.Context) {
 	for q, ids := range a.undo.All() {
 		var step queue.Progress
 		var failure error
-		for _, r := range a.client.RetryWith(bulkstore.WithSpread(ctx, a.undo.Spreads[q]), q, ids, a.Action.retry) {
+		client := a.client.WithCallOptions(callopts.Options{Spread: a.undo.Spreads[q]})
+		for _, r := range client.RetryWith(ctx, q, ids, a.Action.retry) {
 			switch {
 			case r.Err == nil:
 				step.IDs, step.States = append(step.IDs, r.ID), append(step.States, queue.Dead)

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -127,11 +128,12 @@ func (w *watcher) step(ctx context.Context) error {
 // enqueue makes jobs of the unsent messages, and removes them from the record.
 func (w *watcher) enqueue(ctx context.Context) error {
 	w.client.Store().ForceEnqueues()
+	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
 	for _, m := range w.record.Unsent {
 		r := queue.Request{Kind: w.kind, JobOptions: jobOptions}
 		r.ID = m.ID
 		r.Payload, _ = json.Marshal(m) // plain fields: cannot fail
-		if _, err := w.client.Enqueue(store.WithExemption(ctx), r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+		if _, err := client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package bulkstore
 
 import (
-	"context"
 	"strings"
 	"time"
 
@@ -40,18 +39,4 @@ func (s *Spread) Advance(queue, outcomes string) string {
 		s.starts[queue], s.offset = store.ParseInt(parts[1]), store.ParseInt(parts[2])
 	}
 	return parts[0]
-}
-
-type spreadKey struct{}
-
-// WithSpread returns a context that carries s. Calls that retry or reschedule jobs by id with this context
-// share s, so each continues the due times of the one before.
-func WithSpread(ctx context.Context, s *Spread) context.Context {
-	return context.WithValue(ctx, spreadKey{}, s)
-}
-
-// SpreadOf returns the spread of ctx, or nil.
-func SpreadOf(ctx context.Context) *Spread {
-	s, _ := ctx.Value(spreadKey{}).(*Spread)
-	return s
 }

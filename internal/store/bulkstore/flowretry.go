@@ -87,13 +87,14 @@ func (all FlowJobs) Level(id string) int {
 // only the flow can retry. All jobs must have the same FlowJobs.Level.
 //
 // The map has an entry, by id, for each job that the caller must not revive. The entry is nil if the flow
-// takes care of the job. Otherwise it is ErrNoJob or an ErrFlowRefuses.
-func (c Store) HandOver(ctx context.Context, queue string, ids []string) (map[string]error, error) {
+// takes care of the job. Otherwise it is ErrNoJob or an ErrFlowRefuses. HandOver records the flows that it
+// changes in resumed.
+func (c Store) HandOver(ctx context.Context, queue string, ids []string, resumed *ResumedFlows) (map[string]error, error) {
 	all, err := c.FlowsOfJobs(ctx, ids)
 	if err != nil || all == nil {
 		return nil, err
 	}
-	results, resumed := map[string]error{}, resumedOf(ctx)
+	results := map[string]error{}
 	var uids []string
 	taken := map[string][]string{} // by uid
 	for _, id := range ids {
@@ -115,7 +116,7 @@ func (c Store) HandOver(ctx context.Context, queue string, ids []string) (map[st
 		}
 	}
 	for _, uid := range uids {
-		if err := c.handTo(ctx, all, queue, taken[uid], results); err != nil {
+		if err := c.handTo(ctx, all, queue, taken[uid], results, resumed); err != nil {
 			return nil, err
 		}
 	}
@@ -123,7 +124,7 @@ func (c Store) HandOver(ctx context.Context, queue string, ids []string) (map[st
 }
 
 // handTo gives jobs to their flow, which is the same for all, and adds their results.
-func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []string, results map[string]error) error {
+func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []string, results map[string]error, resumed *ResumedFlows) error {
 	pipe := c.Redis.Pipeline()
 	var dead, cancelled []*redis.FloatCmd
 	for _, id := range ids {
@@ -155,11 +156,11 @@ func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []str
 	}
 	var refusal, err error
 	if retries {
-		refusal, err = c.retryFlow(ctx, &f.Flow)
+		refusal, err = c.retryFlow(ctx, &f.Flow, resumed)
 	} else if len(items) > 0 {
-		refusal, err = c.deferSteps(ctx, &f.Flow, undo, items)
+		refusal, err = c.deferSteps(ctx, &f.Flow, undo, items, resumed)
 	} else {
-		resumedOf(ctx).countDeferred(undo)
+		resumed.countDeferred(undo)
 	}
 	for _, id := range ids {
 		if results[id] == nil {
@@ -170,17 +171,17 @@ func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []str
 }
 
 // deferSteps asks the sweeper to defer some steps with so many dead jobs.
-func (c Store) deferSteps(ctx context.Context, f *flowrules.Flow, jobs int64, items []any) (refusal, err error) {
-	resumedOf(ctx).note(f.UID, false)
+func (c Store) deferSteps(ctx context.Context, f *flowrules.Flow, jobs int64, items []any, resumed *ResumedFlows) (refusal, err error) {
+	resumed.note(f.UID, false)
 	if refusal, err = c.markFlow(ctx, f, "check", items...); refusal == nil && err == nil {
-		resumedOf(ctx).countDeferred(jobs)
+		resumed.countDeferred(jobs)
 	}
 	return refusal, err
 }
 
-func (c Store) retryFlow(ctx context.Context, f *flowrules.Flow) (refusal, err error) {
+func (c Store) retryFlow(ctx context.Context, f *flowrules.Flow, resumed *ResumedFlows) (refusal, err error) {
 	if refusal, err = c.markFlow(ctx, f, "retry"); refusal == nil && err == nil {
-		resumedOf(ctx).note(f.UID, true)
+		resumed.note(f.UID, true)
 	}
 	return refusal, err
 }
@@ -219,7 +220,7 @@ func (c Store) RequestOnFlow(ctx context.Context, script *store.Script, uid stri
 
 // ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
 // notices these jobs by itself, but later.
-func (c Store) ResumeFlows(ctx context.Context, ids []string) {
+func (c Store) ResumeFlows(ctx context.Context, ids []string, resumed *ResumedFlows) {
 	var uids []string
 	items := map[string][]any{}
 	for _, id := range ids {
@@ -233,7 +234,7 @@ func (c Store) ResumeFlows(ctx context.Context, ids []string) {
 		items[uid] = append(items[uid], flowrules.RevivedItem(step))
 	}
 	for _, uid := range uids {
-		resumedOf(ctx).note(uid, false)
+		resumed.note(uid, false)
 		age, err := c.ServerTime(ctx, store.FlowsName)
 		if err == nil {
 			_, err = c.RunOnFlow(ctx, store.FlowMarkScript, uid, append([]any{age, uid, "check", rand.Text(), anySteps}, items[uid]...)...)

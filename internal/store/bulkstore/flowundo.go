@@ -69,8 +69,8 @@ func (u *UndoJobs) All() iter.Seq2[string, []string] {
 	}
 }
 
-// ResumedFlows records which flows were changed by retries of dead jobs. It covers all retries that use the
-// context from WithResumedFlows.
+// ResumedFlows records which flows were changed by retries of dead jobs. All retries of one action of an
+// operator share one record, so that the action retries each flow only once and can report what it has changed.
 type ResumedFlows struct {
 	mu      sync.Mutex
 	uids    []string // the first ones
@@ -79,23 +79,10 @@ type ResumedFlows struct {
 	deferred int64 // jobs of undo steps
 }
 
-type resumedKey struct{}
-
 const maxResumed = 200
 
-// WithResumedFlows returns a context whose retries record the flows that they change, and that record. If
-// ctx has a record already, the new context shares it.
-func WithResumedFlows(ctx context.Context) (context.Context, *ResumedFlows) {
-	r := resumedOf(ctx)
-	return context.WithValue(ctx, resumedKey{}, r), r
-}
-
-func resumedOf(ctx context.Context) *ResumedFlows {
-	if r, ok := ctx.Value(resumedKey{}).(*ResumedFlows); ok {
-		return r
-	}
-	return &ResumedFlows{retried: map[string]bool{}}
-}
+// NewResumedFlows returns an empty record.
+func NewResumedFlows() *ResumedFlows { return &ResumedFlows{retried: map[string]bool{}} }
 
 // UIDs returns the uids of the flows that were changed so far, at most the first maxResumed.
 func (r *ResumedFlows) UIDs() []string {

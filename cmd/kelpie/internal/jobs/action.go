@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -99,10 +100,12 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 			return a.Explain(err)
 		}
 	}
+	resumed := bulkstore.NewResumedFlows()
+	c = c.WithCallOptions(callopts.Options{Resumed: resumed})
 	r := actionRun{actionFlags: a, cmd: cmd, client: c, operator: connect.Operator(cmd, c), out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
 	r.out.Strict = !a.confirm.DryRun
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
-	ctx, resumed := bulkstore.WithResumedFlows(cmd.Context())
+	ctx := cmd.Context()
 	defer r.warnOfFlows(ctx, resumed)
 	if a.beforehand != nil {
 		if err := a.beforehand(ctx, &r); err != nil {

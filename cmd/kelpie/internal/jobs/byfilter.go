@@ -80,10 +80,13 @@ func (m *bulkAction) run(ctx context.Context) error {
 		plan.Counted = bulkstore.NewIDSet(math.MaxInt64)
 	}
 	m.total = -1
-	searching, bar := m.filter.searchBar(ctx, m.cmd, m.client, m.queues, m.states...)
+	searcher, bar := m.filter.searchBar(ctx, m.cmd, m.client, m.queues, m.states...)
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) && !bar.Shown() {
-		counted, err := m.operator.Count(searching, plan)
-		if bar.Clear(); err != nil {
+		counter := m.operator
+		counter.Client = searcher
+		counted, err := counter.Count(ctx, plan)
+		bar.Clear()
+		if err != nil {
 			return m.Explain(err)
 		}
 		if m.confirm.DryRun {
@@ -100,10 +103,12 @@ func (m *bulkAction) run(ctx context.Context) error {
 		}
 	}
 	if m.total >= 0 {
-		searching, bar = ctx, cli.NewCountBar(m.cmd, m.action.Name, m.total)
+		bar = cli.NewCountBar(m.cmd, m.action.Name, m.total)
+	} else {
+		m.operator.Client = searcher // the bar of the search shows the progress
 	}
 	m.bar = bar
-	if err := m.change(searching, plan); err != nil {
+	if err := m.change(ctx, plan); err != nil {
 		return m.abort(ctx, err)
 	}
 	return m.end(ctx)

@@ -81,7 +81,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	broken := []error{l.Explain(away)}
 	searches, bar := l.filter.selection().Searches(), cli.ProgressBar{}
 	if !l.json || !out.Screen { // JSON is not written in whole lines
-		ctx, bar = l.filter.searchBar(ctx, cmd, c, queues, l.states...)
+		c, bar = l.filter.searchBar(ctx, cmd, c, queues, l.states...)
 	}
 	if searches {
 		l.empty += searchHint
@@ -158,8 +158,8 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 	if err != nil {
 		return err
 	}
-	ctx, bar := l.filter.searchBar(cmd.Context(), cmd, c, queues, queue.Dead)
-	found, broken := c.DeadGroups(ctx, f, queues...)
+	searcher, bar := l.filter.searchBar(cmd.Context(), cmd, c, queues, queue.Dead)
+	found, broken := searcher.DeadGroups(cmd.Context(), f, queues...)
 	bar.Clear()
 	if store.AwayQueues(broken) != nil {
 		broken = l.Explain(broken)

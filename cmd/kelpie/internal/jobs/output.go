@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -74,14 +76,16 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 	if err != nil {
 		return err
 	}
-	read, ctx := c.Store().ReadOutput, store.ReportQueue(cmd.Context(), &r.Queue)
+	read := c.Store().ReadOutput
 	if follow {
-		read = c.Store().AwaitOutput
+		read = func(ctx context.Context, name, id string, at store.OutputQuery) (store.OutputText, error) {
+			return c.Store().AwaitOutput(ctx, callopts.ReportQueue(&r.Queue).Reach, name, id, at)
+		}
 	}
 	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}
 	defer func() { _ = out.PrintAll(p.display.End()) }() // an earlier write has the error
 	for at := (store.OutputQuery{}); ; {
-		text, err := read(ctx, r.Queue, id, at)
+		text, err := read(cmd.Context(), r.Queue, id, at)
 		if cli.CodeOf(err) == cli.ExitNotFound {
 			return unknownJob(name, id)
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,10 +36,10 @@ func (f *filter) searchFlags(cmd *cobra.Command) {
 	cli.CommandLineOnly(cmd, "payload", "meta")
 }
 
-// searchBar shows on a terminal how many jobs a search with the returned context has read.
-func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, queues []string, states ...queue.State) (context.Context, cli.ProgressBar) {
+// searchBar shows on a terminal how many jobs a search with the returned client has read.
+func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, queues []string, states ...queue.State) (*queue.Client, cli.ProgressBar) {
 	if !f.selection().Searches() || !cli.IsTerminal(cmd.ErrOrStderr()) {
-		return ctx, cli.ProgressBar{}
+		return c, cli.ProgressBar{}
 	}
 	var total, read int64
 	for _, part := range admin.Parts(queues, states...) {
@@ -47,10 +47,10 @@ func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Cli
 		total += n
 	}
 	bar := cli.NewCountBar(cmd, "search", total)
-	return store.WithSearchProgress(ctx, func(jobs int) {
+	return c.WithCallOptions(callopts.Options{OnSearched: func(jobs int) {
 		read += int64(jobs)
 		bar.Set(min(read, total-1)) // more jobs may come, and a full bar stops
-	}), bar
+	}}), bar
 }
 
 // jobsOf lists the jobs of one queue, state by state. That can miss a job that retries, so a search
