@@ -12,26 +12,34 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// One bad job fails a call of 100 jobs. Their next attempts make ten calls of 10, and one of those fails.
-// Ten last attempts follow, each in a call of its own. Side by side, so many small calls could overload
-// a service that bears the few large calls of a backlog. So the calls of retried jobs take turns.
+// This file limits how many calls of retried jobs run at a time.
+//
+// Suppose that one bad job fails a call of 100 jobs, which have three attempts each. Their second attempts make
+// ten calls of 10, and one of those calls fails. Ten last attempts follow, each in a call of its own, so only
+// the bad job dies. But so many small calls at once could overload a service that copes with a few large calls,
+// and its refusals would make healthy jobs dead. So each such call needs a "turn", and a process has only
+// Many.Calls turns for a kind. Jobs that get no turn within a second are snoozed, which frees their slots and
+// spends no attempt.
 
 const (
-	smallCall     = 10          // the most jobs, in the attempt before the last
-	turnWait      = time.Second // before a snooze
+	smallCall     = 10          // the most jobs in a call that needs a turn
+	turnWait      = time.Second // how long a list waits for a turn before its jobs are snoozed
 	longestSnooze = time.Minute
-	warnAfter     = time.Minute // in which some job has always been without a turn
+	warnAfter     = time.Minute // how long a shortage of turns lasts before the warning
 )
 
 const noTurns = "retried jobs of this kind have waited for their turns for a minute; raise Many.Calls if the service takes more calls at a time"
 
-// needsTurn reports a suspect, or a retry in one of its last two attempts.
+// needsTurn reports whether the call of a job must wait for a turn. That holds for the jobs that get small
+// calls: a retry in one of its last two attempts, and a suspect, which is a job that ran during two crashes.
 func needsTurn(c *queue.Claim) bool {
 	isLateRetry := c.Attempt > 1 && c.Attempt >= c.MaxAttempts-1
 	return isLateRetry || c.IsSuspect()
 }
 
-// longestWait returns how long after its start a job may wait in its slot.
+// longestWait returns how long a job may wait in its worker slot before its call starts. The limit is a tenth
+// of the job's timeout, because the wait counts toward that timeout. For a job that expires, it is also at most
+// half the time until the expiry.
 func longestWait(c *queue.Claim) time.Duration {
 	if left, expires := store.ExpiresIn(c); expires {
 		return min(c.Timeout/waitShare, left/2)
@@ -39,15 +47,18 @@ func longestWait(c *queue.Claim) time.Duration {
 	return c.Timeout / waitShare
 }
 
-// maySnooze is false for a job that could expire during a snooze, or get an ambiguous outcome again after it.
+// maySnooze reports whether a job that gets no turn may be snoozed. A job may not if it could expire during the
+// snooze. Nor may a job that is repeated because its outcome was in doubt: after a snooze it would join other
+// jobs again, and could get another ambiguous outcome.
 func (m *member[In]) maySnooze() bool {
 	left, expires := store.ExpiresIn(m.claim)
 	expiresSoon := expires && left < 2*longestSnooze
 	return !m.isRepeat && !expiresSoon
 }
 
-// runInTurn is run after a wait for a turn. If no turn comes, the jobs are snoozed. If one of them may
-// not be snoozed, they all wait longer, and then start without a turn.
+// runInTurn waits for a turn, and then makes the call of a closed list. If no turn comes within turnWait, it
+// snoozes all jobs of the list instead. If one of the jobs may not be snoozed, they all wait for as long as
+// longestWait allows, and then the call starts without a turn.
 func (h *Handler[In]) runInTurn(l *list[In]) {
 	members := l.members
 	wait, maySnooze := time.Duration(math.MaxInt64), true
@@ -64,10 +75,14 @@ func (h *Handler[In]) runInTurn(l *list[In]) {
 		stop := context.AfterFunc(m.ctx, func() { onEnd(m.ctx) })
 		defer stop()
 	}
-	if h.takeTurn(ctx, members[0].claim, wait) {
-		context.AfterFunc(ctx, func() { <-h.turns }) // when the call returns, or at its timeout if it hangs
+	hasTurn := h.takeTurn(ctx, members[0].claim, wait)
+	if hasTurn {
+		// Give the turn back when ctx ends. That is when the call returns, or at its timeout if it hangs.
+		context.AfterFunc(ctx, func() { <-h.turns })
 	} else if maySnooze {
 		for _, m := range members {
+			// The delay is random, so that the jobs do not all return together. Its upper bound is half the
+			// time since the job was due, but at least a second and at most a minute.
 			delay := rand.N(min(max(time.Since(m.claim.DueAt)/2, turnWait), longestSnooze))
 			m.err = cmp.Or(context.Cause(m.ctx), store.SnoozeForTurn(delay))
 			h.noteShortage(delay)
@@ -77,7 +92,8 @@ func (h *Handler[In]) runInTurn(l *list[In]) {
 	h.run(l)
 }
 
-// takeTurn gives up when the wait or ctx is over, or the node drains or stops.
+// takeTurn waits for a free turn, and reports whether it has taken one. It gives up after wait, when ctx ends,
+// or when the node drains or stops. A turn that is free at once is taken even then.
 func (h *Handler[In]) takeTurn(ctx context.Context, c *queue.Claim, wait time.Duration) bool {
 	h.makeTurns.Do(func() { h.turns = make(chan struct{}, h.o.Turns(c)) })
 	select {
@@ -100,14 +116,17 @@ func (h *Handler[In]) takeTurn(ctx context.Context, c *queue.Claim, wait time.Du
 	return false
 }
 
-// shortage is a time in which some job is always without a turn, because it waits or is snoozed.
+// shortage is a period during which at least one job always lacks a turn, because it is waiting for a turn or
+// was snoozed for lack of one.
 type shortage struct {
 	mu           sync.Mutex
 	began, until time.Time
 	warning      sync.Once
 }
 
-// noteShortage notes that a job is without a turn now, and for a further delay.
+// noteShortage notes that a job lacks a turn now, and will for a further delay. That extends the present
+// shortage, or begins a new one. A short burst of retries is normal, so only a shortage of a minute logs the
+// advice to raise Many.Calls, and only once.
 func (h *Handler[In]) noteShortage(delay time.Duration) {
 	const slack = 2 * turnWait // a snoozed job does not come back exactly when it is due
 	s, now := &h.shortage, time.Now()

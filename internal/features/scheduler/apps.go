@@ -16,42 +16,61 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file keeps the stored schedules equal to the schedules that nodes declare in their configuration. The
+// nodes of one program form an app. Each node stores its list of schedules in Redis as a "set", and publishes
+// the id of that set together with its revision. The live node with the highest revision is the app's
+// "decider".
+//
+// Suppose that the nodes of the app shop run revision 7, which declares report and cleanup. At 10:00 the first
+// node of revision 8 starts, and declares only report, with other times. The sweeper changes report and removes
+// cleanup, although the old nodes still run. At 10:05 the new node is stopped for a rollback. Revision 7
+// decides again, so both old schedules return. At 10:06 the sweeper deletes the unused set of revision 8.
+//
+// Configuration files that name no app can have several deciders: see unnamed.go.
+
 const (
-	deployEvery = 500 * time.Millisecond // least time between two reads of the nodes
-	deployLimit = time.Second            // of the changes in one step
-	keepUnused  = time.Minute            // how long a set stays that no live node has
+	deployEvery = 500 * time.Millisecond // the least time between two reads of the list of nodes
+	deployLimit = time.Second            // how long one step may write the changes of an app
+	keepUnused  = time.Minute            // how long a set stays in Redis after its last live node was seen
 )
 
-// apps is the state of the sets of schedules that nodes declare.
+// apps is what the Scheduler remembers about the declared sets between two steps.
 type apps struct {
 	sets      map[string]*declaredSet // by id
-	applied   map[string]string       // by app, the ids of the sets that agree with Scheduler.records
-	unsettled bool                    // a node that starts or stops can change the schedules
-	checked   time.Time
+	applied   map[string]string       // by app, the ids of the sets that Scheduler.records is known to match
+	unsettled bool                    // deploy must keep watching the nodes, because more changes can follow
+	checked   time.Time               // when deploy last read the nodes
 
-	unnamed      string          // the ids of the live sets without a named app
-	unnamedSince time.Time       // by Redis's clock
-	waiting      map[string]bool // schedules with the verdict Wait, which do not fire
+	unnamed      string          // the ids of the sets of the live nodes that name no app
+	unnamedSince time.Time       // when those ids last changed, by the clock of Redis
+	waiting      map[string]bool // by name, the schedules that no live node declares and that must not fire
 }
 
+// declaredSet caches one set. Its id is a hash of its content, so the schedules need to be read only once.
 type declaredSet struct {
-	used      time.Time // when a live node last had it
-	read      bool
+	used      time.Time // when a live node last declared this set
+	read      bool      // schedules has been read from Redis
 	schedules []schedulestore.ScheduleDefinition
 }
 
-// reset takes the sets of a new version of the schedules.
+// reset takes the ids of the sets that Redis stores, after the version of the schedules has changed. It keeps
+// the cached sets that still exist. Any record may have changed, so the next deploy compares all apps again.
 func (a *apps) reset(ids []string) {
 	sets := map[string]*declaredSet{}
 	for _, id := range ids {
 		sets[id] = cmp.Or(a.sets[id], &declaredSet{used: time.Now()})
 	}
-	a.sets, a.applied, a.checked = sets, map[string]string{}, time.Time{}
+	a.sets = sets
+	a.applied, a.checked = map[string]string{}, time.Time{}
 	a.unsettled = len(ids)+len(a.waiting) > 0
 }
 
-// deploy puts the sets of the deciding nodes in force, and deletes unused sets. It returns the apps
-// whose schedules it has changed.
+// deploy makes the stored schedules of each app match the sets of its deciders, and deletes the sets that no
+// node uses. It returns the apps whose schedules it has changed, because the Scheduler's copy of those
+// schedules is out of date until the next step.
+//
+// Usually each app has one set, and that set is applied. deploy then makes no calls until the version of the
+// schedules changes, as it does when a node stores a new set.
 func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	a := &s.apps
 	if !a.unsettled || time.Since(a.checked) < deployEvery {
@@ -70,10 +89,14 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	if all[DefaultApp] == nil {
 		a.waiting = nil
 	}
-	if moved := s.handOvers(ctx, all); moved != nil { // the next step does the rest
+	// Hand schedules over first, or the code below would remove them from the default app. The next step does
+	// the rest, with the new records.
+	if moved := s.handOvers(ctx, all); moved != nil {
 		_, failure := s.apply(ctx, DefaultApp, moved)
 		return slices.AppendSeq([]string{DefaultApp}, maps.Keys(all)), errors.Join(err, failure)
 	}
+	// With more sets than apps, a node that starts or stops can change the decider without changing the
+	// version.
 	a.unsettled = len(a.sets) > len(all)
 	for app, deciders := range all {
 		ids := setIDs(deciders)
@@ -84,7 +107,8 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 		changes, final, failure := s.plan(ctx, deciders, nodes)
 		if len(changes) > 0 {
 			var wrote bool
-			if wrote, failure = s.apply(ctx, app, changes); wrote {
+			wrote, failure = s.apply(ctx, app, changes)
+			if wrote {
 				changed = append(changed, app)
 			}
 		} else if final {
@@ -96,6 +120,8 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	return changed, err
 }
 
+// deleteUnusedSets deletes the sets that no live node has declared for keepUnused. Otherwise each deploy with
+// other schedules would leave a set in Redis for ever. The schedules that were made from a set stay.
 func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo) (err error) {
 	for _, n := range nodes {
 		if set := s.apps.sets[n.ScheduleSet]; set != nil {
@@ -111,6 +137,8 @@ func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo
 	return err
 }
 
+// setIDs joins the ids of the nodes' sets into one text, so that deploy can tell whether the deciders have
+// changed.
 func setIDs(nodes []queue.NodeInfo) string {
 	var ids []string
 	for _, n := range nodes {
@@ -119,8 +147,9 @@ func setIDs(nodes []queue.NodeInfo) string {
 	return strings.Join(ids, ",")
 }
 
-// deciders returns, by app, one node for each set that counts, the newest first. Of a named app only
-// the newest set counts, and it warns of the others.
+// deciders returns, by app, the nodes whose sets are in force, the newest first. A named app has one decider,
+// its newest node, and a node of that app with another set causes a warning. The default app has one decider
+// for each different set, because its files may belong to unrelated hosts. deciders sorts nodes in place.
 func (s *Scheduler) deciders(nodes []queue.NodeInfo) map[string][]queue.NodeInfo {
 	slices.SortStableFunc(nodes, NewestFirst)
 	all, seen := map[string][]queue.NodeInfo{}, map[string]bool{}
@@ -138,36 +167,42 @@ func (s *Scheduler) deciders(nodes []queue.NodeInfo) map[string][]queue.NodeInfo
 	return all
 }
 
-// NewestFirst puts the node first that decides the schedules and the limits of its app.
+// NewestFirst orders nodes so that the node that decides the schedules and the limits of its app comes first.
+// The highest revision wins. Between equal revisions the id of the set decides, so that all callers choose
+// alike.
 func NewestFirst(a, b queue.NodeInfo) int {
 	return cmp.Or(compareRevisions(b.Revision, a.Revision), cmp.Compare(b.ScheduleSet, a.ScheduleSet))
 }
 
-// compareRevisions compares texts, and numbers in them by value: v1.10 is higher than v1.9,
-// and than v1.10-rc1.
+// compareRevisions orders two revisions like cmp.Compare, but compares the numbers in them by value. So v1.10
+// is higher than v1.9. It is also higher than v1.10-rc1, because a suffix with a hyphen marks a pre-release.
 func compareRevisions(a, b string) int {
 	for a != "" && b != "" {
+		// i and j count the leading digits. Unless both texts begin with a number, compare a single character.
 		i, j := len(a)-len(strings.TrimLeft(a, "0123456789")), len(b)-len(strings.TrimLeft(b, "0123456789"))
 		if i == 0 || j == 0 {
 			i, j = 1, 1
 		}
+		// Zeros in front give both parts the same length, so that numbers of any size compare as text.
 		if c := cmp.Compare(strings.Repeat("0", j)+a[:i], strings.Repeat("0", i)+b[:j]); c != 0 {
 			return c
 		}
 		a, b = a[i:], b[j:]
 	}
+	// At least one text is used up, so a+b is the rest of the other text.
 	if strings.HasPrefix(a+b, "-") {
 		return cmp.Compare(b, a)
 	}
 	return cmp.Compare(a, b)
 }
 
-// change sets a schedule as a node declares it. Without Cron it removes the schedule.
+// change sets a schedule to what the node in the field by declares. If Cron is empty, it removes the schedule.
 type change struct {
 	schedulestore.ScheduleDefinition
 	by queue.NodeInfo
 }
 
+// act returns the entry of the audit log for this change.
 func (c change) act() store.DeclaredChange {
 	if c.Cron == "" {
 		return ChangeBy(c.by, store.ActionRemoveSchedule, c.Queue, c.Name, "no longer declared")
@@ -175,8 +210,12 @@ func (c change) act() store.DeclaredChange {
 	return ChangeBy(c.by, store.ActionSetSchedule, c.Queue, c.Name, c.Cron)
 }
 
-// plan returns the changes that the deciders of one app need, removals first. final is false if
-// more can follow while the deciders stay the same.
+// plan returns the changes that make the stored schedules of one app match its deciders, removals first. final
+// is false if more changes can follow although the deciders stay the same, so that deploy must plan again: a
+// set could not be read yet, or a removal was put off.
+//
+// A named app loses an undeclared schedule at once. In the default app, the schedule may belong to a node that
+// only restarts, so Judge decides. Unless the verdict is Keep, plan also stops such a schedule from firing.
 func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) (changes []change, final bool, err error) {
 	if complete, err := s.readSets(ctx, deciders); !complete {
 		return nil, false, err
@@ -202,8 +241,12 @@ func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) 
 	return changed, false, nil
 }
 
-// handOvers finds the schedules whose file has got an app. They move to it with their ticks, history
-// and pause. If a set cannot be read, plan reports that.
+// handOvers finds the schedules whose configuration file has been given an app. Such a schedule belongs to the
+// default app, no live node of the default app declares it any more, and a named app declares exactly the same
+// definition. The returned changes only replace its owner, so that it keeps its last tick, its runs and its
+// pause.
+//
+// handOvers ignores a set that cannot be read, because plan reports that error.
 func (s *Scheduler) handOvers(ctx context.Context, all map[string][]queue.NodeInfo) (moved []change) {
 	if complete, _ := s.readSets(ctx, all[DefaultApp]); !complete {
 		return nil
@@ -227,7 +270,9 @@ func (s *Scheduler) handOvers(ctx context.Context, all map[string][]queue.NodeIn
 	return moved
 }
 
-// readSets reads the sets of some nodes, each only once. A node may not have stored its set yet.
+// readSets reads the sets of the given nodes into the cache, unless they are there already. complete is false
+// after an error, or if a node has not stored its set yet. The caller must then change nothing, because the
+// schedules of the missing set would look undeclared.
 func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (complete bool, err error) {
 	for _, n := range nodes {
 		set := s.apps.sets[n.ScheduleSet]
@@ -235,7 +280,8 @@ func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (compl
 			return false, nil
 		}
 		if !set.read {
-			if set.schedules, err = s.store.ReadSet(ctx, n.ScheduleSet); err != nil {
+			set.schedules, err = s.store.ReadSet(ctx, n.ScheduleSet)
+			if err != nil {
 				return false, err
 			}
 			set.read = true
@@ -244,13 +290,15 @@ func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (compl
 	return true, nil
 }
 
-// differences compares the schedules of an app with the sets of its deciders.
+// differences compares the stored schedules of an app with the sets of its deciders, which readSets must have
+// read. removed lists the schedules that no decider declares, and changed lists the new and the altered
+// schedules. A name that another app or a client owns stays with that owner, and causes a warning.
 func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []change) {
 	app, wanted := AppOf(deciders[0].App), map[string]bool{}
 	for _, n := range deciders {
 		for _, d := range s.apps.sets[n.ScheduleSet].schedules {
 			switch r, exists := s.records[d.Name]; {
-			case wanted[d.Name]: // a newer file has it
+			case wanted[d.Name]: // a newer file declares the same name, and wins
 			case exists && AppOf(r.App) != app:
 				s.warnOnce(fmt.Sprintf("schedule %s of app %s is ignored: another app or a client has set a schedule of that name; rename or remove one of them", d.Name, app))
 			case !reflect.DeepEqual(r.ScheduleDefinition, d):
@@ -260,20 +308,24 @@ func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []c
 		}
 	}
 	for name, r := range s.records {
-		if AppOf(r.App) == app && !wanted[name] && !r.Paused { // its pause must survive a rollback and the next rollout
+		// A paused schedule is not removed. Otherwise a rollback would delete it together with its pause, and
+		// the next rollout would create it again unpaused.
+		if AppOf(r.App) == app && !wanted[name] && !r.Paused {
 			removed = append(removed, change{schedulestore.ScheduleDefinition{Name: name, Queue: r.Queue}, deciders[0]})
 		}
 	}
 	return removed, changed
 }
 
-// apply writes changes of an app, and records them in the audit log. Many changes take several steps.
+// apply writes the changes of an app one by one, and records them in the audit log. It stops after deployLimit,
+// so that a large deploy does not delay the ticks of other apps, and later steps write the rest. wrote reports
+// whether the Scheduler's copy of the schedules may be out of date.
 func (s *Scheduler) apply(ctx context.Context, app string, changes []change) (wrote bool, err error) {
 	var done []store.DeclaredChange
 	defer func() { err = errors.Join(err, s.store.RecordDeclared(ctx, done)) }()
 	began := time.Now()
 	for _, c := range changes {
-		taken := false // by another owner, a moment ago
+		taken := false // another app or a client has set a schedule of this name since the last load
 		err := s.store.ChangeSchedule(ctx, c.Name, func(r *schedulestore.ScheduleRecord, now int64) error {
 			taken = r.Name != "" && AppOf(r.App) != app
 			switch {

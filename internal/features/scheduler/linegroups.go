@@ -9,9 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
-// CheckGroup returns queue.ErrWrongState if a group belongs to the line of a crontab. The runs of a line
-// are an ordered group, so they would wait behind any other job in that group, which no agent takes.
-// It calls Redis only for a group in a queue of lines.
+// CheckGroup returns queue.ErrWrongState if a group belongs to a crontab entry, so that the caller does not put
+// another job into that group. The runs of the entry backup on db1 form the ordered group backup in the queue
+// kelpie.cron.db1. No agent would take a foreign job in that group, so all later runs would wait behind it.
+//
+// CheckGroup calls Redis only for a job with a group in a queue of crontab entries.
 func CheckGroup(ctx context.Context, st *store.Store, queue, group string) error {
 	if group == "" || !cronqueue.Is(queue) {
 		return nil

@@ -14,24 +14,37 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// HasAgent reports whether an agent polls one of the live nodes for a line.
+// This file judges the ticks that got no run. A series of such ticks is called a gap. A crontab entry needs
+// care, because the agent on its host starts the entry by itself while it reaches no node.
+//
+// Suppose that db1 is cut off from 02:00 to 02:07, and has an entry that ticks each minute. Redis sees seven
+// minutes without a run, but db1 may have run every tick. So the gap does not count while db1 is away. After
+// five minutes, db1 itself is reported as unserved. When db1 is back, it has two minutes to report the ticks
+// that it has run, and only the remaining ticks count as missed.
+
+// HasAgent reports whether an agent has asked one of the live nodes for the jobs of this crontab entry in the
+// last minutes.
 func HasAgent(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
 	return slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return slices.Contains(n.Pulled[s.Job.Queue], s.Job.Kind) })
 }
 
-// IsAway reports that the host of a line owes a run, and does not ask for it. The gap of such a line
-// is not known yet, because the host may be cut off and running the line by itself.
+// IsAway reports whether a host's crontab entry is late or has a waiting run, while the host does not ask for
+// its jobs. The gap of such an entry is not known yet, because the host may be cut off and running the entry by
+// itself.
 func IsAway(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
 	owesRun := s.LateCause != "" || !s.Watch.WaitingSince.IsZero()
 	return owesRun && !s.Paused && cronqueue.Host(s.Job.Queue) != "" && !HasAgent(s, live)
 }
 
-// IsUnserved reports that the host of a line has been away for longer than a reboot takes.
+// IsUnserved reports whether the host of a crontab entry has been away for longer than a reboot takes: the
+// entry is late already, or its run has waited for more than five minutes.
 func IsUnserved(s *queue.ScheduleInfo, live []queue.NodeInfo, now time.Time) bool {
-	return IsAway(s, live) && (s.LateCause != "" || now.Sub(s.Watch.WaitingSince) > lateness.Unserved)
+	hasWaitedTooLong := s.LateCause != "" || now.Sub(s.Watch.WaitingSince) > lateness.Unserved
+	return IsAway(s, live) && hasWaitedTooLong
 }
 
-// Missed words the gaps of a schedule that has Watch.Missed.
+// Missed words the problem of a schedule whose gaps are long enough to report, which means that Watch.Missed is
+// set.
 func Missed(s *queue.ScheduleInfo) Problem {
 	gap := s.Watch.Missed
 	p := Problem{Tick: gap.Last, Advice: "to make up for the first one: " + RunAgainCommand(s.Name, gap.First)}
@@ -43,9 +56,13 @@ func Missed(s *queue.ScheduleInfo) Problem {
 	return p
 }
 
-// Losses is for the metrics, and follows Check. It counts the schedules that are not among the
-// problems that Check has found, but have missed ticks or a host that is away. missedAt is when the newest
-// gap came to count, or zero. Like a message, it gives a host time to report the ticks that it has run.
+// Losses completes the metrics with the missed ticks and the absent hosts, which Check does not report. Call it
+// after Check, with the problems that Check has found.
+//
+// schedules counts the schedules that have missed ticks or an unserved host. It leaves out the schedules in
+// found, so that none is counted twice. missedAt is when the newest gap was first seen or last grew, or zero.
+// The gap of a host's crontab entry counts only after two minutes, as it does for a message, so that the host
+// can first report the ticks that it has run.
 func (c *Checker) Losses(all []queue.ScheduleInfo, found []Problem) (schedules int, missedAt time.Time) {
 	now, before := ClockOf(c.nodes), c.gapSeen
 	c.gapSeen = map[string]time.Time{}
@@ -62,15 +79,18 @@ func (c *Checker) Losses(all []queue.ScheduleInfo, found []Problem) (schedules i
 		if hasMissed {
 			missedAt = slices.MaxFunc([]time.Time{missedAt, s.Watch.MissedAt, c.gapSeen[s.Name]}, time.Time.Compare)
 		}
-		if (hasMissed || IsUnserved(s, c.nodes, now)) && Of(found, *s).Title == "" {
+		hasLoss := hasMissed || IsUnserved(s, c.nodes, now)
+		if hasLoss && Of(found, *s).Title == "" {
 			schedules++
 		}
 	}
 	return schedules, missedAt
 }
 
-// RecordRuns stores the outcomes of ended runs, so that a later purge of their jobs changes nothing.
-// Each tick does that too, so it leaves out the schedules that tick at least once a minute.
+// RecordRuns copies the outcomes of ended runs into their schedules' lists of runs. A run whose job is deleted
+// before that counts as failed, so without this call a purge could turn last night's successful backup into a
+// failure. Each tick copies the outcomes too, so RecordRuns leaves out the schedules that tick at least once a
+// minute.
 func RecordRuns(ctx context.Context, s *store.Store, all []queue.ScheduleInfo) (err error) {
 	byQueue := map[string][]string{}
 	for _, info := range all {

@@ -1,12 +1,14 @@
-// Package scheduler fires the ticks of schedules. The sweeper calls it in a loop, and queuetest
-// calls it when its clock moves. A Checker says which schedules need an operator.
+// Package scheduler fires the ticks of schedules. A tick is a time at which a schedule is due. To fire a tick
+// means to record it in Redis and to enqueue its job, which is called a run. The sweeper (the node that does
+// the cluster's housekeeping) calls Scheduler.Step in a loop, and queuetest calls Step when its clock moves. A
+// Checker finds the schedules that need an operator.
 //
-// Redis has the schedules, the last tick of each, and the clock. A Scheduler keeps a copy only
-// to plan its calls. lua/fire.lua accepts a tick only from a caller that knows the previous
-// one, so any call may be repeated, and two Schedulers may run at once.
+// Redis stores the schedules and the last tick of each schedule, and only the clock of Redis counts. A
+// Scheduler keeps a copy of that state only to plan its calls. lua/fire.lua accepts a tick only from a caller
+// that names the previous tick correctly, so any call may be repeated, and two Schedulers may run at once.
 //
-// Each step first reads the version of the schedules. So after a pause or a removal, only a
-// tick that was already due can still fire.
+// Each step first reads the version of the schedules, which changes with every edit. So after a pause or a
+// removal, only a tick that was already due can still fire.
 package scheduler
 
 import (
@@ -26,14 +28,24 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file contains one step of the loop. Suppose that an hourly schedule last fired at 01:00. The step at
+// 01:59:59.6 finds nothing due, and tells its caller to wait 0.4 s. The next step asks Redis to fire "02:00,
+// after 01:00". If another sweeper has just fired that tick, Redis refuses, and replies that the last tick is
+// 02:00. In both cases the Scheduler then waits for 03:00.
+//
+// ticks.go decides which ticks a due schedule gets. apps.go stores the schedules that nodes declare.
+
 const (
-	// maxWait is the longest time between two steps. A step notices a jump of the clock.
+	// maxWait is the longest time between two steps, so that a jump of the clock of Redis is noticed soon. A
+	// step that has taken this long also leaves the remaining queues to the next step.
 	maxWait = time.Second
-	// refreshEvery is how often the last ticks are read again, in case Redis has lost some.
+	// refreshEvery is how often the last ticks are read again. Redis can lose a tick and its job in a failover,
+	// and the tick must then fire again.
 	refreshEvery = 10 * time.Second
-	// retryAfter is the pause of a queue after an error. Other queues go on meanwhile.
+	// retryAfter is how long the ticks of a queue wait after an error. The other queues are served meanwhile.
 	retryAfter = 250 * time.Millisecond
-	// maxAhead is how long a schedule waits for a clock that was set back.
+	// maxAhead is the longest time that a schedule waits for a clock that was set back. After a larger jump,
+	// the schedule starts again from the new time: see entry.ahead.
 	maxAhead = 24 * time.Hour
 )
 
@@ -53,18 +65,19 @@ type Scheduler struct {
 	log    zerolog.Logger
 	count  *Counters
 
-	version    string
+	version    string // the version of the schedules that load has last read
 	records    map[string]schedulestore.ScheduleRecord
 	entries    []*entry             // the active schedules, sorted by name
 	refreshed  time.Time            // when their last ticks were read
-	registered map[string]bool      // queues that were registered since then
+	registered map[string]bool      // the queues that fire has registered in Redis since that read
 	failed     map[string]time.Time // when a call to a queue last failed
-	served     map[string]time.Time // when a step last turned to a queue
-	warned     map[string]bool      // warnings that were logged
+	served     map[string]time.Time // when a step last served each queue: see inTurn
+	warned     map[string]bool      // the warnings that were already logged
 	apps       apps
 }
 
-// New returns a Scheduler. It makes no calls.
+// New returns a Scheduler, and resets the gauges in count, which an earlier Scheduler may have set. It does not
+// call Redis.
 func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Active.Store(0)
 	count.Overdue.Store(0)
@@ -77,18 +90,24 @@ func (s *Scheduler) Idle(version string) bool {
 	return version == s.version && len(s.entries) == 0 && !s.apps.unsettled
 }
 
-// Next returns the earliest tick that has not fired, or the zero time.
+// Next returns the earliest tick of any schedule that has not fired yet, or the zero time if there is none.
 func (s *Scheduler) Next() (next time.Time) {
 	for _, e := range s.entries {
-		if next.IsZero() || !e.next.IsZero() && e.next.Before(next) {
+		isEarlier := !e.next.IsZero() && e.next.Before(next) // a schedule may have no further tick
+		if next.IsZero() || isEarlier {
 			next = e.next
 		}
 	}
 	return next
 }
 
-// Step fires a bounded number of due ticks. It returns the time until the next step, also with
-// an error. That time is 0 if more work is left.
+// Step brings the copy of the schedules up to date, stores the schedules that nodes declare, and fires a
+// bounded number of due ticks. It returns how long the caller should wait before the next step, also together
+// with an error. That time is 0 if more work is left.
+//
+// epoch is the number of the sweeper's term. If a queue has seen a higher epoch, another sweeper has taken
+// over, and Step stops with a store.FencedError. After any other error of a queue, Step goes on with the other
+// queues.
 func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error) {
 	version, now, err := s.store.ScheduleVersion(ctx)
 	began := time.Now()
@@ -102,7 +121,8 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	if refresh {
 		s.refresh(ctx)
 	}
-	// Apps come first: after an outage, a schedule that the new version has dropped must not fire.
+	// Deploy before firing, because after an outage a schedule must not catch up on its ticks if the new
+	// version of its app has dropped that schedule.
 	changed, err := s.deploy(ctx)
 	byQueue := s.due(now, changed)
 	for _, q := range s.inTurn(byQueue) {
@@ -116,19 +136,26 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 			return retryAfter, failure
 		}
 		if failure != nil {
-			s.failed[q], err = time.Now(), failure
+			s.failed[q] = time.Now()
+			err = failure
 		}
 		if time.Since(began) > maxWait { // calls are slow; the next step serves the other queues
 			break
 		}
 	}
-	if wait := s.wait(now); wait > 0 && (changed == nil || err != nil) {
+	wait := s.wait(now)
+	// The ticks of a changed app were left out above, so the next step should load its schedules at once.
+	// After an error the caller waits all the same, so that it does not retry in a tight loop.
+	shouldReload := changed != nil && err == nil
+	if wait > 0 && !shouldReload {
 		return max(wait-time.Since(began), time.Nanosecond), err
 	}
 	return 0, err
 }
 
-// load reads all schedules.
+// load replaces the copy of the schedules after their version has changed. A schedule gets an entry unless it
+// is paused or its expression cannot be parsed. The new entries do not know their last ticks yet, so load
+// clears s.refreshed, which makes Step call refresh.
 func (s *Scheduler) load(ctx context.Context, version string) error {
 	records, err := s.store.Schedules(ctx)
 	if err != nil {
@@ -138,7 +165,8 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 	if err != nil {
 		return err
 	}
-	s.version, s.records, s.entries, s.refreshed = version, records, nil, time.Time{}
+	s.version, s.records = version, records
+	s.entries, s.refreshed = nil, time.Time{}
 	s.apps.reset(sets)
 	s.count.InUse.Store(len(records)+len(sets) > 0)
 	for _, name := range slices.Sorted(maps.Keys(records)) {
@@ -156,8 +184,9 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 	return nil
 }
 
-// refresh reads the last ticks. An entry keeps its value after an error: Fire corrects it, or
-// reports the error.
+// refresh reads the last tick of each active schedule from Redis, and forgets which queues are registered or
+// have failed. If a read fails, the entry keeps its old last tick. That is safe, because Fire refuses a wrong
+// last tick and returns the right one, or else reports the error.
 func (s *Scheduler) refresh(ctx context.Context) {
 	records := make([]schedulestore.ScheduleRecord, len(s.entries))
 	for i, e := range s.entries {
@@ -169,11 +198,17 @@ func (s *Scheduler) refresh(ctx context.Context) {
 		}
 		s.entries[i].setLast(f.Last)
 	}
-	s.refreshed, s.registered, s.failed = time.Now(), map[string]bool{}, map[string]time.Time{}
+	s.refreshed = time.Now()
+	s.registered, s.failed = map[string]bool{}, map[string]time.Time{}
 }
 
-// mayBeRemoved is for a step that has read the last ticks after the version. A removal in between
-// deletes the last tick, and all ticks of the schedule would seem due again.
+// mayBeRemoved reports whether the schedule of e may have been removed during this step, so that e must not
+// fire.
+//
+// A step reads the version first and the last ticks later. A removal between the two reads deletes the last
+// tick, so the schedule looks as if it had never fired, and all its past ticks seem due again. For an entry
+// without a last tick, mayBeRemoved therefore reads the record again. A record that was removed or created anew
+// has another From.
 func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
 	if e.last != 0 {
 		return false
@@ -182,8 +217,11 @@ func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
 	return err != nil || r.From != e.From
 }
 
-// due returns the entries that have been due for the longest time, by queue. It leaves out those
-// of the changed apps, which are out of date, and those that wait for their node.
+// due returns the entries that this step should fire, by queue. It takes at most FireBatch entries, those with
+// the oldest ticks first, so that a step stays short. It leaves out an entry if:
+//   - its queue waits after an error,
+//   - deploy has just changed its app, so that the entry may be out of date, or
+//   - no live node declares it, and its node may be restarting (see Wait).
 func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	var due []*entry
 	for _, e := range s.entries {
@@ -199,17 +237,18 @@ func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	return byQueue
 }
 
-// inTurn returns the queues, first those that no step has turned to for the longest time. If calls are slow,
-// a step serves only some, and queues that tick each second must not keep the others waiting.
+// inTurn returns the queues in the order in which a step serves them: first the queue that was served longest
+// ago. If Redis is slow, a step serves only some queues, and a queue with a tick each second must not keep the
+// other queues waiting for ever.
 func (s *Scheduler) inTurn(byQueue map[string][]*entry) []string {
 	maps.DeleteFunc(s.served, func(_ string, at time.Time) bool { return time.Since(at) > turnsKept })
 	return slices.SortedFunc(maps.Keys(byQueue), func(a, b string) int { return s.served[a].Compare(s.served[b]) })
 }
 
-// turnsKept is how long the turn of a queue is remembered. It is longer than any round of all queues should take.
+// turnsKept is how long s.served remembers a queue. It is longer than one round through all queues should take.
 const turnsKept = 10 * time.Minute
 
-// pauseLeft returns how long a queue still pauses after an error.
+// pauseLeft returns how much longer the ticks of a queue must wait after an error, or 0.
 func (s *Scheduler) pauseLeft(q string) time.Duration {
 	if at, failed := s.failed[q]; failed {
 		return max(retryAfter-time.Since(at), 0)
@@ -217,7 +256,9 @@ func (s *Scheduler) pauseLeft(q string) time.Duration {
 	return 0
 }
 
-// wait returns the time until an entry needs a step, and updates Counters.Overdue.
+// wait returns the time until some entry needs the next step, at most maxWait. It also stores in
+// Counters.Overdue how late the oldest unhandled tick is. Schedules that wait for their node count for neither,
+// because their ticks are left unfired on purpose.
 func (s *Scheduler) wait(now time.Time) time.Duration {
 	wait, overdue := maxWait, time.Duration(0)
 	for _, e := range s.entries {
@@ -225,12 +266,15 @@ func (s *Scheduler) wait(now time.Time) time.Duration {
 			continue
 		}
 		until := e.until(now)
-		wait, overdue = min(wait, max(until, s.pauseLeft(e.Queue))), max(overdue, -until)
+		wait = min(wait, max(until, s.pauseLeft(e.Queue)))
+		overdue = max(overdue, -until)
 	}
 	s.count.Overdue.Store(int64(overdue))
 	return wait
 }
 
+// warnOnce logs a warning unless it was logged before, because every load or deploy finds the same faults
+// again. The set of logged warnings is emptied when it grows too large, so that its memory is bounded.
 func (s *Scheduler) warnOnce(text string) {
 	if len(s.warned) > 2*schedulestore.MaxSchedules {
 		clear(s.warned)

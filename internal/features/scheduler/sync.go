@@ -16,26 +16,38 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Sync has all schedules of one revision of an app that has no nodes, such as a Python program.
+// This file handles the schedules of an app that runs no nodes, such as a Python program. Such an app sends its
+// whole list of schedules with a revision. That call is a sync.
+//
+// During a deploy, old and new processes sync in any order. At 10:00 a process of revision 8 syncs report,
+// which removes the schedule cleanup of revision 7. At 10:01 a process of revision 7 restarts, and syncs report
+// and cleanup. Redis remembers revision 8, so this sync changes nothing and is answered with Outdated.
+
+// Sync is a request that contains all schedules of one revision of an app.
 type Sync struct {
 	App, Revision string
 	Schedules     []schedulestore.ScheduleDefinition // with different names
 	DryRun        bool
 	Force         bool // apply it whatever revision is in force
 
-	// RemoveOnly, unless it is nil, names those of the app's other schedules that are removed. The rest stay.
+	// RemoveOnly, unless it is nil, limits the removals. A schedule of the app that Schedules lacks is then
+	// removed only if RemoveOnly names it.
 	RemoveOnly []string
 
-	// Check gets each stored schedule that the sync concerns. Its error stops the sync.
+	// Check is called for each stored schedule that the app owns or whose name the app wants. An error from
+	// Check stops the sync.
 	Check func(schedulestore.ScheduleRecord) error
 }
 
 // Synced is the outcome of a Sync. The lists are sorted by name.
 type Synced struct {
-	Revision                                   string // in force
-	Outdated                                   bool   // that revision is higher, so the lists are empty
+	// Revision is the revision that is in force after the call.
+	Revision string
+	// Outdated is true if that revision is higher than the revision of the Sync. The lists are then empty.
+	Outdated                                   bool
 	Added, Changed, Removed, Unchanged, Paused []schedulestore.ScheduleDefinition
-	Previous                                   []schedulestore.ScheduleDefinition // what the Changed ones were before
+	// Previous contains the earlier definitions of the schedules in Changed.
+	Previous []schedulestore.ScheduleDefinition
 }
 
 var (
@@ -44,21 +56,26 @@ var (
 	hexDigits    = regexp.MustCompile(`^[0-9a-f]{7,}$`)
 )
 
-// CheckRevision returns the rule that the revision of a Sync breaks, or nil. Of revisions that do
-// not rise, about every second one would be ignored.
+// CheckRevision returns the rule that the revision of a Sync breaks, or nil. It refuses a revision without a
+// number, and one that looks like a commit hash. Such revisions do not rise with each deploy, so about every
+// second deploy would be ignored as outdated.
 func CheckRevision(revision string) error {
-	switch first := numberedWord.FindString(revision); {
+	first := numberedWord.FindString(revision)
+	isCommitHash := hexDigits.MatchString(first) && strings.ContainsAny(first, "abcdef")
+	switch {
 	case !revisionText.MatchString(revision):
 		return errors.New("must be 1 to 100 printable ASCII characters without spaces")
-	case first == "", hexDigits.MatchString(first) && strings.ContainsAny(first, "abcdef"):
+	case first == "", isCommitHash:
 		return errors.New("must rise with each deploy: use a build number, a time or a version, not a name or a commit hash")
 	}
 	return nil
 }
 
-// Apply sets the schedules and removes the other ones of the app, all or nothing.
+// Apply sets the schedules of s and removes the app's other schedules, in one atomic step. If a higher revision
+// is in force, it changes nothing and sets Outdated.
 //
-// queue.ErrWrongState: a name has another owner, or the same revision had other schedules.
+// It returns queue.ErrWrongState if a name has another owner, or if the same revision is in force with other
+// schedules, because Kelpie then cannot tell which list is newer.
 func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err error) {
 	if err := st.CheckFormat(ctx); err != nil {
 		return done, err
@@ -80,16 +97,19 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 		if err := s.checkNames(all); err != nil {
 			return nil, err
 		}
-		app.Revision, app.Set, done = s.Revision, set, Synced{Revision: s.Revision}
-		if writes := s.plan(app, all, owned, now, &done); !s.DryRun {
-			return writes, nil
+		app.Revision, app.Set = s.Revision, set
+		done = Synced{Revision: s.Revision}
+		writes := s.plan(app, all, owned, now, &done)
+		if s.DryRun {
+			return nil, nil
 		}
-		return nil, nil
+		return writes, nil
 	})
 	return done, err
 }
 
-// owned returns the sorted names of the stored schedules of the app.
+// owned returns the sorted names of the stored schedules that the app has synced before. It passes each of
+// these schedules to s.Check, because the sync may change or remove it.
 func (s Sync) owned(all map[string]schedulestore.ScheduleRecord) (names []string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if app, _ := all[name].SyncedBy(); app == s.App {
@@ -102,8 +122,8 @@ func (s Sync) owned(all map[string]schedulestore.ScheduleRecord) (names []string
 	return names, nil
 }
 
-// checkNames refuses a name that has another owner. The app takes over a schedule without an
-// owner if that has the same kind, so that a program can move from single calls to a sync.
+// checkNames refuses the sync if one of its names belongs to another app. A schedule that belongs to no app is
+// taken over if its jobs have the same kind, so that a program can switch from single calls to a sync.
 func (s Sync) checkNames(all map[string]schedulestore.ScheduleRecord) error {
 	for _, d := range s.Schedules {
 		r := all[d.Name]
@@ -130,19 +150,25 @@ func (s Sync) checkNames(all map[string]schedulestore.ScheduleRecord) error {
 	return nil
 }
 
-// plan returns the records to write, and notes them in done. The app remembers the pause of a
-// schedule that it removes, so that the pause survives a rollback and the next rollout.
+// plan returns the records to write, by name, and lists the changes in done. A zero record removes a schedule.
+//
+// A pause must outlive the record. When plan removes a paused schedule, it adds the name to app.Paused, so that
+// the schedule is still paused after a rollback and the next rollout. A crontab entry gets a new name when its
+// command is edited, so a new entry also inherits the pause of the removed entry that it seems to replace.
 func (s Sync) plan(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, owned []string, now int64, done *Synced) map[string]schedulestore.ScheduleRecord {
 	writes := map[string]schedulestore.ScheduleRecord{}
 	removed := slices.DeleteFunc(owned, func(name string) bool {
-		return s.RemoveOnly != nil && !slices.Contains(s.RemoveOnly, name) || slices.ContainsFunc(s.Schedules, func(d schedulestore.ScheduleDefinition) bool { return d.Name == name })
+		isSpared := s.RemoveOnly != nil && !slices.Contains(s.RemoveOnly, name)
+		hasName := func(d schedulestore.ScheduleDefinition) bool { return d.Name == name }
+		return isSpared || slices.ContainsFunc(s.Schedules, hasName)
 	})
 	for _, d := range s.Schedules {
 		r := all[d.Name]
 		switch {
 		case r.Name == "":
 			replacesPaused := slices.ContainsFunc(removed, func(name string) bool { return all[name].Paused && isSameLine(all[name].ScheduleDefinition, d) })
-			r.Paused, done.Added = replacesPaused || slices.Contains(app.Paused, d.Name), append(done.Added, d)
+			r.Paused = replacesPaused || slices.Contains(app.Paused, d.Name)
+			done.Added = append(done.Added, d)
 		case reflect.DeepEqual(r.ScheduleDefinition, d):
 			done.Unchanged = append(done.Unchanged, d)
 		default:
@@ -156,7 +182,8 @@ func (s Sync) plan(app *schedulestore.SyncedApp, all map[string]schedulestore.Sc
 	}
 	app.Paused = slices.DeleteFunc(app.Paused, func(name string) bool { return writes[name].Name != "" })
 	for _, name := range removed {
-		writes[name], done.Removed = schedulestore.ScheduleRecord{}, append(done.Removed, all[name].ScheduleDefinition)
+		writes[name] = schedulestore.ScheduleRecord{}
+		done.Removed = append(done.Removed, all[name].ScheduleDefinition)
 		if all[name].Paused {
 			app.Paused = append(app.Paused, name)
 		}
@@ -164,8 +191,9 @@ func (s Sync) plan(app *schedulestore.SyncedApp, all map[string]schedulestore.Sc
 	return writes
 }
 
-// isSameLine reports whether two schedules may be one line of a crontab, before and after an edit of its
-// command. Unless the line has a name, that of its schedule is FILE.COMMAND.HOST.
+// isSameLine reports whether two schedules may be the same crontab entry, before and after an edit of its
+// command. Unless the entry has the option name, its schedule is called FILE.COMMAND.HOST, so the edit changes
+// the name. The file, the queue and the times must be the same.
 func isSameLine(a, b schedulestore.ScheduleDefinition) bool {
 	file, _, _ := strings.Cut(a.Name, ".")
 	return cronqueue.Is(a.Queue) && a.Queue == b.Queue && a.Cron == b.Cron && strings.HasPrefix(b.Name, file+".")

@@ -12,12 +12,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Files that name no app may be versions of one file, or belong to unrelated hosts. So all that
-// their live nodes declare is in force, and the newest file wins a conflict. Judge decides on
-// the rest. This holds for schedules and for limits.
+// This file handles configuration files that declare schedules or limits but name no app. Two such files may be
+// two versions of one file, or may belong to unrelated hosts. Kelpie cannot tell which, so everything that
+// their live nodes declare is in force, and the newest file wins a conflict.
 //
-// These files are one app with two stored names. So Judge can tell whether a file with schedules,
-// or one with only limits, still has a live node.
+// The hard case is a declaration that disappears. web1 declares the schedule report, and web2 declares backup.
+// At 10:00 web1 stops, and Kelpie cannot tell a restart from a deletion. So report stops firing, but is kept.
+// If web1 is back by 10:02, report catches up on its ticks. Otherwise report is removed. Judge makes this
+// decision, for schedules and for limits.
+
+// The files that name no app form one app, the default app, which is stored under two names: DefaultApp for a
+// file with schedules, and LimitsOnlyApp for a file with only limits. With two names, Judge can tell for each
+// sort of file whether it still has a live node.
 const (
 	DefaultApp    = "kelpie"
 	LimitsOnlyApp = "kelpie-limits"
@@ -37,7 +43,7 @@ func AppOf(name string) string {
 	return name
 }
 
-// IsUnnamed reports whether app is that of the files that name none.
+// IsUnnamed reports whether app is one of the two stored names of the files that name no app.
 func IsUnnamed(app string) bool { return AppOf(app) == DefaultApp }
 
 // NodesOf returns the nodes of an app, the newest first.
@@ -47,8 +53,9 @@ func NodesOf(app string, nodes []queue.NodeInfo) []queue.NodeInfo {
 	return own
 }
 
-// FilesDiffer returns a warning if self and another node name no app and declare different things.
-// Otherwise it returns "".
+// FilesDiffer returns a warning if self and another node both name no app, and declare different schedules or
+// limits. Otherwise it returns "". Such a setup is risky, because a node that is down for longer than GraceTime
+// can lose its declarations.
 func FilesDiffer(self queue.NodeInfo, nodes []queue.NodeInfo) string {
 	for _, n := range nodes {
 		same := n.ScheduleSet == self.ScheduleSet && maps.EqualFunc(n.Limits, self.Limits, maps.Equal)
@@ -64,17 +71,18 @@ func FilesDiffer(self queue.NodeInfo, nodes []queue.NodeInfo) string {
 type Verdict int
 
 const (
-	Remove Verdict = iota
-	Wait           // its node may be restarting: a limit applies, and a schedule keeps its ticks for later
-	Keep           // a node is away, and no live one has the same stored name: it stays in force
+	Remove Verdict = iota // it is deleted
+	Wait                  // its node may be restarting: a limit still applies, and a schedule fires its ticks later
+	Keep                  // it stays in force, because a node is away and no live node has the same stored name
 )
 
-// Judge tells a restart from a deletion, for the files that name no app. It returns a verdict for
-// each of their two stored names. nodes are the live ones.
+// Judge decides what happens to the schedules and limits of the default app that no live node declares. It
+// returns a verdict for each of the app's two stored names. If no node is away, it returns a nil map, which
+// reads as Remove. nodes are the live nodes, and since is when their declarations last changed.
 //
-// Redis does not know what a stopped node has declared. So removals wait while any node has just left
-// and is not back under its name. since is when the declarations of the live nodes last changed. It
-// bounds the wait where nodes come and go all the time.
+// Redis does not know what a stopped node has declared. So removals wait while any node has left within
+// GraceTime and is not back under its name. They never wait for longer than GraceTime after since, because in a
+// cluster whose nodes come and go all the time, some node has always just left.
 func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since time.Time) (map[string]Verdict, error) {
 	left, err := lastDeparture(ctx, s, nodes)
 	if err != nil || left.IsZero() {
@@ -83,8 +91,10 @@ func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since ti
 	now, own := ClockOf(nodes), NodesOf(DefaultApp, nodes)
 	isRecent := func(t time.Time) bool { return now.Sub(t) < GraceTime }
 	allRestarted := !slices.ContainsFunc(own, func(n queue.NodeInfo) bool { return !isRecent(n.Since) })
+	// After an outage of all nodes, the departures are old, but the first node that starts must wait for the others.
+	mayComeBack := isRecent(left) || allRestarted
 	verdict := Remove
-	if isRecent(since) && (isRecent(left) || allRestarted) {
+	if isRecent(since) && mayComeBack {
 		verdict = Wait
 	}
 	verdicts := map[string]Verdict{DefaultApp: Keep, LimitsOnlyApp: Keep}
@@ -94,8 +104,9 @@ func Judge(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, since ti
 	return verdicts, nil
 }
 
-// lastDeparture returns when the last node left that is not back, or the zero time. Redis remembers
-// a node for at least a day.
+// lastDeparture returns the latest time at which a node left that has not come back under its name, or the zero
+// time. Redis remembers a stopped node for at least a day. A node counts as back only when it has stored its
+// description, because its declarations are unknown until then.
 func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) (last time.Time, err error) {
 	_, ended, err := sweepstore.Of(s).Sessions(ctx)
 	back := map[string]bool{}
@@ -112,12 +123,14 @@ func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) 
 	return last, err
 }
 
-// ClockOf returns when the nodes were listed, by Redis's clock if there are any.
+// ClockOf returns the time at which the nodes were listed, by the clock of Redis, without a further call.
+// Without nodes it returns the local time.
 func ClockOf(nodes []queue.NodeInfo) time.Time {
 	if len(nodes) == 0 {
 		return time.Now()
 	}
-	oldest := slices.MinFunc(nodes, func(a, b queue.NodeInfo) int { return a.Heartbeat.Compare(b.Heartbeat) }) // another may be ahead of the clock
+	// Use the oldest heartbeat, because a newer one may lie ahead of the clock.
+	oldest := slices.MinFunc(nodes, func(a, b queue.NodeInfo) int { return a.Heartbeat.Compare(b.Heartbeat) })
 	return oldest.Heartbeat.Add(oldest.HeartbeatAge)
 }
 

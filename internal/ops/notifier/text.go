@@ -6,15 +6,17 @@ import (
 	"unicode"
 )
 
-// mention matches an @ that a chat would resolve. That of a mail address stays.
+// mention matches an @ that a chat would turn into a mention, such as @channel. It does not match the @ of an
+// ordinary mail address.
 var mention = regexp.MustCompile(`(?i)\B@\w|@(?:everyone|here|channel|all)\b`)
 
-// markup replaces what begins a tag of Slack or HTML, and the target of a link in Markdown. Similar
-// characters also suit mail, which would show entities as they are.
+// markup defuses the tags of Slack and HTML, and the links of Markdown. It uses characters that look similar,
+// and not entities such as &lt;, because a mail would show an entity as it is.
 var markup = strings.NewReplacer("<", "‹", ">", "›", "](", "] (")
 
-// plain returns one line that no chat or terminal takes for markup. Problems quote errors and names,
-// which third parties can write.
+// plain returns text as one line that no chat or terminal takes for markup. Problems quote errors and names,
+// which third parties can write. Without plain, an error that contains "@channel" would alert a whole chat, and
+// an error could place a disguised link in a message.
 func plain(text string) string {
 	text = strings.Map(func(r rune) rune {
 		switch {

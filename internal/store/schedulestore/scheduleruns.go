@@ -14,15 +14,25 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// ListedRuns is how many runs a schedule lists. lua/fire.lua has the same number.
+// This file reads the history of schedules: their last ticks, and their runs, which are the jobs that they have
+// started. The hash fired of a queue lists the ids of the runs, and lua/runs.lua adds the present state of each
+// job.
+//
+// A job can be deleted while its run is still listed. Suppose that the run of 01:00 completes at 01:10, and its
+// job is deleted later. If the outcome was copied into the list before that, as the next tick does, the run
+// still shows as completed. Otherwise a schedule with the option expect counts the run as failed, unless the
+// job's retention is over, and a schedule without expect counts it as a success.
+
+// ListedRuns is how many of its newest runs a schedule lists. It must equal LISTED_RUNS in lua/fire.lua.
 const ListedRuns = 20
 
-// firedFields returns the fields of a schedule in the hash fired: see lua/fire.lua.
+// firedFields returns all fields that a schedule can have in the hash fired, so that its history can be
+// deleted. lua/fire.lua describes them.
 func firedFields(name string) []string {
 	return []string{name, name + " runs", name + " success", name + " dead", name + " lost", name + " took"}
 }
 
-// Fired is the history of a schedule, as the hash fired of its queue has it.
+// Fired is the history of a schedule, read from the hash fired of its queue.
 type Fired struct {
 	Last            int64 // the last tick in ms; 0 if none
 	Missed, Skipped int64
@@ -30,12 +40,13 @@ type Fired struct {
 	Runs            []ListedRun
 	Err             error
 
-	// Only a schedule with expect has these.
+	// The fields below are set only for a schedule with expect.
 	Gap          []GapSpan
-	Failed       ListedRun // the newest run that has died or was deleted, for an hour and until a later success
-	IsUnrecorded bool      // the outcome of a run is known only from its job, which may be deleted: see RecordRuns
+	Failed       ListedRun // the newest run that died or was deleted; kept for an hour, and until a later success
+	IsUnrecorded bool      // the outcome of some run is not yet copied from its job into the list: see RecordRuns
 }
 
+// parseFired parses the field "<last tick> <missed> <skipped>" of a schedule.
 func parseFired(ticks string) (f Fired) {
 	_, _ = fmt.Sscan(ticks, &f.Last, &f.Missed, &f.Skipped) // empty before the first tick
 	return f
@@ -53,7 +64,7 @@ type ScheduleRun struct {
 	Node     string
 	Duration time.Duration
 
-	StartedByHost bool // the host of a crontab's line has started the run without a job, and this job reports it
+	StartedByHost bool // the host of a crontab entry started the run without a job, and this job reports the run
 }
 
 // Origin says why a schedule with expect has started a run. lua/ticks.lua has the same words.
@@ -66,25 +77,28 @@ const (
 	OriginReplaced Origin = "replaced" // a tick, and a later tick has cancelled it
 )
 
-// ListedRun is a ScheduleRun with what Kelpie needs to judge it. A run whose job was deleted counts
-// as enqueued and ended at its tick.
+// ListedRun is a ScheduleRun with the further facts that decide whether its schedule is late or has failed. If
+// the job was deleted, its times are unknown, so Enqueued and Ended are set to the tick.
 type ListedRun struct {
 	ScheduleRun
 	Enqueued, Ended time.Time
-	Started         time.Time // of its last attempt; Enqueued for an active run that has had earlier ones
-	Error           string    // of its last failure
+	Started         time.Time // when its last attempt started; Enqueued for an active run with earlier attempts
+	Error           string    // the error of its last failed attempt
 	Origin          Origin
 	IsDeleted       bool // its job is gone
-	IsStalled       bool // it is dead because its worker has died or fallen silent
+	IsStalled       bool // the job is dead because its worker crashed or stopped answering
 }
 
-// isUnwatchedSuccess reports whether a run without an origin has completed. Nobody has followed such a
-// run, so it also counts if its outcome is lost. The scripts judge the runs with an origin.
+// isUnwatchedSuccess reports whether a run without an origin counts as a success. Kelpie does not follow such a
+// run to its end, so a completed job may be deleted unseen, and an unknown outcome counts as a success too. For
+// runs with an origin, the scripts work out the last success.
 func (r ListedRun) isUnwatchedSuccess() bool {
-	return r.Origin == "" && (r.State == store.Completed || r.State == "")
+	isCompletedOrUnknown := r.State == store.Completed || r.State == ""
+	return r.Origin == "" && isCompletedOrUnknown
 }
 
-// LastTicks returns the history of each schedule without its runs, in the same order.
+// LastTicks returns the last tick and the counts of missed and skipped ticks of each schedule, in the order of
+// records. It reads no runs, so it is cheap enough for the scheduler to repeat. A failed read sets Fired.Err.
 func (c Store) LastTicks(ctx context.Context, records []ScheduleRecord) (out []Fired) {
 	for some := range slices.Chunk(records, 500) {
 		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
@@ -101,15 +115,18 @@ func (c Store) LastTicks(ctx context.Context, records []ScheduleRecord) (out []F
 	return out
 }
 
-// ReadFired returns the history of each schedule, in the same order. Each has its newest runs, and
-// further ones up to its last success. Only Name and Queue of a record count.
+// ReadFired returns the history of each schedule, in the order of records. runs is how many of the newest runs
+// the caller wants. Older runs follow back to the last success, and a schedule with expect also gets its
+// unfinished runs. Only Name and Queue of a record are used. A failed read sets Fired.Err.
 func (c Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs int) []Fired {
 	const schedulesPerCall = 50
 	out, byQueue := make([]Fired, len(records)), map[string][]int{}
 	for i, r := range records {
 		byQueue[r.Queue] = append(byQueue[r.Queue], i)
 	}
-	var outage error // the other queues need not wait for it too
+	// Without a Redis Cluster all queues share one server. After one call has failed, the other queues get the
+	// same error at once, so that they do not each wait for a timeout.
+	var outage error
 	for queue, left := range byQueue {
 		for len(left) > 0 {
 			args := []any{runs}
@@ -129,7 +146,10 @@ func (c Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs int
 	return out
 }
 
-// fillFired reads a reply of lua/runs.lua into the first of the places at, and returns the others.
+// fillFired parses a reply of lua/runs.lua into out. at lists the indexes in out of the schedules that are
+// still to be read. The script limits the size of its reply, so it may answer only for the first few schedules,
+// and fillFired returns the remaining indexes for another call. After an error it sets Err for all indexes, and
+// returns none.
 func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 	list := r.List(2)
 	if err != nil || len(list) == 0 {
@@ -139,6 +159,8 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 		return nil
 	}
 	for n := range list {
+		// A schedule has: 0 its ticks, 1 its last success, 2 its runs, and with expect 3 the spans of its gap,
+		// 4 its failed run, 5 whether an outcome is unrecorded.
 		one := list.List(n)
 		f, success := parseFired(one.Str(0)), one.Int(1)
 		for i := range one.List(2) {
@@ -164,6 +186,9 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 	return at[len(list):]
 }
 
+// parseRun parses one run in a reply of lua/runs.lua. The fields are: 0 tick, 1 job id, 2 state, 3 origin, and
+// only while the job exists: 4 enqueued, 5 ended, 6 the token of its last attempt, 7 its newest failures, 8 the
+// duration that a host has reported. now is the time of Redis, up to which an active run has lasted.
 func parseRun(r store.Reply, now time.Time) ListedRun {
 	tick := time.UnixMilli(r.Int(0)).UTC()
 	run := ListedRun{ScheduleRun: ScheduleRun{Tick: tick, JobID: r.Str(1), State: store.State(r.Str(2))}, Enqueued: tick, Ended: tick, Origin: Origin(r.Str(3))}
@@ -177,18 +202,25 @@ func parseRun(r store.Reply, now time.Time) ListedRun {
 	if ended > 0 {
 		run.Ended = time.UnixMilli(ended).UTC()
 	}
-	if fence, session := store.SplitToken(token); store.ParseInt(fence)/1000 >= enqueued { // a fence is a time in microseconds
+	// The token names the node of the attempt, and its fence is the start of the attempt in microseconds. A job
+	// that never started has no token.
+	if fence, session := store.SplitToken(token); store.ParseInt(fence)/1000 >= enqueued {
 		run.Node, run.Started = store.NodeName(session), time.UnixMilli(store.ParseInt(fence)/1000).UTC()
 		run.Duration = max(cmp.Or(run.Ended, now).Sub(run.Started), 0)
 	}
+	// A job that only reports an earlier run of a host says nothing about its duration, so the host's figure
+	// wins.
 	if took, isByHost := strings.CutSuffix(r.Str(8), byHostMark); took != "" {
 		run.Duration, run.StartedByHost = time.Duration(store.ParseInt(took))*time.Millisecond, isByHost
 	}
+	// This attempt is a retry. The run counts as started when it was enqueued, so that it does not seem to have
+	// started late.
 	if run.State == store.Active && history != "" {
 		run.Started = run.Enqueued
 	}
 	if failures := store.ParseHistory(history).Failures(); len(failures) > 0 {
-		run.Error, run.Expired = failures[0].Error, run.State == store.Cancelled && failures[0].Reason == store.ReasonExpired
+		run.Error = failures[0].Error
+		run.Expired = run.State == store.Cancelled && failures[0].Reason == store.ReasonExpired
 		run.IsStalled = run.State == store.Dead && failures[0].Reason == store.ReasonStalled
 		if run.State == store.Dead && failures[0].Worker != "" {
 			run.Node = failures[0].Worker

@@ -18,9 +18,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// The shared hash schedules has a ScheduleRecord for each name. The shared hash apps has the
-// sets of schedules that nodes declare; the sweeper turns them into records. Each change gives
-// the field schedules of the shared meta a new random value, the version. A counter could
+// This file stores the definitions of schedules. The shared hash schedules contains a ScheduleRecord for each
+// name. The shared hash apps contains the sets of schedules that nodes declare, and the sweeper turns those
+// sets into records.
+//
+// Each change of a record, and each new set, writes a new version into the field schedules of the shared hash
+// meta. If an operator pauses a schedule at 00:59:58, the sweeper finds another version in its next step, reads
+// all records again, and does not fire the tick 01:00. The version is a random text, because a counter could
 // repeat a value after Redis has lost writes.
 
 // MaxSchedules is the most schedules of a namespace.
@@ -34,11 +38,12 @@ type ScheduleDefinition struct {
 	Missed  string `json:"missed"`
 	Overlap string `json:"overlap"`
 	Queue   string `json:"queue"`
-	Header  string `json:"header"` // of its jobs; a newline stands in for their times
+	Header  string `json:"header"` // the header of its jobs; a newline marks where Fire inserts each job's times
 	Payload []byte `json:"payload,omitempty"`
 }
 
-// JobHeader parses Header. Unreadable fields stay empty.
+// JobHeader returns the options of the schedule's jobs, such as their kind and expiry. It parses Header with 0
+// in place of the times. Unreadable fields stay empty.
 func (d ScheduleDefinition) JobHeader() store.Header {
 	h, _ := store.ParseHeaderLine(strings.Replace(d.Header, "\n", " 0", 1))
 	return h
@@ -47,8 +52,8 @@ func (d ScheduleDefinition) JobHeader() store.Header {
 // expectOption matches the option of a schedule's header that holds its expect.
 var expectOption = regexp.MustCompile(` E\S*`)
 
-// ExpectOption returns that option, or "" for 0. It is in the header because older releases drop unknown
-// fields of a record.
+// ExpectOption returns the text that stores expect in a schedule's header, or "" for 0. expect is not a field
+// of the record, because a node of an older release drops unknown fields when it rewrites a record.
 func ExpectOption(expect time.Duration) string {
 	switch expect {
 	case 0:
@@ -67,12 +72,13 @@ type ScheduleRecord struct {
 	App      string `json:"app,omitempty"`
 	Revision string `json:"revision,omitempty"`
 	Paused   bool   `json:"paused,omitempty"`
-	Start    int64  `json:"start"` // ms; @every counts from here
-	From     int64  `json:"from"`  // ms; only later ticks fire
+	Start    int64  `json:"start"` // Unix ms; the intervals of @every count from this time
+	From     int64  `json:"from"`  // Unix ms; only later ticks fire. A pause, a resume and new times move it
 }
 
-// Define replaces the definition. If the cron expression, the zone or the queue changes, ticks count from
-// now (in ms).
+// Define replaces the definition and the owner of a record, and keeps its pause. If the cron expression, the
+// zone or the queue changes, ticks count from now (in Unix ms), so that the schedule does not catch up on past
+// ticks of its new definition.
 func (r *ScheduleRecord) Define(d ScheduleDefinition, app, revision string, now int64) {
 	if r.Cron != d.Cron || r.Zone != d.Zone || r.Queue != d.Queue {
 		r.Start, r.From = now, now
@@ -89,8 +95,8 @@ func (r ScheduleRecord) text() string {
 	return string(text)
 }
 
-// parseSchedule returns only the name of an unreadable record. Such a schedule never fires,
-// but can be listed, replaced and removed.
+// parseSchedule parses a stored record, and returns the zero value for "". For an unreadable record it returns
+// only the name. Such a schedule never fires, but an operator can still list, replace and remove it.
 func parseSchedule(name, text string) (r ScheduleRecord) {
 	if text == "" {
 		return r
@@ -117,8 +123,9 @@ func (c Store) Schedules(ctx context.Context) (map[string]ScheduleRecord, error)
 	return parseSchedules(texts), store.WrapError("read schedules", err)
 }
 
-// SchedulesAtOnce is Schedules in one command. That costs Redis half as much as the pages of Schedules,
-// but blocks it for the whole read, so it is only for a hash that is known to be small.
+// SchedulesAtOnce returns the same as Schedules, but reads the hash with one command. That costs Redis half as
+// much as reading it in pages, but Redis serves no other client during the read. So use it only if the hash is
+// known to be small.
 func (c Store) SchedulesAtOnce(ctx context.Context) (map[string]ScheduleRecord, error) {
 	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("schedules")).Result()
 	return parseSchedules(texts), store.WrapError("read schedules", err)
@@ -132,7 +139,8 @@ func parseSchedules(texts map[string]string) map[string]ScheduleRecord {
 	return all
 }
 
-// scheduleTexts reads the hash of the schedules in pages.
+// scheduleTexts returns the unparsed records by name. It reads the hash in pages, so that thousands of
+// schedules do not stall Redis.
 func (c Store) scheduleTexts(ctx context.Context) (map[string]string, error) {
 	all := map[string]string{}
 	for cursor := uint64(0); ; {
@@ -155,9 +163,13 @@ func (c Store) ScheduleVersion(ctx context.Context) (string, time.Time, error) {
 	return version.Val(), now.Val(), store.WrapError("read schedules", err)
 }
 
-// ChangeSchedule reads a record, lets change edit it, and writes it. It starts again after a concurrent
-// change. now is the time of Redis in ms. A schedule that is removed or gets another queue loses its history
-// (see Fired).
+// ChangeSchedule reads a record, lets change edit it, and writes it back. change gets the zero value if the
+// schedule does not exist, and removes the schedule by setting the zero value. now is the time of Redis in Unix
+// ms.
+//
+// If another caller has changed the record in between, ChangeSchedule starts again, so that a deploy cannot
+// undo a concurrent pause. change may therefore be called several times. The history of a schedule (see Fired)
+// is stored with its queue, so it is deleted when the schedule is removed or gets another queue.
 func (c Store) ChangeSchedule(ctx context.Context, name string, change func(r *ScheduleRecord, now int64) error) error {
 	for {
 		pipe := c.Redis.Pipeline()
@@ -194,14 +206,16 @@ type ScheduleSet struct {
 	text []byte
 }
 
-// NewScheduleSet returns the set of these schedules, and sorts them.
+// NewScheduleSet returns the set of these schedules. It sorts all by name in place, so that the ID does not
+// depend on the order of the declarations.
 func NewScheduleSet(app string, all []ScheduleDefinition) ScheduleSet {
 	slices.SortFunc(all, func(a, b ScheduleDefinition) int { return cmp.Compare(a.Name, b.Name) })
 	text, _ := json.Marshal(all) // plain fields: cannot fail
 	return ScheduleSet{fmt.Sprintf("%s %.8x", app, sha256.Sum256(text)), text}
 }
 
-// DeclareSet stores a set unless Redis has it.
+// DeclareSet stores a set unless Redis already contains it, and changes the version so that the sweeper notices
+// the new set. It also works while Redis is full.
 func (c Store) DeclareSet(ctx context.Context, s ScheduleSet) error {
 	found, err := c.Redis.HExists(ctx, c.Keys.Shared("apps"), s.ID).Result()
 	if err == nil && !found {

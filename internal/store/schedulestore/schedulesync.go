@@ -10,8 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A synced schedule belongs to an app that has no nodes. Its record has no App, and its Revision
-// is "<app> <revision>".
+// This file stores synced schedules, which belong to an app that runs no nodes and sends its whole list of
+// schedules instead (see scheduler.Sync). When the app shop syncs revision 8, each of its records gets an empty
+// App and the Revision "shop 8". App stays empty because it names an app whose nodes declare the schedule.
 
 // SyncedBy returns the app that has synced the schedule, and its revision. Both are "" for other
 // schedules.
@@ -27,8 +28,9 @@ func (r *ScheduleRecord) DefineSynced(d ScheduleDefinition, app, revision string
 	r.Define(d, "", app+" "+revision, now)
 }
 
-// SyncedApp is the state of an app after its last sync. Redis has it as JSON in the field "synced APP" of
-// the shared hash meta. It stays when the app has no schedules.
+// SyncedApp is the state of an app after its last sync. Redis stores it as JSON in the field "synced APP" of
+// the shared hash meta. It stays when the app has no schedules left, so that an older revision is still
+// recognized.
 type SyncedApp struct {
 	Revision string   `json:"revision"`
 	Set      string   `json:"set"`              // ScheduleSet.ID
@@ -40,8 +42,8 @@ type SyncedApp struct {
 // even the state. now is the time of Redis in ms.
 type SyncPlan func(app *SyncedApp, all map[string]ScheduleRecord, now int64) (map[string]ScheduleRecord, error)
 
-// SyncSchedules reads all schedules, and writes the changes of a plan in one step. It starts again
-// after a concurrent change.
+// SyncSchedules reads all schedules, asks plan for the changes, and writes them in one atomic step. After a
+// concurrent change it starts again, so plan may be called several times.
 func (c Store) SyncSchedules(ctx context.Context, app string, plan SyncPlan) error {
 	for {
 		if again, err := c.trySync(ctx, "synced "+app, plan); !again {
@@ -50,8 +52,12 @@ func (c Store) SyncSchedules(ctx context.Context, app string, plan SyncPlan) err
 	}
 }
 
+// trySync makes one attempt of SyncSchedules. It passes the old state of the app and the old text of each
+// written record to lua/sync.lua, which writes nothing if one of them has changed. again is true in that case.
 func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again bool, err error) {
-	old, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), field).Result() // first: it guards the reads below
+	// Read the state first. If another sync of the app runs during the reads below, the script then notices
+	// that.
+	old, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), field).Result()
 	if err != nil && !store.IsNil(err) {
 		return false, err
 	}
@@ -64,7 +70,7 @@ func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again 
 		return false, err
 	}
 	var state SyncedApp
-	_ = json.Unmarshal([]byte(old), &state) // any revision replaces a missing or unreadable one
+	_ = json.Unmarshal([]byte(old), &state) // a missing or unreadable state has no revision, so any sync replaces it
 	all := parseSchedules(texts)
 	writes, err := plan(&state, all, now.UnixMilli())
 	if err != nil || writes == nil {
@@ -86,7 +92,9 @@ func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again 
 	case reply.Status() == "LIMIT":
 		return false, errTooManySchedules
 	}
-	_, _ = history.Exec(ctx) // the sync is done, and a history that stays starts no job
+	// Delete the histories of the schedules that have left their queues. An error is ignored, because the sync
+	// is done, and a leftover history starts no job.
+	_, _ = history.Exec(ctx)
 	return false, nil
 }
 

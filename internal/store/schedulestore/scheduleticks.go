@@ -11,6 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file contains the call that fires ticks. To fire 02:00 of an hourly schedule, the sweeper sends a Tick
+// with At 02:00 and After 01:00. If the last tick in Redis is 01:00, lua/fire.lua records 02:00 and stores the
+// job in one atomic step. If the reply is lost and the call is repeated, the last tick is already 02:00. The
+// script then answers TickStale, so the tick gets no second job.
+
 // Tick asks Fire to record one tick of a schedule and to start its job. Times are in ms.
 type Tick struct {
 	ScheduleDefinition
@@ -18,16 +23,18 @@ type Tick struct {
 	At      int64  // the time of this tick, which becomes the last tick
 	GivenUp int    // missed ticks that get no job; added to Fired.Missed
 	JobID   string // "" records the tick without a job
-	Anyway  bool   // it starts the job also while the last one has not ended
+	Anyway  bool   // start the job even if the previous job has not ended
 }
 
-// ReplacesWaiting reports that a tick cancels the last job if that has not started. Otherwise a host
-// would start all the runs that it has missed at once.
+// ReplacesWaiting reports whether a tick cancels the previous job if that job has not started. This holds for
+// crontab entries that allow overlaps. Otherwise a host that was down for an hour would come back and start all
+// runs of that hour at once.
 func (d ScheduleDefinition) ReplacesWaiting() bool {
 	return cmp.Or(d.Overlap, "allow") == "allow" && cronqueue.Is(d.Queue)
 }
 
-// HasExpect reports whether the schedule is watched. That includes "expect: off".
+// HasExpect reports whether the schedule has the option expect, so that Kelpie follows each run to its end.
+// "expect: off" counts too.
 func (d ScheduleDefinition) HasExpect() bool { return expectOption.MatchString(d.Header) }
 
 // TickOutcome says what Fire did with a Tick.
@@ -53,16 +60,21 @@ type TickResult struct {
 const (
 	// FireBatch is the most ticks for one call of Fire.
 	FireBatch = 100
-	// ManualRun in place of an epoch makes Fire start jobs without recording a tick. They are due at Tick.At, or now.
+	// ManualRun, passed in place of an epoch, makes Fire start jobs without recording a tick. Each job is due
+	// at Tick.At, or now if that is 0.
 	ManualRun = 0
 )
 
-// Fire records ticks of schedules in one queue, and enqueues their jobs. If the queue was removed, Fire
-// creates it again.
+// Fire records ticks of schedules in one queue, enqueues their jobs, and returns one result for each tick.
+// epoch is the number of the sweeper's term, and a queue that has seen a higher epoch causes a
+// store.FencedError. If the queue was removed, Fire creates it again and repeats the call, because the schedule
+// still exists.
 func (c Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick) ([]TickResult, error) {
 	args := []any{epoch}
 	for _, t := range ticks {
 		overlap := cmp.Or(t.Overlap, "allow")
+		// expect is an option of the schedule, so the job does not get it. The job gets the option j instead,
+		// with the first letter of the overlap policy and the name of its schedule.
 		header := expectOption.ReplaceAllString(t.Header, "") + " j" + overlap[:1] + t.Name
 		switch {
 		case t.Anyway:
@@ -85,6 +97,7 @@ func (c Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick
 			}
 			return results, nil
 		}
+		// The script has answered RETIRED: the queue was removed.
 		if err := c.AddQueues(ctx, queue); err != nil {
 			return nil, err
 		}
@@ -94,8 +107,9 @@ func (c Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick
 	}
 }
 
-// keepFor returns for how long (ms) the job of a tick must be kept, so that it is there while its schedule lists it.
-// It is 0 without expect.
+// keepFor returns the least retention of the tick's job in ms, or 0 for a schedule without expect. The job must
+// exist for as long as the schedule lists its run. A schedule lists 20 runs, so the job is kept until the 21st
+// tick after its own: 21 days for a daily schedule. The limit is lateness.Max.
 func (t Tick) keepFor() int64 {
 	if !t.HasExpect() {
 		return 0
