@@ -18,14 +18,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file lets a webhook job be a step of a flow. The receiver of a webhook cannot call flow.Results or
+// flow.Add, so the results of earlier steps travel in the request, and the jobs to add travel in the answer.
+//
+// For example, a step with inputs sends {"body":{"album":17},"inputs":[...]} instead of {"album":17}. If the
+// step may add jobs, the receiver can answer {"add":[...],"count":2}. The jobs under "add" join the flow, and
+// {"count":2} becomes the result of the job.
+
 // Limits for the steps of a flow, in bytes.
 const (
 	maxBodyWithInputs = 1 << 20
 	maxAnswerWithAdd  = 4 * store.MaxAddedBytes // room for base64, names and indentation
 )
 
-// addInputs changes the body to {"body":...,"inputs":[...]}, if the step of job has inputs. Its
-// error is ready for the handler to return.
+// addInputs changes the body of the request to {"body":...,"inputs":[...]}, if the job's step has inputs. The
+// handler can return its error unchanged: the error already says whether the job runs again later or is dead.
 func (p *plan) addInputs(ctx context.Context, job *queue.Info, r Request) error {
 	if !store.MarkOf(job).Inputs {
 		return nil
@@ -51,14 +58,17 @@ func (p *plan) addInputs(ctx context.Context, job *queue.Info, r Request) error 
 		}
 		b.WriteString(comma)
 		comma = ","
-		if writeJSON(&b, view.FlowJobOf(in)); b.Len() > maxBodyWithInputs {
+		writeJSON(&b, view.FlowJobOf(in))
+		if b.Len() > maxBodyWithInputs {
 			break
 		}
 	}
-	if b.WriteString("]}"); b.Len() > maxBodyWithInputs {
+	b.WriteString("]}")
+	if b.Len() > maxBodyWithInputs {
 		return queue.Discard(errors.New(`the body with its inputs is over the limit of 1 MiB: use "after" in place of "inputs", and read the results from the HTTP API`))
 	}
-	if p.body = b.Bytes(); !isJSON(p.header) {
+	p.body = b.Bytes()
+	if !isJSON(p.header) {
 		p.header.Set("Content-Type", "application/json")
 	}
 	return nil
@@ -73,11 +83,16 @@ func writeJSON(b *bytes.Buffer, v any) {
 	}
 }
 
-// needsAnswer reports whether somebody depends on the body of a 2xx answer: it may add jobs, it is
-// an input of a step, or it is JSON and a flow or a caller gets it.
+// needsAnswer reports whether something depends on the body of a 2xx answer. If so, the attempt fails when the
+// body does not arrive completely. For other jobs the status alone decides.
 func needsAnswer(job *queue.Info, resp *http.Response) bool {
 	mark := store.MarkOf(job)
-	return len(mark.AddsTo) > 0 || store.IsInput(job) || (mark.Flow != "" || store.IsAwaited(job)) && isJSON(resp.Header)
+	if len(mark.AddsTo) > 0 || store.IsInput(job) { // the body may add jobs, or a later step reads it
+		return true
+	}
+	// A flow or a waiting caller gets the result, but here only a JSON body becomes a result.
+	resultIsRead := mark.Flow != "" || store.IsAwaited(job)
+	return resultIsRead && isJSON(resp.Header)
 }
 
 func isJSON(h http.Header) bool {
@@ -87,18 +102,25 @@ func isJSON(h http.Header) bool {
 // meantAsJSON reports whether a body is declared as JSON, or begins like an object or array.
 func meantAsJSON(h http.Header, text []byte) bool {
 	text = bytes.TrimSpace(text)
-	return isJSON(h) || len(text) > 0 && (text[0] == '{' || text[0] == '[')
+	beginsLikeJSON := bytes.HasPrefix(text, []byte("{")) || bytes.HasPrefix(text, []byte("["))
+	return isJSON(h) || beginsLikeJSON
 }
 
-// takeAnswer reads such a body. err means that it did not arrive completely. bad means that it did
-// arrive, and is wrong.
+// takeAnswer reads the body of an answer for which needsAnswer is true. It adds the jobs that the body lists
+// under "add", if the step may add jobs, and makes the rest of the body the job's result.
+//
+// It returns two kinds of error. err means that the body may not have arrived completely, so another attempt
+// can help. bad means that the body has arrived, and is wrong.
 func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerWithAdd+1))
 	// Without a length or chunks, a broken connection looks like the end of the body.
-	whole := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
+	endIsCertain := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
 	if len(store.MarkOf(job).AddsTo) == 0 {
 		text := bytes.TrimPrefix(body, []byte("\ufeff"))
-		if err == nil && !whole && resp.ProtoMajor == 1 && len(body) <= queue.MaxResult && meantAsJSON(resp.Header, text) && !json.Valid(text) {
+		// HTTP/2 marks the end of a body itself. In HTTP/1, invalid JSON is the only sign of a break. A body
+		// that is too large for a result is left to takeResult.
+		mayBeCutOff := err == nil && !endIsCertain && resp.ProtoMajor == 1
+		if mayBeCutOff && len(body) <= queue.MaxResult && meantAsJSON(resp.Header, text) && !json.Valid(text) {
 			err = errors.New("it is cut off or not JSON")
 		}
 		if err != nil {
@@ -115,7 +137,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case whole && len(bytes.TrimSpace(body)) == 0:
+	case endIsCertain && len(bytes.TrimSpace(body)) == 0: // the receiver adds no jobs
 		return nil, nil
 	case !json.Valid(body):
 		return nil, fmt.Errorf("it is cut off or not JSON; to add no jobs, answer with {} or 204: %q", weburl.Clip(string(body), 200))
@@ -133,6 +155,8 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	return takeResult(job, resp.Header, bytes.NewReader(body)), nil
 }
 
+// addJobs adds the jobs in the field "add" of an answer to the job's flow. They count only if this attempt
+// completes.
 func addJobs(job *queue.Info, array json.RawMessage) error {
 	var all []json.RawMessage
 	if json.Unmarshal(array, &all) != nil {

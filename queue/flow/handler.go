@@ -10,14 +10,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Attempt is the job that a handler has got: a *queue.Job, *queue.Claim or *queue.Info.
+// Attempt is the job that a handler has received: a *queue.Job, *queue.Claim or *queue.Info.
 type Attempt = store.Attempt
 
-// Add adds a job to a step that the step of j has in AddsTo. in is encoded as JSON, but a []byte is
-// sent as it is. Added jobs count only if this attempt completes the job, so a repeat doubles none.
+// Add adds a job with the input in to a step of the flow. Call it from a handler, with the handler's job as j.
+// The step of j must name the target step in Step.AddsTo. in is encoded as JSON, except that a []byte is sent
+// unchanged.
 //
-// Return its error from the handler: the job is then dead. One attempt can add 10,000 jobs and 1 MiB.
-// For more, add a job for the rest to the own step.
+// The added jobs join the flow only if this attempt completes its job, so a retry does not add them twice. One
+// attempt can add up to 10,000 jobs and 1 MiB. If you have more, also add a job to the handler's own step, and
+// let that job add the rest.
+//
+// If Add returns an error, return that error from the handler. The job then fails for good, without retries.
 func Add[In any](j Attempt, step string, in In) error {
 	r, err := queue.Define[In](step).Request(in)
 	if err != nil {
@@ -26,22 +30,25 @@ func Add[In any](j Attempt, step string, in In) error {
 	return store.AddJob(j, step, r.Payload)
 }
 
-// Input is a job of an earlier step.
+// Input is a job of an earlier step, with its result, as Results returns it.
 type Input[Out any] struct {
-	Index  int // within its step, from 0
+	Index  int // the position of the job within its step, from 0
 	ID     string
-	State  State  // Completed, unless the reader's step has another When or the job was Skipped
-	Result Out    // the zero value if the job gave none
-	Error  string // why it has failed
+	State  State  // Completed, unless the reading step has When(Failed) or When(Ended), or Skipped is true
+	Result Out    // the zero value if the job set no result
+	Error  string // why the job has failed
 
-	Skipped bool // it is Failed and a user has given it up, or it is Open and its step is skipped
+	// Skipped is true if a user has given up the failed job with Skip (State is Failed), or if the job never
+	// ran because its whole step was skipped (State is Open).
+	Skipped bool
 }
 
-// Results yields the jobs of a step that the step of j has in Inputs, in the order of their indexes.
-// Results are decoded from JSON, unless Out is []byte. It reads them in pages.
+// Results iterates over the jobs of an earlier step and their results, in the order of their indexes. Call it
+// from a handler, with the handler's job as j. The step of j must name the earlier step in Step.Inputs. Results
+// are decoded from JSON, unless Out is []byte. They are read in pages, so a large batch need not fit in memory.
 //
-// An error is the last value. Return it from the handler: the job runs again later if Redis is away,
-// and is dead if the error would stay.
+// An error ends the iteration. Return that error from the handler: if Redis was unreachable, the job runs again
+// later, and if a retry would not help, the job fails for good.
 func Results[Out any](ctx context.Context, j Attempt, step string) iter.Seq2[Input[Out], error] {
 	return func(yield func(Input[Out], error) bool) {
 		if step == "" { // for package flows that means all steps
@@ -62,14 +69,17 @@ func Results[Out any](ctx context.Context, j Attempt, step string) iter.Seq2[Inp
 	}
 }
 
-// Result is Results for a step with exactly one job, which has completed. Otherwise it returns an error.
+// Result returns the result of an earlier step that consists of exactly one job. It returns an error if the
+// step has another number of jobs, or if its job has not completed. Use Results for such a step. As with
+// Results, return the error from the handler.
 func Result[Out any](ctx context.Context, j Attempt, step string) (out Out, err error) {
 	var all []Input[Out]
 	for in, err := range Results[Out](ctx, j, step) {
 		if err != nil {
 			return out, err
 		}
-		if all = append(all, in); len(all) > 1 {
+		all = append(all, in)
+		if len(all) > 1 {
 			break
 		}
 	}

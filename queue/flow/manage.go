@@ -9,10 +9,10 @@ import (
 )
 
 type (
-	// State is that of a flow, a step or a job.
+	// State is the state of a flow, a step or a job.
 	State = flows.State
 
-	// Info is a flow at one moment.
+	// Info is a snapshot of a flow, as Get, Wait and List return it.
 	//
 	// It has:
 	//
@@ -27,7 +27,7 @@ type (
 	//	func OutdatedSteps() (names []string)
 	Info = flows.Info
 
-	// StepInfo is a step at one moment.
+	// StepInfo is a snapshot of one step of a flow, with the counts of its jobs.
 	//
 	// It has:
 	//
@@ -63,21 +63,22 @@ type (
 	JobInfo = flows.Job
 )
 
-// The states. A job has failed if it is dead, cancelled, expired or removed, or held behind a
-// dead strict job of its flow.
+// The states of flows, steps and jobs. A flow counts a job as failed if the job is dead (it has failed for
+// good), was cancelled or removed, or has expired. A job also counts as failed while it waits behind a dead job
+// of the same flow in a strictly ordered group.
 const (
 	Running   = flows.Running   // a flow or step
 	Completed = flows.Completed // a flow, step or job
 	Failed    = flows.Failed    // a job; or a step or flow that has ended, and in which a job has failed
 	Cancelled = flows.Cancelled // a flow
-	Blocked   = flows.Blocked   // a step that waits for others
-	Skipped   = flows.Skipped   // a step whose When is not met
-	Open      = flows.Open      // a job that has not ended
+	Blocked   = flows.Blocked   // a step that waits for earlier steps
+	Skipped   = flows.Skipped   // a step that does not run, because its When is not met
+	Open      = flows.Open      // an unfinished job
 	Ended     = flows.Ended     // only for Step.When
 	Outdated  = flows.Outdated  // only for List: a completed flow that has an outdated step
 )
 
-// Get returns a flow, or ErrNoFlow.
+// Get returns a snapshot of the flow with the given id. It returns ErrNoFlow if there is no such flow.
 func Get(ctx context.Context, c *queue.Client, id string) (Info, error) {
 	f, err := flows.Get(ctx, c, id)
 	if err != nil {
@@ -86,9 +87,9 @@ func Get(ctx context.Context, c *queue.Client, id string) (Info, error) {
 	return f.Info, nil
 }
 
-// Wait waits until a flow is completed, failed or cancelled, and returns it. A failed flow is no
-// error. Wait continues through outages of Redis. If ctx ends, it returns the last state, and an error
-// that wraps that of ctx.
+// Wait blocks until a flow is completed, failed or cancelled, and returns its snapshot. A failed flow is not an
+// error, so check Info.State. Wait keeps waiting through outages of Redis. If ctx ends first, Wait returns the
+// last snapshot and an error that wraps the error of ctx.
 func Wait(ctx context.Context, c *queue.Client, id string) (Info, error) {
 	f, err := flows.Get(ctx, c, id)
 	if err != nil {
@@ -98,7 +99,8 @@ func Wait(ctx context.Context, c *queue.Client, id string) (Info, error) {
 	return f.Info, err
 }
 
-// List yields the flows in a state, or all flows for "". The newest comes first. An error is the last value.
+// List iterates over the flows in the given state, or over all flows if state is "". The newest flow comes
+// first. An error ends the iteration.
 func List(ctx context.Context, c *queue.Client, state State) iter.Seq2[Info, error] {
 	return pages(func(before int64) (infos []Info, next int64, err error) {
 		page, next, err := flows.List(ctx, c, state, before, 100)
@@ -109,7 +111,8 @@ func List(ctx context.Context, c *queue.Client, state State) iter.Seq2[Info, err
 	})
 }
 
-// Jobs yields the jobs of a step in the order of their indexes. An error is the last value.
+// Jobs iterates over the jobs of one step of a flow, with their results and errors, in the order of their
+// indexes. An error ends the iteration.
 func Jobs(ctx context.Context, c *queue.Client, id, step string) iter.Seq2[JobInfo, error] {
 	return pages(func(from int) ([]JobInfo, int, error) {
 		f, err := flows.Get(ctx, c, id)
@@ -120,7 +123,8 @@ func Jobs(ctx context.Context, c *queue.Client, id, step string) iter.Seq2[JobIn
 	})
 }
 
-// pages yields the items of all pages. The first page has the cursor 0, and the last one returns 0.
+// pages turns a function that reads one page into an iterator over the items of all pages. read gets the cursor
+// 0 for the first page, and returns the cursor of the next page, or 0 after the last page.
 func pages[T any, Cursor int | int64](read func(Cursor) ([]T, Cursor, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for cursor := Cursor(0); ; {
@@ -134,24 +138,31 @@ func pages[T any, Cursor int | int64](read func(Cursor) ([]T, Cursor, error)) it
 					return
 				}
 			}
-			if cursor = next; next == 0 {
+			if next == 0 {
 				return
 			}
+			cursor = next
 		}
 	}
 }
 
-// Retry runs the failed jobs of a running or failed flow again, and decides again about the skipped
-// steps. Completed jobs do not run again. A failed step with When(Failed) waits for the work before it,
-// and runs only if that fails again. queue.ErrWrongState: the flow has completed or was cancelled, or a
-// step with When(Failed) still runs, and could undo the work.
+// Retry runs the failed jobs of a running or failed flow again. Steps that were skipped because of the failure
+// can then run. Completed jobs do not run again.
+//
+// Suppose that "refund" follows "ship" with When(Failed), and both have failed. Retry runs "ship" first, and
+// runs "refund" only if "ship" fails again, so that an order is not both shipped and refunded.
+//
+// Retry returns queue.ErrWrongState if the flow has completed or was cancelled, or if a step such as "refund"
+// is still running and could undo the work of the retry.
 func Retry(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Retry)
 }
 
-// Skip gives up the failed jobs of a step, and returns their number. The flow goes on as if they had
-// completed, and so do the jobs that were held behind them. queue.ErrWrongState: the step has no
-// failed job, or the flow was cancelled. queue.ErrNoJob: there is no such step.
+// Skip gives up the failed jobs of a step, and returns how many it has skipped. The flow goes on as if these
+// jobs had completed without a result. Jobs that waited behind them in a strictly ordered group can then run.
+//
+// Skip returns queue.ErrWrongState if the step has no failed job or the flow was cancelled, and queue.ErrNoJob
+// if the flow has no such step.
 func Skip(ctx context.Context, c *queue.Client, id, step string) (skipped int, err error) {
 	err = change(ctx, c, id, func(f *flows.Flow, ctx context.Context) (err error) {
 		skipped, err = f.Skip(ctx, step, nil)
@@ -160,7 +171,7 @@ func Skip(ctx context.Context, c *queue.Client, id, step string) (skipped int, e
 	return skipped, err
 }
 
-// SkipJob is Skip for the job with an index.
+// SkipJob is like Skip, but gives up only the job with the given index in the step.
 func SkipJob(ctx context.Context, c *queue.Client, id, step string, index int) error {
 	return change(ctx, c, id, func(f *flows.Flow, ctx context.Context) error {
 		_, err := f.Skip(ctx, step, &index)
@@ -168,26 +179,34 @@ func SkipJob(ctx context.Context, c *queue.Client, id, step string, index int) e
 	})
 }
 
-// RetryOutdated is Retry, and also runs the outdated steps again, with new job ids. A step is outdated
-// (StepInfo.Outdated) if it has started after a failure, and a retry has taken that failure back. Its
-// When is decided again. The flow may have completed. queue.ErrWrongState: there is nothing to run, or
-// the error names what prevents it.
+// RetryOutdated is like Retry, but also runs the outdated steps again, with new job ids. Unlike Retry, it also
+// works on a completed flow.
+//
+// Suppose that 3 of 100 images fail, and the step "bill", with When(Ended), charges for 97. If you then retry
+// the 3 images, "bill" is outdated (StepInfo.Outdated): a step before it has run again since it started. Retry
+// keeps the old result of "bill". RetryOutdated runs "bill" again, if its When is still met.
+//
+// RetryOutdated returns queue.ErrWrongState if there is nothing to run, or if the steps cannot run again now.
+// The error gives the reason.
 func RetryOutdated(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).RetryOutdated)
 }
 
-// Cancel cancels the jobs of a flow, and starts no more steps. The flow is Cancelled when its jobs
-// have ended. queue.ErrWrongState: the flow has completed.
+// Cancel cancels the unfinished jobs of a flow, and starts no further steps, not even steps with When(Failed)
+// or When(Ended). Cancel does not wait: the flow becomes Cancelled when its jobs have ended. Cancel returns
+// queue.ErrWrongState if the flow has completed.
 func Cancel(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Cancel)
 }
 
-// Remove frees the id of an ended flow and hides the flow at once. Its held jobs are cancelled. It is
-// deleted with its jobs 10 minutes later. queue.ErrWrongState: the flow is running.
+// Remove removes a flow that has ended. The flow is hidden at once, and its id is free for a new flow. Jobs
+// that wait behind one of its dead jobs are cancelled. The flow's data and jobs are deleted 10 minutes later.
+// Remove returns queue.ErrWrongState if the flow is running.
 func Remove(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Remove)
 }
 
+// change looks up the flow with the given id, and applies act to it.
 func change(ctx context.Context, c *queue.Client, id string, act func(*flows.Flow, context.Context) error) error {
 	f, err := flows.Get(ctx, c, id)
 	if err != nil {

@@ -5,26 +5,39 @@ import (
 	"strings"
 )
 
-// This file has the rules for the jobs of a flow that wait behind one of its dead strict jobs, and
-// for skipped jobs.
+// This file contains the rules for steps whose jobs run in order, and for jobs that a user has skipped.
+//
+// The jobs of a strict group run one after the other. The first job in line is the head of the group, and a
+// dead head blocks the group. Suppose that a step has 5 jobs in such a group, and the second job is dead. The
+// last three jobs cannot run, so the step would never end, and a step with "when: failed" would never start.
+// The flow therefore counts the three jobs as failed while they wait behind the dead job. Identifiers call them
+// "held".
+//
+//   - If a user retries or skips the dead job, the three jobs count as unfinished again, and run in order.
+//   - If a user removes the dead job, the three jobs are cancelled.
+//   - The jobs of a step with "when: failed" or "when: ended" in the same group overtake ("pass") the dead job.
 
-// The error of a held or skipped job begins with a mark. No other error begins with a space.
-// flowmark.lua sets the second one.
+// These marks begin the error of a job that waits behind a dead job, and of a skipped job. The error of a
+// handler cannot be mistaken for a mark, because it is stored without leading spaces. flowmark.lua sets
+// skipMark.
 const (
 	heldMark = " held "
 	skipMark = " skipped "
 )
 
-// WasHeld reports that the job has counted as failed, in any round, since it waited behind a dead job.
+// WasHeld reports whether the job's last failure, in this round or an earlier one, was only that the job waited
+// behind a dead job.
 func (j *Job) WasHeld() bool { return strings.HasPrefix(j.Error, heldMark) }
 
-// Skipped reports that a user has given the job up. It is Completed once the sweeper has acted on that.
+// Skipped reports whether a user has given up the job. The user only marks the error. The next pass that
+// decides about the job counts it as completed.
 func (j *Job) Skipped() bool { return strings.HasPrefix(j.Error, skipMark) }
 
-// Why returns the error for users.
+// Why returns the job's error as users see it, without the mark of a skip.
 func (j *Job) Why() string { return strings.TrimSpace(strings.TrimPrefix(j.Error, skipMark)) }
 
-// option returns the value of an option in the header of the step's jobs.
+// option returns the value of the option with the given letter in the header of the step's jobs, or "".
+// lua/header.lua in package store lists the letters.
 func (s *Step) option(letter string) string {
 	_, options, _ := strings.Cut(s.Terms, "\n")
 	_, rest, _ := strings.Cut(options, " "+letter)
@@ -32,66 +45,89 @@ func (s *Step) option(letter string) string {
 	return value
 }
 
-// Group returns that of the step's jobs, or "".
+// Group returns the group key of the step's jobs, or "".
 func (s *Step) Group() string { return s.option("g") }
 
-// IsOrdered reports whether its jobs run one after the other.
+// IsOrdered reports whether the step's jobs run one after the other, in the order of their group.
 func (s *Step) IsOrdered() bool { return s.option("q") != "" }
 
-// Expires reports whether its jobs can expire.
+// Expires reports whether the step's jobs expire if they do not start in time.
 func (s *Step) Expires() bool { return s.option("x") != "" }
 
-// IsDueAt reports whether its jobs have a fixed due time.
+// IsDueAt reports whether the step's jobs are due at a fixed time, as opposed to after a delay.
 func (s *Step) IsDueAt() bool {
 	fields := strings.SplitN(s.Terms, " ", 4)
 	return len(fields) == 4 && fields[2] != ""
 }
 
-// Passes reports whether its jobs go before a dead job of another step.
+// Passes reports whether the step's jobs may overtake a dead job of another step in their group. That is true
+// for a step with "when: failed" or "when: ended", because such a step is meant to run after a failure.
 func (s *Step) Passes() bool { return s.When != Completed }
 
-// OpenInGroup returns the steps that have open or held jobs in the group of a step. holds says that
-// one of them must not outlast a removed head.
-func (f *Flow) OpenInGroup(step int) (open []int, holds bool) {
-	of := &f.Plan.Steps[step]
+// OpenInGroup returns the started steps that still have jobs to run in the queue and group of the given step.
+// Jobs that wait behind a dead job are included, although they count as failed.
+//
+// mustCancel is true if jobs of these steps must be cancelled when an operator removes the dead job that blocks
+// the group. flowlook.lua keeps the group blocked until then, so that none of these jobs starts.
+func (f *Flow) OpenInGroup(step int) (open []int, mustCancel bool) {
+	given := &f.Plan.Steps[step]
 	for i, p := range f.Status.Steps {
 		s := &f.Plan.Steps[i]
-		if p.StartedAt != 0 && p.Completed+p.Failed-p.Held < p.Jobs && s.Queue == of.Queue && s.Group() == of.Group() {
-			open, holds = append(open, i), holds || f.Cancelling || !s.Passes()
+		hasJobsToRun := p.StartedAt != 0 && p.Completed+p.Failed-p.Held < p.Jobs
+		if hasJobsToRun && s.Queue == given.Queue && s.Group() == given.Group() {
+			open = append(open, i)
+			mustCancel = mustCancel || f.Cancelling || !s.Passes()
 		}
 	}
-	return open, holds
+	return open, mustCancel
 }
 
-// MayHaveOrphans returns the ordered steps with inputs that have not started, and for which a job from a
-// lost start could wait for ever: the step is skipped, or the flow has open jobs in a group.
+// MayHaveOrphans returns the steps for which the sweeper must check whether an orphan is the head of their
+// group.
+//
+// An orphan is a job that is in its queue although its step has not started, because a failover has lost the
+// start. An orphan with inputs snoozes until its step starts again, and in an ordered group all later jobs wait
+// for the orphan. That can last for ever in two cases: the step is skipped, or the step waits for earlier steps
+// whose jobs are themselves behind the orphan.
 func (f *Flow) MayHaveOrphans() (steps []int) {
-	states, waitsInGroup := f.States(), false
+	states := f.States()
+	runsInGroup := false // a running step has jobs in some group, so these jobs could be behind an orphan
 	for i, state := range states {
-		waitsInGroup = waitsInGroup || state == Running && f.Plan.Steps[i].Group() != ""
+		if state == Running && f.Plan.Steps[i].Group() != "" {
+			runsInGroup = true
+			break
+		}
 	}
 	for i, state := range states {
-		if s := &f.Plan.Steps[i]; len(s.Inputs) > 0 && s.IsOrdered() && (state == Skipped || state == Blocked && waitsInGroup) {
+		mayDeadlock := state == Blocked && runsInGroup
+		mayNeverStart := state == Skipped || mayDeadlock
+		if s := &f.Plan.Steps[i]; len(s.Inputs) > 0 && s.IsOrdered() && mayNeverStart {
 			steps = append(steps, i)
 		}
 	}
 	return steps
 }
 
-// MayPass reports whether it is the turn of a job to go before a dead head. After a request of a user
-// the scan comes first: it may revive or remove that head.
+// MayPass reports whether a job may overtake the dead head of its group now. The jobs of a step overtake one at
+// a time and in order: the job with index 2 may overtake when 2 jobs of its step have ended.
+//
+// After a request of a user, no job overtakes until the required scan has ended, because that scan may revive
+// or remove the dead head.
 func (f *Flow) MayPass(n Number) bool {
 	p := f.Status.Steps[n.Step()]
-	return f.Stop.Groups && f.Plan.Steps[n.Step()].Passes() && !f.Cancelling && !f.Scan.Required && n.Index() <= p.Completed+p.Failed
+	isItsTurn := n.Index() <= p.Completed+p.Failed
+	return f.Stop.Groups && f.Plan.Steps[n.Step()].Passes() && !f.Cancelling && !f.Scan.Required && isItsTurn
 }
 
-// hold turns what a queue says of a job into what the flow counts. held says that it counts as held so far.
-func (f *Flow) hold(found Found, held bool) Found {
+// hold translates the state of a job in its queue into the state that the flow counts. A queue reports a job
+// behind a dead job as unfinished, and hold turns that into a failure. wasBehind is true if the record already
+// counts the job as failed for this reason.
+func (f *Flow) hold(found Found, wasBehind bool) Found {
 	switch {
-	case found.State == "" && held:
+	case found.State == "" && wasBehind: // the job was in its queue before, so no enqueue was lost
 		return Found{State: Failed, Error: "the job was removed"}
-	case f.Cancelling:
-	case f.Scan.Required && !held: // this scan may still revive the head, or enqueue it
+	case f.Cancelling: // the job stays unfinished, so that Decide cancels it
+	case f.Scan.Required && !wasBehind: // too early to judge: this scan may still revive the head, or enqueue it
 		found.Behind, found.HeadRemoved = "", false
 	case found.Behind != "":
 		return Found{State: Failed, Error: heldMark + "behind the dead job " + found.Behind, Behind: found.Behind}
@@ -99,21 +135,27 @@ func (f *Flow) hold(found Found, held bool) Found {
 	return found
 }
 
-// Stop is what a flow knows of the strict groups that its dead jobs stop.
+// Stop records whether dead jobs of the flow block strict groups. The sweeper learns that only when it asks a
+// queue about a job in such a group, so only a complete scan can show that no group is blocked any more.
 type Stop struct {
-	Groups bool `json:"groups,omitempty"` // there is such a group, so the flow outlasts its retention
-	Seen   bool `json:"seen,omitempty"`   // one was seen since the end of the last scan
-	Rescan bool `json:"rescan,omitempty"` // a scan must begin as soon as the current one has ended
+	Groups bool `json:"groups,omitempty"` // a group is blocked, so a failed flow is kept beyond its retention
+	Seen   bool `json:"seen,omitempty"`   // a blocked group was seen since the end of the last complete scan
+	Rescan bool `json:"rescan,omitempty"` // another scan must begin as soon as the current scan has ended
 }
 
-// SawStop notes that a look has found a stopped group. changed says that jobs may have to be held,
-// cancelled or let past now.
+// SawStop records that a queue has reported a group that a dead job of the flow blocks. If the flow did not
+// know of a blocked group, or if changed is true, SawStop asks for another scan. That scan visits the other
+// jobs of the group, which may now have to count as failed, be cancelled, or overtake the dead job.
 func (f *Flow) SawStop(changed bool) {
 	f.Stop = Stop{Groups: true, Seen: true, Rescan: f.Stop.Rescan || changed || !f.Stop.Groups}
 }
 
-// PlanRescan follows each pass. ended says that the pass has ended a scan, and missed that the scan
-// could not ask a queue.
+// PlanRescan is called in each pass, after the pass has handled its page of the scan. It clears Stop.Groups if
+// a complete scan has seen no blocked group. It also makes the scan that SawStop has asked for due, once no
+// scan is under way.
+//
+// ended is true if the pass has ended a scan. missed is true if the scan could not reach a queue, and so proves
+// nothing.
 func (f *Flow) PlanRescan(now int64, ended, missed bool) {
 	if ended && !missed {
 		f.Stop.Groups, f.Stop.Seen = f.Stop.Seen, false
@@ -124,14 +166,21 @@ func (f *Flow) PlanRescan(now int64, ended, missed bool) {
 	if f.Cancelling { // the flow must not end before it has freed its groups
 		f.Scan.Required = true
 	}
-	if f.Scan.Next == 0 && !missed {
-		f.Stop.Rescan, f.Scan.At = false, min(f.Scan.At, now)
+	isBetweenScans := f.Scan.Next == 0
+	if isBetweenScans && !missed {
+		f.Stop.Rescan = false
+		f.Scan.At = min(f.Scan.At, now)
 	}
 }
 
-// InOrder returns the jobs that may be enqueued now. A job of an ordered step must not come before
-// one that is missing. pages are the runs of open jobs that the pass has looked at, and stored says
-// whether a job outside of them has reached its queue.
+// InOrder returns the jobs that may be enqueued now without breaking the order of a group. Suppose that the
+// enqueue of jobs 0 to 499 of an ordered step was lost. If the next pass enqueued jobs 500 to 999, they would
+// run first. So InOrder leaves them out, and a scan later finds all of the jobs missing and enqueues them in
+// order.
+//
+// jobs are the jobs that the pass wants to enqueue. Each of pages lists consecutive unfinished jobs that the
+// pass has looked up. stored reports whether a job has reached its queue or has ended. It asks Redis, so
+// InOrder calls it at most once for each step on a page.
 func (f *Flow) InOrder(jobs []Job, pages [][]Number, stored func(Number) bool) []Job {
 	kept := slices.DeleteFunc(slices.Clone(jobs), func(j Job) bool { return f.Plan.Steps[j.Number.Step()].IsOrdered() })
 	if len(kept) == len(jobs) {
@@ -151,7 +200,8 @@ func (f *Flow) InOrder(jobs []Job, pages [][]Number, stored func(Number) bool) [
 			if _, known := follows[n.Step()]; !known {
 				follows[n.Step()] = n.Index() == 0 || sent[n-1] || stored(n-1)
 			}
-			if sent[n] = follows[n.Step()]; sent[n] {
+			sent[n] = follows[n.Step()]
+			if sent[n] {
 				kept = append(kept, j)
 			}
 		}

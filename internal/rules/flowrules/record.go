@@ -7,30 +7,40 @@ import (
 	"strings"
 )
 
-// Fields are those of a record that Load takes, in this order.
+// This file reads the record of a flow, and applies the requests that clients have left in the record.
+//
+// A client never writes the status of a flow, because it would keep losing the race against a busy sweeper. It
+// writes its request into separate fields instead (flowmark.lua). For example, a retry sets the field "round"
+// to the current time and the field "mark" to a random token. Load sees that this mark differs from the mark in
+// the status, and resets the counts of failed jobs. So every reader sees the effect of the retry at once,
+// although only the next pass saves it.
+
+// Fields lists the fields of the record that Load needs. Callers read them from Redis in this order.
 var Fields = []string{"revision", "state", "plan", "status", "mark", "round", "cancel", "closing", "rerun_round", "retried", "id"}
 
-// The letters of the items in the field "retried". An item is <letter><step>=<time>.
+// The field "retried" lists the steps in which users have retried dead jobs. Each item has the form
+// <letter><step>=<time>, with one of these letters.
 const (
 	revivedItem  = "r"
 	deferredItem = "d"
 )
 
-// RevivedItem tells flowmark.lua that a dead job of a step was revived.
+// RevivedItem returns the argument that tells flowmark.lua that a dead job of a step was revived.
 func RevivedItem(step int) string { return revivedItem + strconv.Itoa(step) }
 
-// DeferredItem tells flowmark.lua that a step must be deferred.
+// DeferredItem returns the argument that tells flowmark.lua that an undo step must be deferred: see undo.go.
 func DeferredItem(step int) string { return deferredItem + strconv.Itoa(step) }
 
-// requests is what clients have written into a record.
+// requests contains what clients have written into the record.
 type requests struct {
-	mark              string
-	round, rerunRound int64
+	mark              string        // the token of the last request
+	round, rerunRound int64         // the time of the last retry, and of the last retry that includes outdated steps
 	revived, deferred map[int]int64 // by step: the time of the last such request
 }
 
-// Load reads the values of Fields, and includes the requests that no pass has seen yet. It returns false
-// if they are damaged.
+// Load fills f from the record, and applies the requests that no pass has saved yet. value returns the value of
+// one of Fields. Load returns false if the record is damaged. If the flow does not exist, Load returns true and
+// leaves Revision empty.
 func (f *Flow) Load(value func(field string) string) bool {
 	f.ID, f.Revision, f.State = value("id"), value("revision"), State(value("state"))
 	f.Cancelling, f.Closing = value("cancel") != "", value("closing") != ""
@@ -52,8 +62,12 @@ func (f *Flow) Load(value func(field string) string) bool {
 	return true
 }
 
+// includeRequests applies the new requests of clients to the status. It begins a new round after a retry,
+// starts a rerun of the outdated steps if a user has asked for one, and defers the undo steps that must wait
+// for their work.
 func (f *Flow) includeRequests() {
 	r := f.requests
+	// These two decisions depend on the counts of failed jobs, so they come before Note resets the counts.
 	reruns := r.rerunRound > f.Round && f.CheckRerun() == ""
 	waits := make([]bool, len(f.Status.Steps))
 	if r.round != f.Round {
@@ -66,14 +80,18 @@ func (f *Flow) includeRequests() {
 		f.StartRerun()
 	}
 	for i, p := range f.Status.Steps {
+		// A request to defer the step is obsolete if the step has started, or one of its jobs was revived, since then.
 		isAsked := r.deferred[i] > p.StartedAt && r.deferred[i] >= r.revived[i]
-		if p.StartedAt != 0 && p.Completed < p.Jobs && !f.Cancelling && (waits[i] || isAsked) {
+		mustDefer := waits[i] || isAsked
+		if p.isStartedAndIncomplete() && !f.Cancelling && mustDefer {
 			f.deferStep(i)
 		}
 	}
 }
 
-// Started returns how many steps have started, as Redis has it.
+// Started returns how many steps had started when the record was read. A client sends this number with a retry,
+// so that flowmark.lua can refuse the retry if another step, such as an undo step, has started since the
+// client's check.
 func (f *Flow) Started() (steps int) {
 	for _, p := range f.Saved {
 		if p.StartedAt != 0 {
@@ -83,7 +101,8 @@ func (f *Flow) Started() (steps int) {
 	return steps
 }
 
-// timesOf returns the times of the items with a letter, by step.
+// timesOf parses the field "retried", and returns the times of the items with the given letter, by step. For "
+// r2=1000 d3=2000" and the letter "r", it returns {2: 1000}.
 func timesOf(items, letter string) (times map[int]int64) {
 	for item := range strings.FieldsSeq(items) {
 		if rest, ok := strings.CutPrefix(item, letter); ok {
@@ -97,7 +116,8 @@ func timesOf(items, letter string) (times map[int]int64) {
 	return times
 }
 
-// number returns 0 for a text that is no number.
+// number parses a decimal number. It returns 0 for a text that is not a number, such as a field that is not
+// set.
 func number(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n

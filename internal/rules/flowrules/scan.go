@@ -5,32 +5,39 @@ import (
 	"slices"
 )
 
-// PageJobs is how many new jobs one pass takes, and how many it scans.
+// This file decides which jobs a pass handles, and when a flow gets its next pass.
+//
+// A queue announces the end of each job of a flow, but an announcement can be lost, and so can an enqueue. So
+// the sweeper also scans: it compares all unfinished jobs of the flow with their queues, 500 in each pass. For
+// example, the scan of a flow with 1,200 unfinished jobs takes three passes. While the flow changes nothing in
+// its queues, the pauses between scans grow: 1 s, 2 s, 4 s and so on, up to a minute.
+
+// PageJobs is the most new jobs that one pass enqueues, and also the most jobs that one pass scans.
 const PageJobs = 500
 
-// The pauses between two scans, in ms. They double while a flow sends nothing.
+// The pauses between two scans, in ms. The pause doubles after each scan, until ScanSoon resets it.
 const (
 	firstPause      = 1000
 	maxPause        = 60 * 1000
 	maxPauseIfEnded = 3600 * 1000
 )
 
-// Scan is the check of all open jobs of a flow against their queues. It finds the ends that
-// nobody has announced, and the jobs that are missing.
+// Scan is the progress of the current scan, which checks all unfinished jobs of a flow against their queues. A
+// scan finds the jobs whose end was not announced, and the jobs that are missing.
 type Scan struct {
-	At       int64  `json:"at"`                 // of the next page
-	Next     Number `json:"next,omitempty"`     // the first job of that page
-	Pause    int64  `json:"pause"`              // before the scan after this one
+	At       int64  `json:"at"`                 // when the next page is due
+	Next     Number `json:"next,omitempty"`     // the first job of the next page; 0 between two scans
+	Pause    int64  `json:"pause"`              // the pause that follows this scan
 	Required bool   `json:"required,omitempty"` // the flow cannot end before a complete scan
-	Missed   bool   `json:"missed,omitempty"`   // this scan could not ask a queue
-	Missing  int    `json:"missing,omitempty"`  // the jobs that this scan has left missing, since Redis is full
+	Missed   bool   `json:"missed,omitempty"`   // this scan could not reach a queue, so it is not complete
+	Missing  int    `json:"missing,omitempty"`  // missing jobs that this scan could not enqueue on a full Redis
 }
 
-// Span is the jobs from one number up to another, without the last.
+// Span is a range of job numbers. It includes From and excludes To.
 type Span struct{ From, To Number }
 
-// Unsent returns a page of the jobs that no pass has taken yet. Small steps come first, so that a
-// large batch does not delay them.
+// Unsent returns up to PageJobs jobs of started steps that no pass has taken to enqueue yet. The steps with the
+// fewest such jobs come first, so that a large batch does not delay a small step.
 func (f *Flow) Unsent() (page []Number) {
 	var spans []Span
 	for i, p := range f.Status.Steps {
@@ -47,13 +54,19 @@ func (f *Flow) Unsent() (page []Number) {
 	return page
 }
 
-// JustStarted returns those of Unsent that need no look: their step has started in this pass, none of
-// its jobs has been in a queue under its id, and no dead job can hold them. It leaves out a step whose
-// jobs are changed by writes, since Redis does not have those yet.
+// JustStarted returns the jobs of Unsent that the current pass may enqueue without first asking their queue
+// about them. That saves a second pass for each step of a chain.
+//
+// A job qualifies if its step has started in this pass, and asking would tell nothing. So the step must not
+// have been deferred or rerun, because its jobs may have been in the queue before, and it must have no group,
+// in which a job could wait behind a dead job. A step whose jobs are changed by writes is left out too, because
+// the caller reads the jobs from Redis, which does not contain these writes yet.
 func (f *Flow) JustStarted(writes []Write) []Number {
 	plain := map[int]bool{}
 	for i, before := range f.Saved {
-		if f.Status.Steps[i].StartedAt != 0 && before.StartedAt == 0 && !before.Deferred && before.Rerun == nil && f.Plan.Steps[i].Group() == "" {
+		startedNow := f.Status.Steps[i].StartedAt != 0 && before.StartedAt == 0
+		isFirstStart := !before.Deferred && before.Rerun == nil
+		if startedNow && isFirstStart && f.Plan.Steps[i].Group() == "" {
 			plain[i] = true
 		}
 	}
@@ -66,7 +79,11 @@ func (f *Flow) JustStarted(writes []Write) []Number {
 	return slices.DeleteFunc(f.Unsent(), func(n Number) bool { return !plain[n.Step()] })
 }
 
-// ToScan returns the spans that have the next page of the scan, and whether they are the last ones.
+// ToScan returns the ranges of job numbers in which the caller finds the next page of the scan, with one range
+// for each step. last is true if no step is left after these ranges.
+//
+// Steps share a page as long as their jobs that have not completed are sure to fit in it. The first range can
+// contain more than a page, and the caller then takes only the first PageJobs jobs.
 func (f *Flow) ToScan() (spans []Span, last bool) {
 	open := 0
 	for i, p := range f.Status.Steps {
@@ -83,12 +100,15 @@ func (f *Flow) ToScan() (spans []Span, last bool) {
 	return spans, true
 }
 
-// ScanSoon plans a scan, since a call to a queue may get lost.
+// ScanSoon plans a scan within a second, and resets the pause between scans. A pass calls it when it changes a
+// queue, because that call may get lost, and only a scan would notice.
 func (f *Flow) ScanSoon(now int64) {
 	f.Scan.Pause, f.Scan.At = firstPause, min(f.Scan.At, now+firstPause)
 }
 
-// EndScan plans the next scan.
+// EndScan is called after the last page of a scan, and plans the next scan. The pause doubles each time, up to
+// a minute for a running flow and up to an hour for a flow that has ended. A required scan that could not reach
+// a queue does not count, so the next scan is required too.
 func (f *Flow) EndScan(now int64) {
 	longest := int64(maxPause)
 	if f.State != Running {
@@ -99,8 +119,9 @@ func (f *Flow) EndScan(now int64) {
 	f.Scan = Scan{At: now + pause, Pause: 2 * pause, Required: f.Scan.Required && f.Scan.Missed}
 }
 
-// NextPass returns when the flow needs a pass, even if none of its jobs ends. lacksRoom says that
-// its unsent jobs must wait for room in Redis.
+// NextPass returns when the flow needs its next pass, even if none of its jobs ends: at once if it has jobs to
+// enqueue, and otherwise for its next scan or its deletion. lacksRoom is true if the jobs must wait because
+// Redis is full. The flow then tries again within a second.
 func (f *Flow) NextPass(now int64, lacksRoom bool) int64 {
 	if f.IsFinal() {
 		return f.ExpiresAt()
