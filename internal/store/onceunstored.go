@@ -8,14 +8,19 @@ import (
 	"slices"
 )
 
-// This file deals with a result of Once that is too large or not JSON. Its function must not run
-// again, and no later attempt may go on with another value.
+// This file handles a result of Once that cannot be stored, because it is too large or not JSON.
+//
+// For example, the function of Once("report") sends a mail and returns 1 MiB, which is over the limit of 64
+// KiB. The function must not run again, so Once saves null under "report", and the current attempt goes on with
+// the real result. A later attempt must not mistake that null for the result. So the name is also added to the
+// list in the saved value "kelpie.unstored", and a later attempt is dead when it reaches that Once.
 
 var errUnstored = errors.New("its function has run, but the result was too large or not JSON: return nothing or a key. " +
 	"To go on with this job, Save a value under that name before the Once")
 
-// saveUnstored saves null in place of a result. It lists the name first, so that no later attempt
-// takes null for the result. The job no longer moves, since it would be dead afterwards.
+// saveUnstored saves null in place of a result that cannot be stored, and logs a warning with the reason why.
+// It lists the name before it saves the null, so that a crash in between cannot leave a null that looks like a
+// real result. The job stops yielding, because it would be dead when it resumed.
 func (c *Claim) saveUnstored(ctx context.Context, name string, why error) (isNew bool, err error) {
 	c.change(func(o *output) { o.hasUnstored = true })
 	if err := c.listUnstored(ctx, name); err != nil {
@@ -25,6 +30,8 @@ func (c *Claim) saveUnstored(ctx context.Context, name string, why error) (isNew
 	return c.save(ctx, name, nil)
 }
 
+// listUnstored adds a name to the saved list of lost results. It reads the list and writes it back under a
+// lock, so that concurrent calls of Once do not overwrite each other's names.
 func (c *Claim) listUnstored(ctx context.Context, name string) error {
 	o := c.output.Load()
 	o.listingUnstored.Lock()
@@ -36,12 +43,14 @@ func (c *Claim) listUnstored(ctx context.Context, name string) error {
 	return err
 }
 
+// unstored returns the names of the calls of Once whose results could not be stored.
 func (s Saved) unstored() (names []string) {
-	_ = json.Unmarshal(s.Values[unstoredName], &names) // most jobs have none
+	_ = json.Unmarshal(s.Values[unstoredName], &names) // most jobs have no such value, which gives an error and no names
 	return names
 }
 
-// isUnstored reports that the value of a name is the null that stands for a lost result.
+// isUnstored reports whether the value of a name is the null that stands for a lost result. A listed name with
+// another value is not lost any more, because a handler can rescue the job by saving a value under that name.
 func (s Saved) isUnstored(name string) bool {
 	return string(s.Values[name]) == "null" && slices.Contains(s.unstored(), name)
 }

@@ -17,46 +17,56 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 )
 
-// The hash saved has the values, waits and signals of jobs, by id. The first line of an entry is
+// This file reads and writes a job's saved values, signals and waits in Redis. A handler saves values so that a
+// later attempt can resume. A signal is a value that another program sends to the job, and a wait records until
+// when the job waits for a signal. resume.go contains the calls that handlers use.
+//
+// The hash "saved" of a queue has one entry for each such job, by id. The first line of an entry is
 //
 //	<fence of the last save> <ms of the last write> <+ if that attempt has saved a new value, else ->
 //
-// Then each name has one of these lines:
+// A fence is the unique number of an attempt. Each name then has one of these lines:
 //
-//	<name> =<fence>.<number>[+] <JSON>   a value; + if it differs from the one before
-//	<name> ?<deadline ms>                an open wait, with a space behind it
-//	<name> ! <JSON>                      a signal, or null after the deadline
+//	<name> =<fence>.<number>[+] <JSON>   a value; + if it differs from the previous value of this name
+//	<name> ?<deadline ms>                an unfinished wait; the line ends with a space
+//	<name> ! <JSON>                      a signal, or null if the wait has timed out
 //
-// An entry counts only while the header of its job has the option v. So whatever writes a new header
-// drops the values, in every release. The job of a retried flow is the exception: it gets a new header
-// and goes on. A job waits for a name if it is delayed until the deadline of that name.
+// For example, "cursor =1700000000000000.3+ 5000" says that the third save of that attempt changed "cursor" to
+// 5000.
+//
+// An entry is valid only while the header of its job has the option v. So any code that writes a new header
+// also discards the values, in every release. The exception is the job of a retried flow, which gets a new
+// header and keeps its values.
+//
+// Waiting for a signal is not a state of its own. A job waits for a name if the job is delayed until exactly
+// the deadline of that name.
 
-// Limits of a job's values and signals. lua/values.lua has them too.
+// Limits of a job's values and signals. lua/values.lua enforces the same limits.
 const (
 	MaxNames = 200
-	MaxSaved = 64 << 10 // bytes of all values; the signals may have as many
+	MaxSaved = 64 << 10 // bytes of all values together; the signals have a separate limit of the same size
 )
 
 // Kelpie saves these values itself. They do not count against the limits.
 const (
-	unstoredName = "kelpie.unstored" // lists the calls of Once whose results could not be stored. Their values are null
-	waitedName   = "kelpie.waited"   // a pull worker changes it to get extra time: see Claim.beginWait
+	unstoredName = "kelpie.unstored" // lists the calls of Once whose results could not be stored: see onceunstored.go
+	waitedName   = "kelpie.waited"   // a pull worker saves a new value here to get extra time, as Claim.beginWait does
 )
 
 func isKelpiesName(name string) bool { return name == unstoredName || name == waitedName }
 
-// Saved has the values, signals and open waits of a job, by name. Each map may be nil.
+// Saved contains the values, signals and unfinished waits of a job, by name. Each map may be nil.
 type Saved struct {
 	Values  map[string]json.RawMessage
 	Signals map[string]json.RawMessage // null: the wait has timed out
 	Waits   map[string]time.Time       // the deadlines
 
-	written   time.Time
-	isLastNew bool  // the last save had a new value
-	advanced  int64 // the fence of the last attempt that has saved, if it has saved a new value
+	written   time.Time // the last write to the entry
+	isLastNew bool      // the last save stored a new value
+	advanced  int64     // the fence of the last attempt that saved, or 0 if that attempt saved no new value
 }
 
-// All returns the values and the signals. It is never nil.
+// All returns the values and the signals in one map, which is never nil.
 func (s Saved) All() map[string]json.RawMessage {
 	all := map[string]json.RawMessage{}
 	maps.Copy(all, s.Values)
@@ -64,7 +74,7 @@ func (s Saved) All() map[string]json.RawMessage {
 	return all
 }
 
-// countNames returns the names that count against MaxNames.
+// countNames returns how many names count against MaxNames. Kelpie's own values do not count.
 func (s Saved) countNames() int {
 	n := len(s.Signals) + len(s.Waits)
 	for name := range s.Values {
@@ -75,9 +85,12 @@ func (s Saved) countNames() int {
 	return n
 }
 
-// ResumedAt returns when a job that is not running last moved (see ErrMove), or began or ended a wait. That
-// is the time of the last write to s, or a later deadline of a wait that has passed by now. It is zero if
-// the job has saved nothing.
+// ResumedAt returns when a job that is not running last yielded (see ErrMove), or began or ended a wait.
+// Callers count from this time how long the job has been waiting, so that a long job that makes progress does
+// not look stuck.
+//
+// The result is the time of the last write to s, or the deadline of a wait if that is later and has passed by
+// now. It is zero if the job has saved nothing.
 func ResumedAt(s Saved, now time.Time) time.Time {
 	at := s.written
 	for _, deadline := range s.Waits {
@@ -92,7 +105,8 @@ func ResumedAt(s Saved, now time.Time) time.Time {
 // attempt that saved anything only repeated values that were already stored.
 func OnlyRepeats(s Saved) bool { return s.advanced == 0 && len(s.Signals)+len(s.Waits) == 0 }
 
-// WaitUntil returns the name of the wait with this deadline, or "".
+// WaitUntil returns the name of the signal for which a delayed job waits, given the job's due time. It returns
+// "" if no wait has this deadline, which means that the job is delayed for another reason.
 func WaitUntil(s Saved, due time.Time) string {
 	for name, deadline := range s.Waits {
 		if deadline.Equal(due) {
@@ -102,11 +116,12 @@ func WaitUntil(s Saved, due time.Time) string {
 	return ""
 }
 
-// ParseSaved parses a job's entry in the hash saved. It skips lines that it cannot read.
+// ParseSaved parses a job's entry in the hash "saved". It skips lines that it cannot read.
 func ParseSaved(text string) (s Saved) {
 	head, rest, _ := strings.Cut(text, "\n")
 	if f := strings.Fields(head); len(f) == 3 {
-		if s.written = time.UnixMilli(ParseInt(f[1])).UTC(); f[2] == "+" {
+		s.written = time.UnixMilli(ParseInt(f[1])).UTC()
+		if f[2] == "+" {
 			s.advanced = ParseInt(f[0])
 		}
 	}
@@ -115,7 +130,7 @@ func ParseSaved(text string) (s Saved) {
 		case len(f) < 3:
 		case strings.HasPrefix(f[1], "="):
 			put(&s.Values, f[0], json.RawMessage(f[2]))
-			s.isLastNew = strings.HasSuffix(f[1], "+") // a save puts its line at the end
+			s.isLastNew = strings.HasSuffix(f[1], "+") // a save puts its line at the end, so the last line wins
 		case strings.HasPrefix(f[1], "?"):
 			put(&s.Waits, f[0], time.UnixMilli(ParseInt(f[1][1:])).UTC())
 		case f[1] == "!":
@@ -125,6 +140,7 @@ func ParseSaved(text string) (s Saved) {
 	return s
 }
 
+// put sets an entry of a map, and first creates the map if it is nil.
 func put[V any](m *map[string]V, name string, v V) {
 	if *m == nil {
 		*m = map[string]V{}
@@ -140,7 +156,7 @@ var (
 	errSignalsSize  = fmt.Errorf("the signals of a job are over the limit of %d KiB: store the data elsewhere and send its key%w", MaxSaved>>10, silent{ErrTooLarge})
 )
 
-// saveRefusals and signalRefusals are the letters of save.lua and signal.lua that store nothing.
+// saveRefusals and signalRefusals map the letters with which save.lua and signal.lua refuse a value to errors.
 var (
 	saveRefusals = map[string]error{
 		"W": errNameOfBoth, "F": errValuesSize, "M": errTooManyNames, "A": errAddsJobs,
@@ -155,7 +171,8 @@ var (
 	}
 )
 
-// encodeValue returns v as one line of JSON. tooLarge is the error above MaxSaved.
+// encodeValue returns v as JSON on a single line, because an entry has one line for each name. It returns the
+// error tooLarge if the JSON is longer than MaxSaved.
 func encodeValue(v any, tooLarge error) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
@@ -176,18 +193,21 @@ func encodeValue(v any, tooLarge error) ([]byte, error) {
 	}
 }
 
-// LoadSaved returns the values and signals of an active job. The Ack says whether the token still holds the
-// job, as in Report.
+// LoadSaved returns the values and signals of an active job. The Ack says whether the attempt with this token
+// still owns the job, as in Report. The read also turns each wait whose deadline has passed into a null signal,
+// so that a late signal cannot change an outcome that the handler has already seen.
 func (c *Store) LoadSaved(ctx context.Context, queue, id, token string) (Saved, Ack, error) {
 	r, err := c.Run(ctx, SaveScript, queue, id, token)
 	ack, err := ackOf(r, err)
 	return ParseSaved(r.Str(3)), ack, Wrap("load", queue, id, err)
 }
 
-// Save stores a value of an active job. number rises with each save of an attempt. Save changes nothing if
-// the attempt has already stored this name with the same or a higher number. isNew says that the value
-// differs from the one before. Save works on a full Redis. After ErrBadInput or ErrTooLarge, a repeat would
-// fail too.
+// Save stores a value of an active job, if the attempt with this token still owns the job. isNew reports
+// whether the value differs from the previous value of this name.
+//
+// number must rise with each save of an attempt. Save changes nothing if the attempt has already stored this
+// name with the same or a higher number, so a repeated or delayed call cannot overwrite a newer value. Save
+// works on a full Redis. After ErrBadInput or ErrTooLarge, a retry would fail too.
 func (c *Store) Save(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
 	return c.saveValue(ctx, queue, id, token, number, name, value)
 }
@@ -198,6 +218,7 @@ func (c *Store) SaveWithoutRenewal(ctx context.Context, queue, id, token string,
 	return c.saveValue(ctx, queue, id, token, number, name, value, "keeps_time")
 }
 
+// saveValue implements Save and SaveWithoutRenewal. more contains further arguments for save.lua.
 func (c *Store) saveValue(ctx context.Context, queue, id, token string, number int64, name string, value []byte, more ...any) (isNew bool, _ Ack, _ error) {
 	line, err := encodeValue(json.RawMessage(value), errValuesSize)
 	if err = cmp.Or(CheckName("name", name), err); err != nil {
@@ -211,6 +232,7 @@ func (c *Store) saveValue(ctx context.Context, queue, id, token string, number i
 	return r.Int(3) == 1, ack, Wrap("save", queue, id, err)
 }
 
+// ackOf returns the verdict in a reply of save.lua. If the reply has none, it returns err, or else ErrUnknown.
 func ackOf(r Reply, err error) (Ack, error) {
 	if len(r.Str(2)) != 1 {
 		return 0, cmp.Or(err, fmt.Errorf("%w: reply not understood", ErrUnknown))
@@ -244,7 +266,11 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 	return nil
 }
 
-// sendSignal runs the script, and repeats it as an enqueue would.
+// sendSignal runs signal.lua, and retries it for as long as an enqueue would be retried.
+//
+// Suppose that the reply of the first call is lost, and the job gets the signal and completes. The retry then
+// finds no job. ErrNoJob would wrongly tell the caller that the signal was not delivered, so sendSignal returns
+// ErrUnknown.
 func (c *Store) sendSignal(ctx context.Context, queue string, args ...any) (r Reply, err error) {
 	mayHaveArrived := false
 	err = c.Repeat(ctx, func() (err error) {

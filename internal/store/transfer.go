@@ -10,43 +10,51 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A transfer is what users call moving jobs to another queue. It is unrelated to the move of a long job in
-// yield.go. No script can reach both queues, so a transfer has four steps:
+// This file contains the store's part of a transfer, which is what users call moving jobs to another queue.
+// (ErrMove in yield.go is unrelated.) For example, an operator moves 100 waiting jobs from the queue "mail" to
+// "mail-slow". On a Redis Cluster the two queues can be on different masters, so no single script can change
+// both. Yet no job may be lost or exist twice if the operator's program crashes halfway. So a transfer has four
+// steps:
 //
-//  1. edit.lua takes the jobs out of the source, into its hash transfers. They can no longer run there.
-//  2. arrive.lua stores them in the target, unless their ids are taken. It keeps a receipt of each outcome.
-//  3. depart.lua deletes them from transfers. It puts those back that the target has refused.
+//  1. edit.lua takes the jobs out of the source queue, and parks them in that queue's hash "transfers". The
+//     jobs cannot run while they are parked.
+//  2. arrive.lua stores the jobs in the target queue, and refuses a job whose id or unique key is taken there.
+//     It stores a receipt of each outcome, so that a repeat of this step gives the same outcome.
+//  3. depart.lua deletes the jobs from "transfers", and puts the refused jobs back into the source queue.
 //  4. receipts.lua lets the receipts expire.
 //
-// Before step 1, link.lua notes each queue in the other: see follow.go. Anybody can finish a transfer
-// from step 2 on, also several callers at once. The sweeper does, and each call that looks for its jobs.
-// For each job, transfers has:
+// Before step 1, link.lua records in each queue the name of the other queue, so that a call can find a job that
+// was moved: see follow.go. Any program can finish a transfer from step 2 on, and several may do so at once.
+// The sweeper finishes abandoned transfers, and so does each call that looks for one of their jobs.
+//
+// For each job, the hash "transfers" contains these fields:
 //
 //	<id>          <token> <position> <target> <began ms> <state> <due or died ms> <fence of the source>
-//	              A job that holds a unique key has one more field: k[<held until ms>][w]
-//	<id> old      its body
-//	<id> body     its body with the edit
-//	<id> tries    its value of that hash, or an empty one; saved and lines follow in the same way
+//	              A job that owns a unique key has one more part: k[<owned until ms>][w]
+//	<id> old      the job's body before the edit
+//	<id> body     the job's body after the edit
+//	<id> tries    the job's value in the hash "tries", or ""; "<id> saved" and "<id> lines" work the same way
 
-// Transfer is the jobs that one call of edit.lua has taken out of a queue, and that are still on their way.
+// Transfer describes the jobs that one call of edit.lua has taken out of a queue, and that are still parked.
 type Transfer struct {
-	Token          string
+	Token          string // identifies the transfer
 	Source, Target string
 	Began          time.Time // by the clock of the source
 	Jobs           []TransferJob
-	fence          string
+	fence          string // the source's last fence (attempt number), so that fences keep rising in the target
 }
 
 // TransferJob is one job of a transfer.
 type TransferJob struct {
 	ID       string
 	State    State
-	time     string
-	held     string
-	position int64
+	time     string // when the job is due or has died, in ms
+	held     string // the part of the field <id> that describes the job's unique key, or ""
+	position int64  // within the transfer, so that the jobs keep their order
 }
 
-// Transfers returns the unfinished transfers out of a queue, the oldest first.
+// Transfers returns the unfinished transfers out of a queue, the oldest first. It reads only the fields <id>,
+// which are the fields without a space in their names, and so reads no payloads.
 func (c *Store) Transfers(ctx context.Context, queue string) ([]Transfer, error) {
 	return RepeatRead(ctx, c, func() ([]Transfer, error) {
 		key := c.Keys.Of(queue, "transfers")
@@ -60,7 +68,9 @@ func (c *Store) Transfers(ctx context.Context, queue string) ([]Transfer, error)
 	})
 }
 
-// parseTransfers reads the fields <id> of transfers. It skips those that are gone.
+// parseTransfers groups the parked jobs of a queue into transfers, by token. heads contains the value of the
+// field <id> for each of ids. An empty value is skipped, because another caller has finished that transfer
+// since the ids were read.
 func parseTransfers(queue string, ids []string, heads Reply) (all []Transfer) {
 	for i, id := range ids {
 		f := strings.Fields(heads.Str(i))
@@ -82,8 +92,12 @@ func parseTransfers(queue string, ids []string, heads Reply) (all []Transfer) {
 	return all
 }
 
-// ArriveArgs reads the jobs of a transfer. It returns the arguments of arrive.lua, and the ids of the
-// jobs in them. It leaves out the jobs whose transfer another caller has finished.
+// ArriveArgs reads the parked jobs of a transfer, and returns the arguments for arrive.lua and the ids of the
+// jobs in these arguments. It leaves out the jobs whose transfer another caller has finished.
+//
+// Before it reads the jobs, it reads the target's clock and how often the target has dropped receipts. With
+// these two values arrive.lua refuses a caller that is so late that the receipts may be gone. Such a caller
+// could otherwise store a job a second time.
 func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []string, _ error) {
 	parts := []string{"", " body", " tries", " saved", " lines"}
 	var fields []string
@@ -114,8 +128,8 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 	return args, ids, err
 }
 
-// Receipts returns the receipts that arrive.lua has stored in the target queue, one for each id. outcomes is
-// the reply of that script, with one letter for each id.
+// Receipts returns the receipts that arrive.lua has stored in the target queue, one for each id, so that the
+// caller can let them expire or delete them. outcomes is the reply of that script, with one letter for each id.
 func (t Transfer) Receipts(ids []string, outcomes string) []string {
 	receipts := make([]string, len(ids))
 	for i, id := range ids {
@@ -124,13 +138,14 @@ func (t Transfer) Receipts(ids []string, outcomes string) []string {
 	return receipts
 }
 
-// TransfersTo returns those of AllTransfers that go to a queue.
+// TransfersTo returns the unfinished transfers into a queue. Like AllTransfers, it skips unreachable source
+// queues.
 func (c *Store) TransfersTo(ctx context.Context, target string) ([]Transfer, error) {
 	all, err := c.AllTransfers(ctx)
 	return slices.DeleteFunc(all, func(t Transfer) bool { return t.Target != target }), err
 }
 
-// AllTransfers returns the unfinished transfers of all queues. It skips the queues whose master is away.
+// AllTransfers returns the unfinished transfers of all queues. It skips the queues whose master is unreachable.
 func (c *Store) AllTransfers(ctx context.Context) ([]Transfer, error) {
 	queues, err := RepeatRead(ctx, c, func() ([]string, error) { return c.QueueNames(ctx) })
 	if err != nil {
@@ -139,7 +154,8 @@ func (c *Store) AllTransfers(ctx context.Context) ([]Transfer, error) {
 	return c.transfersOf(ctx, queues)
 }
 
-// FinishTransfers finishes the transfers out of a queue and into it, so that an action on all its jobs misses none.
+// FinishTransfers finishes the transfers out of a queue and into it. Call it before an action on all jobs of
+// the queue, because the action would miss the jobs that are parked between two queues.
 func (c *Store) FinishTransfers(ctx context.Context, queue string) error {
 	_, sources, err := c.links(ctx, queue)
 	if err != nil {
@@ -148,7 +164,9 @@ func (c *Store) FinishTransfers(ctx context.Context, queue string) error {
 	return c.finish(ctx, append(sources, queue), func(t Transfer) bool { return t.Source == queue || t.Target == queue })
 }
 
-// FinishAbandoned finishes the transfers out of a queue that are older than age, and returns them.
+// FinishAbandoned finishes the transfers out of a queue that began at least age ago, and returns them. The
+// sweeper calls it, because the jobs would stay parked if the program that began the transfer has crashed. A
+// start that lies as far in the future counts too, as after Redis's clock was set back.
 func (c *Store) FinishAbandoned(ctx context.Context, queue string, age time.Duration) (finished []Transfer, _ error) {
 	now, err := c.NowOf(ctx, queue)
 	if err != nil {
@@ -164,7 +182,8 @@ func (c *Store) FinishAbandoned(ctx context.Context, queue string, age time.Dura
 	return finished, err
 }
 
-// finish finishes the wanted transfers out of some queues.
+// finish runs steps 2 to 4 for each transfer out of the queues sources that wanted selects. It stops at the
+// first error.
 func (c *Store) finish(ctx context.Context, sources []string, wanted func(Transfer) bool) error {
 	all, err := c.transfersOf(ctx, sources)
 	for _, t := range all {
@@ -175,7 +194,8 @@ func (c *Store) finish(ctx context.Context, sources []string, wanted func(Transf
 	return err
 }
 
-// DropReceipts deletes the receipts of a finished transfer at once.
+// DropReceipts deletes the receipts of a finished transfer at once. It replaces step 4 when Redis is short of
+// memory.
 func (c *Store) DropReceipts(ctx context.Context, queue string, receipts []string) error {
 	args := make([]any, len(receipts))
 	for i, receipt := range receipts {
@@ -185,7 +205,9 @@ func (c *Store) DropReceipts(ctx context.Context, queue string, receipts []strin
 	return Wrap("drop receipts", queue, "", err)
 }
 
-// transfersOf skips the queues whose master is away.
+// transfersOf returns the unfinished transfers out of the given queues. Transfers are rare, so it first checks
+// in one pipeline which queues have the mark "transfers", and reads only these queues. A queue whose master is
+// unreachable is skipped.
 func (c *Store) transfersOf(ctx context.Context, queues []string) (found []Transfer, _ error) {
 	if len(queues) == 0 {
 		return nil, nil
@@ -208,13 +230,15 @@ func (c *Store) transfersOf(ctx context.Context, queues []string) (found []Trans
 	return found, nil
 }
 
-// HasReplica reports whether the master of a queue says that a replica is connected.
+// HasReplica reports whether a replica is connected to the master of a queue. It returns false after an error.
+// If there is a replica, a transfer waits for it after each step, because a failover of one queue must not undo
+// a step on which the other queue has already acted.
 func (c *Store) HasReplica(ctx context.Context, queue string) bool {
 	pipe, err := c.PipelineOf(ctx, queue)
 	if err != nil {
 		return false
 	}
-	pipe.HLen(ctx, c.Keys.Of(queue, "meta")) // leads to the master of the queue
+	pipe.HLen(ctx, c.Keys.Of(queue, "meta")) // INFO has no key, so this command routes the pipeline to the queue's master
 	info := pipe.Info(ctx, "replication")
 	SendPipeline(ctx, pipe)
 	return ParseInt(parseInfo(info.Val())["connected_slaves"]) > 0

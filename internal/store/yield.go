@@ -7,59 +7,70 @@ import (
 	"time"
 )
 
-// This file decides when a long job moves. A job that moves ends its attempt between two steps, without a
-// failure, and goes on from its saved values in a new attempt. It stays in its queue; for moving jobs to
-// another queue, see transfer.go. The clients have the same rule. clients/conformance/moves.json has the
+// This file decides when a long job yields. A job yields when it ends its attempt early, after a Save or before
+// a Once, and resumes from its saved values on any worker. That spends no attempt. Identifiers and messages
+// call it a "move", but the job stays in its queue; transfer.go moves jobs to another queue.
+//
+// A job yields so that it is not cut off in the middle of its work, by its timeout or by the stop of its node.
+// For example, a job has a timeout of 10 minutes. After a save at minute 4 it goes on. When it saves a new
+// value at minute 6, past half of its timeout, it yields, and resumes with 10 fresh minutes. If a Once is still
+// running at minute 6, the job cannot yield yet. It gets 10 more minutes ("extra time"), and yields at its next
+// chance.
+//
+// The Python and TypeScript clients follow the same rules. clients/conformance/moves.json lists the shared
 // cases.
 
-// ErrMove ends an attempt between two steps, so that the job goes on in a new one.
+// ErrMove is the error with which a job yields: the attempt ends without a failure, and the job resumes from
+// its saved values.
 var ErrMove error = &handlerResult{verb: OutcomeRelease, err: errors.New("the job moves, and goes on from its saved values")}
 
-// errMoveAtStop is ErrMove because of a drain or a stop.
+// errMoveAtStop is the ErrMove of a job that yields because its node is draining or stopping.
 var errMoveAtStop = &handlerResult{verb: OutcomeRelease, err: ErrMove, stopped: true}
 
-// Runner is the node or the test that runs an attempt. Its context is that of the attempt.
+// Runner is the node or the test that runs an attempt. As a context, it is the context of the attempt.
 type Runner interface {
 	context.Context
 	Timing() Timing
 	Renew()           // starts the timeout again
-	Warn(text string) // in the runner's own log
+	Warn(text string) // writes to the runner's own log
 }
 
-// TestRunner is implemented by a Runner in a user's test. With such a runner, Once fails if its result
-// cannot be stored.
+// TestRunner is implemented by a Runner in a user's test. With such a runner, Once fails if its result cannot
+// be stored, so that the user notices the mistake.
 type TestRunner interface {
-	MovesAtSave() bool // whether the job moves after each newly saved value, including the result of a Once
+	MovesAtSave() bool // whether the job yields after each new value, including the result of a Once
 }
 
 // SetRunner sets the runner of a claim. Call it before the handler starts. Without a runner the job never
-// moves.
+// yields.
 func SetRunner(c *Claim, r Runner) { c.runner = r }
 
-// RenewAtSave makes each newly saved value start the timeout again, so the job does not move at half of its
-// timeout. It is for handlers that are external programs. A Go handler must still move, because contexts and
-// streams copy its deadline.
+// RenewAtSave makes each new value start the timeout again, so that the job does not yield at half of its
+// timeout. It is for handlers that are external programs. A Go handler must yield instead, because derived
+// contexts and streams copy its deadline, and would not see a later one.
 func RenewAtSave(a Attempt) { a.info().change(func(o *output) { o.renews = true }) }
 
 // Timing says how much time an attempt has.
 type Timing struct {
-	Age       time.Duration
-	Left      time.Duration // until its timeout
+	Age       time.Duration // since the attempt began
+	Left      time.Duration // until the attempt's timeout
 	IsLeaving bool          // the node drains or stops
 	Grace     time.Duration // how long a handler may go on after the node begins to stop
 	GraceLeft time.Duration // until the stop ends the handler; equal to Grace before a stop
 }
 
-// situation is all that decides about a move.
+// situation contains all facts that decide whether a job yields. Its methods do no I/O and read no clock.
 type situation struct {
 	Timing
 	timeout      time.Duration
-	mayMove      bool // another attempt could go on
-	hasAdvanced  bool
-	hasExtraTime bool
-	isOnceOpen   bool
+	mayMove      bool // the job could resume: it may run again, and all results of Once were stored
+	hasAdvanced  bool // the attempt has saved a new value
+	hasExtraTime bool // see giveExtraTime
+	isOnceOpen   bool // a call of Once is running
 }
 
+// situation collects the current facts about the attempt. The caller must have locked o. Without a runner it
+// returns the zero value, in which the job never yields.
 func (c *Claim) situation(o *output) situation {
 	if c.runner == nil {
 		return situation{}
@@ -70,10 +81,12 @@ func (c *Claim) situation(o *output) situation {
 	}
 }
 
-// isPastHalfTime stays true in extra time, so the job moves at its next chance.
+// isPastHalfTime reports whether half of the timeout has passed. It stays true in extra time, although the
+// timeout has started again, so that the job yields at its next chance.
 func (s situation) isPastHalfTime() bool { return s.hasExtraTime || s.Left <= s.timeout/2 }
 
-// longestStep is how long the function of a Once may take: half of the timeout, and at a stop half of the grace.
+// longestStep returns how long the function of a Once is expected to take at most: half of the timeout. After a
+// stop has begun, it is half of the grace period if that is shorter.
 func (s situation) longestStep() time.Duration {
 	if s.IsLeaving && s.GraceLeft < s.Grace {
 		return min(s.timeout, s.Grace) / 2
@@ -81,23 +94,35 @@ func (s situation) longestStep() time.Duration {
 	return s.timeout / 2
 }
 
-// afterSave returns the move that follows a save, or nil.
+// afterSave returns the error with which the job yields after a save, or nil if the job goes on.
+//
+// On a node that is draining or stopping, any save makes the job yield. After half of the timeout only a new
+// value does, because a job that makes no progress would otherwise never time out. The job does not yield while
+// a Once is running, because that function could be interrupted and would then run again.
 func (s situation) afterSave(isNew bool) error {
 	if s.isOnceOpen {
 		return nil
 	}
-	return s.moveIf(s.IsLeaving || isNew && s.isPastHalfTime())
+	advancedLate := isNew && s.isPastHalfTime()
+	return s.moveIf(s.IsLeaving || advancedLate)
 }
 
-// beforeOnce returns the move that comes in place of the function of a Once, or nil. At a stop the
-// age of the attempt is the guess for the time that it still needs, so a short job finishes.
+// beforeOnce returns the error with which the job yields instead of calling the function of a Once, or nil.
+//
+// A nested Once never yields, because the outer function would have to run again. Neither does an attempt that
+// has not saved a new value, because the job could then yield for ever without progress.
 func (s situation) beforeOnce(isNested bool) error {
 	if isNested || !s.hasAdvanced {
 		return nil
 	}
-	return s.moveIf(s.isPastHalfTime() || s.IsLeaving && s.Age > s.GraceLeft)
+	// The time that the job has run so far is the estimate for the time that it still needs. With 20 s of grace
+	// left, a job that has run for 2 s goes on and probably finishes, and a job that has run for 60 s yields.
+	mayOutlastGrace := s.IsLeaving && s.Age > s.GraceLeft
+	return s.moveIf(s.isPastHalfTime() || mayOutlastGrace)
 }
 
+// moveIf returns the error with which the job yields, if time is short and the job could resume. Otherwise it
+// returns nil.
 func (s situation) moveIf(isTimeShort bool) error {
 	switch {
 	case !isTimeShort || !s.mayMove:
@@ -108,7 +133,9 @@ func (s situation) moveIf(isTimeShort bool) error {
 	return ErrMove
 }
 
-// noteNewValue is called when Redis has stored a new value.
+// noteNewValue records that Redis has stored a new value, and starts the timeout again where that is due: at
+// each new value of an external program, and otherwise after half of the timeout. The caller must have locked
+// o.
 func (c *Claim) noteNewValue(o *output) {
 	if o.renews && c.situation(o).mayMove {
 		c.runner.Renew()
@@ -121,8 +148,9 @@ func (c *Claim) noteNewValue(o *output) {
 	}
 }
 
-// giveExtraTime starts the timeout again, since the job may be unable to move before its next step.
-// That step then has the time that it would have after a move.
+// giveExtraTime starts the timeout again, because a running Once may keep the job from yielding. The work that
+// follows then has as much time as it would have had after a yield. A job with only one attempt never yields,
+// and so keeps its original timeout.
 func (c *Claim) giveExtraTime(o *output) {
 	if c.runner != nil && c.MaxAttempts != 1 {
 		o.hasExtraTime = true
@@ -130,7 +158,8 @@ func (c *Claim) giveExtraTime(o *output) {
 	}
 }
 
-// isInExtraTime reports that the first deadline has passed. A stream that has copied it fails then.
+// isInExtraTime reports whether the attempt has got extra time and has outlived its original deadline. A stream
+// or a context that has copied that deadline fails then, so an error of the handler may really be a timeout.
 func (c *Claim) isInExtraTime() (is bool) {
 	if c.output.Load() != nil {
 		c.change(func(o *output) { is = o.hasExtraTime && c.runner.Timing().Age >= c.Timeout })
@@ -138,8 +167,9 @@ func (c *Claim) isInExtraTime() (is bool) {
 	return is
 }
 
-// hasMissedMove reports whether the attempt has saved a new value after half time. If it then times
-// out or fails after its first deadline, a Once has kept it from moving. So that is a move, and no failure.
+// hasMissedMove reports whether the attempt has saved a new value after half of its timeout, and so was due to
+// yield. If such an attempt times out, or fails after its original deadline, a Once has kept it from yielding.
+// Settle then treats the end as a yield, so that the job spends no attempt.
 func (c *Claim) hasMissedMove() (missed bool) {
 	if c.output.Load() != nil && c.MaxAttempts != 1 {
 		c.change(func(o *output) { missed = o.advancedLate })
@@ -147,7 +177,8 @@ func (c *Claim) hasMissedMove() (missed bool) {
 	return missed
 }
 
-// moveInTest returns ErrMove if a test has asked for a move after each new value.
+// moveInTest returns ErrMove after a new value if a user's test has asked that the job yield after each new
+// value. Such a test shows that the handler can resume from each of its saves.
 func (c *Claim) moveInTest(ctx context.Context, isNew bool) error {
 	if test, ok := c.runner.(TestRunner); !ok || !isNew || !test.MovesAtSave() || c.MaxAttempts == 1 {
 		return nil
@@ -157,8 +188,11 @@ func (c *Claim) moveInTest(ctx context.Context, isNew bool) error {
 	return ErrMove
 }
 
-// afterHandler returns the error that counts in place of a handler's own. If a Once has not called
-// its function because of a move, the job must neither complete nor wait.
+// afterHandler corrects the error of a handler that has dropped or hidden an error of Save or Once. It returns
+// the error that decides the outcome of the attempt.
+//
+// For example, a Once returns ErrMove instead of calling its function, and the handler ignores the error and
+// returns nil. The job must not complete, because a part of its work has not run. So the job yields.
 func (c *Claim) afterHandler(err error) error {
 	var move, failure error
 	var hasSkipped bool
@@ -172,7 +206,12 @@ func (c *Claim) afterHandler(err error) error {
 	if err == nil {
 		c.warn("the handler went on after its job had moved: return each error of Save and Once")
 	}
-	if hasSkipped && (err == nil || isWait(err)) || err != nil && strings.Contains(text(err), ErrMove.Error()) { // wrapped with %v
+	completesOrWaits := err == nil || isWait(err)
+	if hasSkipped && completesOrWaits {
+		return move
+	}
+	// A handler that wraps ErrMove with %v instead of %w hides it from errors.Is, but keeps its text.
+	if err != nil && strings.Contains(text(err), ErrMove.Error()) {
 		return move
 	}
 	return err

@@ -10,14 +10,22 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// This file judges whether Redis is ready for a failover, from what the servers and Sentinels report about
+// themselves (inspect.go). Jobs keep running when a spare server stops, so the loss is easy to miss.
+//
+// For example, a set-up of three machines confirms replies: Kelpie waits for a replica before it trusts a reply
+// of the master. If one of the two replicas stops, the Reserve is not "whole" any more, and Lacks says what is
+// wrong.
+
 // Reserve says whether a replica could replace the master now.
 //
-// With confirmed replies it is whole if there are exactly two replicas and three Sentinels, all
-// without trouble. Other set-ups need one replica, and enough Sentinels for an election.
+// If replies are confirmed, the reserve is whole (ready for a failover) only with exactly two replicas and
+// three Sentinels, all without trouble. Other set-ups need one healthy replica, and enough Sentinels for an
+// election.
 type Reserve struct {
 	Whole     bool       `json:"whole"`
 	Confirmed bool       `json:"confirmed"` // replies are confirmed
-	Lacks     []string   `json:"lacks"`     // why it is not whole
+	Lacks     []string   `json:"lacks"`     // why the reserve is not whole
 	Instances []Instance `json:"instances"` // the master, the replicas, and the Sentinels of the address
 
 	// Machines has a row for each of three machines with a server and a Sentinel. Other set-ups have none.
@@ -48,6 +56,7 @@ func (r *Reserve) Summary() string {
 	return fmt.Sprintf("%s, %d of %d replicas, %d of %d Sentinels", master, ready, replicas, answering, sentinels)
 }
 
+// count returns how many instances with a role have no trouble, and how many there are in all.
 func (r *Reserve) count(role string) (healthy, all int) {
 	for _, i := range r.Instances {
 		if i.Role == role {
@@ -62,7 +71,8 @@ func (r *Reserve) count(role string) (healthy, all int) {
 
 const refusesLogin = "refuses the login"
 
-// reserve judges the reports.
+// reserve builds the Reserve from the reports. It finds the master that the Sentinels name, lists each instance
+// with its trouble, and applies the strict rule if replies are confirmed, and otherwise the lenient rule.
 func (in inspection) reserve(confirmed bool) *Reserve {
 	var answers []answer
 	for _, s := range in.sentinels {
@@ -85,29 +95,33 @@ func (in inspection) reserve(confirmed bool) *Reserve {
 	return r
 }
 
-// replicas lists those that the master or a Sentinel knows.
+// replicas lists the replicas that the master or a Sentinel knows, each with its trouble. Both sources are
+// needed, because the master lists only the replicas that are connected to it.
 func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
-	links := map[string]fields{} // what the master says; nil for a replica that is not connected
+	links := map[string]fields{} // what the master reports of each replica; nil if the master does not list it
 	for addr := range in.servers {
 		links[addr] = nil
 	}
 	delete(links, master)
 	m := in.servers[master]
 	for i := range number(m.info["connected_slaves"]) {
-		if link := parseFields(m.info[fmt.Sprint("slave", i)], ",", "="); number(link["port"]) > 0 { // a backup has no port
+		// A running backup appears as a replica without a port.
+		if link := parseFields(m.info[fmt.Sprint("slave", i)], ",", "="); number(link["port"]) > 0 {
 			links[addrOf(link)] = link
 		}
 	}
 	for _, addr := range slices.Sorted(maps.Keys(links)) {
-		if !confirmed && m.err == nil && links[addr] == nil && in.servers[addr].info["master_link_status"] == "up" {
-			continue // the master lists it under a host name
+		isUnlisted := m.err == nil && links[addr] == nil
+		if !confirmed && isUnlisted && in.servers[addr].info["master_link_status"] == "up" {
+			continue // the replica is connected, so the master lists it under a host name; do not count it twice
 		}
 		all = append(all, instance("replica", addr, replicaTrouble(in.servers[addr], m, links[addr], confirmed)))
 	}
 	return all
 }
 
-// reachable counts the instances that a Sentinel can use.
+// reachable counts the instances in a Sentinel's list that the Sentinel regards as neither down nor
+// disconnected.
 func reachable(instances []fields) (n int) {
 	for _, i := range instances {
 		if !strings.Contains(i["flags"], "s_down") && !strings.Contains(i["flags"], "disconnected") {
@@ -117,13 +131,19 @@ func reachable(instances []fields) (n int) {
 	return n
 }
 
-// lacksOfThree names what three machines lack. What the Sentinels think of others is left out
-// while an instance has trouble, since it would only repeat that.
+// lacksOfThree lists what keeps a set-up of three machines, each with a server and a Sentinel, from being ready
+// for a failover. It first checks the machines and instances themselves. Only if they have no trouble does it
+// check how each Sentinel sees the others, because one stopped instance would otherwise be reported several
+// times.
 func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
 	lacks = r.LacksOfMachines()
-	isExplained := lacks != nil
+	namesMachines := lacks != nil
 	for _, i := range r.Instances {
-		if i.Trouble != "" && !(isExplained && r.hasMachineFor(i)) {
+		if i.Trouble == "" {
+			continue
+		}
+		isReportedWithMachine := namesMachines && r.hasMachineFor(i)
+		if !isReportedWithMachine {
 			lacks = append(lacks, i.String())
 		}
 	}
@@ -159,23 +179,31 @@ func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
 	return lacks
 }
 
-// lacksOfAny names what keeps any set of Sentinels from replacing their master.
+// lacksOfAny lists what would make a failover fail in a set-up of any size: no healthy replica, a master that
+// is already down, too few Sentinels for an election, or a replica that refuses Kelpie's login.
 func (in inspection) lacksOfAny(r *Reserve) (lacks []string) {
-	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 && !isReply(in.servers[r.Instances[0].Addr].err) { // its user may lack INFO
+	// If the master has refused INFO, Kelpie's user may only lack that right, so the replicas cannot be judged.
+	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 && !isReply(in.servers[r.Instances[0].Addr].err) {
 		lacks = append(lacks, "no replica could replace the master")
 	}
 	if len(r.Instances) > 0 && r.Instances[0].Role == "master" && r.Instances[0].symptom.IsDown() {
 		lacks = append(lacks, r.Instances[0].String())
 	}
 	hasQuorum := func(s sentinelReport) bool {
+		if s.hidesPeers { // the Sentinel refuses to list the others, so assume that there are enough
+			return true
+		}
+		// An election needs the votes of a majority of all Sentinels, and of at least the configured quorum.
 		majority := (len(s.peers)+1)/2 + 1
-		return s.hidesPeers || s.err == nil && 1+reachable(s.peers) >= max(majority, int(number(s.master["quorum"])))
+		needed := max(majority, int(number(s.master["quorum"])))
+		votes := 1 + reachable(s.peers) // including this Sentinel's own vote
+		return s.err == nil && votes >= needed
 	}
 	if !slices.ContainsFunc(in.sentinels, hasQuorum) {
 		lacks = append(lacks, "too few Sentinels are left to elect a master")
 	}
 	for _, i := range r.Instances {
-		if i.Role == "replica" && i.Trouble == refusesLogin { // the Sentinels would promote it all the same
+		if i.Role == "replica" && i.Trouble == refusesLogin { // the Sentinels could still promote this replica
 			lacks = append(lacks, i.String())
 		}
 	}
