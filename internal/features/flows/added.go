@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file parses the jobs that a handler outside Go adds to its flow. They arrive as JSON, for example in the
+// reply of a webhook. Example: {"step":"resize","payload":{"file":"cat.jpg"}} adds a job with the payload
+// {"file":"cat.jpg"} to the step "resize".
+
 // ParseAdded parses a job that a handler adds to its flow: {"step":"resize","payload":...}, or the same
 // with payload_base64. As in a job file, each field must be spelt exactly and may appear only once, and the
 // bytes of the payload are not changed. The results share no memory with text.
@@ -42,7 +46,8 @@ func ParseAdded(text []byte) (step string, payload []byte, err error) {
 	return step, payload, nil
 }
 
-// addedFields returns the fields of an added job by name.
+// addedFields splits the JSON object of an added job into its raw fields, by name. It reads the object token by
+// token, because json.Unmarshal would accept a duplicate field or a name in another case without an error.
 func addedFields(text []byte) (map[string]json.RawMessage, error) {
 	if err := plaintext.Check(text); err != nil {
 		return nil, err

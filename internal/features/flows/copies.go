@@ -13,8 +13,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A queue keeps its copy of a recorded result for a short time. Until then the flow can read it
-// again if a failover loses the save. On a cluster that can happen while the queue loses nothing.
+// This file frees the memory of results that are stored twice. A completed job stays in its queue, with its
+// result, until its flow is deleted. A pass (pass.go) copies that result into the flow's record, and from then
+// on the queue's copy is needed only if a failover loses that save.
+//
+// Example: a job completes with a result of 10 KiB. The save that records the result also lists the job in the
+// key "copies", with the current time. Once the entry is 5 s old (90 s on a Redis Cluster), the next round of
+// Runner.tidy makes the queue delete its copy. The job itself stays, so that its id remains taken.
+
+// A queue keeps its copy of a recorded result for these times, so that the flow can read the result again if a
+// failover loses the save. On a Redis Cluster the time is longer, because the flows can be on another master than
+// the queue, and so can lose writes while the queue loses nothing.
 const (
 	keepCopies          = 5 * time.Second
 	keepCopiesOnCluster = 90 * time.Second // longer than the pause between two scans
@@ -24,7 +33,8 @@ const (
 	smallCopy = 256
 )
 
-// noteCopy remembers a completed job whose result and added jobs take much memory in its queue.
+// noteCopy adds a completed job to p.copies if its result and its added jobs take more than smallCopy bytes in
+// its queue. The save then lists the job for dropCopies.
 func (p *pass) noteCopy(queue string, j *flowrules.Job, found flowrules.Found) {
 	size := len(found.Result)
 	for _, added := range found.Added {
@@ -39,7 +49,8 @@ func (p *pass) noteCopy(queue string, j *flowrules.Job, found flowrules.Found) {
 }
 
 // dropCopies makes the queues delete the results that flows recorded more than keepCopies ago, or more than
-// keepCopiesOnCluster ago on a Redis Cluster.
+// keepCopiesOnCluster ago on a Redis Cluster. If the call to a queue fails, its entry stays in the key "copies"
+// for the next round, and dropCopies goes on with the other entries.
 func (r *Runner) dropCopies(ctx context.Context) error {
 	keep, key := keepCopies, r.store.Keys.Flow("", "copies")
 	if r.store.Cluster != nil {
@@ -57,7 +68,7 @@ func (r *Runner) dropCopies(ctx context.Context) error {
 		for _, list := range lists {
 			if err := r.dropList(ctx, key, list); err != nil {
 				failure = err
-				page.Offset++
+				page.Offset++ // the entry is still in the key, so the next page must skip it
 			}
 		}
 		if len(lists) < int(page.Count) {
@@ -66,7 +77,9 @@ func (r *Runner) dropCopies(ctx context.Context) error {
 	}
 }
 
-// dropList handles one member of copies: a queue and ids of its jobs, with spaces between them.
+// dropList handles one entry of the key "copies", which consists of a queue's name and ids of its jobs,
+// separated by spaces. It makes the queue delete the results of these jobs, and removes the entry only after
+// that has succeeded.
 func (r *Runner) dropList(ctx context.Context, key, list string) error {
 	queue, rest, _ := strings.Cut(list, " ")
 	var ids []any

@@ -10,23 +10,34 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// dispatcher starts a pass whenever there is room for one, so no flow waits for the pass of another.
-// A flow has one pass at a time. Only the goroutine of Run or Settle uses it.
+// This file decides which flow gets the next pass (one unit of the sweeper's work on one flow: see pass.go). A
+// flow needs a pass for one of two reasons. It is "due" when its time in the sorted set "due" has come. Or it
+// has "hints": ids of its jobs that may have ended, which the endReader collects (ends.go).
+//
+// Example: 20 flows are due, and there is room for 8 passes at once. The dispatcher starts 8 passes, and starts
+// another as soon as any of them ends. If one pass takes 3 s because a queue does not answer, the other flows
+// share the remaining 7 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
+// while, so that it does not keep the flows behind it from their turn.
+
+// dispatcher starts a pass whenever there is room for one, so that a slow flow does not delay the others. It
+// never runs two passes of the same flow at once. Only the goroutine of Run or Settle uses a dispatcher, so its
+// fields need no lock.
 type dispatcher struct {
 	*Runner
-	room    int
+	room    int // how many passes may run at once
 	results chan passResult
-	busy    map[string]bool // the flows with a pass; true if one was also found due meanwhile
+	busy    map[string]bool // the uids of the flows with a running pass; true if readDue has seen the flow as due since
 
-	due      []string  // flows that wait for a pass; none of them is busy
-	dueFirst bool      // flows that are due and flows with hints take turns
-	readAt   time.Time // when the key due must be read again
-	troubled bool      // a pass has failed since the last read
+	due      []string  // the uids of the due flows that wait for a pass; none of them is in busy
+	dueFirst bool      // flips with each pass, so that due flows and flows with hints take turns
+	readAt   time.Time // when the key "due" must be read again
+	troubled bool      // a pass has failed since the key "due" was last read
 
-	failed   map[string]bool // due flows whose passes have failed; they wait for the others
-	failedAt time.Time       // of the first of them
+	failed   map[string]bool // the due flows whose passes have failed; readDue skips them until planRetry clears this
+	failedAt time.Time       // when the first of these flows failed
 }
 
+// passResult is what the goroutine of a pass sends back to the dispatcher.
 type passResult struct {
 	Outcome
 	uid    string
@@ -40,7 +51,9 @@ func newDispatcher(r *Runner) *dispatcher {
 	return &dispatcher{Runner: r, room: room, results: make(chan passResult, room), busy: map[string]bool{}, failed: map[string]bool{}}
 }
 
-// run makes passes until ctx ends.
+// run starts passes until ctx ends. It reads the key "due" only when it has room for a pass and has used up the
+// due flows from the last read. In between, it waits for the end of a pass, a new hint, a poke (a client has
+// made a flow due), or the time of the next read.
 func (d *dispatcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if d.isIdle() && !time.Now().Before(d.readAt) {
@@ -67,23 +80,28 @@ func (d *dispatcher) run(ctx context.Context) {
 	}
 }
 
-// isIdle reports that there is room for a pass, and that no flow is known to be due.
+// isIdle reports whether there is room for a pass while no flow is known to be due.
 func (d *dispatcher) isIdle() bool { return len(d.busy) < d.room && len(d.due) == 0 }
 
+// readBy plans the next read of the key "due" for the time t, unless an earlier read is planned already.
 func (d *dispatcher) readBy(t time.Time) {
 	if t.Before(d.readAt) {
 		d.readAt = t
 	}
 }
 
-// readDue finds the next due flows, and reports whether it has seen a flow at all. The reply is only a
-// hint, since a pass reads the time again. But after a failed pass it must be confirmed: further passes
-// would fail too while Redis confirms nothing, and lose their hints.
+// readDue reads a page of the key "due", fills d.due with the flows whose time has come, and plans the next
+// read. found reports whether the page contained any flow, due or not.
+//
+// With Sentinels, the reply normally needs no confirmation, because each pass checks again whether its flow is
+// due. After a failed pass, readDue does ask for confirmation. While Redis can confirm nothing, this read then
+// fails, and run starts no further passes, which would fail too and lose their hints.
 func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 	if !d.troubled {
 		ctx = sentinel.Unconfirmed(ctx)
 	}
-	// The failed flows are at the head, among at most so many others as have had a pass beside them.
+	// A failed pass saves nothing, so the flows in d.failed keep their old times and stay at the start of the key.
+	// They are mixed with at most d.room other flows, whose passes ran beside them. Skip the rest of that range.
 	first, last := max(len(d.failed)-d.room, 0), len(d.failed)+2*d.room
 	pipe := d.store.Redis.Pipeline()
 	page, now := pipe.ZRangeWithScores(ctx, d.store.Keys.Flow("", "due"), int64(first), int64(last)), pipe.Time(ctx)
@@ -112,7 +130,9 @@ func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 	return len(page.Val()) > 0, nil
 }
 
-// planRetry lets the failed flows have passes again when they have waited long enough.
+// planRetry lets the flows whose passes have failed get passes again. They wait 1 s if no other flow is due, and
+// 10 s otherwise. They are at the start of the key "due", so an earlier retry would take turns from healthy
+// flows.
 func (d *dispatcher) planRetry() {
 	if len(d.failed) == 0 {
 		return
@@ -127,11 +147,13 @@ func (d *dispatcher) planRetry() {
 	}
 }
 
-// startPasses fills the room.
+// startPasses starts passes, each in its own goroutine, until there is no more room or no flow needs a pass. If
+// there are both due flows and flows with hints, it alternates between the two kinds, so that neither starves.
 func (d *dispatcher) startPasses(ctx context.Context) {
 	for len(d.busy) < d.room {
 		uid, hinted := d.ends.next(d.busy)
-		if len(d.due) > 0 && (d.dueFirst || !hinted) {
+		isTurnOfDue := d.dueFirst || !hinted
+		if len(d.due) > 0 && isTurnOfDue {
 			uid = d.due[0]
 		} else if !hinted {
 			return
@@ -150,9 +172,13 @@ func (d *dispatcher) startPasses(ctx context.Context) {
 	}
 }
 
-// finish plans the next pass of a flow.
+// finish handles the result of a pass: it frees the slot, and plans the flow's next pass. The flow gets another
+// turn if the pass has asked for one or has left hints. A flow with many unfinished jobs first collects hints
+// for a moment, so that one pass can record many ends.
 func (d *dispatcher) finish(r passResult) {
-	if d.busy[r.uid] { // a user may have made it due after the save
+	// readDue has skipped the flow because this pass was running. A user may have made the flow due after the
+	// pass saved it, so read the key again.
+	if d.busy[r.uid] {
 		d.readBy(time.Now())
 	}
 	delete(d.busy, r.uid)
@@ -174,6 +200,9 @@ func (d *dispatcher) finish(r passResult) {
 	}
 }
 
+// fail handles a pass that has returned an error. It keeps the pass's hints for later, and discards the list of
+// due flows, so that the next due pass waits for a confirmed read (see readDue). If the flow was due, fail sets
+// it aside in d.failed, because the flow is still due and would otherwise be picked again at once.
 func (d *dispatcher) fail(r passResult) {
 	d.report(r.err)
 	d.ends.postpone(r.uid, r.Hints)
@@ -189,7 +218,7 @@ func (d *dispatcher) fail(r passResult) {
 	d.failed[r.uid] = true
 }
 
-// finishAll waits for all passes, and returns the first error.
+// finishAll waits for all running passes, handles their results, and returns the first error.
 func (d *dispatcher) finishAll() (err error) {
 	for len(d.busy) > 0 {
 		result := <-d.results

@@ -10,11 +10,15 @@
 // A pass is one unit of the sweeper's work on one flow. In a pass, the sweeper compares some jobs of the flow
 // with their queues, records the jobs that have ended, and starts the steps that are ready.
 //
-// A scan checks all open jobs of a flow against their queues. Each pass checks at most one page of the scan,
-// so the scan of a large flow takes several passes.
+// A scan checks all unfinished jobs of a flow against their queues. Each pass checks at most one page of the
+// scan, which is 500 jobs, so the scan of a large flow takes several passes. In identifiers, keys and states, an
+// unfinished job is called "open".
+//
+// A job is unsent until a pass has taken it to be enqueued. It is missing if its queue does not have it, for
+// example because that enqueue failed.
 //
 // A round is the period from one retry of a flow to the next. The time of that retry identifies the round,
-// and is 0 before the first retry. A job that failed in an earlier round counts as open again.
+// and is 0 before the first retry. A job that failed in an earlier round counts as unfinished again.
 //
 // A look is a call of flowlook.lua, which asks a queue for the state of some jobs. A save is a call of
 // flowsave.lua, which writes the decisions of a pass to the record. A hint is the id of a job that may have
@@ -23,7 +27,8 @@
 // # Keys
 //
 // All keys have the hash tag {:flows}. A uid is random, and new for each start of a flow. A number
-// identifies a job within its flow: see flowrules.Number.
+// identifies a job within its flow: see flowrules.Number. Most jobs have their index in their id. A job that a
+// handler has added has a hash instead, because its index can differ after a failover.
 //
 //	ids HASH              id -> uid
 //	all, running, completed, failed, cancelled ZSET   uids, in the order of their start
@@ -50,7 +55,7 @@
 //  2. Ask their queues with flowlook.lua.
 //  3. Decide, and start the steps that are ready.
 //  4. Save with flowsave.lua, if the revision is still the same.
-//  5. Enqueue the missing jobs, or cancel the open ones.
+//  5. Enqueue the missing jobs, or cancel the unfinished jobs of a cancelled flow.
 //
 // If a step starts in 3, the pass usually treats its jobs as missing without a look, and enqueues them in 5
 // (start.go). So each step of a chain needs one pass and four calls to Redis, of which two write. Passes of
@@ -58,13 +63,14 @@
 //
 // Any part of a pass may fail or be repeated, and two sweepers may work at once. These rules make that safe:
 //
-//   - A save comes before each enqueue, also if nothing has changed. It proves that the record
-//     was current after the look.
+//   - A save comes before each enqueue, even if nothing has changed. It proves that the record was still
+//     current after the look, so a job that the look found missing really must be enqueued.
 //   - Each call in 5 carries a timestamp, called its age. The pass reads it from the queue's clock before the
 //     save, usually in the look. Redis refuses the call once that timestamp is 5 minutes old.
 //   - Jobs stay in their queues until the flow is deleted, at least 10 minutes after its end. So a
 //     late or repeated enqueue finds the id taken.
-//   - A cancel reserves the id of each missing job, and the flow ends only after a complete scan.
+//   - A cancel reserves the id of each missing job, because a sweeper that has not seen the cancel may still
+//     enqueue that job. A cancelled flow ends only after a complete scan, so that no id is left out.
 //   - Hints can be lost. The scan finds the end of every job without them.
 //   - With Sentinels, all calls are confirmed, except the reads of hints and the search for due flows. A look
 //     can change jobs, so it must not rely on a record that a failover can undo.
@@ -79,8 +85,8 @@
 //
 // A step is outdated if a step before it has run again since its start. That can only happen to a step that
 // started after a failure, so such a step keeps the payloads of its completed jobs, in the key entries. To
-// run it again, passes remove its old jobs from their queue and give them new ids. They drop the jobs that
-// a handler will add again (rerun.go). The step is blocked meanwhile.
+// run the step again, passes remove its old jobs from their queue and give them new ids. They drop the jobs that
+// a handler will add again (rerun.go). The step has the state `blocked` meanwhile.
 //
 // # Undo steps
 //
@@ -95,16 +101,20 @@
 //
 // # Sleep
 //
-// A flow sleeps if all its open jobs are delayed: it gets no scan until the first is due, or for at most 12
-// hours. The end of a job or a request of a user wakes it. An end may go unannounced, so the sweeper checks
-// in bulk that one job of each step is still delayed (sleep.go).
+// A flow sleeps if all its unfinished jobs are delayed: it gets no scan until the first job is due, or for at
+// most 12 hours. The end of a job or a request of a user wakes the flow. An end may go unannounced, so the sweeper
+// checks in bulk that one job of each step is still delayed (sleep.go).
 //
 // # Strict groups
 //
-// If a look finds a dead job of the flow at the head of a strict group, it stops that group (flowlook.lua).
-// The group then stays blocked even if the dead job is removed. So a job that the record lists as held cannot
-// start without the flow's knowledge. A scan follows each change in such a group. It holds, releases or cancels
-// the waiting jobs, or lets one overtake the dead job.
+// Suppose that a step has 5 jobs in a strict group, and the second is dead. The last three wait behind the dead
+// job. The flow counts them as failed (the field Held), so that it can start its steps with "when: failed".
+//
+// These three jobs must then not start without the flow's knowledge. So if a look finds a dead job of the flow
+// at the head of a strict group, it marks that group as stopped by the flow (flowlook.lua). The group then stays
+// blocked even if the dead job is removed. A scan follows each change in such a group. The scan counts the waiting
+// jobs as failed, counts them as unfinished again after a retry, cancels them after a removal, or lets the job of
+// a step with "when: failed" or "when: ended" overtake the dead job.
 //
 // Flow.Skip only adds a mark to the error of a job. The next look removes the dead job, and the save counts it
 // as skipped.
@@ -115,7 +125,7 @@
 // save after the deletion, the job counts as failed.
 //
 // A full Redis refuses the start of a flow, but a running flow continues. After the first refused enqueue,
-// passes bypass the memory limit while the flow has fewer than 100 jobs in its queues (full.go). For that
-// number, the record counts the jobs that passes have taken to enqueue, and the scan counts how many of them
-// are missing from their queues.
+// passes bypass the memory limit while the flow has fewer than 100 unfinished jobs in its queues (full.go). To
+// know that number, the record counts the jobs that passes have taken to enqueue, and the scan counts how many of
+// them are missing from their queues.
 package flows

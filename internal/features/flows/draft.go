@@ -23,6 +23,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file builds and starts a flow. A flow must start completely or not at all, but may have a million jobs,
+// which fit neither into one call to Redis nor into bounded memory. So a Draft uploads the jobs in chunks, and
+// only the last call creates the flow's record, which lets the sweeper run the flow.
+//
+// Example: a flow has 2,500 small jobs. Job sends two chunks of 1,000 jobs. Commit sends the last 500 together
+// with the steps and the total of 2,500. Redis starts the flow only if it has exactly that many jobs, so a chunk
+// that a failover has lost is noticed. If the client crashes before Commit, nothing runs, and the sweeper
+// deletes the uploaded jobs after an hour.
+
 // Definition is a step as a user gives it.
 type Definition struct {
 	Name                  string
@@ -41,7 +50,7 @@ type StepError struct {
 func (e *StepError) Error() string { return "step " + e.Step + ": " + e.Err.Error() }
 func (e *StepError) Unwrap() error { return e.Err }
 
-// chunkJobs is how many jobs one call of a Draft sends.
+// chunkJobs is the largest number of jobs that one call of a Draft sends.
 const chunkJobs = 1000
 
 // Draft is a flow before its start. It sends the jobs in chunks, so its memory is bounded. Nothing
@@ -49,13 +58,13 @@ const chunkJobs = 1000
 type Draft struct {
 	client  *queue.Client
 	flow    record
-	addsTo  [][]string // by step
-	jobs    int
-	chunk   []any    // number entry ...
-	bytes   int      // in chunk
-	written bool     // Redis may have a chunk
-	started bool     // or may have
-	ignored []string // warnings about input that the plan does not have
+	addsTo  [][]string // for each step, the names in its adds_to; Check resolves them once all steps are known
+	jobs    int        // the number of jobs in all steps
+	chunk   []any      // the jobs that are not sent yet, each as two values: its number and its entry
+	bytes   int        // the size of the payloads in chunk
+	written bool       // a chunk may have reached Redis
+	started bool       // the flow has started, or may have started
+	ignored []string   // the warnings from Warn, about parts of the user's input that had no effect
 }
 
 // CheckID returns an error if a flow cannot have this id.
@@ -66,6 +75,7 @@ func CheckID(id string) error {
 	return store.CheckID(id)
 }
 
+// badInput returns an error with the formatted text, for which errors.Is reports store.ErrBadInput.
 func badInput(format string, args ...any) error {
 	return fmt.Errorf("%s%w", fmt.Sprintf(format, args...), store.BadInput)
 }
@@ -93,10 +103,11 @@ func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, erro
 // ID returns the id of the flow.
 func (d *Draft) ID() string { return d.flow.ID }
 
-// Size counts the steps and jobs so far.
+// Size returns the number of steps plus the number of jobs that have been added so far.
 func (d *Draft) Size() int { return len(d.addsTo) + d.jobs }
 
-// Step defines the next step. Its jobs get the trace of ctx, and the metadata of the client's hooks. It does no I/O.
+// Step checks the definition of the next step, and adds that step to the draft. It runs the client's hooks once
+// for the step, so all its jobs get the same metadata, and also the trace of ctx. It does no I/O.
 func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	step := flowrules.Step{Name: def.Name, Kind: def.Request.Kind, Batch: def.Batch, When: cmp.Or(def.When, Completed)}
 	switch err = checkStepName(def.Name); {
@@ -120,20 +131,24 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	if parent := tracing.Traceparent(ctx); parent != "" {
 		step.Terms += " p" + parent
 	}
-	d.flow.Plan.Steps, d.flow.Status.Steps = append(d.flow.Plan.Steps, step), append(d.flow.Status.Steps, flowrules.Progress{})
+	d.flow.Plan.Steps = append(d.flow.Plan.Steps, step)
+	d.flow.Status.Steps = append(d.flow.Status.Steps, flowrules.Progress{})
 	d.addsTo = append(d.addsTo, def.AddsTo)
 	return nil
 }
 
+// checkStepName applies the usual rules for names to the name of a step, but also allows store.SharedName. That
+// name is reserved only because of its use in Redis keys, and no key contains the name of a step.
 func checkStepName(name string) error {
-	if name == store.SharedName { // reserved only as a part of keys
+	if name == store.SharedName {
 		return nil
 	}
 	return store.CheckName("step", name)
 }
 
-// distinctSteps returns the names of adds_to, each once. Check compares them with the steps at the
-// end, so this limits what a draft keeps until then.
+// distinctSteps returns the names of a step's adds_to without duplicates, or an error if a name is invalid or
+// there are too many. The names may refer to later steps, so the draft must keep them until Check. These checks
+// limit the memory that they take until then.
 func distinctSteps(names []string) (distinct []string, err error) {
 	for _, name := range names {
 		if slices.Contains(distinct, name) {
@@ -142,14 +157,16 @@ func distinctSteps(names []string) (distinct []string, err error) {
 		if err := checkStepName(name); err != nil {
 			return nil, fmt.Errorf("adds_to: %w", err)
 		}
-		if distinct = append(distinct, name); len(distinct) > flowrules.MaxSteps {
+		distinct = append(distinct, name)
+		if len(distinct) > flowrules.MaxSteps {
 			return nil, badInput("adds_to: names over %d steps, which is more than a flow can have", flowrules.MaxSteps)
 		}
 	}
 	return distinct, nil
 }
 
-// termsOf refuses the options that the flow sets itself, and encodes the others.
+// termsOf returns the name of a step's queue, and the options of its jobs in the form that enqueue.lua takes. It
+// rejects the options that a job of a flow cannot have, because the flow sets or replaces them itself.
 func termsOf(r queue.Request) (name, terms string, err error) {
 	switch {
 	case r.ID != "":
@@ -168,12 +185,15 @@ func termsOf(r queue.Request) (name, terms string, err error) {
 	return "", "", err
 }
 
-// link sets the steps that a step waits for.
+// link resolves the names in def.After and def.Inputs, and stores them in step as indexes. An input also goes
+// into step.After, because a step must wait for its inputs. Each name must belong to an earlier step, so a flow
+// cannot contain a cycle. link also checks step.When, which is meaningless without earlier steps.
 func (d *Draft) link(step *flowrules.Step, def Definition) error {
 	for i, name := range slices.Concat(def.After, def.Inputs) {
 		before, field := d.flow.Find(name), "after"
 		if i >= len(def.After) {
-			field, step.Inputs = "inputs", appendNew(step.Inputs, before)
+			field = "inputs"
+			step.Inputs = appendNew(step.Inputs, before)
 		}
 		if before < 0 {
 			return badInput("%s %q: no step with this name is defined before this one", field, store.Shorten(name, 120))
@@ -189,6 +209,7 @@ func (d *Draft) link(step *flowrules.Step, def Definition) error {
 	return nil
 }
 
+// appendNew appends n to list, unless list contains it already.
 func appendNew(list []int, n int) []int {
 	if slices.Contains(list, n) {
 		return list
@@ -196,7 +217,8 @@ func appendNew(list []int, n int) []int {
 	return append(list, n)
 }
 
-// Job adds a job to a step. A step that is no batch needs exactly one.
+// Job adds a job to a step. A step that is not a batch needs exactly one job. If the current chunk is full, Job
+// first uploads that chunk, so it can also return an error of Redis.
 func (d *Draft) Job(ctx context.Context, step string, payload []byte) error {
 	at := d.flow.Find(step)
 	switch limit := d.flow.store.MaxPayload; {
@@ -209,18 +231,25 @@ func (d *Draft) Job(ctx context.Context, step string, payload []byte) error {
 	case d.jobs == flowrules.MaxJobs || d.flow.Bytes+len(payload) > flowrules.MaxBytes:
 		return badInput("step %s: a flow can have %d jobs and %d MiB of payloads", step, flowrules.MaxJobs, flowrules.MaxBytes>>20)
 	}
-	if len(d.chunk) == 2*chunkJobs || d.bytes > 0 && d.bytes+len(payload) > store.MaxBatchBytes {
+	hasAllJobs := len(d.chunk) == 2*chunkJobs
+	// A payload cannot be split, so a chunk without any payload bytes accepts even a payload above the limit.
+	wouldBeTooLarge := d.bytes > 0 && d.bytes+len(payload) > store.MaxBatchBytes
+	if hasAllJobs || wouldBeTooLarge {
 		if err := d.send(ctx, "", "", "", ""); err != nil {
 			return err
 		}
 	}
 	progress := &d.flow.Status.Steps[at]
 	d.chunk = append(d.chunk, int(flowrules.NumberOf(at, progress.Jobs)), encodeEntry(&flowrules.Job{Data: string(payload)}))
-	progress.Jobs, d.jobs, d.bytes, d.flow.Bytes = progress.Jobs+1, d.jobs+1, d.bytes+len(payload), d.flow.Bytes+len(payload)
+	progress.Jobs++
+	d.jobs++
+	d.bytes += len(payload)
+	d.flow.Bytes += len(payload)
 	return nil
 }
 
-// Check returns an error if the steps so far are no complete flow. It does no I/O.
+// Check returns an error if the steps so far do not form a complete flow. It also resolves the names in each
+// step's adds_to, which Step cannot do because they may refer to later steps. It does no I/O.
 func (d *Draft) Check() error {
 	steps := d.flow.Plan.Steps
 	if len(steps) == 0 {
@@ -229,7 +258,10 @@ func (d *Draft) Check() error {
 	for i, names := range d.addsTo {
 		for _, name := range names {
 			to := d.flow.Find(name)
-			if to != i && (to < 0 || !steps[to].Batch || steps[to].When != Completed || !slices.Contains(steps[to].After, i)) {
+			// A step may add jobs to itself, or to a batch that starts only after this step has completed. Such a
+			// batch cannot start before all its jobs have been added.
+			isWaitingBatch := to >= 0 && steps[to].Batch && steps[to].When == Completed && slices.Contains(steps[to].After, i)
+			if to != i && !isWaitingBatch {
 				return &StepError{steps[i].Name, badInput(`adds_to %q: must be this step, or a batch that has it in after or inputs and starts when it has completed`, store.Shorten(name, 120))}
 			}
 			steps[i].AddsTo = appendNew(steps[i].AddsTo, to)
@@ -241,7 +273,7 @@ func (d *Draft) Check() error {
 // Warn adds a warning about the user's definition of the flow. Warnings returns it.
 func (d *Draft) Warn(text string) { d.ignored = append(d.ignored, text) }
 
-// Warnings returns what is probably a mistake, but does not prevent the start.
+// Warnings describes the parts of the definition that are probably mistakes, but do not prevent the start.
 func (d *Draft) Warnings() []string { return append(d.flow.Plan.Warnings(), d.ignored...) }
 
 // Start calls Commit, and returns the started flow.
@@ -254,7 +286,8 @@ func (d *Draft) Start(ctx context.Context) (*Flow, error) {
 	return f, nil
 }
 
-// Commit starts the flow. After ErrUnknown it may have started.
+// Commit starts the flow: it marks the first steps as started, and sends the last chunk together with the flow's
+// definition. The sweeper enqueues the jobs afterwards. If the error is ErrUnknown, the flow may have started.
 func (d *Draft) Commit(ctx context.Context) error {
 	if err := d.Check(); err != nil {
 		return err
@@ -266,14 +299,18 @@ func (d *Draft) Commit(ctx context.Context) error {
 	}
 	f.StartedAt = now.UnixMilli()
 	f.Advance(f.StartedAt)
-	f.State, f.FinishedAt, f.Scan.At = Running, 0, f.StartedAt+1000 // only a pass ends a flow
-	plan, _ := json.Marshal(f.Plan)                                 // cannot fail for numbers and strings
+	// Advance ends a flow that consists of empty batches at once. But flowstart.lua stores every flow as running,
+	// and only a pass of the sweeper ends a flow.
+	f.State, f.FinishedAt = Running, 0
+	f.Scan.At = f.StartedAt + 1000
+	plan, _ := json.Marshal(f.Plan) // cannot fail for numbers and strings
 	status, _ := json.Marshal(f.Status)
 	err = d.send(ctx, d.jobs, plan, status, strings.Join(f.queues(), " "))
 	d.started = err == nil || store.IsUnknown(err)
 	return err
 }
 
+// queues returns the names of the queues of all steps, sorted and without duplicates.
 func (r *record) queues() []string {
 	names := map[string]bool{}
 	for i := range r.Plan.Steps {
@@ -282,7 +319,12 @@ func (r *record) queues() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// send sends the chunk. The other arguments are those of flowstart.lua, and empty before the last call.
+// send uploads the current chunk with flowstart.lua, and empties the chunk. The other arguments are empty except
+// in the last call, which starts the flow. They are then the number of all jobs, the plan and status as JSON,
+// and the names of the queues.
+//
+// Before the first chunk, send sets the field "flows" in the namespace's key "meta". The sweeper does no work on
+// flows until it sees that field, and it must also clean up an upload that is never completed.
 func (d *Draft) send(ctx context.Context, total, plan, status any, queues string) error {
 	s := d.flow.store
 	if !d.written {
@@ -306,7 +348,7 @@ func (d *Draft) send(ctx context.Context, total, plan, status any, queues string
 	case err != nil && strings.Contains(err.Error(), "permissions to access"):
 		err = fmt.Errorf("%w: its user lacks the keys of flows: ACL SETUSER with ~%s", store.ErrRefused, s.Keys.Of(store.FlowsName, "*"))
 	case err != nil && total == "":
-		err = store.NotSent(err) // whatever became of this chunk, the flow has not started
+		err = store.NotSent(err) // this was not the last call, so the flow has certainly not started
 	}
 	d.chunk, d.bytes = d.chunk[:0], 0
 	return store.WrapError("start flow "+d.flow.ID, err)

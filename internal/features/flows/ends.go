@@ -1,6 +1,7 @@
 package flows
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -10,34 +11,45 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file lets the sweeper notice within milliseconds that a job of a flow has ended. Each queue announces the
+// ends of its jobs in a Redis stream. The endReader reads these streams and sorts the job ids by flow. Such an
+// id is a "hint": it tells a pass (pass.go) which job to check. A lost hint only causes a delay, because the
+// periodic scan of each flow finds every end too.
+//
+// Example: 1,200 jobs of flow A end, and then one job of flow B. Flows take turns, and a turn takes at most a
+// page of 500 hints. So A gets a pass with 500 hints and goes to the back of the line, B gets its pass, and A
+// gets two more passes with 500 and 200 hints.
+
 const (
-	maxHints = 20_000 // in memory; further ones wait in their streams
-	// readFor bounds a blocking read, which cannot be interrupted. The end of a term and the first
-	// flow of another queue wait for it.
+	// maxHints limits the hints in memory. At this number the reader pauses, and further ends wait in their streams.
+	maxHints = 20_000
+	// readFor is the longest time for which a read of the streams blocks. It is short because such a read cannot
+	// be interrupted: a sweeper that stops leading must wait for it, and so must the first flow in a queue whose
+	// stream the read does not include.
 	readFor = 200 * time.Millisecond
-	// collectFor is how long a flow with many open jobs waits for a page of hints. A pass for every
+	// collectFor is how long a flow with many unfinished jobs waits for a full page of hints. A pass for every
 	// few ends would cost Redis more than the jobs do.
 	collectFor = 25 * time.Millisecond
 )
 
-// endReader collects the announced ends of the jobs of flows, as hints for passes. It reads each
-// stream from its start, which is at most about 10 minutes back.
+// endReader collects the announced ends of the jobs of flows, as hints for passes, and keeps the order in which
+// flows get their turns. It reads each stream from its start, which is at most about 10 minutes back.
 type endReader struct {
 	store     *store.Store
-	wake      chan struct{} // of the runner
-	poked     chan struct{} // one slot: a flow has started, or runs again
-	taken     chan struct{} // one slot: there is room for hints
-	positions map[string]string
-	listed    time.Time // when the queues were read
-	busy      bool      // a flow was running then
+	wake      chan struct{}     // tells the dispatcher that a flow is ready for its turn
+	poked     chan struct{}     // one slot: a flow has started, or runs again
+	taken     chan struct{}     // one slot: a pass has taken hints, so there may be room for more
+	positions map[string]string // by queue: how far its stream has been read
+	listed    time.Time         // when the names of the queues were last read
+	busy      bool              // at least one flow was running at that time
 
-	mu         sync.Mutex // guards all below
-	hints      map[string][]string
-	order      []string // the keys of hints, in the order of their turns
-	count      int
-	collecting map[string]bool     // flows that wait for a page of hints
-	postponed  map[string][]string // the hints of failed passes
-	resumeAt   time.Time
+	mu         sync.Mutex          // guards all below
+	hints      map[string][]string // job ids, by the uid of their flow
+	order      []string            // the keys of hints, in the order of their turns
+	count      int                 // the number of ids in hints
+	collecting map[string]bool     // the flows that wait for a full page of hints: see collect
+	postponed  map[string][]string // the hints of failed passes, by uid
+	resumeAt   time.Time           // when the postponed hints go back into hints
 }
 
 func newEndReader(s *store.Store, wake chan struct{}) *endReader {
@@ -47,7 +59,9 @@ func newEndReader(s *store.Store, wake chan struct{}) *endReader {
 	}
 }
 
-// run reads until ctx ends. While no flow runs it reads once a second.
+// run reads the streams until ctx ends. While a flow is running, it uses blocking reads, so that it sees each
+// end at once. Otherwise it reads only once a second, or when it is poked. It pauses while maxHints hints are
+// waiting.
 func (e *endReader) run(ctx context.Context, report func(error)) {
 	for ctx.Err() == nil {
 		wait := readFor
@@ -56,7 +70,8 @@ func (e *endReader) run(ctx context.Context, report func(error)) {
 		}
 		n, err := e.read(ctx, wait)
 		switch {
-		case err != nil && store.Cause(err) == "refused": // the rights to streams are optional, and scans find all ends
+		case err != nil && store.Cause(err) == "refused":
+			// The Redis user may lack the rights to streams. That is allowed, because scans find all ends too.
 			sleep(ctx, time.Minute, nil)
 		case err != nil:
 			report(err)
@@ -70,7 +85,9 @@ func (e *endReader) run(ctx context.Context, report func(error)) {
 	}
 }
 
-// read reads the streams once, and returns how many ends they had. With a negative wait it does not block.
+// read reads the streams once, stores the hints, and returns how many ends it has read, including the ends of
+// jobs that belong to no flow. With a negative wait it does not block. A new flow may use a new queue, so read
+// first lists the queues again after a poke, if the list is over a second old, or if it does not block.
 func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
 	select {
 	case <-e.poked:
@@ -90,7 +107,8 @@ func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
 	return len(ends), err
 }
 
-// list reads the queues of all flows.
+// list reads the names of the queues that flows use, and whether any flow is running. It keeps the position in
+// each stream that it knows already, and begins a new stream at its start.
 func (e *endReader) list(ctx context.Context) error {
 	pipe := e.store.Redis.Pipeline()
 	names, running := pipe.SMembers(ctx, e.store.Keys.Flow("", "queues")), pipe.ZCard(ctx, e.store.Keys.Flow("", "running"))
@@ -99,24 +117,27 @@ func (e *endReader) list(ctx context.Context) error {
 	}
 	positions := make(map[string]string, len(names.Val()))
 	for _, name := range names.Val() {
-		if positions[name] = e.positions[name]; positions[name] == "" {
-			positions[name] = "0"
-		}
+		positions[name] = cmp.Or(e.positions[name], "0")
 	}
-	e.positions, e.listed, e.busy = positions, time.Now(), running.Val() > 0 && len(positions) > 0
+	e.positions = positions
+	e.listed = time.Now()
+	e.busy = running.Val() > 0 && len(positions) > 0
 	return nil
 }
 
-// add gives a flow a turn, with or without hints.
+// add gives a flow a turn, with or without hints. It wakes the dispatcher, unless the flow is still collecting
+// hints.
 func (e *endReader) add(uid string, ids ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.addLocked(uid, ids); !e.waits(uid) {
+	e.addLocked(uid, ids)
+	if !e.waits(uid) {
 		notify(e.wake)
 	}
 }
 
-// addEnds adds all hints at once, so that a pass does not start with only the first of them.
+// addEnds stores a hint for each ended job that belongs to a flow. It keeps the lock until it has stored all of
+// them, so that a pass does not start with only the first hint.
 func (e *endReader) addEnds(ends []store.End) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -132,7 +153,8 @@ func (e *endReader) addEnds(ends []store.End) {
 	}
 }
 
-// hurry is add for a flow that must not wait for a page of hints.
+// hurry gives a flow a turn, and ends any wait for a full page of hints. The dispatcher calls it when a pass has
+// asked for another pass at once, so nobody needs to be woken.
 func (e *endReader) hurry(uid string, ids []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -140,7 +162,8 @@ func (e *endReader) hurry(uid string, ids []string) {
 	e.addLocked(uid, ids)
 }
 
-// collect delays the next turn of a flow until it has a page of hints or is due, at most by collectFor.
+// collect makes a flow's hints wait until they fill a page, but at most for collectFor, so that one pass records
+// many ends. If the flow becomes due meanwhile, it gets its pass as usual.
 func (e *endReader) collect(uid string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -156,31 +179,40 @@ func (e *endReader) collect(uid string) {
 	})
 }
 
+// waits reports whether a flow is collecting hints and does not have a full page yet. The caller has locked
+// e.mu.
 func (e *endReader) waits(uid string) bool {
 	return e.collecting[uid] && len(e.hints[uid]) < flowrules.PageJobs
 }
 
+// addLocked appends hints to a flow's list, and puts the flow at the back of the line unless it is in the line
+// already. The caller has locked e.mu.
 func (e *endReader) addLocked(uid string, ids []string) {
 	if _, known := e.hints[uid]; !known {
 		e.order = append(e.order, uid)
 	}
-	e.hints[uid], e.count = append(e.hints[uid], ids...), e.count+len(ids)
+	e.hints[uid] = append(e.hints[uid], ids...)
+	e.count += len(ids)
 }
 
-// postpone keeps the hints of a failed pass for a later one. It drops those over a page, so that a
-// flow which always fails does not take the room of others.
+// postpone sets the hints of a failed pass aside for up to a second, so that the flow is not tried again at
+// once. It keeps at most a page of hints for each flow, so that a flow whose passes always fail does not take
+// the room of other flows. The scan finds the ends whose hints are dropped.
 func (e *endReader) postpone(uid string, ids []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.postponed) == 0 {
 		e.resumeAt = time.Now().Add(retryEvery)
 	}
-	if ids = append(e.postponed[uid], ids...); len(ids) > 0 && len(e.postponed) < maxHints {
+	ids = append(e.postponed[uid], ids...)
+	if len(ids) > 0 && len(e.postponed) < maxHints {
 		e.postponed[uid] = ids[:min(len(ids), flowrules.PageJobs)]
 	}
 }
 
-// next returns the flow whose turn it is, apart from the keys of busy.
+// next returns the first flow in the line that can have a pass now. It skips the flows in busy, which have a
+// running pass, and the flows that are collecting hints. Before that, it puts the postponed hints back if their
+// time has come. The flow stays in the line until take is called.
 func (e *endReader) next(busy map[string]bool) (uid string, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -198,7 +230,8 @@ func (e *endReader) next(busy map[string]bool) (uid string, ok bool) {
 	return "", false
 }
 
-// take ends the turn of a flow, and returns a page of its hints. With more it gets another turn.
+// take takes a flow out of the line, and returns up to a page of its hints. If the flow has more hints, it goes
+// to the back of the line with the rest, so that a large flow does not keep the others waiting.
 func (e *endReader) take(uid string) []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -217,6 +250,7 @@ func (e *endReader) take(uid string) []string {
 	return ids[:n:n]
 }
 
+// isFull reports whether so many hints are waiting that the reader must pause.
 func (e *endReader) isFull() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -17,8 +17,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file contains the handle with which clients read a flow and ask for changes. A client's request changes
+// no queue. It only writes a mark into the flow's record and makes the flow due, and the sweeper carries it out.
+//
+// Example: Cancel returns as soon as Redis has stored the mark. The flow is then still running, with Cancelling
+// set. The sweeper cancels the flow's jobs, and sets the state to cancelled once all of them have ended. Call
+// Wait to wait for that.
+
 type (
-	// State is that of a flow, a step or a job.
+	// State is the state of a flow, a step or a job.
 	State = flowrules.State
 	// When says how the steps before a step must have ended: Completed, Ended or Failed.
 	When = flowrules.State
@@ -75,6 +82,8 @@ type Flow struct {
 	record *record
 }
 
+// info converts the record to the form that users see. A step that is ready, but that the sweeper has not
+// started yet, is shown as `blocked`. The record counts skipped jobs as completed, so info subtracts them.
 func (r *record) info() Info {
 	info := Info{ID: r.ID, State: r.State, StartedAt: time.UnixMilli(r.StartedAt).UTC(), Cancelling: r.Cancelling && r.State == Running}
 	info.Warnings = r.Plan.Warnings()
@@ -96,6 +105,7 @@ func (r *record) info() Info {
 	return info
 }
 
+// names returns the names of the steps with the given indexes.
 func (r *record) names(steps []int) (names []string) {
 	for _, i := range steps {
 		names = append(names, r.Plan.Steps[i].Name)
@@ -130,7 +140,8 @@ func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
 func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
 	key := "all"
 	if state != "" {
-		if key = string(state); !slices.Contains(States, state) && state != Outdated {
+		key = string(state)
+		if !slices.Contains(States, state) && state != Outdated {
 			return nil, 0, badInput("state %q: must be running, completed, failed, cancelled or outdated", store.Shorten(key, 20))
 		}
 	}
@@ -142,7 +153,9 @@ func ListFailing(ctx context.Context, c *queue.Client, before int64, limit int) 
 	return list(ctx, c, "failing", Running, before, limit)
 }
 
-// list reads a page of an index, and keeps the flows that still have the state.
+// list reads a page of uids from the sorted set with the given key, the newest first, and then the records of
+// these flows. A flow can change between the two reads, so list leaves out the flows that are gone or no longer
+// have the given state. A page can therefore be shorter than limit although another page follows.
 func list(ctx context.Context, c *queue.Client, key string, state State, before int64, limit int) (page []*Flow, next int64, err error) {
 	s, from := c.Store(), "+inf"
 	if before > 0 {
@@ -166,7 +179,10 @@ func list(ctx context.Context, c *queue.Client, key string, state State, before 
 		if err != nil {
 			return nil, 0, err
 		}
-		if r.exists() && (state == "" || r.State == state || state == Outdated && r.State == Completed) {
+		// Outdated is not a state that a flow can have. It selects completed flows, which its own key lists.
+		matchesOutdated := state == Outdated && r.State == Completed
+		matchesState := state == "" || r.State == state || matchesOutdated
+		if r.exists() && matchesState {
 			page = append(page, &Flow{Info: r.info(), client: c, record: r})
 		}
 	}
@@ -188,7 +204,9 @@ func (f *Flow) Refresh(ctx context.Context) error {
 	return store.WrapError("read flow "+f.ID, err)
 }
 
-// Wait waits until the flow has ended, also through outages of Redis.
+// Wait polls the flow until it has ended or ctx ends, and keeps polling through outages of Redis. The pause is a
+// twentieth of the time waited so far, between 5 and 500 ms, so that the end of a short flow is noticed quickly
+// and a long wait costs few calls.
 func (f *Flow) Wait(ctx context.Context) error {
 	for began := time.Now(); f.State == Running; {
 		if !sleep(ctx, min(max(time.Since(began)/20, 5*time.Millisecond), 500*time.Millisecond), nil) {
@@ -214,25 +232,30 @@ func (f *Flow) Retry(ctx context.Context) error {
 		if reply.Status() != "CHANGED" {
 			return store.WrapError("retry flow "+f.ID, err)
 		}
-		if err := f.Refresh(ctx); err != nil { // a step has started since the check
+		// A step has started since the handle read the flow. It may be an undo step, so check again.
+		if err := f.Refresh(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// Cancel cancels the jobs, and starts no more steps.
+// Cancel asks the sweeper to cancel the flow's unfinished jobs, and to start no more steps.
 func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
 
-// Remove hides an ended flow and frees its id. The sweeper removes the flow's dead jobs and cancels its held
-// jobs at once. It deletes the flow 10 minutes later.
+// Remove hides an ended flow and frees its id. The sweeper at once removes the flow's dead jobs, and cancels the
+// jobs that wait behind them. It deletes the flow 10 minutes later.
 func (f *Flow) Remove(ctx context.Context) error { return f.mark(ctx, "remove") }
 
+// mark sends a request that needs no arguments, and adds the action and the flow's id to an error.
 func (f *Flow) mark(ctx context.Context, act string) error {
 	_, err := f.send(ctx, act)
 	return store.WrapError(act+" flow "+f.ID, err)
 }
 
-// send calls flowmark.lua.
+// send stores a request in the flow's record with flowmark.lua, turns a rejection into an error, and refreshes f
+// after a success. act names the request, and numbers are the jobs of a skip. A random token lets the script
+// recognize a repeated call. send also passes the number of steps that f knows as started. For a retry, the
+// script answers CHANGED if that number is out of date, because Retry's check was then made on an old state.
 func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
 	reply, err := bulkstore.Of(f.record.store).RequestOnFlow(ctx, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text(), f.record.Started()}, numbers...)...)
 	switch state := reply.Str(2); reply.Status() {
@@ -244,7 +267,7 @@ func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Repl
 		}
 		err = fmt.Errorf("%w: the flow is %s", store.ErrWrongState, state)
 	case "OK":
-		_ = f.Refresh(ctx) // the act is done, whatever this says
+		_ = f.Refresh(ctx) // the request is stored, so a failed refresh must not be reported as its failure
 	}
 	return reply, err
 }
@@ -260,7 +283,7 @@ type Totals struct {
 	Lag time.Duration
 }
 
-// Survey counts the flows in one round trip.
+// Survey counts the flows by state and measures the sweeper's lag, in one round trip.
 func Survey(ctx context.Context, s *store.Store) (Totals, error) {
 	pipe, counts := s.Redis.Pipeline(), map[State]*redis.IntCmd{}
 	for _, state := range States {

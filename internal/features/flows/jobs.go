@@ -14,6 +14,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file reads the jobs of a flow from its record: for users who list the jobs of a step, and for handlers
+// that read their inputs. The inputs of a job are the jobs of the steps that its step names in "inputs".
+//
+// Example: the step "publish" has the input "resize", which has 1,200 jobs with small results. The handler of
+// "publish" gets them in three pages of 500, 500 and 200. If a failover loses the start of "publish" between two
+// pages, the record may also have lost results of "resize". The read then fails, and the job is snoozed and runs
+// again later, so that a handler never takes a partial list for the whole.
+
 // Job is a job of a flow.
 type Job struct {
 	Step   string
@@ -30,7 +38,8 @@ type Job struct {
 	Skipped bool
 }
 
-// Jobs returns a page of the jobs of a step, from an index on. next is 0 on the last page.
+// Jobs returns a page of the jobs of a step, beginning at the index from. With onlyFailed, it returns only the
+// failed jobs that no user has skipped. next is the value of from for the next page, and 0 on the last page.
 func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int) (page []Job, next int, err error) {
 	r, at := f.record, f.record.Find(step)
 	if at < 0 {
@@ -50,16 +59,20 @@ func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int)
 	if len(jobs) < len(numbers) {
 		next = numbers[len(jobs)].Index()
 	}
-	return slices.DeleteFunc(r.describe(jobs), func(j Job) bool { return onlyFailed && (j.State != Failed || j.Skipped) }), next, err
+	return slices.DeleteFunc(r.describe(jobs), func(j Job) bool {
+		countsAsFailed := j.State == Failed && !j.Skipped
+		return onlyFailed && !countsAsFailed
+	}), next, err
 }
 
-// noStep is an ErrNoJob.
+// noStep is the error for a step name that the flow does not have. errors.Is reports it as store.ErrNoJob.
 type noStep string
 
 func (s noStep) Error() string { return fmt.Sprintf("no step %q", store.Shorten(string(s), 120)) }
 func (noStep) Unwrap() error   { return store.ErrNoJob }
 
-// span returns the numbers of a step's jobs from an index on: one more than a page, if there are so many.
+// span returns the numbers of a step's jobs, beginning at the index from. It returns at most a page and one
+// more, so that the caller can tell whether another page follows and where it begins.
 func (r *record) span(step, from int) (numbers []flowrules.Number) {
 	for i := from; i < r.Status.Steps[step].Jobs && len(numbers) <= flowrules.PageJobs; i++ {
 		numbers = append(numbers, flowrules.NumberOf(step, i))
@@ -67,7 +80,8 @@ func (r *record) span(step, from int) (numbers []flowrules.Number) {
 	return numbers
 }
 
-// failures is span for the failed jobs.
+// failures is like span, but returns only the jobs that have failed since the flow's latest retry. It reads them
+// from the key "failures".
 func (r *record) failures(ctx context.Context, step, from int) (numbers []flowrules.Number, err error) {
 	members, err := r.store.Redis.ZRangeByScore(ctx, r.store.Keys.Flow(r.UID, "failures"), &redis.ZRangeBy{
 		Min: flowrules.NumberOf(step, from).String(), Max: "(" + flowrules.NumberOf(step+1, 0).String(), Count: flowrules.PageJobs + 1,
@@ -78,20 +92,24 @@ func (r *record) failures(ctx context.Context, step, from int) (numbers []flowru
 	return numbers, store.WrapError("read flow "+r.ID, err)
 }
 
+// describe converts jobs from the form in which the record stores them to the form that users see. The two
+// differ for skipped jobs: the record counts a job that a user has skipped as completed, so that its step can
+// complete, but users see it as failed.
 func (r *record) describe(jobs []flowrules.Job) []Job {
 	out, steps := make([]Job, len(jobs)), r.States()
 	for i := range jobs {
 		j := &jobs[i]
 		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
-		if r.Status.Steps[j.Number.Step()].Rerun != nil { // its old result does not count
+		switch {
+		case r.Status.Steps[j.Number.Step()].Rerun != nil: // the step will run again, so old results do not count
 			out[i].State = Open
-		} else if steps[j.Number.Step()] == Skipped && !j.Completed {
+		case steps[j.Number.Step()] == Skipped && !j.Completed: // the whole step does not run
 			out[i].Skipped = true
-		} else if j.Completed && j.Skipped() {
+		case j.Completed && j.Skipped(): // a user has given up this job
 			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
-		} else if out[i].State == Failed {
+		case out[i].State == Failed:
 			out[i].Error, out[i].Held = j.Why(), j.WasHeld()
-		} else if j.Completed && j.Data != "" {
+		case j.Completed && j.Data != "":
 			out[i].Result = []byte(j.Data)
 		}
 	}
@@ -102,12 +120,15 @@ func (r *record) describe(jobs []flowrules.Job) []Job {
 // writes of the flow. If a handler returns such an error from Inputs, its job is snoozed.
 var ErrInputsLater = errors.New("the inputs cannot be read now")
 
-// inputsPause is how long such a job is snoozed.
+// inputsPause is how long a job is snoozed if its inputs cannot be read now.
 const inputsPause = 2 * time.Second
 
-// inputCursor is a place in the inputs of a job.
+// inputCursor is a position in the inputs of a job. As text it is "<started>-<input>-<index>".
 type inputCursor struct {
-	started      int64 // of the reader's step; after a failover it is another, and so may the inputs be
+	// started is the time at which the reading job's own step started. If a failover loses that start, the step
+	// starts again at another time, and its inputs may differ from the pages that were read before.
+	started int64
+	// input is a position in the list of input steps, and index is the index of a job in that step.
 	input, index int
 }
 
@@ -128,15 +149,23 @@ func Inputs(ctx context.Context, a store.Attempt, step, cursor string) (page []J
 	return nil, "", fmt.Errorf("%w: %v; %w", ErrInputsLater, err, store.Snooze(inputsPause))
 }
 
+// errLostWrites means that a job is running although the record does not have the start of its step, or has
+// another start than when the job began to read. The inputs may then be incomplete.
 var errLostWrites = errors.New("the flow does not have this step as started")
 
+// readInputs reads one page for Inputs, which decides whether an error is temporary or permanent. A page can
+// span several input steps. readInputs returns errLostWrites unless the record shows the job's own step as
+// started, at the same time as on the earlier pages, because only that start proves that all input steps have
+// ended.
 func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
 	s, uid := store.SourceOf(a)
 	if s == nil {
 		return nil, "", badInput("this job belongs to no flow")
 	}
 	var at inputCursor
-	if _, err := fmt.Sscanf(cursor, "%d-%d-%d", &at.started, &at.input, &at.index); cursor != "" && (err != nil || at.input < 0 || at.index < 0) {
+	_, err = fmt.Sscanf(cursor, "%d-%d-%d", &at.started, &at.input, &at.index)
+	isMalformed := err != nil || at.input < 0 || at.index < 0
+	if cursor != "" && isMalformed {
 		return nil, "", badInput("cursor %q: must be that of the page before", store.Shorten(cursor, 60))
 	}
 	r, err := readRecord(ctx, s, uid)
@@ -154,12 +183,14 @@ func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page
 		}
 		inputs = []int{r.Find(step)}
 	}
-	if started == 0 || cursor != "" && at.started != started {
+	hasStartedAgain := cursor != "" && at.started != started
+	if started == 0 || hasStartedAgain {
 		return nil, "", errLostWrites
 	}
 	var numbers []flowrules.Number
-	for i := at.input; i < len(inputs) && len(numbers) <= flowrules.PageJobs; i, at.index = i+1, 0 {
+	for i := at.input; i < len(inputs) && len(numbers) <= flowrules.PageJobs; i++ {
 		numbers = append(numbers, r.span(inputs[i], at.index)...)
+		at.index = 0 // each further input step is read from its first job
 	}
 	jobs, err := r.readStarted(ctx, own, numbers[:min(len(numbers), flowrules.PageJobs)])
 	if len(jobs) < len(numbers) {
@@ -169,20 +200,26 @@ func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page
 	return r.describe(jobs), next, err
 }
 
-// readStarted is readJobs, and checks that a step is still started as it was.
+// readStarted reads jobs like readJobs, for a handler of the given step. A running flow's record changes all the
+// time, so a new revision alone is no reason to fail. In that case readStarted reads the record again, and
+// returns errLostWrites only if the step's start time has changed or none of the jobs was found.
 func (r *record) readStarted(ctx context.Context, step int, numbers []flowrules.Number) ([]flowrules.Job, error) {
 	jobs, current, err := r.readJobs(ctx, numbers)
 	if err != nil || current {
 		return jobs, err
 	}
 	again, err := readRecord(ctx, r.store, r.UID)
-	if err == nil && (len(jobs) == 0 || again.Status.Steps[step].StartedAt != r.Status.Steps[step].StartedAt) {
-		err = errLostWrites
+	if err != nil {
+		return jobs, err
 	}
-	return jobs, err
+	if len(jobs) == 0 || again.Status.Steps[step].StartedAt != r.Status.Steps[step].StartedAt {
+		return jobs, errLostWrites
+	}
+	return jobs, nil
 }
 
-// AllInputs yields all pages of Inputs. An error is the last value.
+// AllInputs returns an iterator over all inputs of a running job, which reads them page by page with Inputs. If
+// a read fails, its error is the iterator's last value.
 func AllInputs(ctx context.Context, a store.Attempt, step string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		for cursor := ""; ; {
@@ -196,9 +233,10 @@ func AllInputs(ctx context.Context, a store.Attempt, step string) iter.Seq2[Job,
 					return
 				}
 			}
-			if cursor = next; next == "" {
+			if next == "" {
 				return
 			}
+			cursor = next
 		}
 	}
 }

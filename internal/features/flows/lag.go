@@ -11,26 +11,37 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file measures for how long the sweeper has been unable to advance a flow because its calls to queues
+// fail. Survey reports that time as the lag of flows. The file also contains tidy, the loop for periodic work.
+//
+// Example: a queue rejects every enqueue of a flow for 2 minutes. Each pass (pass.go) saves the record and plans
+// the next pass before it tries the enqueue, so no pass is overdue, and the flow would seem healthy. The Runner
+// therefore remembers the first and the last failure, and stores the 2 minutes between them in Redis.
+
 const (
-	// tidyEvery is how often the sweeper deletes copies of results and stores the lag.
+	// tidyEvery is the pause between two rounds of tidy.
 	tidyEvery = 5 * time.Second
-	// forgetSetback is longer than a scan of the largest flow, which repeats a failed call.
+	// forgetSetback is how long a flow's failures are remembered after the last one. It is longer than a scan of
+	// the largest flow takes. The scan repeats a failed call, so a lasting fault fails again within this time.
 	forgetSetback = 5 * time.Minute
 )
 
-// setbacks has the running flows whose calls to queues fail. Their passes are on time, since a
-// save comes before the calls. So the key due does not show that they lag.
+// setbacks tracks the running flows whose calls to queues fail. The key "due" does not show that these flows
+// lag, because a pass saves the time of the next pass before it changes the queues.
 type setbacks struct {
 	mu    sync.Mutex
 	byUID map[string]setback
 }
 
+// setback describes the failed calls of one flow.
 type setback struct {
-	first, last time.Time // failures
-	inThisScan  bool
+	first, last time.Time // the times of the first and the latest failure
+	inThisScan  bool      // a call has failed since the end of the flow's last scan
 }
 
-// note records how a pass has ended. A flow has recovered after a whole scan without a failure.
+// note records whether a call of a pass has failed. It forgets a flow that has ended, or that has recovered. A
+// flow has recovered only after a whole scan without a failure, because a single pass may succeed merely by not
+// calling the faulty queue.
 func (s *setbacks) note(p *pass, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,10 +50,13 @@ func (s *setbacks) note(p *pass, now time.Time) {
 		if !known {
 			b.first = now
 		}
-		b.last, b.inThisScan, known = now, true, true
+		b.last = now
+		b.inThisScan = true
+		known = true
 	}
-	if p.scans && !p.scanGoesOn {
-		known, b.inThisScan = b.inThisScan, false
+	if p.scans && !p.scanGoesOn { // this pass has ended a scan
+		known = b.inThisScan
+		b.inThisScan = false
 	}
 	if known && p.State == Running {
 		s.byUID[p.UID] = b
@@ -51,7 +65,8 @@ func (s *setbacks) note(p *pass, now time.Time) {
 	}
 }
 
-// longest returns the longest time for which the calls of a flow have failed.
+// longest returns the longest time between the first and the latest failure of any flow. It first forgets the
+// flows that have had no failure for forgetSetback.
 func (s *setbacks) longest(now time.Time) (lag time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +77,8 @@ func (s *setbacks) longest(now time.Time) (lag time.Duration) {
 	return lag
 }
 
-// storeLag tells Survey how long calls have failed. The key expires soon after that has ended.
+// storeLag writes the result of longest to Redis, so that Survey can report it from any process. It writes
+// nothing while there is no lag, and the key then expires within 10 s. The write also works on a full Redis.
 func (r *Runner) storeLag(ctx context.Context) error {
 	lag := r.setbacks.longest(time.Now())
 	if lag == 0 {
@@ -73,7 +89,9 @@ func (r *Runner) storeLag(ctx context.Context) error {
 	}))
 }
 
-// tidy does the work that belongs to no pass, until ctx ends.
+// tidy does the work that belongs to no single pass, every 5 s until ctx ends. It stores the lag, deletes the
+// queues' copies of recorded results, checks a page of the sleeping flows, and cleans the list of outdated
+// flows.
 func (r *Runner) tidy(ctx context.Context) {
 	sleepers := watch{Runner: r}
 	for sleep(ctx, tidyEvery, nil) {

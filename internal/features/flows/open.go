@@ -13,8 +13,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// stepTimes returns when a step has started, and when it has ended. Each is zero if it has not, and
-// the second one also if a sweeper of an older release has recorded the end.
+// This file contains the reads with which "kelpie top" and other reports find out what running flows are waiting
+// for. None of them changes a flow.
+//
+// Example: a flow has made no progress for an hour. OldestRunning finds the flow, and AdvancedAt tells since
+// when it has stood still. FirstOpen returns the ids of its first unfinished jobs, so that the caller can ask
+// their queues why they do not run.
+
+// stepTimes returns when a step started and when it ended. Each time is zero if that has not happened. The
+// record stores no end time, so stepTimes uses the last change of one of the step's jobs, or the start for an
+// empty batch. finished is also zero if a sweeper of an older release recorded the end, because it did not store
+// that change.
 func stepTimes(p flowrules.Progress, state State) (started, finished time.Time) {
 	if p.StartedAt != 0 {
 		started = time.UnixMilli(p.StartedAt).UTC()
@@ -73,8 +82,9 @@ func RunningOf(ctx context.Context, c *queue.Client, ids []string) ([]*Flow, err
 	return readRunning(ctx, c, store.Reply(uids).Strings(), err)
 }
 
-// readRunning reads the running ones of some flows, unless the read of their uids has failed. It
-// leaves out a damaged flow, which the sweeper reports.
+// readRunning reads the flows with the given uids in one round trip, and returns those that are still running.
+// err is the error of the caller's read of the uids: if it is not nil, readRunning only wraps and returns it. A
+// damaged flow is left out, so that it does not hide the other flows. The sweeper reports such a flow.
 func readRunning(ctx context.Context, c *queue.Client, uids []string, err error) (all []*Flow, _ error) {
 	if err != nil {
 		return nil, store.WrapError("list flows", err)
@@ -102,8 +112,12 @@ type OpenJob struct {
 	ID   string
 }
 
-// FirstOpen returns the first open jobs of each running step of the given flows, in one round trip. most is
-// the limit for each step. It can miss open jobs that come after more than a page of failed jobs.
+// FirstOpen returns the first unfinished jobs of each running step of the given flows, in one round trip. most
+// is the limit for each step.
+//
+// The key "open" lists all jobs that have not completed, including failed jobs. So FirstOpen reads as many more
+// jobs as the step has failures, up to a page, and drops those that the key "failures" lists. It can therefore
+// miss unfinished jobs that come after more than a page of failed jobs.
 func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs []OpenJob, err error) {
 	type read struct {
 		OpenJob
@@ -122,7 +136,8 @@ func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs
 				ByScore: true, Count: int64(most + min(step.Failed, flowrules.PageJobs)),
 			}
 			r := read{OpenJob{Flow: f, Step: i}, pipe.ZRangeArgsWithScores(ctx, span), &redis.StringSliceCmd{}}
-			if span.Key = s.Keys.Flow(f.record.UID, "failures"); step.Failed > 0 {
+			if step.Failed > 0 {
+				span.Key = s.Keys.Flow(f.record.UID, "failures")
 				r.failed = pipe.ZRangeArgs(ctx, span)
 			}
 			reads = append(reads, r)
@@ -135,7 +150,7 @@ func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs
 		open := slices.DeleteFunc(r.open.Val(), func(z redis.Z) bool { return slices.Contains(r.failed.Val(), flowrules.Number(z.Score).String()) })
 		for _, z := range open[:min(len(open), most)] {
 			j := flowrules.Job{Number: flowrules.Number(z.Score)}
-			if member := z.Member.(string); member != j.Number.String() {
+			if member := z.Member.(string); member != j.Number.String() { // the job's id ends in a hash
 				j.Hash = member
 			}
 			jobs = append(jobs, OpenJob{r.Flow, r.Step, r.Flow.record.jobID(&j)})

@@ -13,67 +13,100 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// pass is one unit of the sweeper's work on a flow. The package comment lists its parts.
+// This file contains the pass: one unit of the sweeper's work on one flow. The flow's record says which jobs
+// should be in the queues, but workers end jobs without touching that record. A pass asks the queues what has
+// become of some jobs (a "look"), writes the answers to the record (a "save"), and only then enqueues jobs.
+//
+// Example: the step "publish" waits for the step "resize", which has one job. That job completes, and its queue
+// announces the end. The sweeper gives the job's id to a pass as a "hint". The pass looks at the job, counts it
+// as completed, starts "publish", saves the record, and enqueues the job of "publish". If the hint or the
+// enqueue is lost, the "scan" makes up for it: that is a periodic check of all unfinished jobs, a page of 500 in
+// each pass.
+//
+// All progress is stored in the record, so the sweeper may crash at any point. The package comment explains why
+// two sweepers may also work on one flow at once.
+
+// pass contains the state of one pass. The embedded record is the pass's own copy of the flow: the pass changes
+// it in memory, and no change counts until save has succeeded.
 type pass struct {
 	*record
 	runner *Runner
 	sender *sender
-	now    int64 // by the clock of the flows
-	due    bool  // the flow has asked for this pass
-	full   bool  // the Redis of one of its queues is out of memory
-	stops  bool  // a look has found a group that a dead job of the flow stops
+	now    int64 // in ms, by the clock of the Redis that stores the flows
+	due    bool  // the time that was planned for the flow's next pass has come
+	full   bool  // the Redis of one of the flow's queues is out of memory: see full.go
 
-	replans bool // the planned time of the scan does not count: see rescan.go
+	sawBlockedGroup bool // a look has found a strict group that a dead job of the flow blocks
+	replans         bool // the pass must start a scan now, whatever time was planned: see rescan.go
 
 	hinted     map[flowrules.Number]string        // the jobs whose end was announced, with their ids
-	early      map[flowrules.Number]flowrules.Job // the jobs that came with the record
-	unsent     []flowrules.Number
-	scanned    []flowrules.Number
-	scans      bool             // the pass takes a page of the scan
-	scanTo     flowrules.Number // where the next page begins; 0 if this is the last one
-	scanGoesOn bool             // a page is left after this pass
+	early      map[flowrules.Number]flowrules.Job // the jobs that were read in the same round trip as the record
+	unsent     []flowrules.Number                 // the jobs that this pass is the first to handle
+	scanned    []flowrules.Number                 // the unfinished jobs on this pass's page of the scan
+	scans      bool                               // this pass checks a page of the scan
+	scanTo     flowrules.Number                   // where the next page begins; 0 if this page is the last
+	scanGoesOn bool                               // another page of the scan is left after this pass
 
-	rerunWaits     bool  // for an old job that is still active, or for its queue
-	holds          bool  // an undo step has jobs in its queue, so no failed job may run again
-	withdrawsUntil int64 // by the clock of a queue: later jobs of a deferred step stay there
+	// rerunWaits is true if the pass could not take any old job of an outdated or deferred step out of its
+	// queue, because a job is still active or the queue could not be asked.
+	rerunWaits bool
+	// withdrawing is true while jobs of an undo step must still leave their queue. No failed job may run again
+	// until they have left, because the work and its undo would then run at the same time.
+	withdrawing bool
+	// withdrawsUntil is a time by the clock of a deferred step's queue. A look leaves alone the jobs of that step
+	// that were enqueued later: see withdrawPage.
+	withdrawsUntil int64
 
-	decided  map[flowrules.Number]bool // false: its queue could not be asked
-	ages     map[string]int64          // by queue: its time before the save
-	copies   map[string][]string       // by queue: the jobs with large results that this pass records
-	existing []string                  // the ids that an enqueue has found taken
+	// decided contains the jobs that the pass has handled. The value is false if the job's queue could not be
+	// asked. A job is absent if the pass has reached a size limit before that job.
+	decided map[flowrules.Number]bool
+	// ages stores, by queue, the time of that queue's clock from before the save. The calls that change the
+	// queue after the save carry this time, so that Redis can reject a call that arrives over 5 minutes late.
+	ages     map[string]int64
+	copies   map[string][]string // by queue: the ids of the jobs whose large results this pass records
+	existing []string            // the ids of the jobs that an enqueue has found in their queue already
 	flowrules.Decisions
-	failure error // of a queue
+	failure error // the error of a failed call to a queue
 }
 
 // Outcome describes the work that remains after a pass.
 type Outcome struct {
 	Again bool     // the flow needs another pass at once
 	Hints []string // ids of jobs that may have ended, for a later pass to check
-	Large bool     // more than a page of its jobs is enqueued and has not ended
+	Large bool     // more than a page of the flow's jobs is enqueued and has not ended
 
 	// Pause is the time from the start of this pass to the next planned pass, and at most retryEvery. It is 0
 	// if this pass has planned none.
 	Pause time.Duration
 }
 
-// run makes one pass. hints are ids of jobs that may have ended. If a queue fails, the pass goes on
-// without it and reports the error to the runner.
+// run makes one pass over the flow with the given uid. hints are the ids of jobs that may have ended.
+//
+// If a call to a queue fails, the pass goes on without that queue and reports the error to the runner, so that
+// the steps in other queues still advance. If a client or another sweeper changes the record during the pass,
+// run enqueues nothing, and returns the hints with a request for another pass.
 func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, error) {
 	if err := p.read(ctx, uid, hints); err != nil {
 		return Outcome{Hints: hints}, err
 	}
 	p.replan()
-	hidden := p.State == flowrules.Removed && p.Closing && !p.Closed // it ends its jobs like a cancelled flow
+
+	// A user has removed a failed flow, whose dead jobs and the jobs behind them are still in the queues. The
+	// pass treats the flow as a running flow that is being cancelled, and hides it again before the save.
+	hidden := p.State == flowrules.Removed && p.Closing && !p.Closed
 	if hidden {
 		p.State = Running
 	}
-	if !p.exists() || p.State != Running && p.now >= p.ExpiresAt() {
+	retentionIsOver := p.State != Running && p.now >= p.ExpiresAt()
+	if !p.exists() || retentionIsOver {
 		return p.delete(ctx)
 	}
+
+	// Choose the jobs of this pass, and read them from the record.
 	var jobs []flowrules.Job
 	if !p.IsFinal() {
 		p.full = !p.Cancelling && p.isFull(ctx)
-		p.holds = !p.Cancelling && p.IsWithdrawing()
+		p.withdrawing = !p.Cancelling && p.IsWithdrawing()
 		numbers, err := p.choose(ctx)
 		current := false
 		if err == nil {
@@ -86,6 +119,8 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if len(jobs) == 0 && !p.due {
 		return Outcome{}, nil
 	}
+
+	// Ask the queues, and decide what changes.
 	withdrawn, err := p.prepare(ctx)
 	if err != nil {
 		return Outcome{Hints: hints}, err
@@ -100,10 +135,15 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	p.planSleep(ctx, jobs)
 	next := p.rerunPass(p.nextPass())
 	if hidden {
-		if p.Closed, p.State = p.State != Running, flowrules.Removed; p.Closed {
+		p.Closed = p.State != Running
+		p.State = flowrules.Removed
+		if p.Closed { // the jobs stay for 10 more minutes, so that a late enqueue finds their ids taken
 			next = p.now + flowrules.MinRetention.Milliseconds()
 		}
 	}
+
+	// Save even if nothing has changed: only a successful save proves that the decisions rest on the current
+	// record. Then carry out the decisions in the queues.
 	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
 		return Outcome{Again: err == nil, Hints: hints}, err
 	}
@@ -115,19 +155,29 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	return p.outcome(next), nil
 }
 
-// prepare does a page of the work before steps can start again. It returns the jobs that it has looked at.
+// prepare does a page of the work that a retry requires before steps can start again. It takes the jobs of
+// deferred undo steps out of their queues (undo.go). If it finds no such jobs, it resets the jobs of an outdated
+// step (rerun.go). It returns the jobs of deferred steps that it has read, so that the pass can keep the
+// payloads of any that have completed meanwhile.
+//
+// The scan is paused while an undo step is being withdrawn. prepare keeps the scan due, so that the failed jobs
+// run again as soon as the withdrawal is over. If the withdrawal has made no progress, it plans the scan a
+// second later instead, because a due scan would cause one pass after another.
 func (p *pass) prepare(ctx context.Context) (jobs []flowrules.Job, err error) {
 	if jobs, err = p.withdrawDeferred(ctx); err == nil && len(jobs) == 0 {
 		err = p.prepareRerun(ctx)
 	}
-	if p.holds && p.rerunWaits {
+	if p.withdrawing && p.rerunWaits {
 		p.Scan.At = p.now + retryEvery.Milliseconds()
-	} else if p.holds {
+	} else if p.withdrawing {
 		p.Scan.At = p.now
 	}
 	return jobs, err
 }
 
+// outcome tells the dispatcher what is left after a pass that was saved. next is the time of the next planned
+// pass. Two kinds of jobs become hints for a later pass: the hinted jobs that this pass did not reach, and the
+// jobs that an enqueue found in their queue already, because those may have ended long ago.
 func (p *pass) outcome(next int64) Outcome {
 	out := Outcome{Again: next <= p.now, Hints: p.existing, Large: p.Taken() > flowrules.PageJobs, Pause: p.pauseUntil(next)}
 	for n, id := range p.hinted {
@@ -138,16 +188,23 @@ func (p *pass) outcome(next int64) Outcome {
 	return out
 }
 
+// pauseUntil returns the time from the start of this pass until next, limited to between 0 and retryEvery.
 func (p *pass) pauseUntil(next int64) time.Duration {
 	return time.Duration(min(max(next-p.now, 0), retryEvery.Milliseconds())) * time.Millisecond
 }
 
-// choose returns the jobs of this pass.
+// choose returns the numbers of the jobs that this pass handles, in this order: a page of the jobs that no pass
+// has taken yet, a page of the scan, and the hinted jobs. It also sets p.unsent, p.scans and p.scanned.
+//
+// A scan that is due waits while there is a full page of new jobs. It also waits while an undo step is being
+// withdrawn, because the scan is what runs the failed jobs again after a retry.
 func (p *pass) choose(ctx context.Context) (numbers []flowrules.Number, err error) {
-	if p.unsent = p.Unsent(); p.full {
+	p.unsent = p.Unsent()
+	if p.full {
 		p.unsent = p.unsent[:min(len(p.unsent), p.RoomForNew())]
 	}
-	if p.scans = p.now >= p.Scan.At && len(p.unsent) < flowrules.PageJobs && !p.holds; p.scans {
+	p.scans = p.now >= p.Scan.At && len(p.unsent) < flowrules.PageJobs && !p.withdrawing
+	if p.scans {
 		if err := p.scan(ctx); err != nil {
 			return nil, err
 		}
@@ -160,7 +217,7 @@ func (p *pass) choose(ctx context.Context) (numbers []flowrules.Number, err erro
 	first := len(numbers)
 	for n := range p.hinted {
 		if n.Step() >= len(p.Status.Steps) || n.Index() >= p.Status.Steps[n.Step()].Sent {
-			delete(p.hinted, n) // a later pass takes it as unsent
+			delete(p.hinted, n) // the record does not count this job as sent, so it is handled as an unsent job
 		} else if !taken[n] {
 			numbers = append(numbers, n)
 		}
@@ -169,7 +226,9 @@ func (p *pass) choose(ctx context.Context) (numbers []flowrules.Number, err erro
 	return numbers, nil
 }
 
-// scan finds the open jobs of the next page.
+// scan reads the next page of the scan into p.scanned, and sets p.scanTo to the start of the page after it. The
+// page contains up to PageJobs jobs that an earlier pass has taken and that have not completed, including failed
+// jobs. scan asks Redis for one job more than a page, to learn whether another page follows and where it begins.
 func (p *pass) scan(ctx context.Context) error {
 	spans, last := p.ToScan()
 	pipe, pages := p.store.Redis.Pipeline(), make([]*redis.ZSliceCmd, len(spans))
@@ -192,15 +251,23 @@ func (p *pass) scan(ctx context.Context) error {
 	return nil
 }
 
-// decide asks the queues and applies the rules. It stops when the writes are large enough for one save.
+// decide asks the queues what has become of the given jobs, and lets package flowrules turn each answer into
+// decisions: writes to the record, and jobs to enqueue, cancel or remove. It notes each handled job in
+// p.decided.
+//
+// decide stops early once it has collected about 1 MiB of results and added payloads, or as many writes as
+// hasFullSave allows, so that one save stays small. Later passes handle the remaining jobs.
 func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
 	p.decided = make(map[flowrules.Number]bool, len(jobs))
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j flowrules.Job) bool {
-		isLeft := j.Completed || p.holds && p.isRetried(&j) && !j.IsDeferred() // the required scan comes back to it
-		if isLeft {
+		// A look would make a retried job run again, which must wait until the undo step has left its queue.
+		// The scan that each retry requires comes back to the job. A recorded completion never changes.
+		waitsForUndo := p.withdrawing && p.isRetried(&j) && !j.IsDeferred()
+		needsNoLook := j.Completed || waitsForUndo
+		if needsNoLook {
 			p.decided[j.Number] = true
 		}
-		return isLeft
+		return needsNoLook
 	})
 	queues, split := p.byQueue(jobs)
 	bytes := 0
@@ -214,43 +281,60 @@ func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
 			return err
 		})
 		for i, j := range split[name] {
-			if asked && (i >= len(found) || p.hasFullSave()) {
+			if !asked {
+				p.decided[j.Number] = false
+				continue
+			}
+			if i >= len(found) || p.hasFullSave() { // a look answers only for the first jobs if they are large
 				break
 			}
-			if p.decided[j.Number] = asked; asked {
-				before, step := p.Bytes, &p.Status.Steps[j.Number.Step()]
-				completed := step.Completed
-				if p.Decide(j, found[i], &p.Decisions); step.Completed > completed {
-					p.noteCopy(name, &j, found[i])
-				}
-				bytes += len(found[i].Result) + p.Bytes - before
+			p.decided[j.Number] = true
+			step := &p.Status.Steps[j.Number.Step()]
+			bytesBefore, completedBefore := p.Bytes, step.Completed
+			p.Decide(j, found[i], &p.Decisions)
+			if step.Completed > completedBefore {
+				p.noteCopy(name, &j, found[i])
 			}
+			bytes += len(found[i].Result) + p.Bytes - bytesBefore // p.Bytes grows by the payloads of added jobs
 		}
 	}
 }
 
+// hasFullSave reports whether the pass has collected enough writes for one save. The last job can take the save
+// past this limit, because a completion and all the jobs that it added must go into the same save.
 func (p *pass) hasFullSave() bool { return len(p.Writes) >= store.MaxAdded }
 
-// onQueue makes a call to a queue, unless that is away. It reports whether the call has succeeded.
+// onQueue makes a call to a queue through Runner.onQueue, and reports whether the call has succeeded. It keeps
+// the first error in p.failure instead of returning it, so that the pass can go on with its other queues.
 func (p *pass) onQueue(ctx context.Context, name string, call func(context.Context) error) bool {
 	err := p.runner.onQueue(ctx, name, call)
 	p.failure = cmp.Or(p.failure, err)
 	return err == nil
 }
 
-// advance moves the cursors behind the handled jobs, plans the next scan and starts steps.
+// advance updates the flow's status in memory after decide. It records how far the pass has got with the unsent
+// jobs and with the scan, drops the enqueues that must wait, plans the next scan, and starts the steps that are
+// ready. A completed or cancelled flow cannot change any more, so advance leaves it alone.
 func (p *pass) advance(ctx context.Context) {
 	if p.IsFinal() {
 		return
 	}
+
+	// Sent is a cursor, so it can move only over consecutive jobs. A job whose queue could not be asked counts as
+	// sent too, and the scan then finds it missing.
 	for _, n := range p.unsent {
 		if _, handled := p.decided[n]; handled && p.Status.Steps[n.Step()].Sent == n.Index() {
 			p.Status.Steps[n.Step()].Sent++
 		}
 	}
+
+	// The calls to the queues come after the save, and may fail. Only a scan can find what they left undone.
 	if len(p.Enqueue)+len(p.Cancel)+len(p.Remove) > 0 || p.failure != nil {
 		p.ScanSoon(p.now)
 	}
+
+	// The next page of the scan begins at the first job that decide did not reach. If a queue could not be
+	// asked, the scan goes on past its jobs, but does not count as complete.
 	p.scanGoesOn = p.scanTo != 0
 	for _, n := range slices.Backward(p.scanned) {
 		if asked, handled := p.decided[n]; !handled {
@@ -259,15 +343,24 @@ func (p *pass) advance(ctx context.Context) {
 			p.Scan.Missed = true
 		}
 	}
+
+	// Drop the enqueues for which a full Redis has no room, or that would overtake a missing job of an ordered step.
 	p.admit()
 	p.Enqueue = p.InOrder(p.Enqueue, [][]flowrules.Number{p.scanned, p.unsent}, func(n flowrules.Number) bool { return p.isStored(ctx, n) })
-	if p.stops {
-		p.SawStop(len(p.Writes)+len(p.unsent)+len(p.hinted) > 0 || p.Scan.Required && !p.Cancelling)
+
+	// A change in a blocked group can affect jobs that this pass has not looked at, so another scan must follow.
+	// A user's request counts as a change, because the scan for that request may revive or remove the dead job.
+	if p.sawBlockedGroup {
+		jobsChanged := len(p.Writes)+len(p.unsent)+len(p.hinted) > 0
+		scansForRequest := p.Scan.Required && !p.Cancelling
+		p.SawStop(jobsChanged || scansForRequest)
 	}
-	missed := p.Scan.Missed
+
+	missed := p.Scan.Missed // EndScan clears the field
 	if p.scans {
 		delay := p.runner.pace(len(p.scanned) - len(p.Writes) - len(p.Enqueue) - len(p.Cancel))
-		if p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay; !p.scanGoesOn {
+		p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay
+		if !p.scanGoesOn {
 			p.EndScan(p.now)
 		}
 	}
@@ -278,7 +371,8 @@ func (p *pass) advance(ctx context.Context) {
 	p.Advance(p.now)
 }
 
-// send changes the queues. If a call fails, the next scan finds what is left.
+// send carries out the saved decisions: it enqueues, cancels and removes jobs in their queues. A failed call is
+// not repeated here, because advance has planned a scan, which finds the same jobs again.
 func (p *pass) send(ctx context.Context) {
 	if !p.cancelLastFirst(ctx) {
 		return
@@ -294,7 +388,9 @@ func (p *pass) send(ctx context.Context) {
 	}
 }
 
-// enqueue stores jobs. Once Redis has refused some for lack of memory, later passes force a few in.
+// enqueue stores jobs in a queue. If Redis rejects them for lack of memory, enqueue tells the runner. Later
+// passes then bypass the memory limit for the few jobs that admit lets through, so that the flow can still end
+// (full.go).
 func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, jobs []flowrules.Job) error {
 	script := store.EnqueueScript
 	if p.full {
@@ -308,8 +404,14 @@ func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, 
 	return err
 }
 
-// delete hides a flow whose retention is over. Later passes remove a page of its jobs each, and then
-// the record. Sent counts the jobs that are left.
+// delete does one part of the deletion of a flow: a flow whose retention is over, that a user has removed, or
+// whose upload was never completed. A flow may have a million jobs, so the deletion takes several passes. The
+// first pass hides the flow if it is still visible. Each later pass removes a page of jobs from the queues, and
+// the pass that leaves no job deletes the record. Meanwhile, Progress.Sent counts the jobs of each step that are
+// left.
+//
+// A pass that was caused only by a hint deletes nothing, because the jobs of a removed flow must stay in their
+// queues until the planned time, so that a late enqueue finds their ids taken.
 func (p *pass) delete(ctx context.Context) (Outcome, error) {
 	if !p.due {
 		return Outcome{}, nil
@@ -323,17 +425,22 @@ func (p *pass) delete(ctx context.Context) (Outcome, error) {
 		if err != nil {
 			return Outcome{}, err
 		}
-		if next += p.runner.pace(removed); !slices.ContainsFunc(p.Status.Steps, func(s flowrules.Progress) bool { return s.Sent > 0 }) {
+		next += p.runner.pace(removed)
+		if !slices.ContainsFunc(p.Status.Steps, func(s flowrules.Progress) bool { return s.Sent > 0 }) {
 			p.State = deleted
 		}
 	}
 	saved, err := p.save(ctx, nil, nil, next)
-	if err != nil || saved && p.State == deleted {
+	isDone := saved && p.State == deleted
+	if err != nil || isDone {
 		return Outcome{}, err
 	}
 	return Outcome{Again: !saved || next <= p.now, Pause: p.pauseUntil(next)}, nil
 }
 
+// removeJobs removes a page of a deleted flow's jobs from their queues, and returns the number of jobs on that
+// page. It takes the last jobs of each step first, so that it can record its progress by lowering Progress.Sent.
+// After an error the caller must not save the lowered counts.
 func (p *pass) removeJobs(ctx context.Context) (int, error) {
 	var numbers []flowrules.Number
 	for step, progress := range p.Status.Steps {
@@ -347,7 +454,8 @@ func (p *pass) removeJobs(ctx context.Context) (int, error) {
 		err = cmp.Or(err, p.runner.onQueue(ctx, name, func(ctx context.Context) error {
 			pipe := p.store.Redis.Pipeline()
 			size, now := pipe.HLen(ctx, p.store.Keys.Of(name, "jobs")), pipe.Time(ctx)
-			if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 { // a call would leave a key in a removed queue
+			// Skip a queue without jobs: it may have been removed, and the script would leave a key behind in it.
+			if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 {
 				return store.Wrap("remove", name, "", err)
 			}
 			return p.sender.forget(ctx, p.record, name, now.Val().UnixMilli(), split[name])

@@ -11,12 +11,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// maxEarlyHints is how many hinted jobs a pass reads together with the record. That read has no limit
-// of bytes, and a further call costs little if many jobs share it.
+// This file contains the first read of a pass (pass.go). Each round trip to Redis delays the next step of a
+// flow, so that read fetches not only the flow's record, but also the jobs that the pass will probably need.
+//
+// Example: a flow is a chain of steps with one job each, and the job of step 3 has ended. One pipeline reads the
+// record, the job of step 3, and the first job of step 4. The pass can then record the end and enqueue the next
+// job without reading either job separately. A wrong guess only means that jobsOf makes the usual call.
+
+// maxEarlyHints is the largest number of hinted jobs that a pass reads together with the record. It is small
+// because that read has no limit on its bytes, and because a separate call costs little if many jobs share it.
 const maxEarlyHints = 3
 
-// read reads the record, and finds the numbers of the hinted jobs. The same call reads the jobs that
-// the pass will probably need.
+// read begins a pass with one round trip. It reads the flow's record, Redis's time, and whether the flow is due.
+// It also turns the hints, which are job ids, into job numbers in p.hinted, and reads the likely jobs into
+// p.early.
+//
+// Most ids contain the job's number. The id of a job that was added by a handler, or renewed for a rerun,
+// contains a hash instead, which read looks up in the key "open". If the hash is not there, for example because
+// the job's completion is recorded already, the hint is dropped.
 func (p *pass) read(ctx context.Context, uid string, hints []string) (err error) {
 	s := p.sender.store
 	pipe, added := s.Redis.Pipeline(), map[string]*redis.FloatCmd{}
@@ -50,7 +62,9 @@ func (p *pass) read(ctx context.Context, uid string, hints []string) (err error)
 	return err
 }
 
-// likelyJobs returns a few hinted jobs, and the job that follows them in a chain.
+// likelyJobs guesses which jobs a pass will need: the hinted jobs, and the first job of the step after the last
+// of them, because that job starts next if the flow is a chain. It returns nil if there are no hints or too
+// many.
 func likelyJobs(hinted map[flowrules.Number]string) []flowrules.Number {
 	if len(hinted) == 0 || len(hinted) > maxEarlyHints {
 		return nil
@@ -63,9 +77,11 @@ func likelyJobs(hinted map[flowrules.Number]string) []flowrules.Number {
 type earlyRead struct {
 	numbers         []flowrules.Number
 	entries, errors *redis.SliceCmd
-	revision        *redis.StringCmd // after the jobs
+	revision        *redis.StringCmd // the record's revision, read again after the jobs
 }
 
+// askEarly adds the read of the given jobs to a pipeline that already reads their record. A pipeline is not
+// atomic, so askEarly also reads the revision once more at the end, for jobsAt to compare.
 func askEarly(ctx context.Context, s *store.Store, pipe redis.Pipeliner, uid string, numbers []flowrules.Number) earlyRead {
 	if len(numbers) == 0 {
 		return earlyRead{}
@@ -82,7 +98,9 @@ func askEarly(ctx context.Context, s *store.Store, pipe redis.Pipeliner, uid str
 	}
 }
 
-// jobsAt returns the jobs that exist, unless the record has changed between the commands.
+// jobsAt returns the jobs that were read early, without the guessed jobs that do not exist. revision is the
+// revision of the record that was read before them. If the record has changed in between, the jobs may not match
+// it, and jobsAt returns nil.
 func (e earlyRead) jobsAt(revision string) map[flowrules.Number]flowrules.Job {
 	if len(e.numbers) == 0 || e.revision.Val() != revision {
 		return nil
@@ -96,7 +114,7 @@ func (e earlyRead) jobsAt(revision string) map[flowrules.Number]flowrules.Job {
 	return jobs
 }
 
-// jobsOf is readJobs, and makes no call if all the jobs came with the record.
+// jobsOf returns the same as readJobs, but saves the call to Redis if all the jobs were read with the record.
 func (p *pass) jobsOf(ctx context.Context, numbers []flowrules.Number) (jobs []flowrules.Job, current bool, err error) {
 	for _, n := range numbers {
 		j, ok := p.early[n]

@@ -17,17 +17,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// record is a flow as one read has found it.
+// This file reads and writes what Redis stores about one flow: the record, with the flow's definition and
+// counts, and an entry for each job. The package comment lists the keys.
+//
+// The sweeper does not lock a flow while it works on it. Instead the record has a random revision, which each
+// change replaces. Example: a pass of the sweeper reads revision A. A user cancels the flow, which sets revision
+// B. The pass's save still names A, so Redis rejects it. The next pass reads the record again and sees the
+// cancel.
+
+// record is the record of a flow as one read has found it, together with the store that it came from.
 type record struct {
 	flowrules.Flow
 	store *store.Store
 }
 
-// askRecord adds the read of a record to a pipeline.
+// askRecord adds the read of a record to a pipeline, or makes the read at once if pipe is a plain client. Pass
+// the result to parseRecord.
 func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
 	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), flowrules.Fields...)
 }
 
+// parseRecord turns the reply of askRecord into a record. A flow that Redis does not have is no error here: the
+// record then has an empty revision. The record includes the clients' requests that no pass has saved yet.
 func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, error) {
 	if reply.Err() != nil {
 		return nil, store.WrapError("read flow", reply.Err())
@@ -39,14 +50,16 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 	return r, nil
 }
 
+// damaged returns the error for a flow whose keys contain data that cannot be parsed, or that do not match each
+// other.
 func (r *record) damaged() error {
 	return store.WrapError("read flow", fmt.Errorf("%w: the keys %s are damaged", store.ErrFormat, r.store.Keys.Of(store.FlowsName, r.UID+":*")))
 }
 
-// exists reports whether users can see the flow.
+// exists reports whether users can see the flow: it has started, and is neither removed nor deleted.
 func (r *record) exists() bool { return r.Revision != "" && r.State != flowrules.Removed }
 
-// readRecord returns a flow that exists.
+// readRecord reads the record of a flow. It returns ErrNoFlow unless users can see that flow.
 func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error) {
 	r, err := parseRecord(s, uid, askRecord(ctx, s, s.Redis, uid))
 	if err == nil && !r.exists() {
@@ -55,8 +68,12 @@ func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error
 	return r, err
 }
 
-// readJobs returns the first of some jobs, about 1 MiB of them. current says that the record has
-// not changed since it was read. Otherwise jobs may be missing.
+// readJobs reads the jobs with the given numbers, in that order. It stops after about 1 MiB, so it may return
+// only the first jobs.
+//
+// current reports whether the record in Redis still has the revision of r. If so, each requested job must exist,
+// and a missing entry means that the flow is damaged. If not, the flow may have been changed or deleted
+// meanwhile, and the list simply ends at the first missing entry.
 func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs []flowrules.Job, current bool, err error) {
 	if len(numbers) == 0 {
 		return nil, true, nil
@@ -83,7 +100,9 @@ func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs
 	return jobs, current, nil
 }
 
-// parseJob reads the values of a job in entries and errors. It returns false if there is no such job.
+// parseJob builds a job from its values in the keys "entries" and "errors". It returns false if there is no such
+// job. entry is "o" (not completed) or "c" (completed), the job's hash if it has one, a newline, and the payload
+// or result. failure is the round in which the job failed, a space and the error, or else "".
 func parseJob(n flowrules.Number, entry, failure string) (flowrules.Job, bool) {
 	head, data, _ := strings.Cut(entry, "\n")
 	if head == "" {
@@ -97,6 +116,7 @@ func parseJob(n flowrules.Number, entry, failure string) (flowrules.Job, bool) {
 	return j, true
 }
 
+// encodeEntry returns a job's value in the key "entries". parseJob describes the format.
 func encodeEntry(j *flowrules.Job) string {
 	if j.Completed {
 		return "c" + j.Hash + "\n" + j.Data
@@ -104,9 +124,11 @@ func encodeEntry(j *flowrules.Job) string {
 	return "o" + j.Hash + "\n" + j.Data
 }
 
+// jobID returns the id that a job has in its queue: flow:<uid>:<step>:<index or hash>.
 func (r *record) jobID(j *flowrules.Job) string { return store.FlowJobPrefix + r.UID + ":" + j.Name() }
 
-// terms returns the options of a step's jobs, without the mark of the flow.
+// terms returns the encoded options of a step's jobs, without the options that name their flow and step. If
+// another step takes this step as an input, terms adds the option that marks the jobs' results as inputs.
 func (r *record) terms(step int) string {
 	if slices.ContainsFunc(r.Plan.Steps, func(s flowrules.Step) bool { return slices.Contains(s.Inputs, step) }) {
 		return r.Plan.Steps[step].Terms + store.InputOption
@@ -117,8 +139,10 @@ func (r *record) terms(step int) string {
 // deleted is the state with which save deletes a flow.
 const deleted State = "deleted"
 
-// save writes the status and changes of jobs. copies has, by queue, the jobs whose results the queue
-// may delete. It returns false if the record has changed since it was read.
+// save writes the flow's state and status, the changes of jobs in writes, and the time of the next pass, all in
+// one script. copies lists, by queue, the jobs whose results the queue may delete soon (copies.go). save returns
+// false and writes nothing if the record has changed since it was read, because the decisions may then be wrong.
+// After an error it also returns false, but the write may have been applied.
 func (r *record) save(ctx context.Context, writes []flowrules.Write, copies map[string][]string, nextPass int64) (bool, error) {
 	status, _ := json.Marshal(r.Status) // cannot fail for numbers and strings
 	var items []byte
@@ -133,7 +157,7 @@ func (r *record) save(ctx context.Context, writes []flowrules.Write, copies map[
 		case flowrules.Fail, flowrules.Defer:
 			value = strconv.FormatInt(w.Round, 10) + " " + w.Error
 		}
-		member := w.Hash
+		member := w.Hash // the job's member in the key "open"
 		if member == "" {
 			member = number
 		}
@@ -147,7 +171,9 @@ func (r *record) save(ctx context.Context, writes []flowrules.Write, copies map[
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }
 
-// appendItem encodes a change for flowsave.lua.
+// appendItem appends one change to the argument of flowsave.lua that contains all changes. They share one
+// argument, because some Redis services limit the number of arguments. member and value can contain any bytes,
+// so their lengths come before them.
 func appendItem(items []byte, verb flowrules.Verb, number, member, value string) []byte {
 	return append(append(fmt.Appendf(items, "%s%s %d %d ", verb, number, len(member), len(value)), member...), value...)
 }

@@ -13,6 +13,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file runs outdated steps again. A step is outdated if a step before it has run again since its start.
+//
+// Example: 3 of 100 images fail, and the step "bill", with "when: ended", charges for 97. A user retries the 3
+// images, so "bill" is outdated. RetryOutdated asks for a "rerun", which takes back the start of "bill". Passes
+// (pass.go) then prepare the step in two parts. First they remove its old jobs from their queue, and "renew"
+// each one: it becomes unfinished again, with its original payload and a new id. Then they drop the jobs that
+// were added by a handler which runs again, because that handler will add them anew. After that, "bill" starts
+// like any other step. flowrules/outdated.go contains the rules.
+
 // Outdated selects, in List, the completed flows that have an outdated step.
 const Outdated = flowrules.Outdated
 
@@ -34,6 +43,7 @@ func (f *Flow) StepsAfterFailure() []string { return f.namesOf(f.record.AfterFai
 // jobs of the flow have just been retried.
 func (f *Flow) StepsAfterRevival() []string { return f.namesOf(f.record.AfterRevival()) }
 
+// namesOf returns the names of the steps whose element in steps is true.
 func (f *Flow) namesOf(steps []bool) (names []string) {
 	for i, fits := range steps {
 		if fits {
@@ -46,15 +56,18 @@ func (f *Flow) namesOf(steps []bool) (names []string) {
 // RetryOutdated is like Retry, but also runs the outdated steps again, including those that this retry makes
 // outdated. Unlike Retry, it also works on a completed flow.
 func (f *Flow) RetryOutdated(ctx context.Context) error {
-	if f.record.Cancelling || len(f.StepsAfterFailure()) == 0 && f.State == Completed {
-		return f.Retry(ctx) // which says why not
+	hasNothingToRedo := f.State == Completed && len(f.StepsAfterFailure()) == 0
+	if f.record.Cancelling || hasNothingToRedo {
+		return f.Retry(ctx) // Retry rejects such a flow, with an error that names its state
 	}
 	var err error
 	why := f.record.CheckRerun()
 	if why == "" {
+		// send reads the flow again, and a new mark shows that this read includes the request. If a step is still
+		// outdated then, the flow has changed since the first check, and the rerun was not accepted.
 		mark := f.record.Mark
 		if _, err = f.send(ctx, "rerun"); err == nil && f.record.Mark != mark && f.record.HasOutdated() {
-			why = f.record.CheckRerun() // the flow has changed since the first check
+			why = f.record.CheckRerun()
 		}
 	}
 	if why != "" {
@@ -63,7 +76,10 @@ func (f *Flow) RetryOutdated(ctx context.Context) error {
 	return store.WrapError("retry flow "+f.ID, err)
 }
 
-// prepareRerun does a page of the work before an outdated step can start again.
+// prepareRerun does a page of the work that is needed before a step can run again, if any step waits for that.
+// While the step has jobs of its old run, prepareRerun renews a page of them. After that, it checks a page of
+// the step's jobs, and drops those that were added by a step which runs again. When both parts are done, the
+// step may start.
 func (p *pass) prepareRerun(ctx context.Context) error {
 	step := p.NextRerun()
 	if step < 0 {
@@ -85,7 +101,12 @@ func (p *pass) prepareRerun(ctx context.Context) error {
 	return err
 }
 
-// renew replaces the last jobs below an index. It stops at one that has not left its queue.
+// renew gives new ids to a page of a step's old jobs, counting down from the index below-1, so that the jobs can
+// run again. It first removes them from their queue. It stops at the first job that has not left the queue, such
+// as an active job, because the old and the new job must not run at the same time.
+//
+// The entry of a completed job contains its result instead of its payload. renew therefore reads the payload
+// from the copy that the flow has kept for this purpose (see flowrules.Flow.KeepPayloads).
 func (p *pass) renew(ctx context.Context, step, below int) error {
 	var kept []flowrules.Number
 	jobs, current, err := p.readJobs(ctx, lastPage(step, below))
@@ -109,9 +130,10 @@ func (p *pass) renew(ctx context.Context, step, below int) error {
 	p.rerunWaits = gone == 0
 	for _, j := range jobs[:gone] {
 		payload := j.Data
-		if j.Completed && len(payloads) == 0 { // the read has ended at its limit of bytes
-			break
-		} else if j.Completed {
+		if j.Completed {
+			if len(payloads) == 0 { // the read stopped at its limit of bytes, so the next pass goes on here
+				break
+			}
 			payload, payloads = payloads[0].Data, payloads[1:]
 		}
 		p.Renew(j, payload, &p.Decisions)
@@ -119,8 +141,13 @@ func (p *pass) renew(ctx context.Context, step, below int) error {
 	return nil
 }
 
-// withdraw removes old jobs from their queue, and returns how many of the first ones can never run. It
-// reserves the ids of missing jobs, as a cancel does. An active job may end its attempt.
+// withdraw removes the jobs of a step's old run from their queue. It returns how many jobs at the start of the
+// list can never run again, and so may be renewed. It lets an active job finish its attempt, unless the flow is
+// cancelled.
+//
+// After the removal, withdraw checks the jobs that have not completed with a look in the mode of a cancelled
+// flow. That look answers "R" for a job that is gone. It also reserves the id of each missing job, so that a
+// late enqueue from an earlier pass cannot store the old job after all.
 func (p *pass) withdraw(ctx context.Context, name string, jobs []flowrules.Job) (int, error) {
 	now, err := p.store.NowOf(ctx, name)
 	if err == nil && p.Cancelling {
@@ -129,10 +156,10 @@ func (p *pass) withdraw(ctx context.Context, name string, jobs []flowrules.Job) 
 	if err == nil {
 		err = p.sender.remove(ctx, p.record, name, now.UnixMilli(), jobs)
 	}
-	args := []any{p.Round, "1"}
+	args := []any{p.Round, "1"} // "1" selects the mode of a cancelled flow
 	for i := range jobs {
 		if !jobs[i].Completed {
-			args = append(args, p.jobID(&jobs[i]), " ")
+			args = append(args, p.jobID(&jobs[i]), " ") // no flags
 		}
 	}
 	var reply store.Reply
@@ -142,18 +169,23 @@ func (p *pass) withdraw(ctx context.Context, name string, jobs []flowrules.Job) 
 	if err != nil {
 		return 0, store.Wrap("remove", name, "", err)
 	}
-	letters, removed := reply.Str(2), true
+	letters := reply.Str(2) // one for each job that has not completed
 	for i := range jobs {
-		if !jobs[i].Completed {
-			if letters, removed = strings.CutPrefix(letters, "R"); !removed {
-				return i, nil
-			}
+		if jobs[i].Completed {
+			continue
 		}
+		rest, removed := strings.CutPrefix(letters, "R")
+		if !removed {
+			return i, nil
+		}
+		letters = rest
 	}
 	return len(jobs), nil
 }
 
-// rerunPass returns the time of the next pass, which is at most next.
+// rerunPass returns the time of the flow's next pass, given the time next that is planned otherwise. While an
+// outdated step is being prepared or an undo step withdrawn, the next pass comes at once, because each pass
+// handles only a page. If this pass has made no progress with that, the next comes within a second instead.
 func (p *pass) rerunPass(next int64) int64 {
 	switch {
 	case p.NextRerun() < 0 && !p.IsWithdrawing():
@@ -164,7 +196,9 @@ func (p *pass) rerunPass(next int64) int64 {
 	return p.now
 }
 
-// tidyOutdated takes the flows out of the key outdated that a program of an older release has removed.
+// tidyOutdated deletes removed flows from the key "outdated", which lists the completed flows with an outdated
+// step. A program of an older release does not know that key, so a flow that it removes would stay listed and
+// counted for ever. Each call checks the 100 oldest entries.
 func (r *Runner) tidyOutdated(ctx context.Context) error {
 	key := r.store.Keys.Flow("", string(Outdated))
 	uids, err := r.store.Redis.ZRange(ctx, key, 0, 99).Result()
@@ -174,7 +208,8 @@ func (r *Runner) tidyOutdated(ctx context.Context) error {
 	}
 	err = cmp.Or(err, store.PipelineError(pipe.Exec(ctx)))
 	for uid, state := range states {
-		if err == nil && (state.Val() == "" || State(state.Val()) == flowrules.Removed) {
+		isGone := state.Val() == "" || State(state.Val()) == flowrules.Removed
+		if err == nil && isGone {
 			err = r.store.Redis.ZRem(ctx, key, uid).Err()
 		}
 	}

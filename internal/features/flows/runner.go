@@ -13,20 +13,31 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file contains the Runner, which the sweeper (the leader among the nodes) uses to advance all flows of a
+// namespace. The Runner owns what the passes (pass.go) of different flows share: the senders, the rate limit for
+// scans, and the list of queues that do not answer.
+//
+// Example: on a Redis Cluster, the master with the queue "images" stops answering. The first passes that call
+// this queue wait 3 s for their timeout. After that, calls to "images" fail at once, so the passes do not use up
+// their slots by waiting, and steps in other queues go on. A probe asks the queue for its time, with pauses of
+// 250 ms, and allows calls again after the first answer.
+
 const (
+	// passesAtOnce is how many passes normally run at the same time.
 	passesAtOnce = 8
-	// passesIfShared holds where replies are confirmed. Calls take long there, and concurrent ones share a connection.
+	// passesIfShared replaces passesAtOnce if the client confirms replies, as it does with Sentinels. Each call then
+	// takes longer, and concurrent calls share a connection, so more passes need no more connections.
 	passesIfShared = 64
 
 	// Connections is the most connections to Redis that a Runner uses: those for concurrent passes, and one
 	// that reads the ends of jobs.
 	Connections = passesAtOnce + 1
 
-	scanRate     = 20_000 // jobs a second that all scans check without effect
-	callTimeout  = 3 * time.Second
-	retryEvery   = time.Second      // after a failed pass
-	retryAtLeast = 10 * time.Second // the same, if other flows are due all the time
-	probeEvery   = 250 * time.Millisecond
+	scanRate     = 20_000                 // how many unchanged jobs all scans together may check in a second: see pace
+	callTimeout  = 3 * time.Second        // for a call to a queue
+	retryEvery   = time.Second            // the pause after a failure, and the longest pause between two reads of "due"
+	retryAtLeast = 10 * time.Second       // the pause after a failed pass if other flows are due all the time
+	probeEvery   = 250 * time.Millisecond // the pause between two probes of a queue that does not answer
 )
 
 // Runner advances flows for the sweeper. Between two passes it keeps nothing about a flow, except hints and
@@ -35,7 +46,7 @@ type Runner struct {
 	client   *queue.Client
 	store    *store.Store
 	report   func(error)
-	senders  chan *sender
+	senders  chan *sender // the free senders; each pass borrows one, so their number limits the concurrent passes
 	ends     *endReader
 	wake     chan struct{} // one slot: a flow has hints
 	poked    chan struct{} // one slot: a flow may be due
@@ -44,14 +55,15 @@ type Runner struct {
 	full     sync.Map // the queues that have refused jobs for lack of memory
 	setbacks setbacks
 
-	mu         sync.Mutex // guards all below
-	running    bool       // Run runs, so scans are paced and failing queues are probed
-	settles    bool       // Settle is used, so no later pass makes up for a call that was given up
-	away       map[string]error
-	scansUntil time.Time // the scans so far have used their rate until then
+	mu         sync.Mutex       // guards all below
+	running    bool             // Run was called, so scans are paced and unreachable queues are probed
+	settles    bool             // Settle was called, so calls get a longer timeout: no later pass would make up for them
+	away       map[string]error // the queues that do not answer, each with the error that its calls return at once
+	scansUntil time.Time        // the scans so far have used up scanRate until this time
 }
 
-// NewRunner returns a Runner. report gets the error of each pass, or nil. It does no I/O.
+// NewRunner returns a Runner, and does no I/O. The Runner calls report with each error of its work, and with nil
+// after a pass in which all calls succeeded. report may be nil.
 func NewRunner(c *queue.Client, report func(error)) *Runner {
 	passes := passesAtOnce
 	if c.Store().Sentinel.Confirms() {
@@ -79,6 +91,8 @@ func (r *Runner) Poke() {
 	notify(r.ends.poked)
 }
 
+// notify signals a channel with one slot. It never blocks, because a signal that is still pending has the same
+// effect.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -86,20 +100,23 @@ func notify(c chan struct{}) {
 	}
 }
 
-// Pass makes one pass over a flow. hints are the ids of jobs that may have ended.
+// Pass makes one pass over a flow. hints are the ids of jobs that may have ended. If the maximum number of
+// passes is running, Pass first waits for one of them to end.
 func (r *Runner) Pass(ctx context.Context, uid string, hints []string) (Outcome, error) {
 	p := &pass{runner: r, sender: <-r.senders, ages: map[string]int64{}}
 	defer func() { r.senders <- p.sender }()
 	return p.run(ctx, uid, hints)
 }
 
-// Run makes passes until ctx ends.
+// Run advances all flows until ctx ends. Besides the passes, it runs one goroutine that reads the ends of jobs
+// and one for periodic cleanup. It returns when all its goroutines have ended.
 func (r *Runner) Run(ctx context.Context) {
 	r.mu.Lock()
 	r.running = true
 	r.mu.Unlock()
 	defer r.tasks.Wait()
-	r.tasks.Go(func() { r.ends.run(sentinel.Unconfirmed(ctx), r.report) }) // a pass checks each hint
+	// Hints need no confirmed reads, because a pass checks each hint against its queue.
+	r.tasks.Go(func() { r.ends.run(sentinel.Unconfirmed(ctx), r.report) })
 	r.tasks.Go(func() { r.tidy(ctx) })
 	newDispatcher(r).run(ctx)
 }
@@ -110,8 +127,8 @@ func (r *Runner) isRunning() bool {
 	return r.running
 }
 
-// Settle makes passes until no flow has a hint or is due, and reports whether it made any. Use it instead of
-// Run in a namespace without a sweeper.
+// Settle makes passes until no flow has a hint or is due, and reports whether it made any. Use it instead of Run
+// in a namespace without a sweeper, as package queuetest does.
 func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
 	r.mu.Lock()
 	r.settles = true
@@ -125,7 +142,9 @@ func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
 			return changed, err
 		}
 		d.startPasses(ctx)
-		if len(d.busy) == 0 && ends == 0 { // a page of ends may have only other jobs
+		// If the read has returned ends but no pass has started, those jobs belonged to no flow. Read on, because
+		// the next page of ends may contain jobs of flows.
+		if len(d.busy) == 0 && ends == 0 {
 			return changed, nil
 		}
 		changed = changed || len(d.busy) > 0
@@ -140,7 +159,10 @@ func (r *Runner) Needed(ctx context.Context) bool {
 	return r.store.Redis.ZCard(ctx, r.store.Keys.Flow("", "due")).Val() > 0
 }
 
-// pace returns how long (ms) a scan must pause after it has checked some jobs without effect.
+// pace returns for how many ms a flow must pause after it has checked the given number of jobs without finding a
+// change, or has removed that many jobs during its deletion. All flows share scanRate, so that this background
+// work puts a bounded load on Redis. A page of 500 jobs costs 25 ms, which are added to the pauses that other
+// flows have not used up yet. Without Run there is no pause.
 func (r *Runner) pace(jobs int) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -152,8 +174,9 @@ func (r *Runner) pace(jobs int) int64 {
 	return wait.Milliseconds()
 }
 
-// onQueue makes a call to a queue. A queue that has not answered gets no calls until it answers a
-// probe, so that its time-outs do not delay the other queues.
+// onQueue makes a call to a queue, with a timeout. If the queue is unreachable, onQueue starts a probe. Until
+// the queue answers that probe, further calls return the same error at once, so that their timeouts do not delay
+// the work on other queues. Without Run there are no probes, and each call is tried.
 func (r *Runner) onQueue(ctx context.Context, name string, call func(context.Context) error) error {
 	r.mu.Lock()
 	err, limit := r.away[name], callTimeout
@@ -176,6 +199,7 @@ func (r *Runner) onQueue(ctx context.Context, name string, call func(context.Con
 	return err
 }
 
+// probe asks an unreachable queue for its time until it answers or ctx ends, and then allows calls to it again.
 func (r *Runner) probe(ctx context.Context, name string) {
 	for sleep(ctx, probeEvery, nil) {
 		if _, err := r.store.NowOf(ctx, name); err == nil {

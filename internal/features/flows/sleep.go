@@ -15,25 +15,42 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file lets a flow "sleep" while all its unfinished jobs are delayed. A running flow normally gets a scan
+// (a check of all its unfinished jobs against their queues) at least once a minute, which is wasted work while
+// no job can run.
+//
+// Example: the only running step has a job with a delay of 3 days. A scan finds that job delayed, so the next
+// scan is planned for 12 hours later, which is the longest sleep. If an operator cancels the job meanwhile, its
+// queue announces the end, and the resulting pass wakes the flow. Such an announcement can be lost, so the type
+// watch also checks regularly that the job is still delayed.
+
 const (
-	watchPage  = 1000        // running flows in each round of tidy
-	watchEvery = time.Minute // a flow is not checked more often
+	watchPage  = 1000        // how many running flows the watch reads in each round of tidy
+	watchEvery = time.Minute // the shortest time between the starts of two walks over all running flows
 )
 
-// planSleep follows advance. Any change wakes a flow, and a whole scan without one may let it sleep.
+// planSleep decides whether the flow may sleep. It must run after advance, because it replaces the time of the
+// next scan. jobs are the jobs of this pass.
+//
+// A pass that has any work, or that is not a plain page of the scan, wakes the flow and resets the count of
+// delayed jobs. Otherwise planSleep adds the delayed jobs of this page to that count. If the count includes all
+// unfinished jobs at the end of the scan, the flow sleeps.
 func (p *pass) planSleep(ctx context.Context, jobs []flowrules.Job) {
 	work := len(p.hinted) + len(p.unsent) + len(p.Writes) + len(p.Enqueue) + len(p.Cancel) + len(p.Remove)
 	if work > 0 || !p.scans || p.State != Running || p.Cancelling || p.failure != nil {
 		p.Wake(p.now)
 		return
 	}
-	if p.Sleep.Asleep { // this scan counts anew
+	if p.Sleep.Asleep { // the sleep is over, so this scan counts the delayed jobs from zero
 		p.Sleep = flowrules.Sleep{}
 	}
+	// Keep the unfinished jobs that the pass has found in their queues. Leave out the jobs that a later page of the
+	// scan covers again, because they would be counted twice.
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j flowrules.Job) bool {
-		return !p.decided[j.Number] || p.StateOf(&j) != Open || p.scanGoesOn && j.Number >= p.scanTo
+		return !p.decided[j.Number] || p.StateOf(&j) != Open || p.isOnLaterPage(j.Number)
 	})
-	if len(jobs) > 0 && p.countDelayed(ctx, jobs[:1]) { // most flows have no delay, and one job shows that
+	// Most flows have no delayed jobs, and one job is enough to show that. So ask about the first job alone.
+	if len(jobs) > 0 && p.countDelayed(ctx, jobs[:1]) {
 		p.countDelayed(ctx, jobs[1:])
 	}
 	if !p.scanGoesOn {
@@ -41,7 +58,9 @@ func (p *pass) planSleep(ctx context.Context, jobs []flowrules.Job) {
 	}
 }
 
-// countDelayed reports whether all jobs are delayed for long.
+// countDelayed asks the queues when the given jobs are due, and counts each job that is delayed for long enough
+// to be worth a sleep. It returns false at the first job that is not, or at an error, because the flow then
+// cannot sleep after this scan anyway.
 func (p *pass) countDelayed(ctx context.Context, jobs []flowrules.Job) bool {
 	queues, split := p.byQueue(jobs)
 	for _, name := range queues {
@@ -54,6 +73,7 @@ func (p *pass) countDelayed(ctx context.Context, jobs []flowrules.Job) bool {
 			return false
 		}
 		for i, due := range times {
+			// The queue may be on another Redis, so convert the due time from its clock to the clock of the flows.
 			if !p.SawDelayed(&split[name][i], p.now+due-p.ages[name], p.now) {
 				return false
 			}
@@ -62,7 +82,8 @@ func (p *pass) countDelayed(ctx context.Context, jobs []flowrules.Job) bool {
 	return true
 }
 
-// dueTimes returns when jobs are due by the clock of their queue, and 0 for those that are not delayed.
+// dueTimes returns the time in ms at which each job is due, by the clock of its queue. The time is 0 for a job
+// that is not delayed.
 func (r *Runner) dueTimes(ctx context.Context, queue string, ids []string) (times []int64, err error) {
 	err = r.onQueue(ctx, queue, func(ctx context.Context) error {
 		pipe, scores, key := r.store.Redis.Pipeline(), make([]*redis.FloatCmd, len(ids)), r.store.Keys.Of(queue, "delayed")
@@ -78,15 +99,18 @@ func (r *Runner) dueTimes(ctx context.Context, queue string, ids []string) (time
 	return times, err
 }
 
-// watch walks over the running flows, and wakes the sleeping ones whose watched jobs are not delayed
-// any more. That makes up for an end that was not announced. It only reads, and many flows share a call.
+// watch walks over the running flows, and wakes each sleeping flow that has a watched job which is not delayed
+// any more. That makes up for an end whose announcement was lost. A sleeping flow names one watched job for each
+// step, which is enough because a step cannot end while one of its jobs is delayed. The watch costs much less
+// than scans, because it only reads, and many flows share each call.
 type watch struct {
 	*Runner
-	after float64   // the order of the last flow; 0 between two walks
-	began time.Time // the walk
+	after float64   // the score in the key "running" of the last flow that was checked; 0 between two walks
+	began time.Time // when the latest walk began
 }
 
-// step checks the next page of flows.
+// step checks the next page of running flows. For each watched job that is not delayed any more, it adds a hint,
+// so that the job's flow gets a pass and wakes. A new walk begins at most once a minute.
 func (w *watch) step(ctx context.Context) error {
 	if w.after == 0 {
 		if time.Since(w.began) < watchEvery {
@@ -107,7 +131,8 @@ func (w *watch) step(ctx context.Context) error {
 	return failure
 }
 
-// nextJobs returns the ids of the watched jobs on the next page, by queue.
+// nextJobs reads the next page of running flows, and returns the ids of the jobs that the sleeping flows among
+// them watch, by queue. It advances w.after, and resets it to 0 after the last page.
 func (w *watch) nextJobs(ctx context.Context) (map[string][]string, error) {
 	page, err := w.store.Redis.ZRangeByScoreWithScores(ctx, w.store.Keys.Flow("", "running"), &redis.ZRangeBy{
 		Min: "(" + strconv.FormatInt(int64(w.after), 10), Max: "+inf", Count: watchPage,
@@ -115,7 +140,8 @@ func (w *watch) nextJobs(ctx context.Context) (map[string][]string, error) {
 	if err != nil {
 		return nil, store.WrapError("watch sleeping flows", err)
 	}
-	if w.after = 0; len(page) == watchPage {
+	w.after = 0
+	if len(page) == watchPage {
 		w.after = page[watchPage-1].Score
 	}
 	pipe, texts := w.store.Redis.Pipeline(), make([]*redis.StringCmd, len(page))
@@ -126,6 +152,7 @@ func (w *watch) nextJobs(ctx context.Context) (map[string][]string, error) {
 	byQueue := map[string][]string{}
 	for i, text := range texts {
 		var status struct{ Sleep flowrules.Sleep }
+		// The search for the field saves parsing the status of each flow that is awake.
 		if strings.Contains(text.Val(), `"asleep":`) && json.Unmarshal([]byte(text.Val()), &status) == nil {
 			for _, j := range status.Sleep.Watched {
 				byQueue[j.Queue] = append(byQueue[j.Queue], store.FlowJobPrefix+page[i].Member.(string)+":"+j.Name)
