@@ -1,16 +1,13 @@
-// Package notifier enqueues a job when a problem of the overview appears, and one when it ends.
+// Package notifier sends a message when a problem of the overview (which "kelpie top" shows) appears, and
+// another message when the problem ends. Each message is a job.
 //
-// The nodes with the setting compete for a lease in Redis. Its holder watches the overview. The
-// lease is not the sweeper's lock, so the sweeper needs no setting, and its absence is reported too.
+// The nodes with the setting notify compete for a lease in Redis. The node that holds the lease is the watcher,
+// and compares the overview with what was already reported. This lease is separate from the sweeper's lock, so
+// that the sweeper's node needs no setting, and so that a missing sweeper is reported too.
 //
-// The shared hash notices has a record of what was reported. The watcher first stores new
-// messages there, each with a job id. Then it enqueues them, and then it removes them from the
-// record. After a crash between these steps the next watcher uses the same ids, and Redis refuses
-// those that it has.
-//
-// The jobs have their own queue, whose problems are never reported. Each node with the setting
-// leases them as a pull worker does, so busy workers do not delay them. A job has no URL: the
-// node that runs it uses its own.
+// The jobs have their own queue, whose problems are never reported. Each node with the setting leases these
+// jobs as a pull worker does, so busy workers do not delay them. A job does not contain the URL, which is a
+// secret. The node that runs the job takes the URL from its own setting.
 package notifier
 
 import (
@@ -27,18 +24,27 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file contains the watcher's loop, which must neither lose nor repeat a message if its node crashes. The
+// shared hash notices contains a record of what was reported. The watcher first stores new messages in that
+// record, each with a job id. Then it enqueues the messages, and then it removes them from the record.
+//
+// Suppose that the watcher stores two messages at 02:00:00, enqueues the first, and crashes. Its lease ends at
+// 02:00:10, and another node takes over within 2 s. That node enqueues both messages with the stored ids. Redis
+// refuses the first as a duplicate, and accepts the second.
+
 const (
 	// Queue has the jobs of all notifications.
 	Queue = "kelpie.notify"
 	// urlKind is the kind of the jobs for a URL.
 	urlKind = "kelpie.notify"
 
-	interval = 2 * time.Second
-	lease    = 10 * time.Second
-	timeout  = time.Minute // of one attempt
+	interval = 2 * time.Second  // between two steps of the watcher
+	lease    = 10 * time.Second // how long a silent watcher keeps its role
+	timeout  = time.Minute      // of one attempt to deliver a message
 )
 
-// jobOptions retry for over an hour. The retention keeps the id reserved.
+// jobOptions make a failing delivery retry for over an hour. The retention keeps the id of a delivered message
+// taken, so that a new watcher cannot enqueue that message again.
 var jobOptions = queue.JobOptions{
 	Queue: Queue, MaxAttempts: 20, Timeout: timeout, Retention: 7 * 24 * time.Hour,
 	Backoff: queue.Backoff{Growth: store.Exponential, Base: 5 * time.Second, Max: 5 * time.Minute},
@@ -71,9 +77,12 @@ func (t Target) Check() error {
 	return nil
 }
 
-// Watch reports problems with jobs of a kind while this process has the lease. It returns when
-// ctx ends. id names the process. Messages link to the URL dashboard, unless it is "". failed gets
-// the errors of Redis. c must serve nothing else, since it stores its jobs also on a full Redis.
+// Watch competes for the lease until ctx ends. While this process holds the lease, Watch enqueues a job of the
+// given kind for each message. id names the process. Messages link to the URL dashboard, unless that is "".
+// failed is called with the errors of Redis.
+//
+// c must be used for nothing else, because Watch makes c store jobs even on a full Redis, which is itself a
+// problem that must be reported.
 func Watch(ctx context.Context, c *queue.Client, id, kind, dashboard string, failed func(error)) {
 	monitor := overview.New(ctx, c)
 	w := &watcher{client: c, id: id, kind: kind, dashboard: dashboard, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
@@ -94,12 +103,14 @@ type watcher struct {
 	lease     time.Duration
 	look      func() *overview.Snapshot
 
-	revision string // of record in Redis
+	revision string // identifies the version of record that Redis stores
 	record   record
 	history  history
 }
 
-// step reports what has changed since the last one.
+// step renews the lease, and reports what has changed since the last step. It does nothing more if another node
+// holds the lease. If the record still contains unsent messages, as after a crash or an error, step only
+// enqueues those messages, because a new comparison would replace them.
 func (w *watcher) step(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
@@ -107,7 +118,7 @@ func (w *watcher) step(ctx context.Context) error {
 		return err
 	}
 	if ok, err := w.exchange(ctx, nil); !ok {
-		w.history = history{} // it has a gap now
+		w.history = history{} // this node has not watched without a break, so its delays start again
 		return err
 	}
 	if len(w.record.Unsent) == 0 {
@@ -125,7 +136,9 @@ func (w *watcher) step(ctx context.Context) error {
 	return w.enqueue(ctx)
 }
 
-// enqueue makes jobs of the unsent messages, and removes them from the record.
+// enqueue makes a job of each unsent message, and then removes the messages from the record. It ignores a full
+// Redis and the capacity of the queue, because messages matter most then. An id that is already taken means
+// that an earlier try has enqueued the message.
 func (w *watcher) enqueue(ctx context.Context) error {
 	w.client.Store().ForceEnqueues()
 	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
@@ -141,8 +154,12 @@ func (w *watcher) enqueue(ctx context.Context) error {
 	return err
 }
 
-// exchange renews the lease, and stores next unless it is nil. If Redis has another record than
-// the watcher, it reads that instead. ok says that the watcher has the lease and may go on.
+// exchange takes or renews the lease, and stores the record next unless that is nil. ok is true if this watcher
+// holds the lease and may go on.
+//
+// If Redis contains another revision of the record than the watcher knows, as after a change of watchers,
+// exchange stores nothing and adopts the record from Redis. next was then computed from an outdated record, so
+// ok is false. If next is nil, exchange just tries again with the new revision.
 func (w *watcher) exchange(ctx context.Context, next *record) (ok bool, err error) {
 	var revision string
 	var text []byte
