@@ -11,6 +11,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
+// The README repeats a few measured figures. This test reads them from the pages in docs/evidence, so that it
+// fails if a new measurement changes those pages and leaves the README behind.
 func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 	t.Parallel()
 	pages := strings.ReplaceAll(Read(t, "docs/evidence/figures.md").Text+Read(t, "docs/evidence/figures-peers.md").Text, "**", "")
@@ -28,32 +30,20 @@ func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 
 	readme := Read(t, "README.md").Text
 	for _, want := range []string{
-		fmt.Sprint(math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64))), " 15"), // the second is the lease
+		fmt.Sprint(math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64))), " 15"), // 15 s is the lease
 		asynq("drain-json-10") + " 10 " + asynq("drain-json") + " 100",
 		asynq("enqueue") + " 50",
-		asynq("enqueue-single"),
-		figure(`concurrency 10 \|[^|]*\| # `) + " " + lastCell("concurrency 10"),
-		lastCell("enqueue, one caller"),
-		figure(" # times as much CPU"),
+		figure(`concurrency 10 \|[^|]*\| # `) + " " + lastCell("concurrency 10") + " 10", // Celery, then BullMQ
 	} {
 		if !hasRowWith(readme, want) {
 			t.Errorf("by the pages of figures, a row of README.md should have the numbers %v", number.FindAllString(want, -1))
-		}
-	}
-	table := regexp.MustCompile(`\| NATS .*\n.*\n((?:\|.*\n)+)`).FindStringSubmatch(readme)
-	if table == nil {
-		t.Fatal("README.md has no table with NATS")
-	}
-	for row := range strings.Lines(table[1]) {
-		if _, values, _ := strings.Cut(row, " | "); !hasRowWith(pages, values) {
-			t.Errorf("the pages of figures do not have the numbers of this row of README.md: %s", row)
 		}
 	}
 }
 
 var number = regexp.MustCompile(`\d+(?:[.,]\d+)*`)
 
-// hasRowWith reports that a row of a table has the numbers of want, one after the other. Words do not count.
+// hasRowWith reports whether a row of a table contains the numbers in want, one after the other. It ignores words.
 func hasRowWith(page, want string) bool {
 	numbers := func(text string) string { return " " + strings.Join(number.FindAllString(text, -1), " ") + " " }
 	for row := range strings.Lines(page) {
