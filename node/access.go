@@ -25,6 +25,7 @@ func (c Config) checkAccess(e *ConfigError) {
 	}
 }
 
+// accessWarnings warns of API settings that have no effect, because the node has no HTTP address.
 func (c Config) accessWarnings() []Fault {
 	e := &ConfigError{}
 	switch {
@@ -43,5 +44,8 @@ func isOrigin(s string) bool {
 	if err != nil || u.Hostname() == "" || strings.Contains(s, "*") || s != strings.ToLower(u.Scheme+"://"+u.Host) {
 		return false
 	}
-	return u.Scheme == "http" && u.Port() != "80" || u.Scheme == "https" && u.Port() != "443"
+	// Browsers leave out the default port, so an origin that names this port would never match.
+	isHTTPOrigin := u.Scheme == "http" && u.Port() != "80"
+	isHTTPSOrigin := u.Scheme == "https" && u.Port() != "443"
+	return isHTTPOrigin || isHTTPSOrigin
 }

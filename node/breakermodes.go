@@ -10,14 +10,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// BreakerMode says how many nodes and pull workers may pause a kind whose jobs all fail there.
+// BreakerMode sets when a node or pull worker may pause a kind whose jobs keep failing there. See "Circuit
+// breakers" in the package comment.
 type BreakerMode string
 
 // The values of Config.Breaker.
 const (
-	BreakerHalf BreakerMode = "half" // those that do worse than most, so half at most; the default
-	BreakerAll  BreakerMode = "all"  // for a kind that needs one database or API
-	BreakerOff  BreakerMode = "off"  // for a kind whose jobs often fail
+	// BreakerHalf lets a node pause the kind only if the node does worse than most others, so that at most
+	// half of them pause. It is the default.
+	BreakerHalf BreakerMode = "half"
+
+	// BreakerAll lets all nodes pause the kind at the same time. Use it for a kind that depends on one
+	// database or API, whose outage makes the jobs fail everywhere.
+	BreakerAll BreakerMode = "all"
+
+	// BreakerOff turns the circuit breaker off. Use it for a kind whose jobs often fail on a healthy node.
+	BreakerOff BreakerMode = "off"
 )
 
 // webhookKind has no breaker: a receiver that fails says nothing about the node.
@@ -55,8 +63,9 @@ func (c Config) checkBreaker(e *ConfigError) {
 	}
 }
 
-// unservedBreakers finds settings of kinds that cannot run here: the name may be misspelt. The
-// kinds of pull workers are not known in advance.
+// unservedBreakers reports each kind in Breaker that cannot run on this node, because its name is probably
+// misspelt. It reports nothing if the node may serve pull workers, because their kinds are not known in
+// advance.
 func (c Config) unservedBreakers(e *ConfigError, handlers map[string]queue.Handler) {
 	if c.Workers == NoWorkers || c.HTTPTokens != "" || c.HTTPOpen {
 		return

@@ -11,18 +11,28 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Handle registers h as the handler of a kind. Call it before Run or Start, which report an invalid
-// kind name, a duplicate handler or a nil handler. A later call logs such a fault as an error, and
-// registers nothing. A later call without a fault works, but logs a warning, because the node may
-// have put jobs of the kind aside meanwhile.
+// Handle registers h as the handler for the jobs of a kind.
 //
-// Up to Config.Workers calls of h run at a time. Their goroutines run other jobs afterwards, so
-// h must undo a runtime.LockOSThread before it returns. The context of a call ends
-// when the attempt times out, the job is cancelled, the node stops, or the node may have been
-// declared dead; context.Cause returns queue.ErrTimeout, ErrCancelled, ErrShutdown or
-// ErrSessionLost. Returning nil completes the job. queue.Snooze, RetryIn, RetryAfter and
-// Discard choose another outcome, and any other error fails the attempt. The same job may run
-// elsewhere at the same time: use Job.Fence to guard your side effects.
+// The error that h returns decides what happens to the job. nil completes the job. An ordinary error fails the
+// attempt, and the job is retried until its attempts are used up. For another outcome, return queue.Snooze,
+// queue.RetryIn, queue.RetryAfter or queue.Discard.
+//
+// The context of h ends in four cases, which context.Cause tells apart:
+//   - queue.ErrTimeout: the attempt has timed out
+//   - queue.ErrCancelled: the job was cancelled
+//   - queue.ErrShutdown: the node is stopping, and waits no longer
+//   - queue.ErrSessionLost: the node may have been declared dead
+//
+// If this node was declared dead, the same job may already be running on another node. To guard your side
+// effects, use Job.Fence, a number that is higher for each later run of the job.
+//
+// Up to Config.Workers calls of h run at the same time. Their goroutines run other jobs afterwards, so h must
+// undo a runtime.LockOSThread before it returns.
+//
+// Call Handle before Run or Start, which return an error for an invalid kind name, a second handler for a
+// kind, or a nil handler. After the start, Handle logs such a fault as an error and registers nothing. A valid
+// call after the start works, but logs a warning, because the node may already have postponed jobs of the kind
+// for lack of a handler.
 func Handle[In any](n *Node, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) {
 	register(n, kind, kind.Handler(h), nilHandler(h == nil))
 }
@@ -34,7 +44,8 @@ func nilHandler(isNil bool) error {
 	return nil
 }
 
-// register adds the handler of a kind. faults are what the caller has found wrong with it, and may be nil.
+// register adds the handler of a kind. faults lists the mistakes that the caller has found in its own
+// arguments. Elements that are nil are ignored.
 func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...error) {
 	n.changing.Lock()
 	defer n.changing.Unlock()
@@ -82,7 +93,8 @@ func (n *Node) handle(kind string, h queue.Handler) {
 	n.handlers.Replace(n.handlers.With(map[string]queue.Handler{kind: n.wrap(h)}))
 }
 
-// wrap adds the middleware, and what each attempt needs first.
+// wrap adds the middleware to h. Before each attempt, the returned handler also stores a limit of one attempt
+// if that is needed, and gives the job access to the clock of Redis.
 func (n *Node) wrap(h queue.Handler) queue.Handler {
 	h = store.Chain(h, n.cfg.Middleware)
 	return func(ctx context.Context, c *queue.Claim) error {
@@ -104,8 +116,8 @@ func (n *Node) warnOfUnservedKinds() {
 	}
 }
 
-// warnIfUnserved names a kind whose jobs go to a queue that this node does not serve. That
-// is no fault: a job may name another queue, and another node may serve it.
+// warnIfUnserved logs a warning if the definition of a kind names a queue that this node does not serve. That
+// is not an error, because a single job may name another queue, and another node may serve the kind's queue.
 func (n *Node) warnIfUnserved(kind string) {
 	if q := n.goesTo[kind]; q != "" && n.pool.Queue(q) == nil {
 		n.log.Warn().Str("kind", kind).Str("queue", q).Msgf("kind %s goes to queue %s, which this node does not serve", kind, q)

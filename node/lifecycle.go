@@ -10,13 +10,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 )
 
-// Run joins the cluster and runs jobs until ctx ends or Stop is called. Then it drains and returns
-// nil, a HandBackError, or ErrAborted if the drain was cut short. It waits for Redis to
-// become reachable. If it fails before ctx ends, ErrConfig, queue.ErrRefused and
-// queue.ErrWrongType need a fix by an operator. Other errors may be temporary, such as an
-// address in use. A node runs only once, so make a new node to try again.
+// Run joins the cluster and runs jobs. It blocks until ctx ends or Stop is called, and then shuts down
+// gracefully: the node takes no more jobs, and waits up to Config.DrainTimeout for the running handlers. If
+// Redis is unreachable at the start, Run waits for it.
 //
-// Handlers, middleware and Config.OnError see the values of ctx, but not its span or its end.
+// After a shutdown Run returns nil, ErrAborted if the shutdown was cut short, or a *HandBackError if jobs
+// could not be returned to Redis.
+//
+// Run can also fail before ctx ends. ErrConfig, queue.ErrRefused and queue.ErrWrongType need a fix by an
+// operator. Other errors may be temporary, such as an address that is in use. A node runs only once, so create
+// a new node to try again.
+//
+// Handlers, middleware and Config.OnError see the values of ctx. They do not inherit its trace span or its
+// cancellation.
 func (n *Node) Run(ctx context.Context) error {
 	running, err := n.life.Begin(ctx)
 	if err != nil {
@@ -25,12 +31,15 @@ func (n *Node) Run(ctx context.Context) error {
 	return n.runToEnd(running)
 }
 
-// Start runs the node in the background. It returns nil when the node takes jobs, or else an error
-// that Run could return. After an error the node has ended, so make a new node to try again.
+// Start runs the node in the background, for a program that has other work to do. It returns nil once the node
+// takes jobs. Call Stop to end the node. If the start fails, Start returns the error that Run would return.
+// The node has then ended, so create a new node to try again.
 //
-// ctx limits only the start, and may end afterwards. Give it a deadline, because Start waits for
-// Redis to become reachable. If ctx ends first, the error wraps ctx.Err() and says what the node was
-// waiting for. Handlers, middleware and Config.OnError see the values of ctx, but not its span or its end.
+// ctx limits only the start, and may end afterwards. Give it a deadline, because Start waits for Redis to
+// become reachable. If ctx ends first, the error wraps ctx.Err() and says what the node was waiting for.
+//
+// Handlers, middleware and Config.OnError see the values of ctx. They do not inherit its trace span or its
+// cancellation.
 func (n *Node) Start(ctx context.Context) error {
 	running, err := n.life.Begin(context.WithoutCancel(ctx))
 	if err != nil {
@@ -58,7 +67,7 @@ func (n *Node) hasJoined() bool {
 	return current != nil && current.HasJoined()
 }
 
-// redisTrouble says why Redis has not registered a node that starts.
+// redisTrouble returns the reason why a starting node is not registered in Redis yet.
 func (n *Node) redisTrouble() error {
 	silent := errors.New("it has not answered yet")
 	if !n.redisReady.Load() {
@@ -67,12 +76,12 @@ func (n *Node) redisTrouble() error {
 	return cmp.Or(n.redis.Failure(), silent)
 }
 
-// Stop drains the node: it takes no more jobs, and lets the running handlers finish for up to
-// Config.DrainTimeout. If ctx ends first, their jobs return to their queues, as with Config.Abort. So
-// do not pass a context that the signal to stop has already cancelled.
+// Stop shuts the node down gracefully: the node takes no more jobs, and waits up to Config.DrainTimeout for
+// the running handlers. If ctx ends first, the running jobs return to their queues at once, as with
+// Config.Abort. So do not pass a context that SIGTERM has already cancelled.
 //
-// Stop returns when the node has ended, with the result of Wait. It may be called several times, and
-// also for a node that was never started. Such a node cannot start afterwards.
+// Stop blocks until the node has ended, and returns the result of Wait. It may be called several times. It may
+// also be called on a node that was never started, and that node cannot be started afterwards.
 func (n *Node) Stop(ctx context.Context) error {
 	if wasUnused := n.life.Stop(); wasUnused {
 		n.client.close()
@@ -86,11 +95,12 @@ func (n *Node) Stop(ctx context.Context) error {
 	return n.Wait()
 }
 
-// Wait blocks until the node has ended, and returns what Run would return. After a successful Start,
-// a node ends by itself only for a cause that waiting does not solve, such as a Redis that refuses its user.
+// Wait blocks until the node has ended, and returns the error that Run would return. Use it after Start to
+// notice that the node has given up. A started node gives up only for a cause that waiting does not solve, for
+// example if Redis rejects the node's user.
 func (n *Node) Wait() error { return n.life.Wait() }
 
-// runToEnd is the one run of a node, for both Run and Start.
+// runToEnd runs the node for both Run and Start, and records the result for Wait.
 func (n *Node) runToEnd(ctx context.Context) (err error) {
 	defer func() { n.life.End(err) }()
 	defer n.life.AbortOn(n.cfg.Abort)()

@@ -7,8 +7,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 )
 
-// noticeStartAndStop tells a program without a logger that its node runs, and why it does not end
-// at once when ctx does. Call stop when the node has ended.
+// noticeStartAndStop writes two notices to stderr if the program has configured no logger: that the node runs,
+// and, when ctx ends, that the node is waiting for running jobs. Call stop when the node has ended.
 func (n *Node) noticeStartAndStop(ctx context.Context) (stop func() bool) {
 	log := logbridge.Notices(n.cfg.Log, n.cfg.Logger).With().Str("node", n.cfg.Name).Logger()
 	log.Info().Str("queues", strings.Join(n.cfg.queueNames(), ",")).Int("workers", n.pool.Workers()).Msg("node runs")

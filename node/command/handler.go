@@ -1,12 +1,16 @@
-// Package command runs jobs as programs, for work that is not written in Go.
+// Package command runs jobs as external programs, for work that is not written in Go.
 //
-// One job is one process. Its payload is the standard input, byte for byte. The program and its
-// arguments are fixed in the configuration of the node. No part of a job becomes an argument,
-// and no shell is used.
+//	h, err := command.New(command.Options{Program: "./resize.sh"})
+//	node.Handle(n, command.Kind("resize"), h.Run)
+//
+// Each attempt of a job starts one process, which reads the job's payload from its standard input, byte
+// for byte. The program and its arguments are fixed in the configuration of the node. No part of a job
+// becomes an argument, and no shell is used.
 //
 // # Environment
 //
-// The program gets the environment of the node without its KELPIE_ variables, then Options.Env and:
+// The program inherits the node's environment, except for the node's own KELPIE_ variables. It also gets
+// Options.Env and these variables:
 //
 //	KELPIE_JOB_ID            the same in all attempts
 //	KELPIE_JOB_KIND
@@ -25,19 +29,24 @@
 //	KELPIE_SAVED             a file with one JSON object: the saved values and signals of the job
 //	TRACEPARENT              the span of the program, if traces are on
 //
-// A job of a flow also gets the following, and the files only if its step declares them:
+// A job of a flow also gets the following variables. Each file exists only if the job's step declares inputs
+// or may add jobs:
 //
 //	KELPIE_FLOW, KELPIE_STEP
 //	KELPIE_INPUTS            a file with a line of JSON for each input
 //	KELPIE_ADD               a file for lines such as {"step":"resize","payload":17}; read after exit 0
 //
-// If such a file cannot be made or read, the attempt fails. A bad line makes the job dead.
+// If such a file cannot be created or read, the attempt fails. An invalid line makes the job dead: it has
+// failed for good, and is not retried.
 //
 // # Saved values and waits
 //
-// The line {"save":{"page":18}} in $KELPIE_PROGRESS saves a value. Values are saved in order, and
-// all before Run returns. If the job must move to another node, the program is stopped at its next
-// save. The line {"wait":"approved","timeout":"72h"} and then exit 75 make the job wait for a signal.
+// To save a checkpoint, the program writes a line such as {"save":{"page":18}} to $KELPIE_PROGRESS. The
+// values are saved in order, and all of them are saved before Run returns. If the job must yield (end this
+// run early, and resume from its saved values on any worker), the program is stopped at its next save.
+//
+// To make the job wait for a signal, the program writes a line such as {"wait":"approved","timeout":"72h"},
+// and then exits with 75.
 //
 // # Results
 //
@@ -48,27 +57,30 @@
 //	a signal            the same; SIGKILL may come from the kernel, short of memory
 //	cannot be started   the same
 //
-// A failure keeps the exit code or signal, and the first KB and last two of the output. After
-// exit 0 that output goes to the log, at level info with Options.LogOutput, else at level debug.
-// With Options.JobLog each line also goes to the log of the job, while the program runs. With
-// Options.JobOutput both streams become the output of the job.
+// After a failure, the job's error contains the exit code or signal, and the first 1 KB and the last 2 KB
+// of the program's output. After exit 0, the same excerpt goes to the node's log: at level info with
+// Options.LogOutput, and otherwise at level debug. With Options.JobLog each line also goes to the log of the
+// job, while the program runs. With Options.JobOutput, stdout and stderr are stored as the output of the job.
 //
 // # How a program is stopped
 //
-// A program has its own session and process group, so Ctrl-C and signals to the node do not reach
-// it. If the attempt ends first, the group gets SIGTERM, and SIGKILL after Options.Grace. An exit
-// after that is no success, whatever its code. When a program ends by itself, the rest of its
-// group is killed. On Linux a program is also killed when its node dies.
+// A program has its own session and process group, so Ctrl-C and signals to the node do not reach it. If
+// the attempt ends while the program runs, for example by a timeout, the process group gets SIGTERM, and
+// SIGKILL after Options.Grace. Once the program has been told to stop, even exit 0 does not complete the job.
+// When a program exits by itself, the rest of its process group is killed. On Linux a program is also killed
+// when its node crashes.
 //
-// Some supervisors send SIGTERM to all processes. If a program dies of SIGTERM or exits with 143,
-// and its node stops or begins to within 1 s, the job returns to its queue and spends no attempt.
-// A job with one attempt is dead.
+// Some supervisors send SIGTERM to all processes, not only to the node. So if a program dies of SIGTERM or
+// exits with 143, and its node is stopping or begins to stop within 1 s, the job returns to its queue and
+// spends no attempt. A job with one attempt is dead instead.
 //
 // # Not promised
 //
-// A process that leaves the group outlives the job; systemd ends it with the unit. So do children
-// of a script whose node was killed with SIGKILL, unless the script ends in "exec". A program that
-// the kernel cannot kill keeps its slot. A node that is process 1 of a container needs Reap.
+//   - A process that leaves the process group outlives the job. Under systemd it ends with the unit.
+//   - If a node is killed with SIGKILL, the children of a script outlive the job too. A script avoids that
+//     by starting its last command with "exec".
+//   - A program that the kernel cannot kill continues to occupy one of the node's workers.
+//   - A node that is process 1 of a container must call [Reap], or orphaned processes remain as zombies.
 package command
 
 import (
@@ -94,7 +106,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Handler runs one program for each job. It is safe for concurrent use.
+// Handler starts one process for each attempt of a job. Register its method Run with node.Handle. It is safe
+// for concurrent use.
 type Handler struct {
 	path  string
 	args  []string
@@ -110,8 +123,8 @@ type Handler struct {
 	noFiles   atomic.Bool // the last program got no report files
 }
 
-// New returns a Handler. It looks the program up and starts nothing. The error
-// names every fault in o.
+// New returns a Handler for the program that o names. It checks that the program exists, but does not start
+// it. The error lists every invalid option.
 func New(o Options) (*Handler, error) {
 	path, err := o.check()
 	if err := cmp.Or(checkSystem(), err); err != nil {
@@ -129,11 +142,12 @@ func New(o Options) (*Handler, error) {
 // Kind defines a job kind for a Handler. The payload is the program's standard input.
 func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
-// Run makes one attempt of job. It returns nil, queue.Discard or a plain error: see
-// Results in the package documentation. If ctx ends first, the error wraps its cause.
-// It returns queue.Snooze if the inputs of a flow's job cannot be read now, and the errors
-// of Save and WaitFor for the lines of the program.
-// Run returns after the program has exited, and leaves no goroutine behind.
+// Run runs the program once for job. It returns after the program has exited, and leaves no goroutine behind.
+//
+// Depending on the exit code, Run returns nil, queue.Discard or an ordinary error: see "Results" in the
+// package comment. If ctx ends first, the error wraps the cause of ctx. If the job belongs to a flow and its
+// inputs cannot be read at the moment, Run returns queue.Snooze. If the program saves a value or waits for a
+// signal, Run passes on the errors of Job.Save and Job.WaitFor.
 func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
@@ -185,7 +199,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	return err
 }
 
-// LogOutput changes Options.LogOutput while programs run.
+// LogOutput changes Options.LogOutput. The change also applies to programs that are already running.
 func (h *Handler) LogOutput(on bool) { h.logOutput.Store(on) }
 
 // JobLog changes Options.JobLog for the programs that start later.
@@ -213,8 +227,8 @@ func (h *Handler) Close() error {
 	return nil
 }
 
-// inherited removes the node's own settings from env. It also removes those of systemd: a program
-// must not report for the node, and its stderr does not go to the journal.
+// inherited removes the node's own KELPIE_ settings from env. It also removes the variables of systemd,
+// because a program must not report to systemd for the node, and its stderr does not go to the journal.
 func inherited(env []string) []string {
 	return slices.DeleteFunc(env, func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
@@ -236,19 +250,43 @@ func (h *Handler) environment(ctx context.Context, j queue.Info, files *reportFi
 	return env
 }
 
-// Options say which program runs and how. Only Program is required.
+// Options sets which program a Handler runs, and how. Only Program is required.
 type Options struct {
-	Program string         // a path, or a name that is looked up in PATH once
-	Args    []string       // the same for every job
-	Dir     string         // working directory; default: that of the node
-	Env     []string       // additional variables as NAME=VALUE; a later one wins
-	Grace   time.Duration  // from SIGTERM to SIGKILL; default 0.5 s, at most 5 s; a node stops waiting for the result after 1 s
-	Logger  *slog.Logger   // default: warnings and errors go to stderr; slog.DiscardHandler makes it silent
-	Log     zerolog.Logger // the same for programs that use zerolog; Logger takes precedence
+	// Program is the path of the executable, or a name that New looks up in PATH.
+	Program string
 
-	LogOutput bool // log the output of successful programs at level info, not debug; see Handler.LogOutput
-	JobLog    bool // add each line of the output to the log of the job, which keeps the last 20
-	JobOutput bool // make it the output of the job, which keeps its first 64,000 and last 192,000 bytes
+	// Args lists the program's arguments, which are the same for every job. The default is none.
+	Args []string
+
+	// Dir is the program's working directory. The default is the node's working directory.
+	Dir string
+
+	// Env lists additional environment variables as NAME=VALUE. If a name occurs twice, the later value wins.
+	// The default is none.
+	Env []string
+
+	// Grace is the time between SIGTERM and SIGKILL when a program is stopped, at most 5 s. Even with a longer
+	// Grace, a node stops waiting for the result after 1 s. The default is 0.5 s.
+	Grace time.Duration
+
+	// Logger receives the handler's log. Use a logger with slog.DiscardHandler to make the handler silent. If
+	// neither Logger nor Log is set, warnings and errors go to stderr.
+	Logger *slog.Logger
+
+	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
+	Log zerolog.Logger
+
+	// LogOutput logs the output of successful programs at level info. By default that output is logged at
+	// level debug. Handler.LogOutput changes the option later.
+	LogOutput bool
+
+	// JobLog adds each line of the program's output to the job's log, which keeps the last 20 lines. It is off
+	// by default. Handler.JobLog changes the option later.
+	JobLog bool
+
+	// JobOutput stores the program's stdout and stderr as the job's output, which keeps the first 64,000 and
+	// the last 192,000 bytes. It is off by default.
+	JobOutput bool
 }
 
 const (

@@ -48,7 +48,8 @@ type process struct {
 	neverRan     bool // it ended between fork and exec
 }
 
-// execute runs the program to its end. cause is that of await, and err says that it could not start.
+// execute runs the program until it exits. If ctx ended first, so that the program was stopped, cause is the
+// cause of ctx. err is set if the program could not be started.
 //
 // For a moment after the fork, a child is still in the process group of the node. A signal for that
 // group, such as Ctrl-C, then kills it before the program has begun. Such a child is started again.

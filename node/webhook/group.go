@@ -19,9 +19,10 @@ const (
 	maxHold     = time.Hour
 )
 
-// HostGroup returns the group of the receiver: "host:" and the host of the URL in lower case, with
-// its port unless that is the default, cut to 100 characters. Kind gives it to a job whose group
-// is "host:". For an invalid URL it returns "host:".
+// HostGroup returns the name of the job group for the request's receiver, such as "host:shop.example". The
+// name is "host:" and the host of the URL in lower case, with the port unless that is the default port, cut to
+// 100 characters. For an invalid URL the name is "host:". If you enqueue a job of Kind with the group "host:",
+// the job gets this group.
 func (r Request) HostGroup() string { return weburl.Group(r.URL) }
 
 // hold returns for how long the answer asks for no more requests, or 0.

@@ -1,6 +1,11 @@
-// Package webhook delivers jobs over HTTP. It is the handler of the kind "webhook".
+// Package webhook sends HTTP requests as jobs, with retries and signatures. It provides the handler for the
+// job kind "webhook".
 //
-// The payload of a job is one JSON object. An unknown, doubled or misspelt field is an error:
+//	h, err := webhook.New(webhook.Options{})
+//	node.Handle(n, webhook.Kind, h.Deliver)
+//
+// The payload of a job is one JSON object, which is a [Request] in Go. An unknown, duplicate or misspelt
+// field is an error:
 //
 //	{
 //	  "url":         "https://example.com/hooks",  // http or https, no user or password
@@ -15,7 +20,8 @@
 // "body": null sends the four bytes null. Without a body, PATCH, POST and PUT send
 // "Content-Length: 0". The default Content-Type follows from the kind of body: application/json,
 // text/plain; charset=utf-8 or application/octet-stream. A payload that cannot be read, or that
-// breaks a rule for URLs, headers or addresses, makes the job dead at the first attempt.
+// breaks a rule for URLs, headers or addresses, makes the job dead at the first attempt: the job has
+// failed for good, and is not retried.
 //
 // # Headers
 //
@@ -37,43 +43,50 @@
 //	other codes   another attempt
 //	no answer     another attempt
 //
-// By default a job has DefaultMaxAttempts, which take a day: the waits between them are 5 s,
-// 1 min, 5 min, 15 min, 1 h, 2 h, 4 h, 7 h and 10 h. Jobs with fewer attempts or with their own
-// backoff wait by that. A longer Retry-After counts in any case, up to 24 h. If it is a date, it
-// is compared with the Date of the same answer. A failure keeps the status and the first KB of
-// the answer.
+// By default a job has 10 attempts (DefaultMaxAttempts), which take a day: the waits between them are 5 s,
+// 1 min, 5 min, 15 min, 1 h, 2 h, 4 h, 7 h and 10 h. A job with fewer attempts or with its own backoff uses
+// its ordinary backoff instead. If the Retry-After header asks for a longer wait, the job waits that long, up
+// to 24 h. A date in Retry-After is compared with the Date header of the same answer. After a failure, the
+// job's error contains the status and the first KB of the answer.
 //
 // A receiver may close an idle connection just when a request arrives. The request is then sent
-// again on another connection, within the same attempt. A job with one attempt is never sent
-// again: it gets a new connection.
+// again on another connection, within the same attempt. A job with one attempt must never be sent
+// twice, so it always gets a new connection.
 //
 // # Addresses
 //
-// Loopback, private, link-local and other special addresses are refused unless Options.Allow has
-// their network. That includes the metadata services of clouds. The address is checked when the
-// socket connects, so a changed DNS answer does not help an attacker. An IPv6 address that
-// contains an IPv4 one is judged by that (::ffff:0:0/96 and NAT64) or refused (6to4, Teredo). So
-// are numbers that some resolvers take for addresses, such as 0x7f000001. Proxies of the
-// environment are not used, since they would connect without these checks.
+// To prevent server-side request forgery (SSRF), the handler refuses loopback, private, link-local and other
+// special addresses, unless Options.Allow lists their network. That includes the metadata services of clouds.
+// The address is checked when the socket connects, so a changed DNS answer does not help an attacker.
+//
+// An IPv6 address that contains an IPv4 address is either checked as that IPv4 address (::ffff:0:0/96 and
+// NAT64) or refused (6to4, Teredo). Numbers that some resolvers take for addresses, such as 0x7f000001, are
+// refused too. Proxies from the environment are not used, because they would connect without these checks.
 //
 // # Slow receivers
 //
-// Options.PerHost limits the deliveries to one host:port at a time. Each time-out halves the limit
-// and each answer raises it by one. Other deliveries to that host wait without a slot and without
-// spending an attempt. So a slow receiver soon costs only one slot.
+// Options.PerHost limits the concurrent deliveries to one host:port. Each timeout halves the limit for that
+// host, and each answer raises it by one, up to PerHost. Deliveries over the limit are snoozed, so they occupy
+// no worker and spend no attempt. So a slow receiver soon occupies only one of the node's workers.
 //
 // # Groups
 //
-// A job of Kind with the group "host:" gets the group of its receiver, see Request.HostGroup. The
-// answer 429, or 503 with Retry-After, holds the group of the job for that time: by default 5 s,
-// at most 1 h. The group of a host is held only if Options.Hold names the host.
+// If you enqueue a job of Kind with the group "host:", the job gets a group that is named after its receiver:
+// see Request.HostGroup.
+//
+// The answer 429, or 503 with Retry-After, holds (pauses) the job's whole group for the time in Retry-After,
+// at most 1 h. A 429 without that header holds the group for 5 s. The group of a host is held only if
+// Options.Hold names the host, because many customers can share one host.
 //
 // # Flows
 //
-// If the step of a job has inputs, the body is {"body":...,"inputs":[...]}, at most 1 MiB. If it
-// has adds_to, a 2xx answer can add jobs: {"add":[{"step":"resize","payload":17}]}. That answer
-// must be empty or JSON, and arrive within timeout_ms. Otherwise the attempt fails. If another step
-// has it in its inputs, any body is the result, and one over 64 KiB makes the job dead.
+// If the job's step declares inputs, the request body is {"body":...,"inputs":[...]}, at most 1 MiB.
+//
+// If the step declares adds_to, a 2xx answer can add jobs: {"add":[{"step":"resize","payload":17}]}. That
+// answer must be empty or JSON, and must arrive within timeout_ms. Otherwise the attempt fails.
+//
+// If another step lists this step in its inputs, the body of the answer becomes the job's result, whatever
+// its type. A body over 64 KiB then makes the job dead.
 //
 // # Not promised
 //
@@ -115,8 +128,8 @@ const (
 	slowAfter = time.Second
 )
 
-// Handler delivers webhooks. It is safe for concurrent use and starts nothing
-// until the first delivery; the owner calls Close after the last one.
+// Handler delivers webhooks. Register its method Deliver with node.Handle. It is safe for concurrent use, and
+// starts nothing until the first delivery. Call Close after the last delivery.
 type Handler struct {
 	guard         *guard
 	transport     *http.Transport
@@ -131,7 +144,7 @@ type Handler struct {
 	log           zerolog.Logger
 }
 
-// New returns a Handler. It does no I/O. The error names every fault in o.
+// New returns a Handler with the options o. It opens no connection. The error lists every invalid option.
 func New(o Options) (*Handler, error) {
 	o.setDefaults()
 	keys, err := newSigner(o.Secrets)
@@ -317,31 +330,55 @@ func isTimeout(err error) bool {
 	return errors.As(err, &slow) && slow.Timeout()
 }
 
-// Options tunes a Handler. The zero value delivers unsigned, to public addresses.
+// Options configures a Handler. With the zero value, webhooks are not signed, and go only to public addresses.
 type Options struct {
-	Allow []netip.Prefix // networks that may be delivered to although they are not public
+	// Allow lists the networks that may receive webhooks although they are not public, such as 10.0.0.0/8. By
+	// default only public addresses are allowed.
+	Allow []netip.Prefix
 
-	// Secrets have the form whsec_<base64>. Each adds one signature; put the newest first.
-	// A secret with the prefix HOST= applies only to that host. Such a host gets no
-	// signature from the secrets without a prefix.
+	// Secrets lists the keys that sign each request, in the form whsec_<base64>. Each secret adds one
+	// signature. Put the newest secret first. By default requests are not signed.
+	//
+	// A secret with the prefix HOST= applies only to that host. Such a host gets no signature from the secrets
+	// without a prefix.
 	Secrets []string
 
-	// Hold names the hosts whose answer 429 or 503 holds their "host:" group, without a port.
-	// "*" is all hosts. Other groups are held in any case.
+	// Hold lists the hosts, without a port, whose answer 429 or 503 holds (pauses) their "host:" group. "*"
+	// stands for all hosts. By default no "host:" group is held. A group with any other name is held
+	// regardless of this option.
 	Hold []string
 
-	Version string         // in User-Agent: kelpie/<version>; default "devel"
-	Logger  *slog.Logger   // gets refused addresses; default Log
-	Log     zerolog.Logger // the same for users of zerolog; default warnings and errors to stderr
+	// Version is sent in the header User-Agent, as kelpie/<version>. The default is "devel".
+	Version string
 
-	ConnectTimeout time.Duration // of name look-up and TCP connect; default 10 s
-	TLSTimeout     time.Duration // of the handshake; default 10 s
-	HeaderTimeout  time.Duration // from the request sent to the answer's header; default the job's timeout_ms
-	MaxRetryAfter  time.Duration // longest Retry-After that is honoured; default 24 h
-	PerHost        int           // deliveries to one host:port at the same time; default 64
+	// Logger receives the handler's warnings, for example about refused addresses. If neither Logger nor Log
+	// is set, they go to stderr.
+	Logger *slog.Logger
 
-	RootCAs  *x509.CertPool // trusted certificate authorities; default the system's
-	Resolver *net.Resolver  // default the system's
+	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
+	Log zerolog.Logger
+
+	// ConnectTimeout limits the DNS lookup and the TCP connect together. The default is 10 s.
+	ConnectTimeout time.Duration
+
+	// TLSTimeout limits the TLS handshake. The default is 10 s.
+	TLSTimeout time.Duration
+
+	// HeaderTimeout limits the time between sending the request and receiving the response headers. By default
+	// only the job's timeout_ms applies.
+	HeaderTimeout time.Duration
+
+	// MaxRetryAfter is the longest wait that a Retry-After header can ask for. The default is 24 h.
+	MaxRetryAfter time.Duration
+
+	// PerHost is the maximum number of concurrent deliveries to one host:port. The default is 64.
+	PerHost int
+
+	// RootCAs contains the trusted certificate authorities. The default is the system's pool.
+	RootCAs *x509.CertPool
+
+	// Resolver looks up the host names of receivers. The default is the system's resolver.
+	Resolver *net.Resolver
 }
 
 func (o *Options) setDefaults() {

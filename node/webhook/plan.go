@@ -151,7 +151,7 @@ const (
 )
 
 // signer holds the keys of each receiver, by its host, in the order in which their
-// signatures are sent. Those of "" are for receivers without keys of their own.
+// signatures are sent. The keys under "" sign for receivers that have no keys of their own.
 type signer map[string][][]byte
 
 // newSigner reads secrets of the form [HOST=]whsec_<base64 of 24 to 64 bytes>. Its

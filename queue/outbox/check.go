@@ -9,10 +9,16 @@ import (
 	"strings"
 )
 
-// Check returns why a relay cannot work with this table and connection: the table or a column is
-// missing, a right is missing, row-level security hides all rows or stops all deletes, the database
-// is a replica, or the relay would see rows that are not committed. It changes no row. A relay
-// calls it too, and waits while it fails. Status has warnings about settings that can do harm.
+// Check tests whether a relay can work with this table and connection. It changes no row. It returns an error
+// if:
+//   - the table or a column is missing
+//   - a privilege is missing
+//   - row-level security hides all rows, or prevents all deletes
+//   - the database is a replica
+//   - the relay would see rows that are not committed
+//
+// A relay runs the same check, and waits while the check fails. [Table.Status] also warns of settings that can
+// hide or change rows.
 func (t Table) Check(ctx context.Context, db *sql.DB) error {
 	v, err := t.resolve()
 	if err == nil {
@@ -49,13 +55,13 @@ func (t table) check(ctx context.Context, db *session) (warnings []string, err e
 	return t.inspect(ctx, db)
 }
 
-// inspect adapts the session to the settings that it inherits from the database. It returns those
-// that can hide or change rows. It needs only the right SELECT.
+// inspect adapts the session to the settings that it inherits from the database. It returns a warning for each
+// setting that can hide or change rows. It needs only the SELECT privilege.
 func (t table) inspect(ctx context.Context, db *session) (warnings []string, err error) {
 	const notUTF8 = "the connection has the encoding %s, which changes text that is not ASCII: add %s to the address"
 	switch t.Dialect {
 	case MySQL:
-		var encoding sql.NullString // NULL: that of the column
+		var encoding sql.NullString // NULL means that results keep the encoding of their column
 		_, err = db.first(ctx, "SELECT @@character_set_results", nil, &encoding)
 		if db.ascii = encoding.Valid && encoding.String != "utf8mb4" && encoding.String != "binary"; db.ascii {
 			warnings = append(warnings, fmt.Sprintf(notUTF8, encoding.String, "charset=utf8mb4"))

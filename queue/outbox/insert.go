@@ -22,23 +22,30 @@ const (
 	maxInsertBytes = 4 << 20
 )
 
-// Execer is a transaction, such as *sql.Tx.
+// Execer is the method of a transaction that Enqueue needs. *sql.Tx implements it.
 type Execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
 // Statement is an INSERT that the application runs in its transaction.
 type Statement struct {
-	SQL  string
+	// SQL is the text of the statement, with placeholders.
+	SQL string
+
+	// Args contains the values for the placeholders.
 	Args []any
-	IDs  []string // that the jobs will have. A duplicate of a unique job makes no job, so its id stays unused
+
+	// IDs lists the IDs that the jobs will have, in the order of the requests. A duplicate of a unique job
+	// creates no job, so its ID stays unused.
+	IDs []string
 }
 
-// Enqueue inserts a row for each request, and returns the ids that the jobs will have. The jobs
-// join the trace of ctx. Their Delay, Expires and unique keys count from when a relay enqueues them.
+// Enqueue inserts a row for each request in the transaction tx, and returns the IDs that the jobs will have.
+// The jobs join the trace of ctx. Their Delay, Expires and unique keys count from the time when a relay
+// enqueues them, not from the insert.
 //
-// queue.ErrBadInput: a request is invalid or has WaitReplicas. No SQL has run then, so the
-// transaction stays usable. After any other error, roll it back.
+// The error is queue.ErrBadInput if a request is invalid or sets WaitReplicas. No SQL has run in that case, so
+// the transaction stays usable. After any other error, roll the transaction back.
 func (t Table) Enqueue(ctx context.Context, tx Execer, requests ...queue.Request) (ids []string, err error) {
 	v, rows, err := t.encodeAll(ctx, requests)
 	if err != nil {
@@ -58,13 +65,14 @@ func (t Table) Enqueue(ctx context.Context, tx Execer, requests ...queue.Request
 	return ids, nil
 }
 
-// Insert returns the statement that Enqueue would run, for a transaction without ExecContext, such
-// as one of pgx. It takes up to 1,000 requests. Without any, the statement does nothing.
+// Insert returns the statement that Enqueue would run, so that you can run it yourself. Use it for a
+// transaction that has no ExecContext method, such as a transaction of pgx. Insert accepts up to 1,000
+// requests. With no requests, the statement does nothing.
 func (t Table) Insert(requests ...queue.Request) (Statement, error) {
 	return t.InsertContext(context.Background(), requests...)
 }
 
-// InsertContext is Insert for jobs that join the trace of ctx. The hooks get ctx too.
+// InsertContext is like Insert, but the jobs join the trace of ctx, and the hooks of OnEnqueue receive ctx.
 func (t Table) InsertContext(ctx context.Context, requests ...queue.Request) (Statement, error) {
 	if len(requests) > maxInsertRows {
 		return Statement{}, fmt.Errorf("%d jobs in one statement: must be at most %d%w", len(requests), maxInsertRows, store.BadInput)

@@ -71,7 +71,8 @@ const (
 	flushed         // it also leaves out no queue that has failed, and waits for all
 )
 
-// pass takes the steps of the package comment once. Its error is that of the database.
+// pass runs the steps that the package comment lists, once. err is an error of the database. An error of Redis
+// is reported in result.
 func (r *Relay) pass(ctx context.Context, why trigger) (result passResult, err error) {
 	r.passing.Lock()
 	defer r.passing.Unlock()
@@ -81,7 +82,7 @@ func (r *Relay) pass(ctx context.Context, why trigger) (result passResult, err e
 	if why == flushed {
 		wait = passTimeout
 	}
-	err = r.finishSends(limited, wait, &result) // those of earlier passes
+	err = r.finishSends(limited, wait, &result) // the sends that earlier passes began
 	if err == nil {
 		err = r.check(limited)
 	}
@@ -249,7 +250,8 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 	return ctx.Err()
 }
 
-// noteSend keeps the state of the queue after a send, and that of the rows that stay.
+// noteSend records how a send has ended: which rows are bad or wait for a reserved id, and when the queue may
+// be tried again after a failure.
 func (r *Relay) noteSend(name string, s *send, result *passResult) {
 	for i, row := range s.outcomes {
 		_, waited := r.reader.reserved[row.UUID]

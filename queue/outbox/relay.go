@@ -31,19 +31,31 @@ const (
 	warnEvery    = time.Minute
 )
 
-// RelayOptions tunes a Relay. The zero value suits production.
+// RelayOptions configures a Relay. The zero value suits production.
 type RelayOptions struct {
-	Name     string        // in logs, metrics and problems; give all relays of a table the same. Default: the name of the table
-	Poll     time.Duration // between two reads of an empty table; default 50 ms
-	Replicas int           // of Redis that must have a job before its row is deleted; default none
+	// Name identifies the outbox in logs, metrics and reported problems. Give all relays of one table the same
+	// name. The default is the name of the table.
+	Name string
 
-	Logger *slog.Logger   // default: warnings and errors to stderr
-	Log    zerolog.Logger // the same for users of zerolog
+	// Poll is the interval between two reads of an empty table, from 1 ms to 1 minute. The default is 50 ms.
+	Poll time.Duration
+
+	// Replicas is the number of Redis replicas that must have received a job before the relay deletes its row.
+	// With the default, 0, the relay does not wait for replicas.
+	Replicas int
+
+	// Logger receives the relay's log. If neither Logger nor Log is set, warnings and errors go to stderr.
+	Logger *slog.Logger
+
+	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
+	Log zerolog.Logger
 }
 
-// Relay moves the committed rows of a table to Redis. Several relays can share a table, so that
-// another goes on if one dies. They must use the same Redis and prefix. Its methods are safe for
-// concurrent use.
+// Relay turns the committed rows of an outbox table into jobs in Redis, and deletes the rows. Call Run, or
+// pass the relay to node.Node.AddRelay.
+//
+// Several relays can share a table, so that rows are still relayed if one relay crashes. They must all use the
+// same Redis and prefix. The methods of a Relay are safe for concurrent use.
 type Relay struct {
 	db     *session
 	table  table
@@ -71,10 +83,9 @@ type Relay struct {
 	info queue.OutboxInfo
 }
 
-// NewRelay returns a relay from a table in db to the namespace of client. It does no I/O and starts
-// no goroutine. db must lead to the primary, with the rights SELECT, UPDATE and DELETE.
-//
-// queue.ErrBadInput: an argument is invalid.
+// NewRelay returns a relay that reads the table t in db, and enqueues the jobs through client. It does no I/O
+// and starts no goroutine. db must connect to the primary, with the privileges SELECT, UPDATE and DELETE. The
+// error is queue.ErrBadInput if an argument is invalid.
 func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay, error) {
 	v, err := t.resolve()
 	switch {
@@ -96,9 +107,11 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 	}, nil
 }
 
-// Run relays rows until ctx ends, and then returns nil. It logs each failure of the database or of
-// Redis and tries again. It returns an error only if the client is closed. It reports Info to the
-// dashboard and "kelpie top", which raise a problem when no relay of this name has run for 15 minutes.
+// Run relays rows until ctx ends, and then returns nil. After a failure of the database or of Redis, it logs a
+// warning (at most one a minute) and retries. It returns an error only if the client is closed.
+//
+// Run also publishes the relay's Info for the dashboard and "kelpie top". They report a problem if no relay
+// with this name has run for 15 minutes.
 func (r *Relay) Run(ctx context.Context) error {
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
@@ -141,8 +154,8 @@ func (r *Relay) Run(ctx context.Context) error {
 
 func pauseAfter(failures int) time.Duration { return min(firstPause<<min(failures, 8), longestPause) }
 
-// Wake makes Run read the table now. Call it after a commit, to save the wait for the next poll.
-// It never blocks.
+// Wake makes Run read the table at once. Call it after a commit, so that the new jobs need not wait for the
+// next poll. It never blocks.
 func (r *Relay) Wake() {
 	select {
 	case r.wake <- struct{}{}:
@@ -150,10 +163,12 @@ func (r *Relay) Wake() {
 	}
 }
 
-// Flush relays rows until only bad and held ones are left, for example in a test. It stops at the
-// first failure of the database or of Redis, and with queue.ErrQueueFull at a full queue. If it has
-// found a bad row, it relays all others and returns the error of that row, which is
-// queue.ErrBadInput. Likewise it returns queue.ErrReserved if a row waits for its id.
+// Flush relays all rows that can be relayed, and then returns. Use it in place of Run, for example in a test.
+// Only bad rows and rows that wait (see the package comment) are left in the table.
+//
+// Flush stops at the first failure of the database or of Redis, and returns queue.ErrQueueFull if a queue is
+// full. If it finds a bad row, it relays all other rows, and then returns the error of the bad row, which is
+// queue.ErrBadInput. In the same way it returns queue.ErrReserved if a row waits for a reserved ID.
 func (r *Relay) Flush(ctx context.Context) error {
 	r.passing.Lock()
 	r.returns = 0
@@ -173,8 +188,8 @@ func (r *Relay) Flush(ctx context.Context) error {
 	}
 }
 
-// Info returns the state of the relay without any I/O. While Run works, its numbers of rows are at
-// most 10 s old, or up to a minute if the table is so large that a count is slow.
+// Info returns the state of the relay without any I/O. While Run is running, the counts of rows are at most 10
+// s old, or up to a minute old if the table is so large that counting is slow.
 func (r *Relay) Info() queue.OutboxInfo {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -187,7 +202,7 @@ func (r *Relay) update(change func(*queue.OutboxInfo)) {
 	change(&r.info)
 }
 
-// report shows how a pass has ended in Info and in the log. err is that of the database.
+// report records the end of a pass in Info and in the log. err is the error of the database, or nil.
 func (r *Relay) report(result passResult, err error) {
 	failed := cmp.Or(err, result.redisErr, result.stuck)
 	lasting, text, full := failed, "", ""

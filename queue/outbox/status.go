@@ -7,26 +7,44 @@ import (
 	"time"
 )
 
-// Status is what a table holds.
+// Status summarizes the rows that are in an outbox table.
 type Status struct {
-	Pending  int64      `json:"pending"`   // rows that wait for a relay, also the held ones
-	OldestMS int64      `json:"oldest_ms"` // the age of the first of them that is not held; 0 without one
-	Bad      int64      `json:"bad"`       // rows with an error
-	Errors   []RowError `json:"errors"`    // of the first 20 of these
+	// Pending is the number of rows without an error, which are not relayed yet. It includes the rows that
+	// Held counts.
+	Pending int64 `json:"pending"`
 
-	Held     int64    `json:"held,omitempty"`     // rows that wait behind a bad row of their strict group
-	HeldMS   int64    `json:"held_ms,omitempty"`  // the age of the first of them
-	Warnings []string `json:"warnings,omitempty"` // settings of the database that can hide or change rows
+	// OldestMS is the age in milliseconds of the first pending row that a relay could enqueue, or 0 if there
+	// is no such row. The rows that Held counts are left out.
+	OldestMS int64 `json:"oldest_ms"`
+
+	// Bad is the number of rows that cannot become jobs, and have the reason in their column error.
+	Bad int64 `json:"bad"`
+
+	// Errors lists the errors of the first 20 bad rows.
+	Errors []RowError `json:"errors"`
+
+	// Held is the number of rows that wait behind a bad row of their strict group.
+	Held int64 `json:"held,omitempty"`
+
+	// HeldMS is the age in milliseconds of the first row that Held counts.
+	HeldMS int64 `json:"held_ms,omitempty"`
+
+	// Warnings describes the settings of the database that can hide or change rows.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
-// RowError says why a row makes no job.
+// RowError explains why a row cannot become a job.
 type RowError struct {
-	Seq   int64  `json:"seq"`
+	// Seq is the row's primary key, the column seq.
+	Seq int64 `json:"seq"`
+
+	// Error is the reason, from the column error.
 	Error string `json:"error"`
 }
 
-// Status counts the rows of the table. It needs only the right SELECT. It looks for held rows among
-// the first million. It fails if row-level security hides all rows or stops all deletes.
+// Status counts the pending and bad rows of the table. It needs only the SELECT privilege. For Status.Held it
+// examines only the first million rows. It returns an error if row-level security hides all rows or prevents
+// all deletes.
 func (t Table) Status(ctx context.Context, db *sql.DB) (Status, error) {
 	v, err := t.resolve()
 	if err != nil {

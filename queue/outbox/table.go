@@ -12,30 +12,38 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Dialect is the SQL of a database.
+// Dialect selects the SQL dialect of the database that contains the outbox.
 type Dialect string
 
-// The databases that can have an outbox.
+// The supported databases. Use MySQL for MariaDB too.
 const (
 	Postgres Dialect = "postgres"
 	MySQL    Dialect = "mysql" // also MariaDB
 	SQLite   Dialect = "sqlite"
 )
 
-// DefaultTable is the name of a Table that has none.
+// DefaultTable is the default of Table.Name.
 const DefaultTable = "kelpie_outbox"
 
-// Table is an outbox in a database. It has no state and can be shared.
+// Table describes an outbox table in a database. Only Dialect is required. A Table holds no connection and no
+// state, so goroutines can share it. [Table.Schema] returns the SQL that creates the table.
 type Table struct {
-	Dialect    Dialect
-	Name       string // such as "outbox" or "shop.outbox"; default DefaultTable
-	MaxPayload int    // bytes; Insert refuses larger ones. The client of the relay must allow as many. Default 1 MiB
+	// Dialect is the type of the database. It is required.
+	Dialect Dialect
+
+	// Name is the name of the table, with or without a schema: "outbox" or "shop.outbox". The default is
+	// DefaultTable.
+	Name string
+
+	// MaxPayload is the size in bytes of the largest payload that Enqueue and Insert accept. The relay's
+	// client must allow at least this size. The default is 1 MiB.
+	MaxPayload int
 
 	hooks *[]queue.EnqueueHook // a pointer keeps the Table comparable
 }
 
-// OnEnqueue returns a copy of the table with a further hook, which sets the metadata of each job
-// that is inserted. It gets the context of Enqueue or InsertContext.
+// OnEnqueue returns a copy of the table with one more hook. The hook can set the metadata of each job that is
+// inserted through the copy. It receives the context that was passed to Enqueue or InsertContext.
 func (t Table) OnEnqueue(hook queue.EnqueueHook) Table {
 	if hook != nil {
 		t.hooks = new(append(slices.Clip(t.allHooks()), hook))

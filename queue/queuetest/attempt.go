@@ -25,6 +25,7 @@ type attempt struct {
 	dropped         atomic.Bool        // Twice has dropped one of its saves
 }
 
+// begin registers a running attempt, and creates the context for its handler.
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
 	a := &attempt{space: s, claim: c, began: s.Now(), deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
 	store.SetRunner(c, a)
@@ -81,7 +82,7 @@ func (s *Space) sendReports() {
 	}
 }
 
-// handlerEnd is how a handler has ended.
+// handlerEnd contains the error that a handler returned, and the result that is recorded for the job.
 type handlerEnd struct {
 	attempt  *attempt
 	result   *store.Result

@@ -60,6 +60,91 @@ func Example() {
 	// attempt 2 completed [ann]
 }
 
+func ExampleNew() {
+	test(func(t testing.TB) { // in a test of yours t is the *testing.T
+		s := queuetest.New(t)
+		if err := SignUp(t.Context(), s.Client(), "ann"); err != nil { // the code under test
+			t.Fatal(err)
+		}
+		job := queuetest.RequireEnqueued(t, s, Welcome)
+		fmt.Println(job.In.To, job.State)
+	})
+	// Output: ann delayed
+}
+
+// Twice runs each job twice, which shows that this handler is not idempotent.
+func ExampleNew_twice() {
+	test(func(t testing.TB) {
+		s, m := queuetest.New(t, queuetest.Twice), &Mailer{}
+		if _, err := Welcome.Enqueue(t.Context(), s.Client(), Mail{To: "ann"}); err != nil {
+			t.Fatal(err)
+		}
+		queuetest.Work(t, s, Welcome, m.Send)
+		fmt.Println(m.Sent)
+	})
+	// Output: [ann ann]
+}
+
+func ExampleWork() {
+	test(func(t testing.TB) {
+		s := queuetest.New(t)
+		if _, err := Welcome.Enqueue(t.Context(), s.Client(), Mail{To: "ann"}); err != nil {
+			t.Fatal(err)
+		}
+		o := queuetest.Work(t, s, Welcome, func(context.Context, *queue.Job[Mail]) error {
+			return errors.New("the mail server is down")
+		})
+		fmt.Printf("attempt %d: %v; the job is %s\n", o.Attempt, o.Err, o.State)
+	})
+	// Output: attempt 1: the mail server is down; the job is delayed
+}
+
+func ExampleSpace_Advance() {
+	test(func(t testing.TB) {
+		s := queuetest.New(t)
+		if _, err := Welcome.Enqueue(t.Context(), s.Client(), Mail{To: "ann"}, queue.JobOptions{Delay: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Println(queuetest.RequireEnqueued(t, s, Welcome).State)
+		s.Advance(time.Hour)
+		fmt.Println(queuetest.RequireEnqueued(t, s, Welcome).State)
+	})
+	// Output:
+	// delayed
+	// waiting
+}
+
+func ExampleOnMany() {
+	test(func(t testing.TB) {
+		s := queuetest.New(t)
+		for _, name := range []string{"ann", "bob", "eve"} {
+			if _, err := Welcome.Enqueue(t.Context(), s.Client(), Mail{To: name}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		queuetest.Drain(t, s, queuetest.OnMany(Welcome, 2, func(_ context.Context, jobs []*queue.Job[Mail]) error {
+			fmt.Println("a batch of", len(jobs))
+			return nil
+		}))
+	})
+	// Output:
+	// a batch of 2
+	// a batch of 1
+}
+
+func ExampleRequireNotEnqueued() {
+	test(func(t testing.TB) {
+		s := queuetest.New(t)
+		if err := SignUp(t.Context(), s.Client(), "ann"); err != nil {
+			t.Fatal(err)
+		}
+		queuetest.RequireNotEnqueued(t, s, Welcome, queuetest.Input(Mail{To: "bob"}))
+		fmt.Println("no mail for bob")
+	})
+	// Output: no mail for bob
+}
+
+// This test fails, and the message shows how the enqueued job differs from the expected job.
 func ExampleRequireEnqueued() {
 	test(func(t testing.TB) {
 		s := queuetest.New(t)

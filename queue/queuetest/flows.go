@@ -16,7 +16,7 @@ import (
 //	Payload []byte
 type AddedJob = store.AddedJob
 
-// settle is runFlows for a test, which it fails after an error.
+// settle calls runFlows, and fails the test if that returns an error.
 func (s *Space) settle(t testing.TB) (changed bool) {
 	t.Helper()
 	changed, err := s.runFlows(context.WithoutCancel(t.Context()))

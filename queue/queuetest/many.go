@@ -13,8 +13,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// OnMany is On for a handler of node.HandleMany. Drain gives it up to size due jobs of one queue in a
-// call, and does not wait for more. With Overlap, and in the repeats of Twice, each job runs alone.
+// OnMany is like On, but for a batch handler as node.HandleMany takes it. Drain passes up to size due jobs of
+// one queue to each call of h, and does not wait for more jobs. With Overlap, and in the second runs of Twice,
+// each job gets a call of its own.
 func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*queue.Job[In]) error) Handled {
 	newHandler := func(o many.Options) (queue.Handler, func()) {
 		o.Wait, o.Values = math.MaxInt64, context.Background
@@ -38,7 +39,8 @@ func (s *Space) claimMore(ctx context.Context, first *queue.Claim, k Handled) ([
 	return claims, nil
 }
 
-// runMany runs a job in one call with the due jobs of its kind.
+// runMany runs first and other due jobs of its kind in one call. It starts their attempts one by one, and
+// waits until each has joined the batch, so that no timer decides which jobs share the call.
 func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k Handled) ([]Outcome, error) {
 	claims, err := s.claimMore(ctx, first, k)
 	if err != nil {
@@ -70,7 +72,8 @@ func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k
 	return listOf(t, outcomes...), nil
 }
 
-// listOf ends the test if a handler has called t.Fatal or t.Skip.
+// listOf returns the outcomes as a slice. If a handler has called t.Fatal or t.Skip, that ended only the
+// handler's goroutine, so listOf ends the test.
 func listOf(t testing.TB, outcomes ...*Outcome) (all []Outcome) {
 	for _, o := range outcomes {
 		if p, ok := errors.AsType[*queue.PanicError](o.Err); ok && p.Stack == nil && t.Failed() {

@@ -8,7 +8,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Match is a condition for RequireEnqueued. A job must satisfy all given conditions.
+// Match is a condition on a job, for RequireEnqueued and RequireNotEnqueued. Functions such as Input, Queue
+// and DueIn create one. If you pass several conditions, a job must satisfy all of them.
 type Match struct {
 	want  string             // description for messages, such as "queue mail"
 	miss  func(job) []string // returns the differences; none if the job matches
@@ -43,8 +44,9 @@ func Input(v any) Match {
 	return Match{want: "input " + show(wanted.Payload), miss: func(j job) []string { return diff(wanted.Payload, j.Payload) }}
 }
 
-// InputThat matches jobs whose input satisfies holds. what describes the condition for failure
-// messages, such as "has a subject". A payload that does not decode as In does not match.
+// InputThat matches jobs for whose input the function holds returns true. The text what describes the
+// condition in failure messages, such as "has a subject". A job whose payload cannot be decoded as In does not
+// match.
 func InputThat[In any](what string, holds func(In) bool) Match {
 	return Match{want: "an input that " + what, miss: func(j job) []string {
 		in, err := queue.Define[In]("input").Decode(j.Payload)
@@ -73,17 +75,17 @@ func Unique(key string) Match {
 	return field("unique key", key, func(j job) string { return j.Unique })
 }
 
-// Group matches jobs of this group. With "" it matches jobs without one.
+// Group matches jobs that were enqueued with this JobOptions.Group. Group("") matches jobs without a group.
 func Group(name string) Match {
 	return field("group", name, func(j job) string { return j.Group })
 }
 
-// Order matches jobs with this order.
+// Order matches jobs that were enqueued with this JobOptions.Order.
 func Order(o queue.Order) Match {
 	return field("order", o, func(j job) queue.Order { return j.Order })
 }
 
-// Meta matches jobs whose metadata has this pair.
+// Meta matches jobs whose metadata contains key with this value.
 func Meta(key, value string) Match {
 	return field("meta "+key, value, func(j job) string { return j.Meta.Get(key) })
 }
@@ -93,15 +95,16 @@ func Priority(p int) Match {
 	return field("priority", p, func(j job) int { return j.Priority })
 }
 
-// State matches jobs in this state. It also finds finished jobs that are still stored: dead
-// jobs, and jobs with a retention.
+// State matches jobs in this state. Without it, only waiting, delayed and active jobs are searched. So use
+// State to find a finished job that is still stored: a dead job, or a job with a retention.
 func State(s queue.State) Match {
 	m := field("state", s, func(j job) queue.State { return j.State })
 	m.state = s
 	return m
 }
 
-// DueIn matches jobs that are due in d, to the millisecond. A waiting job is due in 0.
+// DueIn matches jobs that become due exactly d from now by the Space's clock, to the millisecond. DueIn(0)
+// matches jobs that are not delayed.
 func DueIn(d time.Duration) Match {
 	return field("due in", max(d, 0).Round(time.Millisecond), job.dueIn)
 }
@@ -117,7 +120,8 @@ func DueBetween(least, most time.Duration) Match {
 	}}
 }
 
-// Times requires exactly n jobs to satisfy the other conditions.
+// Times makes RequireEnqueued fail unless exactly n jobs satisfy the other conditions. By default, one or more
+// jobs may match. Times(0) has no effect: use RequireNotEnqueued to require that no job matches.
 func Times(n int) Match { return Match{times: n} }
 
 func field[T comparable](what string, want T, of func(job) T) Match {

@@ -8,19 +8,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Overlap is an option of New that starts two attempts of each job together, in two goroutines. It
-// finds handlers that look whether their work is done, and then do it. Twice lets those pass.
+// Overlap is an option of New that starts two attempts of each job at the same time, in two goroutines. It
+// finds the race in a handler that first checks whether its work is done, and then does the work. Twice does
+// not find that race, because its runs follow each other.
 //
 //	s := queuetest.New(t, queuetest.Overlap)
 //
-// The attempt with the lower fence is stale, like that of a frozen node which has lost its job. It
-// can load saved values, but its saves and its outcome do not count. Work and Drain wait for both
-// attempts, and return the Outcome of the other one.
+// The attempt with the lower Job.Fence is stale, as on a frozen node whose job was given to another node. The
+// stale attempt can load saved values, but its saves and its outcome do not count. Work and Drain wait for
+// both attempts, and return the Outcome of the attempt with the higher fence.
 //
-// A job with one attempt runs once. Together with Twice, the further runs of a job are not overlapped.
+// A job with one attempt runs once. If you also pass Twice, the repeated runs of a job are not overlapped.
 var Overlap = Options{overlap: true}
 
-// handleBeside runs the handler of a claim, and at the same time that of stale, unless it is nil.
+// handleBeside runs h for the claim c. If stale is not nil, it runs h for that claim at the same time.
 func (s *Space) handleBeside(ctx context.Context, c, stale *queue.Claim, h queue.Handler) (handlerEnd, error) {
 	var start, other sync.WaitGroup
 	var staleErr error

@@ -11,10 +11,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Enqueued is a job that RequireEnqueued found.
+// Enqueued is a job that RequireEnqueued has found: its stored record, and its decoded input.
 type Enqueued[In any] struct {
 	queue.Record
-	In In // the decoded payload
+
+	// In is the job's input, decoded from the payload.
+	In In
 }
 
 // RequireEnqueued returns the first job of this kind that satisfies all matches. It searches
@@ -187,7 +189,8 @@ func (s *Space) contents(t testing.TB, kind string) string {
 	return fmt.Sprintf("there are %d jobs of other kinds, and of this one:%s", others, b.String())
 }
 
-// throttling names the rate of a queue, and its first groups whose jobs cannot start.
+// throttling explains, for a failure message, why jobs of a queue may be throttled. It names the queue's rate,
+// and the first groups whose jobs cannot start.
 func (s *Space) throttling(ctx context.Context, q queue.QueueInfo) (text string) {
 	if q.Rate.Jobs > 0 {
 		text = fmt.Sprintf("\n  queue %s has the rate %v", q.Name, q.Rate)

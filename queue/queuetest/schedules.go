@@ -23,9 +23,12 @@ func (s *Space) fire(ctx context.Context) (time.Time, error) {
 	}
 }
 
-// Advance moves the clock forward by d. Each tick of a schedule on the way starts its job on
-// time. Attempts past their deadline time out, due jobs move to waiting, and finished jobs past
-// their retention are deleted. A negative d counts as 0.
+// Advance moves the Space's clock forward by d, without sleeping. It runs no handler, so call Work or Drain
+// afterwards. A negative d counts as 0.
+//
+// Delayed jobs that become due change to waiting, and each tick of a schedule on the way enqueues its job on
+// time. Running attempts that pass their deadline time out, and finished jobs that pass their retention are
+// deleted. Advance fails the test if d covers 10,000 ticks or more.
 func (s *Space) Advance(d time.Duration) {
 	s.t.Helper()
 	ctx := context.WithoutCancel(s.t.Context())

@@ -19,14 +19,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Options of a Space. The zero value suits most tests.
+// Options configures a Space. The zero value suits most tests.
 type Options struct {
-	// Now is the clock. By default, time is frozen at the call of New.
+	// Now is the clock that the Space follows. Advance adds to its time. By default, time is frozen at the
+	// call of New.
 	Now func() time.Time
-	// Middleware runs around the handlers of Work and Drain, as node.Config.Middleware does.
+
+	// Middleware wraps the handlers of Work and Drain, as node.Config.Middleware does. The default is none.
 	Middleware []queue.Middleware
-	// MoveAtSave moves a job each time that it saves a new value: Save returns queue.ErrMove. So Drain
-	// shows whether a handler goes on correctly from each of its saves.
+
+	// MoveAtSave makes a job yield each time that it saves a new value: Job.Save returns queue.ErrMove, the
+	// run ends early, and the next run resumes from the saved values. So Drain shows whether a handler resumes
+	// correctly from each of its saves. It is off by default.
 	MoveAtSave bool
 
 	twice   bool // see Twice
@@ -36,13 +40,14 @@ type Options struct {
 // nodeName is the node name in failure records.
 const nodeName = "queuetest"
 
-// sessionID is the session that holds all active jobs.
+// sessionID is the session that owns all active jobs.
 const sessionID = nodeName + "-1"
 
 // epoch is the sweeper epoch. It is constant, since only the Space sweeps.
 const epoch = 1
 
-// Space is an in-memory namespace of queues. It is safe for concurrent use.
+// Space is a set of in-memory queues with its own clock. It takes the place of Redis in one test. Create a
+// Space with [New]. It is safe for concurrent use.
 type Space struct {
 	t       testing.TB
 	store   *miniredis.Miniredis
@@ -73,7 +78,10 @@ type Space struct {
 	attempts map[*attempt]bool
 }
 
-// New returns an empty Space, which is closed when the test ends.
+// New returns an empty Space, which is closed when the test ends. Pass Space.Client to the code under test.
+//
+// You can pass several options, such as an Options value and Twice. They are combined: their middleware is
+// appended in order, and the last clock wins.
 func New(t testing.TB, o ...Options) *Space {
 	t.Helper()
 	s := &Space{t: t, store: miniredis.NewMiniRedis(), attempts: map[*attempt]bool{}}
@@ -190,17 +198,19 @@ func (s *Space) time() time.Time {
 	return s.last
 }
 
-// Now returns the current time of the Space.
+// Now returns the time of the Space's clock, in UTC.
 func (s *Space) Now() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.time().UTC()
 }
 
-// Client returns the default client, which has zero queue.Options and the prefix "kelpie".
+// Client returns a client that enqueues jobs into the Space. Pass it to the code under test. The client has
+// the default queue.Options, with the prefix "kelpie".
 func (s *Space) Client() *queue.Client { return s.client }
 
-// NewClient returns an additional client, which is closed with the Space.
+// NewClient returns another client of the Space, with the options o. It fails the test if o is invalid. The
+// client is closed when the test ends.
 func (s *Space) NewClient(o queue.Options) *queue.Client {
 	s.t.Helper()
 	c, err := queue.New(s.rdb, o)
@@ -213,12 +223,12 @@ func (s *Space) NewClient(o queue.Options) *queue.Client {
 	return c
 }
 
-// Redis returns the connection, for code that creates its own client. It is closed with the
-// Space.
+// Redis returns a go-redis client for the in-memory store, for code that calls queue.New itself. The client is
+// closed when the test ends.
 func (s *Space) Redis() *redis.Client { return s.rdb }
 
-// Outage is like Advance, but as if no node ran meanwhile: ticks on the way are missed, and
-// follow the Missed policy of their schedule.
+// Outage moves the clock forward by d like Advance, but as if no node were running meanwhile. The ticks of
+// schedules on the way are missed, and the Missed policy of each schedule decides which of them get a job.
 func (s *Space) Outage(d time.Duration) {
 	s.t.Helper()
 	s.mu.Lock()

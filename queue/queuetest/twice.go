@@ -10,20 +10,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Twice is an option of New that tests whether handlers are idempotent. When a handler has returned
-// nil, its result is dropped, as after a crash, and it runs again at once with a higher fence.
+// Twice is an option of New that tests whether handlers are idempotent. When a handler has returned nil, its
+// result is dropped, as if the node had crashed, and the handler runs again at once with a higher Job.Fence.
 //
 //	s := queuetest.New(t, queuetest.Twice)
 //
-// Work and Drain return only the Outcome of the second run, which may be a failure. That run has the
-// same attempt number and the values that the first one saved. Only its result, its hold and the jobs
-// that it adds to a flow count. The job stays active in between, so its unique key, its expiry,
-// pauses and rates have no effect on the second run.
+// Work and Drain return only the Outcome of the second run, which may be a failure. The second run has the
+// same attempt number, and sees the values that the first run saved. Only the second run's result, its hold of
+// a group and the jobs that it adds to a flow count. The job stays active between the runs, so its unique key,
+// its expiry, pauses and rates have no effect on the second run.
 //
-// The first save of each name is dropped too, and the handler starts again from its earlier values. So
-// the function of queue.Once runs twice.
+// The first save of each name is dropped too, as if the node had crashed just before the save. The handler
+// then starts again from the values that it saved earlier. So the function of queue.Once runs twice.
 //
-// A job with one attempt runs once. So does an attempt that fails, snoozes, moves or is cancelled.
+// A job with one attempt runs once. An attempt that fails, snoozes, yields or is cancelled is not repeated
+// either.
 var Twice = Options{twice: true}
 
 // newToken gives an active job the next fence of its queue, unless it was cancelled or removed.
@@ -66,7 +67,11 @@ func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	id := 3 + len(script.Keys) // token, name, number and value follow
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		args := cmd.Args()
-		if len(args) < id+2 || args[1] != script.Lua().Hash() && args[1] != script.Text() {
+		if len(args) < id+2 {
+			return next(ctx, cmd)
+		}
+		isSaveScript := args[1] == script.Lua().Hash() || args[1] == script.Text() // by EVALSHA or by EVAL
+		if !isSaveScript {
 			return next(ctx, cmd)
 		}
 		key := claimKey{fmt.Sprint(args[3]), fmt.Sprint(args[id+1])}

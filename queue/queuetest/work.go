@@ -12,27 +12,45 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Outcome is the result of running a job once.
+// Outcome describes one attempt that Work or Drain has run, and what happened to the job afterwards.
 type Outcome struct {
-	queue.Info // of the job and this attempt of it
-	// Ended is how the attempt ended: completed, retried, dead, snoozed, released or expired.
-	// To compare it, convert it to a state: o.Ended.State() == queue.Dead.
-	Ended store.Outcome
-	// State is the job's new state. A completed or cancelled job is deleted at once unless it has
-	// a retention. State is empty if the job was removed while it ran, so that the result was
-	// refused.
-	State queue.State
-	Delay time.Duration // until the next run if State is Delayed; whole milliseconds
-	Hold  time.Duration // the longest that the handler gave to HoldGroup; 0 for a job without a group
-	Err   error         // what the handler or its middleware returned; a *queue.PanicError if it panicked
+	// Info describes the job and this attempt, for example ID and Attempt.
+	queue.Info
 
-	// What the handler gave to Result, Progress (the last call) and Log, even if the job keeps none of it.
-	Result   []byte
+	// Ended is how the attempt ended: completed, retried, dead, snoozed, released or expired. Compare it with
+	// a constant such as queue.OutcomeRetry, or convert it to a state: o.Ended.State() == queue.Dead.
+	Ended store.Outcome
+
+	// State is the job's new state. A completed or cancelled job is deleted at once unless it has a retention.
+	// State is empty if the job was removed while it ran, so that its result was rejected.
+	State queue.State
+
+	// Delay is the time until the next run if State is queue.Delayed, rounded up to whole milliseconds. Pass
+	// it to Space.Advance to make the job due.
+	Delay time.Duration
+
+	// Hold is the longest duration that the handler passed to Job.HoldGroup. It is 0 for a job without a
+	// group.
+	Hold time.Duration
+
+	// Err is the error that the handler or its middleware returned, or a *queue.PanicError after a panic.
+	Err error
+
+	// Result is the result that the handler set. Like Progress and Log, it is reported here even if the job
+	// does not store it.
+	Result []byte
+
+	// Progress is the last progress that the handler reported, or nil.
 	Progress *queue.JobProgress
-	Log      []string
-	// Output is what the handler wrote to Job.Output, without the middle of a text that is too long for a job.
+
+	// Log lists the lines that the handler passed to Job.Log.
+	Log []string
+
+	// Output is the text that the handler wrote to Job.Output. If the text is too long for a job, its middle
+	// is left out.
 	Output string
-	// Added are the jobs that the handler added to its flow. They run only if State is Completed.
+
+	// Added lists the jobs that the handler added to its flow. They run only if State is queue.Completed.
 	Added []AddedJob
 }
 
@@ -48,13 +66,13 @@ func (o Outcome) String() string {
 	return s
 }
 
-// Work runs h on the next due job of a kind, from any queue, and records the result as a node
-// would. It fails the test if no job is due.
+// Work runs one attempt of the next due job of a kind, from any queue, with h as the handler. It records the
+// result as a node would, and returns the Outcome. It fails the test if no job is due. An error from h does
+// not fail the test: look at Outcome.Err.
 //
-// The handler runs in its own goroutine. Its context ends when the job is cancelled or the
-// attempt times out, by the Space's clock or that of the process. Work abandons a handler that
-// does not return within one more second. A t.Fatal or t.Skip in the handler ends the test
-// after the result is recorded.
+// The handler runs in its own goroutine. Its context ends when the job is cancelled, or when the attempt times
+// out by the Space's clock or by the clock of the process. Work abandons a handler that does not return within
+// one more second. A t.Fatal or t.Skip in the handler ends the test after the result is recorded.
 func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Outcome {
 	t.Helper()
 	s.settle(t)
@@ -69,7 +87,7 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 	return o[0]
 }
 
-// Handled is a kind with its handler, for Drain.
+// Handled pairs a kind with its handler, as an argument of Drain. On and OnMany create one.
 type Handled struct {
 	kind    string
 	handler queue.Handler
@@ -80,7 +98,7 @@ type Handled struct {
 	newHandler func(many.Options) (h queue.Handler, flush func())
 }
 
-// On pairs a kind with its handler.
+// On tells Drain to run the jobs of a kind with the handler h.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
 	return Handled{kind: kind.Name(), handler: kind.Handler(h), once: kind.Options().MaxAttempts == 1}
 }
@@ -88,9 +106,12 @@ func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) err
 // maxDrain is the maximum number of jobs that one Drain runs.
 const maxDrain = 10_000
 
-// Drain runs jobs of these kinds one at a time, as Work does, until none is due, and returns
-// their outcomes. This includes jobs that the handlers enqueue, and the later steps of flows.
-// Jobs of other kinds are left alone. Drain fails the test after 10,000 jobs.
+// Drain runs jobs of the given kinds one at a time, as Work does, until no such job is due. It returns their
+// outcomes in order. Jobs that the handlers enqueue run too, and so do the later steps of flows. Jobs of other
+// kinds are left alone.
+//
+// Drain does not move the clock, so a delayed job or a retry with a backoff runs only after Space.Advance.
+// Drain fails the test after 10,000 jobs, because a handler is then probably enqueuing jobs without end.
 func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	t.Helper()
 	handlers := map[string]Handled{}
@@ -114,8 +135,8 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	return nil
 }
 
-// work runs the next due job of these kinds, or the next call of OnMany. It returns nil if there is none. likely is a queue
-// that probably has such a job, or empty.
+// work runs the next due job of these kinds, or the next batch of OnMany. It returns nil if no job is due.
+// likely names a queue that probably has such a job, or is empty.
 func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) ([]Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
@@ -225,21 +246,27 @@ func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]Ha
 		return err
 	}
 	q, err := s.jobs.Queue(ctx, name)
-	if err != nil || q.Paused || q.Grouped || q.Limit > 0 && q.Active >= q.Limit {
+	isAtLimit := q.Limit > 0 && q.Active >= q.Limit
+	if err != nil || q.Paused || q.Grouped || isAtLimit {
 		return err
 	}
 	return fmt.Errorf("queue %s: too many jobs of other kinds are ahead of the first one with a handler", name)
 }
 
-// run runs one attempt and records its result. stale runs beside it, or is nil. isSecond says that
-// Twice repeats it.
+// run runs one attempt and records its result. If stale is not nil, Overlap runs that claim at the same time.
+// isSecond is true if Twice has already dropped a completion of this attempt, so that the next completion
+// counts.
 func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h queue.Handler, isSecond bool) (*Outcome, error) {
 	end, err := s.handleBeside(t.Context(), c, stale, h)
 	if err != nil {
 		return nil, err
 	}
 	result, returned := end.result, end.returned
-	if dropped := end.attempt.dropped.Load(); dropped || s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1 {
+	// Twice simulates two crashes: one before a save, and one before the first completion is recorded. After
+	// either, the job runs again. A job with one attempt is exempt, because a node never runs it twice.
+	dropped := end.attempt.dropped.Load()
+	dropsCompletion := s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1
+	if dropped || dropsCompletion {
 		if again, err := s.nextRun(ctx, c); err != nil {
 			return nil, err
 		} else if again != nil {

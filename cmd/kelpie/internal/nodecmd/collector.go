@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// A node keeps only a few MB alive, and each job allocates about 3 kB. By default Go collects garbage
-// whenever the heap has doubled, which is then every 900 jobs, and takes a fifth of the node's time. So the
-// small heap of a busy node may grow to five times its live size instead. A large heap keeps the default,
-// because there the same factor would cost hundreds of MB. So does a node with few jobs, such as one with
-// large payloads: it would gain no speed for the memory.
+// A node keeps little memory alive, but each job allocates some. By default Go collects garbage whenever the
+// heap has doubled, so a busy node with a small heap collects very often, and loses time for its jobs. This
+// file lets such a heap grow to five times its live size instead (GOGC=400).
+//
+// A large heap keeps the default, because there the same factor would cost much more memory. A node that runs
+// few jobs, such as jobs with large payloads, also keeps the default, because more memory would not make it faster.
 
 const (
 	defaultGCPercent = 100
