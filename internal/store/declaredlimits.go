@@ -13,20 +13,22 @@ import (
 
 // See package limits for how nodes declare limits.
 
-// DeclaredLimit is a setting of a queue that an app declares. Somebody can override it with another value.
-// The setting is still a DeclaredLimit if the app removes its declaration and the override remains. Values
-// are as users write them, such as 100 or 50/s.
+// DeclaredLimit is a setting of a queue that an app declares, together with the value that is in effect. The two
+// values differ if an operator has overridden the setting. If the app removes its declaration and the override
+// remains, the setting is still reported as a DeclaredLimit. Values are formatted as users write them, such as 100
+// or 50/s.
 type DeclaredLimit struct {
-	Setting   string // limit, rate, group_active, group_rate, capacity, dead_limit or retention
-	App       string // "" if the declaration was removed
-	Declared  string // what applies without an override
-	Effective string
+	Setting   string // the name: limit, rate, group_active, group_rate, capacity, dead_limit or retention
+	App       string // the app that declares the setting, or "" if the declaration was removed
+	Declared  string // the value that would apply without an override
+	Effective string // the value that applies now
 }
 
-// Overridden reports whether somebody has set another value than the declared one.
+// Overridden reports whether the value in effect differs from the declared value.
 func (d DeclaredLimit) Overridden() bool { return d.Effective != d.Declared }
 
-// DeclaredLimits returns the settings that apps declare, and all overrides.
+// DeclaredLimits returns the settings of the queue that apps declare, and the overrides that remain after an app
+// has removed its declaration.
 func (q QueueInfo) DeclaredLimits() (all []DeclaredLimit) {
 	for line := range strings.Lines(q.declared) {
 		words := append(strings.Fields(line), "", "")

@@ -10,12 +10,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// End says that a job has ended. It is an entry of the queue's stream "ends": see announce in
-// lua/transitions.lua.
+// End is the event that a job has reached a final state. Redis stores it as an entry of the queue's stream "ends":
+// see announce in lua/transitions.lua.
 type End struct {
-	Queue, ID string
-	State     State     // completed, dead or cancelled
-	At        time.Time // by Redis's clock
+	Queue, ID string    // the job's queue and id
+	State     State     // the final state: completed, dead or cancelled
+	At        time.Time // when the job ended, by Redis's clock
 }
 
 // Removed is the value of End.State if an operator has removed a job that a caller waits for.

@@ -14,37 +14,73 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The errors of a call. errors.Is finds each of them; the text around
-// it names the job, the queue or the field.
+// The errors that calls return. Test for them with errors.Is, because they are usually wrapped in an error that
+// names the job, the queue or the field.
 var (
-	ErrBadInput    = errors.New("bad input")                       // a field is invalid; nothing was sent
-	ErrTooLarge    = errors.New("payload is over the limit")       // nothing was sent
-	ErrExists      = errors.New("a job with this id exists")       // nothing was stored
-	ErrDuplicate   = errors.New("another job has this unique key") // nothing was changed
-	ErrReserved    = errors.New("the job with this id was cancelled or removed, and its id stays reserved for 10 minutes; to replace a job, use a unique key with replace")
-	ErrNotKept     = errors.New("it has started without await, so its result is not kept")            // with ErrDuplicate
-	ErrQueueFull   = errors.New("the queue is full")                                                  // it is at its capacity; nothing was stored
-	ErrUnknown     = errors.New("result unknown")                                                     // the command may have been applied
-	ErrUnconfirmed = errors.New("stored, not confirmed")                                              // by enough replicas; the job is stored
-	ErrNoJob       = errors.New("no such job")                                                        // it has completed (and its Retention is over), was removed, or never existed
-	ErrDead        = errors.New("the job is dead")                                                    // a job that the caller has waited for
-	ErrNoQueue     = errors.New("no such queue")                                                      // the name was never used
-	ErrWrongState  = errors.New("not possible in this state")                                         // such as another due time for an active job; nothing was changed
-	ErrLockLost    = errors.New("the sweeper lock is not held")                                       // by the caller
-	ErrFormat      = errors.New("the data has another format")                                        // written by another major version
-	ErrClosed      = errors.New("the client is closed")                                               // nothing was sent
-	ErrGone        = errors.New("the session was declared dead")                                      // by the script that was called
-	ErrStale       = errors.New("the command arrived after a newer one")                              // of the same sender; ignored now, but a copy may have been applied earlier
-	ErrOvertaken   = errors.New("a newer command arrived first")                                      // of the same sender; this command is never applied
-	ErrUnreachable = errors.New("Redis is not reachable")                                             // nothing was sent, unless IsUnknown
-	ErrRefused     = errors.New("Redis refused the login or the command")                             // nothing was done
-	ErrFull        = errors.New("Redis is out of memory")                                             // nothing was written
-	ErrReadOnly    = errors.New("Redis does not accept writes")                                       // replica, MISCONF or too few replicas
-	ErrBusy        = errors.New("Redis is busy or still loading")                                     // nothing was done
-	ErrWrongType   = errors.New("a key of the namespace has the wrong type")                          // nothing was written
-	ErrNoTLS       = errors.New("the server does not answer in TLS")                                  // with ErrUnreachable; nothing was sent
-	ErrWantsTLS    = errors.New("the server hung up before its first answer")                         // with ErrUnreachable; typical of a server that expects TLS
-	ErrCluster     = errors.New("Redis runs in cluster mode, which needs a redis+cluster:// address") // nothing was done
+	// ErrBadInput means that an argument or a field is invalid. Nothing was sent to Redis.
+	ErrBadInput = errors.New("bad input")
+	// ErrTooLarge means that a payload, a result or a saved value exceeds its size limit, and was not stored.
+	ErrTooLarge = errors.New("payload is over the limit")
+	// ErrExists means that another job already has the id. Nothing was stored.
+	ErrExists = errors.New("a job with this id exists")
+	// ErrDuplicate means that another job owns the unique key. Nothing was changed.
+	ErrDuplicate = errors.New("another job has this unique key")
+	// ErrReserved means that the id is still reserved for a job that was cancelled or removed. Nothing was stored.
+	ErrReserved = errors.New("the job with this id was cancelled or removed, and its id stays reserved for 10 minutes; to replace a job, use a unique key with replace")
+	// ErrNotKept comes together with ErrDuplicate. The caller cannot await the job that owns the unique key,
+	// because that job has already started and does not keep its result.
+	ErrNotKept = errors.New("it has started without await, so its result is not kept")
+	// ErrQueueFull means that the queue has reached its capacity. Nothing was stored.
+	ErrQueueFull = errors.New("the queue is full")
+	// ErrUnknown means that Redis may or may not have applied the command.
+	ErrUnknown = errors.New("result unknown")
+	// ErrUnconfirmed means that the job is stored, but fewer replicas than requested have confirmed it.
+	ErrUnconfirmed = errors.New("stored, not confirmed")
+	// ErrNoJob means that the job has completed and is past its retention, was removed, or never existed.
+	ErrNoJob = errors.New("no such job")
+	// ErrDead means that the job which the caller has awaited has failed for good.
+	ErrDead = errors.New("the job is dead")
+	// ErrNoQueue means that no queue with this name was ever used.
+	ErrNoQueue = errors.New("no such queue")
+	// ErrWrongState means that the current state does not allow the operation. For example, an active job cannot
+	// be rescheduled. Nothing was changed.
+	ErrWrongState = errors.New("not possible in this state")
+	// ErrLockLost means that the caller does not own the lock of the sweeper, which is the leader among the nodes.
+	ErrLockLost = errors.New("the sweeper lock is not held")
+	// ErrFormat means that another major version of Kelpie wrote the data in Redis.
+	ErrFormat = errors.New("the data has another format")
+	// ErrClosed means that the client was closed before the call. Nothing was sent to Redis.
+	ErrClosed = errors.New("the client is closed")
+	// ErrGone means that Redis rejected a node's command, because the node's session (its registration in the
+	// cluster) was declared dead.
+	ErrGone = errors.New("the session was declared dead")
+	// ErrStale means that Redis ignored the command, because a newer command of the same sender arrived first.
+	// Redis may have applied an earlier copy of the ignored command.
+	ErrStale = errors.New("the command arrived after a newer one")
+	// ErrOvertaken is like ErrStale, but Redis has certainly not applied the command, and never will.
+	ErrOvertaken = errors.New("a newer command arrived first")
+	// ErrUnreachable means that the connection to Redis failed. Nothing was sent, unless IsUnknown reports true.
+	ErrUnreachable = errors.New("Redis is not reachable")
+	// ErrRefused means that Redis rejected the credentials, or does not allow a command. Nothing was done, unless
+	// IsUnknown reports true: a missing permission can stop a script halfway.
+	ErrRefused = errors.New("Redis refused the login or the command")
+	// ErrFull means that Redis has reached its memory limit. Nothing was written.
+	ErrFull = errors.New("Redis is out of memory")
+	// ErrReadOnly means that Redis rejects writes: it is a replica, cannot write to its disk (MISCONF), or has too
+	// few replicas.
+	ErrReadOnly = errors.New("Redis does not accept writes")
+	// ErrBusy means that Redis cannot serve the command yet, for example while it loads its data. Nothing was done.
+	ErrBusy = errors.New("Redis is busy or still loading")
+	// ErrWrongType means that one of Kelpie's keys has an unexpected Redis type. Nothing was written.
+	ErrWrongType = errors.New("a key of the namespace has the wrong type")
+	// ErrNoTLS comes together with ErrUnreachable. The client uses TLS, but the server does not. Nothing was sent.
+	ErrNoTLS = errors.New("the server does not answer in TLS")
+	// ErrWantsTLS comes together with ErrUnreachable. The server closed the connection before its first reply,
+	// which is typical of a server that expects TLS.
+	ErrWantsTLS = errors.New("the server hung up before its first answer")
+	// ErrCluster means that the server belongs to a Redis Cluster, but the address does not begin with
+	// redis+cluster://. Nothing was done.
+	ErrCluster = errors.New("Redis runs in cluster mode, which needs a redis+cluster:// address")
 )
 
 // AdviceShards says what to do about ErrShards.
@@ -61,12 +97,17 @@ var ErrSentinel = fmt.Errorf("it is a Sentinel, which needs an address such as r
 // permission does not help.
 var ErrScriptTime = fmt.Errorf("this Redis does not allow TIME in scripts, which Kelpie needs%w", silent{ErrRefused})
 
-// Causes of a handler's context, found with context.Cause.
+// The reasons why a handler's context is cancelled. A handler reads the reason with context.Cause.
 var (
-	ErrShutdown    = errors.New("the node shuts down")
+	// ErrShutdown means that the node which runs the handler is stopping.
+	ErrShutdown = errors.New("the node shuts down")
+	// ErrSessionLost means that the node has lost its session (its registration in the cluster), and with it the
+	// ownership of its jobs. Another node may already be running the job.
 	ErrSessionLost = errors.New("the session was lost: another node may run this job now")
-	ErrTimeout     = errors.New("the time for this attempt is over")
-	ErrCancelled   = errors.New("the job was cancelled")
+	// ErrTimeout means that the attempt has run for longer than the job's timeout.
+	ErrTimeout = errors.New("the time for this attempt is over")
+	// ErrCancelled means that the job was cancelled. A caller who awaits the job also gets this error.
+	ErrCancelled = errors.New("the job was cancelled")
 )
 
 // BadInput, wrapped with %w, marks an error as ErrBadInput without changing its text.
@@ -77,12 +118,13 @@ type silent struct{ error }
 func (silent) Error() string   { return "" }
 func (s silent) Unwrap() error { return s.error }
 
-// OpError says which operation failed, and on which queue and job.
+// OpError wraps an error with the name of the operation that failed, and with its queue and job.
 type OpError struct {
-	Op, Queue, Job string // Queue and Job may be empty
-	Err            error
+	Op, Queue, Job string // the operation, the queue's name and the job's id; Queue and Job may be empty
+	Err            error  // the underlying error
 }
 
+// Error returns a text of the form "OP in queue QUEUE, job JOB: ERR". It omits an empty Queue or Job.
 func (e *OpError) Error() string {
 	s := e.Op
 	if e.Queue != "" {
@@ -94,6 +136,7 @@ func (e *OpError) Error() string {
 	return s + ": " + e.Err.Error()
 }
 
+// Unwrap returns Err, so that errors.Is and errors.As can inspect it.
 func (e *OpError) Unwrap() error { return e.Err }
 
 // FencedError is returned to a sweeper whose epoch is older than the latest one of the

@@ -396,5 +396,6 @@ func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]
 	return held, nil
 }
 
-// Token returns "<fence> <session>", which proves ownership of the job. Held returns the same form.
+// Token returns the string "<fence> <session>", with which this attempt proves to Redis that it owns the job.
+// Held returns tokens in the same form.
 func (c *Claim) Token() string { return c.token }

@@ -18,9 +18,11 @@ const FlowsName = ":flows"
 // FlowJobPrefix begins the id of each job of a flow. The uid of the flow and a colon follow.
 const FlowJobPrefix = "flow:"
 
-// Errors about flows. They are also ErrNoJob and ErrExists.
+// Errors about flows.
 var (
-	ErrNoFlow     = fmt.Errorf("no such flow%w", silent{ErrNoJob})
+	// ErrNoFlow means that the flow was deleted or removed, or never existed. errors.Is also matches ErrNoJob.
+	ErrNoFlow = fmt.Errorf("no such flow%w", silent{ErrNoJob})
+	// ErrFlowExists means that another flow already has the id. errors.Is also matches ErrExists.
 	ErrFlowExists = fmt.Errorf("a flow with this id exists%w", silent{ErrExists})
 )
 
@@ -96,7 +98,8 @@ func parseFlowMark(value string) *FlowMark {
 	return m
 }
 
-// Attempt is a job as a handler gets it: an Info, or a struct that embeds one.
+// Attempt is the job that a handler receives: an *Info, or a pointer to a struct that embeds Info, such as
+// queue.Job. A function that takes an Attempt therefore accepts jobs with any type of input.
 type Attempt interface{ info() *Info }
 
 func (i *Info) info() *Info { return i }
@@ -141,10 +144,10 @@ const (
 	MaxAddedBytes = 1 << 20
 )
 
-// AddedJob is a job that an attempt adds to a step of its flow.
+// AddedJob is a job that a handler has added to a step of its flow.
 type AddedJob struct {
-	Step    string
-	Payload []byte
+	Step    string // the name of the step to which the job was added
+	Payload []byte // the encoded input of the job
 }
 
 // AddJob adds a job to a step of the attempt's flow. The job is created only if the attempt completes.

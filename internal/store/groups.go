@@ -14,21 +14,23 @@ import (
 
 // lua/lanes.lua describes the data of groups.
 
-// NoGroup is the group of the jobs that name none.
+// NoGroup is the name of the group that contains all jobs which were enqueued without a group.
 const NoGroup = "-"
 
 // HostGroup is a placeholder for the group of a webhook job. The enqueue replaces it with the group of the
 // receiver, whose name is this prefix followed by the host of the URL.
 const HostGroup = "host:"
 
-// Limits of groups.
+// The upper limits of a hold (see Info.HoldGroup), of a group's weight, and of a numeric setting such as a
+// concurrency limit.
 const (
 	MaxHold   = 24 * time.Hour
 	MaxWeight = 1000
 	MaxActive = 1_000_000_000
 )
 
-// Order says whether the jobs of a group run one after the other.
+// Order makes the jobs of a group run one after the other, and selects what happens when one of them fails for
+// good. With the zero value, the jobs can run concurrently.
 type Order string
 
 // Both orders run the jobs of a group one at a time. If a job becomes dead, OrderStrict blocks the group
@@ -49,11 +51,12 @@ func CheckGroup(name string) error {
 	return nil
 }
 
-// GroupLimit has new values for a group. A nil field leaves its value as it is.
+// GroupLimit contains new settings for a group, which is the set of a queue's jobs that share a group key. A nil
+// field leaves that setting unchanged.
 type GroupLimit struct {
-	Active *int  // jobs at a time, over all nodes; 0: no limit
-	Rate   *Rate // of attempts; the zero value: no limit
-	Weight *int  // its share of the workers, 1 to 1000; default 1
+	Active *int  // how many of the group's jobs may run at once, across all nodes; 0 means no limit
+	Rate   *Rate // how fast the group's attempts may start; the zero Rate means no limit
+	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
 }
 
 // CheckGroupLimit names the first invalid field.
@@ -69,37 +72,47 @@ func CheckGroupLimit(l GroupLimit) error {
 	return nil
 }
 
-// GroupState says whether a group can start a job, or what keeps it from that.
+// GroupState tells whether a group can start a job, and if it cannot, why not.
 type GroupState string
 
-// The states of a group. If several apply, the group has the first of them. The head of a group is the
-// ordered job that the others wait for.
+// The states of a group. If several apply, the first in this list is reported. The head of a group is the ordered
+// job that must end before any other job of the group can start.
 const (
-	GroupBlocked GroupState = "blocked" // its head is dead
-	GroupPaused  GroupState = "paused"
-	GroupInOrder GroupState = "order" // it waits for its head, or an ordered job waits for the active ones
-	GroupAtLimit GroupState = "limit" // it has reached its limit of active jobs
-	GroupHeld    GroupState = "held"  // a handler has called Info.HoldGroup
-	GroupAtRate  GroupState = "rate"  // it has reached its rate limit
-	GroupReady   GroupState = "ready" // it has a job that can start
-	GroupIdle    GroupState = "idle"  // no job waits
+	GroupBlocked GroupState = "blocked" // the head has failed for good, and must be retried or removed
+	GroupPaused  GroupState = "paused"  // a user has paused the group
+	GroupInOrder GroupState = "order"   // the jobs wait for the head, or an ordered job waits for the active jobs
+	GroupAtLimit GroupState = "limit"   // the group has reached its concurrency limit
+	GroupHeld    GroupState = "held"    // a handler has paused the group for a time with Info.HoldGroup
+	GroupAtRate  GroupState = "rate"    // the group has reached its rate limit
+	GroupReady   GroupState = "ready"   // a job of the group can start
+	GroupIdle    GroupState = "idle"    // the group has no waiting job
 )
 
-// GroupInfo describes a group at one moment. A new job is unsorted until a node moves it into the lane of
-// its group. Limit and Rate are the group's own settings, or else the queue's defaults for groups.
+// GroupInfo is a snapshot of a group, which is the set of a queue's jobs that share a group key.
 type GroupInfo struct {
-	Name            string
-	State           GroupState
-	Waiting, Active int64         // a new job counts when a node has sorted it into its group
-	OldestWaiting   time.Duration // since it was enqueued, due or resumed
-	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
-	Head            string        // id of the ordered job that the others wait for
-	NoRetry         string        // why that job cannot be retried although it is dead, such as "it has expired"; else ""
-	Limit           int           // of active jobs: its own, or the default; 0: none
-	Rate            Rate          // the same
-	Weight          int
-	PausedAt        time.Time // zero unless it is paused
-	NoRoom          bool      // its new jobs stay unsorted: no lane is free, or its own is full
+	Name  string     // the group key
+	State GroupState // whether the group can start a job, and if it cannot, why not
+	// Waiting and Active count the group's jobs in these states. A new job is counted only once a node has sorted
+	// it into its group.
+	Waiting, Active int64
+	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due or was resumed.
+	OldestWaiting time.Duration
+	// Until is the earliest time at which a job can start, if Info.HoldGroup or the rate limit delays the group.
+	// Otherwise Until is zero.
+	Until time.Time
+	// Head is the id of the ordered job that the other jobs of the group wait for, or "".
+	Head string
+	// NoRetry explains why a dead head cannot be retried, such as "it has expired". Otherwise NoRetry is "".
+	NoRetry string
+	// Limit is how many of the group's jobs may run at once: the group's own setting, or else the queue's default
+	// for groups. 0 means no limit.
+	Limit    int
+	Rate     Rate      // the group's own rate limit, or else the queue's default for groups
+	Weight   int       // the group's share of the workers, relative to other groups; default 1
+	PausedAt time.Time // when the group was paused; zero if it is not paused
+	// NoRoom means that new jobs cannot be sorted into the group, and must wait. Each group keeps its waiting jobs
+	// in a part of the queue called a lane. Either no lane is free, or this group's lane is full.
+	NoRoom bool
 }
 
 // groupsAtOnce is how many groups one call reads.
@@ -261,10 +274,12 @@ func (c *Store) Lane(ctx context.Context, queue, group string) ([]Span, error) {
 	return []Span{{"waiting", fmt.Sprint(low), fmt.Sprint(low + laneSize - 1)}}, err
 }
 
-// HoldGroup keeps the jobs of this job's group from starting, for d after the end of this
-// attempt and at most 24 hours. It suits a third party that answers "too many requests". The
-// return value of the handler still decides about its own job. Of several holds the later end
-// counts. It does nothing for a job without a group.
+// HoldGroup pauses this job's group: once this attempt has ended, no job of the group starts for the duration d,
+// which is capped at 24 hours. Use it when an external service answers "too many requests". If a group is held
+// several times, the hold that ends last applies.
+//
+// HoldGroup does not affect the outcome of this attempt, which still depends on what the handler returns. It does
+// nothing if the job has no group.
 func (i *Info) HoldGroup(d time.Duration) {
 	if d > 0 && i.claim != nil && i.claim.header.Group != "" {
 		i.change(func(o *output) { o.hold = max(o.hold, min(d, MaxHold)) })

@@ -13,30 +13,35 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
-// Info describes the job and this attempt of it.
+// Info describes a job and its current attempt. Handlers and middleware receive it.
 type Info struct {
-	ID, Kind, Queue string
-	Attempt         int   // 1 + the attempts spent so far
-	MaxAttempts     int   // that may be spent
-	Fence           int64 // fencing token for the handler's side effects; rises with every claim in the queue
-	Priority        int   // 0 to 9, 9 runs first
-	EnqueuedAt      time.Time
-	DueAt           time.Time     // first due time; EnqueuedAt where none was given
-	Timeout         time.Duration // of this attempt
-	Payload         []byte        // exactly as enqueued
-	Group           string        // "" if it has none
-	Order           Order
-	Meta            Meta   // pairs of text that were set at the enqueue
-	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
+	ID, Kind, Queue string // the job's id, its type (which selects the handler), and its queue
+	// Attempt is the number of this attempt, starting at 1. A run that does not count against MaxAttempts, such
+	// as a run that snoozes, does not raise the number.
+	Attempt int
+	// MaxAttempts is how many attempts the job gets. If the last attempt fails, the job is dead (failed for good).
+	MaxAttempts int
+	// Fence is a fencing token: a number that rises each time a job of the queue is handed to a worker. Store it
+	// with your side effects, so that you can reject a late write from an earlier run of the job.
+	Fence      int64
+	Priority   int           // 0 to 9; a higher priority runs first
+	EnqueuedAt time.Time     // when the job was enqueued
+	DueAt      time.Time     // when the job first became due; equals EnqueuedAt if the job had no delay
+	Timeout    time.Duration // how long this attempt may run
+	Payload    []byte        // the job's input, exactly as it was enqueued
+	Group      string        // the job's group key, such as a tenant, or ""
+	Order      Order         // how the job is ordered within its group, or "" if it is not ordered
+	Meta       Meta          // the key-value metadata that the job was enqueued with
+	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 
 	backoff Backoff  // zero: the default
 	clock   *reading // the last reading of Redis's clock; nil in tests of handlers
 	claim   *Claim   // takes result, progress and log; nil in an Info that a test has made
 }
 
-// Now returns the time by Redis's clock, even if the local clock is wrong. It does no I/O: it
-// adds the elapsed time to the time in Redis's last reply. In a test of a handler it returns
-// the local time.
+// Now returns the current time by Redis's clock, so the time is right even if the local clock is wrong. Now does
+// no I/O: it adds the elapsed time to the time in Redis's last reply. In a test of a handler, Now returns the
+// local time.
 func (i *Info) Now() time.Time {
 	if i.clock == nil {
 		return time.Now().UTC()
@@ -44,11 +49,11 @@ func (i *Info) Now() time.Time {
 	return i.clock.now()
 }
 
-// SetClock gives the claim the store's last reading of Redis's clock, for Now.
+// SetClock gives the claim the store's last reading of Redis's clock, from which Now computes the time.
 func (c *Claim) SetClock(of *Store) { c.clock = of.ClockOf(c.Queue).last.Load() }
 
-// Detached returns a copy of the claim's Info without the clock and the output (result, progress and log).
-// Those belong to the goroutine of the handler.
+// Detached returns a copy of the claim's Info without the clock and the output (result, progress and log),
+// because these belong to the goroutine of the handler.
 func (c *Claim) Detached() Info {
 	return Info{
 		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
@@ -57,8 +62,8 @@ func (c *Claim) Detached() Info {
 	}
 }
 
-// Backoff returns the wait between attempts that the job was enqueued with. It is the
-// zero value where none was given.
+// Backoff returns the job's retry backoff, which sets the delay between its attempts. It returns the zero value
+// if the job uses the default backoff.
 func (i *Info) Backoff() Backoff { return i.backoff }
 
 // Header is the parsed first line of a body. lua/header.lua has its grammar.
@@ -252,7 +257,8 @@ func UnixMillis(t time.Time) int64 {
 	return t.Add(time.Millisecond - 1).UnixMilli()
 }
 
-// Defaults of a job. A header leaves out the default timeout, but always has the priority.
+// The priority and the timeout of a job that does not set them. A job's header omits the default timeout, but
+// always contains the priority.
 const (
 	DefaultPriority = 5
 	DefaultTimeout  = 30 * time.Minute
@@ -261,27 +267,27 @@ const (
 // MaxDelay is the longest delay of a job.
 const MaxDelay = 100 * 365 * 24 * time.Hour
 
-// Growth is how the wait between attempts grows.
+// Growth selects how the retry delay of a Backoff grows from one attempt to the next.
 type Growth string
 
-// Quadratic waits Base·attempts², Exponential Base·2^(attempts-1), Constant Base.
+// The values of Growth. Each comment gives the delay after attempt n, and the first delays for a Base of 1 s.
 const (
-	Quadratic   Growth = "q"
-	Exponential Growth = "e"
-	Constant    Growth = "c"
+	Quadratic   Growth = "q" // Base·n²: 1, 4, 9, 16 s
+	Exponential Growth = "e" // Base·2^(n-1): 1, 2, 4, 8 s
+	Constant    Growth = "c" // Base: 1, 1, 1, 1 s
 )
 
 // GrowthNames are the names that users write for the values of Growth. The first letter of each name is its
 // Growth.
 var GrowthNames = []string{"quadratic", "exponential", "constant"}
 
-// Backoff is the delay between two attempts. Up to 10 % are added, so that jobs which
-// failed together do not run again together. The zero value waits 1, 4, 9, ... seconds.
-// Claim.Settle uses it.
+// Backoff sets how long a job waits after a failed attempt before it is retried. The zero value waits 1, 4, 9, ...
+// seconds. Kelpie adds a random jitter of up to 10 %, so that jobs which failed together do not run again
+// together. Claim.Settle computes the delay.
 type Backoff struct {
-	Growth Growth        // default Quadratic
-	Base   time.Duration // default 1 s
-	Max    time.Duration // default, and at most, 24 h; jitter included
+	Growth Growth        // how the delay grows with each attempt; default Quadratic
+	Base   time.Duration // the delay after the first attempt; default 1 s
+	Max    time.Duration // the longest delay, including jitter; the default and the upper limit are 24 h
 }
 
 const maxBackoff = 24 * time.Hour
@@ -304,8 +310,8 @@ func CheckBackoff(b Backoff) error {
 	return nil
 }
 
-// Delay returns the delay after the given number of attempts, without the random part. It
-// does not overflow.
+// Delay returns the retry delay, without jitter, for a job that has used spent attempts. The delay never exceeds
+// Max, and does not overflow for a large number of attempts.
 func (b Backoff) Delay(spent int) time.Duration {
 	b = b.filled()
 	n, factor := float64(max(spent, 1)), 1.0
@@ -327,7 +333,8 @@ func (b Backoff) jittered(spent int) time.Duration {
 	return min(d+rand.N(d/10+1), b.filled().Max)
 }
 
-// String is the form kept in a job's header: empty for the default.
+// String returns the backoff as a job's header stores it: the letter of the Growth, then Base and Max in
+// milliseconds, such as "e500,60000". It returns "" for the default backoff.
 func (b Backoff) String() string {
 	b = b.filled()
 	if b == (Backoff{}).filled() {

@@ -20,11 +20,11 @@ const (
 	MaxMetaBytes = 512 // of all keys and values. Nodes of 1.4 read only 1,300 bytes of the header of a leased job
 )
 
-// Meta is the metadata of a job: a few short pairs of text. The zero value has none. A Meta
-// never changes, and two with the same pairs are equal.
+// Meta is the metadata of a job: a few short key-value pairs of strings, such as a request id. The zero value
+// contains no pairs. A Meta is immutable, and two values with the same pairs are equal under ==.
 type Meta struct {
 	// "&key=value&key=value&", sorted by key and escaped as in a URL. This is the value of the
-	// header option m. It is no map, so that structs with a Meta stay comparable.
+	// header option m. A string is used instead of a map, so that structs with a Meta stay comparable.
 	text string
 }
 
@@ -67,7 +67,7 @@ func AppendMeta(header []byte, m Meta) []byte {
 	return append(append(header, " m"...), m.text...)
 }
 
-// MergeMeta returns the pairs of both. Those of over win.
+// MergeMeta returns the pairs of base and over together. If both contain a key, the value in over wins.
 func MergeMeta(base, over Meta) Meta {
 	switch {
 	case base.IsZero():
@@ -80,10 +80,10 @@ func MergeMeta(base, over Meta) Meta {
 	return MetaOf(pairs)
 }
 
-// With returns a copy in which key has this value.
+// With returns a copy of m in which key is set to value. It does not change m.
 func (m Meta) With(key, value string) Meta { return MergeMeta(m, Meta{MetaMark(key, value)}) }
 
-// Get returns the value of key, or "".
+// Get returns the value of key, or "" if m does not contain the key.
 func (m Meta) Get(key string) string {
 	for k, value := range m.pairs() {
 		if k == key {
@@ -93,7 +93,7 @@ func (m Meta) Get(key string) string {
 	return ""
 }
 
-// Map returns a copy of the pairs, or nil if there are none.
+// Map returns the pairs as a new map, or nil if m is empty.
 func (m Meta) Map() map[string]string {
 	if m.IsZero() {
 		return nil
@@ -113,10 +113,10 @@ func (m Meta) String() string {
 	return strings.Join(parts, " ")
 }
 
-// MarshalJSON returns an object with the pairs.
+// MarshalJSON encodes the pairs as a JSON object.
 func (m Meta) MarshalJSON() ([]byte, error) { return json.Marshal(maps.Collect(m.pairs())) }
 
-// UnmarshalJSON reads an object of strings.
+// UnmarshalJSON replaces m with the pairs of a JSON object whose values are strings.
 func (m *Meta) UnmarshalJSON(text []byte) error {
 	var pairs map[string]string
 	err := json.Unmarshal(text, &pairs)
@@ -124,10 +124,10 @@ func (m *Meta) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// GobEncode lets encoding/gob store the structs that have a Meta.
+// GobEncode encodes m as JSON, so that encoding/gob can encode structs that contain a Meta.
 func (m Meta) GobEncode() ([]byte, error) { return m.MarshalJSON() }
 
-// GobDecode reads what GobEncode returns.
+// GobDecode decodes the output of GobEncode into m.
 func (m *Meta) GobDecode(text []byte) error { return m.UnmarshalJSON(text) }
 
 // pairs yields keys and values, sorted by key. It skips what is damaged.

@@ -11,8 +11,8 @@ import (
 // it gets such a job, and StoreLimits before the handler starts. From then on the job is like one
 // that was enqueued with one attempt.
 
-// DefaultMaxAttempts is the MaxAttempts of a job that sets none. A header does not show whether this value
-// was set or is the default.
+// DefaultMaxAttempts is how many attempts a job gets if it does not set MaxAttempts. A job's header does not show
+// whether the caller chose this value or left the default.
 const DefaultMaxAttempts = 3
 
 // LimitToOne sets the claim's MaxAttempts to 1 if it is DefaultMaxAttempts. It changes nothing in Redis:

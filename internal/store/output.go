@@ -31,15 +31,15 @@ import (
 
 // Limits of a job's output.
 const (
-	MaxResult   = 64 << 10 // bytes
+	MaxResult   = 64 << 10 // the largest result, in bytes
 	MaxLogLines = 20       // the last ones are kept
 	MaxLogLine  = 1 << 10  // bytes of a log line or a progress text; the rest is cut
 )
 
-// Progress says how far an attempt has come.
+// Progress is the progress that a handler has reported for its attempt.
 type Progress struct {
-	Percent float64 // 0 to 100
-	Text    string
+	Percent float64 // how much of the work is done, from 0 to 100
+	Text    string  // the handler's status message
 }
 
 // output has the result, progress and log of one attempt. Most attempts have none.
@@ -88,14 +88,14 @@ func (c *Claim) inspect(f func(*output)) {
 	c.change(f)
 }
 
-// Progress reports how far the attempt has come, as a fraction from 0 to 1 and a text. It
-// returns at once: the node sends the latest report once a second.
+// Progress reports the progress of this attempt, as a fraction from 0 to 1 and a status message. It does not block,
+// because the node sends the latest report to Redis in the background, once a second.
 func (i *Info) Progress(fraction float64, text string) {
 	p := &Progress{percent(fraction * 100), cut(text, MaxLogLine)}
 	i.change(func(o *output) { o.progress, o.changes = p, o.changes+1 })
 }
 
-// Log adds a line to the log of the job, which keeps the last 20 lines. It returns at once.
+// Log appends a line to the job's log. The log keeps the last 20 lines, each truncated to 1 KiB. Log does not block.
 func (i *Info) Log(line string) {
 	line = cut(line, MaxLogLine)
 	i.change(func(o *output) {
@@ -104,11 +104,11 @@ func (i *Info) Log(line string) {
 	})
 }
 
-// Result sets the result of the job: v as JSON, or a []byte as it is. It is stored if this
-// attempt completes a job that has Await or a Retention.
+// Result sets the result of the job. It encodes v as JSON, unless v is a []byte, which is used unchanged. The result
+// is stored only if this attempt completes the job, and the job has the option Await or a retention.
 //
-// Return its error from the handler. If v cannot be encoded or is over 64 KiB, the job is then
-// dead at once, since another attempt would fail in the same way.
+// Result returns an error if v cannot be encoded or is larger than 64 KiB. Return that error from the handler. The
+// job then fails for good without a retry, because another attempt would fail in the same way.
 func (i *Info) Result(v any) (err error) {
 	raw, ok := v.([]byte)
 	if !ok {
@@ -123,8 +123,8 @@ func (i *Info) Result(v any) (err error) {
 	return nil
 }
 
-// SetResult sets the bytes that a completion of this attempt stores. ErrTooLarge: they are
-// over MaxResult.
+// SetResult sets the job's result to the bytes raw, which are stored under the same conditions as with Info.Result.
+// It returns ErrTooLarge if raw is longer than MaxResult.
 func (c *Claim) SetResult(raw []byte) error { return c.setResult(raw) }
 
 func (i *Info) setResult(raw []byte) error {
@@ -135,14 +135,14 @@ func (i *Info) setResult(raw []byte) error {
 	return nil
 }
 
-// KeepsResult reports whether the job was enqueued to keep its result: it has Await or a Retention.
-// The default retention of its queue does not count, so that it changes nothing for a handler.
+// KeepsResult reports whether the job was enqueued with an option that keeps its result: Await or Retention. The
+// queue's default retention does not count, so that a change of that setting does not change what a handler does.
 func (i *Info) KeepsResult() bool {
 	return i.claim != nil && i.claim.header.Retention > 0 && !i.claim.header.OnlyDefault
 }
 
-// MarkReported makes Redis delete the stored progress when this attempt ends. Call it if somebody else may
-// have sent a Report with the claim's token.
+// MarkReported makes Redis delete the job's stored progress when this attempt ends. Call it if progress may have
+// been reported without this Claim, by a Report with the claim's token.
 func (c *Claim) MarkReported() { c.reported.Store(true) }
 
 // mayHaveProgress reports whether Redis may have progress of the attempt with this output.

@@ -23,9 +23,9 @@ type outputWriter struct {
 	stop      context.CancelFunc
 }
 
-// Output returns the writer for the output of this attempt, which callers and operators can follow
-// while the job runs. The job keeps the first 64,000 and the last 192,000 bytes. A write never
-// blocks or fails, and is safe from several goroutines.
+// Output returns a writer for the text output of this attempt, which callers and operators can stream while the job
+// runs. The job keeps the first 64,000 and the last 192,000 bytes. A write never blocks or fails, and the writer is
+// safe for concurrent use.
 func (i *Info) Output() io.Writer { return i.writer(false) }
 
 // ProgramOutput is Info.Output for the streams of a program.

@@ -79,7 +79,7 @@ func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Resu
 	return acks, nil
 }
 
-// IsSuspect reports that the job was running during two crashes, and may have caused them.
+// IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
 func (c *Claim) IsSuspect() bool { return c.tries.Stalls >= 2 }
 
 // Stalled returns the Result for an attempt that ended in a crash. It assumes that no other job of the same

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// Limits are values for the settings of a queue. They count over all nodes. A nil field means that no value
-// is given. A pointer to zero means no limit.
+// Limits contains values for the settings of a queue. Each limit applies to all nodes together. A nil field gives
+// no value for that setting. A pointer to zero means no limit, except where a field says otherwise.
 type Limits struct {
-	Active      *int  // jobs that run at a time
-	Rate        *Rate // of attempts
-	GroupActive *int  // default limit of active jobs of each group
-	GroupRate   *Rate // default rate of each group
-	Capacity    *int  // waiting, delayed and active jobs together
-	DeadLimit   *int  // dead jobs that the queue keeps; 0 is the default, 100,000
+	Active      *int  // how many jobs of the queue may run at once
+	Rate        *Rate // how fast the queue's attempts may start
+	GroupActive *int  // the default for how many jobs of each group may run at once
+	GroupRate   *Rate // the default rate limit of each group
+	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
+	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means the default, 100,000
 
-	// Retention is how long a completed or cancelled job is kept if it has no retention of its own.
-	// It applies to the jobs that are enqueued from then on.
+	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
+	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
 	Retention *time.Duration
 }
 

@@ -8,12 +8,15 @@ import (
 	"time"
 )
 
-// Rate limits how many attempts start. In any time t at most Burst + t·Jobs/Per start. The zero
-// value is no limit.
+// Rate limits how fast attempts start, as a token bucket. With 100 Jobs per minute and a Burst of 20, 20 attempts
+// can start at once, and at most 120 in any minute. In general, at most Burst + t·Jobs/Per attempts start in any
+// time t. The zero value means no limit.
 type Rate struct {
-	Jobs  int
-	Per   time.Duration // whole milliseconds; default 1 s
-	Burst int           // attempts that may start at once; default 1 plus the jobs of 100 ms, rounded down
+	Jobs int           // how many attempts may start in each period
+	Per  time.Duration // the length of the period, in whole milliseconds; default 1 s
+	// Burst is how many attempts may start at once after an idle time. The default is 1 plus what the rate allows
+	// in 100 ms, rounded down. For 50 jobs a second, that is 6.
+	Burst int
 }
 
 // Limits of a rate.
@@ -63,8 +66,8 @@ var periods = []struct {
 	length time.Duration
 }{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}, {"ms", time.Millisecond}}
 
-// String returns the rate as the command line takes it, such as 5/10s or 100/m,burst=20. The
-// zero value is 0.
+// String formats the rate in the syntax of the command line, such as "5/10s" or "100/m,burst=20". It returns "0"
+// for the zero value.
 func (r Rate) String() string {
 	if r.Jobs == 0 {
 		return "0"

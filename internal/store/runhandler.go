@@ -11,7 +11,8 @@ import (
 
 // This file runs the handler of a claim, and judges how it has ended.
 
-// Handler runs one attempt of a job of any kind. See Kind.Handler.
+// Handler runs one attempt of a job, and returns nil if the job has succeeded. It receives the payload undecoded,
+// so it can serve any kind (type) of job. Kind.Handler makes a Handler from a function that takes a decoded input.
 type Handler func(ctx context.Context, c *Claim) error
 
 // Chain returns h inside the middleware, of which the first is the outermost.
@@ -26,8 +27,9 @@ func Chain(h Handler, middleware []func(context.Context, *Info, func(context.Con
 	return h
 }
 
-// Run calls h, unless the stored body is unreadable, and turns a panic or runtime.Goexit into
-// an error. It always calls done on the same goroutine, which may exit afterwards.
+// Run calls the handler h and passes its error to done. A panic or runtime.Goexit in h becomes a PanicError. If the
+// stored job cannot be parsed or has expired, Run does not call h, and passes an error that says so. Run always
+// calls done on the calling goroutine, which exits afterwards if h has called runtime.Goexit.
 func (c *Claim) Run(ctx context.Context, h Handler, done func(error)) {
 	returned := false
 	defer func() {
@@ -64,9 +66,9 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 // Judge decides the result of an attempt. err is the handler's error. cause is the reason why the handler's
 // context ended, or nil. node is the name in the failure record.
 //
-// If the node itself stopped the handler and err is not nil, the result is that of Interrupted. There are
-// two exceptions: a snooze always releases the job, and a wait for a signal begins as usual. A panic in a
-// method of err counts as a panic of the handler.
+// If err is not nil, and the node stopped the handler because of a shutdown or a lost session, Judge returns what
+// Interrupted returns. There are two exceptions: a snooze always puts the job back into its queue, and a wait for
+// a signal begins as usual. A panic in a method of err counts as a panic of the handler.
 func (c *Claim) Judge(node string, cause, err error) (s *Result) {
 	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}
@@ -102,8 +104,9 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 // the attempt is decided without it.
 const Overrun = time.Second
 
-// JudgeOverrun decides the result of a handler that ignores the end of its context. It
-// returns nil after a stop or a lost session: the node or the sweeper takes that job anyway.
+// JudgeOverrun decides the result of an attempt whose handler keeps running although its context has ended with
+// the given cause. After a shutdown or a lost session it returns nil, because the node or the sweeper (the leader
+// among the nodes) takes the job back anyway.
 func (c *Claim) JudgeOverrun(node string, cause error) *Result {
 	switch {
 	case errors.Is(cause, ErrTimeout):

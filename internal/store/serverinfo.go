@@ -12,45 +12,48 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
-// Server describes the properties of a Redis server that affect jobs.
+// Server describes a Redis server: its version, and the settings that decide whether jobs can be lost.
 type Server struct {
-	Engine   string // redis, valkey or miniredis
-	Version  string
-	Role     string // master or slave
-	Cluster  bool
-	AOF      bool
-	Fsync    string // appendfsync, "" where CONFIG is not allowed
-	RDB      bool   // snapshots are taken; also true if NoConfig is set
-	NoConfig bool   // CONFIG is not allowed: whether snapshots are taken is not known
-	Eviction string // maxmemory-policy
-	MaxBytes int64  // maxmemory, 0: none
-	Bytes    int64  // used_memory
-	Replicas int
-	// Replay is the reply to a dry-run write by the default user: "OK", the reason for a refusal,
-	// or "" if unknown. Redis replays the AOF with the permissions of that user.
+	Engine   string // "redis", "valkey" or "miniredis" (the embedded store)
+	Version  string // the version of the engine, such as "7.0.15"
+	Role     string // the replication role: "master" or "slave"
+	Cluster  bool   // the server runs in cluster mode
+	AOF      bool   // the append-only file is enabled
+	Fsync    string // the setting appendfsync, or "" if the command CONFIG is not allowed
+	RDB      bool   // the server takes snapshots; also true if NoConfig is set
+	NoConfig bool   // CONFIG is not allowed, so it is unknown whether the server takes snapshots
+	Eviction string // the setting maxmemory-policy
+	MaxBytes int64  // the setting maxmemory; 0 means no limit
+	Bytes    int64  // the memory in use (used_memory)
+	Replicas int    // the number of connected replicas
+	// Replay tells whether Redis's default user may write: "OK", the reason why it may not, or "" if that is
+	// unknown. This matters because Redis replays the append-only file with the permissions of that user.
 	Replay string
 }
 
-// Embedded reports an in-process store, which keeps nothing.
+// Embedded reports whether the server is the in-process store, which loses all jobs when the process ends.
 func (s Server) Embedded() bool { return s.Engine == "miniredis" }
 
-// Forgets reports a Redis that drops all jobs from its AOF when it is started again.
+// Forgets reports whether a restart of Redis would lose all jobs although the append-only file contains them. That
+// happens if Redis's default user may not write: see Replay.
 func (s Server) Forgets() bool { return s.AOF && s.Replay != "" && s.Replay != "OK" }
 
-// Evicts reports a policy by which Redis throws jobs away when it is full.
+// Evicts reports whether the eviction policy (allkeys-*) lets Redis delete jobs when its memory is full.
 func (s Server) Evicts() bool { return strings.HasPrefix(s.Eviction, "allkeys-") }
 
-// EvictsLock reports a policy by which Redis keeps the jobs when it is full, since they
-// have no expiry, and may evict the sweeper's lock.
+// EvictsLock reports whether the eviction policy (volatile-*) lets Redis delete keys with an expiry when its memory
+// is full. Jobs are safe then, because they have no expiry, but Redis may delete the lock of the sweeper, which is
+// the leader among the nodes.
 func (s Server) EvictsLock() bool { return strings.HasPrefix(s.Eviction, "volatile-") }
 
-// NearlyFull reports that 95 % of maxmemory are used. CheckWrites tells whether it is full.
+// NearlyFull reports whether Redis uses at least 95 % of maxmemory. To find out whether Redis already rejects
+// writes, call CheckWrites.
 func (s Server) NearlyFull() bool { return s.MaxBytes > 0 && s.Bytes >= s.MaxBytes/100*95 }
 
 // setNoEviction is the advice for an evicting policy.
 const setNoEviction = "set maxmemory-policy noeviction, on a managed service in its parameter group or console"
 
-// Name is the program and its version, such as "redis-server 7.0.15".
+// Name returns the name and the version of the server program, such as "redis-server 7.0.15".
 func (s Server) Name() string {
 	if s.Embedded() {
 		return s.Engine
@@ -164,7 +167,7 @@ func (c *Store) Namespace() string {
 	return text
 }
 
-// Info returns the fields of INFO. For a cluster it returns those of the fullest master.
+// Info returns the fields of INFO. For a cluster it returns the fields of the fullest master.
 func (c *Store) Info(ctx context.Context) (map[string]string, error) {
 	if c.Cluster != nil {
 		return worstOfMasters(ctx, c, (*Store).Info, func(a, b map[string]string) map[string]string {
@@ -220,11 +223,11 @@ func (c *Store) CheckWrites(ctx context.Context) error {
 // and IgnoresReplicas for older ones.
 const MinVersion = "6.2.7"
 
-// TooOld reports a Redis below 6.2, which lacks commands that the scripts use.
+// TooOld reports whether the server is older than Redis 6.2, and so lacks commands that Kelpie's scripts use.
 func (s Server) TooOld() bool { return s.below(6, 2, 0) }
 
-// IgnoresReplicas reports a Redis below 6.2.7: its scripts write although fewer
-// replicas are there than min-replicas-to-write asks for.
+// IgnoresReplicas reports whether the server is older than Redis 6.2.7. Such a server lets scripts write even if
+// it has fewer replicas than min-replicas-to-write requires, so a failover can lose jobs.
 func (s Server) IgnoresReplicas() bool { return s.below(6, 2, 7) }
 
 // below compares all three numbers. Each Valkey is newer.

@@ -6,16 +6,18 @@ import "cmp"
 // releases accept additional text only in this field.
 const spanMark = ";"
 
-// SetSpan notes the traceparent of this attempt's span. The record of a failure keeps it.
+// SetSpan records the W3C traceparent of this attempt's tracing span. If the attempt fails, the job's history stores
+// the traceparent with the failure.
 func (c *Claim) SetSpan(traceparent string) { c.tries.span = traceparent }
 
-// Span returns what SetSpan has noted.
+// Span returns the traceparent that SetSpan has recorded, or "".
 func (c *Claim) Span() string { return c.tries.span }
 
-// Traceparent names the span of this attempt, or else that of the enqueue. It may be empty.
+// Traceparent returns the traceparent of this attempt's span. If the attempt has no span, it returns the
+// traceparent that the job was enqueued with, which may be "".
 func (c *Claim) Traceparent() string { return cmp.Or(c.tries.span, c.header.Traceparent) }
 
-// PreviousSpan returns the traceparent of the last failed attempt that has one, or "".
+// PreviousSpan returns the traceparent of the latest failed attempt that recorded a span, or "".
 func (c *Claim) PreviousSpan() string {
 	for _, line := range c.tries.lines {
 		if span := notesOf(line).span; span != "" {

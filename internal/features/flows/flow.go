@@ -46,32 +46,38 @@ const (
 // States lists the states that a flow can have.
 var States = []State{Running, Completed, Failed, Cancelled}
 
-// Info is a flow at one moment.
+// Info is a snapshot of a flow and its steps.
 type Info struct {
 	ID         string
-	State      State
-	StartedAt  time.Time // by Redis's clock
-	FinishedAt time.Time // zero while it runs
-	Cancelling bool      // it was cancelled, and some jobs have not ended yet
-	Steps      []StepInfo
-	Warnings   []string // about its definition, such as a step that is always skipped
+	State      State      // Running, Completed, Failed or Cancelled
+	StartedAt  time.Time  // when the flow started, by Redis's clock
+	FinishedAt time.Time  // when the flow ended; zero while it is running
+	Cancelling bool       // the flow was cancelled, but is still Running until all its jobs have ended
+	Steps      []StepInfo // in the order of the flow's definition
+	Warnings   []string   // likely mistakes in the definition, such as a step that is always skipped
 }
 
-// StepInfo is a step at one moment.
+// StepInfo is a snapshot of one step of a flow, with the counts of its jobs.
 type StepInfo struct {
-	Name, Kind, Queue       string
-	After                   []string // includes Inputs
-	Inputs, AddsTo          []string
-	When                    When
-	Batch                   bool
-	State                   State
+	Name, Kind, Queue string   // the step's name, and the kind (type) and the queue of its jobs
+	After             []string // the steps that this step waits for, including the steps in Inputs
+	// Inputs names the steps whose results this step's jobs read. AddsTo names the steps to which they may add jobs.
+	Inputs, AddsTo []string
+	When           When  // how the steps in After must end for this step to run: Completed, Ended or Failed
+	Batch          bool  // the step is a batch, which can have any number of jobs
+	State          State // Blocked (waiting for earlier steps), Running, Completed, Failed or Skipped
+	// Jobs counts all jobs of the step. Completed and Failed count the jobs in these states, but not Skipped jobs.
 	Jobs, Completed, Failed int
-	Held                    int    // how many of Failed wait behind this flow's dead job in a strict group
-	Skipped                 int    // failed jobs that a user has skipped: see Flow.Skip
-	Outdated                bool   // a step before it has run again since its start
-	WaitsFor                string // always ""
+	// Held is how many of the Failed jobs only wait behind a dead job of this flow in a strictly ordered group.
+	Held int
+	// Skipped counts the failed jobs that a user has skipped, so that they do not fail the step.
+	Skipped int
+	// Outdated means that an earlier step has run again since this step started, for example after a retry.
+	Outdated bool
+	WaitsFor string // always ""
 
-	StartedAt, FinishedAt time.Time // zero until the step has started, or ended
+	// StartedAt is zero until the step has started, and FinishedAt is zero until it has completed or failed.
+	StartedAt, FinishedAt time.Time
 }
 
 // Flow is a handle for one run of a flow. An id can be reused after its flow is gone, but the methods never

@@ -22,16 +22,17 @@ import (
 // pages, the record may also have lost results of "resize". The read then fails, and the job is snoozed and runs
 // again later, so that a handler never takes a partial list for the whole.
 
-// Job is a job of a flow.
+// Job is a snapshot of one job of a flow.
 type Job struct {
-	Step   string
-	Index  int // within the step, from 0
-	ID     string
-	State  State  // Open, Completed or Failed
-	Result []byte // of a completed job
-	Error  string // of a failed job
+	Step   string // the name of the job's step
+	Index  int    // the job's position within its step, starting at 0
+	ID     string // the job's id in its queue
+	State  State  // Open (unfinished), Completed or Failed
+	Result []byte // the result, if the job has completed
+	Error  string // why the job failed, if it has failed
 
-	// Held means that the job counts as failed because it waits behind a dead job of its flow in a strict group.
+	// Held means that the job counts as failed because it waits behind a dead job of the same flow in a strictly
+	// ordered group.
 	Held bool
 	// Skipped means that a user has skipped the job (State is Failed), or that its whole step is skipped
 	// (State is Open). A skipped job does not make its step fail.

@@ -25,7 +25,8 @@ import (
 // Outdated selects, in List, the completed flows that have an outdated step.
 const Outdated = flowrules.Outdated
 
-// OutdatedSteps returns the names of the outdated steps.
+// OutdatedSteps returns the names of the outdated steps. A step is outdated if an earlier step has run again since
+// the step started, for example after a retry.
 func (i Info) OutdatedSteps() (names []string) {
 	for _, s := range i.Steps {
 		if s.Outdated {
