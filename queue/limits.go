@@ -8,8 +8,9 @@ import (
 )
 
 type (
-	// Limits are values for the settings of a queue. They count over all nodes. A nil field names
-	// no value, and a zero value is none, or for DeadLimit the default.
+	// Limits contains new values for the settings of a queue: see Client.SetLimits. Each limit applies to all
+	// nodes together. A nil field leaves its setting unchanged. A pointer to the zero value removes the
+	// setting, or for DeadLimit restores the default.
 	//
 	// It has:
 	//
@@ -24,8 +25,9 @@ type (
 	//	Retention *time.Duration
 	Limits = store.Limits
 
-	// DeclaredLimit is a setting that an app declares, or whose override has outlived the
-	// declaration. QueueInfo.DeclaredLimits returns them.
+	// DeclaredLimit describes a queue setting that an app declares in the configuration of its nodes. An app is
+	// the program that the nodes run. Client.SetLimits can override the declared value, and an override is
+	// still listed after the app has removed its declaration. QueueInfo.DeclaredLimits returns the list.
 	//
 	// It has:
 	//
@@ -38,8 +40,8 @@ type (
 	DeclaredLimit = store.DeclaredLimit
 )
 
-// CreateQueue creates a queue unless it exists, so that it can get limits or a pause before its
-// first job and its first node.
+// CreateQueue creates an empty queue, and does nothing if the queue exists. The first enqueue also creates a
+// queue, so you need CreateQueue only to set limits or to pause a queue before it has a job or a node.
 func (c *Client) CreateQueue(ctx context.Context, queue string) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
@@ -47,8 +49,12 @@ func (c *Client) CreateQueue(ctx context.Context, queue string) error {
 	return store.Wrap("create queue", queue, "", c.restore(ctx, queue))
 }
 
-// SetLimits sets the values that l has, all in one step. A value that differs from the one an app
-// declares is an override: it stays until ResetLimits. The errors are those of Pause.
+// SetLimits atomically changes the settings of a queue for which l contains a non-nil field. If the nodes
+// declare another value for a setting in their configuration, the new value overrides the declared value until
+// you call ResetLimits.
+//
+// It returns ErrBadInput if a value is out of range, and ErrNoQueue if the queue does not exist. After
+// ErrUnknown the change may or may not have been applied, and the call is safe to repeat.
 func (c *Client) SetLimits(ctx context.Context, queue string, l Limits) error {
 	var changes []any
 	for _, s := range store.Settings {
@@ -63,9 +69,11 @@ func (c *Client) SetLimits(ctx context.Context, queue string, l Limits) error {
 	return c.change(ctx, "limit", queue, &command{script: store.ConfigureScript, args: store.ConfigureArgs(changes)})
 }
 
-// ResetLimits ends the overrides of the named settings, or of all, so that the declared values
-// apply. The names are those of DeclaredLimit.Setting. A setting that no app has declared stays as
-// it is. The errors are those of Pause.
+// ResetLimits removes the overrides that SetLimits has made, so that the values that the nodes declare in their
+// configuration apply again. Without names it resets all settings. DeclaredLimit.Setting lists the valid names.
+// A setting that no app has declared keeps its value.
+//
+// It returns the same errors as Pause.
 func (c *Client) ResetLimits(ctx context.Context, queue string, settings ...string) error {
 	if len(settings) == 0 {
 		settings = store.SettingNames()
@@ -80,20 +88,28 @@ func (c *Client) ResetLimits(ctx context.Context, queue string, settings ...stri
 	return c.change(ctx, "reset limits", queue, &command{script: store.ConfigureScript, args: store.ConfigureArgs(changes)})
 }
 
-// LimitCapacity sets how many waiting, delayed and active jobs a queue may hold, up to MaxLimit; 0
-// removes the capacity. Jobs that are stored already stay. The errors are those of Pause.
+// LimitCapacity sets how many waiting, delayed and active jobs a queue may contain in total, up to MaxLimit. An
+// enqueue into a full queue fails with ErrQueueFull. Jobs that are already stored stay, even if they exceed the
+// new capacity. 0 removes the capacity, which is the default.
+//
+// It returns the same errors as SetLimits.
 func (c *Client) LimitCapacity(ctx context.Context, queue string, most int) error {
 	return c.SetLimits(ctx, queue, Limits{Capacity: &most})
 }
 
-// LimitDead sets how many dead jobs a queue keeps, up to MaxLimit; 0 restores the default of
-// 100,000. The errors are those of Pause.
+// LimitDead sets how many dead jobs a queue keeps, up to MaxLimit. A dead job is a job that has failed for
+// good. 0 restores the default of 100,000.
+//
+// It returns the same errors as SetLimits.
 func (c *Client) LimitDead(ctx context.Context, queue string, most int) error {
 	return c.SetLimits(ctx, queue, Limits{DeadLimit: &most})
 }
 
-// SetRetention sets how long a queue keeps the completed and cancelled jobs that have no Retention
-// of their own; 0 removes it. Jobs that are stored already keep theirs. The errors are those of Pause.
+// SetRetention sets how long a queue keeps the completed and cancelled jobs that set no JobOptions.Retention.
+// It applies only to jobs that are enqueued after the call. 0 removes the queue's retention, which is the
+// default.
+//
+// It returns the same errors as SetLimits.
 func (c *Client) SetRetention(ctx context.Context, queue string, d time.Duration) error {
 	return c.SetLimits(ctx, queue, Limits{Retention: &d})
 }

@@ -10,19 +10,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns
-// Cancelled. For an active job Cancel returns Active: the context of its handler ends
-// within a second with ErrCancelled. The job then ends as cancelled, whatever the handler
-// returns. It takes longer if very many jobs are cancelled at a time, since a node learns
-// of at most 100 with each request.
+// Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns the state Cancelled.
 //
-// ErrNoJob: there is no such job. ErrWrongState: the job has ended. ErrUnknown: as for
-// Enqueue.
+// For an active job, Cancel returns the state Active and does not wait for the handler. The handler's context
+// ends within a second, with the cause ErrCancelled. The job then ends as cancelled, whatever the handler
+// returns. It can take longer if very many jobs are cancelled at once, because a node learns of at most 100
+// cancellations with each request to Redis.
+//
+// Cancel returns ErrNoJob if the job does not exist, and ErrWrongState if the job has already ended. After
+// ErrUnknown the job may or may not have been cancelled, because Redis did not reply.
 func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
 	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.cancelOne(ctx, queue, id) })
 }
 
-// follow makes a call by id, and repeats it in the new queue of a job that has moved.
+// follow runs a call that names a job by its id. If an operator has moved the job to another queue, follow
+// repeats the call in that queue.
 func follow[T any](ctx context.Context, c *Client, queue, id string, call func(queue string) (T, error)) (out T, _ error) {
 	err := c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) (err error) {
 		out, err = call(queue)
@@ -46,12 +48,16 @@ func (c *Client) cancelOne(ctx context.Context, queue, id string) (State, error)
 	return "", store.Wrap("cancel", queue, id, err)
 }
 
-// Remove deletes a job from Redis and returns the state that it had. An active job is
-// removed only with force; the result of its handler is then refused. An id that the
-// caller chose stays reserved until 10 minutes after the job's end or removal.
+// Remove deletes a job from Redis and returns the state that the job had. An active job is removed only if
+// force is true, and Redis then rejects the result of its handler. If the job was enqueued with JobOptions.ID,
+// that id cannot be reused until 10 minutes after the job has ended or was removed.
 //
-// ErrNoJob: there is no such job. ErrWrongState: the job is active and force is false, or
-// only its reserved id is left. ErrUnknown: as for Enqueue.
+// The errors are:
+//
+//   - ErrNoJob: the job does not exist.
+//   - ErrWrongState: the job is active and force is false, or the job is already deleted and Redis only
+//     remembers its id.
+//   - ErrUnknown: Redis did not reply, so the job may or may not have been removed.
 func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (State, error) {
 	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.removeOne(ctx, queue, id, force) })
 }
@@ -98,7 +104,8 @@ func (c *Client) requireJobs(ctx context.Context, queue string) error {
 	return err
 }
 
-// cancel sends one command. from has the states that the jobs may have, between spaces, or "" for any.
+// cancel cancels jobs with one command, and returns an outcome letter for each id. from lists the states that
+// the jobs may have, separated by spaces, or is "" for any state.
 func (c *Client) cancel(ctx context.Context, queue string, from State, ids []string) (string, error) {
 	return c.sender(queue).do(ctx, &command{script: store.CancelScript, args: append([]any{string(from)}, anys(ids)...)})
 }
@@ -118,11 +125,15 @@ func anys(ids []string) []any {
 // purgeBatch is how many jobs purge takes out in one step.
 const purgeBatch = 100
 
-// Purge deletes all jobs in the given states: waiting, delayed, dead, completed or
-// cancelled. The default is waiting and delayed. Jobs that arrive after the start stay.
-// Purge works in steps like CancelAll, but its Progress has no IDs.
+// Purge deletes all jobs of a queue that are in the given states: Waiting, Delayed, Dead, Completed or
+// Cancelled. Without states it deletes the waiting and delayed jobs. Jobs that arrive after the purge has
+// started are kept.
 //
-// ErrNoQueue: there is no such queue. ErrWrongState: active jobs cannot be purged.
+// Nothing is deleted until you range over the result. Like CancelAll, Purge works in small steps and yields the
+// progress after each step, but it leaves Progress.IDs empty.
+//
+// It yields ErrNoQueue if the queue does not exist, and ErrWrongState if states contains Active, because active
+// jobs cannot be purged.
 func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.Seq2[Progress, error] {
 	if len(states) == 0 {
 		states = []State{Waiting, Delayed}
@@ -147,7 +158,9 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 		}
 		states := slices.Compact(slices.Sorted(slices.Values(states)))
 		waiting, delayed := slices.Contains(states, Waiting), slices.Contains(states, Delayed)
-		if start.Grouped && (waiting || delayed) { // purge.lua would begin at the front of a strict group
+		// purge.lua would begin at the front of a strict group, and a later job of the group could then start.
+		purgesUnfinished := waiting || delayed
+		if start.Grouped && purgesUnfinished {
 			c.purgeByID(ctx, queue, states, start, Progress{}, yield)
 			return
 		}
@@ -159,13 +172,14 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 				}
 			}
 		}
-		if waiting && delayed { // for the jobs that have moved from one to the other
+		if waiting && delayed { // a job may have changed between these two states during the purge
 			c.purgeByID(ctx, queue, []State{Waiting, Delayed}, start, p, yield)
 		}
 	}
 }
 
-// purgeByID is Purge through RemoveAll. Its progress begins at total.
+// purgeByID purges jobs by listing their ids and passing them to RemoveAll. It adds its progress to total,
+// which counts what the purge has done so far.
 func (c *Client) purgeByID(ctx context.Context, queue string, states []State, start store.Snapshot, total Progress, yield func(Progress, error) bool) {
 	scope := bulkstore.Scope{Start: &start, Strict: bulkstore.NewSetAside(states...)}
 	for _, together := range bulkstore.JoinUnfinished(states) {

@@ -7,12 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Meta is the metadata of a job: a few short pairs of text, such as a request id or a tenant.
-// Handlers and middleware read it, and operators search it. The zero value has no pairs. Get and
-// Map read it, and With returns a changed copy.
+// Meta is the metadata of a job: a few short key-value pairs of strings, such as a request id or a tenant.
+// Handlers and middleware can read it, and operators can search for it. The zero value contains no pairs. A
+// Meta is immutable: Get and Map read it, and With returns a changed copy.
 //
-// A job can have 16 pairs with 512 bytes in all. A key is 1 to 64 of A-Z a-z 0-9 . _ - and a
-// value is UTF-8 of at most 256 bytes, without NUL.
+// A job can have up to 16 pairs, with 512 bytes in total. A key consists of 1 to 64 of the characters A-Z a-z
+// 0-9 . _ - and a value is UTF-8 text of at most 256 bytes, without NUL.
 //
 // It has:
 //
@@ -27,17 +27,23 @@ import (
 //	func GobDecode(text []byte) error
 type Meta = store.Meta
 
-// MetaOf returns metadata with these pairs. The enqueue checks the limits.
+// MetaOf returns metadata that contains the given pairs. It does not check the limits of Meta: enqueuing the
+// job does that.
 func MetaOf(pairs map[string]string) Meta { return store.MetaOf(pairs) }
 
-// EnqueueHook returns metadata for a job that is about to be enqueued, or nil. ctx is that of
-// the enqueue. Pairs that the job has already are kept. A pair that breaks a limit is left out, with
-// a warning in the default logger of package slog. The hook must be safe for concurrent use.
+// EnqueueHook returns metadata to add to a job that is about to be enqueued, or nil to add none. ctx is the
+// context of the enqueue call, so a hook can copy a request id from it, for example.
+//
+// If the job already has a key, the job's value is kept. A pair that exceeds a limit of Meta is left out, and a
+// warning is written to the default logger of package slog. The hook must be safe for concurrent use.
 type EnqueueHook func(ctx context.Context, r Request) map[string]string
 
-// OnEnqueue adds a hook. It runs for each job that this client enqueues from now on, and once for
-// each step of a flow that it starts. It does not run for schedules, or for rows that the client
-// relays: outbox.Table has its own OnEnqueue.
+// OnEnqueue registers a hook that adds metadata to jobs. The hook runs for each job that this client enqueues
+// from now on, and once for each step of a flow that the client starts. Hooks run in the order in which they
+// were registered.
+//
+// The hook does not run for the jobs of schedules, or for outbox rows that the client relays. For outbox rows,
+// use the OnEnqueue of outbox.Table.
 func (c *Client) OnEnqueue(hook EnqueueHook) {
 	for hook != nil {
 		old := c.hooks.Load()
@@ -51,8 +57,8 @@ func (c *Client) OnEnqueue(hook EnqueueHook) {
 	}
 }
 
-// RunHooks adds the metadata of the hooks to a request. It is for Kelpie's own packages and may
-// change with any release.
+// RunHooks calls the hooks that OnEnqueue has registered, and adds their metadata to r. It is for Kelpie's own
+// packages and may change with any release.
 func (c *Client) RunHooks(ctx context.Context, r *Request) {
 	if hooks := c.hooks.Load(); hooks != nil {
 		for _, hook := range *hooks {
@@ -61,7 +67,7 @@ func (c *Client) RunHooks(ctx context.Context, r *Request) {
 	}
 }
 
-// prepare makes a request of the caller ready to be sent.
+// prepare runs the enqueue hooks on a request, validates the request, and makes it ready to be sent.
 func (c *Client) prepare(ctx context.Context, r *Request) error {
 	c.RunHooks(ctx, r)
 	return r.prepare(c.opts.MaxPayload)

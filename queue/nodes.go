@@ -12,98 +12,145 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// NodeInfo describes a node: what it reports about itself, and what Redis knows about it.
+// NodeInfo describes a node, which is a process that runs jobs. The node reports most fields about itself. The
+// last four fields come from Redis.
 type NodeInfo struct {
-	Name     string         `json:"name"`
-	Session  string         `json:"session"`
-	Version  string         `json:"version"`
-	Gossip   string         `json:"gossip"` // address, "" without gossip
-	HTTP     string         `json:"http"`   // address, "" if off
-	Queues   map[string]int `json:"queues"` // with their weights
-	Kinds    []string       `json:"kinds"`  // that it has handlers for, in alphabetical order
-	Workers  int            `json:"workers"`
-	Active   int            `json:"active"`
-	Draining bool           `json:"draining"`
-	Since    time.Time      `json:"since"`
-	Members  []string       `json:"members"` // that its gossip sees, itself included; 50 at most
-	More     int            `json:"more"`    // members that are not named
+	// Name is the name of the node.
+	Name string `json:"name"`
 
-	// Unserved lists, by queue, up to 20 kinds that the node received in the last minutes and has
-	// no handler for.
+	// Session identifies the current run of the node, and owns the node's active jobs. A node begins a new
+	// session when it restarts or was declared dead.
+	Session string `json:"session"`
+
+	// Version is the version of Kelpie that the node runs.
+	Version string `json:"version"`
+
+	// Gossip is the address at which the node gossips with other nodes, or "" if gossip is off.
+	Gossip string `json:"gossip"`
+
+	// HTTP is the address of the node's HTTP server, or "" if the server is off.
+	HTTP string `json:"http"`
+
+	// Queues maps each queue that the node serves to the weight of that queue.
+	Queues map[string]int `json:"queues"`
+
+	// Kinds lists the kinds (job types) for which the node has a handler, in alphabetical order.
+	Kinds []string `json:"kinds"`
+
+	// Workers is how many jobs the node's handlers can run at the same time.
+	Workers int `json:"workers"`
+
+	// Active is the number of jobs that the node is running, including the jobs of its pull workers. After
+	// DrainNodes it also counts the slots for which the node is still fetching jobs.
+	Active int `json:"active"`
+
+	// Draining is true if the node takes no new jobs: see Client.DrainNodes.
+	Draining bool `json:"draining"`
+
+	// Since is when the node started.
+	Since time.Time `json:"since"`
+
+	// Members lists up to 50 nodes that this node sees through gossip, including itself.
+	Members []string `json:"members"`
+
+	// More is the number of further gossip members that did not fit into Members.
+	More int `json:"more"`
+
+	// Unserved lists, by queue, up to 20 kinds of which the node has received jobs in the last few minutes, but
+	// for which it has no handler.
 	Unserved map[string][]string `json:"unserved,omitempty"`
 
-	// Pulled lists, by queue, the kinds that pull workers asked this node for in the last minutes.
-	// "*" stands for all kinds.
+	// Pulled lists, by queue, the kinds that pull workers have asked this node for in the last few minutes. "*"
+	// stands for all kinds. A pull worker is a process that fetches jobs from a node over HTTP, such as a
+	// Python or TypeScript worker.
 	Pulled map[string][]string `json:"pulled,omitempty"`
 
-	// Leased is the part of Active that pull workers run.
+	// Leased is how many of the Active jobs are run by pull workers.
 	Leased int `json:"leased,omitempty"`
 
-	// PullWorkers lists up to 1,000 live pull workers: those that poll this node, and those whose leases it watches.
+	// PullWorkers lists up to 1,000 live pull workers that either poll this node, or run a job whose lease this
+	// node watches for expiry.
 	PullWorkers []PullWorkersInfo `json:"pull_workers,omitempty"`
 
-	// MinorFormat is the newest minor version of the data that the node knows. It is 0 in release 1.0.
+	// MinorFormat is the newest minor version of the data format in Redis that the node understands. A node of
+	// release 1.0 reports 0.
 	MinorFormat int `json:"minor_format,omitempty"`
 
-	// App and Revision are those of a node that declares schedules or limits. Nodes of an app with
-	// the same schedules have the same ScheduleSet.
-	App         string `json:"app,omitempty"`
+	// App names the program whose schedules or queue limits the node declares, and Revision is the version of
+	// that program. ScheduleSet identifies the declared schedules: nodes of one app that declare the same
+	// schedules report the same value. These fields are set by a node that declares schedules or limits.
+	App string `json:"app,omitempty"`
+
 	Revision    string `json:"revision,omitempty"`
 	ScheduleSet string `json:"schedule_set,omitempty"`
 
-	// Limits are those that it declares, by queue and setting. Values are as users write them.
+	// Limits contains the queue limits that the node declares, by queue and then by setting. The values are
+	// formatted as users write them.
 	Limits map[string]map[string]string `json:"limits,omitempty"`
 
-	// SchedulesSince is when a reload last changed ScheduleSet or Limits.
+	// SchedulesSince is when a reload of the node's configuration last changed ScheduleSet or Limits.
 	SchedulesSince time.Time `json:"schedules_since,omitzero"`
 
-	// HeartbeatMS is the interval between its heartbeats.
+	// HeartbeatMS is the interval between the node's heartbeats, in milliseconds.
 	HeartbeatMS int64 `json:"heartbeat_ms,omitempty"`
 
-	// QueueMax and KindMax are its limits of active jobs, by queue and by kind. They list only
-	// limits below Workers.
+	// QueueMax and KindMax limit how many jobs the node runs at the same time, by queue and by kind. They
+	// contain only the limits that are lower than Workers.
 	QueueMax map[string]int `json:"queue_max,omitempty"`
-	KindMax  map[string]int `json:"kind_max,omitempty"`
 
-	// Breakers lists up to 20 kinds of which the node, or one of its pull workers, has failed many jobs in a row.
-	// BreakerModes is its setting breaker.
-	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
+	KindMax map[string]int `json:"kind_max,omitempty"`
+
+	// Breakers lists up to 20 kinds of which many jobs in a row have failed on the node, or on one of its pull
+	// workers. A circuit breaker may pause such a kind there. BreakerModes contains the configured mode of the
+	// circuit breaker by kind, as in node.Config.Breaker.
+	Breakers []BreakerInfo `json:"breakers,omitempty"`
+
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
 
 	// LongJobs lists up to 20 kinds whose jobs seem to hang on the node, or on one of its pull
 	// workers.
 	LongJobs []LongJobsInfo `json:"long_jobs,omitempty"`
 
-	// NeverCompleted lists up to 20 kinds that the node, or one of its pull workers, has only failed so far.
-	// It leaves out those that fail everywhere.
+	// NeverCompleted lists up to 20 kinds whose jobs have so far only failed on the node, or on one of its pull
+	// workers. It leaves out the kinds that fail everywhere.
 	NeverCompleted []NeverCompletedInfo `json:"never_completed,omitempty"`
 
-	// Passing identifies the requests that the node repeats to find jobs behind kinds that it may not
-	// take. Nodes with the same value take turns.
+	// Passing identifies the requests that the node repeats in order to look past jobs whose kinds it may not
+	// take. Nodes that report the same value take turns in sending that request.
 	Passing []string `json:"passing,omitempty"`
 
-	// Outboxes are those that the node relays.
+	// Outboxes describes the outbox tables whose rows the node relays to Redis.
 	Outboxes []OutboxInfo `json:"outboxes,omitempty"`
 
-	// PlainTokens has the sorted names of up to 20 valid tokens that have reached the node without TLS
-	// from another address in the last 5 minutes. Only a node with a certificate lists them.
+	// PlainTokens lists the sorted names of up to 20 valid API tokens that were sent to the node without TLS,
+	// from another address, in the last 5 minutes. Only a node with a TLS certificate lists them.
 	PlainTokens []string `json:"plain_tokens,omitempty"`
 
-	// ExpiringTokens has, for up to 20 names, the earliest expiry of the tokens that expire within 14 days,
-	// or that have expired and were still sent in the last 5 minutes.
+	// ExpiringTokens maps up to 20 names of API tokens to the earliest expiry of a token with that name. It
+	// covers the tokens that expire within 14 days, and expired tokens that were still sent in the last 5
+	// minutes.
 	ExpiringTokens map[string]time.Time `json:"expiring_tokens,omitempty"`
 
-	Sweeper      bool          `json:"-"` // it holds the lock
-	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
-	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock
-	HeartbeatAge time.Duration `json:"-"` // by Redis's clock; if that was set back, how far the heartbeat is ahead
+	// Sweeper is true if the node owns the sweeper lock. The sweeper is the leader that promotes due jobs and
+	// recovers the jobs of crashed nodes.
+	Sweeper bool `json:"-"`
+
+	// Epoch is the number of the latest sweeper's term of leadership. It is 0 unless Sweeper is true.
+	Epoch int64 `json:"-"`
+
+	// Heartbeat is the time of the node's last heartbeat, by Redis's clock.
+	Heartbeat time.Time `json:"-"`
+
+	// HeartbeatAge is the time since Heartbeat, by Redis's clock. It is never negative: if the clock was set
+	// back, it is how far Heartbeat lies in the future.
+	HeartbeatAge time.Duration `json:"-"`
 }
 
-// KnownMembers returns how many members its gossip sees, itself included.
+// KnownMembers returns how many nodes this node sees through gossip, including itself.
 func (n NodeInfo) KnownMembers() int { return len(n.Members) + n.More }
 
-// Nodes returns the live sessions by name. A session that has not described
-// itself yet has only its name.
+// Nodes returns the live nodes, sorted by name, with one entry for each session (see NodeInfo.Session). If a
+// node has not described itself yet, its entry contains only Name, Session and the fields that come from Redis.
 func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	pipe := c.store.Redis.Pipeline() // no MULTI: a full Redis refuses even reads in it
 	beats := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("sessions"), 0, -1)
@@ -125,6 +172,8 @@ func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	return out, nil
 }
 
+// nodeInfo builds the NodeInfo of one session. z contains the session and the time of its last heartbeat, and
+// infos contains the JSON with which each session has described itself.
 func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.Time) NodeInfo {
 	session := z.Member.(string)
 	n := NodeInfo{}
@@ -132,13 +181,15 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 	n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
 	n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
 	n.HeartbeatAge = now.Sub(n.Heartbeat).Abs()
-	if n.Sweeper = store.LockHolder(lock) == session; n.Sweeper {
+	n.Sweeper = store.LockHolder(lock) == session
+	if n.Sweeper {
 		n.Epoch = store.ParseInt(epoch)
 	}
 	return n
 }
 
-// Served says which queues and kinds the live nodes serve. The zero value means no nodes.
+// Served tells which queues and kinds (job types) the live nodes serve, so that you can find jobs that no node
+// will run. ServedBy creates it. The zero value stands for a cluster without nodes.
 type Served struct {
 	breakers []BreakerInfo
 	nodes    int
@@ -150,8 +201,8 @@ type Served struct {
 
 type queueKind struct{ queue, kind string }
 
-// ServedBy returns what these nodes serve, as Client.Nodes returned them. A draining node
-// counts too, since it takes jobs again when it resumes or restarts.
+// ServedBy returns what the given nodes serve. Pass it the result of Client.Nodes. A draining node counts too,
+// because it takes jobs again when it resumes or restarts.
 func ServedBy(nodes []NodeInfo) Served {
 	s := Served{nodes: len(nodes), nodesOf: map[string]int{}, kinds: map[queueKind]bool{}, refused: map[string][]string{}}
 	for _, n := range nodes {
@@ -198,8 +249,8 @@ func (s Served) Kind(queue, kind string) bool {
 	return s.unknown || s.kinds[queueKind{queue, kind}] || s.kinds[queueKind{queue, store.AnyKind}]
 }
 
-// Breaker returns an open circuit breaker of a kind, if no node or pull worker of the queue does
-// better. Otherwise it returns nil.
+// Breaker returns an open circuit breaker that pauses a kind in a queue, provided that no other node or pull
+// worker of the queue runs the kind without failing. Otherwise it returns nil.
 func (s Served) Breaker(queue, kind string) *BreakerInfo {
 	if i := slices.IndexFunc(s.breakers, func(b BreakerInfo) bool { return b.Queue == queue && b.Kind == kind }); i >= 0 {
 		return new(s.breakers[i])
@@ -207,23 +258,27 @@ func (s Served) Breaker(queue, kind string) *BreakerInfo {
 	return nil
 }
 
-// UnservedKinds returns, in alphabetical order, the kinds for which the queue had jobs
-// within the last minutes, but no node with a handler.
+// UnservedKinds returns, in alphabetical order, the kinds of which the queue has had jobs in the last few
+// minutes, but for which no node of the queue has a handler or a pull worker.
 func (s Served) UnservedKinds(queue string) []string {
 	kinds := slices.DeleteFunc(slices.Clone(s.refused[queue]), func(kind string) bool { return s.Kind(queue, kind) })
 	return slices.Compact(slices.Sorted(slices.Values(kinds)))
 }
 
-// LostNode is a node that was declared dead and has not come back.
+// LostNode is a node that was declared dead, for example after a crash, and has not come back.
 type LostNode struct {
+	// Name is the name of the node, and Session identifies its run that was declared dead.
 	Name, Session string
-	Heartbeat     time.Time     // the last one, by Redis's clock
-	HeartbeatAge  time.Duration // by Redis's clock
+
+	// Heartbeat is the time of the node's last heartbeat, by Redis's clock.
+	Heartbeat time.Time
+
+	// HeartbeatAge is the time since Heartbeat, by Redis's clock.
+	HeartbeatAge time.Duration
 }
 
-// LostNodes returns the nodes that were declared dead within the last day, by name. It
-// leaves out nodes that run again under the same name, and those that have stopped
-// properly since.
+// LostNodes returns the nodes that were declared dead and whose last heartbeat is at most 24 hours old, sorted
+// by name. It leaves out a node if a node of the same name is running again, or has shut down cleanly since.
 func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	pipe := c.store.Redis.Pipeline()
 	lost := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("lost"), 0, -1)
@@ -257,14 +312,14 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	return out, nil
 }
 
-// DrainNodes tells the nodes with these sessions to take no more jobs. Each node learns
-// it from the reply to its next heartbeat. It lets its handlers finish, without a time
-// limit, and keeps running. It is drained when its NodeInfo has Draining true and Active
-// 0.
+// DrainNodes tells nodes to take no new jobs. It identifies each node by its NodeInfo.Session. A node learns of
+// the request from the reply to its next heartbeat. The node then lets its handlers finish, without a time
+// limit, and keeps running.
 //
-// A restarted node is not drained any more. A node that only had to begin a new session
-// stays drained. Repeated calls are harmless. Nodes of releases without this feature
-// ignore it.
+// DrainNodes does not wait. A node is fully drained when its NodeInfo shows Draining true and Active 0.
+//
+// A node takes jobs again after ResumeNodes or a restart. A node that only begins a new session, without a
+// restart, stays drained. The call is safe to repeat. Nodes of releases without this feature ignore it.
 func (c *Client) DrainNodes(ctx context.Context, sessions ...string) error {
 	fields := make([]any, 0, 2*len(sessions))
 	for _, s := range sessions {

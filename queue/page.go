@@ -20,7 +20,8 @@ const (
 	maxPageTime  = 2 * time.Second
 )
 
-// position is a place in a listing: after a job in one span of a state.
+// position is the place in a listing that a cursor encodes: just after one job. The jobs of a state are stored
+// in one or more ranges, which are called spans.
 type position struct {
 	state, span int // indices of States and of store.WholeState
 	score       float64
@@ -51,13 +52,18 @@ func parseCursor(cursor string) (p position, err error) {
 	return p, nil
 }
 
-// JobPage returns up to Filter.Limit (default 100) jobs in some states (default all), and the
-// cursor of the next page. The first cursor and the one after the last page are "". Any client
-// can use a cursor. Order and promises are those of Jobs. A call reads at most 10,000 jobs, and a
-// search of payloads or metadata ends after 100,000 jobs or 2 s. So with a filter a page can be empty
-// before the end. It ignores Filter.IDs.
+// JobPage returns one page of the jobs of a queue that match a filter, and the cursor of the next page. Pass ""
+// as the cursor to get the first page. next is "" after the last page. A cursor also works in another client or
+// process.
 //
-// ErrNoQueue: there is no such queue.
+// A page contains up to Filter.Limit jobs, 100 by default. Without states, JobPage lists the jobs of all
+// states. It ignores Filter.IDs. The order of the jobs, and what happens if jobs change during the listing, are
+// the same as for Jobs.
+//
+// A call reads at most 10,000 jobs, and a search of payloads or metadata stops after 100,000 jobs or 2 s. So
+// with a filter a page can be empty although more pages follow: continue until next is "".
+//
+// It returns ErrNoQueue if the queue does not exist, and ErrBadInput if the cursor is malformed.
 func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor string, states ...State) (jobs []Record, next string, err error) {
 	at, err := parseCursor(cursor)
 	for _, s := range states {
@@ -69,17 +75,22 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 	reads, steps, began, limit := 0, 0, time.Now(), cmp.Or(f.Limit, page)
 	take := func(p position, m *match) bool {
 		if m == nil {
-			if at, steps = p, steps+1; len(jobs) == limit || steps == maxPageSteps || time.Since(began) > maxPageTime {
+			at = p
+			steps++
+			if len(jobs) == limit || steps == maxPageSteps || time.Since(began) > maxPageTime {
 				next = at.cursor()
 			}
 			return next == ""
 		}
 		fits := !f.reads() || f.fitsSearched(m)
-		if reads++; reads > maxPageReads || fits && len(jobs) == limit {
+		reads++
+		startsNextPage := fits && len(jobs) == limit
+		if reads > maxPageReads || startsNextPage {
 			next = at.cursor()
 			return false
 		}
-		if at = p; fits {
+		at = p
+		if fits {
 			jobs = append(jobs, m.record)
 			if all := f.scope.Cursors; all != nil {
 				*all = append(*all, at.cursor())
@@ -101,8 +112,9 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 	return jobs, next, store.Wrap("list", queue, "", err)
 }
 
-// readSpan passes the jobs of a span after a position to take, until that returns false. After each
-// step of a search it passes the position of its end, without a job.
+// readSpan calls take for each job of a span that comes after the position from, until take returns false.
+// After each step of a search it also calls take with a nil job and the position that the search has reached,
+// so that a page without hits still advances the cursor.
 func (c *Client) readSpan(ctx context.Context, queue string, from position, f *Filter, take func(position, *match) bool) error {
 	s := States[from.state]
 	from.isBackwards = f.scope.NewestFirst
@@ -129,11 +141,17 @@ func (c *Client) readSpan(ctx context.Context, queue string, from position, f *F
 	return nil
 }
 
-// skipTo drops the jobs up to a position.
+// skipTo drops from pages the jobs up to and including the position from. Jobs are sorted by score, and then by
+// id.
 func skipTo(from position, pages iter.Seq2[idPage, error]) iter.Seq2[idPage, error] {
 	return func(yield func(idPage, error) bool) {
 		pages(func(p idPage, err error) bool {
-			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
+			p.ids = slices.DeleteFunc(p.ids, func(m match) bool {
+				if m.score == from.score {
+					return m.id <= from.id
+				}
+				return m.score < from.score
+			})
 			return yield(p, err)
 		})
 	}

@@ -1,25 +1,46 @@
 package queue
 
-// PullWorkersInfo describes the live pull workers of a node that ask for the same queues and kinds.
+// PullWorkersInfo describes the live pull workers of a node that ask for the same queues and kinds (job types).
+// A pull worker is a process that fetches jobs from a node over HTTP, such as a Python or TypeScript worker.
 type PullWorkersInfo struct {
-	Queues    []string         `json:"queues"`
-	Kinds     []string         `json:"kinds,omitempty"`      // up to 50; "*" stands for all. None if they have not polled this node
-	MoreKinds int              `json:"more_kinds,omitempty"` // that are not named
-	Workers   []PullWorkerInfo `json:"workers"`
+	// Queues lists the queues from which the workers take jobs.
+	Queues []string `json:"queues"`
+
+	// Kinds lists up to 50 kinds that the workers ask for. "*" stands for all kinds. The list is empty if the
+	// workers have not polled this node.
+	Kinds []string `json:"kinds,omitempty"`
+
+	// MoreKinds is the number of further kinds that did not fit into Kinds.
+	MoreKinds int `json:"more_kinds,omitempty"`
+
+	// Workers describes each of the workers.
+	Workers []PullWorkerInfo `json:"workers"`
 }
 
 // PullWorkerInfo describes a pull worker as one node sees it.
 type PullWorkerInfo struct {
-	Name    string `json:"name"`
-	Address string `json:"address,omitempty"` // from which it calls, unless its name begins with its host
-	Slots   int    `json:"slots,omitempty"`   // 0 if it does not say how many jobs it can run
-	Jobs    int    `json:"jobs,omitempty"`    // whose leases this node watches
+	// Name is the name that the worker gives in its calls.
+	Name string `json:"name"`
 
-	// SilentMS is the time from its last call to the node's last heartbeat. It is 0 during a poll, and
-	// for 2 s after a call.
+	// Address is the address from which the worker calls. It is "" if Name begins with the worker's host.
+	Address string `json:"address,omitempty"`
+
+	// Slots is how many jobs the worker can run at the same time, or 0 if the worker does not say.
+	Slots int `json:"slots,omitempty"`
+
+	// Jobs is the number of the worker's jobs whose leases this node watches for expiry.
+	Jobs int `json:"jobs,omitempty"`
+
+	// SilentMS is the time from the worker's last call to the node's last heartbeat, in milliseconds. It is 0
+	// during a poll, and for 2 s after a call.
 	SilentMS int64 `json:"silent_ms,omitempty"`
 
-	// Only an agent for crontabs has these. Its polls with an AgentID are listed apart from its other calls.
-	AgentID          string `json:"agent_id,omitempty"`          // of its process, unless it shares its name on purpose
-	UnreportedFaults int    `json:"unreported_faults,omitempty"` // while the nodes refuse the schedule that lists them
+	// AgentID identifies the process of an agent, which is a worker that runs the crontabs of its host. It is
+	// "" for other workers, and for an agent that shares its name on purpose. The polls that carry an AgentID
+	// are listed separately from the agent's other calls.
+	AgentID string `json:"agent_id,omitempty"`
+
+	// UnreportedFaults counts the faults that an agent cannot report, because the nodes reject the schedule
+	// that lists these faults. It is 0 for other workers.
+	UnreportedFaults int `json:"unreported_faults,omitempty"`
 }

@@ -7,36 +7,49 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// isSingle reports whether the commands are one job that push.lua can store. That script checks
-// only the keys that it writes. Once a minute and after an error such a job goes to enqueue.lua, so
-// that producers notice a broken queue.
+// isSingle reports whether the commands consist of one job that push.lua can store. push.lua is the fast path
+// of an enqueue, and checks only the Redis keys that it writes. Once a minute, and after an error, the sender
+// gives such a job to enqueue.lua instead, so that producers notice a broken queue.
 func isSingle(commands ...*command) bool {
 	m := commands[0]
-	return len(commands) == 1 && len(m.jobs) == 1 && (!m.jobs[0].chosen || m.jobs[0].keyed != nil) && !m.unique && m.replicas == 0 && m.rows == nil &&
-		(m.jobs[0].Order == "" || m.jobs[0].Delay == 0 && m.jobs[0].At.IsZero()) // see numbered in transitions.lua
+	if len(commands) != 1 || len(m.jobs) != 1 || m.unique || m.replicas != 0 || m.rows != nil {
+		return false
+	}
+	job := &m.jobs[0]
+	if job.chosen && job.keyed == nil { // push.lua takes a chosen id only with an idempotency key
+		return false
+	}
+	if job.Order == "" {
+		return true
+	}
+	// An ordered job that is delayed needs a number to keep its place: see numbered in transitions.lua.
+	return job.Delay == 0 && job.At.IsZero()
 }
 
-// How many of the optional keys of push.lua a call needs. A chosen id needs all.
+// How many of the optional keys of push.lua a call must pass: scheduleKeys for a job with a due time, a
+// priority or a group, and capacityKeys if pushCall.allKeys is set. A job whose id the caller has chosen needs
+// all optional keys.
 const scheduleKeys, capacityKeys = 5, 6
 
-// pushCall is what a sender keeps between its calls of push.lua. go-redis gets pointers into it,
-// which needs no allocation.
+// pushCall contains the buffers that a sender reuses between its calls of push.lua. go-redis gets pointers to
+// these fields, which avoids an allocation for each argument.
 type pushCall struct {
-	start   []any // of each call
+	start   []any // the arguments with which every call begins
 	args    []any
 	allKeys bool // the queue has had a limit, a capacity, a retention or a log
 
-	before, after, lastSecond, counter, head, tail opaque // see the script
+	before, after, lastSecond, counter, head, tail opaque // see ARGV in push.lua
 }
 
-// appendRecord appends a value of the hash senders.
+// appendRecord appends the value that the hash "senders" stores for a client: the sequence number, time and
+// outcomes of its last command.
 func appendRecord(b []byte, seq, ms int64, outcomes string) []byte {
 	b = append(strconv.AppendInt(b, seq, 10), ' ')
 	return append(append(strconv.AppendInt(b, ms, 10), ' '), outcomes...)
 }
 
-// push sends a job to push.lua, with the present sequence number. Unless the reply is OK, the job
-// must go to enqueue.lua with the same number.
+// push sends a job to push.lua with the current sequence number. Unless the reply is OK, the caller must send
+// the job to enqueue.lua with the same number.
 func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, error) {
 	p, minute := &l.pushCall, age/60_000
 	p.after = appendRecord(p.after[:0], l.seq, age, "O")
@@ -73,7 +86,7 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 	case "MORE":
 		p.allKeys = true
 	}
-	clear(p.args) // it points to the job
+	clear(p.args) // args points to the job, which must not be kept in memory
 	if cap(p.tail) > maxSpareBytes {
 		p.tail = nil
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// QueueNames returns the registered queues in alphabetical order.
+// QueueNames returns the names of all queues, in alphabetical order.
 func (c *Client) QueueNames(ctx context.Context) ([]string, error) {
 	return c.store.QueueNames(ctx)
 }
 
-// Queues describes every queue.
+// Queues returns the job counts and settings of every queue.
 func (c *Client) Queues(ctx context.Context) ([]QueueInfo, error) {
 	names, err := c.QueueNames(ctx)
 	if err != nil {
@@ -26,7 +26,8 @@ func (c *Client) Queues(ctx context.Context) ([]QueueInfo, error) {
 	return c.store.Describe(ctx, names...)
 }
 
-// Queue describes one queue. ErrNoQueue: it was never used, or was removed.
+// Queue returns the job counts and settings of one queue. It returns ErrNoQueue if the queue was never used, or
+// was removed.
 func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
 	if err := CheckName("queue", name); err != nil {
 		return QueueInfo{}, err
@@ -37,27 +38,31 @@ func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
 	return c.store.DescribeOne(ctx, name)
 }
 
-// Pause stops nodes from claiming jobs of a queue. Jobs that a node is claiming when
-// Pause returns are the last ones. Active jobs continue. All other jobs wait, new and
-// retried ones too. Repeated calls are harmless.
+// Pause stops all nodes from starting jobs of a queue, until Resume is called. Active jobs keep running, and
+// the jobs that a node is fetching when Pause returns are the last to start. All other jobs wait, including new
+// jobs and retries. The call is safe to repeat.
 //
-// ErrNoQueue: there is no such queue. ErrUnknown: as for Enqueue.
+// It returns ErrNoQueue if the queue does not exist. After ErrUnknown the change may or may not have been
+// applied, because Redis did not reply.
 func (c *Client) Pause(ctx context.Context, queue string) error {
 	return c.setPause(ctx, "pause", queue, "1", "")
 }
 
-// Resume undoes Pause. Repeated calls are harmless. The errors are those of Pause.
+// Resume lets nodes start the jobs of a paused queue again. The call is safe to repeat. It returns the same
+// errors as Pause.
 func (c *Client) Resume(ctx context.Context, queue string) error {
 	return c.setPause(ctx, "resume", queue, "0", "")
 }
 
-// MaxLimit is the largest limit that Client.Limit accepts.
+// MaxLimit is the largest value that Client.Limit, Client.LimitCapacity and Client.LimitDead accept.
 const MaxLimit = store.MaxActive
 
-// Limit sets how many jobs of a queue may be active at a time, over all nodes; 0 removes
-// the limit. Jobs that are active already continue. Redis compares the limit with the
-// number of active jobs, so crashes and lost replies cannot make it inaccurate. The
-// errors are those of Pause.
+// Limit sets the concurrency limit of a queue: how many of its jobs may be active at the same time, on all
+// nodes together. 0 removes the limit, which is the default. Jobs that are already active keep running. Redis
+// compares the limit with the actual number of active jobs, so crashes and lost replies cannot make it
+// inaccurate.
+//
+// It returns ErrBadInput if most is negative or above MaxLimit, and otherwise the same errors as Pause.
 func (c *Client) Limit(ctx context.Context, queue string, most int) error {
 	if most < 0 || most > MaxLimit {
 		return fmt.Errorf("limit %d: must be 0 to %d%w", most, MaxLimit, store.BadInput)
@@ -81,12 +86,16 @@ func (c *Client) change(ctx context.Context, op, queue string, m *command) error
 	return store.Wrap(op, queue, "", err)
 }
 
-// RemoveQueue deletes an empty queue with its pause, limits, groups and history. Its counters are deleted
-// an hour later. A job that is enqueued at the same time or later is not lost: it creates
-// the queue again, without pause and limit.
+// RemoveQueue deletes an empty queue, together with its pause, limits, groups and history. The queue's counters
+// are deleted an hour later. A job that is enqueued at the same time or later is not lost: it creates the queue
+// again, unpaused and without limits.
 //
-// ErrNoQueue: there is no such queue. ErrWrongState: the queue has jobs or reserved ids,
-// or a live node serves it or declares its limits. ErrUnknown: as for Enqueue.
+// The errors are:
+//
+//   - ErrNoQueue: the queue does not exist.
+//   - ErrWrongState: the queue is still in use. It contains jobs, or still reserves the id of an ended job, or
+//     jobs are being moved into it, or a live node serves it or declares its limits.
+//   - ErrUnknown: Redis did not reply, so the queue may or may not have been removed.
 func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
@@ -200,9 +209,10 @@ var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "act
 // usageSamples is how many entries of a key Redis looks at to estimate its size.
 const usageSamples = 50
 
-// Bytes returns how much memory each of these queues uses in Redis, in their order. Redis
-// estimates it. ErrRefused: the Redis user may not run MEMORY USAGE, which nothing else
-// needs. The error has the command that grants it.
+// Bytes returns Redis's estimate of how many bytes of memory each queue uses, in the order of queues.
+//
+// It returns ErrRefused if the Redis user may not run MEMORY USAGE, which no other call needs. The text of the
+// error contains the command that grants this permission.
 func (c *Client) Bytes(ctx context.Context, queues ...string) ([]int64, error) {
 	out := make([]int64, 0, len(queues))
 	for some := range slices.Chunk(queues, page) {
@@ -237,18 +247,24 @@ func (c *Client) measure(ctx context.Context, queues []string, samples ...int) (
 	return out, nil
 }
 
-// KindInfo is the share of one kind of job in a queue.
+// KindInfo describes how much of a queue is taken up by the jobs of one kind (job type).
 type KindInfo struct {
-	Kind  string
-	Jobs  int64   // that Redis keeps, ended ones included
-	Share float64 // of the bytes of the queue, from 0 to 1
+	// Kind is the name of the kind.
+	Kind string
+
+	// Jobs is the number of jobs of this kind that Redis stores, including ended jobs.
+	Jobs int64
+
+	// Share is the fraction of the queue's bytes that these jobs use, from 0 to 1.
+	Share float64
 }
 
 // kindSample is how many jobs Kinds looks at.
 const kindSample = 1000
 
-// Kinds returns the kinds of the jobs in a queue, the one with the most bytes first.
-// For a queue of more than 1000 jobs it is an estimate, and rare kinds may be missing.
+// Kinds returns the kinds (job types) of the jobs in a queue, sorted by the bytes that they use, the largest
+// first. For a queue with more than 1,000 jobs the result is estimated from a sample, so rare kinds may be
+// missing.
 func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
 	r, err := c.store.Run(ctx, store.KindsScript, queue, kindSample)
 	if err != nil {
@@ -270,7 +286,8 @@ func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
 }
 
 type (
-	// QueueInfo is a queue at one moment.
+	// QueueInfo is a snapshot of the job counts and settings of a queue. Client.Queue and Client.Queues return
+	// it.
 	//
 	// It has:
 	//
@@ -308,7 +325,7 @@ type (
 	//	func EmptyIn() (time.Duration, bool)
 	QueueInfo = store.QueueInfo
 
-	// Totals count what happened in a queue. They only rise, as long as Redis keeps its data.
+	// Totals contains the cumulative counters of a queue. They only increase, as long as Redis keeps its data.
 	//
 	// It has:
 	//
@@ -332,7 +349,8 @@ type (
 	//	DroppedYoung int64 // of Dropped, those that were dead for less than 7 days
 	Totals = store.Totals
 
-	// Flow is how many jobs came into a queue (In) and left it (Out) within some time.
+	// Flow counts the jobs that entered a queue (In) and left it (Out) within a period, such as
+	// QueueInfo.LastMinute. It is unrelated to the workflows of package flow.
 	//
 	// It has:
 	//

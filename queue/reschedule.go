@@ -13,14 +13,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// Reschedule changes when a waiting or delayed job is due: at the time at, or if that is
-// zero, after delay by Redis's clock. It returns the new due time.
+// Reschedule changes when a waiting or delayed job is due, and returns the new due time. The job becomes due at
+// the time at. If at is zero, the job becomes due after delay, by Redis's clock. An empty queue name stands for
+// DefaultQueue.
 //
-// A job that has had an attempt, or comes from a schedule, keeps the DueAt that its handler sees.
-// If it is postponed, its expiry counts from the new time.
+// If the job has already had an attempt, or was started by a schedule, its handler still sees the original
+// DueAt, because handlers use that time to tell which day they work on. If such a job is postponed, its expiry
+// counts from the new due time.
 //
-// ErrNoJob: there is no such job. ErrWrongState: the job is active or has ended, or it is such a job and
-// has expired. ErrUnknown: as for Enqueue.
+// The errors are:
+//
+//   - ErrNoJob: the job does not exist.
+//   - ErrWrongState: the job is active or has ended, or it keeps its original DueAt and either has expired or
+//     would expire before the new due time.
+//   - ErrUnknown: Redis did not reply, so the job may or may not have been rescheduled.
 func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	return follow(ctx, c, cmp.Or(queue, DefaultQueue), id, func(queue string) (time.Time, error) {
 		return c.rescheduleOne(ctx, queue, id, delay, at)
@@ -53,8 +59,8 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
 }
 
-// reschedule sends one command for the queue and the due time of o. It returns a letter for each id, and
-// the due time of the last job.
+// reschedule sends one command that gives jobs of the queue o.Queue the due time that o specifies. It returns
+// an outcome letter for each id, and the due time of the last job.
 func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *bulkstore.Spread, from State, ids []string) (string, time.Time, error) {
 	at := ""
 	if !o.At.IsZero() {

@@ -7,12 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// ErrMove comes from Save after the value was stored, and from Once before it calls its function.
-// Return it from the handler: the job then goes on in a new attempt, and spends none.
+// ErrMove tells a long job to yield: to end its run early and resume from its saved values, on any worker. Save
+// returns it after storing the value, and Once returns it before calling its function. Return the error from
+// the handler. The job then continues in a new attempt, and the early end does not count against MaxAttempts.
+//
+// Despite its name, ErrMove has nothing to do with moving a job to another queue.
 var ErrMove = store.ErrMove
 
-// Saved has the Values and Signals of a job as JSON, and the deadlines of its open Waits, by name.
-// The signal of a wait that has timed out is null.
+// Saved contains what a job keeps between its attempts, by name: the values that it has saved and the signals
+// that it has received, both as JSON, and the deadlines of its unfinished waits for a signal. If a wait has
+// timed out, its signal is null.
 //
 // It has:
 //
@@ -23,25 +27,36 @@ var ErrMove = store.ErrMove
 //	func All() map[string]json.RawMessage
 type Saved = store.Saved
 
-// Once calls f and saves its result under a name. In a later attempt of the job it returns that
-// result, and does not call f. job is the *Job, *Claim or *Info of the handler. Return the error
+// Once calls f and saves the result with the job, under a name. In a later attempt of the job, Once returns the
+// saved result and does not call f, so that a retry skips work that is already done. Pass the handler's *Job,
+// *Claim or *Info as job. An attempt can use each name only once. If Once returns an error, return that error
 // from the handler, as with Save.
 //
-// If time is short, Once returns ErrMove and does not call f. It first waits for the calls in other
-// goroutines. A Once inside of f always runs: give it the context of f, or it may wait for half of the
-// timeout first. If the result is too large or not JSON, Once returns it with a warning in the job's
-// log. A later attempt is then dead at this Once, so return nothing or a key.
+// f must still be idempotent, because it runs again if the node crashes after f has returned and before the
+// result is saved.
 //
-// If the node dies between f and the save, f runs again. So f must be idempotent all the same.
+// If the attempt is running out of time, Once does not call f. It waits for the calls of Once in other
+// goroutines to finish, and returns ErrMove, so that the job resumes in a new attempt. A Once that is nested
+// inside f always runs. Pass it the context that f has received, or it may first wait for half of the job's
+// timeout.
+//
+// If the result is too large or cannot be encoded as JSON, Once still returns it, and writes a warning to the
+// job's log. If a later attempt reaches this Once, the job fails for good, because the result is missing. So
+// let f return nothing, or a key to data that is stored elsewhere.
 func Once[T any](ctx context.Context, job store.Attempt, name string, f func(context.Context) (T, error)) (T, error) {
 	return store.Once(ctx, job, name, f)
 }
 
-// Signal sends v as JSON to a job, whose handler gets it from WaitFor. The job keeps the signal if it
-// does not wait yet. nil stands for true, and a []byte must be JSON. It is safe to repeat a call.
+// Signal sends v, encoded as JSON, to a job. The job's handler receives the value when it calls WaitFor with
+// the same name. If the job is not waiting yet, the signal is stored until it does. A nil v is sent as true,
+// and a []byte must already contain JSON. The call is safe to repeat.
 //
-// ErrNoJob: the job has completed, was cancelled or does not exist yet. ErrExists: it has got another
-// signal of this name, or the wait has timed out. ErrTooLarge: its signals are over 64 KiB.
+// The errors are:
+//
+//   - ErrNoJob: the job has completed, was cancelled or does not exist yet.
+//   - ErrExists: the job has already received a different signal with this name, or its wait for the signal has
+//     timed out.
+//   - ErrTooLarge: the job's signals would exceed 64 KiB in total.
 func (c *Client) Signal(ctx context.Context, queue, id, name string, v any) error {
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return err
@@ -49,13 +64,14 @@ func (c *Client) Signal(ctx context.Context, queue, id, name string, v any) erro
 	return c.store.Follow(ctx, c.call.Reach, queue, id, func(queue string) error { return c.store.Signal(ctx, queue, id, name, v) })
 }
 
-// readSaved fills in the values of a job that has not ended, or is dead.
+// readSaved sets r.Saved and r.WaitsFor for an unfinished or dead job.
 func (c *Client) readSaved(ctx context.Context, r *Record) error {
 	if r.State == Completed || r.State == Cancelled {
 		return nil
 	}
 	text, err := c.store.Redis.HGet(ctx, c.store.Keys.Of(r.Queue, "saved"), r.ID).Result()
-	if r.Saved = store.ParseSaved(text); r.State == Delayed {
+	r.Saved = store.ParseSaved(text)
+	if r.State == Delayed {
 		r.WaitsFor = store.WaitUntil(r.Saved, r.DueAt)
 	}
 	if store.IsNil(err) {

@@ -10,37 +10,66 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// OutboxInfo describes the relay of an outbox: see package queue/outbox.
+// OutboxInfo describes the relay of an outbox. An outbox is a database table into which an application inserts
+// jobs within its own transactions, and the relay enqueues these rows in Redis. See package queue/outbox.
 type OutboxInfo struct {
-	Name     string `json:"name"`
-	Pending  int64  `json:"pending,omitempty"`   // rows that wait for a relay, also the held ones
-	OldestMS int64  `json:"oldest_ms,omitempty"` // the age of the first of them that is not held
-	Bad      int64  `json:"bad,omitempty"`       // rows with an error
-	Error    string `json:"error,omitempty"`     // why the relay fails at present
-	Warning  string `json:"warning,omitempty"`   // a setting of the database that can hide or change rows
+	// Name is the name of the outbox.
+	Name string `json:"name"`
 
-	FullQueue string `json:"full_queue,omitempty"` // a queue whose rows wait because it is full; the first by name
+	// Pending is the number of rows that wait to be relayed, including the rows that Held counts.
+	Pending int64 `json:"pending,omitempty"`
 
-	Held     int64 `json:"held,omitempty"`     // rows that wait for their id, or behind a row of their strict group
-	HeldMS   int64 `json:"held_ms,omitempty"`  // the age of the first of them
-	Reserved int64 `json:"reserved,omitempty"` // held rows whose id is that of a cancelled or removed job
+	// OldestMS is the age, in milliseconds, of the first pending row that Held does not count.
+	OldestMS int64 `json:"oldest_ms,omitempty"`
 
-	Relayed    int64 `json:"relayed,omitempty"`    // rows, since the relay was made; repeats and duplicates do not count
-	Duplicates int64 `json:"duplicates,omitempty"` // rows that made no job because their id, unique key or uuid was taken, since then
-	Errors     int64 `json:"errors,omitempty"`     // failures of the database or of Redis, since then
+	// Bad is the number of rows that are marked with an error, because they cannot become jobs.
+	Bad int64 `json:"bad,omitempty"`
+
+	// Error says why the relay is failing at present, or is "".
+	Error string `json:"error,omitempty"`
+
+	// Warning describes a setting of the database that can hide or change rows, or is "".
+	Warning string `json:"warning,omitempty"`
+
+	// FullQueue names a queue whose rows wait because the queue is at its capacity, or is "". Of several such
+	// queues it names the first in alphabetical order.
+	FullQueue string `json:"full_queue,omitempty"`
+
+	// Held is the number of rows that wait until their job id is free again, or wait behind an earlier row of
+	// their group with OrderStrict.
+	Held int64 `json:"held,omitempty"`
+
+	// HeldMS is the age, in milliseconds, of the first row that Held counts.
+	HeldMS int64 `json:"held_ms,omitempty"`
+
+	// Reserved is how many of the Held rows wait because a cancelled or removed job still reserves their id.
+	Reserved int64 `json:"reserved,omitempty"`
+
+	// Relayed counts the rows that have become jobs since the relay was created. Duplicates, and rows that were
+	// sent a second time, do not count.
+	Relayed int64 `json:"relayed,omitempty"`
+
+	// Duplicates counts the rows that created no job because their id, unique key or uuid was already taken,
+	// since the relay was created.
+	Duplicates int64 `json:"duplicates,omitempty"`
+
+	// Errors counts the failures of the database or of Redis since the relay was created.
+	Errors int64 `json:"errors,omitempty"`
 }
 
-// rowBatch is what a command needs whose jobs come from an outbox.
+// rowBatch contains the extra arguments of a command whose jobs come from an outbox.
 type rowBatch struct {
 	readAt int64    // a time (ms) of Redis before the rows were read; it is the age of the command
 	ids    []string // by job: its id, a space and the uuid of its row
 }
 
-// EnqueueRows adds the jobs of outbox rows to one queue, and writes the outcomes into rows. It
-// sends one command at a time and stops at the first error, also ErrQueueFull, so no job overtakes
-// another. Behind a strict row that is bad or must wait, the rows of its group get no outcome.
-// readAt is a time (ms) of the queue's Redis before the rows were read. It is for Kelpie's own
-// packages and may change with any release.
+// EnqueueRows enqueues the jobs of outbox rows in one queue, and writes the outcome of requests[i] into
+// rows[i]. readAt is a time of the queue's Redis, in milliseconds, from before the rows were read.
+//
+// It sends one command at a time and stops at the first error, including ErrQueueFull, so that no job overtakes
+// another. If a row with OrderStrict is invalid or must wait, the later rows of its group get no outcome.
+//
+// It is for Kelpie's own packages and may change with any release.
 func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []store.Row, readAt int64) error {
 	stopped := map[string]bool{} // groups
 	first := make(map[string]*store.OutboxRow, len(rows))
@@ -51,18 +80,22 @@ func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []sto
 		batch := &rowBatch{readAt: readAt}
 		for bytes := 0; next < len(requests) && len(jobs) < batchItems && bytes < store.MaxBatchBytes; next++ {
 			r, row := requests[next], &rows[next]
-			if row.Bad = r.validate(c.opts.MaxPayload); row.Bad != nil && r.Order == OrderStrict && r.Group != "" {
+			row.Bad = r.validate(c.opts.MaxPayload)
+			if row.Bad != nil && r.Order == OrderStrict && r.Group != "" {
 				stopped[r.Group] = true
 			}
 			if row.Bad != nil || stopped[r.Group] || first[row.UUID] != nil {
 				continue
 			}
 			first[row.UUID] = row
-			if r.chosen = r.ID != ""; !r.chosen {
+			r.chosen = r.ID != ""
+			if !r.chosen {
 				r.ID = row.UUID
 			}
 			r.startSpan(tracing.WithParent(context.Background(), row.Traceparent))
-			jobs, sent, batch.ids = append(jobs, r), append(sent, row), append(batch.ids, r.ID+" "+row.UUID)
+			jobs = append(jobs, r)
+			sent = append(sent, row)
+			batch.ids = append(batch.ids, r.ID+" "+row.UUID)
 			bytes += len(r.Payload)
 		}
 		if len(jobs) == 0 {
@@ -93,7 +126,7 @@ func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []sto
 	return nil
 }
 
-// setOutcome applies a letter of enqueue.lua.
+// setOutcome records in a row the outcome letter that enqueue.lua has returned for it.
 func setOutcome(row *store.OutboxRow, outcome byte) {
 	switch outcome {
 	case 'O', 'R':
@@ -107,7 +140,8 @@ func setOutcome(row *store.OutboxRow, outcome byte) {
 	}
 }
 
-// finishCopies marks each row as done if another with its uuid is. first has the sent rows by uuid.
+// finishCopies marks a row as done if an earlier row with the same uuid is done, because only the first such
+// row is sent. first maps each uuid to the row that was sent.
 func finishCopies(rows []store.OutboxRow, first map[string]*store.OutboxRow) {
 	for i := range rows {
 		if sent := first[rows[i].UUID]; sent != nil && sent != &rows[i] && sent.Done && rows[i].Bad == nil {

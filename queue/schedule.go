@@ -13,60 +13,96 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
-// Schedule starts a job at the times of a cron expression, its ticks. Each tick starts one job,
-// however many nodes run. A handler finds the time of its tick in Job.DueAt.
+// Schedule describes a periodic job. It enqueues a job at each time that a cron expression matches. These times
+// are called ticks. Each tick enqueues one job, however many nodes are running. The handler finds the time of
+// its tick in Job.DueAt.
 type Schedule struct {
-	Name string // unique in the namespace; 1 to 100 of A-Z a-z 0-9 . _ -
-	// Cron has five fields (minute, hour, day, month, weekday), or six with seconds first, or is
-	// a short form such as "@daily" or "@every 15s".
-	Cron string
-	Zone string // IANA time zone, such as "Europe/Berlin"; default UTC
-	// Job is the job of each tick; see Kind.Must. Its Retention is 24 h by default. It cannot have
-	// ID, Unique, Delay, At or WaitReplicas.
-	Job     Request
-	Missed  MissedPolicy  // default MissedOnce
-	Overlap OverlapPolicy // default OverlapAllow
+	// Name identifies the schedule within the namespace. It is required, and consists of 1 to 100 of the
+	// characters A-Z a-z 0-9 . _ -
+	Name string
 
-	// Expect says how long after its tick a run must have completed. Otherwise the schedule is late,
-	// which is a problem for operators and stops nothing. It also keeps the last 20 runs, and puts
-	// the error of a dead run into its notification. Default: none.
+	// Cron is the cron expression, and is required. It has five fields (minute, hour, day, month, weekday), or
+	// six fields with seconds first, or is a short form such as "@daily" or "@every 15s".
+	Cron string
+
+	// Zone is the IANA time zone in which Cron is evaluated, such as "Europe/Berlin". The default is UTC.
+	Zone string
+
+	// Job is the job that each tick enqueues. Kind.Must creates it. Its Retention is 24 hours by default. It
+	// must not set ID, Unique, Delay, At or WaitReplicas.
+	Job Request
+
+	// Missed says what happens to ticks that were missed, for example while no node was running. The default is
+	// MissedOnce.
+	Missed MissedPolicy
+
+	// Overlap says what a tick does if the job of the previous tick is unfinished. The default is OverlapAllow.
+	Overlap OverlapPolicy
+
+	// Expect turns on monitoring, and sets how long after its tick a run must have completed. For example, a
+	// backup runs at 01:00 with an Expect of 6 hours. If no run has succeeded by 07:00, the schedule is late.
+	// Kelpie reports a late schedule to operators, but stops no job.
+	//
+	// Expect is a duration of 1 s to 400 days, ExpectAuto or ExpectOff. With Expect, Kelpie also keeps the last
+	// 20 runs, and includes the error of a run that has failed for good in its notification. The default is 0,
+	// with which the schedule is never late.
 	Expect time.Duration
 }
 
-// The values of Schedule.Expect beside a duration.
+// The special values of Schedule.Expect.
 const (
-	ExpectAuto = lateness.Auto // a run must start within an hour, and complete within a day
-	ExpectOff  = lateness.Off  // the schedule is never late
+	// ExpectAuto requires each run to start within an hour of its tick, and to complete within a day.
+	ExpectAuto = lateness.Auto
+
+	// ExpectOff means that the schedule is never late.
+	ExpectOff = lateness.Off
 )
 
-// MissedPolicy says what happens to ticks that are more than MissedAfter late.
+// MissedPolicy says what a schedule does about missed ticks. A tick is missed if Kelpie gets to it more than
+// MissedAfter late, for example because no node was running.
 type MissedPolicy string
 
 // The policies for missed ticks.
 const (
-	MissedOnce MissedPolicy = "once" // run the latest one
-	MissedSkip MissedPolicy = "skip" // run none
-	MissedAll  MissedPolicy = "all"  // run the last 100
+	// MissedOnce runs only the latest missed tick. It is the default.
+	MissedOnce MissedPolicy = "once"
+
+	// MissedSkip runs none of the missed ticks.
+	MissedSkip MissedPolicy = "skip"
+
+	// MissedAll runs each missed tick, up to the last 100.
+	MissedAll MissedPolicy = "all"
 )
 
-// OverlapPolicy says what a tick does while the previous job waits, runs or is retried.
+// OverlapPolicy says what a schedule does at a tick if its previous job is still waiting, running or being
+// retried.
 type OverlapPolicy string
 
 // The policies for overlapping jobs.
 const (
-	OverlapAllow   OverlapPolicy = "allow"   // start another job
-	OverlapSkip    OverlapPolicy = "skip"    // start no job
-	OverlapReplace OverlapPolicy = "replace" // cancel the previous job and start a new one
+	// OverlapAllow enqueues another job, so several jobs of the schedule can run at once. It is the default.
+	OverlapAllow OverlapPolicy = "allow"
+
+	// OverlapSkip enqueues no job for the tick.
+	OverlapSkip OverlapPolicy = "skip"
+
+	// OverlapReplace cancels the previous job and enqueues a new job.
+	OverlapReplace OverlapPolicy = "replace"
 )
 
 // Limits of schedules.
 const (
-	MissedAfter        = 10 * time.Second           // a tick that is later than this is missed
-	MaxSchedules       = schedulestore.MaxSchedules // in a namespace
-	MaxSchedulePayload = 64 << 10                   // bytes
+	// MissedAfter is how late a tick may be before it counts as missed: see MissedPolicy.
+	MissedAfter = 10 * time.Second
+
+	// MaxSchedules is the largest number of schedules in one namespace.
+	MaxSchedules = schedulestore.MaxSchedules
+
+	// MaxSchedulePayload is the largest payload of Schedule.Job, in bytes.
+	MaxSchedulePayload = 64 << 10
 )
 
-// scheduleRetention is the default of a schedule's job: see scheduled_retention in header.lua.
+// scheduleRetention is the default Retention of a schedule's job: see scheduled_retention in header.lua.
 const scheduleRetention = 24 * time.Hour
 
 // Must is like Request, but panics if the input cannot be encoded. Use it for Schedule.Job.
@@ -78,8 +114,9 @@ func (k Kind[In]) Must(in In, o ...JobOptions) Request {
 	return r
 }
 
-// Next returns the first n ticks after a time, in the zone of the schedule. It uses only Cron
-// and Zone. @every counts from that time.
+// Next returns the first n ticks that come after the time after, in the schedule's time zone. It uses only Cron
+// and Zone, and does not contact Redis. An "@every" interval counts from after. Next returns ErrBadInput if
+// Cron or Zone is invalid.
 func (s Schedule) Next(after time.Time, n int) ([]time.Time, error) {
 	e, err := cron.Parse(s.Cron, s.Zone, after)
 	if err != nil {
@@ -88,7 +125,8 @@ func (s Schedule) Next(after time.Time, n int) ([]time.Time, error) {
 	return e.Ticks(after, n), nil
 }
 
-// Check returns an ErrBadInput that names the first invalid field, or nil.
+// Check validates the schedule without contacting Redis. It returns nil, or an error that wraps ErrBadInput and
+// names the first invalid field.
 func (s Schedule) Check() error {
 	_, err := s.Definition()
 	return err
@@ -106,7 +144,7 @@ func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
 	}
 	header := strings.SplitN(s.Job.terms(), " ", 4)[3] // without class, delay and due time
 	if ms := store.Millis(given); ms == scheduleRetention.Milliseconds() {
-		header += fmt.Sprint(" l", ms) // it only looks like the default
+		header += fmt.Sprint(" l", ms) // records that the caller has set this retention, although it equals the default
 	}
 	return schedulestore.ScheduleDefinition{
 		Name: s.Name, Cron: strings.Join(strings.Fields(s.Cron), " "), Zone: s.Zone, Missed: string(s.Missed), Overlap: string(s.Overlap),

@@ -11,36 +11,54 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
-// This file works out from the history of a schedule whether it has failed, is late, or has missed ticks.
+// This file works out from the history of a schedule whether it has failed, is late, or has missed ticks. A
+// tick is a time at which the schedule is due, and a run is the job of a tick. The functions here do no I/O:
+// each read of a schedule judges its history anew.
+//
+// For example, a backup runs every day at 01:00 with an Expect of 6 hours:
+//
+//   - If today's job fails for good, the schedule has failed (judgeFailure).
+//   - If no run has succeeded by 07:00, the schedule is late (judgeLateness).
+//   - If all nodes were down at 01:00 and the tick was given up, the schedule has a gap (judgeGaps).
 
-// runsToJudge leaves out the ended runs that say nothing about the present state of a schedule.
+// runsToJudge returns the runs without the ended runs that say nothing about the present state of a schedule.
+// For example, if a person repeats last week's tick and that run fails, today's successful run still counts.
 func runsToJudge(all []schedulestore.ListedRun) []schedulestore.ListedRun {
 	return slices.DeleteFunc(slices.Clone(all), func(r schedulestore.ListedRun) bool {
-		// The job died because its host was cut off, but the host has reported that the run completed.
+		// The job of a crontab entry died because its host was cut off from the nodes, but the host has
+		// since reported that the run of the same tick completed.
 		isLostJob := r.State == Dead && r.Origin == schedulestore.OriginTick && hasCompleted(all, r.Tick)
+		// The run was started for a past tick, and a newer tick has a run that tells more about the present.
 		isOldRepeat := r.Origin == schedulestore.OriginPast && hasEnded(r.ScheduleRun) &&
 			slices.ContainsFunc(all, func(other schedulestore.ListedRun) bool { return other.Tick.After(r.Tick) })
 		return isLostJob || isOldRepeat
 	})
 }
 
+// hasCompleted reports whether any run for the given tick has completed. One tick can have several runs.
 func hasCompleted(runs []schedulestore.ListedRun, tick time.Time) bool {
 	return slices.ContainsFunc(runs, func(r schedulestore.ListedRun) bool { return r.State == Completed && r.Tick.Equal(tick) })
 }
 
-// judgeFailure sets Failed.
+// judgeFailure sets Failed, FailedError and the matching fields of Watch. It looks at the newest runs first. If
+// they show no dead run, a schedule with Expect falls back on the failure that Redis has recorded in f.Failed,
+// so that a quick success does not hide a failure before anybody has seen it.
 func (s *ScheduleInfo) judgeFailure(r schedulestore.ScheduleRecord, f schedulestore.Fired) {
 	failed := failedRun(f.Runs[:min(len(f.Runs), judgedRuns)])
-	// A person who has paused, resumed or retimed the schedule since an earlier failure has seen it.
+	// A failure from before r.From does not count. A person has paused, resumed or retimed the schedule since
+	// then, and so has seen the failure.
 	hasEarlierFailure := s.Expect != 0 && f.Failed.State == Dead && f.Failed.Tick.UnixMilli() > r.From
 	if failed.State != Dead && hasEarlierFailure {
 		failed = f.Failed
 	}
-	s.Failed, s.FailedError, s.Watch.Failed = failed.ScheduleRun, failed.Error, failed
+	s.Failed, s.FailedError = failed.ScheduleRun, failed.Error
+	s.Watch.Failed = failed
 	s.Watch.HasCompleted = slices.ContainsFunc(s.Runs, func(run ScheduleRun) bool { return run.State == Completed && run.Tick.Equal(failed.Tick) })
 }
 
-// failedRun returns the newest ended run if it is dead, or the third cancelled one in a row.
+// failedRun returns the newest ended run if it is dead, or if it is the third cancelled run in a row. Otherwise
+// it returns the zero value. A single cancellation is no failure, because a person or OverlapReplace may have
+// intended it. runs is sorted newest first.
 func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
 	ended := slices.DeleteFunc(slices.Clone(runs), func(r schedulestore.ListedRun) bool { return !hasEnded(r.ScheduleRun) })
 	isDead := len(ended) > 0 && ended[0].State == Dead
@@ -51,7 +69,9 @@ func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
 	return schedulestore.ListedRun{}
 }
 
-// watch sets the fields that only a schedule with Expect has.
+// watch sets the fields that only a schedule with Expect has: whether it is late, which ticks got no run, and
+// since when its newest run has been waiting. r.From is when the schedule was last paused, resumed or given
+// other times. Lateness counts from the first tick after that, or after the last success if that is later.
 func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
 	s.Watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
 	s.Watch.IsUnrecorded = f.IsUnrecorded
@@ -62,15 +82,22 @@ func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fir
 	}
 }
 
+// lateCauses maps the state of a run to the reason why the run has not succeeded. A completed run has no entry,
+// and neither has a run whose state is unknown.
 var lateCauses = map[State]string{
 	Waiting: lateness.Waiting, Delayed: lateness.Waiting, Active: lateness.StillRunning, Dead: lateness.Dead, Cancelled: lateness.Cancelled,
 }
 
+// judgeLateness sets LateSince, LateCause and Watch.LateRun if the schedule is late. Package lateness decides
+// that, and needs two things from the history: the runs since the last success, and the oldest unfinished run.
+// That run matters even if it is older than the last success, because later successes must not hide a run that
+// hangs.
 func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, now time.Time) {
 	judged := lateness.Schedule{Expect: s.Expect, IsPaused: s.Paused, LastTick: time.UnixMilli(f.Last), Tick: e.Next(s.Watch.Settled)}
-	runWithCause := map[string]schedulestore.ListedRun{} // the newest ended run, or the oldest open one
-	isBeforeSuccess := false
-	for _, run := range f.Runs {
+	// For each cause, the run to show to the operator: the newest ended run, or the oldest unfinished run.
+	runWithCause := map[string]schedulestore.ListedRun{}
+	isBeforeSuccess := false     // the loop has reached the last success, so the remaining runs are older
+	for _, run := range f.Runs { // the newest first
 		one := lateness.Run{Cause: lateCauses[run.State], Enqueued: run.Enqueued, Started: run.Started, Ended: run.Ended}
 		if run.Expired {
 			one.Cause = lateness.Expired
@@ -78,11 +105,12 @@ func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, 
 		if s.Overlap == OverlapSkip && run.State == Active {
 			one.Blocks = e.Next(cmp.Or(run.Started, run.Enqueued))
 		}
-		isOpen := !hasEnded(run.ScheduleRun)
-		if isOpen && run.Origin != "" {
+		isUnfinished := !hasEnded(run.ScheduleRun)
+		// A run has no origin if it was started before the schedule had Expect, or by release 1.8.
+		if isUnfinished && run.Origin != "" {
 			judged.Oldest = one
 		}
-		if _, isTaken := runWithCause[one.Cause]; isOpen || !isTaken {
+		if _, isTaken := runWithCause[one.Cause]; isUnfinished || !isTaken {
 			runWithCause[one.Cause] = run
 		}
 		isBeforeSuccess = isBeforeSuccess || one.Cause == ""
@@ -91,14 +119,21 @@ func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, 
 		}
 	}
 	if since, cause := judged.Judge(now); cause != "" {
-		s.LateSince, s.LateCause, s.Watch.LateRun = since.In(e.Zone()), cause, runWithCause[cause]
+		s.LateSince, s.LateCause = since.In(e.Zone()), cause
+		s.Watch.LateRun = runWithCause[cause]
 	}
 }
 
-// waitingSince returns Watch.WaitingSince.
+// waitingSince returns since when a schedule has been waiting for a worker, or zero if its newest run does not
+// wait. It returns the enqueue time of the oldest run in the newest unbroken series of waiting or replaced
+// runs.
+//
+// For example, no worker serves the queue of a schedule that runs every minute with OverlapReplace. Each tick
+// replaces the waiting job, so no job is ever older than a minute. After ten ticks, waitingSince still returns
+// the enqueue time of the first job.
 func waitingSince(runs []schedulestore.ListedRun) (since time.Time) {
 	for _, run := range runs {
-		// The newest run can be a replaced one too, since the sweeper cancels a job before it stores the next.
+		// Even the newest run can be a replaced run, because the sweeper cancels a job before it stores the next job.
 		wasReplaced := run.State == Cancelled && run.Origin == schedulestore.OriginReplaced
 		if run.State != Waiting && !wasReplaced {
 			break
@@ -108,19 +143,25 @@ func waitingSince(runs []schedulestore.ListedRun) (since time.Time) {
 	return since
 }
 
-// judgeGaps counts the ticks of the spans. Ticks up to from do not count, since the schedule was
-// paused then, or had other times.
+// judgeGaps turns the time spans in which ticks got no run into s.Gaps, and joins gaps that follow each other
+// directly. Ticks up to the time from do not count, because the schedule was paused then, or had other times.
+//
+// It also sets Watch.Missed if the gaps are long enough to report to operators. For example, an hourly schedule
+// with an Expect of 2 hours gets no run at 01:00, 02:00 and 03:00. The gap lasts until the run of 04:00, which
+// is 3 hours, so it is reported.
 func (s *ScheduleInfo) judgeGaps(spans []schedulestore.GapSpan, e *cron.Expression, from time.Time) {
-	var missed ScheduleGap
-	var noted time.Time
+	var missed ScheduleGap // all gaps so far, joined into one
+	var noted time.Time    // when a gap last grew
 	for _, span := range slices.SortedFunc(slices.Values(spans), func(a, b schedulestore.GapSpan) int { return a.After.Compare(b.After) }) {
-		after := later(later(span.After, from), missed.Last) // spans can overlap
+		after := later(later(span.After, from), missed.Last) // spans can overlap, and no tick may count twice
 		last, count := e.Last(after, span.Last, 1)
 		if count == 0 {
 			continue
 		}
 		gap := ScheduleGap{First: e.Next(after).In(e.Zone()), Last: last[0].In(e.Zone()), Ticks: count}
-		if n := len(s.Gaps); n > 0 && e.Next(missed.Last).Equal(gap.First) {
+		n := len(s.Gaps)
+		continuesLastGap := n > 0 && e.Next(missed.Last).Equal(gap.First)
+		if continuesLastGap {
 			s.Gaps[n-1].Last, s.Gaps[n-1].Ticks = gap.Last, s.Gaps[n-1].Ticks+count
 		} else {
 			s.Gaps = append(s.Gaps, gap)
@@ -131,6 +172,7 @@ func (s *ScheduleInfo) judgeGaps(spans []schedulestore.GapSpan, e *cron.Expressi
 	if missed.Ticks == 0 || s.Expect == ExpectOff {
 		return
 	}
+	// The gap lasts until the next tick, or until it was noted if that is later.
 	nextRun := later(noted, e.Next(missed.Last))
 	if nextRun.Sub(missed.First) > lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
 		s.Watch.Missed, s.Watch.MissedAt = missed, noted

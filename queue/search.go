@@ -13,11 +13,13 @@ import (
 // maxSearchPause bounds the pause between two steps of a search, since the time of a step includes the network.
 const maxSearchPause = 5 * time.Millisecond
 
-// Search lists the jobs of a queue in one state that match a filter. Order and promises are those of
-// Jobs. It ignores Filter.IDs and Filter.Limit. With Unfinished it lists each job once, in no order.
+// Search lists the jobs of a queue that are in one state and match a filter. It ignores Filter.IDs and
+// Filter.Limit. The order of the jobs, and what happens if jobs change during the listing, are the same as for
+// Jobs. With the state Unfinished, it lists each waiting, delayed or active job once, in no particular order.
 //
-// There is no index. With Filter.Payload or Filter.Meta, Redis reads every job of the state, in steps
-// of at most 500 jobs or 256 KiB with pauses between them. Leave the loop or cancel ctx to stop.
+// There is no index, so with Filter.Payload or Filter.Meta, Redis must read every job in the state. It reads at
+// most 500 jobs or 256 KiB in one step, and Search pauses between the steps so that other clients are not held
+// up. To stop a search, leave the loop or cancel ctx.
 func (c *Client) Search(ctx context.Context, queue string, s State, f Filter) iter.Seq2[Record, error] {
 	return c.list(ctx, queue, s, &f, f.fitsSearched)
 }
@@ -40,8 +42,9 @@ func (f *Filter) pageSize() int {
 	return page
 }
 
-// Fits reports whether a job matches the filter. It ignores IDs and Limit. A job from a list has
-// no payload, so it never matches Filter.Payload: use Client.Search.
+// Fits reports whether a job matches the filter. It ignores the fields IDs and Limit. A Record from a listing
+// does not contain the payload, so it never matches a filter that sets Payload. Use Client.Search to filter a
+// listing by payload.
 func (f *Filter) Fits(r *Record) bool {
 	return store.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(&match{record: *r})
 }
@@ -49,8 +52,9 @@ func (f *Filter) Fits(r *Record) bool {
 // hasPairs reports whether m has each pair of want.
 func hasPairs(m, want Meta) bool { return want.IsZero() || store.MergeMeta(m, want) == m }
 
-// search drops the jobs from pages whose data do not match the filter. It yields after each step,
-// also without a hit, so that the caller can stop. A page that it yields has at most page hits.
+// search passes on only the jobs of pages whose payload and metadata match the filter. It yields after each
+// step, even without a hit, so that the caller can stop. The constant page limits the number of hits in each
+// page that it yields.
 func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter.Seq2[idPage, error]) iter.Seq2[idPage, error] {
 	if !f.searches() {
 		return pages
@@ -59,7 +63,11 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 		var pause time.Duration
 		size := store.SearchJobs
 		for p, err := range pages {
-			if (err != nil || p.failed != nil) && (!yield(idPage{failed: p.failed}, err) || err != nil) {
+			if err != nil {
+				yield(idPage{failed: p.failed}, err)
+				return
+			}
+			if p.failed != nil && !yield(idPage{failed: p.failed}, nil) {
 				return
 			}
 			for rest := p.ids; len(rest) > 0; {
@@ -77,7 +85,7 @@ func (c *Client) search(ctx context.Context, queue string, f *Filter, pages iter
 				if !yieldHits(rest[:read], hits, yield) {
 					return
 				}
-				if read < len(rest) { // of large jobs a step reads only a few
+				if read < len(rest) { // the jobs are large, so send fewer ids with the next step
 					size = 2*read + 10
 				}
 				rest = rest[read:]

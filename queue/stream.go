@@ -14,19 +14,20 @@ const (
 	streamBytes = 4 * store.MaxBatchBytes
 )
 
-// EnqueueAll adds the jobs that requests yields. It yields their results in the same
-// order, with an index from 0. The errors are those of Enqueue. An error of one job does
-// not affect others, except in a strict group: see EnqueueMany. Jobs of one queue keep their order.
+// EnqueueAll enqueues a stream of jobs, and yields their results in the same order, each with its index,
+// counted from 0. Nothing is enqueued until you range over the result. Jobs of the same queue keep their order.
 //
-// Each job is sent before the next one is read, so a slow source delays no job. Jobs that
-// are read while a batch is in flight go into the next batch. EnqueueAll reads at most
-// 1,000 jobs or 4 MiB of payload ahead of the results that you have taken, so its memory
-// is bounded.
+// Result.Err contains the error that Enqueue would return for the job. An error of one job does not affect the
+// other jobs, except in a group with OrderStrict: see EnqueueMany.
 //
-// The payload is copied before the next job is read, so the source can reuse its buffer.
-// requests and the loop body run on the caller's goroutine. After a break, jobs without a
-// result may or may not be stored. After ctx ends, at most one more job is read, and its
-// result has the error.
+// Each job is handed over for sending before the next job is read, so a slow source delays no job. Jobs that
+// are read while a batch is on its way to Redis go into the next batch. EnqueueAll reads at most 1,000 jobs or
+// 4 MiB of payload ahead of the results that your loop has received, so its memory use is bounded.
+//
+// The payload is copied before the next job is read, so the source can reuse its buffer. Both requests and the
+// loop body run on the caller's goroutine. If you break out of the loop, the jobs that were read but have no
+// result yet may or may not be stored. After ctx ends, at most one more job is read, and its result contains
+// the error.
 func (c *Client) EnqueueAll(ctx context.Context, requests iter.Seq[Request]) iter.Seq2[int, Result] {
 	return c.stream(ctx, func(yield func(Request, error) bool) {
 		for r := range requests {
@@ -37,7 +38,8 @@ func (c *Client) EnqueueAll(ctx context.Context, requests iter.Seq[Request]) ite
 	})
 }
 
-// EnqueueAll adds one job for each input; see Client.EnqueueAll.
+// EnqueueAll enqueues one job of this kind for each input that ins yields, all with the options o. It yields
+// the results in the same order. Client.EnqueueAll describes the batching and the errors.
 func (k Kind[In]) EnqueueAll(ctx context.Context, c *Client, ins iter.Seq[In], o ...JobOptions) iter.Seq2[int, Result] {
 	return c.stream(ctx, func(yield func(Request, error) bool) {
 		for in := range ins {
@@ -67,7 +69,8 @@ func (c *Client) stream(ctx context.Context, requests iter.Seq2[Request, error])
 	}
 }
 
-// stream has the jobs of one EnqueueAll that are in flight, in the order of its source.
+// stream tracks the jobs of one call of EnqueueAll whose results are not yet reported, in the order of the
+// source.
 type stream struct {
 	c        *Client
 	ctx      context.Context
@@ -87,12 +90,15 @@ type streamed struct {
 	err    error
 }
 
+// add queues a job with the sender of its queue, without waiting for the result. If err is not nil, or the job
+// is invalid, add only records the error, so that the results stay in order.
 func (s *stream) add(r Request, err error) {
 	one, at := streamed{size: len(r.Payload)}, s.reported+len(s.out)
 	if err == nil {
 		err = s.c.prepare(s.ctx, &r)
 	}
-	if one.id = r.ID; err == nil {
+	one.id = r.ID
+	if err == nil {
 		r.startSpan(s.ctx)
 		m := s.c.enqueueOne(&r)
 		if r.Group != "" {
@@ -107,17 +113,22 @@ func (s *stream) add(r Request, err error) {
 			r.endSpan(Result{Err: err})
 		}
 	}
-	if one.err = err; err != nil {
+	one.err = err
+	if err != nil {
 		s.stops.Fail(r.inBatch(at), err)
 	}
 	s.bytes += one.size
 	s.out = append(s.out, one)
 }
 
-// report yields the results that have arrived, oldest first. It waits for more while the jobs
-// in flight exceed items or bytes. It returns false if the caller has left its loop.
+// report yields the results that have arrived, oldest first. It also waits for further results while the jobs
+// in flight reach the limit items or exceed the limit bytes. It returns false if the caller has left its loop.
 func (s *stream) report(items, bytes int) bool {
-	for len(s.out) > 0 && (len(s.out) >= items || s.bytes > bytes || s.out[0].known()) {
+	for len(s.out) > 0 {
+		mustWait := len(s.out) >= items || s.bytes > bytes
+		if !mustWait && !s.out[0].known() {
+			break
+		}
 		one := s.out[0]
 		s.out[0] = streamed{}
 		s.out = s.out[1:]

@@ -7,15 +7,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A batch stores no job behind a gap in a strict group: see store.Stops. Each job is a command of
-// its own. A sender has one batch in flight, so it knows the outcomes of all earlier jobs when it
-// takes the next ones.
+// This file keeps an enqueue of many jobs from leaving a gap in a strict group, whose jobs must run in order.
+// If job 2 of such a group is refused because the queue is full, job 3 must not be stored either: see
+// store.Stops. So each job is a command of its own. A sender has only one batch in flight, so it knows the
+// outcomes of all earlier batches when it fills the next batch.
 
 func (o *JobOptions) inBatch(at int) store.BatchJob {
 	return store.BatchJob{At: at, Queue: o.Queue, Group: o.Group, Order: o.Order}
 }
 
-// hasStrictJobs also counts a misspelt order.
+// hasStrictJobs reports whether any request has OrderStrict. A misspelt order counts too, because the caller
+// may have meant strict.
 func hasStrictJobs(requests []Request) bool {
 	for i := range requests {
 		if order := requests[i].Order; order != "" && order != OrderSkipDead {
@@ -40,7 +42,7 @@ func (c *Client) enqueueInOrder(ctx context.Context, requests []Request) []Resul
 	return results
 }
 
-// stopGroup notes that the job of a command was not stored.
+// stopGroup notes that the job of a command was not stored, so that later jobs of its strict group are refused.
 func (m *command) stopGroup(cause error) {
 	if m.stops != nil {
 		m.stops.Fail(m.jobs[0].inBatch(m.at), cause)
@@ -57,7 +59,8 @@ func (m *command) noteOutcome() {
 	}
 }
 
-// refuseStopped answers the waiting commands that stand behind a gap. The caller holds l.mu.
+// refuseStopped fails the waiting commands whose jobs must not be stored, because an earlier job of their
+// strict group was not stored. The caller holds l.mu.
 func (l *sender) refuseStopped() {
 	l.waiting = slices.DeleteFunc(l.waiting, func(m *command) bool {
 		if m.stops == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
-// startSpan starts the span of a prepared request. Without a tracer provider the job gets the
-// span of ctx, if there is one.
+// startSpan starts the tracing span of a prepared request. Without a tracer provider it starts no span, and the
+// job stores the span that ctx contains, if any.
 func (r *Request) startSpan(ctx context.Context) {
 	span := trace.SpanFromContext(ctx)
 	on := tracing.On()
@@ -24,7 +24,8 @@ func (r *Request) startSpan(ctx context.Context) {
 	}
 }
 
-// endSpan ends the span that startSpan has started. A duplicate is no error of the span.
+// endSpan ends the span that startSpan has started. A duplicate job is recorded as an attribute, and does not
+// mark the span as failed.
 func (r *Request) endSpan(result Result) {
 	if !r.ownSpan {
 		return

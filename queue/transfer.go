@@ -12,15 +12,36 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// This file moves jobs to another queue. internal/store/transfer.go has the protocol.
+// This file moves jobs to another queue. For example, an operator moves 100 waiting jobs from "mail" (the
+// source) to "mail-slow" (the target). On a Redis Cluster the two queues can be on different masters, so no
+// single script can change both. Yet no job may be lost or doubled if this process crashes halfway. So each
+// batch of jobs goes through a transfer of four steps:
+//
+//  1. edit.lua takes the jobs out of the source's lists and parks them there, under a random token.
+//  2. arrive.lua stores the jobs in the target. It keeps a receipt of each job's outcome, so that a repeat of
+//     this step gives the same outcome.
+//  3. depart.lua deletes the parked jobs, and puts the jobs that the target has refused back into the source.
+//  4. The receipts are set to expire, or are deleted.
+//
+// Any process can finish a transfer from step 2 on. internal/store/transfer.go describes the stored data.
 
 const (
-	spareMemory = 64 << 10 // a move leaves so many bytes of maxmemory to others
-	shortMemory = 64 << 20 // with less room it deletes its receipts at once
-	maxReads    = 10       // of the jobs of a transfer, while another move deletes receipts
+	// spareMemory is how many bytes of Redis's maxmemory a move leaves free for other clients.
+	spareMemory = 64 << 10
+
+	// With fewer free bytes than shortMemory, a move deletes its receipts at once instead of letting them
+	// expire.
+	shortMemory = 64 << 20
+
+	// maxReads is how often arrive reads the jobs of a transfer. It must read them again whenever another move
+	// has deleted receipts in the target meanwhile.
+	maxReads = 10
 )
 
-// move is editor.send for jobs that go to another queue.
+// move carries out one whole transfer for the jobs ids. from lists the states that the jobs may have. move
+// takes the place of editor.send when an edit changes the queue. It returns an outcome letter for each id: the
+// letter of edit.lua, or I or U for a job that stays in the source because of a conflict in the target (see
+// taken).
 func (r *editor) move(ctx context.Context, from State, ids []string) (string, error) {
 	taken, err := r.taken(ctx, ids)
 	if err != nil {
@@ -45,20 +66,23 @@ func (r *editor) move(ctx context.Context, from State, ids []string) (string, er
 	if err != nil {
 		return "", err
 	}
+	// outcomes has letters only for the jobs that were sent. Merge it with taken, in the order of ids.
 	all := make([]byte, len(ids))
 	for i, id := range ids {
 		all[i] = taken[id]
 		if all[i] == 0 {
 			all[i], outcomes = outcomes[0], outcomes[1:]
 		}
-		if slices.Contains(refused, id) {
+		if slices.Contains(refused, id) { // the target refused the job, although the check above had passed
 			all[i] = 'I'
 		}
 	}
 	return string(all), nil
 }
 
-// findRoom prepares both queues for the next step.
+// findRoom prepares the next transfer. It links the two queues, so that calls by id can follow the jobs, and
+// sets r.room to the number of bytes that the transfer may use. A job is stored in both queues for a moment, so
+// findRoom returns ErrFull if Redis has no memory to spare.
 func (r *editor) findRoom(ctx context.Context) error {
 	free, err := r.client.store.Link(ctx, r.queue, r.edit.Queue)
 	r.room = free - spareMemory
@@ -68,8 +92,11 @@ func (r *editor) findRoom(ctx context.Context) error {
 	return err
 }
 
-// taken returns the outcomes of the jobs whose id (I) or unique key (U) is taken in the target. The target
-// would refuse these jobs, and they would lose their places.
+// taken finds the jobs that cannot be moved, because their id (outcome I) or their unique key (outcome U) is
+// already in use in the target. It returns these outcomes by id.
+//
+// The target would refuse these jobs anyway. But by then they would have been taken out of the source, and
+// would lose their places in that queue when they are put back.
 func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, error) {
 	here, err := r.headers(ctx, r.queue, ids)
 	if err != nil {
@@ -84,7 +111,7 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 	var owners []string
 	for i, h := range here {
 		switch {
-		case h.Kind == "" || h.Removed:
+		case h.Kind == "" || h.Removed: // the source has no such job, so there is nothing to conflict
 		case there[i].Kind != "" && !there[i].Removed:
 			taken[ids[i]] = 'I'
 		case h.Unique != "":
@@ -101,20 +128,24 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 		return nil, err
 	}
 	for i, id := range owners {
-		if oldHolders[i] == id && cmp.Or(newHolders[i], id) != id {
+		// A job that has already given up its unique key does not need the key in the target.
+		ownsKeyInSource := oldHolders[i] == id
+		otherOwnsKeyInTarget := newHolders[i] != "" && newHolders[i] != id
+		if ownsKeyInSource && otherOwnsKeyInTarget {
 			taken[id] = 'U'
 		}
 	}
 	return taken, nil
 }
 
-// finishEarlier finishes the transfers between the two queues that others have left. It returns the
-// jobs that have arrived in the target.
+// finishEarlier finishes the transfers between the two queues that other calls have left unfinished, for
+// example after a crash. Their jobs are parked, so a listing of the source would not find them. It returns the
+// jobs that have arrived in the target, so that the caller can count them as moved.
 func (r *editor) finishEarlier(ctx context.Context) (bulkstore.Ended, error) {
 	if r.edit.Queue == "" {
 		return bulkstore.Ended{}, nil
 	}
-	// These reserve their ids in the target.
+	// Finish the transfers in the opposite direction first, because their parked jobs reserve ids in the target.
 	if _, _, err := r.finish(ctx, r.edit.Queue, func(t store.Transfer) bool { return t.Target == r.queue }); err != nil {
 		return bulkstore.Ended{}, err
 	}
@@ -122,9 +153,13 @@ func (r *editor) finishEarlier(ctx context.Context) (bulkstore.Ended, error) {
 	return arrived, err
 }
 
-// finish carries out the wanted transfers of a queue, also if ctx ends. refused has the jobs that are back in that queue.
+// finish completes the unfinished transfers out of the queue source for which wanted returns true. It returns
+// the jobs that have arrived in the target, and the ids of the refused jobs, which are back in source. It stops
+// at the first error.
+//
+// It goes on even if ctx ends, because parked jobs cannot run until their transfer is finished.
 func (r *editor) finish(ctx context.Context, source string, wanted func(store.Transfer) bool) (arrived bulkstore.Ended, refused []string, err error) {
-	ctx = context.WithoutCancel(ctx) // each step has its own bound
+	ctx = context.WithoutCancel(ctx) // each step has its own timeout
 	all, err := r.client.store.Transfers(ctx, source)
 	for _, t := range all {
 		if err != nil || !wanted(t) {
@@ -148,12 +183,14 @@ func (r *editor) finish(ctx context.Context, source string, wanted func(store.Tr
 	return arrived, refused, err
 }
 
-// deliver is store.Store.Deliver.
+// deliver finishes one transfer that another call has begun. Other packages call it through
+// store.Store.Deliver.
 func (c *Client) deliver(ctx context.Context, t store.Transfer) ([]string, error) {
 	return c.newEditor(ctx, t.Source, Edit{Queue: t.Target}).deliver(ctx, t)
 }
 
-// deliver takes the last three steps of a transfer, and returns the jobs that the target has refused.
+// deliver carries out steps 2 to 4 of a transfer: it stores the jobs in the target, deletes them from the
+// source, and cleans up the receipts. It returns the ids of the jobs that the target has refused.
 func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []string, _ error) {
 	ids, outcomes, err := r.arrive(ctx, t)
 	if err != nil || len(ids) == 0 {
@@ -163,10 +200,12 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 		return nil, err
 	}
 	endReceipts := r.client.store.ShortenReceipts
-	if r.room > 0 && r.room < shortMemory {
+	isShortOfMemory := r.room > 0 && r.room < shortMemory // room is 0 if findRoom has not measured it
+	if isShortOfMemory {
 		endReceipts = r.client.store.DropReceipts
 	}
-	_ = endReceipts(ctx, t.Target, t.Receipts(ids, outcomes)) // else a few bytes stay until the queue is removed
+	// The jobs have been moved, so an error is ignored. It only leaves a few bytes until the queue is removed.
+	_ = endReceipts(ctx, t.Target, t.Receipts(ids, outcomes))
 	for i, id := range ids {
 		if outcomes[i] != 'O' {
 			refused = append(refused, id)
@@ -175,7 +214,13 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 	return refused, nil
 }
 
-// arrive stores the jobs of a transfer in the target. It returns those that were still on their way, and their outcomes.
+// arrive is step 2 of a transfer: it stores the parked jobs in the target. It returns the ids of the jobs that
+// were still parked, with an outcome letter for each. It returns no ids if another caller has finished the
+// transfer.
+//
+// The outcome "L" means that receipts were deleted in the target after the jobs had been read. Another caller
+// may then have finished this transfer without leaving a trace, so arrive reads the jobs again, in order not to
+// store a job twice.
 func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, outcomes string, _ error) {
 	s := r.client.store
 	for range maxReads {
@@ -187,15 +232,20 @@ func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, ou
 			return nil, "", err
 		}
 		outcomes, err := r.do(ctx, t.Target, &command{script: store.ArriveScript, args: args, bytes: store.MaxBatchBytes})
-		if err != nil || outcomes != "L" && len(outcomes) == len(ids) {
+		hasAllOutcomes := outcomes != "L" && len(outcomes) == len(ids)
+		if err != nil || hasAllOutcomes {
 			return ids, outcomes, err
 		}
 	}
 	return nil, "", fmt.Errorf("%w: the new queue has not taken the jobs", ErrUnknown)
 }
 
-// do sends one step. It waits until a replica has it, since a failover of one queue must not undo a step on
-// which the other queue has acted. If the replica does not answer in time, later steps no longer wait.
+// do sends one step of a transfer to a queue. If that queue's Redis has a replica, do waits until the replica
+// has the step, because a failover of one queue must not undo a step on which the other queue has already
+// acted.
+//
+// If the replica does not answer in time, the step still counts as done, and later steps do not wait for this
+// queue's replica.
 func (r *editor) do(ctx context.Context, queue string, m *command) (string, error) {
 	m.replicas = r.replicas[queue]
 	outcomes, err := r.client.sender(queue).do(ctx, m)
@@ -206,7 +256,8 @@ func (r *editor) do(ctx context.Context, queue string, m *command) (string, erro
 	return outcomes, err
 }
 
-// unfinishedMove is an error after which jobs may be between two queues.
+// unfinishedMove is an error after which jobs may still be parked between two queues. It matches ErrUnknown as
+// well as its cause. Repeating the move finishes their transfer.
 type unfinishedMove struct{ cause error }
 
 func (u *unfinishedMove) Error() string {
@@ -215,7 +266,8 @@ func (u *unfinishedMove) Error() string {
 
 func (u *unfinishedMove) Unwrap() []error { return []error{ErrUnknown, u.cause} }
 
-// requireNoTransfer returns an error if jobs are on their way to a queue. Its removal would delete their receipts.
+// requireNoTransfer returns ErrWrongState if jobs are being moved to a queue. Such a queue must not be removed,
+// because that would delete the receipts that keep these jobs from being stored twice.
 func (c *Client) requireNoTransfer(ctx context.Context, queue string) error {
 	found, err := c.store.TransfersTo(ctx, queue)
 	if len(found) > 0 {

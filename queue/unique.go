@@ -10,26 +10,39 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Duplicate says what happens to a job whose key JobOptions.Unique is held.
+// Duplicate says what happens when a job is enqueued while another job has the same JobOptions.Unique key. Set
+// it in JobOptions.OnDuplicate.
 type Duplicate string
 
-// Replace and update give the job that waits or is delayed the new payload and options, and all
-// its attempts. It keeps its id, group and order. They never change a running job: the new job is stored, and
-// takes the key, and the running job starts no further attempt. If UniqueFor holds the key
-// and no job waits, they refuse the new job.
+// The policies for duplicates. What DuplicateReplace and DuplicateUpdate do depends on the existing job:
+//
+//   - A waiting or delayed job gets the new payload and options, and all its attempts back. It keeps its id,
+//     group and order.
+//   - A running job is never changed. The new job is stored and takes over the key, and the running job
+//     starts no further attempt.
+//   - If UniqueFor still reserves the key and no job waits, the new job is refused.
 const (
-	DuplicateRefuse  Duplicate = "refuse"  // nothing is stored; the error is ErrDuplicate
-	DuplicateReplace Duplicate = "replace" // the job gets the new due time too (debounce)
-	DuplicateUpdate  Duplicate = "update"  // the job keeps its due time
+	// DuplicateRefuse stores nothing, and the enqueue returns ErrDuplicate. It is the default.
+	DuplicateRefuse Duplicate = "refuse"
+
+	// DuplicateReplace overwrites the existing job, including its due time. With a Delay, this debounces the
+	// job.
+	DuplicateReplace Duplicate = "replace"
+
+	// DuplicateUpdate overwrites the existing job, but keeps its due time.
+	DuplicateUpdate Duplicate = "update"
 )
 
 // Limits of unique jobs.
 const (
-	MaxUniqueKey = 512 // bytes
+	// MaxUniqueKey is the largest length of JobOptions.Unique, in bytes.
+	MaxUniqueKey = 512
+
+	// MaxUniqueFor is the largest value of JobOptions.UniqueFor.
 	MaxUniqueFor = 366 * 24 * time.Hour
 )
 
-// duplicateLetters are the policies as a job's header has them.
+// duplicateLetters maps each policy to the letter that stands for it in a job's header.
 var duplicateLetters = map[Duplicate]string{"": "n", DuplicateRefuse: "n", DuplicateReplace: "r", DuplicateUpdate: "u"}
 
 func (o *JobOptions) checkUnique() error {
@@ -71,7 +84,9 @@ func (f *batch) hasUnique() bool {
 // hasOwner reports whether an outcome of enqueue.lua says that another job has the key.
 func hasOwner(outcome byte) bool { return outcome == 'D' || outcome == 'L' || outcome == 'R' }
 
-// takeOwners takes an id from the list for each duplicate of m, and returns the rest.
+// takeOwners sets m.owners. ids lists, separated by spaces, the job that owns the unique key of each duplicate
+// in the batch. takeOwners takes one id for each duplicate of m, and returns the remaining ids for the next
+// commands.
 func (m *command) takeOwners(ids string) string {
 	m.owners = make([]string, len(m.outcomes))
 	for i, outcome := range m.outcomes {

@@ -12,12 +12,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// predates reports whether a job is older than the snapshot, in states whose scores do not show it.
+// predates reports whether a job was there when the snapshot b was taken. A bulk operation must skip jobs that
+// arrived later. Often the range of scores that was read already guarantees this. In the other cases predates
+// compares the job's times with the time of the snapshot.
 func predates(m *match, b store.Snapshot) bool {
 	r, end := &m.record, time.UnixMilli(b.Millis)
 	switch r.State {
 	case Waiting:
-		return !b.ByTime && m.score < store.LanesStart || !r.EnqueuedAt.After(end)
+		scoreProvesAge := !b.ByTime && m.score < store.LanesStart // not so for a job in the lane of a group
+		return scoreProvesAge || !r.EnqueuedAt.After(end)
 	case Active, Dead:
 		return !b.ByTime || !r.EnqueuedAt.After(end)
 	case Delayed:
@@ -36,7 +39,7 @@ type filtered struct {
 	failed []Result
 
 	state   State             // of the jobs in fit
-	started map[string]bool   // those among fit whose attempt began after the snapshot, if the jobs were read
+	started map[string]bool   // the jobs in fit whose attempt began after the snapshot, if the jobs were read
 	strict  map[string]string // the groups of the strict jobs among fit, if the jobs were read
 }
 
@@ -49,8 +52,8 @@ func (c *Client) startOf(ctx context.Context, queue string, s bulkstore.Scope) (
 	return &start, err
 }
 
-// walk yields the jobs of a state that match a filter, in their order and a page at a time. It can
-// miss a job that moves. The scope of the filter must have a Start.
+// walk yields the jobs of a state that match a filter, in their order and a page at a time. It can miss a job
+// that changes its state meanwhile. f.scope.Start must be set.
 func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter.Seq2[filtered, error] {
 	start := *f.scope.Start
 	if len(f.IDs) > 0 {
@@ -60,7 +63,9 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 	return func(yield func(filtered, error) bool) {
 		for _, state := range f.statesOf(s) {
 			start := start
-			start.ByTime = start.ByTime || state == Active && s == Unfinished // active jobs have no position
+			if state == Active && s == Unfinished { // active jobs have no position, so compare their enqueue times
+				start.ByTime = true
+			}
 			pages := c.groupPages(ctx, queue, state, start.Spans(state), position{}, &f)
 			for part, err := range c.filterPages(ctx, queue, state, f, start, pages) {
 				if !yield(part, err) || err != nil {
@@ -71,14 +76,16 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 	}
 }
 
-// scan is walk for unfinished jobs. It has no order, but misses no job that moves between the states.
+// scan is walk for unfinished jobs. It yields them in no particular order, but misses no job that changes
+// between waiting, delayed and active.
 func (c *Client) scan(ctx context.Context, queue string, states []State, f Filter) iter.Seq2[filtered, error] {
 	start := *f.scope.Start
 	start.ByTime = true
 	return c.filterPages(ctx, queue, Unfinished, f, start, c.unfinishedPages(ctx, queue, states, &f))
 }
 
-// unfinishedPages is pages for bulkstore.Store.ScanUnfinished.
+// unfinishedPages yields the jobs that bulkstore.Store.ScanUnfinished finds in the given states, as pages of
+// ids.
 func (c *Client) unfinishedPages(ctx context.Context, queue string, states []State, f *Filter) iter.Seq2[idPage, error] {
 	group := f.Group
 	if group == NoGroup {
@@ -124,7 +131,7 @@ func yieldByState(p idPage, states []State, size int, yield func(idPage, error) 
 	return true
 }
 
-// seenIDs has a hash of each job that a scan has found.
+// seenIDs contains a hash of the id of each job that a scan has found.
 type seenIDs map[uint64]struct{}
 
 var seenSeed = maphash.MakeSeed()
@@ -162,7 +169,9 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	list := p.ids
 	inLane := len(list) > 0 && list[0].score >= store.LanesStart
 	setsAside := b.Grouped && f.scope.Strict != nil
-	if f.reads() || inLane || setsAside || b.ByTime || s != Waiting && s != Dead && s != Active {
+	// Read the jobs only if their ids and scores are not enough. In the other states, predates needs their times.
+	scoreShowsAge := s == Waiting || s == Dead || s == Active
+	if f.reads() || inLane || setsAside || b.ByTime || !scoreShowsAge {
 		var err error
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
@@ -184,7 +193,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	return out, nil
 }
 
-// named is pages for a given list of ids. It skips duplicates.
+// named yields pages for the ids that the caller has listed. It skips repeated ids.
 func (c *Client) named(ctx context.Context, queue string, states []State, ids []string) iter.Seq2[idPage, error] {
 	return func(yield func(idPage, error) bool) {
 		seen := make(map[string]bool, len(ids))
@@ -192,7 +201,8 @@ func (c *Client) named(ctx context.Context, queue string, states []State, ids []
 			var some []string
 			for _, id := range part {
 				if !seen[id] {
-					seen[id], some = true, append(some, id)
+					seen[id] = true
+					some = append(some, id)
 				}
 			}
 			p, err := c.locate(ctx, queue, states, some)
