@@ -20,11 +20,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
+// This file handles the parameter ca of a Redis address, which names the certificate authorities to trust. Its
+// value is a file name (ca=/etc/redis/ca.pem) or the certificates themselves (ca=MII...). A file is read again
+// when a server presents a certificate that cannot be verified, so that the authority can be replaced while the
+// program runs.
+
 // looksInline matches certificates in base64 or PEM, also damaged ones, and no usual name of a file.
 // The clients for Python and TypeScript have the same rule.
 var looksInline = regexp.MustCompile(`(?s)^MII[^./\\]*$|-----BEGIN|.{256}`)
 
-// inlineCA matches the certificates in an address. It leaves each @, which may end a password.
+// inlineCA matches certificates that are written in an address, so that error messages can leave them out. The
+// match stops at an @, because redact needs the @ to find the end of a password.
 var inlineCA = regexp.MustCompile(`([?&]ca=)[^&@/]{64,}`)
 
 // pemBlock matches a certificate, also a cut one, and one that lacks its line ends.
@@ -68,8 +74,9 @@ func decodeAuthorities(word string) (*x509.CertPool, error) {
 	return nil, fmt.Errorf("the value of %d characters names no file, and as a certificate it is cut or damaged; copy it again", len(word))
 }
 
-// readAuthorityFile reads PEM or DER. If only some certificates are damaged, it returns the others
-// beside the error: the bundle of a system may have one that Go refuses.
+// readAuthorityFile reads certificates in PEM or DER. If only some are damaged, it returns the intact
+// certificates together with the error, because the CA bundle of a system may contain a certificate that Go
+// rejects.
 func readAuthorityFile(name string) (*x509.CertPool, error) {
 	content, err := os.ReadFile(name)
 	if err == nil && !bytes.HasPrefix(content, derStart) {
@@ -124,8 +131,8 @@ func decodeBase64(text string) []byte {
 	return content
 }
 
-// dial calls connect with the current authorities in config. After a certificate that they cannot
-// verify, it reads the file again, and tries once more if that has changed. a may be nil.
+// dial calls connect with a TLS configuration that trusts the current authorities. If the server's certificate
+// cannot be verified, dial reads the file again, and retries once if the file has changed. a may be nil.
 func (a *authorities) dial(config *tls.Config, connect func(*tls.Config) (net.Conn, error)) (net.Conn, error) {
 	if !a.isFileOf(config) {
 		return connect(config)
@@ -151,7 +158,8 @@ func (a *authorities) dial(config *tls.Config, connect func(*tls.Config) (net.Co
 	return conn, err
 }
 
-// isFileOf reports whether config trusts a file. The program may have set other authorities.
+// isFileOf reports whether config trusts the authorities that were read from a's file. That is not the case if
+// the program has put its own authorities into config.
 func (a *authorities) isFileOf(config *tls.Config) bool {
 	return a != nil && a.file != "" && config != nil && config.RootCAs == a.first
 }

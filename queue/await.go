@@ -11,14 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// MaxResult is the largest result of a job, in bytes.
+// MaxResult is the largest result that a handler can pass to [Job.Result], in bytes: 64 KiB.
 const MaxResult = store.MaxResult
 
-// AwaitRetention is how long a job with Await and without a Retention is kept.
+// AwaitRetention is how long the state and the result of a job are kept after its end, if the job has
+// JobOptions.Await and no Retention.
 const AwaitRetention = time.Hour
 
 type (
-	// JobProgress says how far an attempt has come.
+	// JobProgress is the progress that the handler of an active job has reported with [Job.Progress].
 	//
 	// It has:
 	//
@@ -26,7 +27,7 @@ type (
 	//	Text    string
 	JobProgress = store.Progress
 
-	// End says that a job has ended.
+	// End is the notification that a job has ended. [Client.Ends] yields these notifications.
 	//
 	// It has:
 	//
@@ -36,10 +37,15 @@ type (
 	End = store.End
 )
 
-// Await waits for the end of a job in any queue, and returns its result. The result is decoded
-// from JSON, unless Out is []byte. A job without a result gives the zero value.
+// Await waits until the job with this id has ended, and returns the result that its handler passed to
+// [Job.Result]. It looks for the job in every queue. Enqueue the job with JobOptions.Await or a Retention, so
+// that its result is kept.
 //
-// ErrDead and ErrCancelled say how else the job has ended. The other errors are those of Wait.
+// The result is decoded from JSON, unless Out is []byte. If the job has completed without a result, Await returns
+// the zero value.
+//
+// Await returns ErrDead if the job has failed for good, ErrCancelled if it was cancelled, and ErrBadInput if its
+// result cannot be decoded into Out. The other errors are the same as for [Client.Wait].
 func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err error) {
 	r, err := c.Find(ctx, id)
 	if err == nil {
@@ -56,7 +62,7 @@ func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err err
 	return out, store.Wrap("await", r.Queue, id, err)
 }
 
-// failure returns ErrDead or ErrCancelled for a job that has ended so, and else nil.
+// failure returns ErrDead for a dead job, ErrCancelled for a cancelled job, and nil for any other job.
 func (r *Record) failure() error {
 	switch {
 	case r.State == Cancelled:
@@ -69,12 +75,15 @@ func (r *Record) failure() error {
 	return nil
 }
 
-// Wait waits until a job is completed, dead or cancelled, and returns it. The job needs
-// JobOptions.Await or a Retention. With Await, Redis announces the end at once. Otherwise Wait
-// polls, at least every 5 s. Once it has found the job, it waits through outages of Redis.
+// Wait blocks until a job is completed, dead or cancelled, and returns its record. Check Record.State, because a
+// dead or cancelled job is not an error here. To get only the decoded result, use [Await].
 //
-// ErrNoJob: the job was removed, never existed, or has ended and is not kept. If ctx ends, the
-// error wraps that of ctx.
+// Enqueue the job with JobOptions.Await or a Retention, so that it is kept after its end. With Await, Redis
+// notifies Wait as soon as the job ends. Otherwise Wait polls, at least every 5 seconds. Once Wait has found the
+// job, it keeps waiting through outages of Redis.
+//
+// It returns ErrNoJob if the job never existed, was removed, or has ended and is not kept. If ctx ends first, the
+// error wraps the error of ctx.
 func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err := cmp.Or(CheckName("queue", queue), CheckID(id)); err != nil {
 		return Record{}, err
@@ -87,7 +96,8 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	return r, err
 }
 
-// followPatiently is Store.Follow for a wait. The search for a job that has moved outlasts an outage.
+// followPatiently calls wait for a job, and calls it again in the new queue if an operator has moved the job.
+// Unlike Store.Follow, it keeps searching for the moved job through an outage of Redis.
 func (c *Client) followPatiently(ctx context.Context, reach store.Reach, queue, id string, wait func(queue string) error) error {
 	missed := wait(queue)
 	if !errors.Is(missed, ErrNoJob) {
@@ -103,6 +113,7 @@ func (c *Client) followPatiently(ctx context.Context, reach store.Reach, queue, 
 	}
 }
 
+// waitHere waits for the end of a job in one queue. It returns ErrNoJob if the job leaves that queue.
 func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error) {
 	// The listener must come first. Otherwise the job could end unnoticed between both steps.
 	l, err := c.listen(ctx, queue, id)
@@ -120,14 +131,15 @@ func (c *Client) waitHere(ctx context.Context, queue, id string) (Record, error)
 	return r, err
 }
 
-// waitForEnd reads a job whenever l is notified, and polls for ends that nobody announces.
+// waitForEnd reads the job's state whenever l is notified, until the job has ended or is gone. It also polls,
+// because a notification can be lost. announced is true if Redis sends a notification when this job ends.
 func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (Record, error) {
 	for began := time.Now(); ; {
 		if err := c.sleep(ctx, l, c.pollPause(began, announced)); err != nil {
 			return Record{}, err
 		}
 		places, err := c.store.Places(ctx, l.queue, []string{l.id}) // reads no payload
-		if err == nil && (isFinal(places[0].State) || places[0].State == "") {
+		if err == nil && hasEndedOrIsGone(places[0].State) {
 			var r Record
 			if r, err = c.read(ctx, l.queue, l.id); isFinal(r.State) {
 				return r, nil
@@ -140,7 +152,9 @@ func (c *Client) waitForEnd(ctx context.Context, l *listener, announced bool) (R
 	}
 }
 
-// pollPause returns the time until a wait reads its job again. announced says that the job's end is.
+// pollPause returns how long a wait sleeps before it reads its job again. If the job's end is announced and
+// notifications arrive, polling is only a fallback, so the pause is the full 5 s. Otherwise the pause is an
+// eighth of the time since began, from 50 ms to 5 s, so that the end of a short job is noticed quickly.
 func (c *Client) pollPause(began time.Time, announced bool) time.Duration {
 	if announced && c.ends.failure() == nil {
 		return c.ends.poll
@@ -150,7 +164,10 @@ func (c *Client) pollPause(began time.Time, announced bool) time.Duration {
 
 func isFinal(s State) bool { return s == Completed || s == Dead || s == Cancelled }
 
-// isOutage reports an error of Redis that can pass by itself.
+// hasEndedOrIsGone reports whether a wait is over. Store.Places returns "" for a job that is in no state.
+func hasEndedOrIsGone(s State) bool { return isFinal(s) || s == "" }
+
+// isOutage reports whether err is a temporary error of Redis, after which a wait should continue.
 func isOutage(err error) bool {
 	kind, _ := store.Explain(err)
 	return kind == ErrUnreachable || kind == ErrBusy || kind == ErrReadOnly || kind == ErrFull
@@ -169,11 +186,12 @@ func (c *Client) sleep(ctx context.Context, l *listener, d time.Duration) error 
 	return nil
 }
 
-// Ends yields the jobs of a queue as they end, from the start of the loop on. It continues after
-// an outage of Redis. Ends can be lost, for example in a failover; use Wait if you must know.
+// Ends yields a notification for each job of a queue that becomes completed, dead or cancelled after the loop has
+// started. It continues after an outage of Redis. Notifications can be lost, for example in a failover, so use
+// [Client.Wait] if you must not miss the end of a job.
 //
-// An error is the last value. It wraps the error of ctx, or ErrRefused if the Redis user may not
-// use streams. A loop that falls 20,000 jobs behind gets an error too.
+// An error ends the loop. If ctx ends, the error wraps the error of ctx. The error is ErrRefused if the Redis
+// user may not use streams. A loop that falls more than 20,000 jobs behind also gets an error.
 func (c *Client) Ends(ctx context.Context, queue string) iter.Seq2[End, error] {
 	return func(yield func(End, error) bool) {
 		if err := c.yieldEnds(ctx, queue, yield); err != nil {

@@ -2,48 +2,84 @@ package queue
 
 import "time"
 
-// BreakerInfo describes a node or pull worker that has failed at least 10 attempts of a kind in a row.
-// A timeout or a crash counts as 4.
+// BreakerInfo describes the circuit breaker of a node or pull worker that has failed at least 10 attempts of one
+// kind in a row. A timeout or a crash counts as 4 failures. A pull worker is a program that gets its jobs from a
+// node over HTTP.
 type BreakerInfo struct {
-	Kind   string    `json:"kind"`
-	Worker string    `json:"worker,omitempty"` // "" for the node's own handler; "HOST:*" for workers that keep restarting there, "*" for any with new names
-	Queue  string    `json:"queue"`            // of the last job
-	Error  string    `json:"error"`            // the first line of the last one
-	Since  time.Time `json:"since"`            // by Redis's clock
-	Open   bool      `json:"open"`             // the kind pauses there; false if the others fail it as well
+	// Kind is the kind of the jobs that fail.
+	Kind string `json:"kind"`
+
+	// Worker is the name of the pull worker, or "" for the node's own handler. "HOST:*" stands for the workers
+	// that keep restarting on that host, and "*" for any workers with new names.
+	Worker string `json:"worker,omitempty"`
+
+	// Queue is the queue of the last job that failed.
+	Queue string `json:"queue"`
+
+	// Error is the first line of the last error.
+	Error string `json:"error"`
+
+	// Since is when this node or worker began to do worse than the others, or else when its series of failures
+	// began. The time is by Redis's clock.
+	Since time.Time `json:"since"`
+
+	// Open is true while this node or worker pauses the kind. It is false if the others fail the kind as well.
+	Open bool `json:"open"`
 
 	// Others counts the nodes and pull workers that take this kind from Queue and do not fail it.
-	// CompletedElsewhere says that one of them has completed a new job, while this one failed again.
-	Others             int  `json:"others"`
+	Others int `json:"others"`
+
+	// CompletedElsewhere is true if one of the Others has completed a new job, while this node or worker has
+	// failed again.
 	CompletedElsewhere bool `json:"completed_elsewhere"`
 
-	// FailedAt is the time of the last failure, by Redis's clock, and Crashed says that it was a crash.
+	// FailedAt is the time of the last failure, by Redis's clock.
 	FailedAt time.Time `json:"failed_at,omitzero"`
-	Crashed  bool      `json:"crashed,omitempty"`
+
+	// Crashed is true if the last failure was a crash.
+	Crashed bool `json:"crashed,omitempty"`
 }
 
-// NeverCompletedInfo describes a kind that a node or pull worker has just failed, and has not completed
-// since it started or reloaded the kind's program. That is the first sign of a bad release, so a
-// rollout waits for it to end.
+// NeverCompletedInfo describes a kind that has just failed on a node or pull worker, and that has not completed
+// there since the node or worker started, or since it reloaded the kind's program. That is the first sign of a
+// bad release, so a rollout waits while it is reported.
 type NeverCompletedInfo struct {
-	Kind   string `json:"kind"`
-	Worker string `json:"worker,omitempty"` // as in BreakerInfo
-	Queue  string `json:"queue"`            // of the last job
+	// Kind is the kind of the jobs that fail.
+	Kind string `json:"kind"`
 
-	// OthersDoBetter says that its failures count 10 or more, while another one has completed a new job.
-	// An error counts 1, and a timeout or crash 4.
+	// Worker has the same meaning as BreakerInfo.Worker.
+	Worker string `json:"worker,omitempty"`
+
+	// Queue is the queue of the last job that failed.
+	Queue string `json:"queue"`
+
+	// OthersDoBetter is true if the failures here add up to 10 or more, while another node or worker has
+	// completed a new job. An error counts as 1, and a timeout or a crash as 4.
 	OthersDoBetter bool `json:"others_do_better"`
 }
 
-// LongJobsInfo describes jobs that run far longer on one node or pull worker than the others need.
+// LongJobsInfo describes jobs that may hang: they have been running on one node or pull worker for far longer
+// than the others need for that kind.
 type LongJobsInfo struct {
-	Kind       string    `json:"kind"`
-	Worker     string    `json:"worker,omitempty"` // "" for the node's own handler
-	Queue      string    `json:"queue"`
-	Jobs       int       `json:"jobs"`
-	Since      time.Time `json:"since"`                 // the start of the oldest, by Redis's clock
-	HoldsLimit bool      `json:"holds_limit,omitempty"` // its long jobs hold all places of the queue's limit
+	// Kind is the kind of the long jobs.
+	Kind string `json:"kind"`
 
-	// HoldsGroups says that the waiting jobs of the queue are in the groups of its long jobs, and wait for these.
+	// Worker is the name of the pull worker, or "" for the node's own handler.
+	Worker string `json:"worker,omitempty"`
+
+	// Queue is the queue of the long jobs.
+	Queue string `json:"queue"`
+
+	// Jobs is the number of long jobs.
+	Jobs int `json:"jobs"`
+
+	// Since is when the oldest of these jobs started, by Redis's clock.
+	Since time.Time `json:"since"`
+
+	// HoldsLimit is true if the long jobs of this node or worker use up the queue's whole limit of active jobs.
+	HoldsLimit bool `json:"holds_limit,omitempty"`
+
+	// HoldsGroups is true if the queue's waiting jobs belong to the same groups as the long jobs, and must wait
+	// for the long jobs to end.
 	HoldsGroups bool `json:"holds_groups,omitempty"`
 }

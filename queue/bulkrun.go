@@ -12,9 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// An operation on many jobs first walks through its states in their order. Jobs that move meanwhile
-// can escape that walk. So an operation on several states, or on counted jobs, then scans the
-// unfinished jobs of the queue. It takes those that it has missed, or names them if it must not.
+// This file runs bulk operations, such as CancelAll, while the queue keeps working.
+//
+// An operation first walks through its states, one after the other. A job that changes its state meanwhile can
+// escape that walk: for example, it goes from a state that the walk has yet to read into a state that the walk
+// has finished. So an operation on several states, or on jobs that an earlier Count has recorded ("counted
+// jobs"), then scans all unfinished jobs of the queue. It changes the jobs that it has missed. If a missed job is
+// in a state that the operation does not cover, it reports the job in Progress.Left.
 
 // bulk describes an operation on many jobs.
 type bulk struct {
@@ -25,13 +29,15 @@ type bulk struct {
 	act       func(ctx context.Context, from State, ids []string) (string, error)
 }
 
-// formerStates are the states of the jobs that a script has changed, by its outcome.
+// formerStates maps the outcome letter that a script returns for a changed job to the state that the job had
+// before.
 var formerStates = map[byte]State{'W': Waiting, 'D': Delayed, 'A': Active, 'X': Dead, 'C': Completed, 'K': Cancelled}
 
 // bulkRefusals are the outcomes that leave a job as it is, by operation.
 var bulkRefusals = map[string]map[byte]error{"retry": retryRefusals, "edit": editRefusals, "reschedule": rescheduleRefusals}
 
-// send acts on the jobs that are in one of the states. Of large jobs it looks only at the first ones.
+// send applies the operation to the jobs in ids that are in one of the states. If the jobs are large, the script
+// handles only the first few. step.Looked tells how many, so that the caller can send the rest again.
 func (b bulk) send(ctx context.Context, states []State, ids []string) (step bulkstore.Ended, refused []Result, err error) {
 	var from []string
 	for _, s := range states {
@@ -100,7 +106,8 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		r.from = r.states
 		scope := &r.filter.scope
 		err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed)
-		if err == nil && scope.Start == nil && (b.op == "cancel" || b.op == "remove") { // else the count has done it
+		endsJobs := b.op == "cancel" || b.op == "remove"
+		if err == nil && scope.Start == nil && endsJobs { // if Start is set, the count has finished the transfers
 			err = c.store.FinishTransfers(ctx, b.queue)
 		}
 		if err == nil {
@@ -111,7 +118,8 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 			return
 		}
 		// In each other state a group has one strict job at most.
-		ownsStrict := scope.Strict == nil && (b.state == Waiting || b.state == Delayed || b.state == Unfinished)
+		coversQueuedJobs := b.state == Waiting || b.state == Delayed || b.state == Unfinished
+		ownsStrict := scope.Strict == nil && coversQueuedJobs
 		if ownsStrict {
 			scope.Strict = bulkstore.NewSetAside(r.states...)
 		}
@@ -143,12 +151,14 @@ func (r *bulkRun) run(ctx context.Context) bool {
 	if counted {
 		r.filter = r.filter.lasting()
 	}
-	r.willScan = len(r.filter.IDs) == 0 && (counted || r.state == Unfinished)
+	walkCanMissJobs := counted || r.state == Unfinished
+	r.willScan = len(r.filter.IDs) == 0 && walkCanMissJobs
 	if ok := r.pass(ctx, r.client.walk(ctx, r.queue, r.state, r.filter)); !ok || !r.willScan {
 		return ok && r.lookAgain(ctx)
 	}
 	r.willScan = false
-	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, bulkstore.UnfinishedStates, r.filter))) && r.lookAgain(ctx); !ok || !counted {
+	ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, bulkstore.UnfinishedStates, r.filter))) && r.lookAgain(ctx)
+	if !ok || !counted {
 		return ok
 	}
 	return r.followDead(ctx)
@@ -170,8 +180,8 @@ func (r *bulkRun) lookAgain(ctx context.Context) bool {
 	return r.yield(r.progress, store.Wrap(r.op, r.queue, "", err)) && err == nil
 }
 
-// followDead deals with the counted jobs that have died since the count. It takes them if the plan
-// also covers dead jobs, and names them otherwise.
+// followDead handles the counted jobs that have become dead since the count. It changes them if the operation
+// also covers dead jobs, and otherwise reports them in Progress.Left.
 func (r *bulkRun) followDead(ctx context.Context) bool {
 	start := *r.filter.scope.Start
 	start.ByTime = true
@@ -196,7 +206,8 @@ func onlyMatches(parts iter.Seq2[filtered, error]) iter.Seq2[filtered, error] {
 // complete reports whether the operation has all the jobs that it may take.
 func (r *bulkRun) complete() bool { return r.filter.room(r.taken) == 0 || r.filter.scope.Only.Empty() }
 
-// pass yields the progress after each page. It returns false if the iteration must stop.
+// pass applies the operation to each page of parts, and yields the progress after each page. It returns false if
+// the iteration must stop.
 func (r *bulkRun) pass(ctx context.Context, parts iter.Seq2[filtered, error]) bool {
 	if r.complete() {
 		return true
@@ -217,8 +228,8 @@ func (r *bulkRun) pass(ctx context.Context, parts iter.Seq2[filtered, error]) bo
 	return true
 }
 
-// choose returns the jobs of a page to change now. It sets the strict ones aside, and names those
-// that have moved out of reach.
+// choose returns the jobs of a page that are to be changed at once. It sets jobs with OrderStrict aside for the
+// end of the operation, and records the jobs that have changed to a state that the operation does not cover.
 func (r *bulkRun) choose(part filtered) (ids []string) {
 	scope := r.filter.scope
 	for _, id := range part.fit {
@@ -226,7 +237,8 @@ func (r *bulkRun) choose(part filtered) (ids []string) {
 		switch {
 		case r.filter.room(r.taken+int64(len(ids))) == 0:
 			return ids
-		case r.handled[id] || r.moved.has(id) || strict && scope.Strict.Groups[id] != "": // a job may be listed twice
+		case r.handled[id] || r.moved.has(id): // a job may be listed twice
+		case strict && scope.Strict.Groups[id] != "": // this job is already set aside
 		case !scope.Only.Has(r.queue, r.states, id):
 			r.progress.add(bulkstore.Ended{Looked: 1}, nil)
 		case !slices.Contains(r.from, part.state):

@@ -14,18 +14,27 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
 
-// Options tunes a Client, and JobOptions a job. The zero value suits production.
+// Options configures a Client. The zero value suits production. The options of a single job are in [JobOptions].
 type Options struct {
-	Prefix     string        // of every key; default "kelpie"
-	MaxPayload int           // bytes; larger ones are refused by Enqueue; default 1 MiB
-	Patience   time.Duration // how long a command with an unknown result is repeated; default 10 s
+	// Prefix begins the name of every Redis key that Kelpie uses. Clients and nodes with the same Redis and the
+	// same prefix see the same queues and jobs. The default is "kelpie".
+	Prefix string
+
+	// MaxPayload is the largest payload in bytes that Enqueue accepts. For a larger payload it returns
+	// ErrTooLarge. The default is 1 MiB.
+	MaxPayload int
+
+	// Patience is how long the client keeps retrying a command to which Redis has not replied. The default is 10
+	// seconds.
+	Patience time.Duration
 }
 
-// DefaultMaxPayload is the largest payload in bytes unless Options say otherwise.
+// DefaultMaxPayload is the default of Options.MaxPayload: 1 MiB.
 const DefaultMaxPayload = 1 << 20
 
-// Client enqueues, finds and manages the jobs of one namespace. It is safe for concurrent
-// use. Concurrent calls share round trips.
+// Client enqueues, finds and manages the jobs that are stored in one Redis under one Options.Prefix. Create a
+// Client with [New]. It is safe for concurrent use. Share one Client in your program, because it batches
+// concurrent calls into fewer round trips.
 type Client struct {
 	*clientState
 	call callopts.Options // see WithCallOptions
@@ -50,11 +59,13 @@ type clientState struct {
 	ends    endReader
 }
 
-// New returns a client of the namespace in rdb. It does no I/O and starts no goroutine.
-// Close does not close rdb. Connect returns an rdb with suitable settings. Others are as
-// safe, but notice a broken connection later.
+// New returns a client that stores its jobs in rdb. It does no I/O and starts no goroutine, so it succeeds even
+// while Redis is down. You must close rdb yourself, because [Client.Close] does not close it.
 //
-// ErrBadInput: rdb is nil, or an option is invalid.
+// Get rdb from [Connect] or [Open], which choose suitable settings. Any other go-redis client is just as safe,
+// but notices a broken connection later.
+//
+// New returns ErrBadInput if rdb is nil or an option is invalid.
 func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	o.Prefix = cmp.Or(o.Prefix, "kelpie")
 	o.MaxPayload = cmp.Or(o.MaxPayload, DefaultMaxPayload)
@@ -80,12 +91,12 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	return c, nil
 }
 
-// senderID returns a short id, since each queue stores it for 20 minutes. 62 random bits
-// are enough to tell the senders of that time apart.
+// senderID returns the id by which Redis recognizes this client's repeated commands. The id is short, because
+// each queue stores it for 20 minutes. 62 random bits are enough to tell the senders of that time apart.
 func senderID() string { return "c" + uuid.NewString()[19:] }
 
-// Close refuses new commands and waits for those in flight. It does not close
-// the connection to Redis.
+// Close waits for the commands that are in flight, and makes the client reject new commands with ErrClosed. It
+// does not close the Redis client that was passed to New. It is safe to call Close more than once.
 func (c *Client) Close() error {
 	c.once.Do(func() {
 		c.gate.Lock()
@@ -105,8 +116,8 @@ func (c *Client) isClosed() bool {
 	}
 }
 
-// Store returns the protocol between nodes and Redis. It is for Kelpie's own packages
-// and may change with any release.
+// Store returns the low-level interface through which nodes talk to Redis. It is for Kelpie's own packages and
+// may change with any release.
 func (c *Client) Store() *store.Store { return c.store }
 
 // WithCallOptions returns a client whose calls use the options o in addition to the options of c. Both clients

@@ -9,9 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// Count returns how many jobs in a state match a filter, at most Filter.Limit. The state may be
-// Unfinished. Without a filter it needs one round trip, otherwise it reads the jobs. ErrNoQueue:
-// there is no such queue.
+// Count returns how many jobs of a queue are in state s and match the filter. It stops counting at Filter.Limit.
+// Pass Unfinished to count waiting, delayed and active jobs together.
+//
+// With an empty filter, Count only asks Redis for the number. With conditions it must read the jobs, which takes
+// longer in a large queue. It returns ErrNoQueue if the queue does not exist.
 func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (n int64, err error) {
 	if err := c.checkBulk(ctx, queue, s, f, States); err != nil {
 		return 0, store.Wrap("count", queue, "", err)
@@ -39,7 +41,7 @@ func (f *Filter) room(n int64) int64 {
 	return int64(f.Limit) - n
 }
 
-// countAll counts without reading jobs, and fills in sizes.
+// countAll counts all jobs in state s without reading them, and stores the count for each state in sizes.
 func (c *Client) countAll(ctx context.Context, queue string, s State, f Filter, sizes map[State]int64) (n int64, err error) {
 	all := map[State]int64{}
 	if s == Unfinished {
@@ -54,7 +56,7 @@ func (c *Client) countAll(ctx context.Context, queue string, s State, f Filter, 
 	return n, err
 }
 
-// countMatches reads the jobs, and fills in sizes.
+// countMatches reads the jobs, counts the matching jobs, and stores the count for each state in sizes.
 func (c *Client) countMatches(ctx context.Context, queue string, s State, f Filter, sizes map[State]int64) (n int64, err error) {
 	if f.scope.Start, err = c.startOf(ctx, queue, f.scope); err != nil {
 		return 0, err
@@ -79,7 +81,8 @@ func (c *Client) countMatches(ctx context.Context, queue string, s State, f Filt
 				}
 				f.scope.Record.Add(queue, part.state, id)
 				sizes[part.state]++
-				if n++; f.room(n) == 0 {
+				n++
+				if f.room(n) == 0 {
 					return n, nil
 				}
 			}

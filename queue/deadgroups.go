@@ -19,27 +19,44 @@ const (
 	maxCauseText = 200     // bytes
 )
 
-// DeadGroup is a number of dead jobs with the same cause: the same kind and,
-// apart from numbers, the same error.
+// DeadGroup summarizes the dead jobs of a queue that have failed for the same cause: they have the same kind and,
+// apart from details such as numbers, the same last error. It is unrelated to JobOptions.Group.
 type DeadGroup struct {
-	Cause       string // its code for Filter.Cause; the same in all queues and releases
+	// Cause is a short code for the cause. Put it into Filter.Cause to select these jobs. A cause has the same
+	// code in all queues and releases.
+	Cause string
+
+	// Queue and Kind are the queue and the kind of the jobs.
 	Queue, Kind string
-	Error       string // of the last attempt, with # for each number, id, time and address
-	Jobs        int64
-	First, Last time.Time // when the first and the last of them died
+
+	// Error is the error of the jobs' last attempts, with # in place of each number, id, time and address.
+	Error string
+
+	// Jobs is the number of dead jobs with this cause.
+	Jobs int64
+
+	// First and Last are the times at which the first and the last of these jobs became dead.
+	First, Last time.Time
 }
 
-// DeadGroups are dead jobs, grouped by cause.
+// DeadGroups is the result of [Client.DeadGroups]: the dead jobs, counted by cause.
 type DeadGroups struct {
-	Groups     []DeadGroup // those with the most jobs, largest first; 200 at most
-	MoreGroups int64       // number of groups that are not in Groups
-	MoreJobs   int64       // number of their jobs
+	// Groups lists the 200 largest groups at most, largest first.
+	Groups []DeadGroup
+
+	// MoreGroups is the number of further groups that Groups leaves out.
+	MoreGroups int64
+
+	// MoreJobs is the number of jobs in those further groups.
+	MoreJobs int64
 }
 
-// DeadGroups groups the dead jobs of some queues, or of all queues, by their cause. It
-// reads a page at a time, as Search does, and ignores IDs and Limit of the filter. If a
-// key of a queue has the wrong type, or its master is away, DeadGroups returns an error
-// that names it, together with the groups of the other queues.
+// DeadGroups counts the dead jobs that match a filter by the cause of their failure. It reads the given queues,
+// or all queues if none is given. Like [Client.Search], it reads one page of jobs at a time, and ignores
+// Filter.IDs and Filter.Limit.
+//
+// If a Redis key of one queue has the wrong type, or if the queue's master in a Redis Cluster is unreachable,
+// DeadGroups still returns the groups of the other queues, together with an error that names the problem.
 func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (DeadGroups, error) {
 	if err := f.check(); err != nil {
 		return DeadGroups{}, store.Wrap("group", "", "", err)
@@ -113,7 +130,8 @@ func causeOf(r *Record) string {
 	return store.CauseCode(r.Kind, withoutNumbers(lastError(r)))
 }
 
-// CauseOf returns the Cause and the Error of the DeadGroup of a job with this kind and last error.
+// CauseOf returns the values that DeadGroup.Cause and DeadGroup.Error have for a job with this kind and this last
+// error.
 func CauseOf(kind, lastError string) (code, text string) {
 	text = withoutNumbers(lastError)
 	return store.CauseCode(kind, text), text
@@ -121,7 +139,8 @@ func CauseOf(kind, lastError string) (code, text string) {
 
 var causeForm = regexp.MustCompile(`^[a-z2-7]{8}$`)
 
-// CheckCause returns an error unless s has the form of DeadGroup.Cause.
+// CheckCause returns ErrBadInput unless s has the form of a DeadGroup.Cause, which is a code of 8 letters and
+// digits.
 func CheckCause(s string) error {
 	if !causeForm.MatchString(s) {
 		return fmt.Errorf("cause %q: must be a code of 8 letters and digits, as DeadGroups returns them%w", store.Shorten(s, 40), store.BadInput)
@@ -134,7 +153,8 @@ var status = regexp.MustCompile(`(?i)^` + statusForm)
 
 const statusForm = `\b(?:exit|status)(?: status| code)?:? [0-9]{1,3}\b`
 
-// numbers are the parts of an error that differ from job to job, and status.
+// numbers matches the parts of an error that differ from job to job. It also matches a status such as "exit
+// status 3" as a whole, so that withoutNumbers can keep that number.
 var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
 	statusForm,
 	`\b[a-z][a-z0-9+.-]*://[^\s"'<>()]+`,                         // URL
@@ -146,7 +166,8 @@ var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
 	`[a-z]*[0-9][a-zµ0-9]*(?:[-.:,/+_ ]+[a-z]*[0-9][a-zµ0-9]*)*`, // number, time, IPv4 address, id
 }, "|"))
 
-// ErrorLine returns the first line of an error, and the exception of a stack trace.
+// ErrorLine shortens the text of an error to its first line. If the other lines are a stack trace that names an
+// exception, ErrorLine appends that exception, unless the first line already begins with it.
 func ErrorLine(text string) string {
 	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	line = strings.TrimSpace(line)

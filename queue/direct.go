@@ -9,14 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A lone caller makes the first try of its job on its own goroutine. That saves two hand-offs
-// between goroutines. Concurrent callers leave the sending to one goroutine, which makes larger
-// batches.
+// This file is the fast path for a lone caller, such as a loop that enqueues one job after the other. That caller
+// sends the first try of its job on its own goroutine (a "direct try"), which saves two hand-offs between
+// goroutines. Concurrent callers instead leave the sending to one goroutine, which combines their jobs in batches.
+
 const (
-	// go-redis does not end a read when a context is cancelled. So a caller waits only so
-	// long, and then leaves the repeats to a goroutine.
+	// directTimeout limits a direct try. go-redis does not end a read when a context is cancelled, so the caller
+	// waits at most this long, and then leaves the retries to a goroutine.
 	directTimeout = 100 * time.Millisecond
-	nearRedis     = 10 * time.Millisecond // after a longer round trip no caller sends itself
+
+	// nearRedis is the longest round trip after which the next caller may still make a direct try.
+	nearRedis = 10 * time.Millisecond
 )
 
 // obeysDeadlines reports whether a call of rdb ends at the deadline of its context.
@@ -25,8 +28,8 @@ func obeysDeadlines(rdb redis.UniversalClient) bool {
 	return ok && client.Options().ContextTimeoutEnabled
 }
 
-// takeOver makes a lone caller the sending goroutine, if it need not wait for anything. It returns
-// the age of the command. sendDirectly must follow.
+// takeOver reserves the sender for a direct try, if the caller is alone and can send without waiting for
+// anything. It returns the age of the command (see batch.age). If ok is true, the caller must call sendDirectly.
 func (l *sender) takeOver(ctx context.Context, m *command) (age int64, ok bool) {
 	if !l.c.direct || !isSingle(m) || ctx.Err() != nil {
 		return 0, false
@@ -41,7 +44,8 @@ func (l *sender) takeOver(ctx context.Context, m *command) (age int64, ok bool) 
 	if l.busy || !l.lone || !l.keysChecked || l.c.isClosed() {
 		return 0, false
 	}
-	if age, ok = l.prepared(); !ok || !l.c.tryAcquire() {
+	age, ok = l.prepared()
+	if !ok || !l.c.tryAcquire() {
 		return 0, false
 	}
 	l.busy = true
@@ -49,7 +53,8 @@ func (l *sender) takeOver(ctx context.Context, m *command) (age int64, ok bool) 
 	return age, true
 }
 
-// sendDirectly is do after takeOver.
+// sendDirectly sends the command on the caller's goroutine after takeOver, and returns what do would return. If
+// the direct try does not succeed, a new goroutine takes over the command, and the caller waits for its outcome.
 func (l *sender) sendDirectly(ctx context.Context, m *command, age int64) (string, error) {
 	l.seq++
 	began := time.Now()
@@ -69,8 +74,9 @@ func (l *sender) sendDirectly(ctx context.Context, m *command, age int64) (strin
 	return r.Str(2), nil
 }
 
-// tryDirectly makes the call. A hook of the application may panic in it, and a web server recovers
-// from that. The sender must then go on.
+// tryDirectly makes the call to Redis. A go-redis hook of the application may panic during the call, and a web
+// server would recover from that panic. So tryDirectly starts the sending goroutine after a panic, or the sender
+// would stay busy for ever.
 func (l *sender) tryDirectly(m *command, age int64, now time.Time) (store.Reply, error) {
 	returned := false
 	defer func() {
@@ -84,14 +90,15 @@ func (l *sender) tryDirectly(m *command, age int64, now time.Time) (store.Reply,
 	return r, err
 }
 
-// directLimit is the context of direct tries. Many share one, since a new timer wakes a thread.
+// directLimit provides the context that limits direct tries. Many tries share one context, because each new timer
+// wakes a thread.
 type directLimit struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	ends   time.Time
 }
 
-// from returns a context that ends between half of directTimeout and all of it after now.
+// from returns a context that ends 50 to 100 ms after now: between half of directTimeout and all of it.
 func (d *directLimit) from(now time.Time) context.Context {
 	if d.ends.Sub(now) < directTimeout/2 {
 		if d.cancel != nil {
@@ -103,8 +110,8 @@ func (d *directLimit) from(now time.Time) context.Context {
 	return d.ctx
 }
 
-// resume sends a job to enqueue.lua whose direct try has failed with err or was declined. Then it
-// sends the commands that wait.
+// resume sends a job through enqueue.lua after its direct try has failed with err, or was declined by push.lua.
+// It then sends the commands that have arrived meanwhile.
 func (l *sender) resume(f *batch, err error) {
 	unknown := false
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package queue enqueues jobs in Redis, finds them and manages them. Nodes run them; see
-// package node. All clients and nodes with the same Redis and Options.Prefix share one
-// namespace: the same queues and jobs.
+// Package queue enqueues background jobs in Redis, looks them up and manages them. A process that runs the jobs
+// is called a node; see package node. All clients and nodes with the same Redis and Options.Prefix share one
+// namespace, which means that they see the same queues and jobs.
 //
 // # Enqueue
 //
@@ -13,12 +13,14 @@
 //	c, err := queue.New(rdb, queue.Options{})
 //	id, err := SendMail.Enqueue(ctx, c, Mail{To: "ann"})
 //
-// The job is stored when Enqueue returns without an error. After ErrUnknown it may be
-// stored. If you chose its id (JobOptions.ID), you can safely call Enqueue again.
-// JobOptions.Delay runs a job later. EnqueueMany and EnqueueAll enqueue many jobs.
-// JobOptions.Unique refuses, debounces or throttles jobs with the same key. Client.SetSchedule
-// enqueues a job by a cron expression. With JobOptions.Await, Await waits for the result that
-// the handler gives to Job.Result.
+// The job is stored when Enqueue returns without an error. After ErrUnknown the job may or may not be stored. If
+// you chose its id (JobOptions.ID), you can then safely call Enqueue again.
+//
+//   - To run a job later, set Delay or At in [JobOptions].
+//   - To enqueue many jobs, call [Kind.EnqueueMany] or [Client.EnqueueAll].
+//   - To deduplicate, debounce or throttle jobs that have the same key, set JobOptions.Unique.
+//   - To enqueue a job on a cron schedule, call [Client.SetSchedule].
+//   - To get the result that the handler passes to [Job.Result], set JobOptions.Await and call [Await].
 //
 // # Run
 //
@@ -28,11 +30,14 @@
 //		return send(ctx, job.In)
 //	})
 //
-// An error fails the attempt, and the job runs again after its Backoff until MaxAttempts
-// are spent; then it is dead. A handler returns Snooze, RetryIn, RetryAfter or Discard to
-// choose something else. A job can run more than once, for example when a node loses its
-// connection to Redis. Job.Fence is a fencing token: it is higher in each later attempt, so
-// your database can refuse writes of an older attempt.
+// If the handler returns an error, the attempt has failed, and the job is retried after its [Backoff]. When all
+// of its MaxAttempts have failed, the job is dead: it has failed for good, and is kept so that you can retry it
+// by hand. A handler can instead return [Snooze] to postpone the job, [RetryIn] or [RetryAfter] to choose the
+// time of the retry, or [Discard] to give up at once.
+//
+// A job can run more than once, for example when a node loses its connection to Redis. Job.Fence is a fencing
+// token: it is higher in each later attempt, so your database can reject the writes of an older attempt. With
+// [Once] and [Job.Save], a retry can skip the steps that an earlier attempt has finished.
 //
 // # Look up
 //
@@ -41,7 +46,7 @@
 //	info, err := c.Queue(ctx, "mail")              // how many jobs in each state
 //	groups, err := c.DeadGroups(ctx, queue.Filter{}) // dead jobs, counted by cause
 //
-// Record.Errors has the last errors of a job, the newest first: they say why it died. A
+// Record.Errors lists the last errors of a job, newest first, so it shows why a dead job has failed. A
 // completed job is deleted at once, unless JobOptions.Retention keeps it.
 //
 // # Retry and manage
@@ -61,15 +66,16 @@
 //	   └─────────────────────────────────────▶ waiting ──▶ active ──▶ completed, dead or cancelled
 //	               ▲                             ▲           │
 //	               └── failed or snoozed ────────┼───────────┤
-//	                                             └── the node stopped or died
+//	                                             └── the node stopped or crashed
 //
 // Redis's clock decides when a job is due. The clocks of your machines do not matter.
 //
 // # Promised
 //
-//   - No accepted job is lost, however many nodes die, as long as Redis keeps its data. Delivery is
+//   - No accepted job is lost, however many nodes crash, as long as Redis keeps its data. Delivery is
 //     at least once.
-//   - Only one result counts. Once a job has gone to another worker, the first worker's result is refused.
+//   - A replaced worker cannot overwrite the result. Once a job has gone to another worker, the first worker's
+//     result is rejected.
 //   - With the set-up on three machines (deploy/README.md), any one machine may fail. No enqueue or
 //     other call that has succeeded is undone. Two failures at a time are not covered.
 //
@@ -79,7 +85,7 @@
 //
 //   - A handler may run more than once for a job, and two attempts may overlap.
 //   - Jobs of different priorities or queues have no common order.
-//   - Handlers do not exclude each other.
+//   - There is no mutual exclusion between handlers.
 //   - Without the set-up on three machines, jobs are only as durable as your Redis. After a crash or a
 //     failover of Redis, the newest jobs may be missing, and finished jobs may be back.
 package queue

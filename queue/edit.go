@@ -16,12 +16,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// Edit is a change of a stored job. A field with its zero value changes nothing.
+// Edit describes a change to a stored job, for [Client.Edit] and [Client.EditAll]. A field with its zero value
+// changes nothing. At least one field must be set.
 type Edit struct {
-	Payload  []byte // nil keeps the payload, and an empty slice empties it
-	Kind     string
-	Priority *int   // 0 to 9; write queue.Priority(3)
-	Queue    string // moves the job there, and creates that queue if necessary
+	// Payload replaces the job's payload. nil keeps the payload, and an empty slice empties it.
+	Payload []byte
+
+	// Kind replaces the job's kind, so that another handler runs the job.
+	Kind string
+
+	// Priority replaces the job's priority with a value from 0 to 9. Write queue.Priority(3) to set it.
+	Priority *int
+
+	// Queue moves the job to this queue, and creates the queue if necessary.
+	Queue string
 }
 
 // check returns an error for the first invalid field.
@@ -45,23 +53,28 @@ var editRefusals = map[byte]error{
 	'I': fmt.Errorf("%w in the new queue", ErrExists),
 }
 
-// Edit changes a waiting, delayed or dead job, and returns the state that it had. The job keeps its id, state,
-// options, metadata, errors and saved values. So a dead job also needs Retry.
+// Edit changes the payload, kind, priority or queue of a waiting, delayed or dead job, and returns the state that
+// the job had. The job keeps its id, state, other options, metadata, errors and saved values. So a dead job runs
+// again only after you also call [Client.Retry].
 //
-// A waiting job keeps its place, unless its priority or its queue changes: then it goes to the end. A job that
-// was delayed for lack of a handler waits at once. The capacity of the new queue does not refuse a job.
-// A unique job takes its key along, and a webhook in the group of its host gets that of its new URL.
+// A waiting job keeps its position, unless its priority or its queue changes: then it goes to the back. A job
+// that was delayed because its kind had no handler becomes waiting at once. A job is moved even if the new queue
+// is at its capacity. A unique job takes its key along. A webhook job that is grouped by the host of its URL
+// joins the group of its new URL.
 //
-// A call by id in the old queue follows a job that has moved. Only Job does not: its ErrNoJob names the new queue.
-// If a move is interrupted, the sweeper finishes it.
+// After a move, calls that name the job's id and its old queue follow the job to the new queue. Only [Client.Job]
+// does not: it returns an ErrNoJob that names the new queue. If a move is interrupted, the sweeper (the elected
+// leader of the nodes) finishes it.
 //
-// ErrNoJob: there is no such job. ErrExists: the new queue has a job with this id. ErrUnknown: repeat the
-// call. ErrWrongState: the job is active, completed or cancelled, or the edit would break a promise:
+// Edit returns ErrNoJob if the job does not exist, and ErrExists if the new queue already has a job with this id.
+// After ErrUnknown, repeat the call. It returns ErrWrongState if the job is active, completed or cancelled, or if
+// the edit breaks one of these rules:
 //
-//   - The job of a flow can only get another priority.
-//   - A unique job keeps its kind and queue if another job holds its key there.
-//   - The last run of a schedule keeps its queue, unless the schedule allows overlaps.
-//   - An ordered job keeps its queue. It also keeps its priority, unless it is dead or the head of its group.
+//   - For a job that belongs to a flow, only the priority can change.
+//   - A unique job cannot change to a kind or a queue in which another job owns its key.
+//   - The latest job of a schedule cannot move to another queue, unless the schedule allows overlaps.
+//   - A job with JobOptions.Order cannot move to another queue. Its priority can change only if the job is dead
+//     or is the head (the first job) of its group.
 func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, error) {
 	if err := e.check(c.opts.MaxPayload); err != nil {
 		return "", err
@@ -102,9 +115,12 @@ func (c *Client) editOne(ctx context.Context, queue, id string, e Edit) (State, 
 	return "", store.Wrap("edit", queue, id, err)
 }
 
-// EditAll changes the waiting, delayed or dead jobs that match a filter, each as Edit does. It works in steps like
-// CancelAll, and the jobs keep their order. It skips those that have the new values already. Unfinished stands
-// for Waiting and Delayed. It cannot set a payload.
+// EditAll applies an edit to the jobs of a queue that are in state s and match a filter, each as [Client.Edit]
+// does. s is Waiting, Delayed or Dead, or Unfinished, which here stands for Waiting and Delayed. It works in
+// steps like [Client.CancelAll].
+//
+// The jobs keep their order. Jobs that already have the new values are skipped. EditAll cannot set a payload, and
+// yields ErrBadInput if e.Payload is not nil.
 func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e Edit) iter.Seq2[Progress, error] {
 	if f.scope.States == nil {
 		f.scope.States = []State{Waiting, Delayed}
@@ -126,7 +142,11 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 		}
 		var before Progress
 		before.add(finished, nil)
-		if (err != nil || before.Done > 0) && !yield(before, store.Wrap("edit", queue, "", err)) || err != nil {
+		if err != nil {
+			yield(before, store.Wrap("edit", queue, "", err))
+			return
+		}
+		if before.Done > 0 && !yield(before, nil) {
 			return
 		}
 		for p, err := range c.bulk(ctx, bulk{"edit", queue, s, f, allowed, run.send}) {
@@ -138,8 +158,9 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 	}
 }
 
-// awaitReturn gives a node the time to return a job that it has claimed without having its handler. Such a
-// job is active for a moment again and again, and is the usual job of an edit.
+// awaitReturn gives a node time to return a job that it has claimed although it has no handler for the job's
+// kind. Such a job becomes active for a moment again and again, and an edit cannot change an active job. It is
+// also the typical job that an operator wants to edit.
 func awaitReturn(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -215,7 +236,8 @@ func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]sto
 	return store.RepeatRead(ctx, s, func() ([]store.Header, error) { return s.Headers(ctx, queue, anys(ids)) })
 }
 
-// command returns the call of edit.lua. token is that of a transfer, or "".
+// command returns the call of edit.lua. token identifies the transfer if the jobs move to another queue, and is
+// "" otherwise.
 func (r *editor) command(from State, token string, ids []string) *command {
 	priority, payload, room := "", "", ""
 	if r.room > 0 {

@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// This file delivers the notifications behind Client.Wait and Client.Ends. Redis appends an entry to a queue's
+// stream when a job ends, and one goroutine for each client reads the streams of all queues that have a listener.
+// So 1,000 callers that wait for their jobs share one blocking read on one connection.
+
 const (
 	pollEnds = 5 * time.Second // between two reads of a job that somebody waits for
 	// readEndsFor bounds a blocking read, which cannot be interrupted. Close and the first
@@ -87,7 +91,8 @@ func (r *endReader) remove(l *listener) {
 	defer r.mu.Unlock()
 	f := r.feeds[l.queue]
 	f.left = time.Now()
-	if delete(f.listeners[l.id], l); len(f.listeners[l.id]) == 0 {
+	delete(f.listeners[l.id], l)
+	if len(f.listeners[l.id]) == 0 {
 		delete(f.listeners, l.id)
 	}
 }
@@ -113,7 +118,8 @@ func (c *Client) readEnds() {
 	}
 }
 
-// positions returns where to read in each queue. After nil the goroutine must end.
+// positions returns, for each queue, the position in its stream from which to read. It returns nil if no listener
+// is left. The reading goroutine must then end, because the next listener starts a new goroutine.
 func (r *endReader) positions() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -171,7 +177,8 @@ func (r *endReader) next(l *listener) (e *End, behind bool) {
 	if n := len(l.unread); n == 0 || n > maxUnread {
 		return nil, n > 0
 	}
-	if e, l.unread = l.unread[0], l.unread[1:]; len(l.unread) > 0 {
+	e, l.unread = l.unread[0], l.unread[1:]
+	if len(l.unread) > 0 {
 		l.notify()
 	}
 	return e, false

@@ -14,47 +14,64 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Request is one job to enqueue.
+// Request is one job to enqueue, with its input already encoded. [Kind.Request] builds a Request from a typed
+// input.
 type Request struct {
-	Kind    string
-	Payload []byte // any bytes; copied, so you can change it after Enqueue returns
+	// Kind is the name of the job's type, which selects its handler. It is required.
+	Kind string
+
+	// Payload is the job's input, and may be any bytes. The default is an empty payload. Enqueue copies it, so
+	// you can reuse the slice after Enqueue returns.
+	Payload []byte
+
 	JobOptions
 
-	chosen  bool
-	exempt  bool       // a full queue takes it
+	chosen  bool       // the id was given, not generated
+	exempt  bool       // the job is accepted even if its queue is full
 	ownSpan bool       // span was started for this request
 	span    trace.Span // stored with the job; may be nil
 	keyed   *store.Keyed
 	copied  store.Copied
 }
 
-// SetKeyed gives the job its identity under an idempotency key, or none. It is for Kelpie's own
+// SetKeyed makes the job take its id from an idempotency key. nil removes the key. It is for Kelpie's own
 // packages and may change with any release.
 func (r *Request) SetKeyed(k *store.Keyed) { r.keyed = k }
 
-// Result is the outcome for one of many jobs.
+// Result is the outcome for one job of a call that handles many jobs, such as EnqueueMany.
 type Result struct {
-	ID  string // also with an error, if the job had an id already
+	// ID is the job's id. It is set even if Err is not nil, provided that the job had an id by then. With
+	// ErrDuplicate or Replaced, it is the id of the job that owns the unique key.
+	ID string
+
+	// Err is nil if the operation has succeeded for this job.
 	Err error
 
-	Replaced bool // no new job was stored: job ID had the unique key, and got the new content
+	// Replaced is true if no new job was stored, because an existing job owned the unique key and has received
+	// the new payload and options. See JobOptions.OnDuplicate.
+	Replaced bool
 }
 
-// Enqueue adds one job and returns its id once Redis has stored it. If Redis does not
-// answer, Enqueue repeats the command for Options.Patience, or until ctx ends. It may
-// notice a cancellation up to 100 ms late. The job is stored if there is no error. The errors mean:
+// Enqueue adds one job, and returns its id once Redis has stored it. It takes an encoded payload. To enqueue a
+// typed input, use [Kind.Enqueue].
 //
-//   - ErrExists: the chosen id is taken, also by a dead job: see JobOptions. Nothing was stored.
-//   - ErrReserved: the job with the chosen id was cancelled or removed within the last 10
-//     minutes. Nothing was stored.
-//   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored. With
-//     ErrNotKept it is too late to await that job.
-//   - ErrQueueFull: the queue is at its capacity. Nothing was stored. Enqueue does not wait for room.
-//   - ErrUnknown: the job may be stored. If you chose its id, you can safely call Enqueue
-//     again until 10 minutes after the job's end.
-//   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted. After a repeat the
-//     error is also ErrExists or ErrDuplicate.
-//   - Any other error: nothing was stored.
+// If Redis does not answer, Enqueue retries for Options.Patience, or until ctx ends. These retries never store a
+// second job. Enqueue may notice the cancellation of ctx up to 100 ms late.
+//
+// If the error is nil, the job is stored. After these two errors it may be stored as well:
+//
+//   - ErrUnknown means that no reply came, so the job may or may not be stored. If you set JobOptions.ID, you can
+//     safely call Enqueue again, until 10 minutes after the job has ended.
+//   - ErrUnconfirmed means that the job is stored, but on fewer replicas than JobOptions.WaitReplicas. If you
+//     call Enqueue again and the replicas are still missing, the error also matches ErrExists or ErrDuplicate.
+//
+// After any other error, nothing was stored. In particular:
+//
+//   - ErrExists means that JobOptions.ID is taken by another job, which may be a dead job.
+//   - ErrReserved means that the job with this JobOptions.ID was cancelled or removed within the last 10 minutes.
+//   - ErrDuplicate means that another job owns the JobOptions.Unique key. Enqueue returns the id of that job. If
+//     the error also matches ErrNotKept, it is too late to await that job.
+//   - ErrQueueFull means that the queue has reached its capacity. Enqueue does not wait for room.
 func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := c.prepare(ctx, &r); err != nil {
 		return "", err
@@ -75,14 +92,17 @@ func (c *Client) enqueuePrepared(ctx context.Context, r *Request) Result {
 	return result
 }
 
-// EnqueueMany adds jobs and returns a result for each, in the same order. Jobs of one
-// queue keep their order. They are stored in batches, and a failed batch does not undo
-// others. So a job can be stored although an earlier one got ErrQueueFull. For more jobs
-// than fit in memory use EnqueueAll.
+// EnqueueMany adds many jobs, and returns one result for each request, in the same order. The errors are the same
+// as for [Client.Enqueue]. Jobs of the same queue are stored in the order of the requests. If the jobs do not all
+// fit in memory, use EnqueueAll.
 //
-// A strict group gets no gap: if one of its jobs is not stored, its later jobs fail too, with an
-// error of the same kind. If the name of that group or its queue is invalid, all later strict jobs
-// fail. ErrExists, ErrReserved and ErrDuplicate stop no group.
+// The call is not atomic. The jobs are stored in batches, and a failed batch does not undo the other batches. So
+// a job can be stored although an earlier job got ErrQueueFull.
+//
+// Jobs with OrderStrict are the exception, because their group must have no gap. If one such job is not stored,
+// the later jobs of its group fail too, with an error of the same kind. If the name of that group or of its queue
+// is invalid, all later jobs with OrderStrict fail. ErrExists, ErrReserved and ErrDuplicate do not make later
+// jobs fail.
 func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 	if len(requests) == 1 {
 		r := requests[0]
@@ -108,8 +128,8 @@ func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 	return results
 }
 
-// enqueueQueue sends the requests of one queue in chunks. It prepares the next chunks while
-// the first is in flight, and these share a round trip.
+// enqueueQueue sends the requests of one queue in chunks. at lists their indices in requests and results. It
+// prepares the next chunks while the first chunk is in flight, so that those chunks share a round trip.
 func (c *Client) enqueueQueue(ctx context.Context, requests []Request, at []int, results []Result) {
 	var out []chunk // in flight, the oldest first
 	items, bytes := 0, 0
@@ -122,7 +142,7 @@ func (c *Client) enqueueQueue(ctx context.Context, requests []Request, at []int,
 			next.err = next.sender.begin(ctx, next.command)
 			out, items, bytes = append(out, next), items+len(next.jobs), bytes+next.bytes
 		}
-		for len(at) > 0 && (items > streamItems || bytes > streamBytes) {
+		for len(at) > 0 && tooMuchInFlight(items, bytes) {
 			items, bytes = items-len(out[0].jobs), bytes-out[0].bytes
 			out[0].finish(ctx, results)
 			out = out[1:]
@@ -133,8 +153,11 @@ func (c *Client) enqueueQueue(ctx context.Context, requests []Request, at []int,
 	}
 }
 
-// chunkItems bounds a chunk. It is small, so that Redis does not wait long for the
-// first one.
+// tooMuchInFlight reports whether enqueueQueue must wait for its oldest chunk before it prepares another. That
+// bounds the memory for the copies of the payloads.
+func tooMuchInFlight(items, bytes int) bool { return items > streamItems || bytes > streamBytes }
+
+// chunkItems is the most jobs in a chunk. It is small, so that Redis does not wait long for the first chunk.
 const chunkItems = 100
 
 // chunk is one command of EnqueueMany.
@@ -153,7 +176,9 @@ func (c *Client) chunk(ctx context.Context, requests []Request, at []int, result
 	k := chunk{jobs: make([]Request, 0, min(len(at), chunkItems)), at: at[:0]}
 	for n, i := range at {
 		r := requests[i]
-		if len(k.jobs) == chunkItems || len(k.jobs) > 0 && k.bytes+len(r.Payload) > store.MaxBatchBytes {
+		// The first job always fits, or a job that is larger than a batch could never be sent.
+		exceedsBytes := len(k.jobs) > 0 && k.bytes+len(r.Payload) > store.MaxBatchBytes
+		if len(k.jobs) == chunkItems || exceedsBytes {
 			return k, at[n:]
 		}
 		err := c.prepare(ctx, &r)
@@ -167,7 +192,7 @@ func (c *Client) chunk(ctx context.Context, requests []Request, at []int, result
 	return k, nil
 }
 
-// finish waits for its outcomes.
+// finish waits for the reply to the chunk's command, and sets the results of the chunk's jobs.
 func (k *chunk) finish(ctx context.Context, results []Result) {
 	outcomes, err := "", k.err
 	if err == nil {
@@ -178,14 +203,15 @@ func (k *chunk) finish(ctx context.Context, results []Result) {
 	}
 }
 
-// Check returns the error with which a client with this Options.MaxPayload would refuse the
-// request. It does no I/O.
+// Check validates the request without sending it. It returns the error that Enqueue would return for an invalid
+// request, on a client whose Options.MaxPayload is maxPayload. 0 stands for DefaultMaxPayload.
 func (r Request) Check(maxPayload int) error {
 	return r.validate(cmp.Or(maxPayload, DefaultMaxPayload))
 }
 
-// Terms returns the queue of a job with a chosen id, and its options as enqueue.lua takes them. It
-// is for Kelpie's own packages and may change with any release.
+// Terms validates the request, and returns its queue and its options in the encoding that the script enqueue.lua
+// takes. The options mark the job's id as chosen by the caller. It is for Kelpie's own packages and may change
+// with any release.
 func (r Request) Terms() (queue, terms string, err error) {
 	if err := r.validate(len(r.Payload)); err != nil {
 		return "", "", err
@@ -227,11 +253,12 @@ func (r *Request) prepare(maxPayload int) error {
 	return nil
 }
 
-// refusals are the errors of those outcomes of enqueue.lua that store nothing.
+// refusals maps the outcome letters with which enqueue.lua rejects a job to their errors. The header of
+// enqueue.lua explains each letter.
 var refusals = map[byte]error{'E': ErrExists, 'P': ErrExists, 'Q': ErrExists, 'H': ErrReserved, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
 
-// result returns the result of job i, from what await has returned for its command. It ends
-// the span of the job.
+// result returns the Result of job i of the command, and ends the job's trace span. outcomes and err are what the
+// sender returned for the whole command. outcomes contains one letter for each job.
 func (m *command) result(i int, outcomes string, err error) Result {
 	r, outcome := &m.jobs[i], byte(0)
 	if i < len(outcomes) {

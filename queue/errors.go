@@ -2,53 +2,127 @@ package queue
 
 import "github.com/kelpiehq/kelpie/internal/store"
 
-// Errors of this package. errors.Is finds each of them; the text around it names the
-// job, the queue or the field.
+// The errors that calls of this package return. Test for them with errors.Is, because they are wrapped in a
+// message that names the job, the queue or the field.
 var (
-	ErrBadInput    = store.ErrBadInput    // a value breaks a rule; nothing was sent
-	ErrTooLarge    = store.ErrTooLarge    // the payload is over Options.MaxPayload; nothing was sent
-	ErrExists      = store.ErrExists      // a job with this id exists; nothing was stored
-	ErrDuplicate   = store.ErrDuplicate   // another job has the key JobOptions.Unique; nothing was changed
-	ErrReserved    = store.ErrReserved    // the job with this id was cancelled or removed; nothing was stored
-	ErrNotKept     = store.ErrNotKept     // with ErrDuplicate: it is too late to await the job that has the key
-	ErrQueueFull   = store.ErrQueueFull   // the queue is at its capacity; nothing was stored
-	ErrUnknown     = store.ErrUnknown     // no reply came: the command may have been applied
-	ErrUnconfirmed = store.ErrUnconfirmed // stored, but on fewer replicas than wanted
-	ErrNoJob       = store.ErrNoJob       // the job has completed, was removed or never existed
-	ErrDead        = store.ErrDead        // Await: the job is dead
-	ErrNoQueue     = store.ErrNoQueue     // no queue of this name was ever used
-	ErrWrongState  = store.ErrWrongState  // not possible in the job's state; nothing was changed
-	ErrClosed      = store.ErrClosed      // the client is closed; nothing was sent
-	ErrUnreachable = store.ErrUnreachable // Redis cannot be reached; nothing was sent, unless IsUnknown
-	ErrRefused     = store.ErrRefused     // Redis refused the login or a command; nothing was done
-	ErrFull        = store.ErrFull        // Redis is out of memory; nothing was written
-	ErrReadOnly    = store.ErrReadOnly    // Redis accepts no writes: a replica, or a full disk
-	ErrBusy        = store.ErrBusy        // Redis is busy or still loading; nothing was done
-	ErrWrongType   = store.ErrWrongType   // another program uses a key of Kelpie; nothing was written
-	ErrFormat      = store.ErrFormat      // another major version of Kelpie wrote the data
-	ErrNoTLS       = store.ErrNoTLS       // with ErrUnreachable: the server does not speak TLS
-	ErrWantsTLS    = store.ErrWantsTLS    // with ErrUnreachable: the server seems to expect TLS
-	ErrCluster     = store.ErrCluster     // Redis runs in cluster mode, and the address is not redis+cluster://
+	// ErrBadInput means that an argument or an option is invalid. Nothing was sent to Redis.
+	ErrBadInput = store.ErrBadInput
+
+	// ErrTooLarge means that the payload is larger than Options.MaxPayload. Nothing was sent to Redis.
+	ErrTooLarge = store.ErrTooLarge
+
+	// ErrExists means that the queue already has a job with this JobOptions.ID. Nothing was stored.
+	ErrExists = store.ErrExists
+
+	// ErrDuplicate means that another job owns the key in JobOptions.Unique. Nothing was changed.
+	ErrDuplicate = store.ErrDuplicate
+
+	// ErrReserved means that a job with this JobOptions.ID was cancelled or removed, and that the id is still
+	// reserved. The reservation lasts 10 minutes. Nothing was stored.
+	ErrReserved = store.ErrReserved
+
+	// ErrNotKept comes together with ErrDuplicate. It means that you cannot await the job that owns the unique
+	// key, because that job has started without JobOptions.Await, so its result is not kept.
+	ErrNotKept = store.ErrNotKept
+
+	// ErrQueueFull means that the queue has reached its capacity. Nothing was stored.
+	ErrQueueFull = store.ErrQueueFull
+
+	// ErrUnknown means that no reply came from Redis, so the command may or may not have been applied.
+	ErrUnknown = store.ErrUnknown
+
+	// ErrUnconfirmed means that the job is stored, but that fewer replicas have confirmed it than
+	// JobOptions.WaitReplicas asks for.
+	ErrUnconfirmed = store.ErrUnconfirmed
+
+	// ErrNoJob means that the job was not found: it never existed, was removed, or has completed and is not kept.
+	ErrNoJob = store.ErrNoJob
+
+	// ErrDead is returned by [Await] if the job has failed for good.
+	ErrDead = store.ErrDead
+
+	// ErrNoQueue means that no queue with this name was ever used.
+	ErrNoQueue = store.ErrNoQueue
+
+	// ErrWrongState means that the operation is not possible in the job's current state. Nothing was changed.
+	ErrWrongState = store.ErrWrongState
+
+	// ErrClosed means that [Client.Close] was called. Nothing was sent to Redis.
+	ErrClosed = store.ErrClosed
+
+	// ErrUnreachable means that Redis cannot be reached. Nothing was sent, unless [IsUnknown] reports true for
+	// the error.
+	ErrUnreachable = store.ErrUnreachable
+
+	// ErrRefused means that Redis rejected the login or a command. Nothing was done.
+	ErrRefused = store.ErrRefused
+
+	// ErrFull means that Redis is out of memory. Nothing was written.
+	ErrFull = store.ErrFull
+
+	// ErrReadOnly means that Redis accepts no writes, for example because it is a replica or its disk is full.
+	ErrReadOnly = store.ErrReadOnly
+
+	// ErrBusy means that Redis is busy or is still loading its data. Nothing was done.
+	ErrBusy = store.ErrBusy
+
+	// ErrWrongType means that one of Kelpie's Redis keys has the wrong type, because another program uses that
+	// key. Nothing was written.
+	ErrWrongType = store.ErrWrongType
+
+	// ErrFormat means that the data in Redis was written by another major version of Kelpie.
+	ErrFormat = store.ErrFormat
+
+	// ErrNoTLS comes together with ErrUnreachable. It means that the address asks for TLS, but the server does
+	// not answer in TLS.
+	ErrNoTLS = store.ErrNoTLS
+
+	// ErrWantsTLS comes together with ErrUnreachable. It means that the address does not ask for TLS, but the
+	// server seems to expect it.
+	ErrWantsTLS = store.ErrWantsTLS
+
+	// ErrCluster means that Redis runs in cluster mode. Pass a redis+cluster:// address to [Open].
+	ErrCluster = store.ErrCluster
 )
 
 // Errors that only nodes receive.
 var (
-	ErrGone      = store.ErrGone      // the session was declared dead
-	ErrStale     = store.ErrStale     // a newer command came before; this one may have been applied earlier
-	ErrOvertaken = store.ErrOvertaken // a newer command came before; this one will never be applied
-	ErrLockLost  = store.ErrLockLost  // the caller does not hold the sweeper lock
+	// ErrGone means that the node was declared dead, so its session has ended. A session is the identity under
+	// which a node owns its jobs.
+	ErrGone = store.ErrGone
+
+	// ErrStale means that Redis ignored the command, because a newer command of the same sender had arrived
+	// before it. An earlier copy of the ignored command may have been applied.
+	ErrStale = store.ErrStale
+
+	// ErrOvertaken means that a newer command of the same sender arrived first, and that this command will never
+	// be applied.
+	ErrOvertaken = store.ErrOvertaken
+
+	// ErrLockLost means that the caller does not own the lock of the sweeper, which is the elected leader of the
+	// nodes.
+	ErrLockLost = store.ErrLockLost
 )
 
-// Reasons why a handler's context ends. context.Cause returns them.
+// The reasons why a handler's context ends. Call context.Cause(ctx) in the handler to get the reason.
 var (
-	ErrShutdown    = store.ErrShutdown    // the node stops; the job goes back to its queue, or is dead if it has one attempt
-	ErrSessionLost = store.ErrSessionLost // another node may run this job now
-	ErrTimeout     = store.ErrTimeout     // the attempt took longer than JobOptions.Timeout
-	ErrCancelled   = store.ErrCancelled   // Client.Cancel ended the job
+	// ErrShutdown means that the node is stopping. The job goes back to its queue, or is dead if its MaxAttempts
+	// is 1.
+	ErrShutdown = store.ErrShutdown
+
+	// ErrSessionLost means that this node has lost its claim on the job, so another node may be running the job.
+	ErrSessionLost = store.ErrSessionLost
+
+	// ErrTimeout means that the attempt has run for longer than JobOptions.Timeout.
+	ErrTimeout = store.ErrTimeout
+
+	// ErrCancelled means that the job was cancelled, for example with [Client.Cancel]. [Await] also returns it
+	// for a cancelled job.
+	ErrCancelled = store.ErrCancelled
 )
 
 type (
-	// OpError says which operation failed, and why.
+	// OpError wraps an error with the name of the operation that failed, and with its queue and job id.
 	//
 	// It has:
 	//
@@ -70,10 +144,11 @@ type (
 	PanicError = store.PanicError
 )
 
-// IsUnknown reports whether a command that returned err may have been applied.
+// IsUnknown reports whether the call that returned err may have taken effect in Redis despite the error, for
+// example because the reply was lost. It returns false for nil.
 func IsUnknown(err error) bool { return store.IsUnknown(err) }
 
-// Cause returns the kind of an error in one word, for metrics: full, read_only, refused,
-// busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable (nothing was
-// sent), no_answer (the command may have been applied) or other. It is "" without an error.
+// Cause classifies an error in one word, for use as the label of a metric. It returns "" for nil. The words are
+// full, read_only, refused, busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable
+// (nothing was sent), no_answer (the command may have been applied) and other.
 func Cause(err error) string { return store.Cause(err) }

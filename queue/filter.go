@@ -12,30 +12,57 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
-// Filter selects jobs of one state. A job must match every field that is set. The zero
-// value matches all jobs. A job of which only the id is left matches no
-// kind, error or time.
+// Filter selects jobs for Search, Count and bulk operations such as CancelAll. A job must match every field that
+// is set. The zero value matches all jobs. If a job has ended and only its id is still reserved, it matches no
+// condition on its kind, error or time.
 type Filter struct {
-	Kinds        []string  // any of these
-	Group        string    // NoGroup: the jobs without one
-	Reasons      []string  // of the last error, as Failure.Reason has it
-	Error        string    // part of the last error's text; case does not matter
-	Cause        string    // of the last error: a code that DeadGroups returned
-	HasFailed    *bool     // whether the job has an error. A delayed job counts only if it waits for a retry, not for a time that was given to it
-	Since, Until time.Time // from and before: when the job ended (dead, completed, cancelled), is due (delayed) or was enqueued (waiting, active)
-	Payload      string    // part of the payload, also if JSON has escaped it; at most 256 bytes. See Client.Search
-	Meta         Meta      // the job has all these pairs
-	IDs          []string  // any of these
-	Limit        int       // maximum number of jobs; 0: no limit
+	// Kinds selects the jobs that have any of these kinds.
+	Kinds []string
 
-	// Shift, if set, returns what to add to Since and Until for a queue. It serves times that count
-	// back from now on a Redis Cluster, where each master has its own clock.
+	// Group selects the jobs of this group. NoGroup selects the jobs without a group.
+	Group string
+
+	// Reasons selects the jobs whose last error has any of these reasons, such as ReasonTimeout.
+	Reasons []string
+
+	// Error selects the jobs whose last error contains this text, ignoring case.
+	Error string
+
+	// Cause selects the jobs whose last error has this cause. It is a code from DeadGroup.Cause.
+	Cause string
+
+	// HasFailed selects the jobs that have an error (true) or that have none (false). nil selects both. A delayed
+	// job counts as failed only if it waits for a retry, not if it waits for a due time that an enqueue or a
+	// reschedule gave it.
+	HasFailed *bool
+
+	// Since and Until select the jobs whose time is at or after Since, and before Until. A zero value sets no
+	// bound. The time is FinishedAt for a dead, completed or cancelled job, DueAt for a delayed job, and
+	// EnqueuedAt for a waiting or active job.
+	Since, Until time.Time
+
+	// Payload selects the jobs whose payload contains this text, even if JSON has escaped the text there. It may
+	// have at most 256 bytes. [Client.Search] describes the cost.
+	Payload string
+
+	// Meta selects the jobs whose metadata contains all these pairs.
+	Meta Meta
+
+	// IDs selects the jobs that have any of these ids.
+	IDs []string
+
+	// Limit is the most jobs to select. The default, 0, means no limit.
+	Limit int
+
+	// Shift is an optional function that returns the offsets to add to Since and Until for the jobs of a queue.
+	// Use it for relative times such as "the last hour" on a Redis Cluster, where each master has its own clock.
 	Shift func(queue string) (since, until time.Duration) `json:"-"`
 
 	scope bulkstore.Scope
 }
 
-// Within is for Kelpie's own packages and may change with any release.
+// Within returns a copy of the filter that carries the internal options of a bulk operation. It is for Kelpie's
+// own packages and may change with any release.
 func (f Filter) Within(s bulkstore.Scope) Filter {
 	f.scope = s
 	return f
@@ -52,7 +79,8 @@ func (f *Filter) statesOf(s State) []State {
 	return bulkstore.UnfinishedStates
 }
 
-// lasting returns the filter without the fields whose verdict changes when a job runs or moves.
+// lasting returns the filter without its conditions on errors and times, because a job can stop matching those
+// conditions when it runs or changes its state.
 func (f Filter) lasting() Filter {
 	f.Reasons, f.Error, f.Cause, f.HasFailed = nil, "", "", nil
 	f.Since, f.Until = time.Time{}, time.Time{}
@@ -96,7 +124,8 @@ func (f *Filter) check() error {
 	return f.checkSearch()
 }
 
-// fitsSearched is Fits for a job whose payload Client.search has checked.
+// fitsSearched reports whether a job matches the filter. It does not look at the payload, because Client.search
+// has already checked the payload.
 func (f *Filter) fitsSearched(m *match) bool {
 	r := &m.record
 	var last Failure
@@ -108,17 +137,26 @@ func (f *Filter) fitsSearched(m *match) bool {
 	if f.Shift != nil {
 		since, until = f.Shift(r.Queue)
 	}
-	return !r.onlyID() && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
-		(f.Group == "" || f.Group == cmp.Or(r.Group, NoGroup)) &&
-		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
-		(f.Error == "" || containsFold(last.Error, f.Error) || containsFold(store.Unescape(last.Error), f.Error)) &&
-		(f.HasFailed == nil || *f.HasFailed == (len(r.Errors) > 0 && !m.isPlanned)) &&
-		hasPairs(r.Meta, f.Meta) &&
-		(f.Cause == "" || f.Cause == causeOf(r)) &&
-		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))
+	hasFailed := len(r.Errors) > 0 && !m.isPlanned
+	switch { // each case is a reason to reject the job
+	case r.onlyID(),
+		len(f.Kinds) > 0 && !slices.Contains(f.Kinds, r.Kind),
+		f.Group != "" && f.Group != cmp.Or(r.Group, NoGroup),
+		len(f.Reasons) > 0 && !slices.Contains(f.Reasons, last.Reason),
+		f.Error != "" && !containsFold(last.Error, f.Error) && !containsFold(store.Unescape(last.Error), f.Error),
+		f.HasFailed != nil && *f.HasFailed != hasFailed,
+		!hasPairs(r.Meta, f.Meta),
+		f.Cause != "" && f.Cause != causeOf(r),
+		!f.Since.IsZero() && at.Before(f.Since.Add(since)):
+		return false
+	case f.Until.IsZero():
+		return true
+	}
+	return !at.IsZero() && at.Before(f.Until.Add(until))
 }
 
-// containsFold ignores case. It does not read a part that is too long for the text.
+// containsFold reports whether text contains part, ignoring case. It does not convert a part that is too long to
+// occur in text.
 func containsFold(text, part string) bool {
 	return len(part) <= utf8.UTFMax*len(text) && strings.Contains(strings.ToLower(text), strings.ToLower(part))
 }

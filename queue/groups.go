@@ -10,12 +10,14 @@ import (
 )
 
 type (
-	// Order makes the jobs of a group run one after the other. An ordered job starts only when no
-	// job of its group is active. It is then the head of the group: no other job of the group
-	// starts until it has ended, also through its retries and through crashes.
+	// Order makes the jobs of a group run one after the other; see JobOptions.Order. An ordered job starts only
+	// when no job of its group is active. It then becomes the head of the group, and no other job of the group
+	// starts until the head has ended. That also holds while the head waits for a retry, and after its node has
+	// crashed.
 	Order = store.Order
 
-	// Rate limits how many attempts start: from 1 a day to 100,000 a second. The zero value is no limit.
+	// Rate is a rate limit: Jobs attempts may start in each period Per. The rate can be from 1 a day to 100,000 a
+	// second. The zero value means no limit.
 	//
 	// It has:
 	//
@@ -26,7 +28,8 @@ type (
 	//	func String() string
 	Rate = store.Rate
 
-	// GroupLimit has new values for a group. A nil field leaves its value as it is.
+	// GroupLimit contains new settings for a group: its concurrency limit, its rate limit and its weight. A nil
+	// field leaves that setting unchanged.
 	//
 	// It has:
 	//
@@ -35,7 +38,9 @@ type (
 	//	Weight *int  // its share of the workers, 1 to 1000; default 1
 	GroupLimit = store.GroupLimit
 
-	// GroupInfo is a group at one moment.
+	// GroupInfo describes a group at one moment. A new job is "unsorted" until a node puts it into the lane of
+	// its group, which is the part of the queue that stores the group's waiting jobs. Limit and Rate are the
+	// group's own settings, or else the queue's defaults for groups.
 	//
 	// It has:
 	//
@@ -53,29 +58,49 @@ type (
 	//	NoRoom          bool      // its new jobs stay unsorted: no lane is free, or its own is full
 	GroupInfo = store.GroupInfo
 
-	// GroupState says whether a group can start a job, or what keeps it from that.
+	// GroupState tells whether a group can start a job, and if not, why.
 	GroupState = store.GroupState
 )
 
-// The orders differ in what follows a dead head.
+// The values of JobOptions.Order. They differ in what happens when a job of the group has failed for good.
 const (
-	OrderStrict   = store.OrderStrict   // the group is blocked until the head is retried or removed
-	OrderSkipDead = store.OrderSkipDead // the next job starts
+	// OrderStrict blocks the group behind the dead job, until you retry or remove that job.
+	OrderStrict = store.OrderStrict
+
+	// OrderSkipDead lets the next job of the group start.
+	OrderSkipDead = store.OrderSkipDead
 )
 
-// NoGroup is the name of the group that the jobs without a group form. Defaults and holds skip it.
+// NoGroup is the group name, "-", that stands for all jobs without a group. The defaults from [Groups.SetDefault]
+// and [Job.HoldGroup] do not apply to these jobs.
 const NoGroup = store.NoGroup
 
-// The states of a group. It has the first one that applies.
+// The states of a group. If several apply, the group has the state that comes first in this list.
 const (
-	GroupBlocked = store.GroupBlocked // its head is dead
-	GroupPaused  = store.GroupPaused
-	GroupInOrder = store.GroupInOrder // it waits for its head, or an ordered job waits for the active ones
-	GroupAtLimit = store.GroupAtLimit // of active jobs
-	GroupHeld    = store.GroupHeld    // by Info.HoldGroup
-	GroupAtRate  = store.GroupAtRate
-	GroupReady   = store.GroupReady // it has a job that can start
-	GroupIdle    = store.GroupIdle  // no job waits
+	// GroupBlocked means that the group waits behind a dead job with OrderStrict.
+	GroupBlocked = store.GroupBlocked
+
+	// GroupPaused means that the group was paused with [Groups.Pause].
+	GroupPaused = store.GroupPaused
+
+	// GroupInOrder means that the group waits for an ordered job to end, or that its next job is ordered and
+	// waits for the group's active jobs to end.
+	GroupInOrder = store.GroupInOrder
+
+	// GroupAtLimit means that the group has as many active jobs as its limit allows.
+	GroupAtLimit = store.GroupAtLimit
+
+	// GroupHeld means that a handler has paused the group for a time with [Job.HoldGroup].
+	GroupHeld = store.GroupHeld
+
+	// GroupAtRate means that the group's rate limit allows no further start at the moment.
+	GroupAtRate = store.GroupAtRate
+
+	// GroupReady means that the group has a job that can start.
+	GroupReady = store.GroupReady
+
+	// GroupIdle means that the group has no waiting job.
+	GroupIdle = store.GroupIdle
 )
 
 func (o *JobOptions) checkGroup() error {
@@ -102,26 +127,33 @@ func (o *JobOptions) appendGroup(b []byte) []byte {
 	return b
 }
 
-// LimitRate sets how many attempts of a queue may start in a time, over all nodes. The zero Rate
-// removes the limit. The errors are those of Pause.
+// LimitRate sets the rate limit of a queue: how many attempts may start in a period, on all nodes together. The
+// zero Rate removes the limit. The errors are the same as for [Client.Pause].
 func (c *Client) LimitRate(ctx context.Context, queue string, r Rate) error {
 	return c.SetLimits(ctx, queue, Limits{Rate: &r})
 }
 
-// Groups manages the groups of one queue. A group exists as long as it has jobs or settings, and
-// it can get settings before its first job. The errors of all methods are those of Client.Pause.
+// Groups manages the groups of one queue. A group is the set of jobs that have the same JobOptions.Group. It
+// exists as long as it has jobs or settings, and you can configure it before its first job.
+//
+// The methods return ErrNoQueue if the queue does not exist. After ErrUnknown, a change may or may not have been
+// applied.
 type Groups struct {
 	c     *Client
 	queue string
 }
 
-// Groups returns the groups of a queue. It does no I/O.
+// Groups returns a handle for managing the groups of a queue. It does no I/O.
 func (c *Client) Groups(queue string) Groups { return Groups{c, queue} }
 
-// SetDefault sets the limit of active jobs and the rate of each group that has no value of its
-// own. There is no default weight. A lower value applies at once. A higher one reaches throttled
-// groups at 100 groups a second. Before the first job and the first node of the queue, call
-// Client.CreateQueue first, or declare the defaults in node.Config.Limits.
+// SetDefault sets the concurrency limit and the rate limit for every group that has no such setting of its own.
+// There is no default weight, so l.Weight must be nil.
+//
+// A lower limit applies at once. A higher limit reaches the groups that are currently throttled at a pace of 100
+// groups a second.
+//
+// The queue must exist. If it has had no job and no node yet, call [Client.CreateQueue] first, or declare the
+// defaults in node.Config.Limits.
 func (g Groups) SetDefault(ctx context.Context, l GroupLimit) error {
 	if l.Weight != nil {
 		return fmt.Errorf("weight: only a single group can have one%w", store.BadInput)
@@ -132,7 +164,8 @@ func (g Groups) SetDefault(ctx context.Context, l GroupLimit) error {
 	return g.c.SetLimits(ctx, g.queue, Limits{GroupActive: l.Active, GroupRate: l.Rate})
 }
 
-// Limit sets values of one group. They replace the defaults. Jobs that are active already continue.
+// Limit sets the concurrency limit, the rate limit or the weight of one group. These settings take precedence
+// over the defaults from SetDefault. Jobs that are already active keep running.
 func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 	if err := store.CheckGroup(group); err != nil {
 		return err
@@ -158,8 +191,8 @@ func (g Groups) configure(ctx context.Context, op, group, limit, rate, weight, p
 	return g.c.change(ctx, op, g.queue, &command{script: store.ConfigureScript, args: []any{group, limit, rate, weight, paused}})
 }
 
-// Reset removes the limit, the rate and the weight of a group, so that the defaults apply. A
-// pause stays.
+// Reset removes the concurrency limit, the rate limit and the weight of a group, so that the defaults apply. A
+// paused group stays paused.
 func (g Groups) Reset(ctx context.Context, group string) error {
 	return g.set(ctx, "reset", group, "-", "")
 }
@@ -169,7 +202,7 @@ func (g Groups) Pause(ctx context.Context, group string) error {
 	return g.set(ctx, "pause", group, "", "1")
 }
 
-// Resume undoes Pause, and ends a hold.
+// Resume lets nodes start the jobs of a group again. It undoes Pause, and also ends a hold from [Job.HoldGroup].
 func (g Groups) Resume(ctx context.Context, group string) error {
 	return g.set(ctx, "resume", group, "", "0")
 }
@@ -181,7 +214,8 @@ func (g Groups) set(ctx context.Context, op, group, values, paused string) error
 	return g.configure(ctx, op, group, values, values, values, paused)
 }
 
-// Get describes a group. One without jobs and settings is idle.
+// Get returns the state, the job counts and the settings of a group. An unknown group is not an error: a group
+// without jobs and settings has the state GroupIdle.
 func (g Groups) Get(ctx context.Context, group string) (GroupInfo, error) {
 	if err := store.CheckGroup(group); err != nil {
 		return GroupInfo{}, err
@@ -196,7 +230,7 @@ func (g Groups) Get(ctx context.Context, group string) (GroupInfo, error) {
 	return found[0], nil
 }
 
-// All lists the groups that have waiting or active jobs, or settings, each once and in no
+// All lists the groups that have waiting jobs, active jobs or settings. It lists each group once, in no
 // particular order.
 func (g Groups) All(ctx context.Context) iter.Seq2[GroupInfo, error] {
 	return func(yield func(GroupInfo, error) bool) {

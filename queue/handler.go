@@ -8,16 +8,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// State is where a job is. States lists them in the order of a job's life.
+// State is the stage that a job has reached, such as Waiting or Completed.
 type State = store.State
 
-// The states of a job. The last three are final.
+// The states of a job. A job that is waiting, delayed or active is unfinished. In the other states it has ended.
 const (
-	Waiting   = store.Waiting
-	Delayed   = store.Delayed
-	Active    = store.Active
+	// Waiting means that the job is due, and waits for a worker.
+	Waiting = store.Waiting
+
+	// Delayed means that the job is due later, for example because of JobOptions.Delay or a retry's backoff.
+	Delayed = store.Delayed
+
+	// Active means that a node or worker has claimed the job to run it.
+	Active = store.Active
+
+	// Completed means that the job's handler has succeeded.
 	Completed = store.Completed
-	Dead      = store.Dead
+
+	// Dead means that the job has failed for good. It is kept, so that you can run it again with [Client.Retry].
+	Dead = store.Dead
+
+	// Cancelled means that the job was cancelled, has expired, or was replaced by a newer job with its unique
+	// key.
 	Cancelled = store.Cancelled
 )
 
@@ -25,14 +37,17 @@ const (
 var States = store.States
 
 type (
-	// Handler runs one attempt of a job of any kind. Kind.Handler makes one from a
-	// function that takes decoded inputs.
+	// Handler is a function that runs one attempt of a job of any kind, and gets the payload undecoded:
+	//
+	//	func(ctx context.Context, c *Claim) error
+	//
+	// [Kind.Handler] makes a Handler from a function that takes the decoded input.
 	Handler = store.Handler
 
-	// Claim is one attempt of a job, as a Handler gets it. It embeds Info.
+	// Claim is one attempt of a job, as a Handler receives it. It embeds [Info].
 	Claim = store.Claim
 
-	// Info describes a job and its present attempt. Its methods are described at [Job], which embeds it.
+	// Info describes a job and its current attempt. Its methods are documented at [Job], which embeds Info.
 	//
 	// It has:
 	//
@@ -63,7 +78,8 @@ type (
 	//	func WaitFor(ctx context.Context, name string, timeout time.Duration, v any) (came bool, err error)
 	Info = store.Info
 
-	// Failure is one failed attempt.
+	// Failure describes one failed or interrupted attempt of a job: when it ended, on which node, and why.
+	// Record.Errors and Record.Interruptions list them.
 	//
 	// It has:
 	//
@@ -75,8 +91,8 @@ type (
 	//	Worker  string // the pull worker that ran it, if that is known
 	Failure = store.Failure
 
-	// Backoff is the wait between two attempts. Up to 10 % are added, so that jobs which failed
-	// together do not run again together. The zero value waits 1, 4, 9, ... seconds.
+	// Backoff is the wait before each retry of a job. The zero value waits 1, 4, 9, ... seconds. Up to 10 % of
+	// random jitter is added, so that jobs which failed together do not all retry at the same moment.
 	//
 	// It has:
 	//
@@ -88,59 +104,85 @@ type (
 	//	func String() string
 	Backoff = store.Backoff
 
-	// Growth is how the wait between attempts grows.
+	// Growth selects how a Backoff grows from one retry to the next: Quadratic, Exponential or Constant.
 	Growth = store.Growth
 )
 
-// Middleware runs around each attempt: next decodes the input and calls the handler. It may pass
-// another context to next, change the error, or return without calling next. Its error counts
-// like that of a handler, and a panic of the handler passes through it. job is a copy, so the
-// handler sees no change of its fields. See node.Config and queuetest.Options.
+// Middleware is a function that wraps each attempt of a job, for example to log it. Calling next decodes the
+// input and runs the handler. A middleware may pass another context to next, change the error, or return without
+// calling next.
+//
+// The error that the middleware returns is treated like the error of a handler. If the handler panics, the panic
+// passes through the middleware. job is a copy, so the handler does not see changes to its fields. Set middleware
+// in node.Config or queuetest.Options.
 type Middleware = func(ctx context.Context, job *Info, next func(context.Context) error) error
 
-// Quadratic waits Base·attempts², Exponential Base·2^(attempts-1), Constant Base.
+// The values of Backoff.Growth. In the formulas, n is the number of attempts that the job has used.
 const (
-	Quadratic   = store.Quadratic
+	// Quadratic waits Base·n², such as 1, 4 and 9 seconds. It is the default.
+	Quadratic = store.Quadratic
+
+	// Exponential waits Base·2^(n-1), such as 1, 2 and 4 seconds.
 	Exponential = store.Exponential
-	Constant    = store.Constant
+
+	// Constant waits for Base before every retry.
+	Constant = store.Constant
 )
 
-// Reasons of a Failure.
+// The values of Failure.Reason.
 const (
-	ReasonFailed      = store.ReasonFailed
-	ReasonTimeout     = store.ReasonTimeout
-	ReasonPanic       = store.ReasonPanic
-	ReasonRefused     = store.ReasonRefused     // the handler returned Discard
-	ReasonUndecodable = store.ReasonUndecodable // the payload cannot be decoded
-	ReasonStalled     = store.ReasonStalled     // the node died, or interrupted a job with one attempt
-	ReasonExpired     = store.ReasonExpired     // JobOptions.Expires had passed; the job is cancelled
-	ReasonReplaced    = store.ReasonReplaced    // a newer job took its unique key; the job is cancelled
+	// ReasonFailed means that the handler returned an error.
+	ReasonFailed = store.ReasonFailed
+
+	// ReasonTimeout means that the attempt ran for longer than JobOptions.Timeout.
+	ReasonTimeout = store.ReasonTimeout
+
+	// ReasonPanic means that the handler panicked.
+	ReasonPanic = store.ReasonPanic
+
+	// ReasonRefused means that the handler returned [Discard].
+	ReasonRefused = store.ReasonRefused
+
+	// ReasonUndecodable means that the payload could not be decoded.
+	ReasonUndecodable = store.ReasonUndecodable
+
+	// ReasonStalled means that the node crashed during the attempt, or that the node interrupted a job that has
+	// only one attempt.
+	ReasonStalled = store.ReasonStalled
+
+	// ReasonExpired means that the job was cancelled because JobOptions.Expires had passed.
+	ReasonExpired = store.ReasonExpired
+
+	// ReasonReplaced means that the job was cancelled because a newer job took its unique key.
+	ReasonReplaced = store.ReasonReplaced
 )
 
 // ReasonInterrupted is the reason of each entry of Record.Interruptions.
 const ReasonInterrupted = store.ReasonInterrupted
 
-// Reasons lists all reasons of an error.
+// Reasons lists the reasons that an entry of Record.Errors can have. Filter.Reasons accepts these values.
 var Reasons = store.Reasons
 
-// Snooze is an error for a handler to return: the job runs again after d, and the
-// attempt does not count.
+// Snooze returns an error with which a handler postpones its job. The job runs again after d. A snooze is not a
+// failure, and does not use up an attempt.
 func Snooze(d time.Duration) error { return store.Snooze(d) }
 
-// RetryIn is an error for a handler to return: the attempt failed because of err, and the
-// job runs again after exactly d, unless this was its last attempt.
+// RetryIn returns an error with which a handler fails the attempt and chooses the time of the retry. err is
+// recorded as the cause, and the job runs again after exactly d instead of after its backoff. If this was the
+// last attempt, the job is dead.
 func RetryIn(d time.Duration, err error) error { return store.RetryIn(d, err) }
 
-// RetryAfter is RetryIn with a minimum: the job waits for d or for its own backoff,
-// whichever is longer. It suits a Retry-After header.
+// RetryAfter is like [RetryIn], but d is only a minimum: the job waits for d or for its own backoff, whichever is
+// longer. Use it for the Retry-After header of an HTTP response.
 func RetryAfter(d time.Duration, err error) error { return store.RetryAfter(d, err) }
 
-// Discard is an error for a handler to return: the attempt failed because of err, and the
-// job is dead at once, whatever attempts it has left.
+// Discard returns an error with which a handler fails its job for good. err is recorded as the cause, and the job
+// is dead at once, even if it has attempts left. Use it when a retry cannot succeed. The job is not deleted.
 func Discard(err error) error { return store.Discard(err) }
 
-// Each is an error for a handler of node.HandleMany to return. It has the errors of some jobs, by their
-// index in the call, and the other jobs complete. Each returns nil if there is no error.
+// Each returns an error with which a handler of node.HandleMany fails only some of its jobs. errs maps the index
+// of a job in the call to the job's error. The other jobs complete. Each returns nil if errs contains no error
+// other than nil.
 func Each(errs map[int]error) error {
 	errs = maps.Clone(errs)
 	maps.DeleteFunc(errs, func(_ int, err error) bool { return err == nil })
@@ -150,7 +192,7 @@ func Each(errs map[int]error) error {
 	return store.JobErrors(errs)
 }
 
-// Outcome is what the error of a handler asks for.
+// Outcome is what a handler's return value asks Kelpie to do with the job. See [OutcomeOf].
 //
 // It has:
 //
@@ -160,17 +202,29 @@ type Outcome = store.Outcome
 
 // The results of OutcomeOf.
 const (
-	OutcomeComplete = store.OutcomeComplete // nil
-	OutcomeSnooze   = store.OutcomeSnooze   // Snooze, a wait for a signal, and ErrMove: this is no failure
-	OutcomeRetry    = store.OutcomeRetry    // RetryIn, RetryAfter and all other errors
-	OutcomeDead     = store.OutcomeDead     // Discard and Undecodable
+	// OutcomeComplete means that the handler returned nil, so the job is completed.
+	OutcomeComplete = store.OutcomeComplete
+
+	// OutcomeSnooze means that the job runs again, and that the attempt is not a failure. The handler returned
+	// Snooze, ErrMove, or the error with which Job.WaitFor waits for a signal.
+	OutcomeSnooze = store.OutcomeSnooze
+
+	// OutcomeRetry means that the attempt has failed, and that the job is retried if it has attempts left. The
+	// handler returned RetryIn, RetryAfter or an ordinary error.
+	OutcomeRetry = store.OutcomeRetry
+
+	// OutcomeDead means that the job has failed for good. The handler returned Discard or Undecodable.
+	OutcomeDead = store.OutcomeDead
 )
 
-// OutcomeOf tells a Middleware what the error of a handler means, also if it is wrapped. delay is
-// that of Snooze, RetryIn or RetryAfter, and 0 for other errors. OutcomeOf does not know the job:
-// after its last attempt, OutcomeRetry makes it dead.
+// OutcomeOf classifies the error that a handler returned, even if the error is wrapped. A [Middleware] can use it
+// to tell a failure from a snooze. delay is the duration that was passed to Snooze, RetryIn or RetryAfter, and 0
+// for other errors.
+//
+// OutcomeOf sees only the error, not the job. So it also returns OutcomeRetry for a job's last attempt, although
+// the job is then dead.
 func OutcomeOf(err error) (outcome Outcome, delay time.Duration) { return store.OutcomeOf(err) }
 
-// Undecodable marks err as a payload that cannot be decoded: the job is dead at once,
-// since the same bytes will not decode another time.
+// Undecodable returns an error with which a handler reports that it cannot decode the payload. err is recorded as
+// the cause. The job is dead at once, because a retry would get the same bytes.
 func Undecodable(err error) error { return store.Undecodable(err) }

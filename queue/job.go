@@ -10,68 +10,124 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Defaults of a job.
+// The values that a job gets for the JobOptions that are not set.
 const (
-	DefaultQueue       = store.DefaultQueue
-	DefaultPriority    = store.DefaultPriority
+	// DefaultQueue is the queue named "default".
+	DefaultQueue = store.DefaultQueue
+
+	// DefaultPriority is 5, on a scale from 0 (runs last) to 9 (runs first).
+	DefaultPriority = store.DefaultPriority
+
+	// DefaultMaxAttempts is 3: the first attempt and two retries.
 	DefaultMaxAttempts = store.DefaultMaxAttempts
-	DefaultTimeout     = store.DefaultTimeout
+
+	// DefaultTimeout is 30 minutes for each attempt.
+	DefaultTimeout = store.DefaultTimeout
 )
 
 // MaxMaxAttempts is the upper limit of JobOptions.MaxAttempts.
 const MaxMaxAttempts = 1_000_000
 
-// MaxDue is the latest due time of a job.
+// MaxDue is the latest time that JobOptions.At accepts: the end of the year 9999.
 var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
 
-// JobOptions say how a job runs. The zero value suits most jobs.
+// JobOptions control where, when and how often a job runs. The zero value suits most jobs.
 //
-// A failure uses one attempt. If a node dies, only the job that caused it loses an
-// attempt, as far as Kelpie can tell. After MaxAttempts + 5 such deaths a job is dead in
-// any case.
-//
-// An ID is taken while its job is open, dead, or kept by its own Retention or Await. It is also
-// taken for 10 minutes after the end, so that a repeated Enqueue stores no second job.
+// You can pass options to [Define] and to [Kind.Enqueue]. They are merged field by field: a later value overrides
+// an earlier value, and a field with its zero value overrides nothing.
 type JobOptions struct {
-	Queue        string        // default "default"
-	ID           string        // refused while it is taken, see above. For recurring work use Unique. Default: a UUIDv7
-	Delay        time.Duration // how long after it is stored the job is due; a negative one counts as 0
-	At           time.Time     // when the job is due, by Redis's clock; not with Delay
-	Priority     *int          // 0 to 9, 9 runs first; write queue.Priority(3); default 5
-	MaxAttempts  int           // default 3; with 1 the job is dead if its node dies or stops before the handler is done
-	Backoff      Backoff       // wait between attempts; default attempts² seconds
-	Timeout      time.Duration // of one attempt; default 30 min
-	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default: that of the queue
-	WaitReplicas int           // replicas that must have the job before Enqueue returns; default none
+	// Queue is the name of the queue that stores the job. The default is "default".
+	Queue string
 
-	// Await says that somebody will wait for the job, with Await or Client.Wait. Its end is announced
-	// at once. Without a Retention, its state and result are kept for an hour, but not its payload.
+	// ID is your own id for the job: 1 to 100 printable ASCII characters without a space. The default is a new
+	// UUIDv7.
+	//
+	// Enqueue rejects an id that is taken in the queue. An id is taken while its job is unfinished, dead, or kept
+	// by its own Retention or Await. It is also taken for 10 minutes after the job has ended, so that a repeated
+	// Enqueue stores no second job. To deduplicate recurring work, use Unique instead.
+	ID string
+
+	// Delay makes the job due this long after Redis has stored it. A negative delay counts as 0. By default the
+	// job is due at once. Set either Delay or At, not both.
+	Delay time.Duration
+
+	// At makes the job due at this time, by Redis's clock. By default the job is due at once.
+	At time.Time
+
+	// Priority orders the waiting jobs of a queue, from 0 (runs last) to 9 (runs first). Write queue.Priority(3)
+	// to set it. The default is 5.
+	Priority *int
+
+	// MaxAttempts is how many attempts the job gets, including the first. When all of them have failed, the job
+	// is dead: it has failed for good, and is kept so that you can retry it by hand. The default is 3.
+	//
+	// If a node crashes, only the job that caused the crash loses an attempt, as far as Kelpie can tell. A job
+	// that was running during MaxAttempts + 5 crashes is dead in any case. With MaxAttempts 1, the job is dead
+	// whenever its node crashes or stops before the handler is done.
+	MaxAttempts int
+
+	// Backoff is the wait before each retry. By default the job waits 1, 4, 9, ... seconds, which is the square
+	// of the number of attempts that it has used.
+	Backoff Backoff
+
+	// Timeout limits how long one attempt may run. After that time the handler's context ends with the cause
+	// ErrTimeout. The default is 30 minutes.
+	Timeout time.Duration
+
+	// Retention is how long the job is kept after it was completed or cancelled, so that you can still look it
+	// up. If the job has an ID, it is kept for at least 10 minutes. The default is the retention of the queue. If
+	// neither is set, a completed job is deleted at once.
+	Retention time.Duration
+
+	// WaitReplicas is how many Redis replicas must have received the job before Enqueue returns. If fewer confirm
+	// it in time, Enqueue returns ErrUnconfirmed. By default Enqueue waits for no replica.
+	WaitReplicas int
+
+	// Await declares that a caller will wait for the job, with the function [Await] or with [Client.Wait]. Redis
+	// then notifies that caller as soon as the job ends. If Retention is not set, the job's state and result are
+	// kept for an hour, but its payload is not. The default is false.
 	Await bool
 
-	// Expires cancels the job if an attempt would start more than this long after its first
-	// due time. It does not stop a handler that runs. Default: never.
+	// Expires cancels the job if an attempt would start more than this long after the job was first due. For
+	// example, a job that is due at 09:00 and expires after 5 minutes starts no attempt after 09:05. A handler
+	// that is already running is not stopped. By default a job never expires.
 	Expires time.Duration
 
-	// Meta is a few short pairs of text, such as a request id. Several JobOptions are combined
-	// key by key. See also Client.OnEnqueue.
+	// Meta is metadata: a few short key-value pairs, such as a request id. If several JobOptions set Meta, the
+	// pairs are merged key by key. The default is no metadata. See also [Client.OnEnqueue].
 	Meta Meta
 
-	// Group is a key such as a tenant: 1 to 100 printable ASCII characters without space. The groups
-	// of a queue share its workers fairly, and each can have a limit and a rate: see Client.Groups.
+	// Group is a key that related jobs share, such as a tenant: 1 to 100 printable ASCII characters without a
+	// space. The groups of a queue share its workers fairly, and each group can have a concurrency limit and a
+	// rate limit: see [Client.Groups]. By default the job has no group.
 	Group string
-	Order Order // needs a Group; default: its jobs run side by side
 
-	// Unique is a key of up to 512 bytes. One job of a kind and queue holds it, until that job
-	// completes, is dead or is cancelled. OnDuplicate says what happens to the next job with
-	// this key. A unique job cannot have an ID.
-	Unique      string
-	UniqueFor   time.Duration // holds the key at least so long after the enqueue (throttle); at most a year
-	UniqueWhile State         // Waiting: the job holds the key only until its first attempt starts
-	OnDuplicate Duplicate     // default DuplicateRefuse
+	// Order makes the jobs of the group run one after the other, and requires Group. Set it to OrderStrict or
+	// OrderSkipDead. By default the jobs of a group can run at the same time.
+	Order Order
+
+	// Unique is a key of up to 512 bytes that deduplicates jobs. Among the jobs of one kind in one queue, only
+	// one job owns the key, until that job is completed, dead or cancelled. OnDuplicate decides what happens to
+	// another job with the same key. A unique job cannot have an ID. By default jobs are not deduplicated.
+	Unique string
+
+	// UniqueFor keeps the Unique key taken for at least this long after the enqueue, even if the job ends sooner.
+	// Use it to throttle: with 24 hours, the key gets at most one job a day. The maximum is a year, and the
+	// default is 0.
+	UniqueFor time.Duration
+
+	// UniqueWhile can be set to Waiting, so that the job gives up its Unique key when its first attempt starts.
+	// By default the job owns the key until it has ended.
+	UniqueWhile State
+
+	// OnDuplicate decides what Enqueue does if another job owns the Unique key. The default is DuplicateRefuse,
+	// which stores nothing and returns ErrDuplicate. DuplicateReplace and DuplicateUpdate change the waiting job
+	// instead (debounce).
+	OnDuplicate Duplicate
 }
 
-// Priority returns p for JobOptions.Priority, where nil is the default and 0 the
-// lowest priority:
+// Priority returns a pointer to p, for JobOptions.Priority. That field is a pointer because nil means the
+// default, while 0 is the lowest priority:
 //
 //	queue.JobOptions{Priority: queue.Priority(3)}
 func Priority(p int) *int { return &p }
@@ -84,6 +140,8 @@ func merge(all []JobOptions) (m JobOptions) {
 	return m
 }
 
+// apply copies each field that is set in over into o. Delay and At exclude each other, so if over sets only one
+// of the two, apply clears the other in o.
 func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.Queue, over.Queue)
 	override(&o.ID, over.ID)
@@ -165,65 +223,156 @@ func (o *JobOptions) check() error {
 	return cmp.Or(o.checkUnique(), o.checkGroup(), store.CheckBackoff(o.Backoff), store.CheckMeta(o.Meta))
 }
 
-// Record is all that Redis knows about a job.
+// Record describes a stored job at the moment when it was read. [Client.Job], [Client.Find] and [Client.Wait]
+// return the whole record. Listings, such as [Client.Jobs] and [Client.Search], leave out the large fields.
 type Record struct {
+	// ID, Kind and Queue are the job's id, the name of its kind, and the name of its queue.
 	ID, Kind, Queue string
-	State           State
-	Attempts        int // used: failures, and deaths of nodes that the job caused
-	Failures        int
-	Stalls          int // nodes that died while they ran it
-	MaxAttempts     int
-	Priority        int
-	EnqueuedAt      time.Time // by Redis's clock
-	DueAt           time.Time // of the next attempt while delayed, otherwise of the first one
-	FinishedAt      time.Time // zero unless the state is final
-	Timeout         time.Duration
-	Retention       time.Duration
-	Backoff         Backoff
-	Payload         []byte    // nil in lists
-	PayloadSize     int       // bytes
-	PayloadStart    string    // in lists: its first 120 bytes
-	Forgotten       bool      // the payload is deleted: the job is kept only for its chosen id or for Await
-	Errors          []Failure // newest first, at most 10
-	ErrorCount      int       // of all errors, also those that are not in Errors
-	Interruptions   []Failure // by a stop or a drain, newest first, at most 10. They are no errors
-	Holder          string    // session that runs it, while active
-	Worker          string    // name of the pull worker that runs it, while active
-	Fence           int64     // of the current attempt
-	Broken          string    // why the stored body cannot be read
-	Unique          string    // the key that it was enqueued with
-	ExpiresAt       time.Time // no attempt starts after it; zero: never
-	Await           bool      // as it was enqueued
-	Group           string    // "" if it has none
-	Order           Order
-	Meta            Meta
-	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
-	Schedule        string // the name of the schedule that has started it, or ""
 
-	Saved    Saved  // its values, signals and open waits; empty in lists
-	WaitsFor string // the signal that a delayed job waits for, until DueAt
+	// State is the job's current state.
+	State State
 
-	SnoozedForTurn bool // its last attempt has found no turn in a handler of many jobs, and did not count
+	// Attempts counts the attempts that the job has used: its failures, and the crashes of nodes that the job has
+	// caused.
+	Attempts int
 
-	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
-	LastNode  string
+	// Failures counts the attempts that have failed for another reason than a crash.
+	Failures int
+
+	// Stalls counts the crashes of nodes while they ran the job, whether or not the job caused them.
+	Stalls int
+
+	// MaxAttempts is how many attempts the job may use.
+	MaxAttempts int
+
+	// Priority is the job's priority, from 0 (runs last) to 9 (runs first).
+	Priority int
+
+	// EnqueuedAt is when the job was stored, by Redis's clock.
+	EnqueuedAt time.Time
+
+	// DueAt is when the next attempt is due, if the job is delayed. In all other states it is when the first
+	// attempt was due.
+	DueAt time.Time
+
+	// FinishedAt is when the job became completed, dead or cancelled. It is zero for an unfinished job.
+	FinishedAt time.Time
+
+	// Timeout is how long one attempt may run.
+	Timeout time.Duration
+
+	// Retention is how long the job is kept after it was completed or cancelled.
+	Retention time.Duration
+
+	// Backoff is the wait before each retry. The zero value stands for the default.
+	Backoff Backoff
+
+	// Payload is the job's encoded input, which [Kind.Decode] decodes. It is nil in listings.
+	Payload []byte
+
+	// PayloadSize is the size of the payload in bytes. It is also set in listings.
+	PayloadSize int
+
+	// PayloadStart contains the first 120 bytes of the payload. It is set only in listings.
+	PayloadStart string
+
+	// Forgotten is true if the payload was deleted when the job ended. The rest of the job is kept only to
+	// reserve its JobOptions.ID, or for a caller that awaits its result.
+	Forgotten bool
+
+	// Errors lists the job's last 10 errors at most, newest first.
+	Errors []Failure
+
+	// ErrorCount counts all errors of the job, including the older errors that Errors leaves out.
+	ErrorCount int
+
+	// Interruptions lists the last 10 attempts at most that were cut short because a node stopped or drained,
+	// newest first. They do not count as errors.
+	Interruptions []Failure
+
+	// Holder is the session of the node that runs an active job. A session is the identity under which a node
+	// owns its jobs, and changes when the node restarts. [Record.Node] returns the node's name.
+	Holder string
+
+	// Worker is the name of the pull worker that runs an active job, or "". A pull worker is a program that gets
+	// its jobs from a node over HTTP.
+	Worker string
+
+	// Fence is the fencing token of the current attempt, or 0 if the job is not active.
+	Fence int64
+
+	// Broken explains why the stored job cannot be parsed, and is "" for an intact job. For a broken job, Payload
+	// contains the raw stored bytes.
+	Broken string
+
+	// Unique is the JobOptions.Unique key with which the job was enqueued, or "".
+	Unique string
+
+	// ExpiresAt is the time after which no attempt starts. It is zero if the job never expires.
+	ExpiresAt time.Time
+
+	// Await is true if the job was enqueued with JobOptions.Await.
+	Await bool
+
+	// Group is the job's group key, or "".
+	Group string
+
+	// Order is the job's JobOptions.Order, or "" if the job is not ordered.
+	Order Order
+
+	// Meta is the job's metadata.
+	Meta Meta
+
+	// Flow and Step are the id of the job's workflow and the name of its step (see package flow). Both are "" if
+	// the job belongs to no flow.
+	Flow, Step string
+
+	// Schedule is the name of the schedule that started the job, or "".
+	Schedule string
+
+	// Saved contains the values that the job has saved, the signals that it has received, and the deadlines of
+	// its waits for signals. It is empty in listings.
+	Saved Saved
+
+	// WaitsFor is the name of the signal for which a delayed job waits, or "". The wait times out at DueAt.
+	WaitsFor string
+
+	// SnoozedForTurn is true if the job was postponed because it did not get a turn in a handler that takes many
+	// jobs in one call (node.HandleMany). That attempt did not count.
+	SnoozedForTurn bool
+
+	// LastNode is the name of the node that ran the last attempt. It is set only for a job that has ended and is
+	// kept. [Record.Node] also covers active jobs.
+	LastNode string
+
+	// LastStart is when the last attempt started. It is set only for a job that has ended and is kept.
+	// [Record.StartedAt] also covers active jobs.
 	LastStart time.Time
 
-	// The output of the handler; nil in lists.
-	Result   []byte       // of a completed job
-	Progress *JobProgress // of an active job
-	Log      []string     // the last 20 lines of all attempts, oldest first
+	// Result is the value that the handler of a completed job passed to [Job.Result], encoded. It is nil in
+	// listings.
+	Result []byte
 
-	// LogStarts says for each line of Log when its attempt started. It is the zero time if a node of
-	// release 1.6 ran the next attempt.
+	// Progress is the last report of an active job's handler to [Job.Progress]. It is nil if there is no report,
+	// and in listings.
+	Progress *JobProgress
+
+	// Log contains the last 20 lines that the job's attempts passed to [Job.Log], oldest first. It is nil in
+	// listings.
+	Log []string
+
+	// LogStarts contains, for each line of Log, the start time of the attempt that wrote the line. An entry is
+	// the zero time if a node of release 1.6 ran the next attempt.
 	LogStarts []time.Time
 }
 
 // onlyID reports that the job has ended or was removed, and that only its id stays reserved.
 func (r *Record) onlyID() bool { return r.Forgotten && r.Retention == 0 }
 
-// Job returns one job of a queue. ErrNoJob: it has completed, was removed or never
-// existed. A completed job is found as long as its Retention keeps it.
+// Job returns the job with this id in a queue. Use [Client.Find] if you do not know the queue.
+//
+// It returns ErrNoJob if the job never existed, was removed, or has completed and is not kept. A completed job is
+// kept for its Retention.
 func (c *Client) Job(ctx context.Context, queue, id string) (Record, error) {
 	if err := CheckName("queue", queue); err != nil {
 		return Record{}, err
@@ -234,6 +383,8 @@ func (c *Client) Job(ctx context.Context, queue, id string) (Record, error) {
 	return c.read(ctx, queue, id)
 }
 
+// newRecord builds a Record from a job's stored body (header and payload) and from tried, the stored history of
+// its attempts. The caller must then set the state with place.
 func newRecord(queue, id string, body []byte, tried string) (Record, store.Header) {
 	h, payload, err := store.ParseBody(body)
 	r := Record{
@@ -279,7 +430,8 @@ func (r *Record) place(s State, score float64, token string, h store.Header) {
 	}
 }
 
-// setLastAttempt reads a value of lines. It follows place.
+// setLastAttempt sets LastNode and LastStart from the job's entry in the Redis hash "lines". Call place first,
+// because only a job that has ended gets these fields.
 func (r *Record) setLastAttempt(lines string, h store.Header) {
 	if !r.FinishedAt.IsZero() && !r.onlyID() {
 		r.LastNode, r.LastStart = h.ParseLastAttempt(lines)
@@ -291,6 +443,8 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 	return store.RepeatRead(ctx, c.store, func() (Record, error) { return c.readNow(ctx, queue, id) })
 }
 
+// readNow reads a job in one pipeline. A pipeline is not atomic, so readNow looks up the job's state before and
+// after the other reads, and starts again if the two differ.
 func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) {
 	for look := 1; ; look++ {
 		pipe := c.store.Redis.Pipeline()
@@ -306,7 +460,7 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 		}
 		where := after.Place()
 		if before.Place() != where && look < store.MaxLookups {
-			continue // the job moved, so the replies may be inconsistent
+			continue // the job changed its state, so the replies may be inconsistent
 		}
 		if body.Err() != nil {
 			return Record{}, store.Wrap("read", queue, id, errNowhere)
@@ -332,13 +486,15 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 	}
 }
 
-// Node returns the name of the node that runs an active job, or that ran the last attempt of a
-// job that has ended; else "".
+// Node returns the name of the node that runs an active job. For a job that has ended, it returns the node that
+// ran the last attempt. Otherwise it returns "".
 func (r *Record) Node() string { return cmp.Or(store.NodeName(r.Holder), r.LastNode) }
 
-// StartedAt returns when that attempt started, by Redis's clock,
-// or the zero time. After that clock was set back, the result is too late until the clock
-// has caught up: it is read from the fence, which never decreases.
+// StartedAt returns when the current attempt of an active job started, by Redis's clock. For a job that has
+// ended, it returns when the last attempt started. Otherwise it returns the zero time.
+//
+// For an active job the time is derived from the fencing token, which never decreases. So if Redis's clock was
+// set back, the result is too late until the clock has caught up.
 func (r *Record) StartedAt() time.Time {
 	if r.State != Active || r.Fence == 0 {
 		return r.LastStart
@@ -346,9 +502,10 @@ func (r *Record) StartedAt() time.Time {
 	return time.UnixMicro(r.Fence).UTC().Truncate(time.Millisecond)
 }
 
-// CheckName returns an error if name is not valid for a queue, kind or node. what labels the
-// name in the error, for example "queue".
+// CheckName returns ErrBadInput if name is not a valid name for a queue, kind or node. A valid name consists of 1
+// to 100 of the characters A-Z a-z 0-9 . _ -, and is neither "." nor ".." nor a name that Kelpie reserves. The
+// argument what labels the name in the error message, for example "queue".
 func CheckName(what, name string) error { return store.CheckName(what, name) }
 
-// CheckID returns an error if a job cannot have this id.
+// CheckID returns ErrBadInput unless id is a valid job id: 1 to 100 printable ASCII characters without a space.
 func CheckID(id string) error { return store.CheckID(id) }

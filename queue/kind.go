@@ -10,20 +10,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Kind is a type of job with input In. It has no state and can be shared.
+// Kind is a type of job whose input has the Go type In. Create a Kind with [Define]. A Kind contains only a name
+// and default options, so all goroutines and clients can share it.
 type Kind[In any] struct {
 	name     string
 	defaults JobOptions
 }
 
-// Define names a kind of job with an input of type In. The input is encoded as JSON, but
-// a []byte is sent as it is. defaults are options for all jobs of this kind; an enqueue
-// can override them. A name has 1 to 100 of A-Z a-z 0-9 . _ -, such as "email.welcome". An
-// invalid name is reported at the first use, so that kinds can be package variables.
+// Define declares a kind of job, which is a named job type with an input of type In. The input is encoded as
+// JSON, except that a []byte is sent as it is. defaults are the options for all jobs of this kind, and each
+// enqueue can override them.
 //
-// Other producers, such as the command line, do not know the defaults, and their jobs keep their
-// own options. The exception is MaxAttempts 1: the handler's node applies it to all jobs of the
-// kind that have DefaultMaxAttempts.
+// A name consists of 1 to 100 of the characters A-Z a-z 0-9 . _ -, such as "email.welcome". Define returns no
+// error, so that a kind can be a package variable. An invalid name is reported when the kind is first used.
+//
+// The defaults apply only to jobs that are enqueued through this Kind. Other producers, such as the command line,
+// do not know them, and their jobs keep their own options. The exception is MaxAttempts 1: the node that runs the
+// handler applies it to every job of the kind that was enqueued with DefaultMaxAttempts.
 func Define[In any](name string, defaults ...JobOptions) Kind[In] {
 	return Kind[In]{name: name, defaults: merge(defaults)}
 }
@@ -31,14 +34,16 @@ func Define[In any](name string, defaults ...JobOptions) Kind[In] {
 // Name returns the name given to Define.
 func (k Kind[In]) Name() string { return k.name }
 
-// Queue returns the queue from the options of Define, or "".
+// Queue returns the queue that the options of Define name, or "" if they name no queue.
 func (k Kind[In]) Queue() string { return k.defaults.Queue }
 
-// Options returns the options of Define.
+// Options returns the default options that were given to Define, merged into one value.
 func (k Kind[In]) Options() JobOptions { return k.defaults }
 
-// Enqueue adds one job and returns its id. It returns once Redis has stored the
-// job; see Client.Enqueue for errors.
+// Enqueue adds one job of this kind with the input in, and returns the job's id once Redis has stored the job.
+// Each field that is set in o overrides the default from Define.
+//
+// It returns ErrBadInput if the input cannot be encoded. [Client.Enqueue] lists the other errors.
 func (k Kind[In]) Enqueue(ctx context.Context, c *Client, in In, o ...JobOptions) (string, error) {
 	r, err := k.Request(in, o...)
 	if err != nil {
@@ -47,8 +52,9 @@ func (k Kind[In]) Enqueue(ctx context.Context, c *Client, in In, o ...JobOptions
 	return c.Enqueue(ctx, r)
 }
 
-// EnqueueMany adds one job for each input and returns a result for each, in the
-// same order.
+// EnqueueMany adds one job for each input, and returns one result for each input, in the same order. The options
+// o apply to all the jobs. Check the Err of every result, because some jobs can be stored while others fail. See
+// [Client.EnqueueMany].
 func (k Kind[In]) EnqueueMany(ctx context.Context, c *Client, ins []In, o ...JobOptions) []Result {
 	requests := make([]Request, 0, len(ins))
 	results := make([]Result, len(ins))
@@ -72,7 +78,8 @@ func (k Kind[In]) EnqueueMany(ctx context.Context, c *Client, ins []In, o ...Job
 	return results
 }
 
-// Request returns what Enqueue would send.
+// Request encodes the input and returns the request that Enqueue would send, without sending it. Use it to pass
+// jobs of several kinds to [Client.EnqueueMany]. It returns ErrBadInput if the input cannot be encoded.
 func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 	r, err := k.request(in, o)
 	if err != nil {
@@ -81,7 +88,8 @@ func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 	return r, nil
 }
 
-// request returns the options also with an error.
+// request builds the request for an input. The request contains its options even if there is an error, because
+// EnqueueMany needs the queue and the group of a failed job to stop the later jobs of a strict group.
 func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	payload, err := encode(k.name, in)
 	if err != nil {
@@ -99,7 +107,7 @@ func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	return r, err
 }
 
-// Decode turns a payload into an In.
+// Decode turns a stored payload, such as Record.Payload, back into the input of the job.
 func (k Kind[In]) Decode(payload []byte) (in In, err error) {
 	err = decode(payload, &in)
 	return in, err
@@ -128,14 +136,15 @@ func encode[In any](kind string, in In) ([]byte, error) {
 	return payload, err
 }
 
-// Job is one attempt of a job, as a handler gets it. The handler may keep and change it.
+// Job is what a handler receives for one attempt: the decoded input, and the job's id, attempt number and other
+// details in the embedded Info. The handler may keep the Job and change its fields.
 type Job[In any] struct {
 	Info
 	In In // the decoded payload
 }
 
-// Handler returns a Handler that decodes the input and calls h. If an input cannot be
-// decoded, h is not called and the job is dead.
+// Handler wraps h in a [Handler] that decodes the job's input and then calls h. If the input cannot be decoded, h
+// is not called, and the job is dead without a retry.
 func (k Kind[In]) Handler(h func(context.Context, *Job[In]) error) Handler {
 	return func(ctx context.Context, c *Claim) error {
 		job := &Job[In]{Info: c.Info}
