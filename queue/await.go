@@ -23,17 +23,17 @@ type (
 	//
 	// It has:
 	//
-	//	Percent float64 // 0 to 100
-	//	Text    string
+	//	Percent float64 // how much of the work is done, from 0 to 100
+	//	Text    string  // the handler's status message
 	JobProgress = store.Progress
 
 	// End is the notification that a job has ended. [Client.Ends] yields these notifications.
 	//
 	// It has:
 	//
-	//	Queue, ID string
-	//	State     State     // completed, dead or cancelled
-	//	At        time.Time // by Redis's clock
+	//	Queue, ID string    // the job's queue and id
+	//	State     State     // the final state: completed, dead or cancelled
+	//	At        time.Time // when the job ended, by Redis's clock
 	End = store.End
 )
 

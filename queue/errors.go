@@ -126,8 +126,8 @@ type (
 	//
 	// It has:
 	//
-	//	Op, Queue, Job string // Queue and Job may be empty
-	//	Err            error
+	//	Op, Queue, Job string // the operation, the queue's name and the job's id; Queue and Job may be empty
+	//	Err            error  // the underlying error
 	//
 	//	func Error() string
 	//	func Unwrap() error
@@ -137,8 +137,8 @@ type (
 	//
 	// It has:
 	//
-	//	Value any
-	//	Stack []byte
+	//	Value any    // the value that was passed to panic, or a message after runtime.Goexit
+	//	Stack []byte // the stack trace of the panic; nil after runtime.Goexit
 	//
 	//	func Error() (s string)
 	PanicError = store.PanicError

@@ -21,9 +21,11 @@ type (
 	//
 	// It has:
 	//
-	//	Jobs  int
-	//	Per   time.Duration // whole milliseconds; default 1 s
-	//	Burst int           // attempts that may start at once; default 1 plus the jobs of 100 ms, rounded down
+	//	Jobs int           // how many attempts may start in each period
+	//	Per  time.Duration // the length of the period, in whole milliseconds; default 1 s
+	//	// Burst is how many attempts may start at once after an idle time. The default is 1 plus what the rate allows
+	//	// in 100 ms, rounded down. For 50 jobs a second, that is 6.
+	//	Burst int
 	//
 	//	func String() string
 	Rate = store.Rate
@@ -33,9 +35,9 @@ type (
 	//
 	// It has:
 	//
-	//	Active *int  // jobs at a time, over all nodes; 0: no limit
-	//	Rate   *Rate // of attempts; the zero value: no limit
-	//	Weight *int  // its share of the workers, 1 to 1000; default 1
+	//	Active *int  // how many of the group's jobs may run at once, across all nodes; 0 means no limit
+	//	Rate   *Rate // how fast the group's attempts may start; the zero Rate means no limit
+	//	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
 	GroupLimit = store.GroupLimit
 
 	// GroupInfo describes a group at one moment. A new job is "unsorted" until a node puts it into the lane of
@@ -44,18 +46,29 @@ type (
 	//
 	// It has:
 	//
-	//	Name            string
-	//	State           GroupState
-	//	Waiting, Active int64         // a new job counts when a node has sorted it into its group
-	//	OldestWaiting   time.Duration // since it was enqueued, due or resumed
-	//	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
-	//	Head            string        // id of the ordered job that the others wait for
-	//	NoRetry         string        // why that job cannot be retried although it is dead, such as "it has expired"; else ""
-	//	Limit           int           // of active jobs: its own, or the default; 0: none
-	//	Rate            Rate          // the same
-	//	Weight          int
-	//	PausedAt        time.Time // zero unless it is paused
-	//	NoRoom          bool      // its new jobs stay unsorted: no lane is free, or its own is full
+	//	Name  string     // the group key
+	//	State GroupState // whether the group can start a job, and if it cannot, why not
+	//	// Waiting and Active count the group's jobs in these states. A new job is counted only once a node has sorted
+	//	// it into its group.
+	//	Waiting, Active int64
+	//	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due or was resumed.
+	//	OldestWaiting time.Duration
+	//	// Until is the earliest time at which a job can start, if Info.HoldGroup or the rate limit delays the group.
+	//	// Otherwise Until is zero.
+	//	Until time.Time
+	//	// Head is the id of the ordered job that the other jobs of the group wait for, or "".
+	//	Head string
+	//	// NoRetry explains why a dead head cannot be retried, such as "it has expired". Otherwise NoRetry is "".
+	//	NoRetry string
+	//	// Limit is how many of the group's jobs may run at once: the group's own setting, or else the queue's default
+	//	// for groups. 0 means no limit.
+	//	Limit    int
+	//	Rate     Rate      // the group's own rate limit, or else the queue's default for groups
+	//	Weight   int       // the group's share of the workers, relative to other groups; default 1
+	//	PausedAt time.Time // when the group was paused; zero if it is not paused
+	//	// NoRoom means that new jobs cannot be sorted into the group, and must wait. Each group keeps its waiting jobs
+	//	// in a part of the queue called a lane. Either no lane is free, or this group's lane is full.
+	//	NoRoom bool
 	GroupInfo = store.GroupInfo
 
 	// GroupState tells whether a group can start a job, and if not, why.

@@ -51,19 +51,24 @@ type (
 	//
 	// It has:
 	//
-	//	ID, Kind, Queue string
-	//	Attempt         int   // 1 + the attempts spent so far
-	//	MaxAttempts     int   // that may be spent
-	//	Fence           int64 // fencing token for the handler's side effects; rises with every claim in the queue
-	//	Priority        int   // 0 to 9, 9 runs first
-	//	EnqueuedAt      time.Time
-	//	DueAt           time.Time     // first due time; EnqueuedAt where none was given
-	//	Timeout         time.Duration // of this attempt
-	//	Payload         []byte        // exactly as enqueued
-	//	Group           string        // "" if it has none
-	//	Order           Order
-	//	Meta            Meta   // pairs of text that were set at the enqueue
-	//	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
+	//	ID, Kind, Queue string // the job's id, its type (which selects the handler), and its queue
+	//	// Attempt is the number of this attempt, starting at 1. A run that does not count against MaxAttempts, such
+	//	// as a run that snoozes, does not raise the number.
+	//	Attempt int
+	//	// MaxAttempts is how many attempts the job gets. If the last attempt fails, the job is dead (failed for good).
+	//	MaxAttempts int
+	//	// Fence is a fencing token: a number that rises each time a job of the queue is handed to a worker. Store it
+	//	// with your side effects, so that you can reject a late write from an earlier run of the job.
+	//	Fence      int64
+	//	Priority   int           // 0 to 9; a higher priority runs first
+	//	EnqueuedAt time.Time     // when the job was enqueued
+	//	DueAt      time.Time     // when the job first became due; equals EnqueuedAt if the job had no delay
+	//	Timeout    time.Duration // how long this attempt may run
+	//	Payload    []byte        // the job's input, exactly as it was enqueued
+	//	Group      string        // the job's group key, such as a tenant, or ""
+	//	Order      Order         // how the job is ordered within its group, or "" if it is not ordered
+	//	Meta       Meta          // the key-value metadata that the job was enqueued with
+	//	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 	//
 	//	func HoldGroup(d time.Duration)
 	//	func Now() time.Time
@@ -83,12 +88,12 @@ type (
 	//
 	// It has:
 	//
-	//	Attempt int
-	//	At      time.Time
-	//	Node    string
-	//	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced; or interrupted
-	//	Error   string
-	//	Worker  string // the pull worker that ran it, if that is known
+	//	Attempt int       // the number of the attempt, starting at 1
+	//	At      time.Time // when the failure was recorded
+	//	Node    string    // the name of the node that owned the attempt
+	//	Reason  string    // failed, timeout, panic, refused, undecodable, stalled, expired, replaced or interrupted
+	//	Error   string    // the error message, shortened to at most 4 KiB
+	//	Worker  string    // the pull worker (a worker that fetches jobs over HTTP) that ran the attempt, if known
 	Failure = store.Failure
 
 	// Backoff is the wait before each retry of a job. The zero value waits 1, 4, 9, ... seconds. Up to 10 % of
@@ -96,9 +101,9 @@ type (
 	//
 	// It has:
 	//
-	//	Growth Growth        // default Quadratic
-	//	Base   time.Duration // default 1 s
-	//	Max    time.Duration // default, and at most, 24 h; jitter included
+	//	Growth Growth        // how the delay grows with each attempt; default Quadratic
+	//	Base   time.Duration // the delay after the first attempt; default 1 s
+	//	Max    time.Duration // the longest delay, including jitter; the default and the upper limit are 24 h
 	//
 	//	func Delay(spent int) time.Duration
 	//	func String() string
