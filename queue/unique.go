@@ -14,7 +14,7 @@ import (
 // it in JobOptions.OnDuplicate.
 type Duplicate string
 
-// The policies for duplicates. What DuplicateReplace and DuplicateUpdate do depends on the existing job:
+// The policies for duplicates. The effect of DuplicateReplace and DuplicateUpdate depends on the existing job:
 //
 //   - A waiting or delayed job gets the new payload and options, and all its attempts back. It keeps its id,
 //     group and order.
