@@ -14,14 +14,14 @@ type (
 	//
 	// It has:
 	//
-	//	Active      *int  // jobs that run at a time
-	//	Rate        *Rate // of attempts
-	//	GroupActive *int  // default limit of active jobs of each group
-	//	GroupRate   *Rate // default rate of each group
-	//	Capacity    *int  // waiting, delayed and active jobs together
-	//	DeadLimit   *int  // dead jobs that the queue keeps; 0 is the default, 100,000
-	//	// Retention is how long a completed or cancelled job is kept if it has no retention of its own.
-	//	// It applies to the jobs that are enqueued from then on.
+	//	Active      *int  // how many jobs of the queue may run at once
+	//	Rate        *Rate // how fast the queue's attempts may start
+	//	GroupActive *int  // the default for how many jobs of each group may run at once
+	//	GroupRate   *Rate // the default rate limit of each group
+	//	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
+	//	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means the default, 100,000
+	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
+	//	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
 	//	Retention *time.Duration
 	Limits = store.Limits
 
@@ -31,10 +31,10 @@ type (
 	//
 	// It has:
 	//
-	//	Setting   string // limit, rate, group_active, group_rate, capacity, dead_limit or retention
-	//	App       string // "" if the declaration was removed
-	//	Declared  string // what applies without an override
-	//	Effective string
+	//	Setting   string // the name: limit, rate, group_active, group_rate, capacity, dead_limit or retention
+	//	App       string // the app that declares the setting, or "" if the declaration was removed
+	//	Declared  string // the value that would apply without an override
+	//	Effective string // the value that applies now
 	//
 	//	func Overridden() bool
 	DeclaredLimit = store.DeclaredLimit

@@ -291,35 +291,45 @@ type (
 	//
 	// It has:
 	//
-	//	Name                                                 string
+	//	Name string
+	//	// These fields count the jobs that the queue currently stores in each state.
 	//	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
-	//	Paused                                               bool
-	//	Limit                                                int64 // active jobs at a time, over all nodes; 0: none
+	//	Paused                                               bool // no job starts until the queue is resumed
+	//	// Limit is how many jobs of the queue may run at once, across all nodes. 0 means no limit.
+	//	Limit int64
 	//	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due, was
-	//	// resumed or was last throttled. Jobs that are throttled now do not count.
+	//	// resumed or was last throttled. Jobs that are throttled now (see Throttled) do not count.
 	//	OldestWaiting time.Duration
-	//	NextDue       time.Duration // until the first delayed job is due, negative if overdue; 0 without any
-	//	Totals        Totals
-	//	LastMinute    Flow
-	//	PausedAt      time.Time // zero if an older release paused it
-	//	PausedBy      string    // as in the audit log; "" if a Go program or an older release paused it
-	//	RefusedAt     time.Time // when it last refused a job because it was full; zero if never
-	//	Grouped       bool      // it has jobs with a group, settings of groups, or a rate
-	//	Rate          Rate      // of all its attempts
-	//	GroupActive   int64     // default limit of each group; 0: none
-	//	GroupRate     Rate      // default rate of each group
-	//	// Throttled is the number of waiting jobs that their group or the rate holds back. It can lag, since
-	//	// nodes count the jobs of 100 groups a second.
+	//	// NextDue is the time until the first delayed job is due. It is negative if that job is overdue, and 0 if the
+	//	// queue has no delayed job.
+	//	NextDue    time.Duration
+	//	Totals     Totals    // the cumulative counters
+	//	LastMinute Flow      // how many jobs entered and left the queue in the last minute
+	//	PausedAt   time.Time // when the queue was paused; zero if it is not, or if an older release paused it
+	//	// PausedBy names the user who paused the queue, as the audit log does. It is "" if a Go program or an older
+	//	// release paused the queue.
+	//	PausedBy    string
+	//	RefusedAt   time.Time // when the queue last rejected a job because it was full; zero if it never has
+	//	Grouped     bool      // the queue has jobs with a group key, settings for groups, or a rate limit
+	//	Rate        Rate      // the rate limit for all attempts in the queue
+	//	GroupActive int64     // the default for how many jobs of each group may run at once; 0 means no limit
+	//	GroupRate   Rate      // the default rate limit of each group
+	//	// Throttled is the number of waiting jobs that cannot start because of their group or a rate limit. The number
+	//	// can lag, because nodes count the jobs of 100 groups a second.
 	//	Throttled       int64
-	//	OldestThrottled time.Duration // since the oldest throttled job was enqueued or first due
-	//	BlockedGroups   int64         // groups that wait because their head is dead
-	//	PausedGroups    int64
-	//	Lanes, MaxLanes int64         // each group with jobs needs a lane. Lanes is an estimate of those in use
-	//	Unsorted        int64         // waiting jobs that have found no room in a lane
-	//	NoFreeLane      bool          // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
-	//	Capacity        int64         // of waiting, delayed and active jobs together; 0: none
-	//	DeadLimit       int64         // dead jobs that it keeps; 0: the default, 100,000
-	//	Retention       time.Duration // of the jobs that have none of their own; 0: none
+	//	OldestThrottled time.Duration // the time since the oldest throttled job was enqueued or first due
+	//	BlockedGroups   int64         // strictly ordered groups that are blocked behind a dead job
+	//	PausedGroups    int64         // groups that a user has paused
+	//	// Each group keeps its waiting jobs in a part of the queue called a lane. Lanes estimates how many lanes are in
+	//	// use, and MaxLanes is how many the queue can have.
+	//	Lanes, MaxLanes int64
+	//	Unsorted        int64 // waiting jobs that could not be sorted into their group's lane, for lack of room
+	//	NoFreeLane      bool  // all lanes are in use; if false, any Unsorted jobs wait because their lanes are full
+	//	Capacity        int64 // the limit on waiting, delayed and active jobs together; 0 means no limit
+	//	DeadLimit       int64 // how many dead jobs the queue keeps; 0 means the default, 100,000
+	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. 0 means
+	//	// that the queue has no default retention.
+	//	Retention time.Duration
 	//
 	//	func DeclaredLimits() (all []DeclaredLimit)
 	//	func EmptyIn() (time.Duration, bool)
@@ -329,24 +339,24 @@ type (
 	//
 	// It has:
 	//
-	//	Enqueued     int64 // new jobs
+	//	Enqueued     int64 // jobs that were enqueued
 	//	Completed    int64 // jobs that succeeded
 	//	Failed       int64 // attempts that ended with an error
-	//	Retried      int64 // of Failed, those whose job runs again
-	//	Stalled      int64 // attempts whose node or worker died
-	//	Dead         int64 // jobs that failed for the last time
-	//	Cancelled    int64 // jobs that were cancelled or replaced
-	//	Stale        int64 // results that were refused, since their attempt had lost the job
+	//	Retried      int64 // the attempts in Failed after which the job was scheduled for a retry
+	//	Stalled      int64 // attempts that were lost because their node or worker crashed
+	//	Dead         int64 // jobs that failed for good
+	//	Cancelled    int64 // jobs that were cancelled, or replaced by a newer job with their unique key
+	//	Stale        int64 // results that were rejected because their attempt no longer owned the job
 	//	Promoted     int64 // delayed jobs that became due
 	//	Revived      int64 // dead jobs that were retried
-	//	Dropped      int64 // dead jobs that Kelpie deleted, to stay within its limits
-	//	Orphans      int64 // ids without a job, which Kelpie deleted
-	//	Strays       int64 // jobs without a state, which Kelpie made wait again
-	//	Claimed      int64 // jobs that were given to a node
+	//	Dropped      int64 // dead jobs that Kelpie deleted to stay within its limits on dead jobs
+	//	Orphans      int64 // ids that Kelpie deleted from the queue because the job's data was missing
+	//	Strays       int64 // stored jobs that were in no state, and that Kelpie put back into the queue
+	//	Claimed      int64 // times that a job was handed to a node
 	//	Removed      int64 // jobs that a user removed or purged
-	//	Expired      int64 // jobs that expired; their state is cancelled, but they count only here
-	//	Refused      int64 // jobs that were not stored, because the queue was at its capacity
-	//	DroppedYoung int64 // of Dropped, those that were dead for less than 7 days
+	//	Expired      int64 // jobs that expired; their state is cancelled, but Cancelled does not count them
+	//	Refused      int64 // jobs that were rejected because the queue had reached its capacity
+	//	DroppedYoung int64 // the jobs in Dropped that had been dead for less than 7 days
 	Totals = store.Totals
 
 	// Flow counts the jobs that entered a queue (In) and left it (Out) within a period, such as
@@ -354,7 +364,7 @@ type (
 	//
 	// It has:
 	//
-	//	In  int64 // enqueued, delayed ones included
-	//	Out int64 // completed, dead, cancelled or expired
+	//	In  int64 // jobs that were enqueued, including delayed jobs
+	//	Out int64 // jobs that completed, failed for good, were cancelled or expired
 	Flow = store.Flow
 )

@@ -34,7 +34,7 @@ import (
 //	Stopping context.Context               // ends when the server begins to stop
 //	Failed   func(route string, err error) // receives the cause of each 5xx answer
 //	Checked  func(*access.Caller, error)   // receives the result of each check of a token
-//	BasePath string                        // of links; requests come without it
+//	BasePath string                        // the prefix of all links; the paths of requests arrive without it
 type Source = web.Source
 
 // route is a page or an action.

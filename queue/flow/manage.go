@@ -17,12 +17,12 @@ type (
 	// It has:
 	//
 	//	ID         string
-	//	State      State
-	//	StartedAt  time.Time // by Redis's clock
-	//	FinishedAt time.Time // zero while it runs
-	//	Cancelling bool      // it was cancelled, and some jobs have not ended yet
-	//	Steps      []StepInfo
-	//	Warnings   []string // about its definition, such as a step that is always skipped
+	//	State      State      // Running, Completed, Failed or Cancelled
+	//	StartedAt  time.Time  // when the flow started, by Redis's clock
+	//	FinishedAt time.Time  // when the flow ended; zero while it is running
+	//	Cancelling bool       // the flow was cancelled, but is still Running until all its jobs have ended
+	//	Steps      []StepInfo // in the order of the flow's definition
+	//	Warnings   []string   // likely mistakes in the definition, such as a step that is always skipped
 	//
 	//	func OutdatedSteps() (names []string)
 	Info = flows.Info
@@ -31,31 +31,38 @@ type (
 	//
 	// It has:
 	//
-	//	Name, Kind, Queue       string
-	//	After                   []string // includes Inputs
-	//	Inputs, AddsTo          []string
-	//	When                    When
-	//	Batch                   bool
-	//	State                   State
+	//	Name, Kind, Queue string   // the step's name, and the kind (type) and the queue of its jobs
+	//	After             []string // the steps that this step waits for, including the steps in Inputs
+	//	// Inputs names the steps whose results this step's jobs read. AddsTo names the steps to which they may add jobs.
+	//	Inputs, AddsTo []string
+	//	When           When  // how the steps in After must end for this step to run: Completed, Ended or Failed
+	//	Batch          bool  // the step is a batch, which can have any number of jobs
+	//	State          State // Blocked (waiting for earlier steps), Running, Completed, Failed or Skipped
+	//	// Jobs counts all jobs of the step. Completed and Failed count the jobs in these states, but not Skipped jobs.
 	//	Jobs, Completed, Failed int
-	//	Held                    int       // how many of Failed wait behind this flow's dead job in a strict group
-	//	Skipped                 int       // failed jobs that a user has skipped: see Flow.Skip
-	//	Outdated                bool      // a step before it has run again since its start
-	//	WaitsFor                string    // always ""
-	//	StartedAt, FinishedAt   time.Time // zero until the step has started, or ended
+	//	// Held is how many of the Failed jobs only wait behind a dead job of this flow in a strictly ordered group.
+	//	Held int
+	//	// Skipped counts the failed jobs that a user has skipped, so that they do not fail the step.
+	//	Skipped int
+	//	// Outdated means that an earlier step has run again since this step started, for example after a retry.
+	//	Outdated bool
+	//	WaitsFor string // always ""
+	//	// StartedAt is zero until the step has started, and FinishedAt is zero until it has completed or failed.
+	//	StartedAt, FinishedAt time.Time
 	StepInfo = flows.StepInfo
 
 	// JobInfo is a job of a flow.
 	//
 	// It has:
 	//
-	//	Step   string
-	//	Index  int // within the step, from 0
-	//	ID     string
-	//	State  State  // Open, Completed or Failed
-	//	Result []byte // of a completed job
-	//	Error  string // of a failed job
-	//	// Held means that the job counts as failed because it waits behind a dead job of its flow in a strict group.
+	//	Step   string // the name of the job's step
+	//	Index  int    // the job's position within its step, starting at 0
+	//	ID     string // the job's id in its queue
+	//	State  State  // Open (unfinished), Completed or Failed
+	//	Result []byte // the result, if the job has completed
+	//	Error  string // why the job failed, if it has failed
+	//	// Held means that the job counts as failed because it waits behind a dead job of the same flow in a strictly
+	//	// ordered group.
 	//	Held bool
 	//	// Skipped means that a user has skipped the job (State is Failed), or that its whole step is skipped
 	//	// (State is Open). A skipped job does not make its step fail.

@@ -12,8 +12,8 @@ import (
 //
 // It has:
 //
-//	Step    string
-//	Payload []byte
+//	Step    string // the name of the step to which the job was added
+//	Payload []byte // the encoded input of the job
 type AddedJob = store.AddedJob
 
 // settle calls runFlows, and fails the test if that returns an error.

@@ -25,7 +25,7 @@ var bugs = []struct {
 	{"a cancel of many jobs begins at the front", "behind the gap", []testkit.Edit{
 		{File: "queue/bulkrun.go", Old: "case strict:", New: "case strict && false:"}}},
 	{"the overview misses stuck jobs", "the overview is silent", []testkit.Edit{
-		{File: "internal/ops/overview/rules.go", Old: "all = append(all, s.stuckProblems(all)...)", New: ""}}},
+		{File: "internal/ops/overview/table.go", Old: "exceptLines(j.stuckProblems(j.found))", New: "nil"}}},
 	{"an edit moves the job of a flow", "leaves its queue", []testkit.Edit{
 		{File: "internal/store/lua/edit.lua", Old: "(moves or renames or payload_of", New: "(renames or payload_of"}}},
 	{"a bad row holds nothing back", "which was sent before it", []testkit.Edit{

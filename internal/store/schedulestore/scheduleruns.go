@@ -59,7 +59,7 @@ type ScheduleRun struct {
 	State   store.State // "" if the job was deleted before its outcome was recorded
 	Expired bool        // it was cancelled because it could not start in time
 
-	// Node and Duration are those of its last attempt, while the job is active or kept. Only
+	// Node and Duration describe the last attempt, while the job is active or kept. Only
 	// Client.Schedule sets them.
 	Node     string
 	Duration time.Duration

@@ -25,7 +25,7 @@ type Source struct {
 	Stopping context.Context               // ends when the server begins to stop
 	Failed   func(route string, err error) // receives the cause of each 5xx answer
 	Checked  func(*access.Caller, error)   // receives the result of each check of a token
-	BasePath string                        // of links; requests come without it
+	BasePath string                        // the prefix of all links; the paths of requests arrive without it
 }
 
 // plainPath needs no escapes in a URL, a cookie or a pattern of http.ServeMux.

@@ -25,7 +25,7 @@ func rulesFor(path string) rules { return rules{path, crontab.SortOf(path)} }
 
 func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
-// IsTrusted reports whether a user id is that of root or of this process.
+// IsTrusted reports whether a user id belongs to root or to this process.
 func IsTrusted(owner int) bool { return owner == 0 || owner == os.Geteuid() }
 
 // checkFile returns an error if another user owns the file or can write to it. It does not check the owner of a
