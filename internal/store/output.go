@@ -42,7 +42,9 @@ type Progress struct {
 	Text    string  // the handler's status message
 }
 
-// output has the result, progress and log of one attempt. Most attempts have none.
+// output contains what the handler of one attempt has produced: its result, progress and log, the jobs that it
+// has added to its flow, and the state of its calls of Save, Once and WaitFor (see resuming). Most attempts have
+// no output.
 type output struct {
 	mu       sync.Mutex
 	result   []byte

@@ -240,7 +240,14 @@ func ackOf(r Reply, err error) (Ack, error) {
 	return Ack(r.Str(2)[0]), nil
 }
 
-// Signal stores a signal, and wakes the job if it waits for it. See queue.Client.Signal.
+// Signal sends the value v to a job under a name, for example to tell the job that a person has approved an
+// order. If the job is waiting for that name, Signal wakes the job. Otherwise the value stays stored until the
+// handler calls WaitFor. A repeat with the same value is harmless. signalRefusals lists why Redis can refuse a
+// signal.
+//
+// v is encoded as JSON. A nil v is sent as true, and a []byte must already contain JSON. The JSON value null is
+// rejected, because a stored null means that the wait has timed out. If the encoding loses a part of v,
+// lossy.Check logs a warning, and the signal is still sent.
 func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error {
 	switch raw := v.(type) {
 	case nil:

@@ -17,8 +17,9 @@ import (
 // running at minute 6, the job cannot yield yet. It gets 10 more minutes ("extra time"), and yields at its next
 // chance.
 //
-// The Python and TypeScript clients follow the same rules. clients/conformance/moves.json lists the shared
-// cases.
+// The Python and TypeScript clients follow the same rules for when to yield, with one exception. If the result
+// of a Once could not be stored, a Go job never yields, while their jobs still yield if the next step could be
+// cut off. clients/conformance/moves.json lists the shared cases.
 
 // ErrMove is the error with which a job yields: the attempt ends without a failure, and the job resumes from
 // its saved values.
@@ -69,8 +70,9 @@ type situation struct {
 	isOnceOpen   bool // a call of Once is running
 }
 
-// situation collects the current facts about the attempt. The caller must have locked o. Without a runner it
-// returns the zero value, in which the job never yields.
+// situation collects the current facts about the attempt. The caller must have locked o, which also contains the
+// state of the attempt's calls of Save and Once. Without a runner it returns the zero value, in which the job
+// never yields.
 func (c *Claim) situation(o *output) situation {
 	if c.runner == nil {
 		return situation{}

@@ -43,8 +43,9 @@ func StartedCompensations(f Info, step string) (names []string) {
 }
 
 // NeedlessCompensations returns the outdated steps with "when: failed" that are running or have failed, although
-// no step before them has a failed job any more. Such a step would undo work that has been retried or skipped
-// since, so commands warn of it. The result is nil for a cancelled flow.
+// no step before them has a failed job any more. Outdated means that an earlier step has run again since the
+// step started. Such a step would undo work that has been retried or skipped since, so commands warn of it. The
+// result is nil for a cancelled flow.
 func NeedlessCompensations(f Info) (steps []StepInfo) {
 	if f.Cancelling || f.State == Cancelled {
 		return nil

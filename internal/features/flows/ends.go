@@ -21,7 +21,8 @@ import (
 // gets two more passes with 500 and 200 hints.
 
 const (
-	// maxHints limits the hints in memory. At this number the reader pauses, and further ends wait in their streams.
+	// maxHints limits the hints in memory. At this number the reader pauses, and further ends wait in their
+	// streams. postpone uses the same number to limit the flows whose hints it sets aside.
 	maxHints = 20_000
 	// readFor is the longest time for which a read of the streams blocks. It is short because such a read cannot
 	// be interrupted: a sweeper that stops leading must wait for it, and so must the first flow in a queue whose
@@ -197,7 +198,8 @@ func (e *endReader) addLocked(uid string, ids []string) {
 
 // postpone sets the hints of a failed pass aside for up to a second, so that the flow is not tried again at
 // once. It keeps at most a page of hints for each flow, so that a flow whose passes always fail does not take
-// the room of other flows. The scan finds the ends whose hints are dropped.
+// the room of other flows. maxHints serves here as a limit on the number of flows: once that many flows are set
+// aside, further hints are dropped. The scan finds the ends whose hints are dropped.
 func (e *endReader) postpone(uid string, ids []string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

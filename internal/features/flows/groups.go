@@ -16,6 +16,8 @@ import (
 // Example: the steps 1 and 3 have unfinished jobs in the strict group "order". Step 3 has "when: failed", so its
 // jobs may overtake a dead job. The flags of a job of step 3 are "w order ,1,3,", and begin with a further "p"
 // when it is that job's turn to overtake.
+//
+// A step is "deferred" if it undoes other steps and a retry has taken back its start (undo.go).
 
 // flagsOf returns the flags that flowlook.lua takes for each job. The flags of the job come first, followed by
 // the flags of its step (see flagsOfStep). A job can have these flags:

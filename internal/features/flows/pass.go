@@ -23,6 +23,11 @@ import (
 // enqueue is lost, the "scan" makes up for it: that is a periodic check of all unfinished jobs, a page of 500 in
 // each pass.
 //
+// A retry of the flow can affect steps that have already started. An "undo step", such as a refund after a
+// failed shipment, is "deferred": its start is taken back, and its jobs are "withdrawn" (cancelled in their
+// queue), so that the failed work runs again first (undo.go). A step is "outdated" if a step before it has run
+// again since its start (rerun.go).
+//
 // All progress is stored in the record, so the sweeper may crash at any point. The package comment explains why
 // two sweepers may also work on one flow at once.
 

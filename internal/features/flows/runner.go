@@ -40,8 +40,8 @@ const (
 	probeEvery   = 250 * time.Millisecond // the pause between two probes of a queue that does not answer
 )
 
-// Runner advances flows for the sweeper. Between two passes it keeps nothing about a flow, except hints and
-// the times of failed calls.
+// Runner advances flows for the sweeper. Between two passes it keeps nothing about a flow, except hints (the ids
+// of jobs that may have ended) and the times of failed calls.
 type Runner struct {
 	client   *queue.Client
 	store    *store.Store

@@ -109,8 +109,9 @@ type watch struct {
 	began time.Time // when the latest walk began
 }
 
-// step checks the next page of running flows. For each watched job that is not delayed any more, it adds a hint,
-// so that the job's flow gets a pass and wakes. A new walk begins at most once a minute.
+// step checks the next page of running flows. For each watched job that is not delayed any more, it adds a hint
+// (the job's id, for a pass to check), so that the job's flow gets a pass and wakes. A new walk begins at most
+// once a minute.
 func (w *watch) step(ctx context.Context) error {
 	if w.after == 0 {
 		if time.Since(w.began) < watchEvery {

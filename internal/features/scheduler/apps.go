@@ -26,7 +26,8 @@ import (
 // cleanup, although the old nodes still run. At 10:05 the new node is stopped for a rollback. Revision 7
 // decides again, so both old schedules return. At 10:06 the sweeper deletes the unused set of revision 8.
 //
-// Configuration files that name no app can have several deciders: see unnamed.go.
+// The nodes whose configuration files name no app form the "default app". It can have several deciders, because
+// those files may belong to unrelated hosts: see unnamed.go.
 
 const (
 	deployEvery = 500 * time.Millisecond // the least time between two reads of the list of nodes
@@ -137,8 +138,8 @@ func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo
 	return err
 }
 
-// setIDs joins the ids of the nodes' sets into one text, so that deploy can tell whether the deciders have
-// changed.
+// setIDs joins the ids of the nodes' sets into one text, so that deploy can tell whether an app's deciders
+// declare other sets than before. Another node with the same set gives the same text.
 func setIDs(nodes []queue.NodeInfo) string {
 	var ids []string
 	for _, n := range nodes {

@@ -28,9 +28,9 @@ func HasAgent(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
 	return slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return slices.Contains(n.Pulled[s.Job.Queue], s.Job.Kind) })
 }
 
-// IsAway reports whether a host's crontab entry is late or has a waiting run, while the host does not ask for
-// its jobs. The gap of such an entry is not known yet, because the host may be cut off and running the entry by
-// itself.
+// IsAway reports whether a host's crontab entry is late (it has missed the deadline of its option expect) or has
+// a waiting run, while the host does not ask for its jobs. The gap of such an entry is not known yet, because
+// the host may be cut off and running the entry by itself.
 func IsAway(s *queue.ScheduleInfo, live []queue.NodeInfo) bool {
 	owesRun := s.LateCause != "" || !s.Watch.WaitingSince.IsZero()
 	return owesRun && !s.Paused && cronqueue.Host(s.Job.Queue) != "" && !HasAgent(s, live)

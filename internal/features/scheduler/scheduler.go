@@ -184,9 +184,12 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 	return nil
 }
 
-// refresh reads the last tick of each active schedule from Redis, and forgets which queues are registered or
-// have failed. If a read fails, the entry keeps its old last tick. That is safe, because Fire refuses a wrong
-// last tick and returns the right one, or else reports the error.
+// refresh reads the last tick of each active schedule from Redis, because a failover can lose a tick, which must
+// then fire again. If a read fails, the entry keeps its old last tick. That is safe, because Fire refuses a
+// wrong last tick and returns the right one, or else reports the error.
+//
+// refresh also forgets which queues are registered, so that fire adds a queue to the list of queues again if it
+// has been removed meanwhile. It empties s.failed too, whose entries matter only for retryAfter.
 func (s *Scheduler) refresh(ctx context.Context) {
 	records := make([]schedulestore.ScheduleRecord, len(s.entries))
 	for i, e := range s.entries {

@@ -18,7 +18,9 @@ func (f *Flow) Room() int { return max(MaxOpenIfFull-max(f.Taken()-f.Missing, 0)
 // missing because the enqueue has failed.
 func (f *Flow) Taken() (open int) {
 	for _, s := range f.Status.Steps {
-		// The difference can be negative, because a deferred step keeps Completed while its Sent goes back to 0.
+		// The difference can be negative for a deferred step. That is a step that undoes work, such as a refund,
+		// whose start a retry has taken back so that the work can run again first (undo.go). If 2 of its 5 jobs
+		// had completed, its Sent goes back to 0 while Completed stays 2.
 		open += max(s.Sent-s.Completed-s.Failed, 0)
 	}
 	return open

@@ -25,8 +25,8 @@ const (
 	skipMark = " skipped "
 )
 
-// WasHeld reports whether the job's last failure, in this round or an earlier one, was only that the job waited
-// behind a dead job.
+// WasHeld reports whether the job's last failure, before or after the last retry of the flow, was only that the
+// job waited behind a dead job.
 func (j *Job) WasHeld() bool { return strings.HasPrefix(j.Error, heldMark) }
 
 // Skipped reports whether a user has given up the job. The user only marks the error. The next pass that

@@ -34,7 +34,7 @@ type Job struct {
 	Completed bool
 	Data      string // the payload, or the result once the job has completed
 	Error     string // "" unless the job has failed; holds.go and undo.go also store marks here
-	Round     int64  // the round in which the job has failed
+	Round     int64  // the round in which the job has failed; each retry of the flow begins a new round
 }
 
 // Name returns the last part of the job's id: "<step>:<index>" or "<step>:<hash>". An added job is named by a

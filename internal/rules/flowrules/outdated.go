@@ -103,7 +103,8 @@ func (f *Flow) outdatedBy(runsAgain func(step int) bool) []bool {
 func (f *Flow) KeepPayloads(jobs []Job, d *Decisions) {
 	keeps := f.AfterFailure()
 	for i, p := range f.Status.Steps {
-		// AfterFailure leaves out a deferred step, which does not count as started, and a step that was given up.
+		// AfterFailure leaves out a step that was given up. It also leaves out a deferred step, which does not
+		// count as started because a retry has taken back its start (undo.go).
 		hasSkippedJobs := p.Skipped > 0 && f.Plan.mayBeOutdated(i)
 		keeps[i] = keeps[i] || p.Deferred || hasSkippedJobs
 	}

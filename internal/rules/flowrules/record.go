@@ -25,10 +25,13 @@ const (
 	deferredItem = "d"
 )
 
-// RevivedItem returns the argument that tells flowmark.lua that a dead job of a step was revived.
+// RevivedItem returns the argument that tells flowmark.lua that a dead job of a step was revived, that is,
+// retried in its queue.
 func RevivedItem(step int) string { return revivedItem + strconv.Itoa(step) }
 
-// DeferredItem returns the argument that tells flowmark.lua that an undo step must be deferred: see undo.go.
+// DeferredItem returns the argument that tells flowmark.lua that an undo step, such as a refund, must be
+// deferred. The start of that step is then taken back, so that it does not run together with the retried work
+// that it undoes (undo.go).
 func DeferredItem(step int) string { return deferredItem + strconv.Itoa(step) }
 
 // requests contains what clients have written into the record.

@@ -57,10 +57,11 @@ func (f *Flow) Unsent() (page []Number) {
 // JustStarted returns the jobs of Unsent that the current pass may enqueue without first asking their queue
 // about them. That saves a second pass for each step of a chain.
 //
-// A job qualifies if its step has started in this pass, and asking would tell nothing. So the step must not
-// have been deferred or rerun, because its jobs may have been in the queue before, and it must have no group,
-// in which a job could wait behind a dead job. A step whose jobs are changed by writes is left out too, because
-// the caller reads the jobs from Redis, which does not contain these writes yet.
+// A job qualifies if its step has started in this pass, and asking would tell nothing. So the step must not have
+// had an earlier start that a retry took back (a deferred or rerun step), because its jobs may have been in the
+// queue before, and it must have no group, in which a job could wait behind a dead job. A step whose jobs are
+// changed by writes is left out too, because the caller reads the jobs from Redis, which does not contain these
+// writes yet.
 func (f *Flow) JustStarted(writes []Write) []Number {
 	plain := map[int]bool{}
 	for i, before := range f.Saved {

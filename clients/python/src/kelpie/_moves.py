@@ -81,7 +81,10 @@ def move_of(
     """
     is_half_over, is_leaving = timing.is_half_over, timing.is_leaving
     if has_unstored:
-        # The next run would lack that result, so yield only if the next step could be cut off.
+        # The next run would lack that result, so yield only if the next step could be cut off. A
+        # step may take up to half of the timeout, or half of the grace during a shutdown (see
+        # longest_step). So both conditions are narrowed: they hold only once the time that is left
+        # is too short for such a step. A Go job differs, and never yields in this case.
         is_half_over = not timing.is_half_left
         is_leaving = is_leaving and timing.grace_left < timing.grace / 2
     if at == "save":

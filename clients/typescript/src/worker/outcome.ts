@@ -23,7 +23,10 @@ export const releasedAtStop: Outcome = `${released},"interrupted":true`;
 /** The nodes refuse to give the job its saved values. */
 export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
 
-/** The job has found no turn in a handler of many jobs. Its record then says so. */
+/**
+ * Snoozes a job of a handler of many jobs that got no turn, because too many small calls were running (turns.ts).
+ * The job's record then shows that reason.
+ */
 export const snoozedForTurn = (ms: number): Outcome => `"outcome":"snoozed","after":"${ms}ms","error":"turn"`;
 
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
