@@ -96,8 +96,8 @@ func (n *Node) Stop(ctx context.Context) error {
 }
 
 // Wait blocks until the node has ended, and returns the error that Run would return. Use it after Start to
-// notice that the node has given up. A started node gives up only for a cause that waiting does not solve, for
-// example if Redis rejects the node's user.
+// learn when and how the node has ended. A started node keeps running until it is stopped, even while Redis is
+// down or rejects the node's login.
 func (n *Node) Wait() error { return n.life.Wait() }
 
 // runToEnd runs the node for both Run and Start, and records the result for Wait.

@@ -350,11 +350,12 @@ func TestAFloodOfOutputIsBounded(t *testing.T) {
 		flood = "5000000000"
 	}
 	for name, script := range map[string]string{
-		"in one line":          "echo first; head -c %s /dev/zero | tr '\\0' x; echo last; exit 3",
-		"in many lines":        "echo first; yes | head -c %s; echo last; exit 3",
-		"on both streams":      "echo first; (yes out | head -c %[1]s) & (yes err | head -c %[1]s) >&2; wait; echo last; exit 3",
-		"one byte at a time":   "echo first; for i in 1 2 3 4 5 6 7 8 9; do printf %%.5s %[1]s; sleep 0.001; done; echo; echo last; exit 3",
-		"of bytes of no sense": "echo first; head -c %s /dev/urandom; echo last; exit 3",
+		"in one line":        "echo first; head -c %s /dev/zero | tr '\\0' x; echo last; exit 3",
+		"in many lines":      "echo first; yes | head -c %s; echo last; exit 3",
+		"on both streams":    "echo first; (yes out | head -c %[1]s) & (yes err | head -c %[1]s) >&2; wait; echo last; exit 3",
+		"one byte at a time": "echo first; for i in 1 2 3 4 5 6 7 8 9; do printf %%.5s %[1]s; sleep 0.001; done; echo; echo last; exit 3",
+		// Random bytes contain carriage returns, which let later text of the same line overwrite earlier text.
+		"of bytes of no sense": "echo first; head -c %s /dev/urandom; echo; echo last; exit 3",
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _ := shell(t, fmt.Sprintf(script, flood))

@@ -106,6 +106,10 @@ same((await ok(api.POST("/v1/schedules/{name}/pause", digest))).state, "paused")
 same((await ok(api.POST("/v1/schedules/{name}/resume", digest))).state, "active");
 same((await ok(api.GET("/v1/schedules"))).schedules.map((s) => s.name), ["digest"]);
 await ok(api.DELETE("/v1/schedules/{name}", digest));
+const entry = { params: { path: { name: "dump.web1" } } };
+await ok(api.PUT("/v1/schedules/{name}", { ...entry, body: { cron: "@yearly", kind: "dump", queue: "kelpie.cron.web1" } }));
+await ok(api.POST("/v1/schedules/{name}/report", { ...entry, body: {} }));
+await ok(api.DELETE("/v1/schedules/{name}", entry));
 const shop = { params: { path: { app: "shop" } } };
 const nightly = { name: "nightly", cron: "@yearly", kind: "a", queue: "mail" };
 same((await ok(api.PUT("/v1/apps/{app}/schedules", { ...shop, body: { revision: "1", schedules: [nightly] } }))).added, ["nightly"]);
