@@ -86,7 +86,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return store.Wrap("retire", q, "", err)
 		},
 		"fire": func() error {
-			d := schedulestore.ScheduleDefinition{Name: "s", Overlap: "skip", Header: "1 k 3 5\n"}
+			d := schedulestore.ScheduleDefinition{Name: "s", Overlap: "skip", Header: "1 k 3 5\n E60000"} // only with expect does fire read tries
 			_, err := schedulestore.Of(s.c.store).Fire(s.ctx, q, epoch, []schedulestore.Tick{{ScheduleDefinition: d, At: noon.UnixMilli(), JobID: "tick"}})
 			return err
 		},
@@ -98,7 +98,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
 		},
 		"sync": func() error {
-			return schedulestore.Of(s.c.store).SyncSchedules(s.ctx, "shop", func(*schedulestore.SyncedApp, map[string]schedulestore.ScheduleRecord, int64) (map[string]schedulestore.ScheduleRecord, error) {
+			return schedulestore.Of(s.c.store).SyncSchedules(s.ctx, "shop", nil, func(*schedulestore.SyncedApp, map[string]schedulestore.ScheduleRecord, int64) (map[string]schedulestore.ScheduleRecord, error) {
 				return map[string]schedulestore.ScheduleRecord{"s": {}}, nil
 			})
 		},

@@ -81,7 +81,7 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 		return done, err
 	}
 	set := schedulestore.NewScheduleSet(s.App, s.Schedules).ID
-	err = schedulestore.Of(st).SyncSchedules(ctx, s.App, func(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, now int64) (map[string]schedulestore.ScheduleRecord, error) {
+	err = schedulestore.Of(st).SyncSchedules(ctx, s.App, s.touchedNames(), func(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, now int64) (map[string]schedulestore.ScheduleRecord, error) {
 		owned, err := s.owned(all)
 		if err != nil {
 			return nil, err
@@ -106,6 +106,26 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 		return writes, nil
 	})
 	return done, err
+}
+
+// touchedNames returns the names of all schedules that the sync of a crontab agent can set or remove, so that
+// only these need to be read. It returns nil for any other sync. A sync without RemoveOnly must find all schedules
+// of its app, to remove those that it lacks. And the schedules of an ordinary app may lie in several queues, each
+// of which s.Check must see.
+func (s Sync) touchedNames() (names []string) {
+	if s.RemoveOnly == nil {
+		return nil
+	}
+	for _, d := range s.Schedules {
+		if !cronqueue.Is(d.Queue) {
+			return nil
+		}
+		names = append(names, d.Name)
+	}
+	if names == nil { // without schedules, nothing shows that an agent has sent the sync
+		return nil
+	}
+	return append(names, s.RemoveOnly...)
 }
 
 // owned returns the sorted names of the stored schedules that the app has synced before. It passes each of

@@ -1,11 +1,15 @@
 package scheduler
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -159,4 +163,72 @@ func TestARevisionMustBeAbleToRise(t *testing.T) {
 			t.Errorf("%q is accepted", bad)
 		}
 	}
+}
+
+// agentSync returns the sync of a host's agent, with a minutely schedule NAME.HOST for each name.
+func (w *world) agentSync(host, revision string, names ...string) Sync {
+	s := w.syncOf(revision, names...)
+	s.App, s.RemoveOnly = cronqueue.Agent(host), []string{}
+	for i := range s.Schedules {
+		s.Schedules[i].Name += "." + host
+		s.Schedules[i].Queue = cronqueue.Of(host)
+	}
+	return s
+}
+
+// scans counts the commands that read all schedules.
+type scans struct{ count *int }
+
+func (scans) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (scans) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (s scans) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if cmd.Name() == "hscan" || cmd.Name() == "hgetall" {
+			*s.count++
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestAnAgentsSyncReadsOnlyItsOwnSchedules(t *testing.T) {
+	w := newWorld(t)
+	var count int
+	w.store.Redis.AddHook(scans{&count})
+	w.sync(w.agentSync("web1", "1", "dump", "old"), "1 +dump.web1 +old.web1")
+	w.sync(w.agentSync("web2", "1", "dump"), "1 +dump.web2")
+	edited := w.agentSync("web1", "2", "dump", "new")
+	edited.RemoveOnly = []string{"old.web1", "dump.web2"}
+	w.sync(edited, "2 +new.web1 -old.web1 =dump.web1")
+	w.want("reads of all schedules", count, 0)
+
+	taken := w.agentSync("web3", "1", "dump")
+	taken.Schedules[0].Name = "dump.web2"
+	w.refused(taken, "belongs to app cron.web2")
+}
+
+func TestAnAgentCannotSyncTheAppOfAnotherHost(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.agentSync("web1", "1", "dump"), "1 +dump.web1")
+	foreign := w.agentSync("web2", "9", "other")
+	foreign.App = cronqueue.Agent("web1")
+	foreign.Check = func(r schedulestore.ScheduleRecord) error { return conflict("the token lacks " + r.Queue) }
+	w.refused(foreign, "the token lacks kelpie.cron.web1")
+}
+
+// A new version makes the sweeper and all nodes read every schedule again.
+func TestARepeatedSyncWritesNothing(t *testing.T) {
+	w := newWorld(t)
+	s := w.agentSync("web1", "1", "dump")
+	w.sync(s, "1 +dump.web1")
+	before := w.redis.Dump()
+	s.Force = true
+	w.sync(s, "1 =dump.web1")
+	w.want("Redis has changed", w.redis.Dump() != before, false)
+
+	w.must(w.client.RemoveSchedule(t.Context(), "dump.web1"))
+	w.sync(s, "1 +dump.web1")
 }

@@ -37,16 +37,20 @@ type SyncedApp struct {
 	Paused   []string `json:"paused,omitempty"` // names of schedules that were removed while paused
 }
 
-// SyncPlan decides what a sync changes. It gets all schedules, edits the state of the app, and returns the
-// records to write, by name. A zero record removes a schedule. If the map is nil, nothing is written, not
+// SyncPlan decides what a sync changes. It gets the stored schedules, edits the state of the app, and returns
+// the records to write, by name. A zero record removes a schedule. If the map is nil, nothing is written, not
 // even the state. now is the time of Redis in ms.
 type SyncPlan func(app *SyncedApp, all map[string]ScheduleRecord, now int64) (map[string]ScheduleRecord, error)
 
-// SyncSchedules reads all schedules, asks plan for the changes, and writes them in one atomic step. After a
+// SyncSchedules reads the schedules, asks plan for the changes, and writes them in one atomic step. After a
 // concurrent change it starts again, so plan may be called several times.
-func (c Store) SyncSchedules(ctx context.Context, app string, plan SyncPlan) error {
+//
+// If there are names, the plan promises to change only the schedules with these names, and may get only those.
+// That matters in a fleet: if each of 400 hosts read all 10,000 schedules to sync its own 25, the work would grow
+// with the square of the fleet.
+func (c Store) SyncSchedules(ctx context.Context, app string, names []string, plan SyncPlan) error {
 	for {
-		if again, err := c.trySync(ctx, "synced "+app, plan); !again {
+		if again, err := c.trySync(ctx, app, names, plan); !again {
 			return store.WrapError("sync the schedules of app "+app, err)
 		}
 	}
@@ -54,14 +58,15 @@ func (c Store) SyncSchedules(ctx context.Context, app string, plan SyncPlan) err
 
 // trySync makes one attempt of SyncSchedules. It passes the old state of the app and the old text of each
 // written record to lua/sync.lua, which writes nothing if one of them has changed. again is true in that case.
-func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again bool, err error) {
+func (c Store) trySync(ctx context.Context, app string, names []string, plan SyncPlan) (again bool, err error) {
+	field := "synced " + app
 	// Read the state first. If another sync of the app runs during the reads below, the script then notices
 	// that.
 	old, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), field).Result()
 	if err != nil && !store.IsNil(err) {
 		return false, err
 	}
-	texts, err := c.scheduleTexts(ctx)
+	texts, err := c.textsForSync(ctx, app, names, old == "")
 	if err != nil {
 		return false, err
 	}
@@ -78,11 +83,19 @@ func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again 
 	}
 	text, _ := json.Marshal(state) // plain fields: cannot fail
 	args, history := []any{field, old, text, rand.Text(), MaxSchedules}, c.Redis.Pipeline()
+	isChange := string(text) != old
 	for name, r := range writes {
-		args = append(args, name, texts[name], r.text())
+		record := r.text()
+		isChange = isChange || record != texts[name]
+		args = append(args, name, texts[name], record)
 		if queue := all[name].Queue; queue != "" && queue != r.Queue {
 			history.HDel(ctx, c.Keys.Of(queue, "fired"), firedFields(name)...)
 		}
+	}
+	// Each agent repeats its sync every hour and after each outage. A write would give the schedules a new version,
+	// and the sweeper and every node would then read all of them again.
+	if !isChange {
+		return false, nil
 	}
 	switch reply, err := c.Run(ctx, store.SyncScript, store.SharedName, args...); {
 	case err != nil:
@@ -96,6 +109,33 @@ func (c Store) trySync(ctx context.Context, field string, plan SyncPlan) (again 
 	// is done, and a leftover history starts no job.
 	_, _ = history.Exec(ctx)
 	return false, nil
+}
+
+// textsForSync returns the unparsed records with the given names, or all records if there are no names.
+//
+// It also returns all records if the app exists but owns none of the named schedules. The plan checks that the
+// caller may use the queues of the app's schedules. If it saw none of them, the token of one host could change the
+// revision of another host's app.
+func (c Store) textsForSync(ctx context.Context, app string, names []string, isNewApp bool) (map[string]string, error) {
+	if len(names) == 0 {
+		return c.scheduleTexts(ctx)
+	}
+	values, err := c.Redis.HMGet(ctx, c.Keys.Shared("schedules"), names...).Result()
+	if err != nil {
+		return nil, err
+	}
+	texts, ownsOne := map[string]string{}, false
+	for i, name := range names {
+		if text := store.Reply(values).Str(i); text != "" {
+			texts[name] = text
+			owner, _ := parseSchedule(name, text).SyncedBy()
+			ownsOne = ownsOne || owner == app
+		}
+	}
+	if !isNewApp && !ownsOne {
+		return c.scheduleTexts(ctx)
+	}
+	return texts, nil
 }
 
 var errTooManySchedules = fmt.Errorf("a namespace can have at most %d schedules%w", MaxSchedules, store.BadInput)
