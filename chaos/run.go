@@ -194,7 +194,7 @@ func (r *run) planOldNodes(ctx context.Context) error {
 		return errors.New("old nodes need the path of their binary")
 	case r.OldNodes < 1 || r.OldNodes >= nodes:
 		return fmt.Errorf("%d of %d nodes are old: at least one must be old, and one new", r.OldNodes, nodes)
-	case r.plan.Settings.PullWorkers > 0 || r.plan.Settings.Soak:
+	case r.plan.Settings.PullWorkers > 0 || r.plan.Settings.Soak || r.plan.Settings.Crontabs:
 		return fmt.Errorf("scenario %s needs the HTTP API on each node, so it cannot have old nodes", r.Scenario.Name)
 	case len(r.Scenario.Skew) > 0:
 		return fmt.Errorf("scenario %s builds its nodes with wrong clocks, so it cannot have old nodes", r.Scenario.Name)

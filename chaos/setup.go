@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/cronhosts"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
@@ -46,8 +47,9 @@ type run struct {
 	workers     []*process.Service // pull workers
 	faults      *history.Writer
 	world       *fault.World
-	soak        *soak.Soak   // nil in other scenarios
-	outbox      *rows.Outbox // nil without three machines
+	soak        *soak.Soak       // nil in other scenarios
+	cronHosts   *cronhosts.Hosts // nil in scenarios without crontabs
+	outbox      *rows.Outbox     // nil without three machines
 
 	fail    context.CancelCauseFunc // ends a run that cannot go on
 	serving sync.WaitGroup          // the proxies
@@ -62,7 +64,7 @@ type run struct {
 // open sets up everything. Nodes and producers do not run yet.
 func (r *run) open(ctx context.Context) (err error) {
 	r.prefix = "chaos-" + strings.ToLower(rand.Text()[:8])
-	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues, r.compareClocks, r.openSoak} {
+	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues, r.compareClocks, r.openSoak, r.openCronHosts} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -268,6 +270,24 @@ func (r *run) openSoak(ctx context.Context) (err error) {
 	return nil
 }
 
+// openCronHosts prepares the hosts of a scenario with crontabs, and makes the nodes send their notifications.
+func (r *run) openCronHosts(ctx context.Context) (err error) {
+	if !r.plan.Settings.Crontabs {
+		return nil
+	}
+	token, nodes := r.cluster.API()
+	o := cronhosts.Options{Dir: r.Dir, Group: r.group, Kelpie: r.Kelpie, Token: token, Space: r.space, Listen: r.cluster.Host(), Failed: r.fail}
+	for _, node := range nodes {
+		_, url, _ := strings.Cut(node, "=")
+		o.Nodes = append(o.Nodes, url)
+	}
+	if r.cronHosts, err = cronhosts.Open(ctx, o); err != nil {
+		return err
+	}
+	r.cluster.Extend("", r.cronHosts.NodeArgs())
+	return nil
+}
+
 // logs are the names of all logs.
 func (r *run) logs() []string { return append([]string{history.ClusterLog}, r.plan.Settings.Queues...) }
 
@@ -301,7 +321,7 @@ func (r *run) openWorld() {
 	w := &fault.World{
 		Links: map[string]fault.RedisLink{}, Handlers: r.cluster, Gossip: r.cluster.Links(), Cables: map[string]fault.NetworkCable{},
 		Redis: r.store.redis, Failover: r.store.failover, Cluster: r.store.cluster, Space: r.space, Settings: r.plan.Settings, Record: r.record,
-		Machines: r.store.machines,
+		Machines: r.store.machines, Sentinel: r.store.sentinel, CronHosts: r.cronHosts,
 	}
 	for i, n := range r.cluster.Nodes() {
 		if i == 0 && r.soak != nil && r.store.machines == nil {
@@ -348,6 +368,9 @@ func (r *run) close() error {
 	var all error
 	for _, p := range slices.Concat(r.producers, r.workers) {
 		p.Close()
+	}
+	if r.cronHosts != nil {
+		all = r.cronHosts.Close()
 	}
 	if r.cluster != nil {
 		all = errors.Join(all, r.cluster.Close())

@@ -30,6 +30,7 @@ type runRedis struct {
 	dirs     []string // of their data
 	redis    fault.Redis
 	failover func(context.Context) error
+	sentinel *redisserver.Sentinel
 	cluster  *redisserver.Cluster
 	machines *machines.Three
 	closers  []func() error
@@ -54,7 +55,7 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 		}
 		st := runRedis{
 			url: s.URL(), topology: "sentinel: 1 master, 2 replicas, 3 sentinels; no proxies", fsync: o.Fsync,
-			failover: s.Failover, closers: []func() error{s.Close},
+			failover: s.Failover, sentinel: s, closers: []func() error{s.Close},
 		}
 		for _, server := range s.Servers() {
 			st.dirs = append(st.dirs, server.Dir())

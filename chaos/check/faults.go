@@ -17,9 +17,9 @@ var (
 	onCommands    = []string{"hold", "late", "lose"}
 	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
 	// onRedis keep all nodes from Redis, or Redis from writing.
-	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover", "master-kill", "shard-pause", "slot-move"}
+	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover", "redis-stop", "master-kill", "shard-pause", "slot-move"}
 	// losing can cost Redis acknowledged writes.
-	losing = []string{"redis-kill", "redis-loading", "redis-disk", "flush-all", "rollback", "failover", "master-kill"}
+	losing = []string{"redis-kill", "redis-loading", "redis-disk", "flush-all", "rollback", "failover", "redis-stop", "master-kill"}
 )
 
 const (
@@ -266,7 +266,7 @@ func (j *judge) ofFaults() map[string]int {
 		if b.is("redis-kill", "redis-loading", "rollback") {
 			have[RedisRestarts]++
 		}
-		if b.is("redis-kill", "redis-loading", "redis-pause", "redis-busy", "redis-disk", "failover", "master-kill", "shard-pause") {
+		if b.is("redis-kill", "redis-loading", "redis-pause", "redis-busy", "redis-disk", "failover", "redis-stop", "master-kill", "shard-pause") {
 			have[RedisOutages]++
 		}
 	}

@@ -402,6 +402,7 @@ var broken = map[string]struct {
 	"a job that runs with the priority from before its edit": {edited, func(w *world) { startMove(w).take("leave, arrive, depart, run unedited") }},
 	"a job that waits beside free workers":                   {healthy, func(w *world) { w.waitInSoak(func() {}) }},
 	"a follower that misses the end of a text":               {followed, (*world).followShort},
+	"a failed tick that nobody hears of":                     {crontabRule, func(w *world) { w.playCrontab("sfs", nil) }},
 	"a sick master that stays": {sickRule, func(w *world) {
 		hit := w.strike("machine-slow-disk", "", "", time.Second)
 		w.h.FaultEvents = append(w.h.FaultEvents, history.FaultEvent{T: hit.T, N: hit.N, Kind: hit.Kind, Phase: machines.Wrong, Note: "not within 30s"})

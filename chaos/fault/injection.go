@@ -50,6 +50,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/cronhosts"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/queue"
@@ -70,6 +71,8 @@ type World struct {
 	Redis      Redis                           // nil: it is the user's own
 	Failover   func(ctx context.Context) error // kills the master; returns when all servers are healthy again; nil: there are no replicas
 	Cluster    *redisserver.Cluster            // with replicas
+	Sentinel   *redisserver.Sentinel           // the servers behind Failover
+	CronHosts  *cronhosts.Hosts                // hosts that run a crontab
 	Machines   *machines.Three                 // those of the first three nodes
 	Space      Space                           // over a connection that no fault cuts
 	Settings   history.Settings                // Queues, Heartbeat (default 500 ms), Drain (default 25 s)

@@ -56,7 +56,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds, sickKinds, powerCutKinds, fullDiskKinds, slowReplicaKinds, twinKinds)
+	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds, sickKinds, powerCutKinds, fullDiskKinds, slowReplicaKinds, twinKinds, crontabKinds)
 }
 
 // Find returns the kind of that name.
@@ -86,6 +86,7 @@ func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
 		OwnHandlers: w.Handlers != nil, threeMachines: w.Machines != nil, machines.NeedsSick: w.Machines != nil,
+		cronHosts: w.CronHosts != nil, sentinelServers: w.Sentinel != nil,
 		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {
@@ -137,6 +138,22 @@ var redisKinds = []Kind{
 		Aims: []string{AtRedis}, Needs: []string{Replicas}, holds: []resource{redis},
 		inject: func(ctx context.Context, i *injection) error { return i.once(ctx, i.w.Failover) },
 	},
+	{
+		Name: "redis-stop", Says: "kill -9 of the master and both replicas, and their restart with what they kept after For",
+		Aims: []string{AtRedis}, Needs: []string{Replicas, sentinelServers}, holds: []resource{redis}, inject: stopAllServers,
+	},
+}
+
+const sentinelServers = "servers that can be restarted under their Sentinels"
+
+func stopAllServers(ctx context.Context, i *injection) error {
+	i.onHeal(i.w.Sentinel.Restart)
+	i.hitRedis()
+	for _, server := range i.w.Sentinel.Servers() {
+		server.Kill()
+	}
+	i.wait(ctx)
+	return nil
 }
 
 func redisKind(name, says string, inject injectFunc) Kind {

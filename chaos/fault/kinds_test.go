@@ -71,7 +71,8 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 	for _, k := range fault.Kinds() {
 		tt, ok := deeds[k.Name]
 		if !ok {
-			onlyInScenarios := slices.Contains(k.Needs, fault.Shards) || slices.Contains(k.Needs, fault.OwnHandlers) || strings.HasPrefix(k.Name, "machine-")
+			onlyInScenarios := slices.Contains(k.Needs, fault.Shards) || slices.Contains(k.Needs, fault.OwnHandlers) || strings.HasPrefix(k.Name, "machine-") ||
+				strings.HasPrefix(k.Name, "cron-") || k.Name == "redis-stop"
 			if !slices.Contains(ofCommands, k.Name) && !onlyInScenarios && k.Name != "crash-loop" {
 				t.Errorf("no test knows the kind %s", k.Name)
 			}

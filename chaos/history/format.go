@@ -59,7 +59,7 @@ type Fault struct {
 // RedisKinds are the kinds of faults that break Redis itself.
 var RedisKinds = []string{
 	"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy",
-	"script-flush", "flush-all", "rollback", "failover", "master-kill", "shard-pause", "slot-move",
+	"script-flush", "flush-all", "rollback", "failover", "redis-stop", "master-kill", "shard-pause", "slot-move",
 }
 
 // Bar is an upper limit for a measure.

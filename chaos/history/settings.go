@@ -16,8 +16,9 @@ type Settings struct {
 	Settle    time.Duration `json:"settle"`   // after the last fault all jobs must end within this time
 	Topology  string        `json:"topology"` // "one redis-server", "sentinel: 1 master, 2 replicas", ...; with the network
 	Work      Work          `json:"work"`
-	Reloads   bool          `json:"reloads,omitempty"` // the nodes have a configuration file, so that they can reload it
-	Soak      bool          `json:"soak,omitempty"`    // see package soak
+	Reloads   bool          `json:"reloads,omitempty"`  // the nodes have a configuration file, so that they can reload it
+	Soak      bool          `json:"soak,omitempty"`     // see package soak
+	Crontabs  bool          `json:"crontabs,omitempty"` // three hosts run a crontab, and the nodes send notifications
 
 	// A run with delays has these times for a round trip between two hosts, and for a sync of Redis.
 	RoundTrip time.Duration `json:"round_trip,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -178,6 +179,23 @@ func (s *Sentinel) Failover(ctx context.Context) error {
 	}
 	if err := old.restart(ctx); err != nil {
 		return err
+	}
+	return s.waitHealthy(ctx)
+}
+
+// Restart starts the three servers again with the data on their disks, and waits until all six processes are
+// healthy. The last master starts first, so that the Sentinels have no reason to replace it.
+func (s *Sentinel) Restart(ctx context.Context) error {
+	master, err := s.Master(ctx)
+	if err != nil {
+		return err
+	}
+	replicas := slices.DeleteFunc(slices.Clone(s.servers), func(r *Server) bool { return r == master })
+	for _, r := range append([]*Server{master}, replicas...) {
+		r.setMaster(master)
+		if err := r.Restart(ctx); err != nil {
+			return err
+		}
 	}
 	return s.waitHealthy(ctx)
 }

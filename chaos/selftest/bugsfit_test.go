@@ -59,7 +59,7 @@ func TestTheBugsCompile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", overlay, "./node", "./queue", "./sweeper")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-overlay", overlay, "./node", "./queue", "./sweeper", "./cmd/kelpie/internal/croncmd")
 	cmd.Dir, cmd.Env = root(t), append(os.Environ(), "CGO_ENABLED=0") // as kelpie is built: its parts are compiled then
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

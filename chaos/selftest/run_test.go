@@ -21,7 +21,7 @@ import (
 
 const (
 	within   = time.Minute      // a run must find its bug in this time
-	patience = 8 * time.Minute  // a run may take this long
+	patience = 15 * time.Minute // a run may take this long; the longest is cron-outages
 	farewell = 20 * time.Second // for it to end its processes
 )
 
@@ -122,11 +122,15 @@ func (t *trial) mistake() string {
 		return strings.TrimSuffix("the bug was missed: "+t.why, ": ")
 	case !named:
 		return "found, but not by " + strings.Join(t.bug.Invariants, " or ")
-	case t.took > within && !t.onMachines(): // each of their faults waits for an election
+	case t.took > within && !t.waitsForRealTime():
 		return fmt.Sprintf("found too late, after more than %v", within)
 	}
 	return ""
 }
+
+// waitsForRealTime reports whether the scenario cannot end within a minute. On three machines each fault waits for
+// an election, and a crontab has only one tick a minute.
+func (t *trial) waitsForRealTime() bool { return t.onMachines() || t.scenario == cronScenario }
 
 // last returns the last lines of a text.
 func last(text string) string {

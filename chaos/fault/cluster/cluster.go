@@ -153,9 +153,9 @@ const tokensFile = "tokens"
 // taken there by an outgoing connection, so this one is below their range.
 const namespaceAPIPort = "8080"
 
-// openAPI makes a token and gives each node an HTTP address, if the run has pull workers or followers, or is a soak.
+// openAPI makes a token and gives each node an HTTP address, if the run has pull workers, followers or agents.
 func (c *Cluster) openAPI() error {
-	if c.spec.Settings.PullWorkers == 0 && !c.spec.Settings.Soak && !c.spec.Settings.Work.Written {
+	if s := c.spec.Settings; s.PullWorkers == 0 && !s.Soak && !s.Crontabs && !s.Work.Written {
 		return nil
 	}
 	ports, err := freePorts(c.Host(), len(c.nodes))

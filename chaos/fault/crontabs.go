@@ -1,0 +1,53 @@
+package fault
+
+import (
+	"context"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/cronhosts"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
+)
+
+const cronHosts = "hosts with crontabs"
+
+// crontabKinds hit one host with a crontab. The aim of such a fault is the name of the host.
+var crontabKinds = []Kind{
+	crontabKind("cron-agent-kill", "kill -9 of a host's agent, whose programs keep running; it starts again after For", func(ctx context.Context, i *injection) error {
+		i.killAgent()
+		i.wait(ctx)
+		return nil
+	}),
+	crontabKind("cron-host-off", "a host is off for For, so its agent and its programs end; it keeps its journal", func(ctx context.Context, i *injection) error {
+		i.killAgent()
+		return i.switchHost(ctx, cronhosts.PowerOff)
+	}),
+	crontabKind("cron-entry-fails", "one entry of a host's crontab exits with 1 for For", func(ctx context.Context, i *injection) error {
+		return i.switchHost(ctx, cronhosts.Failing)
+	}),
+	crontabKind("cron-entry-hangs", "one entry of a host's crontab does not end for For", func(ctx context.Context, i *injection) error {
+		return i.switchHost(ctx, cronhosts.Hanging)
+	}),
+}
+
+// crontabKind returns a kind that claims nothing, because several faults may hit one host at once.
+func crontabKind(name, says string, inject injectFunc) Kind {
+	return Kind{Name: name, Says: says, Aims: evidence.CronHosts, Needs: []string{cronHosts}, oneByOne: true, inject: func(ctx context.Context, i *injection) error {
+		i.record(history.FaultEvent{Phase: history.Hit, Target: i.aim})
+		return inject(ctx, i)
+	}}
+}
+
+func (i *injection) killAgent() {
+	i.onHeal(func(ctx context.Context) error { return i.w.CronHosts.StartAgent(ctx, i.aim) })
+	i.w.CronHosts.KillAgent(i.aim)
+}
+
+// switchHost turns a switch of the host on until the fault is over.
+func (i *injection) switchHost(ctx context.Context, s cronhosts.Switch) error {
+	i.onHeal(func(context.Context) error { return i.w.CronHosts.Set(i.aim, s, false) })
+	if err := i.w.CronHosts.Set(i.aim, s, true); err != nil {
+		return err
+	}
+	i.wait(ctx)
+	return nil
+}
