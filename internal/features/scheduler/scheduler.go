@@ -220,8 +220,10 @@ func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
 	return err != nil || r.From != e.From
 }
 
-// due returns the entries that this step should fire, by queue. It takes at most FireBatch entries, those with
-// the oldest ticks first, so that a step stays short. It leaves out an entry if:
+// due returns the entries that this step should fire, by queue. The FireBatch entries with the oldest ticks
+// choose the queues, so that a step stays short. Each of these queues then gets all its due entries, up to
+// FireBatch, because one call to Redis fires them all. If 400 hosts have 25 entries due at midnight, that makes 400
+// calls instead of 10,000. It leaves out an entry if:
 //   - its queue waits after an error,
 //   - deploy has just changed its app, so that the entry may be out of date, or
 //   - no live node declares it, and its node may be restarting (see Wait).
@@ -234,8 +236,12 @@ func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	}
 	slices.SortStableFunc(due, func(a, b *entry) int { return cmp.Compare(a.next.Unix(), b.next.Unix()) })
 	byQueue := map[string][]*entry{}
-	for _, e := range due[:min(len(due), schedulestore.FireBatch)] {
-		byQueue[e.Queue] = append(byQueue[e.Queue], e)
+	for i, e := range due {
+		taken := len(byQueue[e.Queue])
+		isChosen := i < schedulestore.FireBatch || taken > 0
+		if isChosen && taken < schedulestore.FireBatch {
+			byQueue[e.Queue] = append(byQueue[e.Queue], e)
+		}
 	}
 	return byQueue
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -176,19 +177,22 @@ func (w *world) agentSync(host, revision string, names ...string) Sync {
 	return s
 }
 
-// scans counts the commands that read all schedules.
-type scans struct{ count *int }
+// commandCounter counts the commands to Redis that match.
+type commandCounter struct {
+	count   int
+	matches func(redis.Cmder) bool
+}
 
-func (scans) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (*commandCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (scans) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (*commandCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
-func (s scans) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (c *commandCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "hscan" || cmd.Name() == "hgetall" {
-			*s.count++
+		if c.matches(cmd) {
+			c.count++
 		}
 		return next(ctx, cmd)
 	}
@@ -196,14 +200,14 @@ func (s scans) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func TestAnAgentsSyncReadsOnlyItsOwnSchedules(t *testing.T) {
 	w := newWorld(t)
-	var count int
-	w.store.Redis.AddHook(scans{&count})
+	scans := &commandCounter{matches: func(cmd redis.Cmder) bool { return cmd.Name() == "hscan" || cmd.Name() == "hgetall" }}
+	w.store.Redis.AddHook(scans)
 	w.sync(w.agentSync("web1", "1", "dump", "old"), "1 +dump.web1 +old.web1")
 	w.sync(w.agentSync("web2", "1", "dump"), "1 +dump.web2")
 	edited := w.agentSync("web1", "2", "dump", "new")
 	edited.RemoveOnly = []string{"old.web1", "dump.web2"}
 	w.sync(edited, "2 +new.web1 -old.web1 =dump.web1")
-	w.want("reads of all schedules", count, 0)
+	w.want("reads of all schedules", scans.count, 0)
 
 	taken := w.agentSync("web3", "1", "dump")
 	taken.Schedules[0].Name = "dump.web2"
@@ -231,4 +235,20 @@ func TestARepeatedSyncWritesNothing(t *testing.T) {
 
 	w.must(w.client.RemoveSchedule(t.Context(), "dump.web1"))
 	w.sync(s, "1 +dump.web1")
+}
+
+func TestTheTicksOfOneHostShareACall(t *testing.T) {
+	w := newWorld(t)
+	const hosts = schedulestore.FireBatch + 1
+	for i := range hosts {
+		_, err := w.agentSync(fmt.Sprint("web", i), "1", "dump", "mirror", "upload").Apply(t.Context(), w.store.Store)
+		w.must(err)
+	}
+	fires := &commandCounter{matches: func(cmd redis.Cmder) bool {
+		return cmd.Name() == "evalsha" && cmd.Args()[1] == store.FireScript.Lua().Hash()
+	}}
+	w.store.Redis.AddHook(fires)
+	w.at(1)
+	w.want("fired ticks", w.count.Fired.Load(), 3*hosts)
+	w.want("calls of fire.lua", fires.count, hosts)
 }
