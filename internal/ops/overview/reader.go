@@ -29,6 +29,7 @@ type reader struct {
 	dead          []DeadGroup // of all queues; nil after a change
 	away          int         // queues whose master is away
 	schedulesAway []string    // queues whose schedules are missing
+	schedulesAt   time.Time   // when they were read, by the clock of Redis
 	checker       scheduler.Checker
 	flowSearch    flowSearch
 	info          map[string]string
@@ -171,6 +172,7 @@ func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	r.schedulesDue = time.Now().Add(time.Duration(commands.Load())*time.Second/4 + time.Duration(len(all))*time.Second/100)
 	if away := store.AwayQueues(err); err == nil || away != nil || errors.Is(err, queue.ErrWrongType) {
 		r.known.Schedules, r.known.Counting.Schedules, r.schedulesAway = all, false, away
+		r.schedulesAt = r.known.At
 		err = cmp.Or(r.checker.Load(ctx, r.store, r.live, err), err)
 	}
 	return true, err
@@ -182,6 +184,9 @@ func (r *reader) snapshot(err error) *Snapshot {
 		return &s
 	}
 	s.Counting.History = s.Total.History.Until.IsZero()
+	if !s.Counting.Schedules {
+		s.SchedulesAge = max(s.At.Sub(r.schedulesAt), 0)
+	}
 	for _, state := range r.queues {
 		q := state.Queue
 		if q.Away {
