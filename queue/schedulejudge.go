@@ -73,10 +73,11 @@ func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
 // since when its newest run has been waiting. r.From is when the schedule was last paused, resumed or given
 // other times. Lateness counts from the first tick after that, or after the last success if that is later.
 func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
+	s.Watch.FiresAfter = time.UnixMilli(r.From)
 	s.Watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
 	s.Watch.IsUnrecorded = f.IsUnrecorded
 	s.judgeLateness(f, e, now)
-	s.judgeGaps(f.Gap, e, time.UnixMilli(r.From))
+	s.judgeGaps(f.Gap, e, s.Watch.FiresAfter)
 	if s.Expect != ExpectOff && !s.Paused {
 		s.Watch.WaitingSince = waitingSince(f.Runs)
 	}

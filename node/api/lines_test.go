@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAPollOfAHostListsItsPausedLines(t *testing.T) {
@@ -60,6 +61,20 @@ func TestAHostReportsARunWithoutAJob(t *testing.T) {
 	c.do(report, `{"handled":[{"first":"2021-01-01T00:00:00Z","last":"2020-01-01T00:00:00Z"}]}`).want(422, "first tick before its last")
 	c.do("PUT /v1/schedules/plain", `{"cron":"@yearly","kind":"a"}`).want(200)
 	c.do("POST /v1/schedules/plain/report", `{}`).want(409, "a host's line")
+}
+
+// After an outage, the host's report of a success can arrive before a busy sweeper has reached that tick. The
+// sweeper will still note the tick as a gap, so the host must send its handled ticks again.
+func TestHandledTicksWaitForTheSweeperEvenAfterASuccess(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("PUT /v1/schedules/a.db1", `{"cron":"@yearly","kind":"a","queue":"kelpie.cron.db1","expect":"auto"}`).want(200)
+	tick := time.Now().Add(time.Millisecond).Format(time.RFC3339Nano) // after the schedule was made, and before the success
+	id := c.do("POST /v1/schedules/a.db1/run", "").want(201).field("id")
+	job := c.do("POST /v1/lease", `{"queues":["kelpie.cron.db1"],"wait":"30s","lease":"1h"}`).want(200, id)
+	c.do("POST /v1/lease/settle", `[{"lease":"`+job.field("lease")+`","outcome":"completed"}]`).want(200)
+
+	c.do("POST /v1/schedules/a.db1/report", `{"handled":[{"first":"`+tick+`","last":"`+tick+`"}]}`).want(409, "sweeper")
 }
 
 func TestNoOtherJobGetsIntoTheGroupOfALine(t *testing.T) {

@@ -36,8 +36,11 @@ type Watch struct {
 	Missed   ScheduleGap
 	MissedAt time.Time
 
-	// Settled is the time of the last success, or of a later pause, resume or change of the schedule's times.
-	// Lateness counts from the first tick after Settled.
+	// FiresAfter is when the schedule was made, or last paused, resumed or given other times. The sweeper
+	// ignores earlier ticks.
+	FiresAfter time.Time
+	// Settled is the time of the last success, or FiresAfter if that is later. Lateness counts from the first
+	// tick after Settled.
 	Settled time.Time
 	// WaitingSince is zero unless the newest run waits. If that run has replaced other waiting
 	// runs, it is when the first of them was enqueued.
