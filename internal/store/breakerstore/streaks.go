@@ -136,7 +136,9 @@ func (c Store) CountCrash(ctx context.Context, node string, held map[string][]st
 		}
 		for _, claim := range claims {
 			took := max(now.UnixMilli()-store.StartOf(claim), 0)
-			if known, found := misses[claim.Kind]; claim.Broken() == nil && (!found || took < known.Took) {
+			known, found := misses[claim.Kind]
+			isShortest := !found || took < known.Took // a crash counts once for each kind, with its shortest attempt
+			if claim.Broken() == nil && isShortest {
 				misses[claim.Kind] = blame.Miss{Points: blame.CrashPoints, Took: took, Queue: queue, Error: "the node died or was cut off", IsCrash: true}
 			}
 		}

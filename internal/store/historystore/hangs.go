@@ -65,7 +65,9 @@ func (c Store) HoldGroups(ctx context.Context, queue string, groups []string) (b
 	infos, err := c.Groups(ctx, queue, slices.Collect(maps.Keys(attempts))...)
 	var held int64
 	for _, g := range infos {
-		if (g.State == store.GroupInOrder || g.State == store.GroupAtLimit) && g.Active <= attempts[g.Name] {
+		waitsForActiveJobs := g.State == store.GroupInOrder || g.State == store.GroupAtLimit
+		hasNoOtherActiveJob := g.Active <= attempts[g.Name] // another active job could end, and let the group go on
+		if waitsForActiveJobs && hasNoOtherActiveJob {
 			held += g.Waiting
 		}
 	}

@@ -271,7 +271,9 @@ func (c Store) foldInto(ctx context.Context, queue string, counted *rates, until
 		return err
 	}
 	r := parseRates(before)
-	if !r.fold(counted, until) && (queue != store.SharedName || before == "") {
+	hasChanged := r.fold(counted, until)
+	isStoredTotal := queue == store.SharedName && before != "" // written again even if the fold has changed nothing
+	if !hasChanged && !isStoredTotal {
 		return nil
 	}
 	value, empty := r.encode()
