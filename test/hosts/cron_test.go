@@ -39,16 +39,6 @@ func (t *three) cron(ctx context.Context) {
 	t.lostMachines(ctx)
 }
 
-func (t *three) awaitSchedule(ctx context.Context, name string) {
-	await(ctx, "schedule "+name, time.Minute, 200*time.Millisecond, func() bool { return must(t.client.Schedule(ctx, name)).Name == name })
-}
-
-// addLine gives a host a crontab with one line, and waits for its schedule.
-func (t *three) addLine(ctx context.Context, h *host, name, options, line string) {
-	h.put(ctx, "/etc/kelpie-cron/cron.d/"+name, "root:root", "0644", "# kelpie: name="+name+" "+options+"\n"+line+"\n")
-	t.awaitSchedule(ctx, name+"."+h.name)
-}
-
 func (t *three) awaitRun(ctx context.Context, h *host, id string, state queue.State) (output string) {
 	await(ctx, string(state)+" run", time.Minute, 200*time.Millisecond, func() bool { return must(t.client.Job(ctx, "kelpie.cron."+h.name, id)).State == state })
 	return must(t.client.Store().ReadOutput(ctx, "kelpie.cron."+h.name, id, store.OutputQuery{})).Displayed()

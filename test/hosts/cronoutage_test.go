@@ -10,9 +10,6 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// notesTick is a line of each minute that appends its tick to a file.
-const notesTick = "* * * * * root echo $KELPIE_JOB_DUE_AT >>/root/%s"
-
 // cronOutage runs lines with TLS through an upgrade from the last release, a failover, six minutes
 // without Redis, and a restore.
 func (t *three) cronOutage(ctx context.Context) {
@@ -23,7 +20,7 @@ func (t *three) cronOutage(ctx context.Context) {
 	t.load = &load{isLight: true}
 	t.startLoad(ctx)
 	for _, h := range t.nodes {
-		t.addLine(ctx, h, "each", "", fmt.Sprintf(notesTick, "each"))
+		t.addLine(ctx, h, onEachHost, "", fmt.Sprintf(notesTick, onEachHost))
 	}
 	t.addLine(ctx, t.nodes[0], "open", "", "@yearly root echo begin >>/root/open; until [ -e /root/finish ]; do sleep 1; done; echo end")
 	t.addLine(ctx, t.nodes[1], "fails", "", "* * * * * root ! rm /root/fail")
@@ -36,34 +33,16 @@ func (t *three) cronOutage(ctx context.Context) {
 	t.operate(ctx, "kelpie machines backup older.rdb")
 	t.redisOutage(ctx)
 	for _, h := range t.nodes {
-		ticks := t.ticksOn(ctx, h)
-		due := int(ticks[len(ticks)-1].Sub(ticks[0]).Minutes()) + 1
-		t.add("ticks that have run on "+h.name, fmt.Sprint(len(ticks)), fmt.Sprint(due, ", each once"), len(ticks) == due && len(slices.Compact(ticks)) == due)
+		t.eachTickRanOnce(h.name, ticksOf(ctx, onEachHost, h))
 	}
 
 	t.operate(ctx, "kelpie machines restore --yes older.rdb; kelpie machines restore --resume")
 	t.awaitNextTick(ctx)
 	for _, h := range t.nodes {
-		ticks := t.ticksOn(ctx, h)
+		ticks := ticksOf(ctx, onEachHost, h)
 		t.none("ticks that have run twice on "+h.name+" after a restore", len(ticks)-len(slices.Compact(ticks)))
 	}
 	t.none("runs of the paused line", len(strings.Fields(t.nodes[2].sh(ctx, "cat /root/paused"))))
-}
-
-// ticksOn returns the ticks that the line "each" has run on a host, sorted.
-func (t *three) ticksOn(ctx context.Context, h *host) (all []time.Time) {
-	for text := range strings.FieldsSeq(h.sh(ctx, "cat /root/each 2>/dev/null || :")) {
-		all = append(all, must(time.Parse(time.RFC3339, text)).UTC())
-	}
-	slices.SortFunc(all, time.Time.Compare)
-	return all
-}
-
-func (t *three) awaitNextTick(ctx context.Context) {
-	since := time.Now()
-	for _, h := range t.nodes {
-		await(ctx, "tick on "+h.name, 2*time.Minute, time.Second, func() bool { return slices.ContainsFunc(t.ticksOn(ctx, h), since.Before) })
-	}
 }
 
 // upgradeAgents installs this release, and then lets the master's Redis fail just before a tick.

@@ -156,7 +156,7 @@ func (t *three) twoRestores(ctx context.Context) {
 }
 
 func (t *three) commandsOfLastRelease(ctx context.Context) {
-	t.operate(ctx, "mkdir last; dpkg-deb --fsys-tarfile "+t.previous+" | tar -x --strip-components 3 -C last ./usr/bin/kelpie")
+	t.unpackLastRelease(ctx)
 	t.operate(ctx, "last/kelpie machines; last/kelpie machines backup last.rdb; last/kelpie machines restore --yes last.rdb")
 	t.eachHasParked(ctx, "10")
 	replica := slices.IndexFunc(t.nodes, func(h *host) bool { return strings.HasPrefix(h.sh(ctx, cli+" role"), "slave") })

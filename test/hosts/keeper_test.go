@@ -11,14 +11,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// keeper upgrades three machines of the last release under load, makes them sick in ways that need
-// systemd, and goes back.
+// keeper upgrades three machines of the last release under load and with crontabs, makes them sick in ways that
+// need systemd, and goes back. The program of the last release installs them, so that their files are the old ones.
 func (t *three) keeper(ctx context.Context) {
-	t.operate(ctx, installThree+" --package "+t.previous)
+	t.unpackLastRelease(ctx)
+	t.operate(ctx, "last/kelpie machines apply --plain --cron --package "+t.previous)
 	t.startLoad(ctx)
+	t.startTicks(ctx)
 	hosts := t.whole(ctx)
 	began, servers := time.Now(), t.redisProcesses(ctx)
-	t.rollOut(ctx, t.current)
+	t.changeReleaseAtTick(ctx, func() { t.rollOut(ctx, t.current) })
 	t.holds("the upgrade restarts no Redis", t.redisProcesses(ctx) == servers, servers)
 	t.none("jobs that the upgrade made run twice", t.calls.repeated(began))
 	await(ctx, "status without troubles", time.Minute, time.Second, func() bool {
@@ -36,7 +38,8 @@ func (t *three) keeper(ctx context.Context) {
 	t.localCauses(ctx)
 	t.installerWarns(ctx)
 
-	t.rollOut(ctx, t.previous)
+	t.changeReleaseAtTick(ctx, func() { t.rollOut(ctx, t.previous) })
+	t.noTickLostOrDoubled(ctx)
 	powerOff(ctx, t.nodes...)
 	powerOn(ctx, t.nodes...)
 	t.whole(ctx)

@@ -146,19 +146,45 @@ func (b *testbed) watchLock(ctx context.Context) (stop func() []time.Duration) {
 	return func() []time.Duration { cancel(); return <-done }
 }
 
-// upgrade is scenario 3: down to the package of the last release, and up again.
+// upgrade is scenario 3. Hosts of the last release get crontabs, go to this release, and go back. The scenarios that
+// follow need this release and the first settings, so both are restored at the end.
 func (b *testbed) upgrade(ctx context.Context) {
 	if b.previous == "" {
 		check(errors.New("it needs -previous PACKAGE"))
 	}
-	for _, deb := range []string{b.previous, b.current} {
-		for _, h := range b.nodes {
-			h.sh(ctx, "ln -sf %s /var/tmp/next.deb", h.send(ctx, deb))
-		}
-		b.restartAll(ctx, "to "+filepath.Base(deb), func() {
-			b.byScript(ctx, "--before", "dpkg --install --force-confold /var/tmp/next.deb")
-		})
+	b.putSettings(ctx, settings+"http_tokens: /etc/kelpie/tokens\n")
+	tryAll(b.nodes, func(h *host) {
+		h.sh(ctx, `umask 077; token=$(kelpie token new --file /etc/kelpie/tokens --name cron --role work,operate --queue 'kelpie.cron*')
+			printf 'KELPIE_API=http://127.0.0.1:9746\nKELPIE_TOKEN=%s\n' "$token" >/etc/kelpie-cron/env`)
+	})
+	b.installInTurn(ctx, b.previous)
+	tryAll(b.nodes, func(h *host) { h.sh(ctx, "systemctl start kelpie-cron") })
+	b.startTicks(ctx)
+
+	b.changeReleaseAtTick(ctx, func() { b.installInTurn(ctx, b.current) })
+	b.awaitNextTick(ctx)
+	b.changeReleaseAtTick(ctx, func() { b.installInTurn(ctx, b.previous) })
+	b.noTickLostOrDoubled(ctx)
+
+	tryAll(b.nodes, func(h *host) { h.sh(ctx, "systemctl stop kelpie-cron; kelpie schedules remove --host %s", h.name) })
+	b.nodes[0].sh(ctx, "kelpie schedules remove %s", onAnyHost)
+	b.putSettings(ctx, settings)
+	b.installInTurn(ctx, b.current)
+}
+
+// putSettings writes the configuration of all nodes, which read it at their next start.
+func (b *testbed) putSettings(ctx context.Context, text string) {
+	tryAll(b.nodes, func(h *host) { h.put(ctx, "/etc/kelpie/kelpie.yaml", "root:kelpie", "0640", text) })
+}
+
+// installInTurn installs a package on one host after the other, as docs/operate/upgrading.md says.
+func (b *testbed) installInTurn(ctx context.Context, deb string) {
+	for _, h := range b.nodes {
+		h.sh(ctx, "ln -sf %s /var/tmp/next.deb", h.send(ctx, deb))
 	}
+	b.restartAll(ctx, "to "+filepath.Base(deb), func() {
+		b.byScript(ctx, "--before", "dpkg --install --force-confold /var/tmp/next.deb")
+	})
 }
 
 // deaths is scenario 4.

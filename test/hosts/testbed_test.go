@@ -176,7 +176,7 @@ type scenario struct {
 var scenarios = []scenario{
 	{"1", "install, reboot of one host, and a token", (*testbed).reboot},
 	{"2", "rolling restarts", (*testbed).rolling},
-	{"3", "another version, and back", (*testbed).upgrade},
+	{"3", "from the last release to this one and back, with crontabs", (*testbed).upgrade},
 	{"4", "kill -9 and a stop in the middle of jobs", (*testbed).deaths},
 	{"5", "one host without a network", (*testbed).cable},
 	{"6", "Redis away", (*testbed).outage},
