@@ -236,9 +236,14 @@ finish_the_move() {
 }
 
 # rename_jobs edits the last jobs of a backlog that old nodes have passed over. Only a bookmark leads to them.
+#
+# Nodes pass over jobs without a handler only in a backlog of more than 1,000, and postpone them otherwise. So the
+# queue is paused until the whole backlog is there.
 rename_jobs() {
+	"$dir/old" queues pause images >/dev/null
 	enqueue_many 1200 images renamed | tail -n 5 >"$dir/edited"
 	enqueue_many 1 images work >"$dir/behind"
+	"$dir/old" queues resume images >/dev/null
 	await "the run of a job behind an unknown kind" have_run "$dir/behind"
 	await "the bookmark of the old nodes" has_field images '"passed 19"'
 	"$dir/new" jobs edit --queue images --file "$dir/edited" --set-kind work --yes >/dev/null
