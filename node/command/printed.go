@@ -33,6 +33,8 @@ func (p *process) flushWriters() {
 const (
 	headBytes = 1 << 10
 	tailBytes = 2 << 10
+
+	maxExcerptBytes = headBytes + tailBytes + 256 // with the note between head and tail
 )
 
 // excerpt keeps the beginning and the end of a stream in bounded memory.
@@ -59,13 +61,21 @@ func (e *excerpt) Write(b []byte) (int, error) {
 
 // String returns head and tail, with a note of how much is missing between them. A line that was
 // redrawn appears in its last state.
+//
+// In such a line, each byte that is not UTF-8 becomes a replacement character of three bytes. If binary output
+// would grow beyond maxExcerptBytes in this way, String returns the bytes as the program has printed them.
 func (e *excerpt) String() string {
 	tail := e.tail[max(0, len(e.tail)-tailBytes):]
 	left := e.size - int64(len(e.head)) - int64(len(tail))
-	if left == 0 {
-		return strings.TrimSpace(joboutput.LastStates(string(e.head) + string(tail)))
+	printed := string(e.head) + string(tail)
+	if left > 0 {
+		printed = fmt.Sprintf("%s\n[%d bytes left out]\n%s", e.head, left, tail)
 	}
-	return strings.TrimSpace(joboutput.LastStates(fmt.Sprintf("%s\n[%d bytes left out]\n%s", e.head, left, tail)))
+	shown := joboutput.LastStates(printed)
+	if len(shown) > maxExcerptBytes {
+		shown = printed
+	}
+	return strings.TrimSpace(shown)
 }
 
 // lineWriter passes the lines of a program's output to log. A line that was redrawn, such as a progress bar,

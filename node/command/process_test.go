@@ -344,6 +344,18 @@ func TestExcerptKeepsBothEnds(t *testing.T) {
 }
 
 // A flood of output costs no memory, and hides neither the end nor the code. Case C169.
+func TestARedrawnLineOfInvalidBytesDoesNotEnlargeTheExcerpt(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{2000, 20000} { // the first fits into the excerpt as a whole
+		var e excerpt
+		_, _ = e.Write([]byte("first\n" + strings.Repeat("\r"+strings.Repeat("\xff", 998)+"\n", size/1000) + "last"))
+		text := e.String()
+		if !strings.HasPrefix(text, "first\n") || !strings.HasSuffix(text, "last") || len(text) > 3500 {
+			t.Errorf("%d bytes of output gave %d bytes, want both ends in at most 3,500", size, len(text))
+		}
+	}
+}
+
 func TestAFloodOfOutputIsBounded(t *testing.T) {
 	flood := "20000000"
 	if os.Getenv("KELPIE_TEST_LONG") != "" {
