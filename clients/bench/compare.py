@@ -235,9 +235,13 @@ def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     """Compare the second fifth of the jobs with the last one."""
     program, *arguments = system.command
     jobs = MEMORY_JOBS
-    if program == "node":  # V8 enlarges its young generation once, which would look like a leak
-        system = replace(system, command=(program, "--min-semi-space-size=16", *arguments))
-        jobs *= 3  # its old generation needs about 300,000 jobs to reach its size
+    if program == "node":
+        # Two habits of V8 would look like a leak. V8 enlarges its young generation once, so the
+        # first flag starts that generation at its full size. V8 also leaves garbage in its old
+        # generation for millions of jobs, so the second flag lets tally.mjs collect the garbage.
+        flags = ("--min-semi-space-size=16", "--expose-gc")
+        system = replace(system, command=(program, *flags, *arguments))
+        jobs *= 3  # the worker needs about 300,000 jobs to reach its size
     memory = run(system, jobs).memory
     fifth = len(memory) // 4
     early, late = median(memory[:fifth]), median(memory[-fifth:])
