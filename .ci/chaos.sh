@@ -20,8 +20,9 @@ for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$na
 
 case $what in
 selftest)
+	# All bugs take 110 minutes on two cores. The timeout ends a hung run before the nightly job is cut off at 150.
 	export GOTEST_REPEAT="sh .ci/chaos.sh selftest $* -run {test}"
-	exec sh .ci/test.sh -v -timeout 120m ./chaos/selftest -bugs "$@" ;;
+	exec sh .ci/test.sh -v -timeout 140m ./chaos/selftest -bugs "$@" ;;
 esac
 CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie || exit 1
 exec bin/kelpie chaos run --scenario "$what" "$@"
