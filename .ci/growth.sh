@@ -9,6 +9,12 @@
 # It needs jq. NO_INSTALL=1 installs nothing.
 set -u
 cd "$(dirname "$0")/.." || exit 1
+curves=$(awk '$1 == "grow" && !seen[$2]++ { print $2 }' .ci/growth.sh)
+for name; do
+	echo "$curves" | grep -qxF -- "$name" && continue
+	echo "make bench-growth: there is no curve \"$name\". The curves are: $(echo "$curves" | xargs)" >&2
+	exit 2
+done
 command -v jq >/dev/null || { echo "make bench-growth needs jq" >&2; exit 1; }
 
 found=$(KELPIE_TEST_BACKEND=process KELPIE_TEST_FOR="make bench-growth" sh chaos/redistest/find.sh) || exit 1
