@@ -52,7 +52,7 @@ jobs:
             3.12
             3.10
       - if: matrix.suite == 'clients' || matrix.suite == 'databases' # for Caddy, oauth2-proxy and MySQL
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
       - if: matrix.suite == 'clients' # Chromium's sandbox needs user namespaces, which Ubuntu restricts
@@ -110,7 +110,7 @@ jobs:
           go-version: 1.26.x
           check-latest: true
       - if: matrix.name == 'outbox'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
       - run: sudo apt-get update && sudo apt-get install -y redis-tools spin debootstrap debian-archive-keyring

@@ -61,7 +61,7 @@ jobs:
       attestations: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }
       - id: provenance
         uses: actions/attest-build-provenance@v3
@@ -82,7 +82,7 @@ jobs:
       packages: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }
       - run: docker login "${PUBLISH_IMAGE%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
@@ -102,7 +102,7 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }
       - run: .ci/release-upload.sh wheels kelpie-server
       - uses: pypa/gh-action-pypi-publish@release/v1
@@ -118,7 +118,7 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }
       - run: .ci/release-upload.sh wheels kelpie-jobs
       - uses: pypa/gh-action-pypi-publish@release/v1
@@ -139,6 +139,6 @@ jobs:
         with:
           node-version: 24 # trusted publishing needs npm 11.5.1
           package-manager-cache: false
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }
       - run: .ci/release-upload.sh npm

@@ -4,7 +4,7 @@
 # so keep the script in the folder of this file or in the one above.
 #
 #   ansible-playbook --inventory hosts deploy/ansible/rolling-restart.yml
-#   ... --extra-vars kelpie_deb=dist/kelpie_1.9.0_amd64.deb # also upgrade
+#   ... --extra-vars kelpie_deb=dist/kelpie_1.10.0_amd64.deb # also upgrade
 #   ... --extra-vars kelpie_ignore_failing=true           # go on although a node fails a kind
 #   ... --extra-vars kelpie_timeout=10m                   # wait no longer for the jobs of a host
 #   ... --limit vm2,vm3                                   # continue after a failure

@@ -127,7 +127,7 @@ func (t *three) drillFindsABug(ctx context.Context) {
 
 func (t *three) changeRelease(ctx context.Context, deb, version string) {
 	servers := t.redisProcesses(ctx)
-	t.follow(ctx, "Upgrade Kelpie", 0, "kelpie_1.9.0_amd64.deb", deb)
+	t.follow(ctx, "Upgrade Kelpie", 0, "kelpie_1.10.0_amd64.deb", deb)
 	var versions []string
 	for _, n := range must(t.client.Nodes(ctx)) {
 		versions = append(versions, n.Version)

@@ -8,7 +8,7 @@ import (
 )
 
 // The number. .ci/packages.sh reads this line.
-const Major, Minor, Patch = 1, 9, 0
+const Major, Minor, Patch = 1, 10, 0
 
 // Number returns it as text, such as "1.5.0".
 func Number() string { return fmt.Sprintf("%d.%d.%d", Major, Minor, Patch) }
