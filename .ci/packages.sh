@@ -62,7 +62,7 @@ common() {
 	"$kelpie" completion zsh >"$stage/completion/_kelpie"
 	"$kelpie" completion fish >"$stage/completion/kelpie.fish"
 	"$kelpie" config example >"$stage/kelpie.yaml"
-	cp -R deploy docs internal/machine LICENSE README.md "$stage"
+	cp -R deploy docs internal/machine CHANGELOG.md LICENSE README.md "$stage"
 	sh .ci/documents.sh "$stage/doc"
 	{
 		echo "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/"
@@ -70,7 +70,7 @@ common() {
 		sed '1,/^Copyright/d; 1,/^$/{/^$/d;}; s/^$/./; s/^/ /' LICENSE
 	} >"$stage/copyright"
 	changed_at=$(date -u -R -d "@$SOURCE_DATE_EPOCH" 2>/dev/null || date -u -R -r "$SOURCE_DATE_EPOCH") # GNU, or macOS
-	printf 'kelpie (%s) unstable; urgency=medium\n\n  * What changed is in the history of the repository.\n\n -- %s  %s\n' \
+	printf 'kelpie (%s) unstable; urgency=medium\n\n  * CHANGELOG.md says what has changed.\n\n -- %s  %s\n' \
 		"$version" "$(sed -n 's/^maintainer: //p' deploy/package/nfpm.yaml)" "$changed_at" >"$stage/changelog"
 	gzip -9n "$stage/changelog" "$stage/man"/*
 }
@@ -93,7 +93,7 @@ pack() {
 	if [ "$1" = tar ]; then
 		name=kelpie-$version-$2-$3
 		mkdir "$stage/$name"
-		(cd "$stage" && cp -R "$kelpie" "$notices" man completion kelpie.yaml deploy docs LICENSE README.md "$name" && rm -r "$name/deploy/package" &&
+		(cd "$stage" && cp -R "$kelpie" "$notices" man completion kelpie.yaml deploy docs CHANGELOG.md LICENSE README.md "$name" && rm -r "$name/deploy/package" &&
 			tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u+rw,go+r,go-w --format=ustar -cf "$name.tar" "$name")
 		gzip -9n <"$stage/$name.tar" >"$to/$name.tar.gz"
 		echo "$name.tar.gz" >>"$stage/made"

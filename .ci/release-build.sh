@@ -8,7 +8,7 @@ source .ci/engine.sh
 version=$(sh .ci/packages.sh version)
 [[ $version =~ ^[0-9]+\.[0-9]+\.[0-9]+$ && ${GITHUB_REF_NAME:-v$version} = "v$version" ]] ||
 	fail "this source builds $version. A release needs the tag of the number in internal/basics/release, and no changed file"
-[ -e "docs/releases/release-${version%.*}.md" ] || fail "the notes docs/releases/release-${version%.*}.md are missing"
+grep -qxF "## ${version%.0}" CHANGELOG.md || fail "CHANGELOG.md has no section ${version%.0}"
 
 engine
 rm -rf dist

@@ -30,10 +30,11 @@ registries() {
 	registry npm PUBLISH_NPM true
 }
 
-# notes prints the page without its title, with links that lead to the manual of this tag.
+# notes prints this release's section of the changelog, with links that lead to the manual of this tag.
 notes() {
-	local folder=https://github.com/kelpiehq/kelpie/blob/$tag/docs/releases
-	sed -E -e 1,2d -e "s,]\\(([^):#]+[)#]),]($folder/\\1,g" "docs/releases/release-${version%.*}.md"
+	local folder=https://github.com/kelpiehq/kelpie/blob/$tag
+	awk -v release="${version%.0}" '$1 == "##" { inside = $2 "" == release; next } inside' CHANGELOG.md |
+		sed -E "s,]\\(([^):#]+[)#]),]($folder/\\1,g"
 }
 
 github() {

@@ -1,23 +1,19 @@
 package queue
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/basics/certs"
 )
 
 // This file handles the parameter ca of a Redis address, which names the certificate authorities to trust. Its
@@ -25,16 +21,12 @@ import (
 // when a server presents a certificate that cannot be verified, so that the authority can be replaced while the
 // program runs.
 
-// looksInline matches certificates in base64 or PEM, also damaged ones, and no usual name of a file.
-// The clients for Python and TypeScript have the same rule.
-var looksInline = regexp.MustCompile(`(?s)^MII[^./\\]*$|-----BEGIN|.{256}`)
-
 // inlineCA matches certificates that are written in an address, so that error messages can leave them out. The
 // match stops at an @, because redact needs the @ to find the end of a password.
 var inlineCA = regexp.MustCompile(`([?&]ca=)[^&@/]{64,}`)
 
-// pemBlock matches a certificate, also a cut one, and one that lacks its line ends.
-var pemBlock = regexp.MustCompile(`-----BEGIN CERTIFICATE-----([^-]*)`)
+// restorePlus undoes what an address does to the text of a PEM file: each + that is not escaped arrives as a space.
+var restorePlus = strings.NewReplacer(" CERTIFICATE-----", " CERTIFICATE-----", " ", "+")
 
 const wrongAuthority = "the certificate of the server is not from an authority in ca of the Redis address (without ca: of the system); take the current address"
 
@@ -47,88 +39,13 @@ type authorities struct {
 
 // readAuthorities reads the parameter ca: the name of a file, or the certificates themselves.
 func readAuthorities(ca string) (*authorities, error) {
-	a, word := &authorities{}, strings.Trim(ca, quotes+" \t\r\n")
-	_, err := os.Stat(ca)
-	if err != nil && looksInline.MatchString(word) {
-		a.first, err = decodeAuthorities(word)
-	} else if a.first, err = readAuthorityFile(ca); a.first != nil {
-		a.file, err = filepath.Abs(ca)
+	if strings.Contains(ca, "-----BEGIN") {
+		ca = restorePlus.Replace(strings.TrimSpace(ca))
 	}
-	a.current.Store(a.first)
+	pool, file, err := certs.Authorities(ca)
+	a := &authorities{file: file, first: pool}
+	a.current.Store(pool)
 	return a, err
-}
-
-// decodeAuthorities reads PEM, or base64 of PEM or DER.
-func decodeAuthorities(word string) (*x509.CertPool, error) {
-	// In an address, a + that is not escaped arrives as a space.
-	plus := strings.ReplaceAll(strings.ReplaceAll(word, " ", "+"), "+CERTIFICATE-", " CERTIFICATE-")
-	for _, text := range []string{word, plus} {
-		content := []byte(text)
-		if !pemBlock.Match(content) {
-			content = decodeBase64(text)
-		}
-		if pool, damaged := parseAuthorities(content); pool != nil && damaged == 0 {
-			return pool, nil
-		}
-	}
-	return nil, fmt.Errorf("the value of %d characters names no file, and as a certificate it is cut or damaged; copy it again", len(word))
-}
-
-// readAuthorityFile reads certificates in PEM or DER. If only some are damaged, it returns the intact
-// certificates together with the error, because the CA bundle of a system may contain a certificate that Go
-// rejects.
-func readAuthorityFile(name string) (*x509.CertPool, error) {
-	content, err := os.ReadFile(name)
-	if err == nil && !bytes.HasPrefix(content, derStart) {
-		content, err = plaintext.Decode(content)
-	}
-	if err != nil {
-		return nil, err
-	}
-	pool, damaged := parseAuthorities(content)
-	switch {
-	case damaged > 0:
-		return pool, fmt.Errorf("certificate %d of %s is cut or damaged", damaged, name)
-	case pool == nil:
-		return nil, fmt.Errorf("%s holds no certificate in PEM or DER", name)
-	}
-	return pool, nil
-}
-
-// derStart begins a sequence whose length follows in two bytes.
-var derStart = []byte{0x30, 0x82}
-
-// parseAuthorities returns the certificates in PEM or DER, or nil if there is none. damaged is the
-// number of the first PEM block that cannot be read, from 1.
-func parseAuthorities(content []byte) (pool *x509.CertPool, damaged int) {
-	all, _ := x509.ParseCertificates(content) // none, unless it is DER
-	for i, block := range pemBlock.FindAllSubmatch(content, -1) {
-		if c, err := x509.ParseCertificate(decodeBase64(string(block[1]))); err == nil {
-			all = append(all, c)
-		} else if damaged == 0 {
-			damaged = i + 1
-		}
-	}
-	if len(all) == 0 {
-		return nil, damaged
-	}
-	pool = x509.NewCertPool()
-	for _, c := range all {
-		pool.AddCert(c)
-	}
-	return pool, damaged
-}
-
-// toBase64URL also drops padding and white space, and line ends that are written as \n.
-var toBase64URL = strings.NewReplacer("+", "-", "/", "_", "=", "", " ", "", "\t", "", `\n`, "", `\r`, "")
-
-// decodeBase64 takes both alphabets. It returns nil for any other text.
-func decodeBase64(text string) []byte {
-	content, err := base64.RawURLEncoding.DecodeString(toBase64URL.Replace(text))
-	if err != nil {
-		return nil
-	}
-	return content
 }
 
 // dial calls connect with a TLS configuration that trusts the current authorities. If the server's certificate
@@ -147,7 +64,7 @@ func (a *authorities) dial(config *tls.Config, connect func(*tls.Config) (net.Co
 	if _, isRefused := errors.AsType[*tls.CertificateVerificationError](err); !isRefused {
 		return conn, err
 	}
-	pool, fault := readAuthorityFile(a.file)
+	pool, _, fault := certs.Authorities(a.file)
 	if pool != nil && !pool.Equal(known) {
 		a.current.Store(pool)
 		conn, err = with(pool)

@@ -47,16 +47,16 @@ func TestErrorsDoNotQuoteTheCertificatesInCA(t *testing.T) {
 	t.Parallel()
 	word := certs.Inline(testkit.Must(certs.NewAuthority("old")) + testkit.Must(certs.NewAuthority("new")))
 	for address, want := range map[string]string{
-		"rediss://h?ca=MII":                             "cut or damaged",
-		"rediss://h?ca=" + word[:200]:                   "cut or damaged",
-		"rediss://h?ca=" + word[:len(word)-8]:           "cut or damaged",
-		"rediss://h?ca=" + word[1:]:                     "cut or damaged",
-		"rediss://h?ca=" + word[:99] + "." + word[100:]: "cut or damaged",
+		"rediss://h?ca=MII":                             "is no whole certificate",
+		"rediss://h?ca=" + word[:200]:                   "is no whole certificate",
+		"rediss://h?ca=" + word[:len(word)-8]:           "is no whole certificate",
+		"rediss://h?ca=" + word[1:]:                     "is no whole certificate",
+		"rediss://h?ca=" + word[:99] + "." + word[100:]: "is no whole certificate",
 		"rediss://h?ca=" + word + "&colour=red":         "?ca=...&colour=red",
 		"redis://u:p@h?ca=" + word:                      "for rediss:// addresses only",
 	} {
 		_, err := Connect(address)
-		if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), word[10:30]) {
+		if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), word[100:120]) {
 			t.Errorf("%.40s: %v, want %q", address, err, want)
 		}
 	}
@@ -84,20 +84,18 @@ func TestCATakesTheUsualFormsOfACertificate(t *testing.T) {
 		return name
 	}
 	for name, ca := range map[string]string{
-		"PEM":                             both,
-		"PEM, escaped":                    url.QueryEscape(both),
-		"PEM in one line":                 url.QueryEscape(strings.ReplaceAll(both, "\n", " ")),
-		"base64 of PEM":                   base64.StdEncoding.EncodeToString([]byte(both)),
-		"plain base64 of DER":             base64.StdEncoding.EncodeToString(der),
-		"a file in DER":                   file(string(der)),
-		"files joined without a line end": file(strings.TrimSpace(first) + second),
-		"a file with a damaged block":     file(first + first[:200] + "\n" + second),
+		"PEM":                         both,
+		"PEM, escaped":                url.QueryEscape(both),
+		"a file in DER":               file(string(der)),
+		"a file from Windows":         file("\ufeff" + strings.ReplaceAll(both, "\n", "\r\n")),
+		"a file in UTF-16":            file("\xff\xfe" + strings.Join(strings.Split(both, ""), "\x00") + "\x00"),
+		"a file with a damaged block": file(first + first[:200] + "\n" + second),
 	} {
 		if o, err := ParseURL("rediss://h?ca=" + ca); err != nil || !o.TLSConfig.RootCAs.Equal(want) {
 			t.Errorf("%s gives other authorities: %v", name, err)
 		}
 	}
-	if _, err := ParseURL("rediss://h?ca=" + file(first[:200])); err == nil || !strings.Contains(err.Error(), "certificate 1 of") {
+	if _, err := ParseURL("rediss://h?ca=" + file(first[:200])); err == nil || !strings.Contains(err.Error(), "has no whole certificate") {
 		t.Errorf("a cut file: %v", err)
 	}
 }
@@ -120,8 +118,8 @@ func TestARenewedFileOfAuthoritiesIsReadAgain(t *testing.T) {
 		write := func(text string) { testkit.Check(t, os.WriteFile(file, []byte(text), 0o600)) }
 		write(certs.Public(old))
 		rdb := connect("?dial_timeout=1m&ca=" + file)
-		write(certs.Public(old) + certs.Public(ours)[:200])
-		if err := rdb.Ping(t.Context()).Err(); !errors.As(err, new(x509.UnknownAuthorityError)) || !strings.Contains(err.Error(), "certificate 2 of") {
+		write(certs.Public(ours)[:200])
+		if err := rdb.Ping(t.Context()).Err(); !errors.As(err, new(x509.UnknownAuthorityError)) || !strings.Contains(err.Error(), "has no whole certificate") {
 			t.Errorf("%s, with a cut file: %v", name, err)
 		}
 		write(certs.Public(old + ours))

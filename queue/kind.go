@@ -1,12 +1,12 @@
 package queue
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 
 	"github.com/kelpiehq/kelpie/internal/basics/lossy"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -113,15 +113,12 @@ func (k Kind[In]) Decode(payload []byte) (in In, err error) {
 	return in, err
 }
 
-// byteOrderMark is written by some editors, but is not valid in JSON.
-var byteOrderMark = []byte("\ufeff")
-
 func decode[In any](payload []byte, in *In) error {
 	if raw, ok := any(in).(*[]byte); ok {
 		*raw = payload
 		return nil
 	}
-	return json.Unmarshal(bytes.TrimPrefix(payload, byteOrderMark), in)
+	return json.Unmarshal(plaintext.Decode(payload), in) // some editors write a byte-order mark, which is not JSON
 }
 
 func encode[In any](kind string, in In) ([]byte, error) {

@@ -168,7 +168,7 @@ func TestTheOutputThatExpiresFirstMakesRoom(t *testing.T) {
 	for i, id := range latestFirst {
 		want := strings.Repeat("x", 50_000) + "\n"
 		if i >= len(latestFirst)-deleted {
-			want = "[50.0 kB of output deleted to make room in Redis]\n"
+			want = "[49 KiB of output deleted to make room in Redis]\n"
 		}
 		s.wantText(id, want)
 		if result := string(s.record(id).Result); result != `"done"` {

@@ -285,7 +285,7 @@ func TestAnAddressThatNamesFilesIsChecked(t *testing.T) {
 		"rediss://h?cert=/x":                                 "cert and key belong together",
 		"rediss://h?ca=":                                     "ca is empty",
 		"rediss://h?ca=/does/not/exist":                      "no such file",
-		"rediss://h?ca=" + empty:                             "holds no certificate in PEM",
+		"rediss://h?ca=" + empty:                             "has no whole certificate in PEM",
 		"rediss://h?cert=" + empty + "&key=" + empty:         "cert and key of the Redis address",
 		"redis://h?password_file=/does/not/exist":            "no such file",
 		"redis://h?password_file=" + empty:                   "is empty",

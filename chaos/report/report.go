@@ -44,6 +44,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 )
 
 // Names of the files.
@@ -59,7 +60,7 @@ func Write(dir string, h *history.History, v *check.Verdict) error {
 	d := NewDocument(h, v)
 	page, err := render(h, d)
 	if err == nil {
-		err = history.Replace(filepath.Join(dir, HTMLFile), page)
+		err = atomicfile.Write(filepath.Join(dir, HTMLFile), page, 0o644)
 	}
 	return errors.Join(history.Save(filepath.Join(dir, JSONFile), d), err)
 }

@@ -207,7 +207,7 @@ func TestTracesWithWrongSettingsAndABrokenCollectorOnlyWarn(t *testing.T) {
 		"OTEL_TRACES_SAMPLER=often", "OTEL_EXPORTER_OTLP_HEADERS=Bearer hunter2", "OTEL_RESOURCE_ATTRIBUTES=lonely", "TRACEPARENT=17"}
 	n := p.again(t, "--command", "k=true")
 	stderr := p.enqueueWith(t, p.env, "-k", "k", "--wait")
-	for _, part := range []string{`QUEUE_SIZE "-1"`, `PROTOCOL "udp"`, `TIMEOUT "5s"`, "unsupported sampler", "parse headers", "partial resource", `TRACEPARENT "17"`, "spans are lost"} {
+	for _, part := range []string{`QUEUE_SIZE "-1"`, "unsupported sampler", "partial resource", `TRACEPARENT "17"`, "spans are lost"} {
 		if strings.Count(stderr, part) != 1 || strings.Contains(stderr, "hunter2") {
 			t.Errorf("want %q once, and no secret:\n%s", part, stderr)
 		}

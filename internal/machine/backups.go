@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
@@ -58,7 +59,7 @@ func (h *host) makeBackup(ctx context.Context) error {
 		return err
 	}
 	made := filepath.Join(h.backupDir(), backupPrefix+time.Now().Format("2006-01-02-1504")+".rdb")
-	if err := errors.Join(os.Rename(unfinished, made), syncDir(h.backupDir())); err != nil {
+	if err := errors.Join(os.Rename(unfinished, made), atomicfile.SyncDir(h.backupDir())); err != nil {
 		return err
 	}
 	h.say("has made the backup %s", made)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
@@ -139,7 +140,7 @@ func (h *host) keepCopy(c *aof.Copy) error {
 		}
 	}
 	h.say("keeps its files in %s, since nothing shows that they are older than the others", dir)
-	return errors.Join(os.Rename(draft, dir), syncDir(h.data))
+	return errors.Join(os.Rename(draft, dir), atomicfile.SyncDir(h.data))
 }
 
 // moveAside leaves the machine without data.
@@ -149,7 +150,7 @@ func (h *host) moveAside(c *aof.Copy) error {
 		dir = fmt.Sprint(h.keptDir(c), "-", n)
 	}
 	h.say("moves its damaged files to %s, and copies the data from the master", dir)
-	return errors.Join(os.Rename(h.aofDir(), dir), syncDir(h.data))
+	return errors.Join(os.Rename(h.aofDir(), dir), atomicfile.SyncDir(h.data))
 }
 
 // unproven has the copy with which a master has started, for each replica that may have had more.

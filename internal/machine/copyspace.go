@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
@@ -50,5 +51,5 @@ func (r copySpace) dropsFiles() bool {
 // dropFiles renames the folder first, so that a power cut leaves all files or none.
 func (h *host) dropFiles() error {
 	dropped := filepath.Join(h.data, "temp-dropped")
-	return errors.Join(os.Rename(h.aofDir(), dropped), syncDir(h.data), os.RemoveAll(dropped))
+	return errors.Join(os.Rename(h.aofDir(), dropped), atomicfile.SyncDir(h.data), os.RemoveAll(dropped))
 }

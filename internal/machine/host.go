@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
@@ -84,37 +85,12 @@ func (h *host) report(what string, err error) {
 // readText returns a file without a byte order mark and white space around it, or "".
 func readText(path ...string) string {
 	text, _ := os.ReadFile(filepath.Join(path...)) // the callers take a missing file for an empty one
-	return strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
+	return strings.TrimSpace(string(plaintext.Decode(text)))
 }
 
 // writeFile writes a file so that a power cut leaves the old one or the new one.
 func writeFile(path, text string) error {
-	return ReplaceFile(path, text, 0o666, func(*os.File) error { return nil })
-}
-
-// ReplaceFile writes text to path atomically: a power cut leaves either the old file or the new one. It creates
-// a temporary file with the given mode, and calls setRights on that file before it renames it to path.
-func ReplaceFile(path, text string, mode os.FileMode, setRights func(*os.File) error) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	if err := errors.Join(err, setRights(f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.Write(path, []byte(text), 0o666)
 }
 
 // number returns 0 for text that is none.

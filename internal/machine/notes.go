@@ -1,13 +1,16 @@
 package machine
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
@@ -40,11 +43,16 @@ func (h *host) note(name string) (age time.Duration, text string) {
 	return parseNote(readText(h.run, name))
 }
 
-// writeNote lets all users read the note. Without the folder, as with the units of 1.6, it is lost.
+// writeNote writes a note that all users can read, whatever the umask is. systemd makes the folder of the
+// notes, so a command that runs outside of a unit may find none. Its note is then dropped.
 func (h *host) writeNote(name, text string) {
 	path := filepath.Join(h.run, name)
-	if os.WriteFile(path+".new", []byte(text), 0o644) == nil && os.Chmod(path+".new", 0o644) == nil {
-		h.report("write "+path, os.Rename(path+".new", path))
+	err := atomicfile.Fill(path, 0o644, func(f *os.File) error {
+		_, err := f.WriteString(text)
+		return errors.Join(err, f.Chmod(0o644))
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		h.report("write "+path, err)
 	}
 }
 

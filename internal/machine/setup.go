@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
@@ -64,7 +65,7 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(remove(h.aofDir()), os.Rename("appendonlydir", h.aofDir()), syncDir(h.data)); err != nil {
+	if err := errors.Join(remove(h.aofDir()), os.Rename("appendonlydir", h.aofDir()), atomicfile.SyncDir(h.data)); err != nil {
 		return err
 	}
 	if master == h.self {

@@ -168,12 +168,10 @@ func (c *call) readBody() ([]byte, error) {
 	if _, over := errors.AsType[*http.MaxBytesError](err); over || c.r.ContentLength > most {
 		return nil, tooLarge.errorf("the body is over the limit of %d bytes; a payload may have %d, and a list can be sent in several calls", most, queue.DefaultMaxPayload)
 	}
-	if err == nil {
-		text, err = plaintext.Decode(text)
-	}
 	if err != nil {
 		return nil, unreadable(err)
 	}
+	text = plaintext.Decode(text)
 	if text = bytes.TrimSpace(text); len(text) == 0 {
 		text = []byte(cmp.Or(c.route.emptyBody, "{}"))
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -69,7 +70,7 @@ func (f *reportFiles) readProgress(saves *saver) {
 		if err != nil || string(line) == f.lastLine {
 			return
 		}
-		line, cutOff := bytes.CutSuffix(bytes.TrimPrefix(line, []byte("\ufeff")), []byte(endMark))
+		line, cutOff := bytes.CutSuffix(plaintext.Decode(line), []byte(endMark))
 		switch {
 		case more || len(line) > maxProgressLine:
 			saves.job.Log(string(line))

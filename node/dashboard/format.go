@@ -13,6 +13,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -69,14 +71,8 @@ func duration(d time.Duration) string {
 
 // size formats a number of bytes of any integer type.
 func size(bytes any) string {
-	n, _ := strconv.ParseFloat(fmt.Sprint(bytes), 64)
-	text := plural(bytes, "byte")
-	for _, unit := range []string{"KiB", "MiB", "GiB"} {
-		if n /= 1024; n >= 1 {
-			text = strings.TrimSuffix(fmt.Sprintf("%.1f", n), ".0") + " " + unit
-		}
-	}
-	return text
+	n, _ := strconv.ParseUint(fmt.Sprint(bytes), 10, 64)
+	return humanize.IBytes(n)
 }
 
 // visible writes invalid UTF-8, control characters and text-direction marks as escapes, so that

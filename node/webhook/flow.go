@@ -116,7 +116,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	// Without a length or chunks, a broken connection looks like the end of the body.
 	endIsCertain := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
 	if len(store.MarkOf(job).AddsTo) == 0 {
-		text := bytes.TrimPrefix(body, []byte("\ufeff"))
+		text := plaintext.Decode(body)
 		// HTTP/2 marks the end of a body itself. In HTTP/1, invalid JSON is the only sign of a break. A body
 		// that is too large for a result is left to takeResult.
 		mayBeCutOff := err == nil && !endIsCertain && resp.ProtoMajor == 1
@@ -131,9 +131,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	if len(body) > maxAnswerWithAdd {
 		return fmt.Errorf("the answer is over the limit of %d MiB", maxAnswerWithAdd>>20), nil
 	}
-	if err == nil {
-		body, err = plaintext.Decode(body)
-	}
+	body = plaintext.Decode(body)
 	switch {
 	case err != nil:
 		return nil, err

@@ -1,7 +1,6 @@
 package webhook
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -18,11 +17,14 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
+	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
-	"golang.org/x/text/encoding/htmlindex"
-	"golang.org/x/text/encoding/unicode"
 )
 
 // answer is an HTTP response.
@@ -195,7 +197,7 @@ func readExcerpt(a *http.Response) string {
 	if len(first) <= excerptBytes && len(text) <= excerptBytes {
 		return strings.TrimSpace(text)
 	}
-	return weburl.Clip(text, excerptBytes) + " ... (cut at 1 KB)"
+	return weburl.Clip(text, excerptBytes) + " ... (cut at 1 KiB)"
 }
 
 // takeResult makes a JSON body the result of the job, and any body if a step reads it. It returns an
@@ -203,7 +205,7 @@ func readExcerpt(a *http.Response) string {
 // result, a fault goes only to the job's log.
 func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 	result, err := io.ReadAll(io.LimitReader(body, queue.MaxResult+1))
-	text, large := bytes.TrimPrefix(result, []byte("\ufeff")), len(result) > queue.MaxResult
+	text, large := plaintext.Decode(result), len(result) > queue.MaxResult
 	switch {
 	case large && (store.IsInput(job) || store.IsAwaited(job) && meantAsJSON(h, text)):
 		return fmt.Errorf("the webhook was delivered, but its answer is over the limit of %d KiB for a result: let the receiver store the data and answer with its key", queue.MaxResult>>10)
@@ -221,14 +223,10 @@ func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 
 // size says how long an answer is: as declared, or else as far as it was read.
 func size(declared, read int64) string {
-	switch n := cmp.Or(max(declared, 0), read); {
-	case declared <= 0 && read > answerBytes:
-		return "more than 64 KB"
-	case n < 1<<10:
-		return fmt.Sprintf("%d bytes", n)
-	default:
-		return fmt.Sprintf("%d KB", (n+1<<9)>>10)
+	if declared <= 0 && read > answerBytes {
+		return "more than " + humanize.IBytes(answerBytes)
 	}
+	return humanize.IBytes(uint64(cmp.Or(max(declared, 0), read)))
 }
 
 // decodeCharset returns text as UTF-8, by the charset that contentType names.

@@ -178,8 +178,8 @@ func TestFailureKeepsStatusAndBeginning(t *testing.T) {
 		"a short one":        {" no such\ntable\n", "answer 500 Internal Server Error: no such\ntable"},
 		"control characters": {"a\x00b\x1b[31mc\u0085", "answer 500 Internal Server Error: a\ufffdb\ufffd[31mc\ufffd"},
 		"no UTF-8":           {"gr\xfc\xdf", "answer 500 Internal Server Error: gr\ufffd"},
-		"cut in the middle":  {strings.Repeat("é", 600), "answer 500 Internal Server Error: " + strings.Repeat("é", 512) + " ... (cut at 1 KB)"},
-		"exactly 1 KB":       {strings.Repeat("x", 1024), "answer 500 Internal Server Error: " + strings.Repeat("x", 1024)},
+		"cut in the middle":  {strings.Repeat("é", 600), "answer 500 Internal Server Error: " + strings.Repeat("é", 512) + " ... (cut at 1 KiB)"},
+		"exactly 1 KiB":      {strings.Repeat("x", 1024), "answer 500 Internal Server Error: " + strings.Repeat("x", 1024)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -200,12 +200,12 @@ func TestAnswerIsReadByItsCharsetAndCoding(t *testing.T) {
 		"Latin-1":                       {"text/html; charset=ISO-8859-1", "", "", "gr\xfc\xdf", ": grüß"},
 		"charset in quotes":             {`text/html; charset="windows-1252"`, "", "", "5 \x80", ": 5 €"},
 		"Japanese":                      {"text/plain; charset=Shift_JIS", "", "", "\x93\xfa\x96{", ": 日本"},
-		"Latin-1 becomes longer":        {"text/html; charset=latin1", "", "", strings.Repeat("\xe9", 1024), ": " + strings.Repeat("é", 512) + " ... (cut at 1 KB)"},
+		"Latin-1 becomes longer":        {"text/html; charset=latin1", "", "", strings.Repeat("\xe9", 1024), ": " + strings.Repeat("é", 512) + " ... (cut at 1 KiB)"},
 		"unknown charset":               {"text/html; charset=klingon", "", "", "gr\xfc\xdf", ": gr\ufffd"},
-		"gzip":                          {"text/html", "gzip", "12000", strings.Repeat("\x1f", 12000), ": (gzip, 12 KB)"},
-		"gzip of unknown length":        {"text/html", "gzip", "", strings.Repeat("\x1f", 30<<10), ": (gzip, 30 KB)"},
-		"a long one of unknown length":  {"text/html", "br", "", strings.Repeat("\x1f", 100<<10), ": (br, more than 64 KB)"},
-		"a short one":                   {"text/html", "gzip", "", "\x1f\x8b", ": (gzip, 2 bytes)"},
+		"gzip":                          {"text/html", "gzip", "12000", strings.Repeat("\x1f", 12000), ": (gzip, 12 KiB)"},
+		"gzip of unknown length":        {"text/html", "gzip", "", strings.Repeat("\x1f", 30<<10), ": (gzip, 30 KiB)"},
+		"a long one of unknown length":  {"text/html", "br", "", strings.Repeat("\x1f", 100<<10), ": (br, more than 64 KiB)"},
+		"a short one":                   {"text/html", "gzip", "", "\x1f\x8b", ": (gzip, 2 B)"},
 		"no coding by name":             {"text/plain", "identity", "", "plain", ": plain"},
 		"compressed, and nothing in it": {"text/html", "gzip", "", "", ""},
 	} {
@@ -247,7 +247,7 @@ func TestEndlessErrorPageIsCut(t *testing.T) {
 		sent <- total
 	})
 	v := try(t, handler(t, Options{}), Request{URL: r.URL})
-	if text := v.err.Error(); v.fate != again || len(text) > 2<<10 || !utf8.ValidString(text) || !strings.HasSuffix(text, "(cut at 1 KB)") {
+	if text := v.err.Error(); v.fate != again || len(text) > 2<<10 || !utf8.ValidString(text) || !strings.HasSuffix(text, "(cut at 1 KiB)") {
 		t.Errorf("fate %v, %d bytes: %.100q", v.fate, len(text), text)
 	}
 	if n := <-sent; n >= 100<<20 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -110,7 +111,7 @@ func (r *row) readGroup() {
 			misspelt = input.Unquote(value)
 		}
 	}
-	if text := bytes.TrimSpace(bytes.TrimPrefix(r.options, []byte("\ufeff"))); bytes.HasPrefix(text, []byte("{")) && json.Valid(text) {
+	if text := bytes.TrimSpace(plaintext.Decode(r.options)); bytes.HasPrefix(text, []byte("{")) && json.Valid(text) {
 		for name, value := range input.Fields(text) {
 			take(name, value)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -38,7 +39,7 @@ func writeOptions(j *queue.JobOptions, binary []byte, traceparent string) (strin
 
 // readOptions adds the column options to a request, and returns its traceparent.
 func readOptions(text []byte, r *queue.Request) (traceparent string, err error) {
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
+	text = bytes.TrimSpace(plaintext.Decode(text))
 	switch {
 	case len(text) == 0, string(text) == "null", string(text) == "[]": // PHP writes an empty object so
 		return "", nil

@@ -165,12 +165,14 @@ func (t *three) commandsOfLastRelease(ctx context.Context) {
 	t.eachHasParked(ctx, "10")
 }
 
-// restoreOldBackup loads a snapshot that release 1.7 has written. Machines of that release are
+// restoreOldBackup loads snapshots that releases 1.7 and 1.8 have written. Machines of these releases are
 // refused, but their backups must stay usable.
 func (t *three) restoreOldBackup(ctx context.Context) {
-	backup, err := filepath.Abs("queue/testdata/format-1.7.rdb")
-	check(err)
-	t.operate(ctx, "kelpie machines restore --yes '"+backup+"'")
-	job := t.nodes[0].sh(ctx, "kelpie jobs show --queue mail edited-1 --json")
-	t.holds("a backup of 1.7 is restored", strings.Contains(job, `"state":"dead"`), "")
+	for release, deadJob := range map[string]string{"1.7": "edited-1", "1.8": "output-1"} {
+		backup, err := filepath.Abs("queue/testdata/format-" + release + ".rdb")
+		check(err)
+		t.operate(ctx, "kelpie machines restore --yes '"+backup+"'")
+		job := t.nodes[0].sh(ctx, "kelpie jobs show --queue mail %s --json", deadJob)
+		t.holds("a backup of "+release+" is restored", strings.Contains(job, `"state":"dead"`), "")
+	}
 }

@@ -83,7 +83,7 @@ type alias struct {
 	doc               *ast.CommentGroup
 }
 
-// aliasesOf returns the exported aliases of a file that are not deprecated.
+// aliasesOf returns the exported aliases of a file.
 func aliasesOf(tree *ast.File) (all []alias) {
 	var outer *ast.CommentGroup
 	for node := range ast.Preorder(tree) {
@@ -96,7 +96,7 @@ func aliasesOf(tree *ast.File) (all []alias) {
 				doc = outer
 			}
 			target, ok := n.Type.(*ast.SelectorExpr)
-			if ok && n.Assign.IsValid() && n.Name.IsExported() && doc != nil && !strings.Contains(doc.Text(), "Deprecated:") {
+			if ok && n.Assign.IsValid() && n.Name.IsExported() && doc != nil {
 				all = append(all, alias{n.Name.Name, types.ExprString(target.X), target.Sel.Name, doc})
 			}
 		}

@@ -44,6 +44,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -170,7 +171,7 @@ func (c *Cluster) openAPI() error {
 		n.api = host + ":" + ports[i]
 	}
 	c.token = "klp_" + rand.Text()
-	return history.Replace(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work,enqueue,read,payload,operate * sha256:%x\n", sha256.Sum256([]byte(c.token))))
+	return atomicfile.Write(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work,enqueue,read,payload,operate * sha256:%x\n", sha256.Sum256([]byte(c.token))), 0o644)
 }
 
 // API returns the token of pull workers, and "NAME=URL" for each node.

@@ -51,15 +51,14 @@ def test_it_takes_certificates_or_a_file(
         assert new_app(address, ca_file=Path(ca)).enqueue("a").id == "1"
         monkeypatch.setenv("KELPIE_CA", ca)
         assert new_app(address).enqueue("a").id == "1"
-    with pytest.raises(ValueError, match=r"^ca_file MII-missing\.pem: .*No such file"):
+    with pytest.raises(ValueError, match=r"^ca_file 'MII-missing\.pem' is neither a file"):
         new_app(address, ca_file="MII-missing.pem").enqueue("a")
 
 
 def test_a_damaged_value_gets_a_short_error(ours: bytes, address: str) -> None:
-    word = inline(ours + ours)
-    changed = f"{word[:99]}.{word[100:]}", f"{word[:6]}AAAA{word[10:]}"
-    for ca in ("MII", word[:200], word[:-8], word[1:], *changed):
-        with pytest.raises(ValueError, match=r"^ca_file: .{,80} cut or damaged; copy it again$"):
+    word = inline(ours)
+    for ca in ("MII", "???", word[:200], word[:-8], word[1:], f"{word[:6]}AAAA{word[10:]}"):
+        with pytest.raises(ValueError, match=r"^ca_file .{,102} is neither .* copy the value"):
             new_app(address, ca_file=ca).enqueue("a")
 
 
@@ -73,14 +72,13 @@ def test_a_wrong_authority_is_named(address: str) -> None:
 def test_it_takes_the_usual_forms_of_a_certificate(ours: bytes, address: str) -> None:
     pem, other = ssl.DER_cert_to_PEM_cert(ours), ssl.DER_cert_to_PEM_cert(new_certificate("other"))
     Path("ca.der").write_bytes(ours)
-    Path("joined.pem").write_text(other.rstrip() + pem)
-    forms = (pem, other + pem, pem.replace("\n", " "), pem.replace("\n", "\\n"), "ca.der")
-    encoded = (base64.b64encode(ours), base64.encodebytes((other + pem).encode()))
-    for ca in (*forms, "joined.pem", *(text.decode() for text in encoded)):
+    Path("windows.pem").write_text(other + pem, encoding="utf-8-sig", newline="\r\n")
+    for ca in (pem, other + pem, "ca.der", "windows.pem"):
         assert new_app(address, ca_file=ca).enqueue("a").id == "1"
     Path("cut.pem").write_text(other + pem[:200] + "\n" + other)
-    with pytest.raises(ValueError, match=r"^ca_file cut\.pem: certificate 2 is cut or damaged$"):
-        new_app(address, ca_file="cut.pem").enqueue("a")
+    for ca in ("cut.pem", pem.replace("\n", " "), base64.b64encode(pem.encode()).decode()):
+        with pytest.raises(ValueError, match="is neither a file with certificates"):
+            new_app(address, ca_file=ca).enqueue("a")
 
 
 def test_a_damaged_new_file_is_named_and_read_again(
@@ -92,6 +90,6 @@ def test_a_damaged_new_file_is_named_and_read_again(
         Path("other.pem").write_text(content)
         with pytest.raises(kelpie.Unavailable, match="not from an authority"):
             app.enqueue("a")
-    assert "holds no certificate" in caplog.text
+    assert "is neither a file with certificates" in caplog.text
     Path("other.pem").write_text(ssl.DER_cert_to_PEM_cert(ours))
     assert app.enqueue("a").id == "1"

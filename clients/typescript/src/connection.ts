@@ -12,9 +12,9 @@ export interface ConnectionOptions {
   /** The access token. Default: the environment variable KELPIE_TOKEN. */
   token?: string | undefined;
   /**
-   * The certificates of private CAs, as PEM or base64. They replace the CAs that are trusted by default. Default:
-   * the environment variable KELPIE_CA, which contains such a text or the path of a file. The client reads that
-   * file again when it cannot verify a server's certificate.
+   * The certificates of private CAs, as PEM or as the word that Kelpie prints. They replace the CAs that are
+   * trusted by default. Default: the environment variable KELPIE_CA, which contains such a text or the path of a
+   * file. The client reads that file again when it cannot verify a server's certificate.
    */
   ca?: string | Uint8Array | undefined;
   /** A client certificate as PEM, for a gateway that requires mutual TLS. Set `key` too. */

@@ -158,10 +158,10 @@ test("ca and KELPIE_CA take certificates as one word, unless a file has that nam
     process.env.KELPIE_CA = file;
     await seenBy(new Kelpie(options));
   }
-  for (const ca of ["MII", word.slice(0, 200), word.slice(0, -8), word.slice(1), `${word}.`]) {
+  for (const ca of ["MII", "???", word.slice(0, 200), word.slice(0, -8), word.slice(1)]) {
     process.env.KELPIE_CA = ca;
-    assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: .{0,80} cut or damaged; copy it again$/);
-    assert.throws(() => new Kelpie({ ca }), /^TypeError: ca: .{0,100}$/);
+    assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: .{0,102} names no file, and has no whole certificate/);
+    assert.throws(() => new Kelpie({ ca }), /^TypeError: ca has no whole certificate/);
   }
 });
 
@@ -174,22 +174,22 @@ test("ca and KELPIE_CA take the usual forms of a certificate", async (t) => {
   });
   const { raw } = new X509Certificate(ours.cert);
   const pem = new X509Certificate(raw).toString();
-  const joined = String(rootCertificates[0]).trim() + pem;
-  const encoded = [raw.toString("base64"), Buffer.from(joined).toString("base64")];
-  for (const ca of [pem, joined, pem.replaceAll("\n", " "), pem.replaceAll("\n", "\\n"), ...encoded]) {
+  const joined = `${rootCertificates[0]}\n${pem}`;
+  for (const ca of [pem, joined]) {
     await seenBy(new Kelpie({ ...options, ca }));
     process.env.KELPIE_CA = ca;
     await seenBy(new Kelpie(options));
   }
   const file = join(folder, "ca");
-  const warned = t.mock.method(process, "emitWarning", () => {});
   process.env.KELPIE_CA = file;
-  for (const content of [raw, joined, `${pem.slice(0, 200)}\n${pem}`]) {
+  for (const content of [raw, joined, `\ufeff${joined.replaceAll("\n", "\r\n")}`]) {
     writeFileSync(file, content);
     await seenBy(new Kelpie(options));
   }
-  const warnings = warned.mock.calls.map((call) => call.arguments[0]);
-  assert.deepEqual(warnings, [`certificate 1 of ${file} is cut or damaged`]);
+  for (const content of [pem.slice(0, 200), pem.replaceAll("\n", " ")]) {
+    writeFileSync(file, content);
+    assert.throws(() => new Kelpie(options), /ca has no whole certificate/);
+  }
 });
 
 test("a damaged new file leaves the old authorities, and is read again", async (t) => {

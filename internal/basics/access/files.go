@@ -70,7 +70,7 @@ func readText(path string, info fs.FileInfo) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return plaintext.Decode(text)
+	return plaintext.Decode(text), nil
 }
 
 // warner reports a fault once, until it changes or ends. Its owner locks it.

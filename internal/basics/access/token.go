@@ -189,9 +189,7 @@ const maxFaults = 5
 // expired ones, and an error that names the other lines. Tokens may share a name, so that a new
 // one can replace an old one without a gap.
 func ParseTokens(text []byte) (tokens []Token, err error) {
-	if text, err = plaintext.Decode(text); err != nil {
-		return nil, err
-	}
+	text = plaintext.Decode(text)
 	var faults []string
 	seen := map[string]int{}
 	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {

@@ -1,5 +1,5 @@
 // Package certs makes the certificate authorities and the certificates of three machines. All are
-// PEM, with the private key after the certificate.
+// PEM, with the private key after the certificate. It also reads the authorities that a client trusts.
 package certs
 
 import (
@@ -164,7 +164,7 @@ func Inline(text string) string {
 
 // FromInline is the reverse of Inline. It returns "" for any other text.
 func FromInline(word string) (text string) {
-	der, _ := base64.RawURLEncoding.DecodeString(word) // a part does not parse
+	der, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(word, "=")) // a part does not parse
 	all, _ := x509.ParseCertificates(der)
 	for _, c := range all {
 		text += encode("CERTIFICATE", c.Raw)

@@ -31,9 +31,9 @@ func CheckScript(path, dir string, env []string) error {
 		line, _, _ := strings.Cut(string(rest), "\n")
 		return checkFirstLine(line, dir, env)
 	}
-	text, err := plaintext.Decode(head)
+	text := plaintext.Decode(head)
 	switch {
-	case err != nil, bytes.IndexByte(text, 0) >= 0: // the header of a binary has zero bytes
+	case bytes.IndexByte(text, 0) >= 0: // the header of a binary has zero bytes
 		return nil
 	case len(text) == 0:
 		return errors.New("the file is empty")

@@ -19,13 +19,14 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(encoding.Nop.NewDecoder()))
 }
 
-// Decode is NewReader for text in memory. It may return b itself.
-func Decode(b []byte) ([]byte, error) {
+// Decode is NewReader for text in memory. It may return b itself. Damaged UTF-16 is no error, because the
+// decoder puts U+FFFD in its place.
+func Decode(b []byte) []byte {
 	if len(b) > 0 && b[0] < utf8.RuneSelf { // no mark
-		return b, nil
+		return b
 	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
-	return text, err
+	text, _, _ := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
+	return text
 }
 
 // ErrNotUTF8 is returned by Check.

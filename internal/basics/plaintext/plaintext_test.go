@@ -25,8 +25,8 @@ func TestTextIsReadAsPeopleSaveIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if got, err := plaintext.Decode([]byte(tt.saved)); err != nil || string(got) != tt.want {
-				t.Errorf("Decode = %q, %v, want %q", got, err, tt.want)
+			if got := plaintext.Decode([]byte(tt.saved)); string(got) != tt.want {
+				t.Errorf("Decode = %q, want %q", got, tt.want)
 			}
 			got, err := io.ReadAll(plaintext.NewReader(iotest.OneByteReader(strings.NewReader(tt.saved))))
 			if err != nil || string(got) != tt.want {

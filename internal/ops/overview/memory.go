@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -102,7 +104,7 @@ func (s *Snapshot) explainMemory(p *Problem) {
 		measured = measured && q.size.bytes > 0
 	}
 	if measured && 10*total < s.Redis.Bytes {
-		p.Detail += fmt.Sprintf(" The queues shown use only %s of %s.", view.Bytes(total), view.Bytes(s.Redis.Bytes))
+		p.Detail += fmt.Sprintf(" The queues shown use only %s of %s.", humanize.IBytes(uint64(total)), humanize.IBytes(uint64(s.Redis.Bytes)))
 		p.Advice = enlarge + ", or look for ended flows and other data: redis-cli --memkeys"
 		if s.Redis.MaxBytes == health.Brake {
 			p.Advice = enlarge
@@ -116,9 +118,9 @@ func (s *Snapshot) explainMemory(p *Problem) {
 		p.Detail += fmt.Sprintf(" The queue with the most jobs is %s, with %s.", largest.Name, jobs)
 		return
 	}
-	p.Detail += fmt.Sprintf(" The largest queue is %s, with %s in %s.", largest.Name, view.Bytes(largest.size.bytes), jobs)
+	p.Detail += fmt.Sprintf(" The largest queue is %s, with %s in %s.", largest.Name, humanize.IBytes(uint64(largest.size.bytes)), jobs)
 	if next := filter(first(queues[1:], 2), func(q *Queue) bool { return q.size.bytes > 0 }); next != nil {
-		p.Detail += " Next: " + strings.Join(view.Map(next, func(q *Queue) string { return q.Name + " with " + view.Bytes(q.size.bytes) }), ", ") + "."
+		p.Detail += " Next: " + strings.Join(view.Map(next, func(q *Queue) string { return q.Name + " with " + humanize.IBytes(uint64(q.size.bytes)) }), ", ") + "."
 	}
 }
 

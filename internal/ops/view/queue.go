@@ -243,14 +243,3 @@ func kindsOf(ctx context.Context, c *queue.Client, q QueueFacts, served queue.Se
 	}
 	return views, err
 }
-
-// Bytes returns an amount of memory, such as "2 KiB" or "11.0 MiB".
-func Bytes(n int64) string {
-	switch {
-	case n < 1<<20:
-		return fmt.Sprintf("%.0f KiB", float64(n)/(1<<10))
-	case n < 1<<30:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
-	}
-	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-}

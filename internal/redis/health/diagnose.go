@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 const (
@@ -155,7 +157,7 @@ func (d diagnosis) disk() Trouble {
 	case err != "":
 		return trouble(DiskError, Blocks, "its disk cannot be written: "+err, "repair the disk, or replace the machine; the kernel's log says more", kernelLog)
 	case d.Disk.IsShort():
-		text := fmt.Sprintf("its disk has %s free, and Redis needs %s", size(d.Disk.Free), size(d.Disk.Needed))
+		text := fmt.Sprintf("its disk has %s free, and Redis needs %s", humanize.IBytes(uint64(d.Disk.Free)), humanize.IBytes(uint64(d.Disk.Needed)))
 		return trouble(DiskShort, Problem, text, makeRoom, largestFiles)
 	}
 	return Trouble{}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Machine is one row of "kelpie machines".
@@ -158,7 +160,7 @@ func (m Machine) DiskText() string {
 	if m.Disk == nil {
 		return "unknown"
 	}
-	return size(m.Disk.Free) + " free"
+	return humanize.IBytes(uint64(m.Disk.Free)) + " free"
 }
 
 // ClockText returns "right", a text such as "1m0s behind", or "unknown".
@@ -177,11 +179,4 @@ func clockText(ahead time.Duration) string {
 		return (-ahead).Round(time.Second).String() + " behind"
 	}
 	return "right"
-}
-
-func size(bytes int64) string {
-	if bytes < 1<<30 {
-		return fmt.Sprintf("%d MiB", bytes>>20)
-	}
-	return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))
 }

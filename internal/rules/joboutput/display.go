@@ -1,29 +1,17 @@
 package joboutput
 
 import (
-	"fmt"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // CutNote is the line that stands for so many missing bytes.
-func CutNote(bytes int64) string { return "[" + sizeText(bytes) + " left out]" }
+func CutNote(bytes int64) string { return "[" + humanize.IBytes(uint64(bytes)) + " left out]" }
 
 // DeletedNote is the line that stands for output that the sweeper has deleted.
 func DeletedNote(bytes int64) string {
-	return "[" + sizeText(bytes) + " of output deleted to make room in Redis]"
-}
-
-func sizeText(bytes int64) string {
-	size, unit := float64(bytes), ""
-	for _, larger := range []string{"kB", "MB", "GB"} {
-		if size >= 999.95 {
-			size, unit = size/1000, larger
-		}
-	}
-	if unit == "" {
-		return fmt.Sprintf("%d B", bytes)
-	}
-	return fmt.Sprintf("%.1f %s", size, unit)
+	return "[" + humanize.IBytes(uint64(bytes)) + " of output deleted to make room in Redis]"
 }
 
 // Display turns the parts of one output into text for a page, a file or a terminal. A line that a

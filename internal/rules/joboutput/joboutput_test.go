@@ -83,7 +83,7 @@ func TestDisplay(t *testing.T) {
 		}
 	}
 	var d Display
-	if got := d.Part(0, "start \x1b]") + d.Part(41_200_000, "end") + d.Part(7, ""); got != "start \n[41.2 MB left out]\nend\n[7 B left out]\n" {
+	if got := d.Part(0, "start \x1b]") + d.Part(41_200_000, "end") + d.Part(7, ""); got != "start \n[39 MiB left out]\nend\n[7 B left out]\n" {
 		t.Errorf("%q", got)
 	}
 }

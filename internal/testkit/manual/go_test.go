@@ -59,7 +59,10 @@ type compiler struct {
 }
 
 func newCompiler(t *testing.T) *compiler {
-	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.DepOnly}} {{.Export}}"}, samplePackages...)...)
+	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.DepOnly}} {{.Export}}")
+	for _, name := range samplePackages { // by their import paths, since Top may have only the manual of the last release
+		list.Args = append(list.Args, strings.Replace(name, "./", "github.com/kelpiehq/kelpie/", 1))
+	}
 	list.Dir, list.Stderr = Top(t), os.Stderr
 	c, exports := &compiler{fset: token.NewFileSet()}, map[string]string{}
 	for line := range strings.Lines(string(testkit.Must(list.Output()))) {

@@ -95,10 +95,10 @@ func (c *File) Err() error {
 	return cli.Errorf(cli.ExitConfig, `"kelpie config example" explains every setting`, "%w", c.faults)
 }
 
-// CheckNotEmpty refuses a file that has only white space, zero bytes or byte-order marks. A failed template,
+// CheckNotEmpty refuses a file that has only white space or zero bytes. A failed template,
 // a full disk or a crash leaves such a file, and applying it would remove all settings.
 func (c *File) CheckNotEmpty() error {
-	isContent := func(r rune) bool { return !unicode.IsSpace(r) && r != 0 && r != '\uFEFF' }
+	isContent := func(r rune) bool { return !unicode.IsSpace(r) && r != 0 }
 	if strings.ContainsFunc(c.Source, isContent) {
 		return nil
 	}
@@ -143,7 +143,7 @@ func readFile(path string, most int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return plaintext.Decode(text)
+	return plaintext.Decode(text), nil
 }
 
 // Parse finds the settings of a file. Their values are checked by Apply.

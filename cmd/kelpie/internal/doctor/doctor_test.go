@@ -57,7 +57,7 @@ func TestTheDoctorsJudgement(t *testing.T) {
 
 		"room is left":       {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 100 << 20 }), map[string]string{"used_memory": "10485760"}, false, false), []string{"ok: 10 MiB used, 10 % of maxmemory"}},
 		"it is nearly full":  {judgeMemory(sound, map[string]string{"used_memory": "85", "total_system_memory": "100"}, false, false), []string{"warning: 85 % of the memory of its machine"}},
-		"it is full":         {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 100 }), map[string]string{"used_memory": "101"}, false, false), []string{"error: takes no new jobs: 0 MiB used, 101 %"}},
+		"it is full":         {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 100 }), map[string]string{"used_memory": "101"}, false, false), []string{"error: takes no new jobs: 101 B used, 101 %"}},
 		"writes are refused": {judgeMemory(changed(func(s *queue.Server) { s.MaxBytes = 1000 }), map[string]string{"used_memory": "999"}, true, false), []string{"error: takes no new jobs"}},
 		"it evicts the lock": {judgeMemory(changed(func(s *queue.Server) { s.Eviction = "volatile-lru" }), nil, false, false), []string{"warning: deletes history", "ok: used"}},
 		"it evicts":          {judgeMemory(changed(func(s *queue.Server) { s.Eviction = "allkeys-lru" }), nil, false, false), []string{"error: nodes refuse to start", "ok: used"}},

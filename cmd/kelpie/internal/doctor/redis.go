@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
@@ -177,10 +179,10 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 		all = append(all, bad(cli.ExitFailed, noeviction+"; give Redis more memory, or other data a Redis of their own", "Redis has deleted %s keys since its start", cli.FormatCount(gone)))
 	}
 	if most == 0 {
-		return append(all, fine("%d MiB used", used>>20))
+		return append(all, fine("%s used", humanize.IBytes(uint64(used))))
 	}
 	share := 100 * used / most
-	found := fmt.Sprintf("%d MiB used, %d %% of %s", used>>20, share, of)
+	found := fmt.Sprintf("%s used, %d %% of %s", humanize.IBytes(uint64(used)), share, of)
 	const advice = `raise maxmemory, or free the largest queue as "kelpie top" advises`
 	switch {
 	case full || s.MaxBytes > 0 && share >= 100:

@@ -139,9 +139,8 @@ func newShow() *cobra.Command {
 A running step says since when it runs, what its oldest job waits for, and what helps.
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
-jobs, completed, failed, waits_for}]}, and cancelling, warnings, outdated, inputs, adds_to, batch, held and skipped where they apply.
-waits_for is always empty. A step also has started_at and
-finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
+jobs, completed, failed}]}, and cancelling, warnings, outdated, inputs, adds_to, batch, held and skipped where they apply.
+A step also has started_at and finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
 }

@@ -73,9 +73,7 @@ func (s *signalFlags) check(cmd *cobra.Command, args []string) (err error) {
 		if len(text) > queue.DefaultMaxPayload { // the rest was not read
 			return cli.BadDataf("the value is too large: the signals of a job have at most 64 KiB")
 		}
-		if text, err = plaintext.Decode(text); err != nil {
-			return cli.BadDataf("stdin: %w", err)
-		}
+		text = plaintext.Decode(text)
 	}
 	s.value = bytes.TrimSpace(text)
 	return checkSignalValue(string(s.value))

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs/bench"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -202,14 +203,12 @@ func (f *benchFlags) options(args []string) measure.Options {
 	return o
 }
 
-// run measures and prints. It opens the page first, so that a wrong path fails before the
+// run measures and prints. It checks the path of the page first, so that a wrong path fails before the
 // measuring.
-func (f *benchFlags) run(cmd *cobra.Command, args []string) (err error) {
-	page, err := beginPage(f.html)
-	if err != nil {
+func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
+	if err := checkPagePath(f.html); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, page.drop()) }()
 	o := f.options(args)
 	show := newBenchProgress(cmd.ErrOrStderr())
 	end, err := f.open(cmd.Context(), o, show.tell)
@@ -223,7 +222,7 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) (err error) {
 	if report == nil {
 		return err
 	}
-	return errors.Join(f.publish(cmd, report, page), err)
+	return errors.Join(f.publish(cmd, report), err)
 }
 
 // explain gives the error of a bench its exit code and its sentence.
@@ -244,7 +243,7 @@ func (f *benchFlags) explain(ctx context.Context, err error) error {
 }
 
 // publish prints the report.
-func (f *benchFlags) publish(cmd *cobra.Command, r *measure.Report, page *pageFile) error {
+func (f *benchFlags) publish(cmd *cobra.Command, r *measure.Report) error {
 	out := cli.NewOutput(cmd, f.asJSON)
 	out.Strict = true
 	if f.asJSON {
@@ -259,17 +258,17 @@ func (f *benchFlags) publish(cmd *cobra.Command, r *measure.Report, page *pageFi
 			return err
 		}
 	}
-	if page == nil {
+	if f.html == "" {
 		return nil
 	}
 	text, err := bench.Page(r)
 	if err == nil {
-		err = page.finish(text)
+		err = atomicfile.Write(f.html, text, 0o644)
 	}
 	if err != nil {
 		return cli.Failedf("--html: %w", err)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "the page is "+page.path)
+	fmt.Fprintln(cmd.ErrOrStderr(), "the page is "+f.html)
 	return nil
 }
 

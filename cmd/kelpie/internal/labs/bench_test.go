@@ -69,12 +69,12 @@ func TestABenchNeedsRoomBelowMaxmemory(t *testing.T) {
 		want    string // in the refusal; "": there is none
 	}{
 		"without a maxmemory there is room": {measure.Options{}, map[string]string{"maxmemory": "0", "used_memory": "999999999"}, ""},
-		"the far jobs of lateness fit not":  {measure.Options{}, map[string]string{"maxmemory": "209715200", "used_memory": "104857600"}, "100 MiB left below its maxmemory, and this bench may need 335 MiB"},
+		"the far jobs of lateness fit not":  {measure.Options{}, map[string]string{"maxmemory": "209715200", "used_memory": "104857600"}, "100 MiB left below its maxmemory, and this bench may need 334 MiB"},
 		"without lateness they do not count": {
 			measure.Options{Measures: []string{"drain"}}, map[string]string{"maxmemory": "209715200", "used_memory": "104857600"}, ""},
 		"none are asked for":       {measure.Options{Far: -1}, map[string]string{"maxmemory": "209715200", "used_memory": "104857600"}, ""},
-		"large payloads need more": {measure.Options{Measures: []string{"drain"}, Jobs: 1000, Payload: mib}, map[string]string{"maxmemory": "209715200", "used_memory": "0"}, "may need 1001 MiB"},
-		"a full one has no room":   {measure.Options{Measures: []string{"drain"}, Jobs: 1}, map[string]string{"maxmemory": "1000", "used_memory": "2000"}, "0 MiB left"},
+		"large payloads need more": {measure.Options{Measures: []string{"drain"}, Jobs: 1000, Payload: mib}, map[string]string{"maxmemory": "209715200", "used_memory": "0"}, "may need 1000 MiB"},
+		"a full one has no room":   {measure.Options{Measures: []string{"drain"}, Jobs: 1}, map[string]string{"maxmemory": "1000", "used_memory": "2000"}, "0 B left"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -142,38 +142,6 @@ func TestWithoutATerminalEachMeasureIsToldOnce(t *testing.T) {
 	}
 }
 
-func TestAPageAppearsWholeOrNotAtAll(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "page.html")
-	if err := os.WriteFile(path, []byte("old"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	read := func() string {
-		b, err := os.ReadFile(path)
-		return string(b) + map[bool]string{true: "", false: " error"}[err == nil]
-	}
-	dropped, err := beginPage(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := dropped.drop(); err != nil || read() != "old" {
-		t.Errorf("dropped: %v, the file is %q", err, read())
-	}
-	p, err := beginPage(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(p.finish([]byte("new")), p.drop()); err != nil || read() != "new" {
-		t.Errorf("finished: %v, the file is %q", err, read())
-	}
-	if left, _ := filepath.Glob(path + "?*"); len(left) > 0 {
-		t.Errorf("%v is left", left)
-	}
-	if err := (*pageFile)(nil).drop(); err != nil {
-		t.Errorf("no page: %v", err)
-	}
-}
-
 func TestAPageThatCannotBeWrittenIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{
@@ -181,8 +149,8 @@ func TestAPageThatCannotBeWrittenIsRefusedAtOnce(t *testing.T) {
 		"a folder is there":       t.TempDir(),
 		"a device is there":       os.DevNull,
 	} {
-		if p, err := beginPage(path); err == nil || cli.CodeOf(err) != cli.ExitUsage {
-			t.Errorf("%s: %v, %v", name, p, err)
+		if err := checkPagePath(path); err == nil || cli.CodeOf(err) != cli.ExitUsage {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/settings"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
@@ -107,7 +108,7 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	if slices.ContainsFunc(all, func(h plan.Host) bool { return len(h.Agent.Crontabs) > 0 }) && !f.json {
 		defer fmt.Fprintln(cmd.OutOrStdout(), "It has no crontabs, so keep your own copy of the files in /etc/kelpie-cron.")
 	}
-	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), sizeText(result.Size)))
+	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), humanize.IBytes(uint64(result.Size))))
 }
 
 // savedSettings returns those of all hosts for a backup. A file with a mistake does not keep the jobs from being saved.
@@ -178,16 +179,9 @@ func listBackups(cmd *cobra.Command, out *cli.Output, all plan.Hosts) error {
 	l := out.Listing("BACKUP", "HOST", "SIZE", "MADE")
 	for _, b := range all.Backups() {
 		b.Host = hostName(b.Host)
-		_ = l.Add(b, b.Name, b.Host, sizeText(b.Size), cli.RoughDuration(time.Since(b.Time))+" ago") // End returns the error
+		_ = l.Add(b, b.Name, b.Host, humanize.IBytes(uint64(b.Size)), cli.RoughDuration(time.Since(b.Time))+" ago") // End returns the error
 	}
 	return l.End(cmd.ErrOrStderr(), "no daily backups yet: each machine makes its first within 5 hours of its installation")
-}
-
-func sizeText(bytes int64) string {
-	if bytes < 1<<20 {
-		return fmt.Sprintf("%.1f kB", float64(bytes)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MB", float64(bytes)/(1<<20))
 }
 
 // writeWhole replaces a file only if write succeeds. Only its owner can read it.
@@ -195,13 +189,5 @@ func writeWhole(name string, write func(*os.File) error) error {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || name == "" || name == "-" {
 		return cli.Usagef("%s: must be the name of a file", cli.QuoteArg(name))
 	}
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
-	if err != nil {
-		return cli.Failedf("%s: %w", name, cli.FileError(err))
-	}
-	defer os.Remove(f.Name())
-	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+	return atomicfile.Fill(name, 0o600, write)
 }

@@ -129,7 +129,6 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 			return "", nil, err
 		}
 	}
-	a.Restore.Replaces = true
 	if err := f.restoreSettings(&a); err != nil {
 		return "", nil, err
 	}

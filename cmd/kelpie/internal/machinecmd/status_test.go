@@ -22,10 +22,10 @@ func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
 		{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", Disk: disk}, IsMaster: true, Ahead: new(-3 * time.Second)},
 	})}
 	r.Lacks = append(r.LacksOfMachines(), "the number of replicas is 3, and must be 2")
-	const want = `MACHINE   ADDRESS   REDIS    SENTINEL  NODE     DISK           CLOCK      TROUBLE
+	const want = `MACHINE   ADDRESS   REDIS    SENTINEL  NODE     DISK         CLOCK      TROUBLE
 10.0.0.2  10.0.0.2  replica  ready     unknown  unknown        right      no-keeper
-vm1       10.0.0.1  master   ready     unknown  31.0 GiB free  3s behind  -
-vm3       10.0.0.3  down     ready     unknown  31.0 GiB free  unknown    stopped
+vm1       10.0.0.1  master   ready     unknown  31 GiB free  3s behind  -
+vm3       10.0.0.3  down     ready     unknown  31 GiB free  unknown    stopped
 
 warning: 10.0.0.2: no keeper checks its disk, its speed and its users
   > start the keeper

@@ -4,6 +4,7 @@ package otlp
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
@@ -18,7 +19,7 @@ func newExporter(ctx context.Context, retry bool) (sdk.SpanExporter, error) {
 	if env(exporterVariable("ENDPOINT")) == "" { // the standard's default is http://localhost, but the SDK's is https
 		overGRPC, overHTTP = append(overGRPC, otlptracegrpc.WithInsecure()), append(overHTTP, otlptracehttp.WithInsecure())
 	}
-	if env(exporterVariable("PROTOCOL")) == "grpc" {
+	if strings.EqualFold(env(exporterVariable("PROTOCOL")), "grpc") {
 		return otlptracegrpc.New(ctx, overGRPC...)
 	}
 	return otlptracehttp.New(ctx, overHTTP...)

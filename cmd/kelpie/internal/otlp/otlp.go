@@ -37,17 +37,24 @@ type Options struct {
 // Start sets the global tracer provider if traces are wanted. It does not wait for the collector.
 // stop sends the last spans.
 func Start(o Options) (stop func()) {
-	w := &warner{to: o.Warn, seen: map[string]bool{}}
-	if !wanted(w.warnf) {
+	var seen sync.Map // the SDK reads some variables twice, and reports their faults twice
+	write := func(text string) { o.Warn("traces: " + strings.Join(strings.Fields(text), " ")) }
+	warnf := func(format string, args ...any) {
+		text := fmt.Sprintf(format, args...)
+		if _, isRepeat := seen.LoadOrStore(text, true); !isRepeat {
+			write(text)
+		}
+	}
+	if !wanted(warnf) {
 		return func() {}
 	}
-	dropInvalid(w.warnf)
-	otel.SetLogger(logr.New(w))
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { w.Error(err, "") }))
+	dropHarmful(warnf)
+	otel.SetLogger(logr.Discard()) // the SDK's own log quotes a wrong header, which can be a secret
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { warnf("check the OTEL_* variables: %v", err) }))
 	ctx := context.Background()
 	client, err := newExporter(ctx, o.Retry)
 	if err != nil {
-		w.warnf("%v; traces are off", err)
+		warnf("%v; traces are off", err)
 		return func() {}
 	}
 	// The provider reads the variables again, and reports their errors.
@@ -57,16 +64,15 @@ func Start(o Options) (stop func()) {
 	if env("OTEL_BSP_MAX_QUEUE_SIZE") == "" {
 		batch = append(batch, sdk.WithMaxQueueSize(queueSize))
 	}
-	e := &exporter{SpanExporter: client, warn: w.write}
+	e := &exporter{SpanExporter: client, warn: write}
 	provider := sdk.NewTracerProvider(sdk.WithResource(self), sdk.WithBatcher(e, batch...))
 	otel.SetTracerProvider(provider)
 	return func() {
 		ctx, cancel := context.WithTimeout(ctx, FlushTimeout)
 		defer cancel()
 		if provider.Shutdown(ctx) != nil && !e.failing.Load() {
-			w.warnf("the collector did not answer within %v; the last spans may be lost", FlushTimeout)
+			warnf("the collector did not answer within %v; the last spans may be lost", FlushTimeout)
 		}
-		w.warnOfDropped(0)
 	}
 }
 
@@ -98,57 +104,3 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) er
 	e.failing.Store(err != nil)
 	return nil
 }
-
-// warner writes warnings. It is also the log of the SDK, a logr.LogSink.
-type warner struct {
-	to   func(string)
-	mu   sync.Mutex
-	seen map[string]bool
-
-	dropped    atomic.Uint32 // spans
-	reported   uint32        // of those
-	reportedAt time.Time
-}
-
-func (w *warner) write(text string) { w.to("traces: " + strings.Join(strings.Fields(text), " ")) }
-
-// warnf writes each text once: the SDK reads some variables twice.
-func (w *warner) warnf(format string, args ...any) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if text := fmt.Sprintf(format, args...); !w.seen[text] && len(w.seen) < 100 {
-		w.seen[text] = true
-		w.write(text)
-	}
-}
-
-// Error leaves out the values, since a header can be a secret.
-func (w *warner) Error(err error, doing string, _ ...any) {
-	w.warnf("check the OTEL_* variables: %s", strings.TrimPrefix(fmt.Sprintf("%s: %v", doing, err), ": "))
-}
-
-// Info notes how many spans were dropped. The SDK tells that only in its debug log.
-func (w *warner) Info(_ int, _ string, pairs ...any) {
-	for i := 0; i+1 < len(pairs); i += 2 {
-		if total, ok := pairs[i+1].(uint32); ok && pairs[i] == "total_dropped" {
-			w.dropped.Store(total)
-			w.warnOfDropped(time.Minute)
-		}
-	}
-}
-
-// warnOfDropped reports newly dropped spans, unless the last report is younger than pause.
-func (w *warner) warnOfDropped(pause time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if total := w.dropped.Load(); total != w.reported && time.Since(w.reportedAt) >= pause {
-		w.write(fmt.Sprintf("%d spans are lost, since they came faster than the collector took them: "+
-			"sample with OTEL_TRACES_SAMPLER, or raise OTEL_BSP_MAX_QUEUE_SIZE", total-w.reported))
-		w.reported, w.reportedAt = total, time.Now()
-	}
-}
-
-func (*warner) Init(logr.RuntimeInfo)            {}
-func (*warner) Enabled(int) bool                 { return true }
-func (w *warner) WithValues(...any) logr.LogSink { return w }
-func (w *warner) WithName(string) logr.LogSink   { return w }

@@ -6,9 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -70,34 +68,14 @@ func TestAProcessEndsWhileTheCollectorHangs(t *testing.T) {
 	t.Error("there is no warning")
 }
 
-func TestEachSpanIsSentOrReportedAsLost(t *testing.T) {
-	var sent, lost atomic.Int64
-	arrived, answer := make(chan struct{}, 1000), make(chan struct{})
-	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		sent.Add(1)
-		arrived <- struct{}{}
-		<-answer
-	}))
+func TestASizeAtWhichTheSDKPanicsIsIgnored(t *testing.T) {
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer collector.Close()
-	defer func(before time.Duration) { FlushTimeout = before }(FlushTimeout)
-	FlushTimeout = time.Minute
-	setVariables(t, "BSP_MAX_QUEUE_SIZE=4 BSP_MAX_EXPORT_BATCH_SIZE=1 EXPORTER_OTLP_ENDPOINT="+collector.URL)
-	stop := Start(Options{Warn: func(text string) {
-		var n int64
-		if _, err := fmt.Sscanf(text, "traces: %d spans are lost", &n); err == nil {
-			lost.Add(n)
-		}
-	}})
-	for range 3 { // the last drops come within a minute of the first warning
-		for range 100 {
-			_, span := tracing.Start(t.Context(), "send", trace.SpanKindProducer)
-			span.End()
-		}
-		<-arrived
-		answer <- struct{}{}
-	}
-	close(answer)
-	if stop(); lost.Load() == 0 || sent.Load()+lost.Load() != 300 {
-		t.Errorf("of 300 spans, %d were sent and %d reported as lost", sent.Load(), lost.Load())
+	const huge = "=4611686018427387904 "
+	setVariables(t, "BSP_MAX_QUEUE_SIZE"+huge+"BSP_MAX_EXPORT_BATCH_SIZE"+huge+"EXPORTER_OTLP_ENDPOINT="+collector.URL)
+	var warnings string
+	Start(Options{Warn: func(text string) { warnings += text }})()
+	if strings.Count(warnings, "is ignored") != 2 {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }

@@ -49,40 +49,15 @@ func words(name string) []string {
 	return strings.Fields(strings.ReplaceAll(strings.ToLower(env(name)), ",", " "))
 }
 
-// dropInvalid removes values that the SDK would ignore silently, or panic on.
-func dropInvalid(warnf warnFunc) {
-	check := func(name, rule string, valid func(string) bool) {
-		if value := strings.ToLower(env(name)); value != "" && valid(value) {
-			_ = os.Setenv(name, value) // the name is valid
-			return
-		} else if value != "" {
-			warnf("%s %.80q is ignored: must be %s", name, env(name), rule)
+// dropHarmful removes the few values that the SDK accepts, but that would stop the process. The SDK
+// allocates its queue and its batch at once, so a huge size is a panic. A delay of 0 is a busy loop.
+func dropHarmful(warnf warnFunc) {
+	const most = 10_000_000
+	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {
+		n, _ := strconv.Atoi(env(name))
+		if isInRange := 1 <= n && n <= most; !isInRange && env(name) != "" {
+			warnf("%s %.80q is ignored: must be a number from 1 to %d", name, env(name), most)
+			_ = os.Unsetenv(name) // the name is valid
 		}
-		_ = os.Unsetenv(name)
-	}
-	oneOf := func(name string, values ...string) {
-		check(name, strings.Join(values, " or "), func(s string) bool { return slices.Contains(values, s) })
-	}
-	number := func(name string, least int) {
-		check(name, "a number from "+strconv.Itoa(least)+" to 10000000", func(s string) bool {
-			n, err := strconv.Atoi(s)
-			return err == nil && n >= least && n <= 10_000_000
-		})
-	}
-	oneOf("OTEL_SDK_DISABLED", "true", "false")
-	for _, prefix := range []string{"OTEL_EXPORTER_OTLP_", "OTEL_EXPORTER_OTLP_TRACES_"} {
-		oneOf(prefix+"PROTOCOL", "http/protobuf", "grpc")
-		oneOf(prefix+"COMPRESSION", "gzip", "none")
-		oneOf(prefix+"INSECURE", "true", "false")
-		number(prefix+"TIMEOUT", 0)
-	}
-	for _, name := range []string{"SCHEDULE_DELAY", "EXPORT_TIMEOUT", "MAX_QUEUE_SIZE", "MAX_EXPORT_BATCH_SIZE"} {
-		number("OTEL_BSP_"+name, 1)
-	}
-	for _, name := range []string{"ATTRIBUTE_COUNT", "ATTRIBUTE_VALUE_LENGTH", "SPAN_ATTRIBUTE_COUNT", "SPAN_ATTRIBUTE_VALUE_LENGTH", "SPAN_LINK_COUNT"} {
-		number("OTEL_"+name+"_LIMIT", -1)
-	}
-	if list := words("OTEL_PROPAGATORS"); len(list) > 0 && !slices.Contains(list, "tracecontext") {
-		warnf("OTEL_PROPAGATORS is ignored: Kelpie always uses tracecontext")
 	}
 }

@@ -135,10 +135,7 @@ func (r *reached) revoke(ctx context.Context, hashes []string) {
 func deleteLines(path string, hashes []string) error {
 	raw, err := os.ReadFile(path)
 	if err == nil {
-		raw, err = plaintext.Decode(raw)
-	}
-	if err == nil {
-		lines := strings.SplitAfter(strings.NewReplacer("\r\n", "\r\n", "\r", "\n").Replace(string(raw)), "\n")
+		lines := strings.SplitAfter(strings.NewReplacer("\r\n", "\r\n", "\r", "\n").Replace(string(plaintext.Decode(raw))), "\n")
 		lines = slices.DeleteFunc(lines, func(line string) bool {
 			return slices.ContainsFunc(hashes, func(hash string) bool { return strings.Contains(strings.ToLower(line), "sha256:"+hash) })
 		})

@@ -18,7 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/files"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/program"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
-	"github.com/kelpiehq/kelpie/internal/machine"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 )
 
 // This file starts the crontab entries with @reboot. Such an entry has no schedule and no job, and needs no
@@ -157,7 +157,7 @@ func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what st
 	text, _ := json.Marshal(b.faults) // cannot fail for these plain fields
 	err := b.makeFolder(folder)
 	if err == nil {
-		err = machine.ReplaceFile(filepath.Join(b.folder, bootFaultsFile), string(text)+"\n", 0o600, func(*os.File) error { return nil })
+		err = atomicfile.Write(filepath.Join(b.folder, bootFaultsFile), append(text, '\n'), 0o600)
 	}
 	if err != nil {
 		a.Log.Warn().Err(err).Msg("cannot save the fault, so a restart of the agent will end it")

@@ -72,9 +72,7 @@ func applyVariable(env []string, line string) []string {
 func (p PAM) lines(name string) (lines []string, _ error) {
 	path := filepath.Join(p.Etc, name)
 	content, err := os.ReadFile(path)
-	if err == nil {
-		content, err = plaintext.Decode(content)
-	}
+	content = plaintext.Decode(content)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil

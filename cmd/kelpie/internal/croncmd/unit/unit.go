@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
@@ -29,9 +30,8 @@ type Variables struct{ API, Token, CA string }
 
 // ReadVariables takes them from the text of a file. Those that it lacks come from getenv.
 func ReadVariables(content []byte, getenv func(string) string) Variables {
-	content, _ = plaintext.Decode(content) // what it cannot decode has no variables
 	inFile := map[string]string{}
-	for line := range strings.Lines(string(content)) {
+	for line := range strings.Lines(string(plaintext.Decode(content))) {
 		name, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
 		inFile[strings.TrimSpace(name)] = value
 	}
@@ -61,10 +61,7 @@ func ReadStatus(path string) (s Status) {
 // Write replaces the file in one step.
 func (s Status) Write(path string) error {
 	text, _ := json.Marshal(s) // plain fields
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.Write(path, text, 0o600)
 }
 
 // Facts are what "kelpie machines" learns of the agent on a host.

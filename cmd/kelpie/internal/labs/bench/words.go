@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
@@ -124,7 +126,7 @@ func maxMemory(s measure.Server) string {
 	case s.MaxBytes == 0:
 		return "none"
 	}
-	return size(s.MaxBytes) + ", " + page.Clean(s.Policy, 30)
+	return humanize.IBytes(uint64(s.MaxBytes)) + ", " + page.Clean(s.Policy, 30)
 }
 
 // machine names where the bench ran.
@@ -139,7 +141,7 @@ func machine(m measure.Machine) string {
 	}
 	parts = append(parts, cores)
 	if m.Memory > 0 {
-		parts = append(parts, size(m.Memory))
+		parts = append(parts, humanize.IBytes(uint64(m.Memory)))
 	}
 	parts = append(parts, m.OS+"/"+m.Arch, m.Go)
 	return page.Clean(strings.Join(parts, ", "), 200)
@@ -168,19 +170,6 @@ func sizes(o measure.Options) string {
 		text += ", round trips longer by " + o.RTT.String()
 	}
 	return text
-}
-
-// size writes bytes.
-func size(n int64) string {
-	for _, u := range []struct {
-		bytes int64
-		name  string
-	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
-		if n >= u.bytes {
-			return figure(float64(n)/float64(u.bytes)) + " " + u.name
-		}
-	}
-	return page.Count(n) + " bytes"
 }
 
 // duration writes how long the bench took.

@@ -23,7 +23,7 @@ type Package struct {
 	Path          string
 	Version, Arch string
 	Sum           string // SHA-256, in hex
-	IsSupported   bool   // it is of release 1.8 or later, whatever its builder has called it
+	IsSupported   bool   // it is of release 1.9 or later, whatever its builder has called it
 	modified      time.Time
 }
 
@@ -52,7 +52,7 @@ func Read(name string) (Package, error) {
 	}
 	return Package{
 		Path: name, Version: field(control, "Version"), Arch: field(control, "Architecture"), Sum: fmt.Sprintf("%x", sum.Sum(nil)),
-		IsSupported: strings.Contains(control, "/kelpie-cron.service\n"), // this unit came with release 1.8
+		IsSupported: strings.Contains(control, "/tmpfiles.d/kelpie-cron.conf\n"), // this file came with release 1.9
 		modified:    info.ModTime(),
 	}, nil
 }

@@ -55,13 +55,13 @@ func TestOnlyAWholePackageOfKelpieIsRead(t *testing.T) {
 
 func TestTheFilesOfAPackageTellWhetherItsReleaseIsSupported(t *testing.T) {
 	t.Parallel()
-	for unit, want := range map[string]bool{"kelpie-keeper.service": false, "kelpie-cron.service": true} {
+	for file, want := range map[string]bool{"systemd/system/kelpie-cron.service": false, "tmpfiles.d/kelpie-cron.conf": true} {
 		path := filepath.Join(t.TempDir(), "kelpie.deb")
-		control := "Package: kelpie\nVersion: 9.0.0\n0123  usr/lib/systemd/system/" + unit + "\n" // Read joins control and md5sums
+		control := "Package: kelpie\nVersion: 9.0.0\n0123  usr/lib/" + file + "\n" // Read joins control and md5sums
 		content := "!<arch>\n" + member(t, "control.tar.gz", "./control", control) + member(t, "data.tar.gz", "a", "")
 		testkit.Check(t, os.WriteFile(path, []byte(content), 0o600))
 		if got := testkit.Must(Read(path)).IsSupported; got != want {
-			t.Errorf("with %s it is supported: %v, want %v", unit, got, want)
+			t.Errorf("with %s it is supported: %v, want %v", file, got, want)
 		}
 	}
 }

@@ -176,13 +176,14 @@ func TestTheReserveOfBothCommands(t *testing.T) {
 func TestAHostBeforeThePreviousReleaseIsRefused(t *testing.T) {
 	t.Parallel()
 	const script, agent = "usr/share/kelpie/kelpie-redis", "usr/lib/systemd/system/kelpie-cron.service"
+	const folders = "usr/lib/tmpfiles.d/kelpie-cron.conf"
 	for name, tt := range map[string]struct {
 		status    string // of the package in dpkg
 		files     []string
 		isRefused bool
 	}{
-		"release 1.7":                      {"installed", []string{script}, true},
-		"release 1.8":                      {"installed", []string{script, agent}, false},
+		"release 1.8":                      {"installed", []string{script, agent}, true},
+		"release 1.9":                      {"installed", []string{script, agent, folders}, false},
 		"an installation that was stopped": {"half-installed", []string{script}, false},
 		"no package":                       {"not-installed", nil, false},
 	} {
@@ -198,7 +199,7 @@ func TestAHostBeforeThePreviousReleaseIsRefused(t *testing.T) {
 		}
 		want := "the login is not root"
 		if tt.isRefused {
-			want = `Upgrade it to 1.8 first: run "kelpie machines apply --package FILE" with the program and the package of 1.8`
+			want = `Upgrade it to 1.9 first: run "kelpie machines apply --package FILE" with the program and the package of 1.9`
 		}
 		for _, function := range []string{scripts.Look, scripts.Status} {
 			if err := newOperator(t, dir).Call(t.Context(), "vm1", nil, function); err == nil || !strings.Contains(err.Error(), want) {

@@ -305,7 +305,7 @@ func (s *applyPlanner) finish() error {
 		s.plan.add(s.source.step("look for lines without an agent", "kelpie", "machines", "agent", "missing").as(Wait).printing(Shown).quiet())
 	}
 	check := s.source.checkInstallation(s.all)
-	if s.Restore == nil || !s.Restore.Replaces { // else the doctor would warn of the loss that was asked for
+	if s.Restore == nil { // else the doctor would warn of the loss that was asked for
 		check = check.printing(Shown).quiet()
 	}
 	scheme := s.all.Scheme()
@@ -320,7 +320,7 @@ func (s *applyPlanner) finish() error {
 	if s.Restore != nil || first.Restore != "" {
 		s.plan.add(endRestore)
 	}
-	if s.Restore != nil && s.Restore.Replaces {
+	if s.Restore != nil {
 		s.plan.Held = []Step{s.source.printVariables(scheme), endRestore}
 	}
 	for _, h := range s.servers.where(func(Host) bool { return moves }) {

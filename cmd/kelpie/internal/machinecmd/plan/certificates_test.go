@@ -42,6 +42,6 @@ func TestTheOperatorLearnsThatNoLastBackupIsMade(t *testing.T) {
 	all := hosts(installed, installed, installed).with(onAll(isNotMaster))
 	p, err := Remove(all, "")
 	wanted{warning: "no backup of the present jobs", question: "Remove it?"}.check(t, p, err)
-	p, err = Apply{Restore: &Restore{Name: "monday.rdb", ID: "a", Replaces: true}}.Plan(all)
+	p, err = Apply{Restore: &Restore{Name: "monday.rdb", ID: "a"}}.Plan(all)
 	wanted{warning: "no backup of the present jobs", question: "Restore it?"}.check(t, p, err)
 }

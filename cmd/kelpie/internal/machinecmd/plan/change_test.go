@@ -330,6 +330,6 @@ func TestAPackageBeforeThePreviousReleaseIsRefused(t *testing.T) {
 		hosts(installed, installed, installed).with(onAll(hasOldVersion)),
 	} {
 		p, err := Apply{Packages: given(tooOld)}.Plan(all)
-		wanted{refusal: "too-old.deb: this package is of a release before 1.8"}.check(t, p, err)
+		wanted{refusal: "too-old.deb: this package is of a release before 1.9"}.check(t, p, err)
 	}
 }

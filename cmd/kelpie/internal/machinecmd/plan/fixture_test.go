@@ -25,14 +25,14 @@ import (
 var update = flag.Bool("update", false, "write the golden files again")
 
 var (
-	older   = deb.Package{Path: "old.deb", Version: "1.8.0", Arch: "amd64", Sum: "old", IsSupported: true}
-	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.7.0", Arch: "amd64"}
-	current = deb.Package{Path: "new.deb", Version: "1.9.0", Arch: "amd64", Sum: "new", IsSupported: true}
-	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.9.0"}
+	older   = deb.Package{Path: "old.deb", Version: "1.9.0", Arch: "amd64", Sum: "old", IsSupported: true}
+	tooOld  = deb.Package{Path: "too-old.deb", Version: "1.8.0", Arch: "amd64"}
+	current = deb.Package{Path: "new.deb", Version: "1.10.0", Arch: "amd64", Sum: "new", IsSupported: true}
+	nearby  = Packages{Nearby: []deb.Package{older, current}, Program: "v1.10.0"}
 )
 
 // given stands for the flag --package.
-func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.9.0"} }
+func given(p deb.Package) Packages { return Packages{Given: &p, Upgrades: true, Program: "v1.10.0"} }
 
 // hostState makes the host with the number n.
 type hostState func(n int) Host

@@ -10,7 +10,7 @@ import (
 
 func TestThePlanOfApply(t *testing.T) {
 	t.Parallel()
-	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20, Replaces: true}
+	backup := &Restore{Name: "a.rdb", ID: "a", From: Source{File: "a.rdb"}, Size: 100 << 20}
 	oldRedis := func(state string) *Host { return &Host{Name: "db", Facts: Facts{OldRedis: state}} }
 	plans := goldenPlans{}
 	for name, tt := range map[string]struct {
@@ -22,10 +22,6 @@ func TestThePlanOfApply(t *testing.T) {
 		"bare hosts get a new installation": {
 			hosts: hosts(bare, bare, bare),
 			apply: Apply{Packages: nearby},
-		},
-		"the install script takes the first of the nearby packages": {
-			hosts: hosts(bare, bare, bare),
-			apply: Apply{Packages: Packages{Nearby: nearby.Nearby}, Plain: true},
 		},
 		"a repeated apply only makes sure that everything runs": {
 			hosts: hosts(installed, installed, installed),
@@ -43,8 +39,8 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"a new machine gets the program's release if that of the others is not at hand": {
 			hosts: hosts(installed, installed, bare).with(on("vm1", runsOldRelease), on("vm2", runsOldRelease)),
-			apply: Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.9.0"}},
-			want:  wanted{warning: "vm3 gets version 1.9.0, while others run 1.8.0"},
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{current}, Program: "1.10.0"}},
+			want:  wanted{warning: "vm3 gets version 1.10.0, while others run 1.9.0"},
 		},
 		"purged hosts are installed again and keep their data": {
 			hosts: hosts(installed, installed, installed).with(onAll(isPurged)),
@@ -56,7 +52,7 @@ func TestThePlanOfApply(t *testing.T) {
 			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
 			apply: Apply{Packages: nearby},
 		},
-		"a package that the install script names causes no upgrade": {
+		"a package for new hosts causes no upgrade": {
 			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
 			apply: Apply{Packages: Packages{Given: &current}},
 		},
@@ -87,7 +83,7 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"an upgrade that skips a release is refused": {
 			hosts: hosts(installed, installed, installed).with(onAll(runsOldRelease)),
-			apply: Apply{Packages: given(deb.Package{Version: "1.10.0", Arch: "amd64", IsSupported: true})},
+			apply: Apply{Packages: given(deb.Package{Version: "1.11.0", Arch: "amd64", IsSupported: true})},
 			want:  wanted{refusal: "Skip no release"},
 		},
 		"a package for another architecture is refused": {
@@ -97,7 +93,7 @@ func TestThePlanOfApply(t *testing.T) {
 		},
 		"an installation is refused if no package has the program's release": {
 			hosts: hosts(bare, bare, bare),
-			apply: Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.9.0"}},
+			apply: Apply{Packages: Packages{Nearby: []deb.Package{older}, Program: "1.10.0"}},
 			want:  wanted{refusal: "there is no package for it"},
 		},
 		"the host where an upgrade stopped is watched again before another host is upgraded": {
@@ -224,11 +220,6 @@ func TestThePlanOfApply(t *testing.T) {
 			hosts: hosts(installed, installed, installed).with(on("vm3", hasFreeDiskMB(300))),
 			apply: Apply{Restore: backup},
 			want:  wanted{refusal: "vm3: it has 300 MB of disk free, and the restore needs 364 MB"},
-		},
-		"a restore by the install script is refused on hosts with data": {
-			hosts: hosts(installed, installed, installed),
-			apply: Apply{Restore: &Restore{}},
-			want:  wanted{refusal: "has data, so nothing was restored"},
 		},
 
 		// Moves from a single Redis.

@@ -9,11 +9,10 @@ import (
 
 // Restore is a backup that becomes the data of the installation.
 type Restore struct {
-	Name     string
-	ID       string // one word, the same for the same content
-	From     Source
-	Size     int64
-	Replaces bool // the present data; otherwise no host may have any
+	Name string
+	ID   string // one word, the same for the same content
+	From Source
+	Size int64
 }
 
 // neededMB is room for the upload, for the copy that Redis loads, and for its own file.
@@ -42,9 +41,6 @@ func (s *applyPlanner) checkRestore() error {
 	if first := s.servers[0]; first.Restore == "placed "+s.Restore.ID && first.HasData {
 		s.plan.warn("%s is restored already, so this only ends the interrupted restore. To restore it anew, run the command once more", s.Restore.Name)
 		return nil
-	}
-	if len(s.withData) > 0 && !s.Restore.Replaces {
-		return fmt.Errorf(`%s has data, so nothing was restored. "kelpie machines restore" replaces them`, s.withData[0].Name)
 	}
 	needed := s.Restore.neededMB()
 	for _, h := range s.servers {

@@ -64,7 +64,7 @@ func TestACommandIsNotedFromItsFirstChangeToItsEnd(t *testing.T) {
 	for before, p := range map[string]Plan{
 		"make sure that vm2 may stop": testkit.Must(Restart{}.Plan(all, Reserve{IsWhole: true})),
 		"check the settings":          testkit.Must(Apply{Settings: settingsFor(3, Settings{Text: "next"})}.Plan(all)),
-		"load a.rdb on trial":         testkit.Must(Apply{Restore: &Restore{Name: "a.rdb", Replaces: true}}.Plan(all)),
+		"load a.rdb on trial":         testkit.Must(Apply{Restore: &Restore{Name: "a.rdb"}}.Plan(all)),
 	} {
 		p.Track(all, Unfinished{"kind", "line"})
 		first := slices.IndexFunc(p.Steps, func(s Step) bool { return slices.Equal(s.Call, []string{scripts.Note, "unfinished-kind", "kind line"}) })

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/kelpiehq/kelpie/internal/machine"
+	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 )
 
 // file belongs to root. A new one can also be read by its group, if it has one.
@@ -74,8 +74,9 @@ func (h Host) write(f file, text string) error {
 	if err != nil {
 		return err
 	}
-	return machine.ReplaceFile(path, text, 0o600, func(next *os.File) error {
-		return errors.Join(next.Chown(owner, group), next.Chmod(mode))
+	return atomicfile.Fill(path, 0o600, func(next *os.File) error {
+		_, err := next.WriteString(text)
+		return errors.Join(err, next.Chown(owner, group), next.Chmod(mode))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/certs"
+	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
 // Node is what the nodes of a host need. One of the three machines makes it, since a further node has no authority.
@@ -96,7 +97,7 @@ func (h Host) configs() []file {
 
 // setting returns a simple value of a node's configuration.
 func setting(text, name string) string {
-	_, rest, _ := strings.Cut("\n"+strings.TrimPrefix(text, "\ufeff"), "\n"+name+":")
+	_, rest, _ := strings.Cut("\n"+string(plaintext.Decode([]byte(text))), "\n"+name+":")
 	line, _, _ := strings.Cut(rest, "\n")
 	value, _, _ := strings.Cut(line, " #")
 	return strings.Trim(value, "\"' \t\r")

@@ -40,10 +40,7 @@ var nodeFlags = sync.OnceValue(func() map[string]pflag.Value {
 
 // Parse reads a file without checking its values. path names it in an error.
 func Parse(path, text string) (f File, _ error) {
-	decoded, err := plaintext.Decode([]byte(text))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
+	decoded := plaintext.Decode([]byte(text))
 	if err := config.Parse(path, decoded).Err(); err != nil {
 		return nil, err
 	}

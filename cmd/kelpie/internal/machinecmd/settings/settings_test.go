@@ -118,7 +118,7 @@ func TestAFileAsPeopleSaveItGivesTheSameSettings(t *testing.T) {
 		"\ufeff" + clean, strings.ReplaceAll(clean, "\n", "\r\n"), strings.TrimSpace(clean), string(wide), "---\n" + clean + "...\n",
 		"  " + strings.ReplaceAll(clean, "\n", " # why\n  "), `{"queues": ["a", "b"], "command": {"k": ["sh", "-c", "echo é # x"]}}`, example.String() + clean,
 	} {
-		next, _, err := Check(config.Parse("kelpie.yaml", testkit.Must(plaintext.Decode([]byte(text)))))
+		next, _, err := Check(config.Parse("kelpie.yaml", plaintext.Decode([]byte(text))))
 		all := testkit.Must(Read(installed("", "")))
 		written := testkit.Must(all.Apply(next, all[0])).Text
 		if wrong := Compare(parse(clean), parse(written).shared()); err != nil || wrong != nil || !strings.Contains(written, "\nqueues:") {

@@ -30,11 +30,11 @@ is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" 
 has_kelpie() { is_installed kelpie && [ -e "$ROOT$KELPIE_REDIS_SCRIPT" ]; }
 
 # check_release is the one place that refuses a host of an earlier release. Each command begins with "look" or
-# "status", so the refusal comes before any change. It looks for a unit of 1.8, since builders choose versions freely.
+# "status", so the refusal comes before any change. It looks for a file of 1.9, since builders choose versions freely.
 check_release() {
-	! has_kelpie || [ -e "$ROOT/usr/lib/systemd/system/kelpie-cron.service" ] ||
-		fail 'it runs a release before 1.8, which this program does not support.' \
-			'Upgrade it to 1.8 first: run "kelpie machines apply --package FILE" with the program and the package of 1.8'
+	! has_kelpie || [ -e "$ROOT/usr/lib/tmpfiles.d/kelpie-cron.conf" ] ||
+		fail 'it runs a release before 1.9, which this program does not support.' \
+			'Upgrade it to 1.9 first: run "kelpie machines apply --package FILE" with the program and the package of 1.9'
 }
 
 # setting FILE NAME prints a setting of a node.

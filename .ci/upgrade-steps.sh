@@ -1,0 +1,6 @@
+# The upgrade steps of CHANGELOG.md that the samples and examples of the last release need. ".ci/run old-programs"
+# applies them before it runs these programs. Each step is one line, which changes one file with sed:
+#
+#   upgrade_step 'words of the step in the changelog' docs/guides/jobs.md 's/oldName/newName/'
+#
+# shellcheck shell=sh
