@@ -53,6 +53,8 @@ func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...e
 	if n.handlers.Of(name) != nil {
 		faults = append(faults, errors.New("has two handlers"))
 	}
+	definition, err := definitionOf(name, kind.Options())
+	faults = append(faults, err)
 	var texts []string
 	if err := queue.CheckName("kind", name); err != nil {
 		texts = append(texts, err.Error())
@@ -68,7 +70,7 @@ func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...e
 		return
 	}
 	n.goesTo[name] = kind.Queue()
-	n.define(name, kind.Options()) // first, so that the first job of a running node finds the definition
+	n.sessions.Define(name, definition) // first, so that the first job of a running node finds the definition
 	n.handle(name, h)
 	if isLate {
 		n.breakers.NoteNewHandler(name)
@@ -93,13 +95,13 @@ func (n *Node) handle(kind string, h queue.Handler) {
 	n.handlers.Replace(n.handlers.With(map[string]queue.Handler{kind: n.wrap(h)}))
 }
 
-// wrap adds the middleware to h. Before each attempt, the returned handler also stores a limit of one attempt
-// if that is needed, and gives the job access to the clock of Redis.
+// wrap adds the middleware to h. Before each attempt, the returned handler also stores the options that the job
+// has got from its kind's definition, and gives the job access to the clock of Redis.
 func (n *Node) wrap(h queue.Handler) queue.Handler {
 	h = store.Chain(h, n.cfg.Middleware)
 	return func(ctx context.Context, c *queue.Claim) error {
-		if store.IsLimited(c) {
-			if err := n.storeLimit(ctx, c); err != nil {
+		if store.NeedsDefinition(c) {
+			if err := n.storeDefinition(ctx, c); err != nil {
 				return err
 			}
 		}

@@ -45,7 +45,8 @@ type (
 // the zero value.
 //
 // Await returns ErrDead if the job has failed for good, ErrCancelled if it was cancelled, and ErrBadInput if its
-// result cannot be decoded into Out. The other errors are the same as for [Client.Wait].
+// result cannot be decoded into Out, or if a Python or TypeScript worker could not send the result. The other
+// errors are the same as for [Client.Wait].
 func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err error) {
 	r, err := c.Find(ctx, id)
 	if err == nil {
@@ -54,10 +55,14 @@ func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err err
 	if err != nil {
 		return out, err
 	}
-	if err = r.failure(); err == nil && len(r.Result) > 0 {
+	switch err = r.failure(); {
+	case err != nil:
+	case len(r.Result) > 0:
 		if err = decode(r.Result, &out); err != nil {
 			err = fmt.Errorf("result cannot be decoded: %w%w", err, store.BadInput)
 		}
+	case store.WhyNotKept(r.Log) != "":
+		err = fmt.Errorf("the job has completed, but its result was not kept: %s%w", store.WhyNotKept(r.Log), store.BadInput)
 	}
 	return out, store.Wrap("await", r.Queue, id, err)
 }

@@ -59,19 +59,20 @@ type JobOptions struct {
 	Priority *int
 
 	// MaxAttempts is how many attempts the job gets, including the first. When all of them have failed, the job
-	// is dead: it has failed for good, and is kept so that you can retry it by hand. The default is 3.
+	// is dead: it has failed for good, and is kept so that you can retry it by hand. The default is the
+	// value in the worker's definition of the kind, or else 3.
 	//
 	// If a node crashes, only the job that caused the crash loses an attempt, as far as Kelpie can tell. A job
 	// that was running during MaxAttempts + 5 crashes is dead in any case. With MaxAttempts 1, the job is dead
 	// whenever its node crashes or stops before the handler is done.
 	MaxAttempts int
 
-	// Backoff is the wait before each retry. By default the job waits 1, 4, 9, ... seconds, which is the square
-	// of the number of attempts that it has used.
+	// Backoff is the wait before each retry. The default is the value in the worker's definition of the kind.
+	// Without such a value the job waits 1, 4, 9, ... seconds, which is the square of its used attempts.
 	Backoff Backoff
 
 	// Timeout limits how long one attempt may run. After that time the handler's context ends with the cause
-	// ErrTimeout. The default is 30 minutes.
+	// ErrTimeout. The default is the value in the worker's definition of the kind, or else 30 minutes.
 	Timeout time.Duration
 
 	// Retention is how long the job is kept after it was completed or cancelled, so that you can still look it

@@ -1,7 +1,6 @@
 package conformance
 
 import (
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -51,20 +50,28 @@ func TestRow23AKindWithOneAttemptIsDeadAfterAKill(t *testing.T) {
 	})
 }
 
-func TestRow24AJobKeepsItsOptionsAndTheWorkerWarnsOnce(t *testing.T) {
-	testkit.Slow(t)
+func TestRow24AJobGetsTheDefinedOptionsThatItsEnqueueHasNotChosen(t *testing.T) {
 	each(t, func(s *site) {
-		w := s.worker(object{"max_attempts": 1, "timeout_ms": 600_000})
-		s.awaitState(s.enqueue("typed", object{"n": 1}, queue.JobOptions{Timeout: 10 * time.Minute}), queue.Completed)
-		s.wantWorking()
-		s.wantDead(s.enqueue("fail", object{"how": "retry"}, queue.JobOptions{MaxAttempts: 2, Timeout: 10 * time.Minute}), 2)
-		s.wantWorking()
-		w.signal(syscall.SIGTERM)
-		w.wantExit(0)
-		log := w.logText()
-		if strings.Count(log, "the definition of kind") != 2 || !strings.Contains(log, ": max_attempts 2, defined as 1\n") ||
-			!strings.Contains(log, ": timeout 1800000ms, defined as 600000ms\n") {
-			s.Errorf("want a warning for the attempts of fail, and one for the timeout of echo:\n%s", log)
+		s.worker(object{"max_attempts": 5, "timeout_ms": 7_200_000})
+		fast := queue.Backoff{Base: time.Millisecond}
+		plain := s.enqueue("fail", object{"how": "retry"}, queue.JobOptions{Backoff: fast})
+		chosen := s.enqueue("fail", object{"how": "retry"}, queue.JobOptions{Backoff: fast, MaxAttempts: 3, Timeout: 30 * time.Minute})
+		s.wantDead(plain, 5)
+		s.wantDead(chosen, 3)
+		for id, want := range map[string]time.Duration{plain: 2 * time.Hour, chosen: 30 * time.Minute} {
+			if job := testkit.Must(s.cluster.client.Job(s.Context(), s.queue, id)); job.Timeout != want {
+				s.Errorf("the timeout is %v, want %v", job.Timeout, want)
+			}
+		}
+	})
+}
+
+func TestRow24AShortDefinedTimeoutStopsAJob(t *testing.T) {
+	each(t, func(s *site) {
+		s.worker(object{"max_attempts": 2, "timeout_ms": 300})
+		late := s.enqueue("sleep", object{"until": s.newGate()}, queue.JobOptions{Backoff: queue.Backoff{Base: time.Millisecond}})
+		if f := s.wantDead(late, 2); f.Reason != queue.ReasonTimeout {
+			s.Errorf("the failure is %+v, want a timeout", f)
 		}
 	})
 }

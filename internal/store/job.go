@@ -68,36 +68,38 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 
 // Header is the parsed first line of a body. lua/header.lua has its grammar.
 type Header struct {
-	Kind         string
-	MaxAttempts  int
-	Priority     int
-	Enqueued     int64 // ms
-	Due          int64 // ms, 0 if none was given
-	Postponed    int64 // ms: the time that a reschedule has given to a job that keeps Due
-	Number       int64 // the order among delayed jobs with the same due time
-	ChosenID     bool
-	Timeout      time.Duration
-	Retention    time.Duration
-	Backoff      Backoff
-	Expires      time.Duration
-	Unique       UniqueKey
-	Origins      string        // the queues from which it has moved here, between commas; only with ChosenID
-	Schedule     string        // that has started the job
-	Expect       time.Duration // only in the header of a schedule
-	Traceparent  string
-	Digest       string
-	Group        string
-	Order        Order
-	Meta         Meta
-	Flow         *FlowMark // nil unless the job belongs to a flow
-	IsInput      bool      // a step of that flow reads its result
-	Saved        bool      // it may have values in the hash saved; if false, ignore an entry there
-	OnlyDefault  bool      // it has the retention of its queue, and none of its own
-	Await        bool
-	HeaderOnly   bool   // the retention does not keep the payload
-	ForFollowers bool   // the job has ended, and is kept for KeepOutputFor
-	Removed      bool   // the job was removed; the header only keeps its id reserved
-	MovedTo      string // with Removed: the job has gone to this queue
+	Kind           string
+	MaxAttempts    int
+	Priority       int
+	Enqueued       int64 // ms
+	Due            int64 // ms, 0 if none was given
+	Postponed      int64 // ms: the time that a reschedule has given to a job that keeps Due
+	Number         int64 // the order among delayed jobs with the same due time
+	ChosenID       bool
+	ChosenAttempts bool // the producer has chosen DefaultMaxAttempts, so no definition replaces it
+	ChosenTimeout  bool // the header has a timeout, which may equal the default
+	Timeout        time.Duration
+	Retention      time.Duration
+	Backoff        Backoff
+	Expires        time.Duration
+	Unique         UniqueKey
+	Origins        string        // the queues from which it has moved here, between commas; only with ChosenID
+	Schedule       string        // that has started the job
+	Expect         time.Duration // only in the header of a schedule
+	Traceparent    string
+	Digest         string
+	Group          string
+	Order          Order
+	Meta           Meta
+	Flow           *FlowMark // nil unless the job belongs to a flow
+	IsInput        bool      // a step of that flow reads its result
+	Saved          bool      // it may have values in the hash saved; if false, ignore an entry there
+	OnlyDefault    bool      // it has the retention of its queue, and none of its own
+	Await          bool
+	HeaderOnly     bool   // the retention does not keep the payload
+	ForFollowers   bool   // the job has ended, and is kept for KeepOutputFor
+	Removed        bool   // the job was removed; the header only keeps its id reserved
+	MovedTo        string // with Removed: the job has gone to this queue
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -147,6 +149,8 @@ func (h *Header) option(o string) (err error) {
 	switch o[0] {
 	case 'a':
 		h.Postponed = ParseInt(value)
+	case 'A':
+		h.ChosenAttempts = true
 	case 'c':
 		h.ChosenID = h.ChosenID || value == ""
 	case 'd':
@@ -181,6 +185,7 @@ func (h *Header) option(o string) (err error) {
 	case 'p':
 		h.Traceparent = value
 	case 't':
+		h.ChosenTimeout = true
 		h.Timeout, err = parseMillis(value)
 	case 'r':
 		h.Retention, err = parseMillis(value)
@@ -257,8 +262,8 @@ func UnixMillis(t time.Time) int64 {
 	return t.Add(time.Millisecond - 1).UnixMilli()
 }
 
-// The priority and the timeout of a job that does not set them. A job's header omits the default timeout, but
-// always contains the priority.
+// The priority and the timeout of a job that does not set them. The header of such a job omits the timeout,
+// but always contains the priority.
 const (
 	DefaultPriority = 5
 	DefaultTimeout  = 30 * time.Minute
@@ -336,10 +341,17 @@ func (b Backoff) jittered(spent int) time.Duration {
 // String returns the backoff as a job's header stores it: the letter of the Growth, then Base and Max in
 // milliseconds, such as "e500,60000". It returns "" for the default backoff.
 func (b Backoff) String() string {
-	b = b.filled()
-	if b == (Backoff{}).filled() {
+	if b.isDefault() {
 		return ""
 	}
+	return b.text()
+}
+
+func (b Backoff) isDefault() bool { return b.filled() == Backoff{}.filled() }
+
+// text is String, but also for the default backoff.
+func (b Backoff) text() string {
+	b = b.filled()
 	return fmt.Sprintf("%s%d,%d", b.Growth, Millis(b.Base), Millis(b.Max))
 }
 

@@ -304,3 +304,18 @@ func ParseProgress(value, token string) (p *Progress, worker string, at time.Tim
 	}
 	return p, worker, time.UnixMilli(ParseInt(ms))
 }
+
+// notKeptPrefix begins a line of a job's log if a pull worker could not send the result that a caller awaits.
+// The clients for Python and TypeScript write that line. A line of the log needs no new field of a settlement,
+// which a node of release 1.9 would refuse.
+const notKeptPrefix = "the result was not kept: "
+
+// WhyNotKept returns why a completed job with this log has no result although its handler returned one, or "".
+func WhyNotKept(log []string) string {
+	for _, line := range slices.Backward(log) {
+		if why, found := strings.CutPrefix(line, notKeptPrefix); found {
+			return why
+		}
+	}
+	return ""
+}

@@ -37,12 +37,13 @@ type jobList struct {
 
 // jobOutcome is what a caller without the role read sees of a job.
 type jobOutcome struct {
-	ID           string          `json:"id"`
-	Queue        string          `json:"queue"`
-	State        queue.State     `json:"state"`
-	Reason       string          `json:"reason,omitempty" doc:"Why the job is dead, or expired for one that was cancelled for that. The text of the error needs the role read."`
-	Result       json.RawMessage `json:"result,omitempty"`
-	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"A result that is not JSON."`
+	ID            string          `json:"id"`
+	Queue         string          `json:"queue"`
+	State         queue.State     `json:"state"`
+	Reason        string          `json:"reason,omitempty" doc:"Why the job is dead, or expired for one that was cancelled for that. The text of the error needs the role read."`
+	Result        json.RawMessage `json:"result,omitempty"`
+	ResultBase64  []byte          `json:"result_base64,omitempty" doc:"A result that is not JSON."`
+	ResultNotKept string          `json:"result_not_kept,omitempty" doc:"Why a completed job has no result although its handler returned one."`
 }
 
 type deadGroups struct {
@@ -159,7 +160,7 @@ func getJob(c *call) error {
 	}
 	if !c.caller.Has(access.Read) {
 		o := view.OutputOf(r)
-		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, endReason(r), o.Result, o.ResultBase64})
+		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, endReason(r), o.Result, o.ResultBase64, o.ResultNotKept})
 	}
 	waits, err := c.client.WaitsFor(c.ctx, &r)
 	job := view.JobOf(r, waits)

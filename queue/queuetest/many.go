@@ -23,7 +23,7 @@ func OnMany[In any](kind queue.Kind[In], size int, h func(context.Context, []*qu
 		return handler.Handle, handler.Flush
 	}
 	alone, _ := newHandler(many.Options{Size: func(*queue.Claim) int { return 1 }})
-	return Handled{kind: kind.Name(), handler: alone, once: kind.Options().MaxAttempts == 1, size: size, newHandler: newHandler}
+	return Handled{kind: kind.Name(), handler: alone, defined: definitionOf(kind.Options()), size: size, newHandler: newHandler}
 }
 
 // claimMore returns first and the due jobs that can share its call.
@@ -43,6 +43,9 @@ func (s *Space) claimMore(ctx context.Context, first *queue.Claim, k Handled) ([
 // waits until each has joined the batch, so that no timer decides which jobs share the call.
 func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k Handled) ([]Outcome, error) {
 	claims, err := s.claimMore(ctx, first, k)
+	for i := 1; err == nil && i < len(claims); i++ { // the first has its options already
+		err = s.define(ctx, claims[i], k)
+	}
 	if err != nil {
 		return nil, err
 	}

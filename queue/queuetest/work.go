@@ -91,7 +91,7 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 type Handled struct {
 	kind    string
 	handler queue.Handler
-	once    bool // the kind is defined with one attempt
+	defined store.Definition
 
 	// Only from OnMany.
 	size       int
@@ -100,7 +100,11 @@ type Handled struct {
 
 // On tells Drain to run the jobs of a kind with the handler h.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
-	return Handled{kind: kind.Name(), handler: kind.Handler(h), once: kind.Options().MaxAttempts == 1}
+	return Handled{kind: kind.Name(), handler: kind.Handler(h), defined: definitionOf(kind.Options())}
+}
+
+func definitionOf(o queue.JobOptions) store.Definition {
+	return store.Definition{MaxAttempts: o.MaxAttempts, Timeout: o.Timeout, Backoff: o.Backoff}
 }
 
 // maxDrain is the maximum number of jobs that one Drain runs.
@@ -155,9 +159,10 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 			continue
 		}
 		k := handlers[c.Kind]
-		if k.once {
-			store.LimitToOne(c)
-		} else if k.newHandler != nil && !s.overlap {
+		if err := s.define(ctx, c, k); err != nil {
+			return nil, err
+		}
+		if k.newHandler != nil && k.defined.MaxAttempts != 1 && !s.overlap {
 			return s.runMany(t, ctx, c, k)
 		}
 		valid, stale, err := s.split(ctx, c)
@@ -293,4 +298,13 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 		o.Delay = (result.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
 	}
 	return o, nil
+}
+
+// define gives a job the options of its kind's definition, as a node does.
+func (s *Space) define(ctx context.Context, c *queue.Claim, k Handled) (err error) {
+	k.defined.Apply(c)
+	if store.NeedsDefinition(c) {
+		_, err = s.jobs.Store().StoreDefinitions(ctx, c)
+	}
+	return err
 }

@@ -105,8 +105,6 @@ def test_mistakes_fail_where_they_are_made() -> None:
 
     with pytest.raises(ValueError, match="time zone"):
         resize.options(at=datetime(2030, 1, 2))
-    with pytest.raises(ValueError, match=r"set keep_result in @app\.task"):
-        ping.options(keep_result=True)
     with pytest.raises(ValueError, match="queue '': must be"):
         resize.options(queue="")
     with pytest.raises(ValueError, match="printable ASCII"):

@@ -25,11 +25,8 @@ export type Arguments<Input, Options> = undefined extends Input
   ? [data?: Input, options?: Options]
   : [data: Input, options?: Options];
 
-/**
- * The options that a single enqueue can override. `keepResult` is not among them, because a worker sends a result
- * only if its definition keeps it.
- */
-export type Overrides = Omit<JobOptions, "keepResult">;
+/** The options that a single enqueue can override. */
+export type Overrides = JobOptions;
 
 /**
  * A job that is not enqueued yet, for `enqueueMany`, flows, schedules and `Outbox`. Create it with
@@ -88,7 +85,6 @@ export class JobDefinition<Input, Result = unknown, Data = Input> implements Def
   /** Describes one job for `enqueueMany`, a flow, a schedule or an Outbox. It does not enqueue the job. */
   request(...args: Arguments<Input, Overrides>): JobRequest<Result>;
   request(data?: Input, options: JobOptions = {}): JobRequest<Result> {
-    if (options.keepResult && !this.keepsResult) throw new TypeError(`keepResult: set it in defineJob("${this.kind}")`);
     return { kind: this.kind, data, options: mergeOptions(this.options, options), definition: this };
   }
 }

@@ -157,8 +157,8 @@ async function encodeWithinLimit(request: JobRequest): Promise<string> {
 function handleOf<Result>(api: Api, request: JobRequest<Result>, stored: Stored): JobHandle<Result> {
   const { options = {}, definition } = request;
   let notKept: string | undefined;
-  if (definition?.keepsResult === false) notKept = `set keepResult in defineJob("${request.kind}")`;
-  else if (!keepsResult(options)) notKept = "enqueue it with keepResult";
+  const isKept = definition?.keepsResult === false ? options.keepResult : keepsResult(options);
+  if (!isKept) notKept = "enqueue it with keepResult";
   else if (stored.not_kept) notKept = "it has the unique key, and had started without keepResult";
   return new JobHandle(api, queueOf(options), stored.id, { duplicate: stored.duplicate, notKept, definition });
 }

@@ -167,7 +167,7 @@ export class JobGone extends KelpieError {
   override name = "JobGone";
 }
 
-/** The job stores no result to wait for. Set `keepResult` in its definition. */
+/** The job stores no result to wait for. Enqueue it with `keepResult`, and return JSON of up to 64 KiB. */
 export class ResultNotKept extends KelpieError {
   override name = "ResultNotKept";
 }

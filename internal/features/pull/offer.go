@@ -84,7 +84,8 @@ func (q *Queue) needsSlot() bool { return q.needSlot }
 func (o *Offer) askAhead(most int) {
 	for _, p := range o.polls {
 		if p.Ahead > 0 && (o.queue.needSlot || !slices.ContainsFunc(p.queues, (*Queue).needsSlot)) {
-			o.ahead, o.Ahead, o.NotAhead = append(o.ahead, p), min(o.Ahead+p.Ahead, most-o.Want), append(o.NotAhead, p.Once...)
+			o.ahead, o.Ahead = append(o.ahead, p), min(o.Ahead+p.Ahead, most-o.Want)
+			o.NotAhead = appendNotAhead(o.NotAhead, p.Definitions)
 		}
 	}
 	if o.Ahead > 0 {

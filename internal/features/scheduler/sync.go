@@ -80,7 +80,8 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 	if err := st.CheckFormat(ctx); err != nil {
 		return done, err
 	}
-	set := schedulestore.NewScheduleSet(s.App, s.Schedules).ID
+	slices.SortFunc(s.Schedules, func(a, b schedulestore.ScheduleDefinition) int { return strings.Compare(a.Name, b.Name) })
+	set := s.setID()
 	err = schedulestore.Of(st).SyncSchedules(ctx, s.App, s.touchedNames(), func(app *schedulestore.SyncedApp, all map[string]schedulestore.ScheduleRecord, now int64) (map[string]schedulestore.ScheduleRecord, error) {
 		owned, err := s.owned(all)
 		if err != nil {
@@ -106,6 +107,16 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 		return writes, nil
 	})
 	return done, err
+}
+
+// setID identifies the list of schedules. It ignores whether a default was chosen on purpose, because nodes of
+// release 1.9 do not store that. Otherwise they and newer nodes would refuse each other's syncs of one revision.
+func (s Sync) setID() string {
+	all := slices.Clone(s.Schedules)
+	for i := range all {
+		all[i].Header = store.WithoutChosenDefaults(all[i].Header)
+	}
+	return schedulestore.NewScheduleSet(s.App, all).ID
 }
 
 // touchedNames returns the names of all schedules that the sync of a crontab agent can set or remove, so that

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -67,6 +69,18 @@ func TestASyncKeepsTheTicksOfUnchangedSchedules(t *testing.T) {
 	w.want("the history of dropped", w.redis.HGet(w.store.Keys.Of(queue.DefaultQueue, "fired"), "dropped"), "")
 	s := w.info("kept")
 	w.want("owner", []string{s.App, s.SyncedBy, s.Revision}, []string{"", "shop", "10"})
+}
+
+// A node of release 1.9 stores a chosen default like a missing option.
+func TestNodesOfTwoReleasesAgreeOnASyncWithChosenDefaults(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.syncOf("1", "a"), "1 +a")
+	chosen := minutely("a")
+	chosen.Job.MaxAttempts, chosen.Job.Timeout, chosen.Job.Backoff.Base = 3, 30*time.Minute, time.Second
+	again := w.syncOf("1")
+	again.Schedules = append(again.Schedules, testkit.Must(chosen.Definition()))
+	w.sync(again, "1 ~a")
+	w.sync(w.syncOf("1", "a"), "1 ~a")
 }
 
 func TestTheRevisionOfASyncOutlivesItsSchedules(t *testing.T) {

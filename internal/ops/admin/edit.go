@@ -128,8 +128,11 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 	r := queue.Request{Kind: cmp.Or(e.Kind, old.Kind), Payload: old.Payload, JobOptions: queue.JobOptions{
 		Queue: cmp.Or(e.Queue, old.Queue), Priority: cmp.Or(e.Priority, &old.Priority),
-		MaxAttempts: old.MaxAttempts, Meta: old.Meta, Group: old.Group, Order: old.Order, Unique: old.Unique,
+		Meta: old.Meta, Group: old.Group, Order: old.Order, Unique: old.Unique,
 	}}
+	if old.MaxAttempts != queue.DefaultMaxAttempts { // otherwise the copied options say whether the default was chosen
+		r.MaxAttempts = old.MaxAttempts
+	}
 	if r.Kind == weburl.Kind {
 		r.Group = weburl.Regroup(old.Group, old.Payload, e.Payload)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -15,6 +16,10 @@ import (
 const (
 	// After is how long a job may go without advancing.
 	After = 15 * time.Minute
+
+	// otherModuleAfter replaces After for a job that meets only Python tasks of another module. Its kind has a
+	// worker, so no other rule would report the job sooner.
+	otherModuleAfter = 2 * time.Minute
 	// AfterPause is how long a pause excuses that.
 	AfterPause = time.Hour
 
@@ -178,6 +183,11 @@ func (s *scene) snoozes(j *job) finding {
 }
 
 func (s *scene) noHandler(j *job) finding {
+	if module := pull.ModuleOf(j.Kind, j.Meta); module != "" && s.served.Kind(s.Name, j.Kind) {
+		what := fmt.Sprintf("a worker with the task %s.%s: it has only met workers whose %[2]s is in another module", module, j.Kind)
+		advice := fmt.Sprintf(`start a worker that imports %s; if the function has moved, give it its kind: @app.task("%s")`, module, j.Kind)
+		return finding{NoHandler, what, advice, j.advanced(), otherModuleAfter}
+	}
 	advice := "start a node or a pull worker with a handler for the kind " + j.Kind +
 		"; to correct the kind: " + s.command("edit --set-kind NEW", j.id) + "; to give the job up: " + s.command("cancel", j.id)
 	if s.served.Queue(s.Name) && s.served.Kind(s.Name, j.Kind) {

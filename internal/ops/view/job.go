@@ -127,10 +127,11 @@ type Job struct {
 
 // Output is the result, the progress and the log of a job.
 type Output struct {
-	Result       json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
-	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"Any other result."`
-	Progress     *JobProgress    `json:"progress,omitempty" doc:"The last report of an active job."`
-	Log          []string        `json:"log,omitempty" doc:"The last 20 log lines, oldest first."`
+	Result        json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
+	ResultBase64  []byte          `json:"result_base64,omitempty" doc:"Any other result."`
+	ResultNotKept string          `json:"result_not_kept,omitempty" doc:"Why a completed job has no result although its handler returned one."`
+	Progress      *JobProgress    `json:"progress,omitempty" doc:"The last report of an active job."`
+	Log           []string        `json:"log,omitempty" doc:"The last 20 log lines, oldest first."`
 }
 
 // JobProgress says how far an attempt has come.
@@ -146,6 +147,9 @@ func OutputOf(r queue.Record) Output {
 		o.Result = r.Result
 	} else {
 		o.ResultBase64 = r.Result
+	}
+	if r.State == queue.Completed && len(r.Result) == 0 {
+		o.ResultNotKept = store.WhyNotKept(r.Log)
 	}
 	return o
 }

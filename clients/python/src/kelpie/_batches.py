@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ._meta import with_meta
 from ._request import Request, text_of
 from ._transport import BATCH_BYTES, BATCH_JOBS
 
@@ -36,9 +35,9 @@ def parts_of(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]],
     """
     for batch in _batches(jobs):
         first = size = 0
-        if any(job.meta for job in batch):
+        if any(job.meta or job._mark for job in batch):
             for n, job in enumerate(batch):
-                size += (length := len(with_meta(job.body, job.meta)) + 1)
+                size += (length := len(text_of(job)) + 1)
                 if size > BATCH_BYTES and n > first:
                     yield batch[first:n], first
                     first, size = n, length

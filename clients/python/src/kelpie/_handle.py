@@ -255,6 +255,8 @@ class JobHandle(Generic[R]):
         self._check_kept()
         job = self._backend.wait(self.queue, self.id, deadline, interrupt)
         self._check_end(job)
+        if why := job.get("result_not_kept"):
+            raise ResultNotKept(f"job {self.id} keeps no result: {why}")
         result: R = decode_exactly(self._decode, result_of(job), job.get(DIGITS))
         return result
 
@@ -278,7 +280,7 @@ def handle_of(backend: Backend, job: Request[R], stored: Record) -> JobHandle[R]
     handle.duplicate = stored.get("duplicate", False)
     handle._decode = job.decode_result
     if not job.keeps_result:
-        handle._not_kept = "set keep_result=True for its task"
+        handle._not_kept = "enqueue it with keep_result=True"
     elif stored.get("not_kept"):
         handle._not_kept = "it had the unique key, and has started without keep_result"
     return handle

@@ -14,6 +14,7 @@ from ._codec import parse_time
 from ._digits import DIGITS, decode_exactly
 from ._errors import BadInput, DecodeError, KelpieError, NotFound
 from ._flow_job import Added, FlowJob, flow_job, result_of
+from ._meta import without_mark
 from ._moves import Timing
 from ._request import Duration, seconds
 from ._threads import each_in_thread, in_thread, in_wait_thread
@@ -182,9 +183,13 @@ class Job:
         return self._fields.get("order")
 
     @property
+    def _is_awaited(self) -> bool:
+        return bool(self._fields.get("awaited"))
+
+    @property
     def meta(self) -> dict[str, str]:
         """A copy of the metadata that the job was enqueued with."""
-        return dict(self._fields.get("meta", ()))
+        return without_mark(self._fields.get("meta", {}))
 
     @property
     def flow(self) -> str | None:

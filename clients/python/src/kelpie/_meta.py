@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -10,6 +11,7 @@ from ._codec import encode
 
 _MAX_PAIRS, _MAX_VALUE, _MAX_BYTES = 16, 256, 512
 _KEY = re.compile(r"[A-Za-z0-9._-]{1,64}")
+_TASK = "kelpie.task"  # nodes give a job with this key only to the task that its value names
 _FORBIDDEN = re.compile("[\0\ud800-\udfff]")
 
 
@@ -36,3 +38,26 @@ def check_meta(meta: Mapping[str, Any]) -> None:
 def with_meta(text: bytes, meta: Mapping[str, Any]) -> bytes:
     """Add the field to a JSON object that has other fields."""
     return b'%b,"meta":%b}' % (text[:-1], encode(meta))
+
+
+def with_mark(meta: dict[str, Any], mark: str) -> dict[str, Any]:
+    """Add the mark of a task, unless the user's pairs leave no room for it."""
+    if not mark:
+        return meta
+    marked = meta | {_TASK: mark}
+    try:
+        check_meta(marked)
+    except ValueError:
+        return meta
+    return marked
+
+
+@functools.cache
+def mark_alone(mark: str) -> bytes:
+    """Return the end of the JSON of a job whose only metadata is the mark of its task."""
+    return with_meta(b"}", {_TASK: mark})
+
+
+def without_mark(meta: Mapping[str, str]) -> dict[str, str]:
+    """Return the pairs that the user has set."""
+    return {key: value for key, value in meta.items() if key != _TASK}

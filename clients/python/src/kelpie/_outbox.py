@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from ._codec import encode
 from ._ids import new_id
-from ._request import Request, check_name, check_request, tagged
+from ._request import Request, check_name, check_request, sent_meta, tagged
 
 _MAX_JOBS = 1000
 _MAX_PAYLOAD = 1 << 20
@@ -103,8 +103,8 @@ def _payload_and_options(job: Request[Any]) -> tuple[str | None, str | None]:
     if payload and len(payload) > _MAX_PAYLOAD:
         raise ValueError(f"payload of {len(payload)} bytes: must be at most 1 MiB")
     check_fields(fields)
-    if job.meta:
-        fields["meta"] = job.meta
+    if meta := sent_meta(job):
+        fields["meta"] = meta
     if job.traceparent:
         fields["traceparent"] = job.traceparent
     return payload.decode() if payload else None, encode(fields).decode() if fields else None

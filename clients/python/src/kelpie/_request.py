@@ -12,7 +12,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from ._codec import Decoder, encode, unchanged
-from ._meta import check_meta, with_meta
+from ._meta import check_meta, mark_alone, with_mark, with_meta
 from ._warnings import log, take_turn
 
 R = TypeVar("R", covariant=True)
@@ -250,6 +250,7 @@ class Request(Generic[R]):
     meta: dict[str, Any] = field(default_factory=dict, repr=False, hash=False)
     """The job's metadata. A hook of `App.on_enqueue` may change this dictionary."""
     _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)  # for an Outbox
+    _mark: str = field(default="", repr=False, compare=False)  # see Handler.mark
 
 
 EnqueueHook: TypeAlias = Callable[[Request[Any]], object]
@@ -287,7 +288,14 @@ def _fitting_meta(job: Request[Any], named: Mapping[str, Any]) -> dict[str, Any]
 
 def text_of(job: Request[Any]) -> bytes:
     """Return the JSON of a job with its metadata."""
-    return with_meta(job.body, job.meta) if job.meta else job.body
+    if job.meta:
+        return with_meta(job.body, sent_meta(job))
+    return job.body[:-1] + mark_alone(job._mark) if job._mark else job.body
+
+
+def sent_meta(job: Request[Any]) -> dict[str, Any]:
+    """Return the metadata that a job is stored with."""
+    return with_mark(job.meta, job._mark)
 
 
 def check_request(job: object) -> None:
@@ -312,6 +320,7 @@ def new_request(
     keeps_result: bool,
     decode_result: Decoder = unchanged,
     hooks: Sequence[EnqueueHook] = (),
+    mark: str = "",
 ) -> Request[Any]:
     job = {"kind": kind, **fields}
     if payload is not NO_PAYLOAD:
@@ -330,4 +339,5 @@ def new_request(
         decode_result,
         meta,
         hooks,
+        mark,
     )

@@ -20,6 +20,7 @@ from ._request import (
     combined,
     job_fields,
     new_request,
+    sent_meta,
     tagged,
 )
 from ._task import Enqueuer
@@ -104,7 +105,8 @@ class Step:
         if isinstance(payloads, str | bytes | dict):
             raise TypeError(f"step {name}: expected a list of payloads, got one payload")
         fields = {"kind": task, "batch": True, **job_fields(options)}
-        job = new_request(task, NO_PAYLOAD, fields, None, False)
+        mark = handler.mark if handler else ""
+        job = new_request(task, NO_PAYLOAD, fields, None, False, mark=mark)
         fields.pop("meta", None)
         lines = [_definition(name, fields, when, after, inputs, adds_to)]
         for payload in map(check_payload, payloads):
@@ -145,7 +147,7 @@ def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> bytes:
 
 
 def _with_meta(step: Step, hooks: Sequence[EnqueueHook]) -> bytes:
-    if not (meta := step._job and tagged(step._job, hooks).meta):
+    if not (meta := step._job and sent_meta(tagged(step._job, hooks))):
         return step.lines
     definition, newline, payloads = step.lines.partition(b"\n")
     return with_meta(definition, meta) + newline + payloads

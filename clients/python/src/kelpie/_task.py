@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R")
 
-DEFAULT_ATTEMPTS = 3
+_MAX_MODULE = 50  # characters, so that the mark of a task fits into a value of metadata
 
 RetryOn: TypeAlias = type[BaseException] | tuple[type[BaseException], ...]
 
@@ -44,10 +44,20 @@ def kind_of(fn: Callable[..., Any], is_qualified: bool) -> str:
     return f"{fn.__module__}.{fn.__name__}"
 
 
+def module_of(fn: Callable[..., Any]) -> str:
+    """Return the last part of the name of a function's module, or "" if that says nothing."""
+    name = fn.__module__.rpartition(".")[2]
+    is_main = name in ("__main__", "__mp_main__")  # each process has another name for it
+    return name if name.isidentifier() and len(name) <= _MAX_MODULE and not is_main else ""
+
+
 class Handler(Signature):
     """The function of a kind, with its options."""
 
     many = 0  # the most jobs in one call, if the function takes a list
+    module = (
+        ""  # set if the kind is only the name of the function, which another module may have too
+    )
 
     def __init__(
         self,
@@ -76,9 +86,10 @@ class Handler(Signature):
         members = members_of(error)
         return bool(members) and all(map(self.retries, members))
 
-    def attempts_of(self, max_attempts: int) -> int:
-        """Return the attempts of a job that was enqueued with so many."""
-        return 1 if self.runs_once and max_attempts == DEFAULT_ATTEMPTS else max_attempts
+    @property
+    def mark(self) -> str:
+        """The name by which a job finds this function, such as "sms.send", or "" for any module."""
+        return self.module and f"{self.module}.{self.kind}"
 
 
 def _error_classes(kind: str, given: RetryOn) -> tuple[type[BaseException], ...]:
@@ -114,12 +125,8 @@ class Enqueuer(Generic[P, R]):
             welcome.options(delay=60, priority=9).enqueue("ada@example.com")
 
         `JobOptions` lists the options. They override the options in `@app.task`, except that `meta`
-        is merged. `keep_result=True` works only if the task itself keeps results.
+        is merged.
         """
-        if options.get("keep_result") and not self._handler.keeps_result:
-            raise ValueError(
-                f"task {self.kind}: set keep_result in @app.task, or workers send no result"
-            )
         return Enqueuer(self._app, self._handler, combined(self._options, options))
 
     def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
@@ -141,9 +148,10 @@ class Enqueuer(Generic[P, R]):
             handler.payload(args, kwargs),
             self._fields,
             current_traceparent(),
-            handler.keeps_result and keeps_result(self._fields),
+            "await" in self._fields or (handler.keeps_result and keeps_result(self._fields)),
             handler.decode_result,
             self._app._hooks.on_enqueue,
+            handler.mark,
         )
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:

@@ -283,6 +283,7 @@ export class Memory {
       deadline: new Date(Date.now() + usualTimeout).toISOString(),
       lease: inFlow?.leased.lease ?? "",
       fence: ++this.#fence,
+      awaited: job.fields.await,
       payload: (parseJson(text) as Fields).payload,
       payload_base64: job.fields.payload_base64,
       meta: job.meta && { ...job.meta },
@@ -292,7 +293,6 @@ export class Memory {
       ...(step && { flow: "test", step: step.name, inputs: Boolean(step.inputs), adds_to: [step.addsTo ?? []].flat() }),
     } as LeasedJob;
     const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
-    handlers.definitions.check(leased);
     return new Attempt(leased, { ...io, output: outputTo(entry, leased.fence), readInputs, timing, warn });
   }
 
@@ -333,10 +333,9 @@ export class Memory {
   }
 }
 
-/** As at a node, a definition with one attempt replaces the default attempts. */
-function maxAttemptsOf(job: RecordedJob, { definitions }: Handlers): number {
-  const attempts = Number(job.fields.max_attempts ?? defaultAttempts);
-  return attempts === defaultAttempts && definitions.once.includes(job.kind) ? 1 : attempts;
+/** As at a node, the definition gives the attempts unless the enqueue has chosen a number. */
+function maxAttemptsOf(job: RecordedJob, handlers: Handlers): number {
+  return Number(job.fields.max_attempts ?? handlers.optionsOf(job.kind).maxAttempts ?? defaultAttempts);
 }
 
 /** A stale attempt has read its values before it lost the job. It learns of the loss at its first save. */

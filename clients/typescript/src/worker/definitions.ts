@@ -1,41 +1,26 @@
 import { type JobOptions, jobFields } from "../options.js";
-import type { LeasedJob } from "./protocol.js";
 import type { Logger } from "./settings.js";
 
-const defaults = { timeout: "1800000ms", backoff: "quadratic", backoff_base: "1000ms", backoff_max: "86400000ms" };
+const longestHeader = 7500; // nginx refuses a header of over 8 KB
 
-/** Holds jobs against the options of their definitions. A job keeps its own. */
-export class Definitions {
-  /** The kinds with one attempt. */
-  readonly once: string[] = [];
-  readonly #unwarned = new Map<string, [string, unknown][]>();
-  readonly #logger: Logger;
-
-  constructor(logger: Logger) {
-    this.#logger = logger;
+/**
+ * Returns the header Kelpie-Definitions for a poll that names the kinds with these options, in this order. A node
+ * then gives each job the attempts, timeout and backoff of its definition, unless the enqueue has chosen them.
+ */
+export function definitionsHeader(all: JobOptions[], logger: Logger): string {
+  const indexes = new Map<string, number[]>();
+  for (const [index, { maxAttempts, timeout, backoff }] of all.entries()) {
+    const fields = JSON.stringify(jobFields({ maxAttempts, timeout, backoff }));
+    if (fields !== "{}") indexes.set(fields, [...(indexes.get(fields) ?? []), index]);
   }
-
-  add(kind: string, { maxAttempts, timeout, backoff }: JobOptions): void {
-    if (maxAttempts === 1) this.once.push(kind);
-    const defined = Object.entries(jobFields({ maxAttempts, timeout, backoff }));
-    if (defined.length > 0) this.#unwarned.set(kind, defined);
-  }
-
-  /** Warns once for each kind whose jobs have other options. The jobs of a TestKelpie have only their attempts. */
-  check(job: LeasedJob): void {
-    const defined = this.#unwarned.get(job.kind);
-    if (!defined) return;
-    const { kind, id, max_attempts, options } = job;
-    const actual: Record<string, unknown> = { max_attempts, ...(options && defaults), ...options };
-    const differences = defined
-      .filter(([name, value]) => (actual[name] ?? value) !== value)
-      .map(([name, value]) => `${name} ${actual[name]}, defined as ${value}`)
-      .join("; ");
-    if (differences) {
-      this.#unwarned.delete(kind);
-      this.#logger.warn(
-        `the definition of kind ${kind} differs from job ${id}, which keeps its options: ${differences}`,
-      );
+  let text = "";
+  for (const [fields, kinds] of indexes) {
+    const entry = JSON.stringify({ ...JSON.parse(fields), kinds });
+    if (text.length + entry.length > longestHeader) {
+      logger.warn("a poll has no room for the definitions of all kinds: split this worker");
+      break;
     }
+    text += `,${entry}`;
   }
+  return text && `[${text.slice(1)}]`;
 }

@@ -47,7 +47,7 @@ export class HandlerThreads {
     const startedAt = performance.now();
     this.#busy.add(thread);
     try {
-      const result = await thread.run(job, this.#keepsResult || job.isInFlow);
+      const result = await thread.run(job, this.#keepsResult);
       this.#comparison.countCompletion(thread.standing, startedAt, performance.now());
       return result;
     } catch (error) {

@@ -29,8 +29,22 @@ export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
  */
 export const snoozedForTurn = (ms: number): Outcome => `"outcome":"snoozed","after":"${ms}ms","error":"turn"`;
 
+/**
+ * Returns the JSON of a result that somebody reads. If only a caller has asked for a result that cannot be sent, the
+ * job still completes, because its definition has never promised a result.
+ */
+export function resultText(job: Attempt, result: unknown, keepsResult: boolean): string | undefined {
+  if (keepsResult || job.isInFlow) return encodeResult(result);
+  try {
+    return job.leased.awaited ? encodeResult(result) : undefined;
+  } catch (error) {
+    job.log(`the result was not kept: ${(error as Error).message}`); // nodes pass this line on to the caller
+    return undefined;
+  }
+}
+
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
-export function resultText(result: unknown): string | undefined {
+function encodeResult(result: unknown): string | undefined {
   let text: string | undefined;
   try {
     if (result !== undefined) text = toJson(result, { bigint: false });
@@ -43,8 +57,7 @@ export function resultText(result: unknown): string | undefined {
   return text;
 }
 
-export function completed(result: unknown): Outcome {
-  const text = resultText(result);
+export function completed(text: string | undefined): Outcome {
   return text === undefined ? done : `${done},"result":${text}`;
 }
 

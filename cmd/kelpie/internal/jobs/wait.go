@@ -97,6 +97,8 @@ func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waite
 	switch {
 	case len(r.Result) > 0:
 		w.line += " " + cli.OneLine(strings.TrimSpace(cli.Preview(r.Result)))
+	case w.ResultNotKept != "":
+		w.line += ", but its result was not kept: " + cli.OneLine(w.ResultNotKept)
 	case r.State != queue.Completed && len(r.Errors) > 0:
 		w.Error = r.Errors[0].Error
 		w.line += " " + cli.OneLine(cli.Shorten(queue.ErrorLine(w.Error), 300))

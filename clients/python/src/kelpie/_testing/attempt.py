@@ -74,7 +74,8 @@ def deliver(job: RecordedJob, name: str, value: Any) -> None:
 
 
 def attempts_of(recorded: RecordedJob, handler: Handler) -> int:
-    return handler.attempts_of(recorded.options.get("max_attempts", 3))
+    """As at a node, the task gives the options that the enqueue has not chosen."""
+    return int((handler.fields | recorded.options).get("max_attempts", 3))
 
 
 def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
@@ -92,7 +93,8 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
         return {"inputs": json.loads(encode(jobs))}
 
     now, group = datetime.now(timezone.utc), recorded.options.get("group")
-    timeout = timedelta(milliseconds=int(recorded.options.get("timeout", "1800000ms")[:-2]))
+    timeout_text = (handler.fields | recorded.options).get("timeout", "1800000ms")
+    timeout = timedelta(milliseconds=int(timeout_text[:-2]))
     fields = {
         "id": recorded.id,
         "kind": recorded.kind,
@@ -108,6 +110,7 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
         "max_attempts": attempts_of(recorded, handler),
         "due_at": now.isoformat(),
         "deadline": (now + timeout).isoformat(),
+        "awaited": "await" in recorded.options,
         "lease": str(fence),
         "fence": fence,
         "traceparent": recorded.traceparent,

@@ -17,10 +17,12 @@ from .._client import ENDED, Record
 from .._codec import encode
 from .._errors import JobDead, JobGone, KelpieError
 from .._job import Job, Progress, TimedOut
+from .._meta import without_mark
 from .._resume import Resume
 from .._task import Handler
 from .._transport import Interrupt
 from .._worker.api import LeaseAPI
+from .._worker.definitions import definitions_header
 from .._worker.ledger import MAX_BATCH
 from .._worker.output import Unsent, entry_of
 from .many import run_many
@@ -38,7 +40,7 @@ def recorded(job: Record) -> RecordedJob:
     """Convert the answer to a GET of a job."""
     options = {name: job[name] for name in _OPTIONS if name in job}
     found = RecordedJob(job["id"], job["kind"], job["queue"], job.get("payload"), options)
-    found.step, found.meta = job.get("step"), job.get("meta", {})
+    found.step, found.meta = job.get("step"), without_mark(job.get("meta", {}))
     _update(found, job)
     return found
 
@@ -149,8 +151,8 @@ class Drain:
         return None
 
     def _lease(self, queue: str, kinds: list[str], most: int) -> list[Record]:
-        once = [kind for kind in kinds if self._app._handlers[kind].runs_once]
-        request = {"queues": [queue], "kinds": kinds, "once": once, "lease": "1h"}
+        self._api.define(definitions_header([self._app._handlers[kind] for kind in kinds]))
+        request = {"queues": [queue], "kinds": kinds, "lease": "1h"}
         while jobs := self._api.poll(request | {"max": min(most, MAX_BATCH)}, 0, Interrupt()).jobs:
             self._parked += [job["lease"] for job in jobs if _key(job) in self._snoozed]
             if wanted := [job for job in jobs if _key(job) not in self._snoozed]:

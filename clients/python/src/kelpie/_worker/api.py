@@ -58,7 +58,7 @@ class LeaseAPI:
 
     def __init__(self, transport: Transport, lease: float, slots: int = 0) -> None:
         self._transport = transport
-        self._poll_headers = {"Kelpie-Slots": str(slots)} if slots else None  # for operators
+        self._poll_headers = {"Kelpie-Slots": str(slots)} if slots else {}  # for operators
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False
@@ -74,6 +74,12 @@ class LeaseAPI:
         """Whether the last poll has passed a proxy that names itself."""
         self.is_leaving = False
         """Heartbeats say that the worker takes no more jobs, so that no job waits for it."""
+
+    def define(self, definitions: str) -> None:
+        """Send this result of `definitions_header` with the following polls."""
+        self._poll_headers.pop("Kelpie-Definitions", None)
+        if definitions:
+            self._poll_headers["Kelpie-Definitions"] = definitions
 
     def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> Polled:
         """Wait only at the node that has answered the last poll.

@@ -1,23 +1,42 @@
-"""Holds the jobs of a poll against the options of their tasks."""
+"""Tells the nodes what the tasks define, and warns of tasks that cannot get full calls."""
 
 from __future__ import annotations
 
+import json
 import logging
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
 
 from .._task import Handler
 from .lease import Lease
 
 log = logging.getLogger("kelpie")
 
-_DEFAULTS = {
-    "timeout": "1800000ms",
-    "backoff": "quadratic",
-    "backoff_base": "1000ms",
-    "backoff_max": "86400000ms",
-}
-_COMPARED = ("max_attempts", *_DEFAULTS)
+_DEFINED = ("max_attempts", "timeout", "backoff", "backoff_base", "backoff_max")
+_MAX_HEADER = 7500  # nginx refuses a header of over 8 KB
+
+
+def definitions_header(handlers: Sequence[Handler]) -> str:
+    """Return the header Kelpie-Definitions for a poll that names these kinds, in this order.
+
+    A node then gives each job the options of its task that the enqueue has not chosen, and keeps
+    the jobs of another module's function away from this worker.
+    """
+    options = [
+        {name: one.fields[name] for name in _DEFINED if name in one.fields} for one in handlers
+    ]
+    modules = [{"module": one.module} if one.module else {} for one in handlers]
+    indexes: dict[tuple[tuple[str, object], ...], list[int]] = {}
+    for index, fields in (*enumerate(options), *enumerate(modules)):
+        if fields:
+            indexes.setdefault(tuple(fields.items()), []).append(index)
+    text = ""
+    for pairs, kinds in indexes.items():
+        entry = json.dumps(dict(pairs, kinds=kinds), separators=(",", ":"))
+        if len(text) + len(entry) > _MAX_HEADER:
+            log.warning("a poll has no room for the definitions of all tasks: split this worker")
+            break
+        text += "," + entry
+    return text and f"[{text[1:]}]"
 
 
 def warn_of_small_calls(handler: Handler, slots: int) -> None:
@@ -34,15 +53,10 @@ def warn_of_small_calls(handler: Handler, slots: int) -> None:
         )
 
 
-class Definitions:
-    """Warns once for each kind whose jobs have other options than its task."""
+class CallSizes:
+    """Warns once for each kind with `many` whose calls a limit keeps from filling."""
 
     def __init__(self, handlers: Mapping[str, Handler], slots: int = 0) -> None:
-        self._unwarned = {
-            kind: defined
-            for kind, handler in handlers.items()
-            if (defined := {k: v for k, v in handler.fields.items() if k in _COMPARED})
-        }
         # The size of each kind with `many`, until the warning about a limit.
         self._sizes = {kind: min(one.many, slots) for kind, one in handlers.items() if one.many}
 
@@ -57,21 +71,3 @@ class Definitions:
                     " Each call waits for the whole many_wait: raise the limit, or lower many",
                     *(kind, count, queue, self._sizes.pop(kind)),
                 )
-
-    def check(self, job: dict[str, Any]) -> None:
-        if defined := self._unwarned.get(job["kind"]):
-            self._compare(job, defined)
-
-    def _compare(self, job: dict[str, Any], defined: dict[str, Any]) -> None:
-        actual = {"max_attempts": job["max_attempts"], **_DEFAULTS, **job["options"]}
-        differences = [
-            f"{name} {actual[name]}, defined as {value}"
-            for name, value in defined.items()
-            if actual[name] != value
-        ]
-        if differences:
-            del self._unwarned[job["kind"]]
-            log.warning(
-                "the definition of kind %s differs from job %s, which keeps its options: %s",
-                *(job["kind"], job["id"], "; ".join(differences)),
-            )

@@ -30,7 +30,7 @@ def in_doubt(
         different = [answers[place] for place in others if answers[place] is not own]
         has_error = any(isinstance(one, BaseException) for one in (own, *different))
         # Mixing up two results does no harm if no result is stored. A flow stores all results.
-        answer_matters = has_error or handler.keeps_result or job.flow
+        answer_matters = has_error or handler.keeps_result or job.flow or job._is_awaited
         if different and answer_matters:
             found[job] = has_error
     return found

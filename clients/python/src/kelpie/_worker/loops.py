@@ -16,7 +16,7 @@ from .._request import duration_text
 from .._transport import Interrupt
 from .api import LeaseAPI, NoNode, Polled, batches
 from .burst import Burst
-from .definitions import Definitions
+from .definitions import CallSizes
 from .lease import FAILED, Lease
 from .ledger import Ledger, Room
 from .threads import guarded_thread
@@ -48,14 +48,14 @@ class Loops:
         heartbeat: float,
         burst: bool,
         on_done: Callable[[BaseException | None], None],
-        definitions: Definitions | None = None,
+        call_sizes: CallSizes | None = None,
         ahead: bool = False,
         is_watched: bool = False,
     ) -> None:
         self._api = api
         self._ledger = ledger
         self._request = {**request, "lease": duration_text(lease), "durable": True}
-        self._definitions = definitions or Definitions({})
+        self._call_sizes = call_sizes or CallSizes({})
         self.wait = 0 if burst else min(max(lease / 2, 1), _MAX_WAIT)
         self._interval = heartbeat
         self._burst = Burst() if burst else None
@@ -118,10 +118,8 @@ class Loops:
             if len(jobs) == room.free + room.ahead:
                 self._ledger.reach.note_poll(now - began)
             self._has_backlog = len(jobs) >= max(room.free, 1)
-            for job in jobs:
-                self._definitions.check(job)
             if polled.held_by == "limit":
-                self._definitions.check_limit(self._ledger.alive)
+                self._call_sizes.check_limit(self._ledger.alive)
             if jobs:
                 self._ledger.add(jobs, now, room.free)
                 ahead = self._ahead

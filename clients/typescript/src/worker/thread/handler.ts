@@ -51,7 +51,7 @@ async function run(job: Attempt, keepsResult: boolean): Promise<void> {
       throw new TypeError(`${workerData.module}: its default export must be a function`);
     job.check();
     const result = await currentJob.run(job, () => job.call(handler as () => unknown));
-    end = { result: keepsResult ? resultText(result) : undefined };
+    end = { result: resultText(job, result, keepsResult) };
   } catch (error) {
     if (namesSigterm(error)) send({ type: "terminated" });
     end = { error: packError(error), isEnding: job.ending !== undefined };

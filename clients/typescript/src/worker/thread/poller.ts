@@ -51,7 +51,8 @@ export class Poller {
     try {
       if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
       closed.throwIfAborted();
-      const headers = { "kelpie-slots": String(slots) }; // for operators
+      const headers: Record<string, string> = { "kelpie-slots": String(slots) }; // for operators
+      if (data.definitions && data.kinds.length <= mostKinds) headers["kelpie-definitions"] = data.definitions;
       const call = { path: "/v1/lease", body, headers, wait, signal: this.#hangUp.signal, read };
       const began = performance.now();
       const answer = await this.#leases.post(call, tries);

@@ -1,16 +1,16 @@
--- oneattempt: gives active jobs one attempt
+-- definition: gives active jobs the options that their worker defines
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH
--- ARGV  then 2 per job: id, token
+-- ARGV  then 4 per job: id, token, max attempts, the options to add to its header
 -- REPLY OK ms verdicts: O stored, S stale
 -- AGAIN the same
--- WHY   Whoever recovers or settles a job reads its attempts in the header. So the header changes before the handler starts.
---       The body does not grow, and this works on a full Redis.
+-- WHY   Whoever recovers or settles a job reads its options in the header. So the header changes before the handler starts.
+--       The body grows by a few bytes at most, so the script also works on a full Redis.
 check_keys('HLEN', jobs, active)
 local verdicts, bodies = {}, {}
-for i = 1, #ARGV, 2 do
+for i = 1, #ARGV, 4 do
   local id = ARGV[i]
   local body = call('HGET', active, id) == ARGV[i + 1] and call('HGET', jobs, id)
-  local new_body = body and with_one_attempt(body)
+  local new_body = body and with_definition(body, ARGV[i + 2], ARGV[i + 3])
   if new_body then append(bodies, id, new_body) end
   verdicts[#verdicts + 1] = new_body and 'O' or 'S'
 end
