@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	childprocess "github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 )
 
@@ -105,6 +106,8 @@ func (n *Node) runToEnd(ctx context.Context) (err error) {
 	defer func() { n.life.End(err) }()
 	defer n.life.AbortOn(n.cfg.Abort)()
 	defer n.client.close()
+	// Package command passes the namespace on to the programs that it starts.
+	ctx = childprocess.WithNamespace(ctx, childprocess.Namespace{Redis: n.cfg.Redis, Prefix: n.cfg.Prefix})
 	// A program that has called "go n.Run(ctx)" does not see the error. The kelpie command prints it itself.
 	if err = n.run(ctx); err != nil && ctx.Err() == nil && !cmdnode.Is(ctx) {
 		n.log.Error().Err(err).Msg("the node has given up, and runs no jobs")

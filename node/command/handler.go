@@ -27,7 +27,13 @@
 //	KELPIE_RESULT            a file for the result of the job, up to 64 KiB; read after exit 0
 //	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
 //	KELPIE_SAVED             a file with one JSON object: the saved values and signals of the job
+//	KELPIE_PREFIX            the prefix of the node
+//	KELPIE_REDIS             file:PATH; the file contains the node's address of Redis, and only the node's
+//	                         user can read it
 //	TRACEPARENT              the span of the program, if traces are on
+//
+// The last two KELPIE_ variables make a "kelpie enqueue" in the program reach the cluster of the program's
+// node. Options.Env can replace them.
 //
 // A job of a flow also gets the following variables. Each file exists only if the job's step declares inputs
 // or may add jobs:
@@ -62,13 +68,19 @@
 // Options.LogOutput, and otherwise at level debug. With Options.JobLog each line also goes to the log of the
 // job, while the program runs. With Options.JobOutput, stdout and stderr are stored as the output of the job.
 //
+// # Children that outlive a program
+//
+// After "dump > >(gzip > file)", a shell exits while gzip is still writing. So after exit 0 or 75, Run waits up
+// to 10 s for the program's children. If a child is still running then, or when the attempt times out, Run
+// kills it. The job is then dead at once, and its error names the child. The children of a program that has
+// failed are killed without a wait.
+//
 // # How a program is stopped
 //
 // A program has its own session and process group, so Ctrl-C and signals to the node do not reach it. If
 // the attempt ends while the program runs, for example by a timeout, the process group gets SIGTERM, and
 // SIGKILL after Options.Grace. Once the program has been told to stop, even exit 0 does not complete the job.
-// When a program exits by itself, the rest of its process group is killed. On Linux a program is also killed
-// when its node crashes.
+// On Linux the process group is also killed when its node dies.
 //
 // Some supervisors send SIGTERM to all processes, not only to the node. So if a program dies of SIGTERM or
 // exits with 143, and its node is stopping or begins to stop within 1 s, the job returns to its queue and
@@ -76,9 +88,10 @@
 //
 // # Not promised
 //
-//   - A process that leaves the process group outlives the job. Under systemd it ends with the unit.
-//   - If a node is killed with SIGKILL, the children of a script outlive the job too. A script avoids that
-//     by starting its last command with "exec".
+//   - A process that starts its own session (setsid) outlives the job. Under systemd it ends with the unit.
+//   - A child in a process group of its own, such as the command "timeout", outlives a node that is killed,
+//     except under systemd or in a container. On other systems than Linux it also outlives the job, and all
+//     programs outlive a node that is killed.
 //   - A program that the kernel cannot kill continues to occupy one of the node's workers.
 //   - A node that is process 1 of a container must call [Reap], or orphaned processes remain as zombies.
 package command
@@ -116,6 +129,8 @@ type Handler struct {
 	grace time.Duration
 	log   zerolog.Logger
 
+	childrenWait time.Duration // for processes that outlive the program
+
 	logger    *slog.Logger // behind log; may be nil
 	logOutput atomic.Bool
 	jobLog    atomic.Bool
@@ -132,7 +147,7 @@ func New(o Options) (*Handler, error) {
 	}
 	h := &Handler{
 		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: cmp.Or(o.Grace, defaultGrace), log: logbridge.Choose(o.Log, o.Logger),
-		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger, jobOutput: o.JobOutput,
+		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger, jobOutput: o.JobOutput, childrenWait: defaultChildrenWait,
 	}
 	h.LogOutput(o.LogOutput)
 	h.JobLog(o.JobLog)
@@ -142,7 +157,8 @@ func New(o Options) (*Handler, error) {
 // Kind defines a job kind for a Handler. The payload is the program's standard input.
 func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
-// Run runs the program once for job. It returns after the program has exited, and leaves no goroutine behind.
+// Run runs the program once for job. It returns after the program and its children have ended, and leaves no
+// goroutine behind.
 //
 // Depending on the exit code, Run returns nil, queue.Discard or an ordinary error: see "Results" in the
 // package comment. If ctx ends first, the error wraps the cause of ctx. If the job belongs to a flow and its
@@ -161,7 +177,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	saves := &saver{ctx: ctx, job: &job.Info, stop: stop, saved: saved}
 	files, err := openReportFiles(saves)
 	if warned := h.noFiles.Swap(err != nil); err != nil && !warned {
-		h.log.Warn().Err(err).Msg("results and progress of programs are dropped: set TMPDIR to a writable folder")
+		h.log.Warn().Err(err).Msg("programs cannot report results or progress: set TMPDIR to a writable folder")
 	}
 	defer files.close()
 	flowEnv, err := files.prepareFlow(ctx, &job.Info)
@@ -172,8 +188,16 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if err != nil {
 		return err
 	}
+	if files == noReportFiles && store.IsAwaited(&job.Info) {
+		return errors.New("the job is awaited, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
+	}
+	namespaceEnv, err := files.prepareNamespace(ctx)
+	if err != nil {
+		return err
+	}
 	ctx, span := h.startSpan(ctx)
-	p, cause, err := h.execute(running, job, slices.Concat(h.environment(ctx, job.Info, files), flowEnv, savedEnv))
+	// The later of two values wins, so Options.Env can name another Redis.
+	p, cause, err := h.execute(running, job, slices.Concat(namespaceEnv, h.environment(ctx, job.Info, files), flowEnv, savedEnv))
 	if err != nil {
 		endSpan(span, nil, err)
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), h.explainStart(err))
@@ -182,11 +206,6 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}
 	files.finish()
-	if p.leftChildren && cause == nil {
-		const text = "the program left processes running, and they were killed: wait for them, or start them as a service"
-		job.Log("warning: " + text)
-		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg(text)
-	}
 	err = h.explainExit(saves.outcome(p, cause))
 	endSpan(span, p, err)
 	if err == nil {

@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -19,6 +20,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kelpiehq/kelpie/internal/basics/child"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -38,7 +41,12 @@ func TestManyProgramsLeaveNothingBehind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _ := shell(t, script)
-			if err := run(t, h, "x"); err != nil {
+			h.childrenWait = 0
+			want := store.OutcomeComplete
+			if strings.Contains(script, "sleep") {
+				want = store.OutcomeDead
+			}
+			if err := run(t, h, "x"); verb(err) != want {
 				t.Fatal(err)
 			}
 			before := descriptors(t)
@@ -47,7 +55,7 @@ func TestManyProgramsLeaveNothingBehind(t *testing.T) {
 			for range runs {
 				slots <- true
 				all.Go(func() {
-					if err := h.Run(t.Context(), job("x")); err != nil {
+					if err := h.Run(t.Context(), job("x")); verb(err) != want {
 						t.Error(err)
 					}
 					<-slots
@@ -128,6 +136,80 @@ func TestSignalsToTheNode(t *testing.T) {
 		_ = node.Wait()
 		eventually(t, "the program is gone", func() bool { return gone(pid) })
 	})
+}
+
+func TestAKilledNodeTakesTheChildrenOfItsScriptAlong(t *testing.T) {
+	t.Parallel()
+	const sleeper = `sh -c 'echo $$ > pid; exec sleep 1000'`
+	for name, script := range map[string]string{
+		"a command in the foreground":           sleeper + "; true",
+		"a pipeline that ignores signals":       "trap '' HUP INT TERM IO; " + sleeper + " | cat",
+		"a child for which the node is waiting": `sh -c 'while kill -0 $0 2>/dev/null; do sleep 0.01; done; echo $$ > pid; exec sleep 1000' $$ &`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			// The node ends the program's input only after it has attached the tether.
+			node, _ := self(t, "run", "cat; cd "+dir+"; "+script)
+			pid := number(t, dir, "pid")
+			testkit.Check(t, node.Process.Kill())
+			eventually(t, "the child is gone", func() bool { return gone(pid) })
+		})
+	}
+}
+
+// The command "timeout" puts itself and its child into a new process group.
+func TestAChildInAnotherProcessGroupBelongsToTheJob(t *testing.T) {
+	t.Parallel()
+	const sleeper = `timeout 1000 sh -c 'echo $$ > pid; exec sleep 1000' >/dev/null 2>&1`
+	t.Run("after exit 0", func(t *testing.T) {
+		t.Parallel()
+		h, dir := shell(t, sleeper+" & until [ -s pid ]; do sleep 0.01; done")
+		h.childrenWait = 0
+		if err := run(t, h, ""); verb(err) != store.OutcomeDead || !strings.Contains(err.Error(), "timeout (pid ") {
+			t.Errorf("%v, want a dead job that names the child", err)
+		}
+		eventually(t, "the child is gone", func() bool { return gone(number(t, dir, "pid")) })
+	})
+	t.Run("when the attempt is stopped", func(t *testing.T) {
+		t.Parallel()
+		h, dir := shell(t, sleeper+"; true")
+		stop, done := begin(t, h)
+		pid := number(t, dir, "pid")
+		stop(queue.ErrTimeout)
+		<-done
+		eventually(t, "the child is gone", func() bool { return gone(pid) })
+	})
+}
+
+func init() { roles["undumpable"] = undumpable }
+
+// undumpable is a node whose files in /proc are closed to its programs, as after setcap.
+func undumpable(script string) int {
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		panic(err)
+	}
+	h := testkit.Must(New(Options{Program: "sh", Args: []string{"-c", script}}))
+	fmt.Println(h.Run(child.WithNamespace(context.Background(), staging), job("")))
+	return 0
+}
+
+func TestTheAddressIsInTheJobsFolderIfProcIsClosed(t *testing.T) {
+	t.Parallel()
+	node, out := self(t, "undumpable", `f=${KELPIE_REDIS#file:}; echo "${f##*/}" $(stat -c %a "$f" "${f%/*}") $(cat "$f"); exit 1`)
+	if err := node.Wait(); err != nil || out.String() != "exit 1: redis 400 700 "+staging.Redis+"\n" {
+		t.Errorf("%q, %v", out, err)
+	}
+}
+
+// The container image has no /tmp.
+func TestTheAddressNeedsNoTempFolder(t *testing.T) {
+	h, dir := shell(t, `cat "${KELPIE_REDIS#file:}" > address`)
+	t.Setenv("TMPDIR", dir+"/absent")
+	testkit.Check(t, h.Run(child.WithNamespace(t.Context(), staging), job("")))
+	if got := read(t, dir, "address"); got != staging.Redis {
+		t.Errorf("the file contains %q", got)
+	}
 }
 
 // A shell dies of the SIGTERM at once; what it runs needs its time to tidy up.

@@ -21,7 +21,7 @@ import (
 )
 
 // outputWait bounds the wait for the end of the output once the whole group is
-// gone: only a process that left the group can hold it open.
+// gone: only a process that has detached itself can hold it open.
 const outputWait = 250 * time.Millisecond
 
 // process is a running program. Two goroutines copy its input and output, and
@@ -39,13 +39,16 @@ type process struct {
 	stopping   atomic.Bool   // set before SIGTERM is sent
 	outputDone chan struct{} // closed at the end of its output
 	graceOver  chan struct{} // closed when the grace period is over
-	ended      chan struct{} // closed when it was reaped
+	ended      chan struct{} // closed when it was reaped, and its children have ended or were killed
 
-	mu     sync.Mutex
-	killed bool // it was reaped, so the PID may belong to another process by now
+	mu        sync.Mutex
+	reaped    bool        // the PID may belong to another process by now
+	isOver    bool        // its children have ended or were killed, so no more signals are sent
+	signalled atomic.Bool // set before stop or Close sends a signal
 
-	leftChildren bool // they ran on after its exit, and were killed
-	neverRan     bool // it ended between fork and exec
+	unfinished     []string // the children that were still running when the wait for them ended
+	wasInterrupted bool     // a signal ended the wait for its children
+	neverRan       bool     // it ended between fork and exec
 }
 
 // execute runs the program until it exits. If ctx ended first, so that the program was stopped, cause is the
@@ -114,78 +117,82 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	return p, nil
 }
 
-// run starts the program, waits for its exit, reaps it and kills the rest of its group.
+// run starts the program, waits for its exit and for its children, and kills those that remain.
 // It stays on one thread, because the kernel kills the program when the thread that
 // started it exits.
 func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	err := known.start(p)
-	started <- err
-	if err != nil {
-		return
-	}
 	defer close(p.ended)
-	defer known.forget(p.cmd.Process.Pid)
-	if !awaitExit(p.cmd.Process.Pid) {
-		_ = p.cmd.Wait()
-		p.reapAndKillGroup()
+	tether, err := newTether()
+	if err != nil {
+		started <- err
 		return
 	}
-	p.neverRan = endedBeforeExec(p.cmd.Process.Pid)
-	// The rest of the group gets the grace period too. A shell exits at once on SIGTERM,
-	// while its child may still clean up. That child keeps the output open.
-	if p.stopping.Load() {
+	defer tether.close()
+	if err := known.start(p); err != nil {
+		started <- err
+		return
+	}
+	defer known.forget(p)
+	tether.attach(p.cmd.Process.Pid)
+	started <- nil
+
+	p.reap()
+	childrenHaveEnded := p.mayHaveSucceeded() && p.awaitChildren()
+	// The children get the grace period too. A shell exits at once on SIGTERM, while its
+	// child may still clean up. That child keeps the output open.
+	if p.stopping.Load() && !childrenHaveEnded {
 		select {
 		case <-p.outputDone:
 		case <-p.graceOver:
 		}
 	}
-	p.reapAndKillGroup()
-}
-
-// reapAndKillGroup reaps a program that has exited, and kills the rest of its group. No signal is sent
-// after that.
-func (p *process) reapAndKillGroup() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.killed = true
-	if p.cmd.ProcessState == nil {
+	p.isOver = true
+	if !childrenHaveEnded {
+		p.signalGroups(syscall.SIGKILL)
+	}
+}
+
+// reap waits for the program's exit. Where the system allows it, the PID is released under the lock, so that
+// signal cannot hit a process that has got the same PID.
+func (p *process) reap() {
+	isZombie := awaitExit(p.cmd.Process.Pid)
+	if isZombie {
+		p.neverRan = endedBeforeExec(p.cmd.Process.Pid)
+	} else {
 		_ = p.cmd.Wait() // ProcessState has the result
 	}
-	pid := p.cmd.Process.Pid
-	for end := time.Now().Add(childrenWait); groupRemains(pid); time.Sleep(childrenWait / 20) {
-		if p.leftChildren = hasLiveMember(pid); !p.leftChildren || p.stopping.Load() || time.Now().After(end) {
-			_ = kill(-pid, syscall.SIGKILL)
-			return
-		}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if isZombie {
+		_ = p.cmd.Wait()
 	}
-	p.leftChildren = false
+	p.reaped = true
 }
 
-// childrenWait is the time for children that are about to end, such as one that the program has just killed.
-const childrenWait = 250 * time.Millisecond
-
-// groupRemains reports whether the group of a reaped program has members, zombies included. If a
-// process has the program's PID again, the group was empty, and its id is no longer ours.
-func groupRemains(pid int) bool {
-	return kill(-pid, 0) == nil && errors.Is(kill(pid, 0), syscall.ESRCH)
-}
-
-// signal sends s to the whole group.
+// signal sends s to the program and its children.
 func (p *process) signal(s syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.killed {
-		_ = kill(-p.cmd.Process.Pid, s) // all may be gone already
+	if !p.isOver {
+		p.signalled.Store(true)
+		p.signalGroups(s)
 	}
 }
 
-// await waits for the program to exit. If ctx ends first, it stops the program and
+var errClosed = errors.New("the handler was closed")
+
+// await waits for the program and its children. If ctx ends first, it stops them and
 // returns the cause.
 func (p *process) await(ctx context.Context, grace time.Duration) (cause error) {
 	select {
 	case <-p.ended:
+		if p.wasInterrupted {
+			cause = errClosed
+		}
 	case <-ctx.Done():
 		cause = context.Cause(ctx)
 		p.stop(grace)
@@ -215,7 +222,7 @@ func (p *process) stop(grace time.Duration) {
 	}
 }
 
-// children are the processes that this package started and has not reaped.
+// children are the processes that this package started and still waits for.
 type children struct {
 	mu   sync.Mutex
 	pids map[int]*process
@@ -235,10 +242,12 @@ func (c *children) start(p *process) error {
 	return nil
 }
 
-func (c *children) forget(pid int) {
+func (c *children) forget(p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.pids, pid)
+	if pid := p.cmd.Process.Pid; c.pids[pid] == p { // a later program may have got the PID
+		delete(c.pids, pid)
+	}
 }
 
 func (c *children) has(pid int) bool {
@@ -266,10 +275,7 @@ func (p *process) outcome(cause error) error {
 	if cause == nil && state.Success() {
 		return nil
 	}
-	output := p.output.String()
-	if output != "" {
-		output = ": " + output
-	}
+	output := p.outputSuffix()
 	if cause != nil {
 		return fmt.Errorf("cut short, %s: %w%s", child.DescribeExit(state), cause, output)
 	}
@@ -278,6 +284,14 @@ func (p *process) outcome(cause error) error {
 		return queue.Discard(err)
 	}
 	return err
+}
+
+// outputSuffix returns the excerpt of the output as the end of an error's text.
+func (p *process) outputSuffix() string {
+	if output := p.output.String(); output != "" {
+		return ": " + output
+	}
+	return ""
 }
 
 // exitError is the failure of a program that ended without a signal from this package. By the

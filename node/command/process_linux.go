@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"os/signal"
-	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -15,7 +14,7 @@ import (
 )
 
 // attributes make a child the leader of its own session, killed when its node
-// dies.
+// dies. That covers the moment between the start and tether.attach.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }
@@ -33,7 +32,7 @@ func awaitExit(pid int) bool {
 func endedBeforeExec(pid int) bool {
 	const forkNoExec = 0x40 // PF_FORKNOEXEC of the kernel
 	p, found := readProcess(pid)
-	return found && p.isZombie && p.parent == strconv.Itoa(os.Getpid()) && p.flags&forkNoExec != 0
+	return found && p.isZombie && p.parent == os.Getpid() && p.flags&forkNoExec != 0
 }
 
 // reapEvery is the interval of Reap. An orphan stays a zombie at least this long, so
@@ -74,49 +73,66 @@ func Reap(ctx context.Context) {
 
 // zombies lists the children of this process that wait to be reaped.
 func zombies() map[int]bool {
-	found, self := map[int]bool{}, strconv.Itoa(os.Getpid())
-	for _, p := range allProcesses() {
-		if p.isZombie && p.parent == self {
+	found, self := map[int]bool{}, os.Getpid()
+	for _, pid := range allPIDs() {
+		if p, _ := readProcess(pid); p.isZombie && p.parent == self {
 			found[p.pid] = true
 		}
 	}
 	return found
 }
 
-// hasLiveMember reports whether a process group has a member that is no zombie.
-func hasLiveMember(group int) bool {
-	id := strconv.Itoa(group)
-	return slices.ContainsFunc(allProcesses(), func(p processInfo) bool { return p.group == id && !p.isZombie })
-}
-
-type processInfo struct {
-	pid           int
-	parent, group string
-	isZombie      bool
-	flags         uint64
-}
-
-func allProcesses() (all []processInfo) {
-	entries, _ := os.ReadDir("/proc")
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
+// membersOf lists the processes in the session of a program. It runs after each job, so it asks for the session
+// of each process with one cheap system call, and reads the files of the members only.
+func membersOf(program int) (members []member) {
+	for _, pid := range allPIDs() {
+		if session, err := unix.Getsid(pid); err != nil || session != program {
 			continue
 		}
 		if p, found := readProcess(pid); found {
-			all = append(all, p)
+			members = append(members, p.member)
 		}
 	}
-	return all
+	return members
+}
+
+type processInfo struct {
+	member
+	parent int
+	flags  uint64
+}
+
+func allPIDs() (pids []int) {
+	proc, err := os.Open("/proc")
+	if err != nil {
+		return nil
+	}
+	defer proc.Close()
+	names, _ := proc.Readdirnames(0)
+	for _, name := range names {
+		if name[0] > '9' { // the failure of Atoi would allocate
+			continue
+		}
+		if pid, err := strconv.Atoi(name); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 func readProcess(pid int) (p processInfo, found bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	// "pid (name) state parent group session tty tpgid flags ...", and the name may hold anything
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	nameEnd := bytes.LastIndexByte(stat, ')')
+	fields := bytes.Fields(stat[nameEnd+1:])
 	if err != nil || len(fields) < 7 {
 		return p, false
 	}
-	flags, _ := strconv.ParseUint(string(fields[6]), 10, 64)
-	return processInfo{pid, string(fields[1]), string(fields[2]), string(fields[0]) == "Z", flags}, true
+	p.pid = pid
+	p.name = string(stat[bytes.IndexByte(stat, '(')+1 : nameEnd])
+	p.isZombie = string(fields[0]) == "Z"
+	p.parent, _ = strconv.Atoi(string(fields[1]))
+	p.group, _ = strconv.Atoi(string(fields[2]))
+	p.flags, _ = strconv.ParseUint(string(fields[6]), 10, 64)
+	return p, true
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
-	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
 func TestPayloadArrivesByteForByte(t *testing.T) {
@@ -99,6 +98,10 @@ func TestGrandchildrenHoldNothingUp(t *testing.T) {
 				testkit.NotApplicable(t, "only Linux has the program setsid")
 			}
 			h, dir := shell(t, tt.script)
+			leavesChild := !tt.cut && !tt.escape
+			if leavesChild {
+				h.childrenWait = 0
+			}
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			done := make(chan error, 1)
@@ -109,7 +112,8 @@ func TestGrandchildrenHoldNothingUp(t *testing.T) {
 			}
 			select {
 			case err := <-done:
-				if tt.cut != errors.Is(err, queue.ErrTimeout) || !tt.cut && err != nil {
+				isDead := verb(err) == store.OutcomeDead
+				if tt.cut != errors.Is(err, queue.ErrTimeout) || leavesChild != isDead || tt.escape != (err == nil) {
 					t.Errorf("it ended with %v", err)
 				}
 			case <-time.After(limit):
@@ -407,23 +411,5 @@ func TestOutputIsKeptWhenItsReaderWasLate(t *testing.T) {
 	close(p.ended)
 	if err := p.await(t.Context(), 0); err != nil || p.output.String() != "last words" {
 		t.Errorf("%v, output %q", err, p.output.String())
-	}
-}
-
-func TestProcessesThatAProgramLeavesAreReported(t *testing.T) {
-	t.Parallel()
-	for script, want := range map[string]bool{
-		"nohup sleep 1000 >/dev/null 2>&1 &": true,
-		"true | cat; sleep 0.01 & wait":      false,
-		"sleep 1000 & kill -9 $!":            false,
-		"(true &) | cat":                     false,
-	} {
-		s := queuetest.New(t)
-		h, _ := shell(t, script)
-		testkit.Must(Kind("x").Enqueue(t.Context(), s.Client(), nil))
-		o := queuetest.Work(t, s, Kind("x"), h.Run)
-		if o.Err != nil || strings.Contains(fmt.Sprint(o.Log), "left processes running") != want {
-			t.Errorf("%s: %v, log %q", script, o.Err, o.Log)
-		}
 	}
 }

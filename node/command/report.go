@@ -136,7 +136,7 @@ func (f *reportFiles) takeResult(job *queue.Info) error {
 	if !job.KeepsResult() {
 		return nil
 	}
-	if f == noReportFiles {
+	if f == noReportFiles { // the job has only a retention: Run does not start the program of an awaited job
 		job.Log("no result: $KELPIE_RESULT was /dev/null; set TMPDIR of the node to a writable folder")
 		return nil
 	}

@@ -6,7 +6,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
@@ -44,14 +46,27 @@ func TestAProgramReports(t *testing.T) {
 	}
 }
 
-func TestAProgramReportsInVainWithoutATempFolder(t *testing.T) {
+func TestAnAwaitedProgramDoesNotStartWithoutATempFolder(t *testing.T) {
+	h, dir := shell(t, "echo yes >started")
+	testkit.Check(t, os.WriteFile(dir+"/file", nil, 0o600))
+	for _, temp := range []string{dir + "/absent", dir + "/file"} {
+		t.Setenv("TMPDIR", temp)
+		if o := awaited(t, h); o.State != queue.Delayed || !strings.Contains(o.String(), "set TMPDIR") || read(t, dir, "started") != "" {
+			t.Errorf("%s: %v", temp, o)
+		}
+	}
+}
+
+func TestAProgramThatNobodyAwaitsRunsWithoutATempFolder(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()+"/absent")
 	var log strings.Builder
 	h := handler(t, Options{
 		Program: "sh", Args: []string{"-c", "echo 1 >$KELPIE_RESULT && echo 1 >$KELPIE_PROGRESS"}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-	for range 2 {
-		if o := awaited(t, h); o.State != queue.Completed || strings.Count(log.String(), "set TMPDIR") != 1 {
+	for _, options := range []queue.JobOptions{{}, {Retention: time.Hour}} {
+		s := queuetest.New(t)
+		testkit.Must(Kind("k").Enqueue(t.Context(), s.Client(), nil, options))
+		if o := queuetest.Work(t, s, Kind("k"), h.Run); o.State != queue.Completed || strings.Count(log.String(), "set TMPDIR") != 1 {
 			t.Errorf("%v, logged %q", o, &log)
 		}
 	}

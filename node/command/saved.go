@@ -127,6 +127,10 @@ func (s *saver) fail(err error) {
 // outcome is p.outcome with the effect of the lines.
 func (s *saver) outcome(p *process, cause error) error {
 	err, waits := p.outcome(cause), p.cmd.ProcessState.ExitCode() == exitWait
+	hasFailed := waits && s.wait == nil
+	if unfinished := p.unfinishedError(cause); unfinished != nil && !hasFailed {
+		return unfinished
+	}
 	switch {
 	case cause != nil && s.ctx.Err() != nil:
 	case s.err != nil:

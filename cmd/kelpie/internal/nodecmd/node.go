@@ -42,9 +42,9 @@ payload on its standard input. Its environment has KELPIE_JOB_ID, KELPIE_JOB_KIN
 KELPIE_JOB_QUEUE, KELPIE_JOB_GROUP, KELPIE_JOB_ATTEMPT, KELPIE_JOB_MAX_ATTEMPTS, KELPIE_JOB_FENCE,
 KELPIE_JOB_META, KELPIE_JOB_ENQUEUED_AT, KELPIE_JOB_DUE_AT and KELPIE_JOB_TIMEOUT_MS.
 Exit code 0 completes the job. 65 moves it to dead at once.
-Any other code, and a signal, cause another attempt. No shell
-is used. End a shell script with "exec": otherwise its child processes continue
-when the node is killed.
+Any other code, and a signal, cause another attempt. No shell is used. After exit code 0 the
+program's child processes have 10 s to end. Otherwise they are killed, and the job is dead.
+KELPIE_REDIS and KELPIE_PREFIX lead a "kelpie enqueue" in the program to the node's cluster.
 A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PROGRESS.
 A line such as {"save":{"page":18}} there saves a value, which later attempts find in $KELPIE_SAVED.
 In a flow it gets KELPIE_FLOW and KELPIE_STEP, reads $KELPIE_INPUTS and adds jobs to $KELPIE_ADD.
