@@ -190,15 +190,18 @@ func (c *Claim) moveInTest(ctx context.Context, isNew bool) error {
 	return ErrMove
 }
 
-// afterHandler corrects the error of a handler that has dropped or hidden an error of Save or Once. It returns
-// the error that decides the outcome of the attempt.
+// afterHandler corrects the error of a handler that has dropped or hidden an error of Save, Once or WaitFor.
+// It returns the error that decides the outcome of the attempt.
 //
 // For example, a Once returns ErrMove instead of calling its function, and the handler ignores the error and
 // returns nil. The job must not complete, because a part of its work has not run. So the job yields.
 func (c *Claim) afterHandler(err error) error {
-	var move, failure error
+	var move, wait, failure error
 	var hasSkipped bool
-	c.change(func(o *output) { move, hasSkipped, failure = o.move, o.hasSkipped, o.hiddenFailure() })
+	c.change(func(o *output) { move, wait, hasSkipped, failure = o.move, o.wait, o.hasSkipped, o.hiddenFailure() })
+	if err == nil { // a handler that drops the error of WaitFor has taken "no signal yet" for a timeout
+		err = wait
+	}
 	if failure != nil && isWait(err) {
 		return failure
 	}

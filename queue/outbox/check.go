@@ -16,9 +16,10 @@ import (
 //   - row-level security hides all rows, or prevents all deletes
 //   - the database is a replica
 //   - the relay would see rows that are not committed
+//   - the connection does not use UTF-8, so the database would change the text of payloads
 //
 // A relay runs the same check, and waits while the check fails. [Table.Status] also warns of settings that can
-// hide or change rows.
+// hide rows.
 func (t Table) Check(ctx context.Context, db *sql.DB) error {
 	v, err := t.resolve()
 	if err == nil {
@@ -56,15 +57,15 @@ func (t table) check(ctx context.Context, db *session) (warnings []string, err e
 }
 
 // inspect adapts the session to the settings that it inherits from the database. It returns a warning for each
-// setting that can hide or change rows. It needs only the SELECT privilege.
+// setting that can hide rows, and an error for an encoding that would change them. It needs only the SELECT privilege.
 func (t table) inspect(ctx context.Context, db *session) (warnings []string, err error) {
 	const notUTF8 = "the connection has the encoding %s, which changes text that is not ASCII: add %s to the address"
 	switch t.Dialect {
 	case MySQL:
 		var encoding sql.NullString // NULL means that results keep the encoding of their column
 		_, err = db.first(ctx, "SELECT @@character_set_results", nil, &encoding)
-		if db.ascii = encoding.Valid && encoding.String != "utf8mb4" && encoding.String != "binary"; db.ascii {
-			warnings = append(warnings, fmt.Sprintf(notUTF8, encoding.String, "charset=utf8mb4"))
+		if encoding.Valid && encoding.String != "utf8mb4" && encoding.String != "binary" {
+			return nil, fmt.Errorf(notUTF8, encoding.String, "charset=utf8mb4")
 		}
 	case Postgres:
 		const settings = "SELECT current_setting('default_transaction_isolation'), current_setting('client_encoding'), " +
@@ -75,11 +76,11 @@ func (t table) inspect(ctx context.Context, db *session) (warnings []string, err
 			return nil, err
 		}
 		db.isolate, db.ascii = level == "serializable" || level == "repeatable read", client != "UTF8" || server != "UTF8"
+		if client != "UTF8" && server != "SQL_ASCII" { // such a database converts nothing
+			return nil, fmt.Errorf(notUTF8, client, "client_encoding=UTF8")
+		}
 		if secured {
 			warnings, err = t.checkPolicies(ctx, db)
-		}
-		if client != "UTF8" && server != "SQL_ASCII" { // such a database converts nothing
-			warnings = append(warnings, fmt.Sprintf(notUTF8, client, "client_encoding=UTF8"))
 		}
 	}
 	return warnings, err

@@ -253,7 +253,7 @@ func (r *Relay) check(ctx context.Context) error {
 	if text := strings.Join(warnings, "; "); text != r.Info().Warning {
 		r.update(func(info *queue.OutboxInfo) { info.Warning = text })
 		if text != "" {
-			r.log.Warn().Str("warning", text).Msg("a setting of the database can hide or change rows")
+			r.log.Warn().Str("warning", text).Msg("a setting of the database can hide rows")
 		}
 	}
 	return nil

@@ -134,6 +134,24 @@ func TestAStepThatAddsJobsCannotSave(t *testing.T) {
 	}
 }
 
+func TestAHandlerThatDropsTheErrorOfAWaitStillWaits(t *testing.T) {
+	t.Parallel()
+	s := New(t)
+	buy(t, s, 1, queue.JobOptions{})
+	var answers []bool
+	careless := On(purchase, func(ctx context.Context, j *queue.Job[int]) error {
+		came, _ := j.WaitFor(ctx, "approved", time.Hour, nil)
+		answers = append(answers, came)
+		return nil
+	})
+	waiting := Drain(t, s, careless)[0]
+	testkit.Check(t, s.Client().Signal(t.Context(), queue.DefaultQueue, waiting.ID, "approved", true))
+	Drain(t, s, careless)
+	if !slices.Equal(answers, []bool{false, true}) {
+		t.Errorf("the handler has seen %v", answers)
+	}
+}
+
 func TestAWaitBlocksOnlyAnOrderedGroup(t *testing.T) {
 	t.Parallel()
 	s, app := New(t), &shop{}

@@ -89,7 +89,7 @@ func textArrivesAsUTF8(f *fixture) {
 			f.insert(`{"\ud83d\udc11":1}`) // its error has a character that LATIN1 lacks
 			f.failsWith(queue.ErrBadInput)
 			if encoding == "LATIN1" {
-				f.warns(f.open(f.url+"&client_encoding=LATIN1").DB, "client_encoding=UTF8")
+				f.fails(f.table.Check(f.ctx, f.open(f.url+"&client_encoding=LATIN1").DB), "client_encoding=UTF8")
 			}
 		}
 		f.exec(`INSERT INTO {table} (kind, payload, options) VALUES ('ping', E'\xff', '{"id":"bytes"}')`)
@@ -103,7 +103,7 @@ func textArrivesAsUTF8(f *fixture) {
 		id := f.commit(job(name + "🐑"))[0]
 		f.warns(db, "")
 		f.equal("payload", string(f.record(id).Payload), name+"🐑")
-		f.warns(f.open(f.url+"?charset=latin1").DB, "charset=utf8mb4")
+		f.fails(f.table.Check(f.ctx, f.open(f.url+"?charset=latin1").DB), "charset=utf8mb4")
 	default:
 		relayed(name)
 	}
