@@ -81,9 +81,13 @@ func (a *authorities) isFileOf(config *tls.Config) bool {
 	return a != nil && a.file != "" && config != nil && config.RootCAs == a.first
 }
 
-// setDialer lets o connect through dial, unless it has a dialer of its own.
+// setDialer lets o, the options for one server, connect through dial. a may be nil.
 func (a *authorities) setDialer(o *redis.Options) {
-	if o.Dialer != nil || !a.isFileOf(o.TLSConfig) {
+	if o.Dialer != nil {
+		secureDialer(o, a)
+		return
+	}
+	if !a.isFileOf(o.TLSConfig) {
 		return
 	}
 	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
