@@ -180,6 +180,12 @@ func (s Server) worse(o Server) Server {
 		s.Bytes, s.MaxBytes = o.Bytes, o.MaxBytes
 	}
 	s.Fsync = max(s.Fsync, o.Fsync) // always, everysec, no
-	s.AOF, s.RDB, s.NoConfig, s.Replicas = s.AOF && o.AOF, s.RDB && o.RDB, s.NoConfig || o.NoConfig, min(s.Replicas, o.Replicas)
+	switch { // snapshots matter only on a master without an append-only file
+	case s.AOF == o.AOF:
+		s.RDB = s.RDB && o.RDB
+	case s.AOF:
+		s.RDB = o.RDB
+	}
+	s.AOF, s.NoConfig, s.Replicas = s.AOF && o.AOF, s.NoConfig || o.NoConfig, min(s.Replicas, o.Replicas)
 	return s
 }

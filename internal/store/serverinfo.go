@@ -157,6 +157,13 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	return s, nil
 }
 
+// HasAnyNodeRun reports whether a node has ever run under this prefix. It looks for keys that producers never
+// write: sessions exists while a node runs, and epoch and markers stay after the last node has stopped.
+func (c *Store) HasAnyNodeRun(ctx context.Context) (bool, error) {
+	found, err := c.Redis.Exists(ctx, c.Keys.List(SharedName, []string{"sessions", "epoch", "markers"})...).Result()
+	return found > 0, Wrap("ask Redis", "", "", err)
+}
+
 // Namespace describes the key prefix and the database, such as "prefix kelpie, database 0". It is for
 // messages that say that nothing was found, since a node may use another prefix or database.
 func (c *Store) Namespace() string {

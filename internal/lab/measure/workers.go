@@ -107,7 +107,7 @@ func (s spec) node(i int, h handler) (*node.Node, error) {
 	}
 	config := node.Config{
 		Redis: s.Redis, Prefix: s.Prefix, Name: fmt.Sprintf("%s-%d", s.Name, i), Workers: share,
-		Gossip: s.Gossip, AllowEviction: true, Log: zerolog.Nop(),
+		Gossip: s.Gossip, AllowJobLoss: true, Log: zerolog.Nop(),
 	}
 	for _, q := range s.Queues {
 		config.Queues = append(config.Queues, node.Queue{Name: q})

@@ -103,7 +103,7 @@ func (o *outboxSystem) Work(ctx context.Context, workers int, handle func([]byte
 	if err != nil {
 		return err
 	}
-	n, err := node.New(node.Config{Redis: o.Redis, Workers: workers, Gossip: "off", AllowEviction: true, Log: zerolog.Nop()})
+	n, err := node.New(node.Config{Redis: o.Redis, Workers: workers, Gossip: "off", AllowJobLoss: true, Log: zerolog.Nop()})
 	if err != nil {
 		return err
 	}

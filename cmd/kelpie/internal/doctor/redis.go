@@ -120,7 +120,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case !s.AOF && !s.RDB:
 		all = append(all, bad(cli.ExitFailed, appendonly, "Redis keeps nothing on disk: its restart loses all jobs"))
 	case !s.AOF:
-		all = append(all, warn(appendonly, "snapshots only: a crash of Redis loses the jobs since the last one"))
+		all = append(all, warn(appendonly, "snapshots only: a crash of Redis loses the jobs since the last one, and a new cluster starts only with --allow-job-loss"))
 	case s.Fsync == "no":
 		all = append(all, warn("redis-cli CONFIG SET appendfsync everysec, then CONFIG REWRITE, on each server",
 			"AOF with appendfsync no: a crash of the machine may lose many seconds of jobs"))
@@ -151,7 +151,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 
 func (d *doctor) checkMemory(ctx context.Context) []finding {
 	full := errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull)
-	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction)
+	return judgeMemory(d.server, d.info, full, d.Config.AllowJobLoss)
 }
 
 // judgeMemory says how full Redis is, and what happens when it is full.
@@ -169,7 +169,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	}
 	switch {
 	case s.Evicts() && allowed:
-		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis deletes jobs (--allow-eviction)", s.Eviction))
+		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis deletes jobs (--allow-job-loss)", s.Eviction))
 	case s.Evicts():
 		all = append(all, bad(cli.ExitConfig, noeviction, "maxmemory-policy is %s: a full Redis deletes jobs, so nodes refuse to start", s.Eviction))
 	case s.EvictsLock():
