@@ -1,5 +1,7 @@
 # Three nodes, a dashboard, a persistent Redis, Prometheus, and a Python worker:
 #
+#   touch .env && chmod 600 .env
+#   grep -q ^REDIS_PASSWORD= .env || echo "REDIS_PASSWORD=$(openssl rand -hex 24)" >> .env
 #   docker compose up --detach --build
 #   docker compose exec node /kelpie nodes
 #   docker compose exec node /kelpie enqueue -k webhook '{"url":"https://example.org/hook","body":{"n":1}}'
@@ -14,7 +16,7 @@ services:
     command: node --http-tokens /deploy/compose.tokens
     scale: 3
     environment:
-      KELPIE_REDIS: redis://redis:6379
+      KELPIE_REDIS: redis://:${REDIS_PASSWORD}@redis:6379
       # private networks that webhooks may reach, such as other containers
       KELPIE_WEBHOOK_ALLOW: ${KELPIE_WEBHOOK_ALLOW:-}
     volumes: ["./deploy:/deploy:ro"] # the folder, since a mounted file does not change when an editor replaces it
@@ -48,16 +50,28 @@ services:
     depends_on: [node]
     command: node --name dashboard --workers off --http-tokens /deploy/compose.tokens
     environment:
-      KELPIE_REDIS: redis://redis:6379
+      KELPIE_REDIS: redis://:${REDIS_PASSWORD}@redis:6379
     ports: ["127.0.0.1:${DASHBOARD_PORT:-9746}:9746"]
     volumes: ["./deploy:/deploy:ro"]
     restart: unless-stopped
 
   redis:
     image: redis:8-alpine
-    # Without appendonly, a restart loses all jobs. Other policies than noeviction delete jobs
-    # when the memory is full. Only the containers of this file can reach this Redis.
-    command: redis-server --appendonly yes --maxmemory-policy noeviction --protected-mode no
+    # Without appendonly, a restart loses all jobs, and without "appendfsync always" a crash of the
+    # machine loses the newest jobs. Other policies than noeviction delete jobs when the memory is full.
+    # Redis reads these settings from its input, so that the password is on no command line.
+    command:
+      - sh
+      - -c
+      - |
+        exec docker-entrypoint.sh redis-server - <<END
+        requirepass $$REDISCLI_AUTH
+        appendonly yes
+        appendfsync always
+        maxmemory-policy noeviction
+        END
+    environment:
+      REDISCLI_AUTH: ${REDIS_PASSWORD:?write a random password into .env, as the top of compose.yaml shows}
     volumes: [redis:/data]
     healthcheck:
       test: redis-cli ping | grep -q PONG

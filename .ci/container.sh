@@ -78,15 +78,17 @@ while not os.path.exists("enough"):
 }
 results_over() { [ "$(wc -l <"$own/results")" -gt "$1" ]; }
 
-tools curl:curl
+tools curl:curl openssl:openssl
 docker compose version >/dev/null 2>&1 || tools docker-compose:docker-compose
 sh .ci/go.sh
 engine
 # beside a cluster that somebody runs here, with receivers in containers
 export COMPOSE_PROJECT_NAME=kelpie-test PROMETHEUS_PORT=0 DASHBOARD_PORT=0 KELPIE_WEBHOOK_ALLOW=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
-compose config --quiet
+! compose --env-file /dev/null config --quiet 2>/dev/null || fail "compose.yaml needs no password for Redis"
+REDIS_PASSWORD=any compose config --quiet
 machine=$(machine)
-stand_in "$(named redis)" 'WORKDIR /data'
+stand_in "$(named redis)" 'WORKDIR /data
+RUN ln -s /usr/bin/env /usr/local/bin/docker-entrypoint.sh'
 stand_in "$(named prom/prometheus)" 'RUN rm -rf /etc/prometheus && install -d -o nobody /prometheus
 USER nobody
 ENTRYPOINT ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]'
@@ -100,6 +102,7 @@ at_end 'quietly down compose down --volumes --timeout 1'
 quietly up follow 1
 node=$(compose ps --quiet node | sed -n 1p) prometheus=$(compose port prometheus 9090)
 await "three nodes and the dashboard" four_nodes
+compose exec -T redis env -u REDISCLI_AUTH redis-cli ping | grep NOAUTH >/dev/null || fail "Redis answers without a password"
 await "the dashboard asks for a token" asks_for_token
 job=$(kelpie enqueue --kind webhook --retention 1h '{"url":"http://prometheus:9090/-/healthy","method":"GET"}')
 await "a job is completed" state_is "$job" completed

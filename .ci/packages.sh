@@ -63,6 +63,8 @@ common() {
 	"$kelpie" completion fish >"$stage/completion/kelpie.fish"
 	"$kelpie" config example >"$stage/kelpie.yaml"
 	cp -R deploy docs internal/machine CHANGELOG.md LICENSE README.md "$stage"
+	sed -f deploy/package/acl-template.sed deploy/users.acl >"$stage/users.acl"
+	sed -f deploy/package/acl-template.sed internal/machine/sentinel.acl >"$stage/sentinel.acl"
 	sh .ci/documents.sh "$stage/doc"
 	{
 		echo "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/"

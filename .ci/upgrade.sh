@@ -72,7 +72,7 @@ add_sentinels() {
 }
 
 # Redis with the users of the release.
-git show "$release:deploy/users.acl" | sed 's/ANOTHER-PASSWORD/admin/; s/PASSWORD/secret/' >"$dir/users.acl"
+git show "$release:deploy/users.acl" | sed 's/o[nf]* >ANOTHER-PASSWORD/on >admin/; s/o[nf]* >PASSWORD/on >secret/' >"$dir/users.acl"
 settings=(--aclfile "$dir/users.acl" --appendonly yes --repl-diskless-sync-delay 0)
 serve redis "${settings[@]}" --unixsocket "$dir/redis.sock"
 export KELPIE_REDIS="unix://kelpie:secret@$dir/redis.sock"

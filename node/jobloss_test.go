@@ -29,7 +29,7 @@ var lossyServers = map[string]lossyRedis{
 	},
 	"a default user without rights": {
 		start: func(t *testing.T) *testCluster {
-			server := redistest.Dedicated(t, redistest.WithAOF("no"))
+			server := redistest.Dedicated(t, redistest.WithAOF("everysec"))
 			admin := server.Client(t)
 			if admin.Do(t.Context(), "acl", "dryrun", "default", "ping").Err() != nil {
 				testkit.NotApplicable(t, "this Redis has no ACL DRYRUN")
@@ -90,6 +90,7 @@ func TestAClusterThatHasRunStartsOnARedisThatWouldLoseItsJobs(t *testing.T) {
 			first := h.config("n1")
 			first.AllowJobLoss, first.StateDir = true, dir
 			running := h.startWorking(first)
+			eventually(t, patience, "the first node runs", func() bool { return len(h.nodes()) == 1 })
 			h.wantStart(t, h.config("beside"))
 			testkit.Check(t, running.stop())
 			h.wantStart(t, h.config("after-all"))

@@ -31,7 +31,7 @@ func leastUser(t *testing.T, password, prefix string) (words []any) {
 		t.Fatal(err)
 	}
 	line := regexp.MustCompile(`(?m)^user kelpie .*$`).FindString(string(b))
-	line = strings.NewReplacer("user kelpie", "ACL SETUSER kelpie", ">PASSWORD", ">"+password, "~kelpie:*", "~"+prefix+":*").Replace(line)
+	line = strings.NewReplacer("user kelpie off", "ACL SETUSER kelpie on", ">PASSWORD", ">"+password, "~kelpie:*", "~"+prefix+":*").Replace(line)
 	for _, w := range strings.Fields(line) {
 		words = append(words, w)
 	}

@@ -81,7 +81,7 @@ func newClusterMove(t *testing.T, heading string) (*move, []string) {
 // startClusterWithUsers returns the address of a server. The cluster has the users of users.acl.
 func startClusterWithUsers(t *testing.T) string {
 	servers := redistest.Cluster(t, redisserver.ClusterOptions{}).Servers()
-	users := strings.Replace(string(testkit.Must(os.ReadFile("../../deploy/users.acl"))), "kelpie-cluster off", "kelpie-cluster on", 1)
+	users := usersTurnedOn("admin", "kelpie-cluster")
 	for _, s := range servers {
 		rdb := redis.NewClient(&redis.Options{Addr: s.Addr()})
 		for line := range strings.Lines(users) {

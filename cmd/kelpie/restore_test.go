@@ -54,7 +54,7 @@ func newRedisHost(t *testing.T) *redisHost {
 	packaged := fmt.Sprintf("port %d\ndaemonize yes\ndir /var/lib/redis\npidfile /etc/redis/pid\nlogfile /etc/redis/log\n", port)
 	for name, text := range map[string]string{
 		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "docs/production/one-redis.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
-		"etc/redis/users.acl":  string(testkit.Must(os.ReadFile("../../deploy/users.acl"))),
+		"etc/redis/users.acl":  usersTurnedOn("admin", "kelpie"),
 		"bin/redis-cli":        fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -s ] || set -- -p %d \"$@\"\nexec '%s' \"$@\"\n", port, cli),
 		"var/lib/redis/.keep":  "",
 		"var/backups/.keep":    "",
@@ -65,6 +65,15 @@ func newRedisHost(t *testing.T) *redisHost {
 	testkit.Check(t, os.Symlink(server, filepath.Join(h.root, "bin/redis-server")))
 	h.env = append(os.Environ(), "PATH="+h.root+"/bin:"+os.Getenv("PATH"), "KELPIE_REDIS="+h.url())
 	return h
+}
+
+// usersTurnedOn returns deploy/users.acl with these users turned on. They keep the passwords that the manual shows.
+func usersTurnedOn(names ...string) string {
+	users := string(testkit.Must(os.ReadFile("../../deploy/users.acl")))
+	for _, name := range names {
+		users = strings.Replace(users, "user "+name+" off ", "user "+name+" on ", 1)
+	}
+	return users
 }
 
 func (h *redisHost) url() string { return fmt.Sprint("redis://kelpie:PASSWORD@127.0.0.1:", h.port) }

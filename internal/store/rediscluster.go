@@ -180,7 +180,7 @@ func (s Server) worse(o Server) Server {
 		s.Bytes, s.MaxBytes = o.Bytes, o.MaxBytes
 	}
 	s.Fsync = max(s.Fsync, o.Fsync) // always, everysec, no
-	switch { // snapshots matter only on a master without an append-only file
+	switch {                        // snapshots matter only on a master without an append-only file
 	case s.AOF == o.AOF:
 		s.RDB = s.RDB && o.RDB
 	case s.AOF:

@@ -102,7 +102,7 @@ func (b *testbed) startHosts(ctx context.Context) {
 // startRedis configures Debian's Redis as the guide says, and connects to it.
 func (b *testbed) startRedis(ctx context.Context) {
 	users := string(must(os.ReadFile("deploy/users.acl")))
-	b.db.put(ctx, "/etc/redis/users.acl", "root:redis", "0640", strings.NewReplacer("ANOTHER-PASSWORD", password, "PASSWORD", password).Replace(users))
+	b.db.put(ctx, "/etc/redis/users.acl", "root:redis", "0640", strings.NewReplacer("off >ANOTHER-PASSWORD", "on >"+password, "off >PASSWORD", "on >"+password).Replace(users))
 	b.db.put(ctx, "/etc/redis/redis.conf", "root:redis", "0640",
 		"bind 0.0.0.0 -::1\nport 6379\ndir /var/lib/redis\nappendonly yes\nmaxmemory-policy noeviction\naclfile /etc/redis/users.acl\nsupervised systemd\n")
 	allowContainer(ctx, b.db, "redis-server")

@@ -539,7 +539,7 @@ func TestTheRightsOfANodeAndOfAsynqAreEnough(t *testing.T) {
 	w := worldOf(t, s.Client(t), "redis://asynq:secret@"+s.Addr(), s.URL())
 	acl, err := os.ReadFile("../../deploy/users.acl")
 	w.ok(err)
-	_, rights, _ := strings.Cut(string(acl), "user kelpie on ")
+	_, rights, _ := strings.Cut(string(acl), "user kelpie off ")
 	rights, _, _ = strings.Cut(rights, "\n")
 	w.ok(w.rdb.ACLSetUser(t.Context(), "kelpie", append(strings.Fields(rights), "on")...).Err())
 	w.ok(w.rdb.ACLSetUser(t.Context(), "asynq", "on", ">secret", "~asynq:*", "+@all", "-@dangerous").Err())

@@ -180,7 +180,7 @@ func (m *Machine) install(ctx context.Context, g *process.Group, ips []string) e
 	files := map[string]string{
 		"address": m.IP, "machines": strings.Join(ips, "\n"), "admin.password": m.password, "../hostname": m.Name,
 		"users.acl":    fmt.Sprintf("user default off ~* &* +@all\nuser admin on >%s ~* &* +@all\nuser kelpie on >%[1]s ~%s:* &kelpie +@all", m.password, m.prefix),
-		"sentinel.acl": strings.NewReplacer("ANOTHER-PASSWORD", m.password, "SENTINEL-PASSWORD", m.password).Replace(string(users)),
+		"sentinel.acl": strings.NewReplacer("off >ANOTHER-PASSWORD", "on >"+m.password, "off >SENTINEL-PASSWORD", "on >"+m.password).Replace(string(users)),
 	}
 	if err := m.addTLS(files); err != nil {
 		return err
