@@ -107,7 +107,11 @@ type Cluster struct {
 	token   string // of pull workers
 
 	moreQueues, moreArgs []string
+	allowsJobLoss        bool
 }
+
+// AllowJobLoss lets the nodes start on a Redis that would lose jobs. Call it before the nodes start.
+func (c *Cluster) AllowJobLoss() { c.allowsJobLoss = true }
 
 // Extend gives each node further flags, and one more queue unless that is "". Call it before the nodes start.
 func (c *Cluster) Extend(queue string, args []string) {
@@ -333,6 +337,9 @@ func (n *Node) command() process.Command {
 		c.Program = s.OldKelpie
 	} else if skew, ok := s.Skew[n.number]; ok {
 		c.Program, c.Env = s.Skewed, []string{skewVariable + "=" + skew.String()}
+	}
+	if n.cluster.allowsJobLoss { // a variable, because a node of the last release would refuse the flag
+		c.Env = append(c.Env, "KELPIE_ALLOW_JOB_LOSS=true")
 	}
 	c.Args = []string{
 		"node", "--redis", s.RedisURL(n.number), "--name", n.Name(), "--gossip", n.cluster.network.gossip(n.number),
