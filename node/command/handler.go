@@ -157,8 +157,8 @@ func New(o Options) (*Handler, error) {
 // Kind defines a job kind for a Handler. The payload is the program's standard input.
 func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
-// Run runs the program once for job. It returns after the program and its children have ended, and leaves no
-// goroutine behind.
+// Run runs the program once for job. It returns after the program and its children have ended. It leaves a
+// goroutine behind only while a process that has called setsid keeps the program's output open.
 //
 // Depending on the exit code, Run returns nil, queue.Discard or an ordinary error: see "Results" in the
 // package comment. If ctx ends first, the error wraps the cause of ctx. If the job belongs to a flow and its

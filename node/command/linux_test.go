@@ -340,3 +340,13 @@ func signalled(script string) int {
 	}
 	return 0
 }
+
+func TestADetachedProcessMayWriteAfterItsJob(t *testing.T) {
+	t.Parallel()
+	const service = `echo $$ > pid; until test -e go; do sleep 0.01; done; echo progress; echo more; touch done`
+	h, dir := shell(t, "setsid sh -c '"+service+"' & until test -s pid; do sleep 0.01; done")
+	testkit.Check(t, run(t, h, ""))
+	testkit.Check(t, os.WriteFile(filepath.Join(dir, "go"), nil, 0o600))
+	eventually(t, "the process has ended", func() bool { return gone(number(t, dir, "pid")) })
+	testkit.Must(os.Stat(filepath.Join(dir, "done")))
+}

@@ -205,8 +205,20 @@ func (p *process) await(ctx context.Context, grace time.Duration) (cause error) 
 		p.readErr = nil
 	}
 	p.flushWriters()
-	_ = p.out.Close()
+	if os.IsTimeout(p.readErr) {
+		go discardRest(p.out)
+	} else {
+		_ = p.out.Close()
+	}
 	return cause
+}
+
+// discardRest reads the output of a process that has outlived its job through setsid, until that process ends.
+// If the pipe were closed instead, the process would die of SIGPIPE at its next line.
+func discardRest(out *os.File) {
+	_ = out.SetReadDeadline(time.Time{})
+	_, _ = io.Copy(io.Discard, out)
+	_ = out.Close()
 }
 
 // stop asks the group to end, and kills it after grace.

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// ErrQuote is the error of SplitWords.
-var ErrQuote = errors.New("a quote or a backslash at the end is not closed")
+// errQuote is an error of SplitWords.
+var errQuote = errors.New("a quote or a backslash at the end is not closed")
 
 // shellSyntax has the operators and expansions of a shell that lines of a crontab use.
 const shellSyntax = "|&;<>$`*"
@@ -22,7 +22,8 @@ const (
 )
 
 // SplitWords splits a command line at spaces. Quotes and backslashes group words as in a
-// shell; nothing is expanded. The warning names the first probable mistake outside quotes: syntax
+// shell; nothing is expanded. An operator outside quotes is an error: "backup && upload" would
+// succeed without an upload. The warning names the first probable mistake outside quotes: other syntax
 // of a shell, or a backslash before a letter or a digit.
 func SplitWords(s string) (words []string, warning string, err error) {
 	var word strings.Builder
@@ -54,6 +55,8 @@ func SplitWords(s string) (words []string, warning string, err error) {
 				word.Reset()
 				begun = false
 			}
+		case quote == 0 && isOperator(r, begun, s):
+			return nil, "", fmt.Errorf(warnShell, char)
 		default:
 			if warning == "" && quote == 0 && (strings.ContainsRune(shellSyntax, r) || r == '~' && !begun) {
 				warning = fmt.Sprintf(warnShell, char)
@@ -63,12 +66,20 @@ func SplitWords(s string) (words []string, warning string, err error) {
 		}
 	}
 	if quote != 0 || escaped {
-		return nil, "", ErrQuote
+		return nil, "", errQuote
 	}
 	if begun {
 		words = append(words, word.String())
 	}
 	return words, warning, nil
+}
+
+// isOperator reports whether a shell's operator begins with r, which the text rest follows. Inside a word, such as
+// a URL with a & or a ;, these characters are more likely meant as text.
+func isOperator(r rune, isInWord bool, rest string) bool {
+	separatesCommands := r == ';' && strings.HasPrefix(rest, " ")
+	beginsWord := !isInWord && strings.ContainsRune("|&;<>", r)
+	return separatesCommands || beginsWord
 }
 
 // Similar returns those of some names that begin with a word, or differ from it in at most so many letters.

@@ -20,7 +20,7 @@ func TestAnApplicationLearnsWhereToNameItsRedis(t *testing.T) {
 	s := Connection{}
 	s.AddFlags(&cobra.Command{})
 	s.UnreadableConfig = "/etc/kelpie/kelpie.yaml"
-	if err := s.checkKnown(Write); cli.CodeOf(err) != cli.ExitConfig || !strings.Contains(cli.HintOf(err), "KELPIE_REDIS") || !strings.Contains(cli.HintOf(err), "users.acl") {
+	if err := s.CheckKnown(Write); cli.CodeOf(err) != cli.ExitConfig || !strings.Contains(cli.HintOf(err), "KELPIE_REDIS") || !strings.Contains(cli.HintOf(err), "users.acl") {
 		t.Errorf("configuration: %v, hint %q", err, cli.HintOf(err))
 	}
 
@@ -107,7 +107,7 @@ func TestWhoMayNotReadTheFileLearnsOfIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.UnreadableConfig = "/etc/kelpie/kelpie.yaml"
-			err := s.checkKnown(tt.a)
+			err := s.CheckKnown(tt.a)
 			if code := cli.CodeOf(err); err != nil && code != tt.code || err == nil && tt.code != cli.ExitOK {
 				t.Errorf("%v, want exit code %d", err, tt.code)
 			}

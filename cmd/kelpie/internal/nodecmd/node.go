@@ -117,6 +117,9 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		supervisor.Explain = f.Explain
 	}
 	f.Config.Abort, f.Config.Systemd = abort.Closed, true
+	if err := f.CheckKnown(connect.Write); err != nil {
+		return err
+	}
 	p, err := f.Build(cmd.Flags(), log)
 	if err == nil {
 		err = f.checkFiles(cmd.Flags(), p)
