@@ -43,7 +43,9 @@ func (k Kind[In]) Options() JobOptions { return k.defaults }
 // Enqueue adds one job of this kind with the input in, and returns the job's id once Redis has stored the job.
 // Each field that is set in o overrides the default from Define.
 //
-// It returns ErrBadInput if the input cannot be encoded. [Client.Enqueue] lists the other errors.
+// It returns ErrBadInput if the input cannot be encoded, or if JSON would lose a part of it, such as an unexported
+// field that is not zero. Give a field that the handler does not need the tag json:"-". [Client.Enqueue] lists
+// the other errors.
 func (k Kind[In]) Enqueue(ctx context.Context, c *Client, in In, o ...JobOptions) (string, error) {
 	r, err := k.Request(in, o...)
 	if err != nil {
@@ -127,10 +129,10 @@ func encode[In any](kind string, in In) ([]byte, error) {
 	}
 	v := any(in)
 	payload, err := json.Marshal(v)
-	if err == nil {
-		lossy.Check(lossy.Input, kind, v, payload)
+	if err != nil {
+		return nil, err
 	}
-	return payload, err
+	return payload, lossy.Refuse(lossy.Input, kind, v, payload)
 }
 
 // Job is what a handler receives for one attempt: the decoded input, and the job's id, attempt number and other

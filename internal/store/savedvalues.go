@@ -246,8 +246,8 @@ func ackOf(r Reply, err error) (Ack, error) {
 // signal.
 //
 // v is encoded as JSON. A nil v is sent as true, and a []byte must already contain JSON. The JSON value null is
-// rejected, because a stored null means that the wait has timed out. If the encoding loses a part of v,
-// lossy.Check logs a warning, and the signal is still sent.
+// rejected, because a stored null means that the wait has timed out. A value that would lose data in
+// JSON is rejected too.
 func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error {
 	switch raw := v.(type) {
 	case nil:
@@ -259,8 +259,12 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 	if string(line) == "null" {
 		err = fmt.Errorf("a signal cannot be null, which stands for a timeout%w", BadInput)
 	}
+	if err == nil {
+		if lost := lossy.Refuse(lossy.Signal, name, v, line); lost != nil {
+			err = fmt.Errorf("%w%w", lost, BadInput)
+		}
+	}
 	if err = cmp.Or(CheckName("name", name), err); err == nil {
-		lossy.Check(lossy.Signal, name, v, line)
 		var r Reply
 		if r, err = c.sendSignal(ctx, queue, id, name, line); err != nil {
 			return Wrap("signal "+name, queue, id, err)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import warnings
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -66,6 +67,55 @@ class Login(pydantic.BaseModel):
     token: pydantic.SecretStr
 
 
+@dataclass(frozen=True)
+class Order:
+    number: int
+
+
+@dataclass(frozen=True)
+class PartialOrder(Order):
+    cents: int | None
+
+
+class HandMadeOrder(Charge):
+    def __init__(self, note: str) -> None:
+        super().__init__(17, 500)
+        self.note = note
+
+
+class Invoice(pydantic.BaseModel):
+    paid: Paid
+
+
+class WholeInvoice(pydantic.BaseModel):
+    paid: pydantic.SerializeAsAny[Paid]
+
+
+class OpenLogin(pydantic.BaseModel):
+    token: pydantic.SecretStr
+    cache: int = pydantic.Field(default=0, exclude=True)
+
+    @pydantic.field_serializer("token")
+    def reveal(self, token: pydantic.SecretStr) -> str:
+        return token.get_secret_value()
+
+
+@dataclass
+class Cached:
+    cents: int
+    double: int = field(init=False)
+    hits: int = field(init=False, compare=False, default=0)
+
+    def __post_init__(self) -> None:
+        self.double = 2 * self.cents
+
+
+def cached() -> Cached:
+    value = Cached(500)
+    value.hits = 3
+    return value
+
+
 def task_for(app: kelpie.App, hint: Any, seen: list[Any]) -> kelpie.Task[[Any], None]:
     def take(x: Any) -> None:
         seen.append(x)
@@ -125,11 +175,8 @@ def test_a_union_reads_other_languages(hint: Any, plain: Any, value: Any) -> Non
         (dict, {"at": [datetime(2030, 1, 2)]}, "datetime arrives as str"),
         (dict, {1: "a"}, "int arrives as str"),
         (list, (1, 2), "tuple arrives as list"),
-        (float, 2**53 + 1, "int arrives as float"),
         (Charge, Tip(1, 2), "Tip arrives as Charge"),
         (Charge | Tip, Tip(1, 2), "Tip arrives as Charge"),
-        (Counted, counted(), "int arrives with another value"),
-        (Login, Login(token=pydantic.SecretStr("s3cret")), "SecretStr arrives as asterisks"),
         ("Fraction", 1, "it cannot be checked: name 'Fraction' is not defined"),
         (Share, {"part": 1}, "it cannot be checked: name 'Fraction' is not defined"),
     ],
@@ -144,6 +191,110 @@ def test_a_change_warns_once(app: kelpie.App, hint: Any, value: Any, text: str) 
     (warning,) = caught
     assert str(warning.message).startswith(f"kelpie: task take: argument x: {text}")
     assert (warning.filename, len(recorder.jobs)) == (__file__, 2)
+
+
+LOGIN = Login(token=pydantic.SecretStr("s3cret"))
+REPAID = Repaid(total=Decimal(5), reason="s3cret")
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Order, PartialOrder(17, None)),
+        (Order | PartialOrder, PartialOrder(17, 500)),
+        (tuple[Cached, Any], (cached(), date(2030, 1, 2))),
+        (OpenLogin, OpenLogin(token=pydantic.SecretStr("s3cret"), cache=1)),
+        (Any, OpenLogin(token=pydantic.SecretStr("s3cret"), cache=1)),
+        (Any, [PartialOrder(17, 500), REPAID, {1: {2}}]),
+        (Any, WholeInvoice(paid=REPAID)),
+        (Order, {"number": 17, "unknown": 1}),
+    ],
+)
+def test_a_value_that_loses_nothing_is_stored(app: kelpie.App, hint: Any, value: Any) -> None:
+    with Recorder(app) as recorder, warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # most of these values change their form
+        task_for(app, hint, []).enqueue(value)
+        app.enqueue("other", value)
+    assert len(recorder.jobs) == 2
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "text"),
+    [
+        (Order, PartialOrder(17, 500), r"cents would be lost.*as Order \| PartialOrder"),
+        (Order, PartialOrder(17, 0), "the field cents would be lost"),
+        (frozenset[Order], frozenset([Order(1), PartialOrder(2, 5)]), "cents would be lost"),
+        (tuple[Any, list[Paid]], (Decimal(1), [REPAID]), "the field 1.0.reason would be lost"),
+        (Charge, HandMadeOrder("s3cret"), "note would be lost.*make it a field"),
+        (Invoice, Invoice(paid=REPAID), "the field paid.reason would be lost"),
+        (Counted, counted(), "seen would be lost.*compare=False"),
+        (Login, LOGIN, "the field token is a SecretStr.*serializer"),
+        (Any, {"login": LOGIN}, "the field login.token is a SecretStr"),
+        ("Fraction", LOGIN, "the field token is a SecretStr"),
+        (float, 2**53 + 1, "would lose digits"),
+        (dict, {1: "a", "1": "b"}, "two keys"),
+    ],
+)
+def test_a_value_that_would_lose_data_is_refused(
+    app: kelpie.App, hint: Any, value: Any, text: str
+) -> None:
+    task = task_for(app, hint, [])
+    calls: list[Callable[[], object]] = [
+        lambda: task.enqueue(value),
+        lambda: task.request(value),  # many jobs, steps, schedules and the outbox begin with it
+        lambda: task.payload(value),
+        lambda: app.enqueue("take", {"x": value}),
+        lambda: kelpie.Step.batch("a", task, [{"x": value}]),
+    ]
+    with Recorder(app) as recorder:
+        for call in calls:
+            with pytest.raises(TypeError, match=f"^task take: argument x: .*{text}") as raised:
+                call()
+            assert "s3cret" not in str(raised.value)
+    assert not recorder.jobs
+
+
+def test_a_task_of_many_jobs_refuses_a_loss(app: kelpie.App) -> None:
+    @app.task(many=10)
+    async def ship(orders: list[Order]) -> None: ...
+
+    with pytest.raises(TypeError, match="cents would be lost"):
+        ship.request(PartialOrder(17, 500))
+    with pytest.raises(TypeError, match="cents would be lost"):
+        kelpie.Step.batch("a", ship, [PartialOrder(17, 500)])
+
+
+@pytest.mark.parametrize("value", [LOGIN, [Invoice(paid=REPAID)]])
+def test_a_loss_is_refused_without_a_task(node: str, value: Any) -> None:
+    app = kelpie.App(api=node)
+    job = app.enqueue("other", {"day": date(2030, 1, 2)}, queue="losses", delay=3600)
+    job.signal("day", date(2030, 1, 2))  # the warnings about the dates must not hide a later loss
+    calls: list[Callable[[], object]] = [
+        lambda: app.enqueue("other", value, queue="losses"),
+        lambda: kelpie.Step.batch("a", "other", [value]),
+        lambda: job.signal("day", value),
+        lambda: job.signal("new", value),
+        lambda: job.edit(payload=value),
+        lambda: job.copy(payload=value),
+    ]
+    for call in calls:
+        with pytest.raises(TypeError, match=r"the field (token|0.paid.reason) "):
+            call()
+    job.signal("new", "the name is still free")
+    assert job.cancel()
+
+
+def test_a_result_that_loses_data_completes_its_job(app: kelpie.App) -> None:
+    @app.task(keep_result=True)
+    def login() -> Login:
+        kelpie.current_job().save("login", LOGIN)
+        return LOGIN
+
+    with Recorder(app) as recorder, warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        handle = login.enqueue()
+        recorder.drain()
+    assert handle.result().token.get_secret_value() == "**********"
 
 
 def test_a_warning_that_is_an_error_stops_each_call(app: kelpie.App) -> None:

@@ -1,4 +1,4 @@
-// Tells the caller about values that JSON changes. One of which nothing would arrive is refused. One
+// Tells the caller about values that JSON changes. A payload or a signal that would lose data is refused. A value
 // that arrives in another form, such as a Date as a string, gives one warning for its kind and class.
 
 type Path = (string | number)[];
@@ -17,13 +17,23 @@ interface Use {
   advice: string;
   /** A part of which nothing would arrive only gives a warning. */
   allowsLoss?: boolean;
+  /** An object of which only some fields would arrive is refused too. */
+  mustBeWhole?: boolean;
 }
 
 /** Checks each value that is stored for a user, after toJson has accepted it. It returns nothing for plain data. */
 export function checkValue(whole: unknown, use: Use): WarnOfChanges | undefined {
   const changes: [unknown, Path][] = [];
   findChanges(whole, [], (value, path) => {
-    if (!use.allowsLoss && isLost(value)) throw new TypeError(`${placeOf(use, value, path)} is not JSON`);
+    if (!use.allowsLoss && isLost(value)) {
+      const remedy = use.mustBeWhole ? "; send its content as plain data" : "";
+      throw new TypeError(`${placeOf(use, value, path)} is not JSON${remedy}`);
+    }
+    const field = use.mustBeWhole && hiddenFieldOf(value);
+    if (field) {
+      const remedy = "send plain data, or give the class a method toJSON that returns what the handler needs";
+      throw new TypeError(`${placeOf(use, value, path)} is not JSON: its field ${field} would be lost; ${remedy}`);
+    }
     changes.push([value, [...path]]);
   });
   if (changes.length === 0) return undefined;
@@ -35,7 +45,7 @@ export function checkValue(whole: unknown, use: Use): WarnOfChanges | undefined 
 /** Checks a payload or a signal. */
 export function checkData(kind: string, data: unknown, root = "data"): WarnOfChanges {
   const advice = "Send plain data, or let a schema convert it back.";
-  return checkValue(data, { owner: `job ${kind}`, root, advice }) ?? (() => {});
+  return checkValue(data, { owner: `job ${kind}`, root, advice, mustBeWhole: true }) ?? (() => {});
 }
 
 /** The work of a handler is done, so a changed result only gives a warning. */
@@ -73,6 +83,45 @@ function isLost(value: unknown): boolean {
   if (tagOf(value) === "Date") return Number.isNaN(Number(value));
   if ("toJSON" in value || "length" in value) return false;
   return !["Object", "Number", "Boolean"].includes(tagOf(value)) && Object.keys(value).length === 0;
+}
+
+/** Returns the name of a field that JSON does not see, unless the object decides itself what it stores. */
+function hiddenFieldOf(value: unknown): string | undefined {
+  if (typeof value !== "object" || value === null || "toJSON" in value) return undefined;
+  const hasMessage = tagOf(value) === "Error" && (value as Error).message !== "";
+  if (hasMessage && !Object.keys(value).includes("message")) return "message";
+  return privateFieldOf(Object.getPrototypeOf(value));
+}
+
+/** For each prototype, the first private field of its class or of a base class. */
+const privateFields = new WeakMap<object, string | undefined>();
+
+/** A use of `this.#cents`, as it is written, and as tsc and esbuild compile it for targets before ES2022. */
+const privateUses = [
+  /\bthis\.#([\p{ID_Continue}$]+)/gu,
+  /__classPrivateFieldGet\)?\(this, _(?:[^\W_]+_)?([\w$]+), "f"\)/g,
+  /__privateGet\(this, _([\w$]+)\)/g,
+];
+
+/** No reflection shows private fields, so this reads the source of the class, once. */
+function privateFieldOf(prototype: object | null): string | undefined {
+  if (prototype === null) return undefined;
+  if (!privateFields.has(prototype)) {
+    const ownClass: unknown = Object.getOwnPropertyDescriptor(prototype, "constructor")?.value;
+    const source = typeof ownClass === "function" ? Function.prototype.toString.call(ownClass) : "";
+    const names = privateUses.flatMap((use) => [...source.matchAll(use)].map((match) => match[1] as string));
+    const name = names.find((one) => holdsData(source, one));
+    privateFields.set(prototype, name ? `#${name}` : privateFieldOf(Object.getPrototypeOf(prototype)));
+  }
+  return privateFields.get(prototype);
+}
+
+/** A private method, an accessor and a static field hold no data of an instance. */
+function holdsData(source: string, name: string): boolean {
+  const member = `#${name.replaceAll("$", "\\$")}`;
+  const isStatic = new RegExp(`\\bstatic\\s*${member}(?![\\w$])`).test(source);
+  const isMethod = new RegExp(`(?<!\\.)${member}\\s*\\(`).test(source);
+  return !isStatic && !isMethod;
 }
 
 /** Whether a schema has left a value of JSON at this place. It may also convert it, or leave it out. */

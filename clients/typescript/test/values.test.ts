@@ -4,15 +4,57 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { inspect, isDeepStrictEqual } from "node:util";
+import { runInNewContext } from "node:vm";
 import { defineJob, type JobDefinition, Kelpie, Outbox, Step } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
 import { Worker } from "@kelpiehq/client/worker";
+import { transformSync } from "esbuild";
 import { z } from "zod";
 import { skip, startNode } from "./dev-node.js";
 import { Inbox } from "./fake-node.js";
 
 class Refund {
   constructor(readonly at: unknown) {}
+}
+
+class PartialRefund {
+  readonly #cents: number;
+  constructor(
+    readonly order: number,
+    cents: number,
+  ) {
+    this.#cents = cents;
+  }
+  get cents(): number {
+    return this.#cents;
+  }
+}
+
+class LateRefund extends PartialRefund {}
+
+class EncodedRefund extends PartialRefund {
+  toJSON(): object {
+    return { order: this.order, cents: this.cents };
+  }
+}
+
+/** None of its private members holds data of an instance. */
+class Label {
+  static #count = 0;
+  readonly color = "#fff";
+  static next(): number {
+    // biome-ignore lint/complexity/noThisInStatic: it looks like the use of a field
+    return ++this.#count;
+  }
+  #upper(): string {
+    return this.color.toUpperCase();
+  }
+  get #loud(): string {
+    return `${this.#upper()}!`;
+  }
+  toString(): string {
+    return this.#loud;
+  }
 }
 
 const plain = [
@@ -37,7 +79,8 @@ const changed: [name: string, value: unknown][] = [
   ["a Buffer", Buffer.from("a")],
   ["a URL", new URL("https://example.org")],
   ["a Refund", new Refund(1)],
-  ["an Error", Object.assign(new Error("lost"), { code: 1 })],
+  ["an EncodedRefund", new EncodedRefund(17, 500)],
+  ["a Label", new Label()],
   ["a BigInt", 17n],
   ["undefined", [undefined]],
 ];
@@ -45,6 +88,7 @@ const refused: unknown[] = [
   ...[Number.NaN, Number.POSITIVE_INFINITY, Symbol("a"), () => 1, new Map(), new Set([1]), new WeakMap(), /a/],
   ...[new Date(Number.NaN), new Refund(new Date(Number.NaN)), new Error("a"), new Blob(["a"]), new ArrayBuffer(1)],
   ...[new Headers({ a: "b" }), new URLSearchParams("a=b")],
+  ...[new PartialRefund(17, 500), new LateRefund(17, 500), Object.assign(new Error("lost"), { code: 1 })],
 ];
 
 let seed = Number(process.env.KELPIE_TEST_SEED ?? 1);
@@ -185,4 +229,34 @@ test("a changed result gives a warning, and completes its job", async (t) => {
   await kelpie.drain(new Worker(kelpie).handle(job, () => ({ headers: new Headers() })));
   assert.deepEqual(await handle.result(), { headers: {} });
   assert.match((await warnings()).join("\n"), /a Headers in result\.headers/);
+});
+
+test("the refusal of a private field names it, also in compiled code", async () => {
+  const kelpie = new TestKelpie();
+  const job = defineJob<unknown>("refund");
+  const text = /a LateRefund in data\.all\.0 is not JSON: its field #cents would be lost; .* toJSON/;
+  await assert.rejects(kelpie.enqueue(job, { all: [new LateRefund(17, 500)] }), text);
+  await assert.rejects((await kelpie.enqueue(job, {})).signal("a", new LateRefund(17, 500)), /#cents would be lost/);
+
+  const source = "class Refund { #cents = 500; get cents() { return this.#cents; } }";
+  const compiled = [
+    'class Refund { get cents() { return __classPrivateFieldGet(this, _Refund_cents, "f"); } }', // by tsc
+    transformSync(source, { target: "es2021" }).code,
+  ];
+  for (const code of compiled) {
+    await assert.rejects(kelpie.enqueue(job, runInNewContext(`${code}; new Refund()`)), /#cents would be lost/);
+  }
+});
+
+test("a result or a saved value with a private field completes its job", async (t) => {
+  watchWarnings(t);
+  const kelpie = new TestKelpie();
+  const job = defineJob("refund", { keepResult: true });
+  const handle = await kelpie.enqueue(job);
+  const worker = new Worker(kelpie).handle(job, async (_, running) => {
+    await running.save("refund", new PartialRefund(17, 500));
+    return new PartialRefund(17, 500);
+  });
+  await kelpie.drain(worker);
+  assert.deepEqual(await handle.result(), { order: 17 });
 });

@@ -1,15 +1,17 @@
-// Package lossy warns of values that do not come back from JSON as they were given. Each value that
-// Kelpie encodes for a user passes Check: inputs, results, saved values and signals.
+// Package lossy finds values that do not come back from JSON as they were given.
+//
+// A value can lose data, as a struct with an unexported field does. It can also only change its form,
+// as an int in an interface does, which comes back as a float64. Inputs and signals pass Refuse, which
+// returns an error for a loss. Results and saved values pass Check, which only warns, because the work
+// that has made them is already done.
 package lossy
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -38,24 +40,54 @@ type state struct {
 
 var states sync.Map // key -> *state
 
-// Check logs a warning if encoded, the JSON of v, has lost something. It warns once for each use
-// and type, in the default logger of package slog.
+// Refuse returns an error if encoded, the JSON of v, has lost data. The error names the field and the
+// remedy. If v only changes its form, Refuse warns as Check does.
+func Refuse(use Use, name string, v any, encoded []byte) error {
+	s := stateIfDoubtful(use, v, encoded)
+	if s == nil {
+		return nil
+	}
+	walk := search{use: use}
+	if lost := walk.lossIn(reflect.ValueOf(v), false); lost != nil {
+		return lost
+	}
+	s.warn(use, name, walk.change())
+	return nil
+}
+
+// Check logs a warning if encoded, the JSON of v, has lost or changed something. It warns once for each
+// use and type, in the default logger of package slog.
 func Check(use Use, name string, v any, encoded []byte) {
-	if _, isRaw := v.(json.RawMessage); isRaw || v == nil {
+	s := stateIfDoubtful(use, v, encoded)
+	if s == nil || s.isWarned.Load() {
 		return
+	}
+	walk := search{use: use}
+	if lost := walk.lossIn(reflect.ValueOf(v), false); lost != nil {
+		s.warn(use, name, lost.Error())
+		return
+	}
+	s.warn(use, name, walk.change())
+}
+
+// stateIfDoubtful returns nil if JSON certainly keeps v. For most types that is decided only once, so
+// their values are never searched.
+func stateIfDoubtful(use Use, v any, encoded []byte) *state {
+	if _, isRaw := v.(json.RawMessage); isRaw || v == nil {
+		return nil
 	}
 	k := key{use, reflect.TypeOf(v)}
 	known, found := states.Load(k)
 	if !found {
 		known, _ = states.LoadOrStore(k, &state{mayChange: mayChange(k.t, map[reflect.Type]bool{})})
 	}
-	s, change := known.(*state), ""
-	if s.isWarned.Load() {
-		return
+	if s := known.(*state); s.mayChange || hasReplacementCharacter(encoded) {
+		return s
 	}
-	if s.mayChange || hasReplacementCharacter(encoded) {
-		change = use.changeOf(reflect.ValueOf(v), 0)
-	}
+	return nil
+}
+
+func (s *state) warn(use Use, name, change string) {
 	if change != "" && !s.isWarned.Swap(true) {
 		slog.Warn(fmt.Sprintf("kelpie: %s %s will not come back as it was given: %s", use, name, change))
 	}
@@ -67,38 +99,24 @@ func hasReplacementCharacter(encoded []byte) bool {
 	return bytes.Contains(encoded, []byte(`\ufffd`)) || bytes.Contains(encoded, []byte("\uFFFD"))
 }
 
-// isOpaque reports whether a type decides itself what it stores. The hidden fields of protobuf
-// messages are only caches.
-func isOpaque(t reflect.Type) bool {
-	return slices.ContainsFunc(opaque, reflect.PointerTo(t).Implements)
-}
-
-var opaque = []reflect.Type{
-	reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[interface{ ProtoMessage() }](),
-}
-
-// isLeftOut reports whether a field is not meant to be stored.
-func isLeftOut(f reflect.StructField) bool {
-	return f.Tag.Get("json") == "-" || f.Type.PkgPath() == "sync"
-}
-
-func isHidden(f reflect.StructField) bool { return !f.IsExported() && !f.Anonymous }
-
-// mayChange reports whether a type has an interface or an unexported field. Most have neither.
+// mayChange reports whether a type has an interface, or a field that JSON drops. Most have neither.
 func mayChange(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] || isOpaque(t) {
+	s := shapeOf(t)
+	if t.Kind() == reflect.Interface || s.embedded != nil {
+		return true
+	}
+	if seen[t] || s.encodesItself {
 		return false
 	}
 	seen[t] = true
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return mayChange(t.Elem(), seen)
-	case reflect.Struct:
-		for f := range t.Fields() {
-			if !isLeftOut(f) && (isHidden(f) || mayChange(f.Type, seen)) {
-				return true
-			}
+	}
+	for _, f := range s.fields {
+		if f.whyDropped != "" || mayChange(f.Type, seen) {
+			return true
 		}
 	}
-	return t.Kind() == reflect.Interface
+	return false
 }

@@ -12,6 +12,7 @@ from typing import Any, get_args, get_origin
 
 from ._codec import Decoder, as_json, decoder, is_text, unchanged
 from ._errors import DecodeError
+from ._loss import refuse_loss, refuse_loss_in_json
 from ._warnings import is_paused, log, take_turn
 
 _PLAIN = (int, bool, type(None))
@@ -30,7 +31,19 @@ def is_plain(value: Any) -> bool:
 
 def change_of(value: Any, decode: Decoder) -> str | None:
     """Say how encoding and decoding change a value. Their errors pass."""
-    return _change(value, decode(value if is_plain(value) else as_json(value)))
+    return _change(value, _arriving(value, decode))
+
+
+def change_without_loss(where: str, value: Any, decode: Decoder) -> str | None:
+    """Like `change_of`, but raise LostData if the value does not only change its form."""
+    got = _arriving(value, decode)
+    if change := _change(value, got):
+        refuse_loss(where, value, got)
+    return change
+
+
+def _arriving(value: Any, decode: Decoder) -> Any:
+    return decode(value if is_plain(value) else as_json(value))
 
 
 def warning_of(value: Any, hint: Any = None) -> str | None:
@@ -44,8 +57,14 @@ def warning_of(value: Any, hint: Any = None) -> str | None:
 
 
 def log_change(what: str, name: str, value: Any, remedy: str = _USE_TASK) -> None:
-    """Check a value that is sent to a reader whose types are not known here."""
-    if type(value) is CheckedPayload or is_paused(what, name):
+    """Check a value that is sent to a reader whose types are not known here.
+
+    It raises LostData if the value would lose data, so call it before the value is sent.
+    """
+    if type(value) is CheckedPayload or _is_json(value):
+        return
+    refuse_loss_in_json(f"{what} {name}", value)
+    if is_paused(what, name):
         return
     if (change := warning_of(value)) and take_turn(what, name):
         log.warning("%s %s: %s; %s", what, name, change, remedy)

@@ -64,6 +64,6 @@ class Added:
         text = encode(check_payload(payload))
         if len(self.entries) == _MAX_ADDED or self._size + len(text) > _MAX_ADDED_BYTES:
             raise ValueError("one attempt adds at most 10,000 jobs and 1 MiB")
+        log_change("the payload for step", step, payload)
         self._size += len(text)
         self.entries.append(b'{"step":%b,"payload":%b}' % (encode(step), text))
-        log_change("the payload for step", step, payload)

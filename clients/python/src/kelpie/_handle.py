@@ -244,8 +244,9 @@ class JobHandle(Generic[R]):
         `wait_for` returns None for a timeout. Raises Conflict if this name already has a different
         value or its wait has timed out, and JobGone if the job has ended.
         """
-        self._backend.signal(self.queue, self.id, check_name("signal", name), encode(value))
+        name, text = check_name("signal", name), encode(value)
         log_change("signal", name, value, "send plain JSON, unless wait_for has as_type")
+        self._backend.signal(self.queue, self.id, name, text)
 
     async def asignal(self, name: str, value: Any = True) -> None:
         """Like `signal`, for asyncio."""

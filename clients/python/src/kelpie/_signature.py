@@ -11,10 +11,11 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from ._check import cause_of, change_of, is_plain, resolve_all, warn
+from ._check import cause_of, change_of, change_without_loss, is_plain, resolve_all, warn
 from ._codec import Decoder, as_json, decoder, encode, object_decoder
 from ._digits import decode_exactly
 from ._errors import DecodeError
+from ._loss import LostData, refuse_loss_in_json
 
 log = logging.getLogger("kelpie")
 
@@ -66,28 +67,38 @@ class Signature:
 
     def check_payload(self, payload: Any) -> None:
         """Check a payload that may not come from `payload`."""
-        fields = payload if isinstance(payload, dict) else as_json(payload)
+        fields = payload
+        if not isinstance(payload, dict):
+            refuse_loss_in_json(f"task {self._kind}: the payload", payload)
+            fields = as_json(payload)
         if not isinstance(fields, dict | None):
             raise TypeError(f"task {self._kind}: a payload must name the arguments")
         self.payload((), fields or {})
 
     def warn_of_payload(self, payload: Any) -> None:
-        """Like `check_payload`, for a job that may be meant for another program."""
+        """Like `check_payload`, but one that does not fit may be meant for another program."""
         try:
             self.check_payload(payload)
+        except LostData:
+            raise
         except TypeError as error:
+            refuse_loss_in_json(f"task {self._kind}: the payload", payload)
             self._warn_once("", str(error))
 
     def _check_argument(self, name: str, value: Any) -> None:
         parameter = name if name in self._named else self._rest or name
+        where = f"task {self._kind}: argument {name}"
         try:
-            change = change_of(value, self._decoder(parameter))
+            change = change_without_loss(where, value, self._decoder(parameter))
+        except LostData:
+            raise
         except NameError as error:  # the worker may have the name
+            refuse_loss_in_json(where, value)
             change = f"it cannot be checked: {error}; {_AT_RUN_TIME}"
         except Exception as error:
-            raise refusal(f"task {self._kind}: argument {name}", value, error) from error
+            raise refusal(where, value, error) from error
         if change:
-            self._warn_once(parameter, f"task {self._kind}: argument {name}: {change}")
+            self._warn_once(parameter, f"{where}: {change}")
 
     def _warn_once(self, parameter: str, text: str) -> None:
         if parameter not in self._warned:
