@@ -97,7 +97,8 @@ const outcomeOf = (one) =>
 const commands = {
   async enqueue({ job }) {
     const { kind, data, options } = requestOf(job);
-    const handle = await kelpie.enqueue(kind, data, { ...options, traceparent: job.traceparent });
+    const ofCall = { traceparent: job.traceparent, idempotencyKey: job.idempotency_key };
+    const handle = await kelpie.enqueue(kind, data, { ...options, ...ofCall });
     handles.set(handle.id, handle);
     return { id: handle.id };
   },
@@ -318,6 +319,7 @@ const handlers = {
 
 function many(jobs) {
   const asks = (what) => jobs.some(({ data }) => data?.do === what);
+  if (asks("crash")) process.kill(process.pid, "SIGKILL");
   if (asks("fail-call")) throw failures.error();
   if (asks("discard-call")) throw failures.discard();
   const answers = jobs.map(({ data }) => {

@@ -536,6 +536,7 @@ def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
     more = ("group", "order", "priority", "backoff", "unique_while", "on_duplicate", "meta")
     times = "delay", "timeout", "retention", "expires", "unique_for", "backoff_base", "backoff_max"
     names = {name: name for name in same + more} | {name: name + "_ms" for name in times}
+    names["idempotency_key"] = "idempotency_key"
     at = datetime.datetime.fromisoformat(job["at"]) if "at" in job else None
     return {"queue": QUEUE, "at": at, **pick(job, **names)}
 

@@ -90,7 +90,7 @@ class Backend(Protocol):
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None: ...
 
-    def request(self, method: str, path: str, body: Any) -> Any: ...
+    def request(self, method: str, path: str, body: Any, *, may_repeat: bool = False) -> Any: ...
 
     def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None: ...
 
@@ -154,7 +154,9 @@ class Client:
         try:
             shared = sharing.enter(caller, job, key, deadline)
             first = shared.result() if shared else []
-            return first if isinstance(first, dict) else self._alone(job, key, first, deadline)
+            if isinstance(first, dict):
+                return _stored(first)
+            return self._alone(job, key, first, deadline)
         finally:
             sharing.leave(caller)
             if shared:
@@ -167,7 +169,7 @@ class Client:
             shared = sharing.enter(caller, job, key, deadline)
             first = await asyncio.wrap_future(shared) if shared else []
             if isinstance(first, dict):
-                return first
+                return _stored(first)
             return await in_thread(lambda: self._alone(job, key, first, deadline))
         finally:
             sharing.leave(caller)
@@ -190,7 +192,7 @@ class Client:
             return node.send("POST", path, text_of(job), self._timeout, headers=headers).json(dict)
 
         try:
-            return self._call(send, failures, key, deadline=deadline)
+            return _stored(self._call(send, failures, key, deadline=deadline))
         except JobExists:
             if job.id and _applied(failures):
                 return {"id": job.id}
@@ -502,15 +504,20 @@ class Client:
             raise refusal
         raise Unavailable(f"no node answered: {failures[-1]}")
 
-    def request(self, method: str, path: str, body: Any) -> Any:
+    def request(self, method: str, path: str, body: Any, *, may_repeat: bool = False) -> Any:
+        """Call any route. A POST that may have taken effect is repeated only if that is safe.
+
+        It is safe if the route takes an idempotency key, or if the caller passes `may_repeat`.
+        """
         if not path.startswith("/"):
             raise ValueError(f"path {path!r}: must begin with a slash, such as /v1/queues")
         method, text = method.upper(), None if body is None else encode(body)
         takes_key = method == "POST" and path.partition("?")[0].endswith(("/jobs", "/run"))
         headers = {"Idempotency-Key": _new_key()} if takes_key else {}
         wait = 60 if "wait=" in path else 0
+        is_safe_to_repeat = method != "POST" or takes_key or may_repeat
 
-        def send(node: Node) -> Any:
+        def ask(node: Node) -> Any:
             answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
             if answer.status == 204:
                 return None
@@ -519,6 +526,15 @@ class Client:
             if answer.media == "application/jsonl":
                 return answer.lines()
             return answer.body
+
+        def send(node: Node) -> Any:
+            try:
+                return ask(node)
+            except NodeFailure as failure:
+                if failure.applied and not is_safe_to_repeat:
+                    self.transport.leave(node)
+                    raise OutcomeUnknown(f"the call may have been applied: {failure}") from None
+                raise
 
         try:
             return self._call(send, [])
@@ -550,6 +566,17 @@ def _causes(failures: Sequence[NodeFailure]) -> str:
     """Describe the last failure. If its node was silent, add what another node has answered."""
     answers = [failure for failure in failures if failure.problem]
     return "; ".join(dict.fromkeys(str(failure) for failure in [failures[-1], *answers[-1:]]))
+
+
+def _stored(answer: Record) -> Record:
+    """Read the answer to an enqueue. Its key may belong to another job, and then it has failed."""
+    if answer.get("differs"):
+        detail = (
+            f"the job is not stored: its idempotency_key belongs to job {answer['id']},"
+            " which has another payload, group or order"
+        )
+        raise BadInput(detail, 422, {"type": "/problems/bad-input", "detail": detail})
+    return answer
 
 
 def _outcome(line: Record) -> Record | KelpieError:

@@ -104,11 +104,12 @@ class QueueHandle:
         selection = {} if kind is None else {"kind": check_name("kind", kind)}
         path, done, cause = f"{self._path}/dead/retry", 0, ""
         for _ in range(_RETRY_ROUNDS):
-            count = self._backend.request("POST", path, selection)["jobs"]
+            count = self._backend.request("POST", path, selection, may_repeat=True)["jobs"]
             if not count:
                 return Retried(done, 0)
+            expected = selection | {"expect": count}  # a node refuses a repeat with another count
             try:
-                answer: Record = self._backend.request("POST", path, selection | {"expect": count})
+                answer: Record = self._backend.request("POST", path, expected, may_repeat=True)
             except Conflict as error:
                 if error.problem.get("type") != "/problems/count-changed":
                     raise

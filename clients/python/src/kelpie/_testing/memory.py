@@ -162,7 +162,7 @@ class Memory:
             raise Conflict(detail, 409, {"type": "/problems/signal-exists"})
         deliver(job, name, parsed)
 
-    def request(self, method: str, path: str, body: Any) -> Any:
+    def request(self, method: str, path: str, body: Any, *, may_repeat: bool = False) -> Any:
         route, _, name = path.rpartition("/")
         if route == "/v1/schedules" and method == "PUT":
             self._recorder.schedules[unquote(name)] = body
