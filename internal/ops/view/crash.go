@@ -25,7 +25,7 @@ func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
 		return ""
 	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
 		return "its pull workers"
-	case !strings.HasPrefix(failures[0].Error, "the only suspect"):
+	case !strings.Contains(failures[0].Error, "the only suspect"): // on busy nodes a poison job is "not the only suspect"
 		return ""
 	}
 	var names []string

@@ -25,7 +25,7 @@ func TestCrashed(t *testing.T) {
 		"a worker in one":        {[]queue.Failure{restarted, restarted}, ""},
 		"three nodes":            {[]queue.Failure{on("c", guilty), on("b", guilty), on("a", "not "+guilty)}, "a, b and c"},
 		"the same node twice":    {[]queue.Failure{on("a", guilty), on("a", guilty)}, "a"},
-		"other jobs ran too":     {[]queue.Failure{on("b", "not "+guilty), on("a", "not "+guilty)}, ""},
+		"other jobs ran too":     {[]queue.Failure{on("b", "not "+guilty), on("a", "not "+guilty)}, "a and b"},
 		"it died of an error":    {[]queue.Failure{{Reason: queue.ReasonFailed, Error: guilty}, on("b", guilty), on("a", guilty)}, ""},
 		"one silent pull worker": {[]queue.Failure{on("a", "worker w was silent for 30s")}, ""},
 		"two of them":            {[]queue.Failure{on("a", "worker w was silent for 30s"), on("a", "worker v was silent for 30s")}, "its pull workers"},
