@@ -50,24 +50,42 @@ func TestPullAWorkerHoldsOneSuspectOverAllQueuesAndNodes(t *testing.T) {
 	})
 }
 
-func TestPullASuspectIsNotBlamedBesideAJobThatSawACrash(t *testing.T) {
+// The job beside the suspect may be the cause, also if it has never been in a crash.
+func TestPullASuspectIsNotBlamedBesideAnotherJob(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		h := newTestCluster(t)
 		n := h.gateway("a")
 		suspect := h.Crashed(n.Gateway, "q0", 2)
-		h.Crashed(n.Gateway, "q1", 1)
+		h.enqueue("thumb", "1", queue.JobOptions{Queue: "q1", Timeout: time.Hour})
 		n.Lease(t, testpull.PollOf("w", "q1", time.Hour))
-		n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
-		if r := h.AwaitStalls("q0", suspect, 3); r.Attempts != 0 || r.State == queue.Dead {
-			t.Fatalf("%s with %d attempts spent, want none", r.State, r.Attempts)
+		for crash := 3; crash < 8; crash++ {
+			n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
+			if r := h.AwaitStalls("q0", suspect, crash); r.Attempts != 0 || r.State == queue.Dead {
+				t.Fatalf("after crash %d it is %s with %d attempts spent, want none", crash, r.State, r.Attempts)
+			}
+			if _, err := h.client.Reschedule(t.Context(), "q0", suspect, 0, time.Time{}); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if _, err := h.client.Reschedule(t.Context(), "q0", suspect, 0, time.Time{}); err != nil {
-			t.Fatal(err)
-		}
 		n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
-		if r := h.AwaitStalls("q0", suspect, 4); r.State != queue.Dead {
-			t.Errorf("it is %s, although it saw two more crashes than the other job", r.State)
+		if r := h.AwaitStalls("q0", suspect, 8); r.State != queue.Dead {
+			t.Errorf("it is %s after five more crashes than it has attempts", r.State)
+		}
+	})
+}
+
+func TestPullASuspectThatCrashesAloneIsDead(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		h := newTestCluster(t)
+		n := h.gateway("a")
+		suspect := h.Crashed(n.Gateway, "q0", 2)
+		h.enqueue("thumb", "1", queue.JobOptions{Queue: "q1"})
+		n.Lease(t, testpull.PollOf("another worker", "q1", time.Hour))
+		n.Lease(t, testpull.PollOf("w", "q0", time.Millisecond))
+		if r := h.AwaitStalls("q0", suspect, 3); r.State != queue.Dead {
+			t.Errorf("it is %s with %d attempts spent", r.State, r.Attempts)
 		}
 	})
 }

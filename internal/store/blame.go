@@ -86,7 +86,7 @@ func MissOf(s *Result) blame.Miss {
 }
 
 // Crashed returns the result of a job whose process has died, as its pull worker reports. shared says that
-// another job of the worker has been in a crash before, and so may be the cause: see stall.
+// the worker held another job too, which may be the cause: see stall.
 func Crashed(c *Claim, node string, shared bool, why error) *Result {
 	s := stall(c, c.history(), node, shared, why)
 	s.points = blame.CrashPoints

@@ -82,18 +82,24 @@ func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Resu
 // IsSuspect reports whether the job was running during at least two crashes, and so may have caused them.
 func (c *Claim) IsSuspect() bool { return c.tries.Stalls >= 2 }
 
-// Stalled returns the Result for an attempt that ended in a crash. It assumes that no other job of the same
-// worker had been in a crash before. See stall for when a crash spends an attempt.
+// Stalled returns the Result for an attempt that ended in a crash. It assumes that the job ran alone
+// on its worker. See stall for when a crash spends an attempt.
 func (c *Claim) Stalled(node string, why error) *Result {
 	return stall(c, c.history(), node, false, why)
 }
 
-// stall returns the result of a job with the history t that has crashed. The rules are those of
-// lua/reclaim.lua and Culprit: the cause has seen two more crashes than every other job of the
-// worker. Then this crash and its earlier ones each spend an attempt. A worker holds only one
-// suspect, so its other jobs have seen at most one crash. shared says that one of them has.
+// spareCrashes is how many more crashes than attempts a job may have. It ends a poison job that never runs
+// alone. lua/reclaim.lua has the same number.
+const spareCrashes = 5
+
+// stall returns the result of a job with the history t that has crashed. shared says that its worker held
+// other jobs too. Any of those may be the cause, so such a crash spends no attempt. If a suspect has crashed
+// alone, this crash and its earlier ones each spend an attempt. They also do if the job may not run again,
+// as in lua/reclaim.lua.
 func stall(c *Claim, t AttemptHistory, node string, shared bool, why error) *Result {
-	if t.Stalls >= 2 && !shared || t.Stalls > 2 || c.MaxAttempts == 1 {
+	isCulprit := t.Stalls >= 2 && !shared
+	isLast := c.MaxAttempts == 1 || t.Stalls+1 >= c.MaxAttempts+spareCrashes
+	if isCulprit || isLast {
 		free := t.FreeStalls()
 		t.Spent, t.lines = t.Spent+free, slices.Clone(t.lines)
 		for i, line := range t.lines {
@@ -108,7 +114,7 @@ func stall(c *Claim, t AttemptHistory, node string, shared bool, why error) *Res
 	}
 	t.Stalls++
 	s := &Result{Verb: OutcomeStall, Err: why, claim: c, tries: t.String()}
-	if t.Spent >= c.MaxAttempts {
+	if isLast || t.Spent >= c.MaxAttempts {
 		s.Verb = OutcomeLastStall
 	} else if t.Stalls > 2 {
 		s.Delay = time.Duration(min((t.Stalls-1)*(t.Stalls-1), 86400)) * time.Second

@@ -33,8 +33,8 @@ type Board struct {
 	closed bool
 	barred map[string]int // workers that hold a suspect
 
-	crashedMu sync.Mutex // Deliver holds mu when a lease begins
-	crashed   map[string]crashed
+	leasesMu sync.Mutex // Deliver holds mu when a lease begins
+	leases   map[string]leaseCount
 }
 
 // Queue has the polls for one queue.

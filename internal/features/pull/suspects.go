@@ -33,28 +33,27 @@ func (o *Offer) chooseTaker() {
 	}
 }
 
-// crashed counts the leases of one worker whose jobs have seen a crash.
-type crashed struct{ open, begun int }
+// leaseCount counts the leases of one worker, since it last had none.
+type leaseCount struct{ open, begun int }
 
-// Track notes that a worker holds a job until end is called. end reports whether the job has seen
-// a crash, and shared the worker with another such job at any time. Further calls repeat that answer.
-func (b *Board) Track(worker string, c *store.Claim) (end func() (shared bool)) {
-	if c.Stalls() == 0 {
-		return func() bool { return false }
+// Track notes that a worker holds a job until end is called. end reports whether the worker has
+// held another job at any time meanwhile, so that a crash cannot be charged to this job. Further calls repeat
+// that answer. A board knows only the leases of its own node.
+func (b *Board) Track(worker string, _ *store.Claim) (end func() (shared bool)) {
+	b.leasesMu.Lock()
+	defer b.leasesMu.Unlock()
+	if b.leases == nil {
+		b.leases = map[string]leaseCount{}
 	}
-	b.crashedMu.Lock()
-	defer b.crashedMu.Unlock()
-	if b.crashed == nil {
-		b.crashed = map[string]crashed{}
-	}
-	first := crashed{b.crashed[worker].open + 1, b.crashed[worker].begun + 1}
-	b.crashed[worker] = first
+	first := leaseCount{b.leases[worker].open + 1, b.leases[worker].begun + 1}
+	b.leases[worker] = first
 	return sync.OnceValue(func() bool {
-		b.crashedMu.Lock()
-		defer b.crashedMu.Unlock()
-		last := b.crashed[worker]
-		if b.crashed[worker] = (crashed{last.open - 1, last.begun}); last.open == 1 {
-			delete(b.crashed, worker)
+		b.leasesMu.Lock()
+		defer b.leasesMu.Unlock()
+		last := b.leases[worker]
+		b.leases[worker] = leaseCount{last.open - 1, last.begun}
+		if last.open == 1 {
+			delete(b.leases, worker)
 		}
 		return first.open > 1 || last.begun > first.begun
 	})
