@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -106,6 +108,34 @@ func TestYoungDeadJobsGoAboveTheLimitWhileMemoryIsShort(t *testing.T) {
 	fill(90)
 	s.ok(s.rdb.Do(s.ctx, "acl", "setuser", "default", "-info").Err())
 	s.wantDropped(epoch, "without the right to INFO", 0, 0)
+}
+
+func TestAQueueWithoutALimitKeepsAllDeadJobs(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	s := newSpace(t, server.Client(t), "redis-server", nil)
+	epoch := s.epoch("n-9")
+	const deadJobs = 125_000
+	dead := make([]redis.Z, deadJobs)
+	for i := range dead {
+		dead[i] = redis.Z{Score: float64(s.now.UnixMilli()), Member: i}
+	}
+	s.ok(s.rdb.ZAdd(s.ctx, s.key("dead"), dead...).Err())
+	server.Config("maxmemory", "1mb")
+	s.wantDropped(epoch, "in a full Redis", 0, 0)
+	server.Config("maxmemory", "0")
+	s.pass(52 * week)
+	s.wantDropped(epoch, "after a year", 0, 0)
+
+	s.limitDead(100_000)
+	if limit := s.queueInfo().DeadLimit; limit != 100_000 {
+		t.Errorf("the limit is %d", limit)
+	}
+	s.limitDead(deadJobs - 10)
+	s.wantDropped(epoch, "with a limit", 10, 0)
+	s.limitDead(1)
+	s.limitDead(0)
+	s.wantDropped(epoch, "after the removal of the limit", 0, 0)
 }
 
 func TestStrictHeadsAreNeverDroppedAndArePassedOnce(t *testing.T) {

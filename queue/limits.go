@@ -10,7 +10,7 @@ import (
 type (
 	// Limits contains new values for the settings of a queue: see Client.SetLimits. Each limit applies to all
 	// nodes together. A nil field leaves its setting unchanged. A pointer to the zero value removes the
-	// setting, or for DeadLimit restores the default.
+	// setting.
 	//
 	// It has:
 	//
@@ -19,7 +19,7 @@ type (
 	//	GroupActive *int  // the default for how many jobs of each group may run at once
 	//	GroupRate   *Rate // the default rate limit of each group
 	//	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
-	//	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means the default, 100,000
+	//	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means all
 	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
 	//	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
 	//	Retention *time.Duration
@@ -98,7 +98,7 @@ func (c *Client) LimitCapacity(ctx context.Context, queue string, most int) erro
 }
 
 // LimitDead sets how many dead jobs a queue keeps, up to MaxLimit. A dead job is a job that has failed for
-// good. 0 restores the default of 100,000.
+// good. 0 removes the limit, so that the queue keeps all its dead jobs, as it does by default.
 //
 // It returns the same errors as SetLimits.
 func (c *Client) LimitDead(ctx context.Context, queue string, most int) error {

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -120,8 +119,8 @@ func (m *model) trim(epoch int64) int {
 
 // dropDead applies the limit of dead jobs on a Redis that has enough memory.
 func (m *model) dropDead() (n int) {
-	dead, limit := m.sorted(Dead), cmp.Or(m.deadLimit, store.MaxDead)
-	for ; len(dead)-n > limit; n++ {
+	dead, limit := m.sorted(Dead), m.deadLimit
+	for ; limit > 0 && len(dead)-n > limit; n++ {
 		j := m.jobs[dead[n]]
 		if m.ms()-j.score < week.Milliseconds() && len(dead)-n <= 10*limit {
 			break

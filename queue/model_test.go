@@ -34,7 +34,7 @@ type model struct {
 	line                         modelLine
 	paused                       bool
 	limit, capacity              int
-	deadLimit                    int // 0: the default
+	deadLimit                    int // 0: no limit
 	count                        map[string]int64
 }
 

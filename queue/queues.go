@@ -326,7 +326,7 @@ type (
 	//	Unsorted        int64 // waiting jobs that could not be sorted into their group's lane, for lack of room
 	//	NoFreeLane      bool  // all lanes are in use; if false, any Unsorted jobs wait because their lanes are full
 	//	Capacity        int64 // the limit on waiting, delayed and active jobs together; 0 means no limit
-	//	DeadLimit       int64 // how many dead jobs the queue keeps; 0 means the default, 100,000
+	//	DeadLimit       int64 // how many dead jobs the queue keeps; 0 means all
 	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. 0 means
 	//	// that the queue has no default retention.
 	//	Retention time.Duration
@@ -349,7 +349,7 @@ type (
 	//	Stale        int64 // results that were rejected because their attempt no longer owned the job
 	//	Promoted     int64 // delayed jobs that became due
 	//	Revived      int64 // dead jobs that were retried
-	//	Dropped      int64 // dead jobs that Kelpie deleted to stay within its limits on dead jobs
+	//	Dropped      int64 // dead jobs that Kelpie deleted to stay within the queue's DeadLimit
 	//	Orphans      int64 // ids that Kelpie deleted from the queue because the job's data was missing
 	//	Strays       int64 // stored jobs that were in no state, and that Kelpie put back into the queue
 	//	Claimed      int64 // times that a job was handed to a node

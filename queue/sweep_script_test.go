@@ -219,7 +219,7 @@ func TestTrimKeepsABoundedNumberOfDeadAndDropsTheOldest(t *testing.T) {
 	})
 }
 
-// dropDead trims with a lower default limit than MaxDead.
+// dropDead trims with a default limit of dead jobs.
 func (s *space) dropDead(epoch int64, most int) store.Reply {
 	s.t.Helper()
 	r, err := s.c.store.RunAsSweeper(s.ctx, store.TrimScript, q, []any{epoch, most, "0", "0", "0"})

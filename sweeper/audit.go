@@ -245,7 +245,7 @@ func (a *auditor) trimmed(q string, got sweepstore.Trimmed) {
 	if got.Young > 0 {
 		why = "it is above ten times its limit, or Redis is short of memory"
 	}
-	a.s.o.Log.Warn().Str("queue", q).Int("jobs", len(got.Dropped)).Int("young", got.Young).Strs("ids", got.Dropped).
+	a.s.o.Log.Info().Str("queue", q).Int("jobs", len(got.Dropped)).Int("young", got.Young).Strs("ids", got.Dropped).
 		Msgf("dropped the %d oldest dead jobs of queue %s: %s", len(got.Dropped), q, why)
 }
 

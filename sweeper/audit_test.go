@@ -166,6 +166,8 @@ func TestAFullDeadListIsTrimmedRarely(t *testing.T) {
 		n := w.node("n1-a")
 		n.wires[0].AddHook(distance(10 * ms))
 		w.must(w.client.Store().Register(w.ctx, "q"))
+		const limit = 100_000
+		w.must(w.client.LimitDead(w.ctx, "q", limit))
 		die := func(from, n int) {
 			dead := make([]redis.Z, n)
 			for i := range dead {
@@ -173,20 +175,20 @@ func TestAFullDeadListIsTrimmedRarely(t *testing.T) {
 			}
 			w.must(w.rdb.ZAdd(w.ctx, w.key("q", "dead"), dead...).Err())
 		}
-		die(0, store.MaxDead)
+		die(0, limit)
 		n.start()
 		w.pass(20 * time.Second)
 		before := n.line.calls("trim")
 		for i := range 2000 { // 100 a second
-			die(store.MaxDead+i, 1)
+			die(limit+i, 1)
 			w.pass(10 * ms)
 		}
 		if trims := n.line.calls("trim") - before; trims > 40 {
 			t.Errorf("%d trims in 20 s, want one for each 100 jobs and audit, about 22", trims)
 		}
 		w.pass(2 * auditEvery)
-		if dead := w.info("q").Dead; dead > store.MaxDead {
-			t.Errorf("%d are dead, want at most %d", dead, store.MaxDead)
+		if dead := w.info("q").Dead; dead > limit {
+			t.Errorf("%d are dead, want at most %d", dead, limit)
 		}
 	})
 }

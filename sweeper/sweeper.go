@@ -164,7 +164,7 @@ type Stats struct {
 	Condemned int64 // sessions declared dead by this node
 	Reclaimed int64 // jobs taken from dead sessions
 	Forgotten int64 // finished jobs deleted after their retention
-	Dropped   int64 // dead jobs deleted because there were too many
+	Dropped   int64 // dead jobs deleted because their queue was above its dead limit
 	Orphans   int64 // ids of jobs that do not exist, removed
 	Strays    int64 // jobs in no list, returned to waiting
 	Errors    int64 // calls that failed

@@ -270,13 +270,6 @@ groups:
           summary: '{{ $value | humanize }} jobs of queue {{ $labels.queue }} died within 15 minutes.'
           description: '"kelpie dead summary --queue {{ $labels.queue }}" groups them by error, and shows the command that retries each group.'
 
-      - alert: KelpieDeadJobsDropped
-        expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="dropped"}[1h])) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: Queue {{ $labels.queue }} has too many dead jobs, so the oldest are deleted.
-          description: '"kelpie dead summary --queue {{ $labels.queue }}" shows why they died. Run them again with "kelpie dead retry", or make room with "kelpie dead purge". "kelpie top" says if some were younger than 7 days.'
-
       - alert: KelpieQueueWithoutNodes
         expr: max by (job) (kelpie_sweeper_unserved_jobs) > 0
         for: 15m

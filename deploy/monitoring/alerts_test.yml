@@ -31,7 +31,6 @@ tests:
       - {series: 'kelpie_queue_paused{job="kelpie",instance="a",queue="mail"}', values: '0x300'}
       - {series: 'kelpie_queue_jobs{job="kelpie",instance="a",queue="mail",state="waiting"}', values: '20x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="dead"}', values: '5+0.05x300'}
-      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="dropped"}', values: '0x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="stalled"}', values: '0x100 4x200'}
       - {series: 'up{job="kelpie",instance="b"}', values: '1x300'}
       - {series: 'kelpie_build_info{job="kelpie",instance="b",version="v1"}', values: '1x300'}
@@ -53,7 +52,6 @@ tests:
       - {series: 'kelpie_queue_paused{job="kelpie",instance="b",queue="mail"}', values: '0x300'}
       - {series: 'kelpie_queue_jobs{job="kelpie",instance="b",queue="mail",state="waiting"}', values: '20x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="b",queue="mail",move="dead"}', values: '5+0.05x300'}
-      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="b",queue="mail",move="dropped"}', values: '0x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="b",queue="mail",move="stalled"}', values: '0x100 4x200'}
       - {series: 'up{job="kelpie",instance="c"}', values: '1x300'}
       - {series: 'kelpie_build_info{job="kelpie",instance="c",version="v1"}', values: '1x300'}
@@ -75,7 +73,6 @@ tests:
       - {series: 'kelpie_queue_paused{job="kelpie",instance="c",queue="mail"}', values: '0x300'}
       - {series: 'kelpie_queue_jobs{job="kelpie",instance="c",queue="mail",state="waiting"}', values: '20x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="c",queue="mail",move="dead"}', values: '5+0.05x300'}
-      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="c",queue="mail",move="dropped"}', values: '0x300'}
       - {series: 'kelpie_queue_moves_total{job="kelpie",instance="c",queue="mail",move="stalled"}', values: '0x100 4x200'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m}
@@ -573,18 +570,6 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieDeadJobs",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
-
-  - name: dead jobs are dropped
-    interval: 15s
-    input_series:
-      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
-      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="dropped"}', values: '0x19 500x180'}
-    promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
-      - expr: 'ALERTS{alertstate="firing"}'
-        eval_time: 10m
-        exp_samples:
-          - {labels: 'ALERTS{alertname="KelpieDeadJobsDropped",alertstate="firing",severity="critical",job="kelpie",queue="mail"}', value: 1}
 
   - name: one queue keeps refusing jobs, and another does so once
     interval: 15s

@@ -143,7 +143,7 @@
 //   - A result that is sent again has the letter of its Outcome in lower case. If Redis refuses it,
 //     it is not counted as stale.
 //   - A retention below 10 minutes counts as 10 for a chosen id. If a job with a chosen id is dropped
-//     because the queue has too many dead jobs, its header is kept too.
+//     because the queue is above its dead limit, its header is kept too.
 //   - A client registers its queue again once a minute, since go-redis replaces a broken idle
 //     connection without an error.
 //   - A repeated command that waits for replicas makes a write of its own, since WAIT covers only

@@ -16,7 +16,7 @@ type Limits struct {
 	GroupActive *int  // the default for how many jobs of each group may run at once
 	GroupRate   *Rate // the default rate limit of each group
 	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
-	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means the default, 100,000
+	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means all
 
 	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
 	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
@@ -26,11 +26,10 @@ type Limits struct {
 // Setting describes one setting of a queue. Its value has two forms: the text that users write,
 // and the one in the queue's meta, where "0" stands for a missing field.
 type Setting struct {
-	Name    string // in meta, in JSON and in the configuration file
-	Flag    string // of "kelpie queues limit"; "" for the setting that is its positional argument
-	Label   string // in messages and the audit log
-	Help    string
-	Default int // what 0 stands for
+	Name  string // in meta, in JSON and in the configuration file
+	Flag  string // of "kelpie queues limit"; "" for the setting that is its positional argument
+	Label string // in messages and the audit log
+	Help  string
 
 	// HasFixedColumn says that "kelpie queues" always shows the setting. Any other setting gets a column
 	// only when some queue has it.
@@ -61,7 +60,7 @@ var Settings = []Setting{{
 	Name: "capacity", Flag: "capacity", Label: "capacity", Help: "how many waiting, delayed and active jobs the queue may hold",
 	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Capacity, &q.Capacity },
 }, {
-	Name: "dead_limit", Flag: "dead", Label: "dead limit", Help: "how many dead jobs the queue keeps", Default: MaxDead,
+	Name: "dead_limit", Flag: "dead", Label: "dead limit", Help: "how many dead jobs the queue keeps",
 	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.DeadLimit, &q.DeadLimit },
 }, {
 	Name: "retention", Flag: "retention", Label: "retention", Help: "how long the queue keeps completed and cancelled jobs that have no retention of their own",
@@ -109,8 +108,6 @@ func (s Setting) Hint() string {
 		return "such as 12h or 7d; 0 is none"
 	case s.Type() == TypeRate:
 		return "such as 50/s or 100/m,burst=20; 0 is no limit"
-	case s.Default > 0:
-		return fmt.Sprint("0 is the default, ", s.Default)
 	}
 	return "0 is no limit"
 }
@@ -154,8 +151,6 @@ func (s Setting) Encode(l Limits) (string, error) {
 		case n == nil:
 		case *n < 0 || *n > MaxActive:
 			return "", fmt.Errorf("%s %d: must be 0 to %d%w", s.Label, *n, MaxActive, BadInput)
-		case *n == s.Default:
-			return "0", nil
 		default:
 			return strconv.Itoa(*n), nil
 		}
@@ -171,7 +166,7 @@ func (s Setting) Format(stored string) string {
 	case s.Type() == TypeDuration:
 		return FormatDuration(time.Duration(ParseInt(stored)) * time.Millisecond)
 	case ParseInt(stored) == 0:
-		return strconv.Itoa(s.Default)
+		return "0"
 	}
 	return stored
 }
@@ -238,7 +233,3 @@ const (
 // ConfigureArgs returns the arguments of configure.lua that change the settings of a queue. changes has four
 // items for each change: verb, setting, value and old declaration.
 func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }
-
-// MaxDead is the default limit of dead jobs in a queue. lua/trim.lua says which jobs are deleted when a
-// queue has more.
-const MaxDead = 100_000

@@ -36,7 +36,7 @@ func startFlowRoute() route {
 			"An Idempotency-Key has no effect here. After 504 the flow may have started: repeat the call with the id of the answer.",
 		params: []param{
 			{in: "query", name: "id", doc: "Makes a repeat safe: a second flow with this id gets 409 until the first is deleted. Default: random.", check: checkID},
-			{in: "query", name: "retention", doc: "How long the flow is kept after its end. Default 1h, at least 10m, and at least 7d if it failed.", check: func(s string) error {
+			{in: "query", name: "retention", doc: "How long the flow is kept after its end. At least 10m, or 7d if it failed. Default 1h, and no limit if it failed.", check: func(s string) error {
 				_, err := input.Positive(s)
 				return err
 			}},

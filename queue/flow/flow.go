@@ -39,7 +39,8 @@ type Flow struct {
 	ID string
 
 	// Retention is how long the flow and its results are kept after the flow has ended. The default is an hour,
-	// and the minimum is 10 minutes. A failed flow is kept for at least 7 days, so that you can retry it.
+	// and the minimum is 10 minutes. Without a Retention, a failed flow is kept until you retry or remove it. With a
+	// Retention, a failed flow is kept for at least 7 days.
 	Retention time.Duration
 
 	// Steps lists the steps. A step can wait only for steps that come before it in this list.

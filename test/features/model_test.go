@@ -113,7 +113,7 @@ func (w *world) standStill() {
 	}
 	for _, j := range w.jobs {
 		if w.isStalled(j) {
-			w.obey(named(j.Queue, overview.RuleDead, overview.RuleDropped, overview.RuleFull, overview.RuleFlow), "stall: %v waits since %v, and the overview is silent", j, j.waitsFrom)
+			w.obey(named(j.Queue, overview.RuleDead, overview.RuleFull, overview.RuleFlow), "stall: %v waits since %v, and the overview is silent", j, j.waitsFrom)
 		}
 	}
 	for _, f := range w.flows {

@@ -105,6 +105,12 @@
 // most 12 hours. The end of a job or a request of a user wakes the flow. An end may go unannounced, so the sweeper
 // checks in bulk that one job of each step is still delayed (sleep.go).
 //
+// # Failed flows
+//
+// A failed flow stays until a user retries or removes it, unless it has a retention of its own. Its scans end about
+// an hour after the failure, and its time in the key due is then flowrules.Never or its expiry, so that it costs
+// the sweeper nothing.
+//
 // # Strict groups
 //
 // Suppose that a step has 5 jobs in a strict group, and the second is dead. The last three wait behind the dead

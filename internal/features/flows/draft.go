@@ -97,6 +97,7 @@ func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, erro
 	d := &Draft{client: c, flow: record{store: c.Store()}}
 	d.flow.UID, d.flow.ID = hex.EncodeToString(uid[:]), id
 	d.flow.Retention = store.Millis(max(cmp.Or(retention, flowrules.DefaultRetention), flowrules.MinRetention))
+	d.flow.ChoseRetention = retention != 0
 	return d, nil
 }
 

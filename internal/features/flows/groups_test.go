@@ -404,6 +404,7 @@ func TestAJobThatExpiresWhileThrottledFailsItsFlow(t *testing.T) {
 func TestAFlowThatStopsAGroupOutlastsItsRetention(t *testing.T) {
 	r := blockedRig(t, 2)
 	record := testkit.Must(readRecord(r.Context(), r.store, r.flow.record.UID))
+	r.setRetention(time.Hour, true)
 	record.FinishedAt -= 2 * flowrules.FailedRetention.Milliseconds()
 	testkit.Must(record.save(r.Context(), nil, nil, 0))
 	r.pass(true)
@@ -417,6 +418,7 @@ func TestTheDeletionOfAFlowLeavesADeadStrictHead(t *testing.T) {
 	r := blockedRig(t, 1)
 	record := testkit.Must(readRecord(r.Context(), r.store, r.flow.record.UID))
 	record.Stop, record.FinishedAt = flowrules.Stop{}, 1
+	r.setRetention(time.Hour, true)
 	r.store.Redis.HDel(r.Context(), r.store.Keys.Of("q", "groups"), "flow g")
 	testkit.Must(record.save(r.Context(), nil, nil, 0))
 	r.sweep()

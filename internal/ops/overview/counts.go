@@ -119,7 +119,7 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 		reply := replies.List(i)
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
 		meta := parseHash(reply.List(1))
-		q.oldestKind, q.youngDrops = reply.Str(10), parseYoungDrops(meta)
+		q.oldestKind = reply.Str(10)
 		q.hasMoves, q.deadEdits = meta["transfers"] != "", meta["dead_edits"]
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 		if q.Waiting > 0 && q.Throttled == 0 && q.oldestKind == "" {

@@ -21,6 +21,7 @@ const (
 	deadPerCall   = 40  // queues
 	maxExample    = 200 // characters
 	regroupPeriod = time.Minute
+	largeIndex    = 100_000 // dead jobs, above which a pass over a deadIndex takes noticeable time
 )
 
 // deadIndex mirrors the sorted set dead of a queue, with the cause of each job. New jobs come at
@@ -128,7 +129,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 		if d.readAt = time.Now(); !d.partial {
 			d.readFor, d.earlier, d.idsOnly = q.deadVersion(), nil, false
 		}
-		isSlow := len(d.jobs) > store.MaxDead || len(d.causes) > maxGroups // grouping reads all jobs, and sorts all causes
+		isSlow := len(d.jobs) > largeIndex || len(d.causes) > maxGroups // grouping reads all jobs, and sorts all causes
 		tooSoon := d.partial && isSlow && time.Since(d.groupedAt) < time.Second
 		if d.earlier == nil && !tooSoon { // until then the old groups are closer to the truth
 			r.group(q)
@@ -181,7 +182,7 @@ func (d *deadIndex) apply(r store.Reply) {
 }
 
 func (d *deadIndex) restart(size int) {
-	if d.earlier == nil || len(d.earlier) > 2*max(size, store.MaxDead) {
+	if d.earlier == nil || len(d.earlier) > 2*max(size, largeIndex) {
 		d.earlier = make(map[deadKey]*cause, len(d.jobs))
 	}
 	for _, job := range d.jobs {

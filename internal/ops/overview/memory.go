@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -19,6 +20,8 @@ import (
 
 const (
 	memoryDetail = "A full Redis takes no new jobs."
+
+	manyFailedFlows = 100 // fewer are rarely the reason why Redis is full
 
 	sizesPerCall = 10
 	sizeValidFor = time.Minute
@@ -86,15 +89,58 @@ func (s *Snapshot) bySize() []*Queue {
 	return queues
 }
 
-// explainMemory names the largest queues in a problem of RuleMemory, and says what frees the first.
+// explainMemory says in a problem of RuleMemory what uses the memory, and what frees it. Dead jobs and failed flows
+// stay until somebody removes them, so the problem names them even if they are not in the largest queue.
 func (s *Snapshot) explainMemory(p *Problem) {
+	queues := s.bySize()
+	s.explainQueues(p, queues)
+	explainDeadJobs(p, queues)
+	if failed := s.Flows.Counts[flows.Failed]; failed >= manyFailedFlows {
+		p.Detail += fmt.Sprintf(" Redis also keeps %s.", count(failed, "failed flow"))
+		p.Advice += "; or remove failed flows: kelpie flows list --state failed, then kelpie flows remove ID"
+	}
+}
+
+// explainDeadJobs names the dead jobs of all queues together, if they take at least a tenth of the queues' memory.
+// For example, an outage leaves 50 MiB of dead jobs in each of 20 queues, while the largest queue is a healthy one
+// with 100 MiB. The advice for the largest queue alone would then miss the cause.
+func explainDeadJobs(p *Problem, queues []*Queue) {
+	isMeasured := !slices.ContainsFunc(queues, func(q *Queue) bool { return q.size.bytes == 0 })
+	weightOfJob := func(q *Queue) float64 {
+		if !isMeasured {
+			return 1
+		}
+		return float64(q.size.bytes) / float64(q.stored())
+	}
+	var deadJobs int64
+	var deadWeight, allWeight float64
+	for _, q := range queues {
+		deadJobs += q.Dead
+		deadWeight += float64(q.Dead) * weightOfJob(q)
+		allWeight += float64(q.stored()) * weightOfJob(q)
+	}
+	if deadJobs == 0 || 10*deadWeight < allWeight {
+		return
+	}
+	withDead := filter(queues, func(q *Queue) bool { return q.Dead > 0 })
+	switch {
+	case len(withDead) > 1:
+		p.Detail += fmt.Sprintf(" %s keep %s, which stay until you retry or purge them.", count(int64(len(withDead)), "queue"), count(deadJobs, "dead job"))
+		p.Advice += "; or delete the dead jobs of all queues: kelpie dead purge"
+	case withDead[0] != queues[0]:
+		p.Detail += fmt.Sprintf(" Queue %s keeps %s, which stay until you retry or purge them.", withDead[0].Name, count(deadJobs, "dead job"))
+		p.Advice += "; or delete those dead jobs: kelpie dead purge -q " + withDead[0].Name
+	}
+}
+
+// explainQueues names the largest queues, and says what frees the first. queues is the result of bySize.
+func (s *Snapshot) explainQueues(p *Problem, queues []*Queue) {
 	enlarge := "raise maxmemory"
 	p.Detail, p.Advice = memoryDetail, AdviceMemory
 	if s.Redis.MaxBytes == health.Brake {
 		enlarge = makeRoom
 		p.Detail, p.Advice = "That does not stop the jobs that it has.", AdviceBrake
 	}
-	queues := s.bySize()
 	if len(queues) == 0 {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -60,6 +61,31 @@ func TestTheAdviceOnMemoryFitsTheJobs(t *testing.T) {
 		s.explainMemory(&p)
 		if !strings.HasPrefix(p.Advice, fmt.Sprint("raise maxmemory, or ", want)) {
 			t.Errorf("got %q, want %q", p.Advice, want)
+		}
+	}
+}
+
+func TestTheMemoryProblemNamesDeadJobsOutsideTheLargestQueue(t *testing.T) {
+	queueOf := func(name string, bytes, delayed, dead int64) *Queue {
+		return &Queue{QueueInfo: queue.QueueInfo{Name: name, Delayed: delayed, Dead: dead}, size: queueSize{bytes: bytes}}
+	}
+	healthy := queueOf("big", 400, 1000, 0)
+	for name, tt := range map[string]struct {
+		others      []*Queue
+		failedFlows int64
+		detail, end string // of the advice
+	}{
+		"a few dead jobs are not the cause": {[]*Queue{queueOf("a", 10, 0, 5000)}, 3, "Next: a with 10 B.", "--capacity N"},
+		"one queue has them":                {[]*Queue{queueOf("a", 300, 0, 20)}, 0, "Queue a keeps 20 dead jobs", "kelpie dead purge -q a"},
+		"they are spread":                   {[]*Queue{queueOf("a", 300, 0, 20), queueOf("b", 300, 0, 30)}, 0, "2 queues keep 50 dead jobs", "kelpie dead purge"},
+		"Redis tells no sizes":              {[]*Queue{queueOf("a", 0, 0, 500)}, 0, "Queue a keeps 500 dead jobs", "kelpie dead purge -q a"},
+		"flows have failed":                 {nil, 5000, "5,000 failed flows", "kelpie flows remove ID"},
+	} {
+		s, p := Snapshot{Queues: append([]*Queue{healthy}, tt.others...)}, Problem{}
+		s.Redis.Bytes, s.Flows.Counts = 1000, map[flows.State]int64{flows.Failed: tt.failedFlows}
+		s.explainMemory(&p)
+		if !strings.Contains(p.Detail, tt.detail) || !strings.HasSuffix(p.Advice, tt.end) {
+			t.Errorf("%s: %q, with the advice %q", name, p.Detail, p.Advice)
 		}
 	}
 }

@@ -213,7 +213,6 @@ var ruleCases = map[string]struct {
 	"an old node has just died":            {func(s *scene) { s.join(-2, 4, Dead) }, "", ""},
 
 	"a flow failed":           {func(s *scene) { s.failFlow("a$b") }, "flow:mail:send", "2 jobs of 1,200 failed. kelpie flows jobs 'a$b' send --failed"},
-	"young jobs were dropped": {func(s *scene) { s.q.youngDrops = youngDrops{3000, noon.Add(-time.Hour)} }, "dropped:mail", "lost 3,000 dead jobs younger than 7 days"},
 	"flows are late":          {func(s *scene) { s.Flows.lag = 3 * time.Minute }, "flow-lag", "overdue by 3 minutes"},
 	"flows are a little late": {func(s *scene) { s.Flows.lag = 59 * time.Second }, "", ""},
 

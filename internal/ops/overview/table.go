@@ -32,7 +32,6 @@ var table = []rule{
 	{RuleMachine, "", (*judgement).reserveProblems},
 	{RuleBroken, "cannot be read", eachQueue(mainReason)},
 	{ruleOld, "", (*judgement).releaseProblems},
-	{RuleDropped, "dead jobs dropped", eachQueue((*judgement).dropped)},
 	{RuleOutbox, "", (*judgement).outboxProblems},
 	{RuleFlowLag, "", (*judgement).ofFlows},
 	{RuleFailing, "kind fails", (*judgement).takerProblems},

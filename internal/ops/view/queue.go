@@ -108,7 +108,7 @@ func RatesOf(q queue.QueueInfo) Rates {
 // Limits are the further settings of a queue. Those that are not set are left out.
 type Limits struct {
 	Capacity  int64           `json:"capacity,omitempty" doc:"How many waiting, delayed and active jobs it may hold."`
-	DeadLimit int64           `json:"dead_limit,omitempty" doc:"How many dead jobs it keeps, unless that is the default, 100000."`
+	DeadLimit int64           `json:"dead_limit,omitempty" doc:"How many dead jobs it keeps. Without this field it keeps all, and a queue of crontabs keeps 1000."`
 	Retention string          `json:"retention,omitempty" doc:"How long it keeps completed and cancelled jobs that have no retention of their own, such as 7d."`
 	Declared  []DeclaredLimit `json:"declared,omitempty" doc:"The settings that apps declare, and all overrides."`
 }

@@ -11,6 +11,10 @@ import (
 // the sweeper also scans: it compares all unfinished jobs of the flow with their queues, 500 in each pass. For
 // example, the scan of a flow with 1,200 unfinished jobs takes three passes. While the flow changes nothing in
 // its queues, the pauses between scans grow: 1 s, 2 s, 4 s and so on, up to a minute.
+//
+// A failed flow may wait for months until somebody retries it, and there may be very many such flows. So the pauses
+// of a failed flow grow up to an hour, and then its scans end. A request of a user or the end of one of its jobs
+// gives the flow its next pass.
 
 // PageJobs is the most new jobs that one pass enqueues, and also the most jobs that one pass scans.
 const PageJobs = 500
@@ -120,6 +124,14 @@ func (f *Flow) EndScan(now int64) {
 	f.Scan = Scan{At: now + pause, Pause: 2 * pause, Required: f.Scan.Required && f.Scan.Missed}
 }
 
+// isAtRest reports whether a failed flow needs no further scans: its scans have found nothing to do for so long
+// that their pause has reached its limit. A flow that blocks a strict group is never at rest, because other jobs
+// wait for that group, and only scans renew the flow's mark on the group (flowlook.lua).
+func (f *Flow) isAtRest() bool {
+	isBetweenScans := f.Scan.Next == 0
+	return isBetweenScans && f.Scan.Pause > maxPauseIfEnded && f.Stop == Stop{}
+}
+
 // NextPass returns when the flow needs its next pass, even if none of its jobs ends: at once if it has jobs to
 // enqueue, and otherwise for its next scan or its deletion. lacksRoom is true if the jobs must wait because
 // Redis is full. The flow then tries again within a second.
@@ -128,6 +140,9 @@ func (f *Flow) NextPass(now int64, lacksRoom bool) int64 {
 		return f.ExpiresAt()
 	}
 	next := f.Scan.At
+	if f.State == Failed && f.isAtRest() {
+		return f.ExpiresAt()
+	}
 	if f.State == Failed {
 		return min(next, f.ExpiresAt())
 	}

@@ -14,10 +14,7 @@
 //   - A job is missing if the record lists the job as unfinished, but its queue does not contain the job.
 package flowrules
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
 // This file defines the record of a flow, and derives the states of the steps and of the flow from the counts
 // of jobs. The state of a step is not stored, so a retry changes the states simply by changing the counts.
@@ -54,9 +51,13 @@ const (
 	MaxBytes = 256 << 20            // of all payloads
 
 	DefaultRetention = time.Hour
-	MinRetention     = 10 * time.Minute // Redis accepts an enqueue up to 5 minutes late, and its id must still be taken
-	FailedRetention  = 7 * 24 * time.Hour
+	MinRetention     = 10 * time.Minute   // Redis accepts an enqueue up to 5 minutes late, and its id must still be taken
+	FailedRetention  = 7 * 24 * time.Hour // the least time for which a flow is kept if a user may want to retry it
 )
+
+// Never is the time, in ms, of a deletion or a pass that is not planned: the start of the year 9999. The largest
+// int64 would not do, because Redis stores the time of a flow's next pass as a floating-point score.
+const Never int64 = 253_370_764_800_000
 
 // Plan is the part of a flow that never changes.
 type Plan struct {
@@ -64,6 +65,15 @@ type Plan struct {
 	StartedAt int64  `json:"started"` // all times are in ms, by the clock of the Redis that stores the flows
 	Retention int64  `json:"retention"`
 	Steps     []Step `json:"steps"`
+
+	// ChoseRetention is true if the user has set Retention. Release 1.9 does not store this field.
+	ChoseRetention bool `json:"chose_retention,omitempty"`
+}
+
+// hasOwnRetention reports whether the user has given the flow a retention. A flow that release 1.9 has started
+// cannot say so, and there any value other than the default counts as the user's.
+func (p *Plan) hasOwnRetention() bool {
+	return p.ChoseRetention || p.Retention != DefaultRetention.Milliseconds()
 }
 
 // Step is the definition of a step. After, Inputs and AddsTo refer to other steps by their indexes in
@@ -231,7 +241,7 @@ func (f *Flow) Advance(now int64) {
 	before := f.State
 	switch {
 	case count[Running] > 0, f.Scan.Required, f.NextRerun() >= 0, f.IsWithdrawing():
-		if before == Failed { // the next scan of a failed flow may be an hour away
+		if before == Failed { // a failed flow has no scan planned, or only a late one
 			f.ScanSoon(now)
 		}
 		f.State, f.FinishedAt = Running, 0
@@ -248,12 +258,15 @@ func (f *Flow) Advance(now int64) {
 	}
 }
 
-// ExpiresAt returns when a flow that has ended is deleted. A flow that a user may still want to retry stays for
-// at least 7 days. A failed flow does not expire while one of its dead jobs blocks a strict group: see
-// holds.go.
+// ExpiresAt returns when a flow that has ended is deleted, or Never.
+//
+// A failed flow contains work that is not done, so it expires only if the user has given it a retention, and not
+// while one of its dead jobs blocks a strict group (holds.go). A short retention is usually meant for the flows that
+// complete, so a flow that a user may still want to retry stays for at least 7 days.
 func (f *Flow) ExpiresAt() int64 {
-	if f.State == Failed && f.Stop.Groups {
-		return math.MaxInt64
+	waitsForUser := !f.hasOwnRetention() || f.Stop.Groups
+	if f.State == Failed && waitsForUser {
+		return Never
 	}
 	completedButOutdated := f.State == Completed && f.HasOutdated()
 	if f.State == Failed || completedButOutdated {

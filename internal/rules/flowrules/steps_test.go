@@ -85,7 +85,9 @@ func TestRetentionCountsFromTheEnd(t *testing.T) {
 		retention, want int64
 	}{
 		"a completed flow":                          {Running, completed, 1000, 9 + 1000},
-		"a failed flow stays a week":                {Running, failed, 1000, 9 + week},
+		"a failed flow without a retention stays":   {Running, failed, DefaultRetention.Milliseconds(), Never},
+		"a completed one does not":                  {Running, completed, DefaultRetention.Milliseconds(), 9 + 3600_000},
+		"a failed flow with one stays a week":       {Running, failed, 1000, 9 + week},
 		"or longer if it has asked for it":          {Running, failed, 2 * week, 9 + 2*week},
 		"a further pass does not move the end":      {Failed, failed, 1000, 5 + week},
 		"a revived job completes between two scans": {Failed, completed, 1000, 9 + 1000},

@@ -219,7 +219,7 @@ func (c Store) RequestOnFlow(ctx context.Context, script *store.Script, uid stri
 }
 
 // ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
-// notices these jobs by itself, but later.
+// notices these jobs by itself, when their queue announces their ends.
 func (c Store) ResumeFlows(ctx context.Context, ids []string, resumed *ResumedFlows) {
 	var uids []string
 	items := map[string][]any{}

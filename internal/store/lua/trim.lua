@@ -3,7 +3,7 @@
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
 --       23 saved HASH  24 output HASH  25 texts ZSET
--- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
+-- ARGV  1 epoch  2 dead_limit (of a queue that sets none; '': no limit)  3..5 cursors of holders, senders, minutes
 --       6 is_strict (1: that limit also holds for young jobs)
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
 --       that a further call must look at) keys (fields in unique) young (dropped before their 7 days)
@@ -13,9 +13,9 @@
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue. The script
 --       reads the memory itself, so it judges the master that has the queue, and stops as soon as there is room.
-local WEEK_MS, DAY_MS = 604800000, 86400000
-local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops, saves, outputs =
-  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops', 'saves', 'outputs'))
+local WEEK_MS = 604800000
+local last_epoch, logged, last_cursor, listened_until, dead_limit, saves, outputs =
+  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'saves', 'outputs'))
 if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 check_keys('HLEN', jobs, tries, active, groups)
@@ -84,7 +84,8 @@ end
 
 expire(completed, 'completed', call('ZRANGEBYSCORE', completed, '-inf', ms, 'LIMIT', 0, 100))
 expire(cancelled, 'cancelled', call('ZRANGEBYSCORE', cancelled, '-inf', ms, 'LIMIT', 0, 100))
-limit_dead(tonumber(dead_limit or ARGV[2]), not dead_limit and ARGV[6] == '1')
+local most_dead = tonumber(dead_limit or ARGV[2])
+if most_dead then limit_dead(most_dead, not dead_limit and ARGV[6] == '1') end
 if length > 0 and length == missing then clear_fifo() end
 
 -- one step through a hash: the fields that old() names
@@ -176,10 +177,6 @@ if key_cursor and key_cursor ~= (last_cursor or '0') then call('HSET', meta, 'un
 if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
 if #dropped > 0 then call('HINCRBY', meta, 'dropped', #dropped) end
 if dead_cursor then call('HSET', meta, 'dead_cursor', dead_cursor) end
-if young > 0 then -- young_drops is '<jobs> <last ms>'. It counts anew after a day without any
-  local before, last = match(young_drops or '0 0', '^(%d+) (%d+)$')
-  call('HSET', meta, 'young_drops', int(young + (last + DAY_MS > ms and before or 0)) .. ' ' .. int(ms))
-  call('HINCRBY', meta, 'dropped_young', young)
-end
+if young > 0 then call('HINCRBY', meta, 'dropped_young', young) end
 tell(entry, 'trim', '-', ARGV[1], last_epoch ~= ARGV[1])
 return {'OK', int(ms), forgotten, dropped, swept, cursors, excess, keys, young, has_output and 1 or 0}

@@ -187,7 +187,7 @@ type TrimCursor [3]string
 // Trimmed is the result of Trim.
 type Trimmed struct {
 	Forgotten  int      // jobs deleted after their retention, plus those in Dropped
-	Dropped    []string // ids of dead jobs that were deleted because the queue had too many
+	Dropped    []string // ids of dead jobs that were deleted because the queue was above its limit
 	Young      int      // of them, those that were dead for less than 7 days
 	Excess     int      // dead jobs over the limit that the next Trim must look at
 	Swept      int      // old entries deleted, such as gone sessions, senders, minute counters, unique keys
@@ -226,16 +226,21 @@ func (c Store) TrimMany(ctx context.Context, queues []string, epoch int64, from 
 	return out, errs
 }
 
-// DefaultDeadLimit returns the limit of dead jobs of a queue that sets none.
+// DefaultDeadLimit returns the limit of dead jobs of a queue that sets none, or 0 if the queue keeps all its
+// dead jobs. Only the queues of crontab entries have a default limit, because their jobs carry no work.
 func DefaultDeadLimit(queue string) int64 {
 	if cronqueue.Is(queue) {
 		return cronqueue.DeadLimit
 	}
-	return store.MaxDead
+	return 0
 }
 
 func trimArgs(queue string, epoch int64, from TrimCursor) []any {
-	return []any{epoch, DefaultDeadLimit(queue), cmp.Or(from[0], "0"), cmp.Or(from[1], "0"), cmp.Or(from[2], "0"), store.Flag(cronqueue.Is(queue))}
+	var deadLimit any = ""
+	if limit := DefaultDeadLimit(queue); limit > 0 {
+		deadLimit = limit
+	}
+	return []any{epoch, deadLimit, cmp.Or(from[0], "0"), cmp.Or(from[1], "0"), cmp.Or(from[2], "0"), store.Flag(cronqueue.Is(queue))}
 }
 
 func trimmed(r store.Reply, err error) (Trimmed, error) {

@@ -79,10 +79,8 @@ func newDeadList() *cobra.Command {
 		Use:   "list",
 		Short: "List dead jobs and their last errors, oldest first",
 		Long: `List the jobs that will not run again: all attempts failed, the handler refused the job,
-or its payload could not be decoded. They stay until you retry or purge them. Above the
-limit of a queue ("kelpie queues limit --dead", default 100,000), those that have been dead
-for 7 days are dropped. Younger ones go only above ten times the limit, or while Redis uses
-over 70 % of its memory. The head of a strict group is never dropped.
+or its payload could not be decoded. They stay until you retry or purge them. Only a queue
+with a limit ("kelpie queues limit --dead") drops the oldest ones.
 
 The JSON is an array like that of "kelpie jobs list".`,
 		Example: `  kelpie dead list --since 1h
