@@ -115,6 +115,7 @@ func TestAQueueWithoutALimitKeepsAllDeadJobs(t *testing.T) {
 	server := redistest.Dedicated(t)
 	s := newSpace(t, server.Client(t), "redis-server", nil)
 	epoch := s.epoch("n-9")
+	s.add(JobOptions{}) // creates the queue
 	const deadJobs = 125_000
 	dead := make([]redis.Z, deadJobs)
 	for i := range dead {

@@ -18,7 +18,8 @@ type OutputPart struct {
 	// Skipped is the number of bytes that are missing between the previous part and Text.
 	Skipped int64
 
-	// Restart is true if a new attempt of the job has begun. Discard the earlier parts then.
+	// Restart is true if the job has started over, for example after a failure. Discard the earlier parts then.
+	// The output of a job that waits for a signal or yields goes on without a restart.
 	Restart bool
 
 	// Deleted is true if the skipped bytes were deleted after the job had ended, to free memory in Redis.

@@ -8,7 +8,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 )
 
-// The hash output has the text that the newest attempt of a job has written (format 1.8):
+// The hash output has the text that a job has written (format 1.8):
 //
 //	<id>           <enqueued ms> <token> <size> <start of the cut> <end of the cut> <h a handler, p a program>[ r]
 //	<id> <number>  the 1,000 bytes from number * 1,000 on
@@ -19,6 +19,12 @@ import (
 //
 // Format 1.9 adds the r, which says that the sweeper has deleted the text to make room. The cut then covers
 // the whole text. The sorted set texts lists the jobs that have a text: see lua/trimoutput.lua.
+//
+// Format 1.10 lets a text go on across a wait or a yield. Suppose that attempt 71 writes 500 bytes and waits for a
+// signal. The exchange then adds the mark w to the field. When attempt 95 writes at its offset 0, the text is
+// stored at the offset 500, the mark goes, and the field ends with "71 500": the first fence, by which followers
+// know the text, and the offset at which the current attempt began. If attempt 95 fails, the text has no w, so
+// the next attempt begins a new text.
 
 // KeepOutputFor is how long a job that ends with output is kept at least, so that its followers can read
 // the last lines. lua/prelude.lua has the same time.
@@ -54,16 +60,16 @@ func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWr
 
 // OutputQuery says how far a reader has come. The zero value asks for all.
 type OutputQuery struct {
-	Fence      int64 // of the attempt that it has read
+	Fence      int64 // of the text that it has read
 	From       int64
 	NoPrograms bool // the output of a program counts as none
 }
 
-// OutputText is the state of a job, and the output of its newest attempt.
+// OutputText is the state of a job, and its output.
 type OutputText struct {
 	State  State
 	Header Header
-	Fence  int64 // 0 if no attempt is known
+	Fence  int64 // of the attempt that began the text; 0 if no attempt is known
 	From   int64 // that of the query, or 0 if that has another fence
 
 	// Pieces has up to two. One that begins behind From or the piece before it follows a cut, and may be empty.

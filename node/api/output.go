@@ -24,7 +24,7 @@ type leaseOutput struct {
 type jobOutput struct {
 	Queue   string      `json:"queue" doc:"Another one than in the path if the job has moved."`
 	State   queue.State `json:"state"`
-	Fence   int64       `json:"fence" doc:"Of the newest attempt, or 0. If it is not that of the request, discard the earlier text: from then counts as 0."`
+	Fence   int64       `json:"fence" doc:"Of the attempt that began the output, or 0. A wait or a yield does not change it. If it is not that of the request, discard the earlier text: from then counts as 0."`
 	Offset  int64       `json:"offset" doc:"Of text. If it is above from, the bytes between them are left out."`
 	Text    string      `json:"text"`
 	Next    int64       `json:"next" doc:"The from of the next call."`

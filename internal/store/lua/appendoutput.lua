@@ -1,6 +1,6 @@
 -- appendoutput: adds text to the output of active jobs
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 meta HASH  6 output HASH  7 texts ZSET
--- ARGV  then 5 per item: id, token, writer (h a handler, p a program), offset (of the text in the output), text
+-- ARGV  then 5 per item: id, token, writer (h a handler, p a program), offset (of the text in what this attempt has written), text
 -- REPLY OK ms verdicts, from the first piece on as far as the bytes go: O stored, X stored and marked to be cancelled, S stale
 -- AGAIN the same; no byte is stored twice
 -- WHY   Only the token of the current attempt may write. Bytes that are missing before an offset become the cut, so a
@@ -55,18 +55,25 @@ local function new_blocks(id, new, start, added)
   return list
 end
 
--- text_of_attempt returns the text of a token, and the fields of an earlier text that it replaces.
+-- text_of_attempt returns the text to which a token writes, and the fields of an earlier text that it replaces. After
+-- a wait or a yield that is the text of the earlier attempt: see exchange/main.lua.
 local function text_of_attempt(id, token, writer)
   local old = text_of(id)
   if old and old.token == token then return old, {} end
   local body = call('HGET', jobs, id) or ''
   bytes = bytes + #body
-  local empty = {enqueued = match(body, HEADER_ENQUEUED) or '0', writer = writer, size = 0, cut_from = 0, cut_to = 0}
+  local enqueued = match(body, HEADER_ENQUEUED) or '0'
+  if old and old.goes_on and old.enqueued == enqueued then
+    old.base = old.size
+    return old, {}
+  end
+  local empty = {enqueued = enqueued, writer = writer, first_fence = (halves(token)), base = 0, size = 0, cut_from = 0, cut_to = 0}
   return empty, old and fields_of(id, old) or {}
 end
 
 local function add(id, token, writer, offset, text)
   local old, unused = text_of_attempt(id, token, writer)
+  offset = old.base + offset
   local start, size = math.max(offset, old.size), offset + #text
   if size <= start then return end
   local new = grown(old, start, size)
@@ -77,9 +84,11 @@ local function add(id, token, writer, offset, text)
   call('ZREM', waiting, '') -- opener
   many('HDEL', output, unused)
   local fields = new_blocks(id, new, start, string.sub(text, start - offset + 1))
-  append(fields, id, table.concat({old.enqueued, token, int(size), int(new.cut_from), int(new.cut_to), writer}, ' '))
+  new.enqueued, new.token, new.writer = old.enqueued, token, writer
+  new.first_fence, new.base = old.first_fence, old.base
+  append(fields, id, value_of_text(new))
   many('HSET', output, fields)
-  if old.size == 0 then
+  if old.token ~= token then -- the first write of this attempt
     call('HSET', meta, 'outputs', '1')
     call('ZADD', texts, int(ms + FOLLOWERS_MS), id) -- see trimoutput.lua
   end

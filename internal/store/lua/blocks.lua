@@ -1,15 +1,36 @@
--- The hash output has the text that the newest attempt of each job has written: see outputtext.go.
+-- The hash output has the text that each job has written: see outputtext.go.
 local BLOCK_SIZE = 1000
 
 -- text_of returns what the field of a job says of its text, or nothing. The bytes from cut_from
 -- up to cut_to are missing. is_deleted says that trimoutput.lua has deleted all bytes to make room.
+-- token belongs to the attempt that wrote last, whose own text begins at the offset base. first_fence belongs to
+-- the attempt that began the text. goes_on says that the next attempt which writes must append to this text.
 local function text_of(id)
   local value = call('HGET', output, id) or ''
-  local enqueued, token, size, cut_from, cut_to, writer, mark = match(value, '^(%d+) (%d+ %S+) (%d+) (%d+) (%d+) (%a) ?(%a?)')
-  return enqueued and {
-    enqueued = enqueued, token = token, writer = writer, value = value, is_deleted = mark == 'r',
+  local enqueued, fence, owner, size, cut_from, cut_to, writer, marks, first_fence, base =
+    match(value, '^(%d+) (%d+) (%S+) (%d+) (%d+) (%d+) (%a) ?(%a*) ?(%d*) ?(%d*)')
+  if not enqueued then return end
+  if base == '' then
+    first_fence, base = fence, 0
+  else
+    owner = string.sub(owner, 1, -2) -- without the + of value_of_text
+  end
+  return {
+    enqueued = enqueued, token = fence .. ' ' .. owner, writer = writer, value = value,
+    is_deleted = match(marks, 'r') ~= nil, goes_on = match(marks, 'w') ~= nil, first_fence = first_fence, base = base + 0,
     size = size + 0, cut_from = cut_from + 0, cut_to = cut_to + 0,
   }
+end
+
+-- value_of_text is the reverse of text_of. The token of a continued text gets a +, so that a node of release 1.9,
+-- which knows nothing of base, begins a new text instead of writing at a wrong offset.
+local function value_of_text(text)
+  local token = text.base > 0 and text.token .. '+' or text.token
+  local value = table.concat({text.enqueued, token, int(text.size), int(text.cut_from), int(text.cut_to), text.writer}, ' ')
+  local marks = (text.is_deleted and 'r' or '') .. (text.goes_on and 'w' or '')
+  if marks ~= '' then value = value .. ' ' .. marks end
+  if text.base > 0 then value = value .. ' ' .. text.first_fence .. ' ' .. int(text.base) end
+  return value
 end
 
 -- blocks_of returns the numbers of the blocks that a text has.
@@ -50,7 +71,8 @@ local function delete_for_room(id, text)
   local fields = fields_of(id, text)
   fields[#fields] = nil
   plan_all(old_data, 'HDEL', output, fields)
-  plan(new_place, 'HSET', output, id, table.concat({text.enqueued, text.token, int(text.size), '0', int(text.size), text.writer, 'r'}, ' '))
+  text.cut_from, text.cut_to, text.is_deleted = 0, text.size, true
+  plan(new_place, 'HSET', output, id, value_of_text(text))
   return #fields
 end
 

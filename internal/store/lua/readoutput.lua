@@ -1,8 +1,9 @@
--- readoutput: the state of a job, and the output of its newest attempt from an offset on
+-- readoutput: the state of a job, and its output from an offset on
 -- KEYS  1 jobs HASH  2 active HASH  3 delayed ZSET  4 dead ZSET  5 completed ZSET  6 cancelled ZSET  7 lines HASH  8 output HASH
--- ARGV  1 id  2 fence (of the attempt that the caller has read)  3 from (counts only with that fence)  4 programs (1: also their output)
--- REPLY OK ms state header fence (of the newest attempt) version (see outputtext.go) size, and for the text before the cut and
---       behind it: offset text; then stored (1: the job has a text, 2: that was deleted to make room, else 0) | NONE ms
+-- ARGV  1 id  2 fence (of the text that the caller has read)  3 from (counts only with that fence)  4 programs (1: also their output)
+-- REPLY OK ms state header fence (of the attempt that began the text, or else of the newest) version (see outputtext.go)
+--       size, and for the text before the cut and behind it:
+--       offset text; then stored (1: the job has a text, 2: that was deleted to make room, else 0) | NONE ms
 -- AGAIN the same
 -- WHY   One step, so that no text is missing from an answer which says that the job has ended.
 local id, known_fence, from = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
@@ -38,8 +39,11 @@ end
 
 local fence, stored = newest_fence(), 0
 if text then stored = text.is_deleted and 2 or 1 end
+
+-- A text keeps its first fence across waits and yields, so that its followers read on and discard nothing.
+local is_current = text and (text.goes_on or halves(text.token) + 0 == fence)
+if is_current then fence = text.first_fence + 0 else text = {size = 0, cut_from = 0, cut_to = 0} end
 if fence ~= known_fence then from = 0 end
-if not text or halves(text.token) + 0 ~= fence then text = {size = 0, cut_from = 0, cut_to = 0} end
 local behind_cut = math.max(from, text.cut_to)
 return {'OK', int(ms), state, match(body, HEADER_LINE), int(fence), version, int(text.size),
   int(from), read_bytes(from, text.cut_from), int(behind_cut), read_bytes(behind_cut, text.size), stored}

@@ -18,7 +18,7 @@ class OutputPart:
     skipped: int = 0
     """How many bytes of the output are missing before `text`."""
     restart: bool = False
-    """True if a new attempt has begun. Discard the earlier parts then."""
+    """True if the job has started over, as after a failure. Discard the earlier parts then."""
     deleted: bool = False
     """True if the missing bytes were deleted after the job's end, to free memory in Redis."""
 

@@ -15,8 +15,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-const outputHelp = `A job keeps the first 64,000 and the last 192,000 bytes of its newest
-attempt. Programs write there with "command_log: output". A line that is redrawn, such as a
+const outputHelp = `A job keeps the first 64,000 and the last 192,000 bytes that it has written
+since its last failure. Programs write there with "command_log: output". A line that is redrawn, such as a
 progress bar, appears once. Colors and other control sequences are dropped. --json prints the
 stored text, as one line {text, skipped, restart} for each part.
 

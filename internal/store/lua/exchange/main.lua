@@ -3,11 +3,19 @@ local verdicts, stopped_ids
 if settle_alike then verdicts, stopped_ids = settle_alike(queue) end
 if not verdicts then verdicts, stopped_ids = settle(queue) end
 if results then store_output(queue) end
-if queue.has_texts then -- a job that is deleted at its end takes its text along
-  -- Define here: text_of, blocks_of, fields_of, erase_text
+if queue.has_texts then
+  -- Define here: text_of, value_of_text, blocks_of, fields_of, erase_text
   for _, job in ipairs(queue.settled) do
-    local id, state, kept_until = job[1], job[3], job[4]
-    if (state == 'completed' or state == 'cancelled') and not kept_until then erase_text(id) end
+    local id, token, state, kept_until, verb = job[1], job[2], job[3], job[4], job[6]
+    local has_ended = state == 'completed' or state == 'cancelled'
+    if has_ended and not kept_until then erase_text(id) end -- a job that is deleted at its end takes its text along
+    -- A job that waits or yields resumes from its saved values, so its text goes on. Any other job starts over.
+    local has_paused = verb == VERB_SNOOZE or verb == VERB_RELEASE
+    local text = has_paused and not has_ended and text_of(id)
+    if text and text.token == token and call('HEXISTS', meta, 'saves') == 1 and call('HEXISTS', saved, id) == 1 then
+      text.goes_on = true
+      call('HSET', output, id, value_of_text(text))
+    end
   end
   write_moves()
 end

@@ -43,7 +43,7 @@ local function open()
     sound = sound, -- no job lacks its body, and none is in two places
     entry = entry,
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
-    settled = results and {}, -- the attempts with output that settle has ended: {id, token, state, time, output}
+    settled = results and {}, -- the attempts with output that settle has ended: {id, token, state, time, output, verb}
     reported = results and {}, -- the ids whose progress output deletes
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,

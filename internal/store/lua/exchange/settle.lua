@@ -113,7 +113,7 @@ local function keep_attempt(queue, id, token, state, time, output)
     queue.reported[#queue.reported + 1] = id
     return
   end
-  if output then append(queue.settled, {id, token, state, time, output}) end
+  if output then append(queue.settled, {id, token, state, time, output, outcome.verb}) end
   if state == 'dead' or time and state ~= 'delayed' and outcome.verb ~= VERB_EXPIRE and (outcome.class_ ~= CLASS_HEADER_ONLY or output) then
     local list = queue.last_attempts
     local length = #list
