@@ -139,6 +139,25 @@ func TestAQueueWithoutALimitKeepsAllDeadJobs(t *testing.T) {
 	s.wantDropped(epoch, "after the removal of the limit", 0, 0)
 }
 
+func TestDeadJobsAddNoCommandToATrim(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Dedicated(t).Client(t)
+	s := newSpace(t, rdb, "redis-server", nil)
+	n, epoch := s.session("n-1"), s.epoch("n-9")
+	commandsOfTrim := func() int64 {
+		s.trimDead(epoch) // the first call also loads the script and stores the epoch
+		s.ok(rdb.ConfigResetStat(s.ctx).Err())
+		s.trimDead(epoch)
+		return store.ParseInt(rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed"))
+	}
+	s.addMany(300, JobOptions{})
+	before := commandsOfTrim()
+	s.failAll(n)
+	if after := commandsOfTrim(); after != before || before == 0 {
+		t.Errorf("a trim takes %d commands with 300 dead jobs, and %d with none", after, before)
+	}
+}
+
 func TestStrictHeadsAreNeverDroppedAndArePassedOnce(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")

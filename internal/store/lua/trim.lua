@@ -114,20 +114,24 @@ swept = swept + #oldreceipts
 
 -- Killed nodes and older releases leave output behind. A sample finds it: a scan would read the large values too.
 -- A call that has many jobs to delete leaves that to a later one.
-local function leftover(hash, owned)
-  local out = {}
-  for _, id in ipairs(call('HLEN', hash) > 0 and call('HRANDFIELD', hash, '200') or {}) do
+local function leftover(hash, owned, fields)
+  local out, size = {}, math.min(fields or call('HLEN', hash), 200)
+  for _, id in ipairs(size > 0 and call('HRANDFIELD', hash, int(size)) or {}) do
     if not owned(id) then out[#out + 1] = id end
   end
   swept = swept + #out
   return out
 end
-local left = forgotten < 100 and call('EXISTS', results, progress, lines, adds) > 0 and {
+local left = forgotten < 100 and call('EXISTS', results, progress, adds) > 0 and {
   results = leftover(results, function(id) return call('ZSCORE', completed, id) end),
   adds = leftover(adds, function(id) return call('ZSCORE', completed, id) end),
   progress = leftover(progress, function(id) return call('HEXISTS', active, id) == 1 end),
-  lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),
 }
+
+-- A dead job has a field in lines, and may stay for years. So dead jobs do not count toward the size of this sample,
+-- and an idle queue costs the same with a million dead jobs as with none.
+local function is_stored(id) return call('HEXISTS', jobs, id) == 1 end
+local left_lines = forgotten < 100 and leftover(lines, is_stored, call('HLEN', lines) - call('ZCARD', dead)) or {}
 
 -- A block of a text names its job. A block without the field of its job is deleted alone.
 local seen_texts, lone_blocks = {}, {}
@@ -166,11 +170,11 @@ many('HDEL', unique, oldkeys)
 many('ZREM', relayed, oldreceipts)
 many('HDEL', saved, values)
 many('HDEL', output, lone_blocks)
+many('HDEL', lines, left_lines)
 if left then
   many('HDEL', results, left.results)
   many('HDEL', adds, left.adds)
   many('HDEL', progress, left.progress)
-  many('HDEL', lines, left.lines)
 end
 if listened_until and not has_listener(listened_until) then call('HDEL', meta, 'ends') end
 if key_cursor and key_cursor ~= (last_cursor or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
