@@ -185,8 +185,7 @@ func (h *Header) option(o string) (err error) {
 	case 'p':
 		h.Traceparent = value
 	case 't':
-		h.ChosenTimeout = true
-		h.Timeout, err = parseMillis(value)
+		err = h.setTimeout(value)
 	case 'r':
 		h.Retention, err = parseMillis(value)
 	case 'b':
@@ -200,13 +199,23 @@ func (h *Header) option(o string) (err error) {
 	case 'z':
 		h.Removed = true
 	case 'u':
-		if len(value) <= uniqueHashLength {
-			return strconv.ErrSyntax
-		}
-		h.Unique = UniqueKey(value)
+		h.Unique, err = parseUniqueKey(value)
 	default: // ignore options of later minor versions
 	}
 	return err
+}
+
+func (h *Header) setTimeout(value string) (err error) {
+	h.ChosenTimeout = true
+	h.Timeout, err = parseMillis(value)
+	return err
+}
+
+func parseUniqueKey(value string) (UniqueKey, error) {
+	if len(value) <= uniqueHashLength {
+		return "", strconv.ErrSyntax
+	}
+	return UniqueKey(value), nil
 }
 
 func parseOrder(letter string) Order {

@@ -84,7 +84,7 @@ func (d *doctor) examineMaster(ctx context.Context, m *store.Store) (r masterRep
 	return masterReport{ahead: ahead, found: slices.Concat(
 		of("coverage", judgeCoverage(m.Redis.ConfigGet(ctx, coverage).Val()[coverage])),
 		of("persistence", judgePersistence(one.server, one.info)...),
-		of("memory", judgeMemory(one.server, one.info, false, d.Config.AllowJobLoss)...),
+		of("memory", judgeMemory(one.server, one.info, false, d.Config.AllowEviction || d.Config.AllowJobLoss)...),
 		of("replication", replication...),
 		of("connections", judgeConnections(one.info, neededConnections(d.nodes, true))...),
 		of("latency", latency),

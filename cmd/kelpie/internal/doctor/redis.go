@@ -151,7 +151,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 
 func (d *doctor) checkMemory(ctx context.Context) []finding {
 	full := errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull)
-	return judgeMemory(d.server, d.info, full, d.Config.AllowJobLoss)
+	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction || d.Config.AllowJobLoss)
 }
 
 // judgeMemory says how full Redis is, and what happens when it is full.
@@ -169,7 +169,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	}
 	switch {
 	case s.Evicts() && allowed:
-		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis deletes jobs (--allow-job-loss)", s.Eviction))
+		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis deletes jobs (--allow-eviction)", s.Eviction))
 	case s.Evicts():
 		all = append(all, bad(cli.ExitConfig, noeviction, "maxmemory-policy is %s: a full Redis deletes jobs, so nodes refuse to start", s.Eviction))
 	case s.EvictsLock():

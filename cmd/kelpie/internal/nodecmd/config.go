@@ -255,7 +255,8 @@ var configSections = []configSection{
 		{"command", `{report.build: [/usr/local/bin/report, "--quiet"]}`}, {"command-log", ""},
 	}},
 	{"This node", []sample{
-		{"name", "eu-1"}, {"state-dir", "/var/lib/kelpie"}, {"log-level", ""}, {"drain-timeout", ""}, {"allow-job-loss", ""},
+		{"name", "eu-1"}, {"state-dir", "/var/lib/kelpie"}, {"log-level", ""}, {"drain-timeout", ""}, {"allow-eviction", ""},
+		{"allow-job-loss", ""},
 	}},
 	{"Health, metrics and the HTTP API", []sample{
 		{"http", "127.0.0.1:9746"}, {"http-tokens", "/etc/kelpie/tokens"}, {"http-open", ""},

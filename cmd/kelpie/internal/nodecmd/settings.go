@@ -104,6 +104,7 @@ func (f *Flags) AddClusterFlags(cmd *cobra.Command) {
 	fs.Var(cli.PositiveFlag(&c.Silence, "2s"), "silence", "a node without a heartbeat for this long is declared dead if it does not answer by TCP either")
 	fs.Var(cli.PositiveFlag(&c.Lease, "15s"), "lease", "a node without a heartbeat for this long is declared dead in any case")
 	fs.Var(cli.PositiveFlag(&c.DrainTimeout, "25s"), "drain-timeout", "how long running jobs get to finish when the node stops")
+	fs.BoolVar(&c.AllowEviction, "allow-eviction", false, "start on a Redis whose maxmemory-policy deletes jobs")
 	fs.BoolVar(&c.AllowJobLoss, "allow-job-loss", false, "start on a Redis that can lose jobs, because it evicts keys, takes only snapshots, or cannot replay its append-only file")
 }
 
