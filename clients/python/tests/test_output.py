@@ -32,6 +32,25 @@ def test_a_recorder_has_the_output_of_the_last_attempt(app: kelpie.App) -> None:
     assert recorder.jobs[0].output == "attempt 2: grün"
 
 
+def approve(fails: bool) -> None:
+    job = kelpie.current_job()
+    job.write(f"run {job.attempt}, ")
+    job.wait_for("go", timeout=60)
+    if fails and job.attempt == 1:
+        raise kelpie.RetryIn(0)
+
+
+@pytest.mark.parametrize(("fails", "want"), [(False, "run 1, run 1, "), (True, "run 2, ")])
+def test_the_output_outlasts_a_wait_but_no_failure(app: kelpie.App, fails: bool, want: str) -> None:
+    task = app.task(keep_result=True)(approve)
+    with Recorder(app) as recorder:
+        handle = task.enqueue(fails)
+        recorder.drain()
+        handle.signal("go", True)
+        recorder.drain(raise_errors=False)
+        assert list(handle.output()) == [kelpie.OutputPart(want)]
+
+
 def test_the_loop_ends_as_the_result_does(app: kelpie.App) -> None:
     task, texts = app.task(keep_result=True, max_attempts=1)(answer), list[str]()
     with Recorder(app) as recorder:

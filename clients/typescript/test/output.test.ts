@@ -31,6 +31,22 @@ test("a TestKelpie has the output of the last attempt", async () => {
   assert.equal(kelpie.jobs()[0]?.output, "attempt 2: grün");
 });
 
+test("the output outlasts a wait, but no failure", async () => {
+  for (const [fails, want] of ["run 1, run 1, ", "run 2, "].entries()) {
+    const kelpie = new TestKelpie();
+    const worker = new Worker(kelpie).handle(answer, async (data, job) => {
+      job.write(`run ${job.attempt}, `);
+      await job.waitFor("go", "1h");
+      if (job.attempt <= data) throw new RetryIn(0);
+    });
+    const handle = await kelpie.enqueue(answer, fails);
+    await kelpie.drain(worker);
+    await handle.signal("go", true);
+    await kelpie.drain(worker);
+    assert.deepEqual(await follow(handle), [want]);
+  }
+});
+
 test("the loop ends as the result does", async () => {
   const { handle } = await drained(1, 1);
   const texts: string[] = [];

@@ -22,6 +22,10 @@ export interface Entry {
   outcome?: Outcome;
   /** Of the attempt that writes its output. */
   fence?: number;
+  /** Of the attempt that began its output. */
+  firstFence?: number;
+  /** It has waited or yielded since its last write, so its next attempt appends to the output. */
+  outputGoesOn?: boolean;
 }
 
 /** @internal */

@@ -21,19 +21,25 @@ function show({ job }: Entry): Response {
   return answer(200, toJson({ kind, state, result, errors, progress }, { bigint: true }));
 }
 
-/** @internal A new attempt begins the output of its job anew. */
+/** @internal A new attempt begins the output of its job anew, unless the job has waited or yielded. */
 export function outputTo(entry: Entry, fence: number): JobIo["output"] {
   const { job } = entry;
   entry.fence = fence;
-  delete job.output;
+  if (!entry.outputGoesOn) {
+    entry.firstFence = fence;
+    delete job.output;
+  }
   const write = (_: unknown, text: string): void => {
-    if (entry.fence === fence) job.output = (job.output ?? "") + text;
+    if (entry.fence !== fence) return;
+    job.output = (job.output ?? "") + text;
+    entry.outputGoesOn = false;
   };
   return { write, finish: () => undefined };
 }
 
 /** @internal */
-export function showOutput({ job: { queue, state, output = "" }, fence = 0 }: Entry, query: URLSearchParams): Response {
+export function showOutput({ job, firstFence: fence = 0 }: Entry, query: URLSearchParams): Response {
+  const { queue, state, output = "" } = job;
   const raw = Buffer.from(output);
   const offset = Number(query.get("fence")) === fence ? Number(query.get("from")) : 0;
   const text = raw.toString("utf8", offset);

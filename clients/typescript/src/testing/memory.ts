@@ -325,6 +325,8 @@ export class Memory {
     const runsAgain = options.twice && outcome === "completed" && attempt.maxAttempts > 1;
     if (runsAgain) return this.#run(entry, handlers, callSaved, { ...options, twice: false });
     job.added = add.map(({ step, payload }) => ({ step, data: payload }));
+    const hasSaved = Boolean(signal) || entry.saved.values.size + entry.saved.signals.size > 0;
+    if (hasSaved && ["released", "snoozed"].includes(outcome)) entry.outputGoesOn = true;
     if (error !== undefined) job.errors.push(error);
     if (outcome === "completed") Object.assign(job, { state: "completed", result });
     else if (signal) openWait(entry, signal);

@@ -36,7 +36,7 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   hold: number;
   /** The jobs that the handler has added with `job.add`, in the attempt that completed. */
   added: { step: string; data: unknown }[];
-  /** The text that the last attempt has written with `job.write`, if any. */
+  /** The text from `job.write`, if any. A retry begins it anew, but a wait or a yield does not. */
   output?: string;
   /** The values from `job.save` and `job.once` by name, if any. */
   saved?: Record<string, unknown>;

@@ -36,6 +36,7 @@ class Attempt(Job):
     def _write(self, text: str) -> None:
         if self.fence == self.recorded._output_fence:
             self.recorded.output += text
+            self.recorded._output_goes_on = False
 
     def _interrupts_test(self) -> bool:
         self.saves_left -= 1
@@ -118,7 +119,9 @@ def new_attempt(recorded: RecordedJob, handler: Handler, fence: int) -> Attempt:
     }
     job = Attempt(fields, report, read_inputs)
     job.recorded = recorded
-    recorded.output, recorded._output_fence = "", max(fence, recorded._output_fence)
+    recorded._output_fence = max(fence, recorded._output_fence)
+    if not recorded._output_goes_on:
+        recorded.output, recorded._first_output_fence = "", recorded._output_fence
     return job
 
 
@@ -141,6 +144,9 @@ def _settle(recorded: RecordedJob, job: Attempt, outcome: Outcome, raise_errors:
         raise outcome.error
     if recorded.state == "cancelled" or job.is_lost:
         return
+    has_saved = bool(recorded.saved or recorded.signals or settlement.get("signal"))
+    if has_saved and settlement.get("outcome") in ("released", "snoozed"):
+        recorded._output_goes_on = True
     if outcome.error:
         recorded.errors.append(outcome.error)
         if settlement["outcome"] == "dead" or job.attempt >= job.max_attempts:

@@ -58,6 +58,7 @@ class _Attempt(Job):
 
     def _write(self, text: str) -> None:
         self.found.output += text
+        self.found._output_goes_on = False
         self.unsent.add(text.encode(errors="replace"))
         entries = [entry_of(self.unsent, *piece) for piece in self.unsent.pieces()]
         self.unsent.drop(math.inf)
@@ -178,7 +179,8 @@ class Drain:
 
         job = _Attempt(fields, report, self._node.inputs)
         job.node, job.found, job.unsent = self._node, found, Unsent(fields["lease"])
-        found.output = ""
+        if not found._output_goes_on:
+            found.output = ""
         return job
 
     def _end(self, job: Job, outcome: Outcome) -> None:
@@ -207,6 +209,9 @@ class Drain:
         except JobGone:
             stored = {"state": "completed" if is_completed else "cancelled"}
         _update(found, stored)
+        has_saved = bool(found.saved or found.signals or settlement.get("signal"))
+        if has_saved and settlement["outcome"] in ("released", "snoozed"):
+            found._output_goes_on = True
         if found.state == "dead" and not found.errors:  # the node has refused the outcome
             reason, error = (stored["errors"][0][name] for name in ("reason", "error"))
             found.errors.append(JobDead(f"job {job.id} is dead: {error}", reason, error))

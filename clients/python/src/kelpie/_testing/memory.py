@@ -79,10 +79,11 @@ class Memory:
         self, queue: str, id: str, fence: int, start: int, deadline: float, interrupt: Interrupt
     ) -> Record:
         job = self._find(queue, id)
-        text, offset = job.output.encode(errors="replace"), start * (fence == job._output_fence)
+        text = job.output.encode(errors="replace")
+        offset = start * (fence == job._first_output_fence)
         if job.state not in ENDED and offset == start == len(text):
             raise TimeoutError(f"job {id} is {job.state}: call drain() first")
-        answer = {"queue": job.queue, "state": job.state, "fence": job._output_fence}
+        answer = {"queue": job.queue, "state": job.state, "fence": job._first_output_fence}
         return answer | {"offset": offset, "text": text[offset:].decode(), "next": len(text)}
 
     def read(self, queue: str, id: str) -> Record:

@@ -51,7 +51,9 @@ class RecordedJob:
     """How often a run of the job has ended early to resume later, as with `interrupt_at`."""
     meta: dict[str, str] = field(default_factory=dict)
     output: str = ""
-    """The text that the last attempt has written with `Job.write`."""
-    _output_fence = 0
+    """The text from `Job.write`. A retry begins it anew, but a wait or a yield does not."""
+    _output_fence = 0  # of the attempt that may write
+    _first_output_fence = 0  # of the attempt that began the text
+    _output_goes_on = False
     _errors_before_retry = 0
     _old_queues = tuple[str, ...]()
