@@ -22,8 +22,8 @@ func TestDataOfFormat19OpensWhole(t *testing.T) {
 		for _, run := range s.Runs {
 			line += " " + string(run.State)
 		}
-		if missed := s.Watch.Missed; missed.Ticks > 0 { // Gaps would leave it out after an hour
-			line += fmt.Sprintf(", a gap of %d ticks", missed.Ticks)
+		if s.MissedTicks > 0 {
+			line += fmt.Sprintf(", %d missed ticks", s.MissedTicks)
 		}
 		got = append(got, line)
 	}
@@ -35,7 +35,7 @@ func TestDataOfFormat19OpensWhole(t *testing.T) {
 	wantLines(t, append(got, output.Displayed()),
 		`close: paused false, expect 6h0m0s, error "exit 1: no disk", runs dead`,
 		`leap.db1: paused true, expect -1ns, error "", runs`,
-		`poll: paused true, expect 5s, error "", runs`+strings.Repeat(" completed", 6)+", a gap of 7 ticks",
+		`poll: paused true, expect 5s, error "", runs`+strings.Repeat(" completed", 6)+", 7 missed ticks",
 		"default-1: waiting, 3 attempts of 30m0s",
 		"chosen-1: waiting, 7 attempts of 2h0m0s",
 		"done\n")

@@ -24,9 +24,9 @@ type Kind[In any] struct {
 // A name consists of 1 to 100 of the characters A-Z a-z 0-9 . _ -, such as "email.welcome". Define returns no
 // error, so that a kind can be a package variable. An invalid name is reported when the kind is first used.
 //
-// The defaults apply only to jobs that are enqueued through this Kind. Other producers, such as the command line,
-// do not know them, and their jobs keep their own options. The exception is MaxAttempts 1: the node that runs the
-// handler applies it to every job of the kind that was enqueued with DefaultMaxAttempts.
+// MaxAttempts, Timeout and Backoff also hold for jobs from other producers, such as the command line, unless the
+// producer has chosen them: the node that runs the handler applies them. The other defaults apply only to jobs
+// that are enqueued through this Kind.
 func Define[In any](name string, defaults ...JobOptions) Kind[In] {
 	return Kind[In]{name: name, defaults: merge(defaults)}
 }
@@ -120,7 +120,7 @@ func decode[In any](payload []byte, in *In) error {
 		*raw = payload
 		return nil
 	}
-	return json.Unmarshal(plaintext.Decode(payload), in) // some editors write a byte-order mark, which is not JSON
+	return unmarshalIntact(plaintext.Decode(payload), in) // some editors write a byte-order mark, which is not JSON
 }
 
 func encode[In any](kind string, in In) ([]byte, error) {

@@ -86,26 +86,6 @@ func TestACrashCostsTheJobThatCausedItAndNoOther(t *testing.T) {
 	})
 }
 
-// A healthy job runs beside a poison job during two crashes, and then beside a second poison job.
-func TestASuspectIsNotBlamedBesideAJobInItsFirstRun(t *testing.T) {
-	both(t, func(t *testing.T, s *space) {
-		epoch := s.epoch("n-9")
-		s.adds("good", "poison1")
-		for _, name := range []string{"n-1", "n-2"} {
-			s.claim(s.session(name), 2)
-			s.die(epoch, name)
-		}
-		_, err := s.c.Cancel(s.ctx, q, "poison1")
-		s.ok(err)
-		s.adds("poison2")
-		if got := s.exchange(s.session("n-3"), store.Fetch{Want: 2, Suspects: store.Room{Free: 1, All: 1}}).Claims; len(got) != 2 {
-			t.Fatalf("the node has %d jobs", len(got))
-		}
-		s.die(epoch, "n-3")
-		s.wantCrashes("good", Delayed, 0, 0, 3, innocent)
-	})
-}
-
 func TestAJobThatCrashesAloneHasItsAttemptsAndNoMore(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")

@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Nodes die again and again while they run jobs of queue {{ $labels.queue }}.
-          description: '"kelpie dead list --queue {{ $labels.queue }} --reason stalled" lists the dead jobs. The error "the only suspect" means that the job killed its node. On the hosts, "journalctl -k -g oom" shows whether memory ran out.'
+          description: '"kelpie dead list --queue {{ $labels.queue }} --reason stalled" lists the dead jobs. An error that contains "the only suspect" means that the job has probably killed its node. On the hosts, "journalctl -k -g oom" shows whether memory ran out.'
 
       - alert: KelpieMixedVersions
         expr: count by (job) (count by (job, version) (kelpie_build_info)) > 1

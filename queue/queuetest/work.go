@@ -46,7 +46,8 @@ type Outcome struct {
 	// Log lists the lines that the handler passed to Job.Log.
 	Log []string
 
-	// Output is the text that the handler wrote to Job.Output. If the text is too long for a job, its middle
+	// Output is the text that the handler wrote to Job.Output, including the text from before a wait or a yield.
+	// If the text is too long for a job, its middle
 	// is left out.
 	Output string
 

@@ -39,7 +39,7 @@ type leaseCount struct{ open, begun int }
 // Track notes that a worker holds a job until end is called. end reports whether the worker has
 // held another job at any time meanwhile, so that a crash cannot be charged to this job. Further calls repeat
 // that answer. A board knows only the leases of its own node.
-func (b *Board) Track(worker string, _ *store.Claim) (end func() (shared bool)) {
+func (b *Board) Track(worker string) (end func() (shared bool)) {
 	b.leasesMu.Lock()
 	defer b.leasesMu.Unlock()
 	if b.leases == nil {

@@ -151,7 +151,7 @@ func (c cell) check(t *testing.T, sum *tally) {
 		t.Errorf("%v: a bad job never ends", c)
 	case c.work == "healthy" && got.dead > 0 && c.fault != "discards": // nothing protects the first jobs from a discard
 		t.Errorf("%v: %d healthy jobs are dead", c, got.dead)
-	case run.poisonCrashes > 4:
+	case run.poisonCrashes > map[bool]int{false: 4, true: 8}[run.isPull()]: // a pull worker blames only a job that ran alone
 		t.Errorf("%v: one job has caused %d crashes", c, run.poisonCrashes)
 	case c.fault == "healthy" && got.isSlowerThan(off):
 		t.Errorf("%v: healthy takers are slower than with off", c)

@@ -281,11 +281,11 @@ func (s *simulation) kill(t *simTaker) {
 	if slices.SortStableFunc(held, func(a, b *simJob) int { return b.Crashes - a.Crashes }); len(held) > 1 {
 		next = held[1].Crashes
 	}
-	delay := reclaimTime
-	if s.isPull() { // it reports the crash, and holds one suspect at most
-		delay, next = 0, min(max(next, 0), 1)
+	delay, hasCulprit := reclaimTime, len(held) > 0 && held[0].Crashes >= next+2
+	if s.isPull() { // it reports the crash, and only a suspect that ran alone is blamed
+		delay, hasCulprit = 0, len(held) == 1 && held[0].Crashes >= 2
 	}
-	s.after(delay, func() { s.reclaim(old, held, len(held) > 0 && held[0].Crashes >= next+2) })
+	s.after(delay, func() { s.reclaim(old, held, hasCulprit) })
 }
 
 func (s *simulation) reclaim(t *simTaker, held []*simJob, firstIsCulprit bool) {
