@@ -181,11 +181,11 @@ func removeKeys(ctx context.Context, address, prefix string) error {
 // unlinkAll removes the keys of a prefix from one server.
 func unlinkAll(ctx context.Context, rdb redis.Cmdable, prefix string) error {
 	keys := rdb.Scan(ctx, 0, prefix+":*", 1000).Iterator()
-	for keys.Next(ctx) {
-		if !strings.HasPrefix(keys.Val(), prefix+":") {
+	for key := range keys.Vals(ctx) {
+		if !strings.HasPrefix(key, prefix+":") {
 			continue // a prefix with a wildcard in it
 		}
-		if err := rdb.Unlink(ctx, keys.Val()).Err(); err != nil {
+		if err := rdb.Unlink(ctx, key).Err(); err != nil {
 			return fmt.Errorf("the keys of the run, %s:*, could not be removed: %w", prefix, err)
 		}
 	}

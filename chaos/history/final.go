@@ -186,8 +186,8 @@ func (r *reader) waitingInFIFO(ctx context.Context, to map[string]string) error 
 func (r *reader) set(ctx context.Context, what string) ([]string, error) {
 	ids := map[string]bool{}
 	all := r.rdb.SScan(ctx, r.space.Store().Key(r.queue, what), 0, "", idPage).Iterator()
-	for all.Next(ctx) {
-		ids[all.Val()] = true
+	for id := range all.Vals(ctx) {
+		ids[id] = true
 	}
 	return slices.Sorted(maps.Keys(ids)), all.Err()
 }
@@ -198,10 +198,13 @@ type scan func(ctx context.Context, key string, cursor uint64, match string, cou
 // pairs reads a key page by page and calls do with each pair, maybe twice.
 func (r *reader) pairs(ctx context.Context, what string, count int64, by scan, do func(name, value string)) error {
 	all := by(ctx, r.space.Store().Key(r.queue, what), 0, "", count).Iterator()
-	for all.Next(ctx) {
-		name := all.Val()
-		all.Next(ctx)
-		do(name, all.Val())
+	var pair []string
+	for text := range all.Vals(ctx) {
+		pair = append(pair, text)
+		if len(pair) == 2 {
+			do(pair[0], pair[1])
+			pair = pair[:0]
+		}
 	}
 	return all.Err()
 }

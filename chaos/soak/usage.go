@@ -94,8 +94,7 @@ func (s *Soak) readConnections(ctx context.Context, u history.Usage) error {
 func (s *Soak) readRedis(ctx context.Context, u history.Usage) error {
 	var keys []string
 	scan := s.Redis.Scan(ctx, 0, s.Prefix+"*", 1000).Iterator()
-	for scan.Next(ctx) {
-		key := scan.Val()
+	for key := range scan.Vals(ctx) {
 		if !strings.HasSuffix(key, ":log") && !slices.ContainsFunc(s.Judged, func(q string) bool { return strings.HasPrefix(key, s.Space.Store().Key(q, "")) }) {
 			keys = append(keys, key)
 		}
