@@ -8,7 +8,7 @@ func cronBugs() []Bug {
 	return []Bug{{
 		Name: "cron-no-journal", Says: "a job that comes after an outage starts its entry, although the host has run that tick",
 		Scenario: cronScenario, Invariants: crontabs,
-		Edits: []Edit{{"cmd/kelpie/internal/croncmd/agent/decide.go", "if asksForRepeat(j, r) && isKnownToNodes(r, h) {", "if !r.isOpen() {"}},
+		Edits: []Edit{{"cmd/kelpie/internal/croncmd/agent/decide.go", "if j.Again && isKnownToNodes(r, h) {", "if !r.isOpen() {"}},
 	}, {
 		Name: "cron-gap-unreported", Says: "ticks without a run make no problem",
 		Scenario: cronScenario, Invariants: crontabs,

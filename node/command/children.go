@@ -120,7 +120,11 @@ func (p *process) unfinishedError(cause error) error {
 	if more := len(p.unfinished) - maxNamedChildren; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
+	var output string
+	if suffix := p.outputSuffix(); suffix != "" {
+		output = "; its last output" + suffix
+	}
 	return queue.Discard(fmt.Errorf("%s, but the program left processes running, and they were killed: %s; "+
 		`before the program exits, it must "wait" for them or kill them, or else start them with "setsid"%s`,
-		child.DescribeExit(p.cmd.ProcessState), names, p.outputSuffix()))
+		child.DescribeExit(p.cmd.ProcessState), names, output))
 }

@@ -55,7 +55,7 @@ func TestAJobIsDeadIfAChildMustBeKilled(t *testing.T) {
 	const tunnel = `sleep 1000 & echo $! > pid; echo copied; `
 	for script, want := range map[string]string{
 		tunnel: `exit 0, but the program left processes running, and they were killed: NAME (pid %d); ` +
-			`before the program exits, it must "wait" for them or kill them, or else start them with "setsid": copied`,
+			`before the program exits, it must "wait" for them or kill them, or else start them with "setsid"; its last output: copied`,
 		tunnel + `say '{"wait":"go","timeout":"1h"}'; exit 75`: `exit 75, but the program left processes running, and they were killed: NAME (pid %d);`,
 	} {
 		j := newLongJob(t, script, queuetest.Options{})

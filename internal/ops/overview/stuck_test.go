@@ -266,6 +266,15 @@ var stuckCases = map[string]func(w *world){
 		}
 		w.want("stuck:mail:handler", "a handler for the kind send")
 	},
+	"a Python task has moved to another module": func(w *world) {
+		w.add(1, queue.JobOptions{Meta: store.MetaOf(map[string]string{"kelpie.task": "sms.send"})})
+		for range 3 {
+			w.want("", "")
+			w.pass(45 * time.Second)
+			w.exchange(store.Fetch{Settle: []*store.Result{w.exchange(store.Fetch{Want: 1})[0].UnservedHere()}})
+		}
+		w.want("stuck:mail:handler", `give it its kind: @app.task("send")`)
+	},
 	"nobody promotes a due job": func(w *world) {
 		w.add(1, queue.JobOptions{Delay: time.Hour})
 		w.jump(74 * time.Minute)

@@ -10,6 +10,7 @@
 -- AGAIN the same
 -- WHY   Go judges the jobs. The search only leaves out those that are too young to be stuck, unless they are suspects.
 local old, old_behind_head, old_pause = ms - 900000, ms - 300000, ms - 3600000
+local old_unserved = ms - 120000 -- otherModuleAfter in judge.go
 local places = {[active] = 'active', [waiting] = 'waiting', [fifo] = 'waiting', [delayed] = 'delayed'}
 local bytes = 0
 
@@ -100,7 +101,9 @@ local function search_delayed()
     bytes = bytes + #record
     if i == 1 or i == #ids or stalls and (tonumber(stalls) >= 2 or unserved ~= '0') then
       local job, header = describe(id)
-      if (planned_at(header) or 0) <= old or tonumber(stalls or 0) >= 2 then found[#found + 1] = job end
+      local is_unserved = match(unserved or '', '^[1-9]') -- a count that begins with 0 is a count of snoozes
+      local is_old = (planned_at(header) or 0) <= (is_unserved and old_unserved or old)
+      if is_old or tonumber(stalls or 0) >= 2 then found[#found + 1] = job end
     end
   end
 end

@@ -23,7 +23,7 @@ func TestTheStatusHasARowForEachMachineAndEndsWithTheVerdict(t *testing.T) {
 	})}
 	r.Lacks = append(r.LacksOfMachines(), "the number of replicas is 3, and must be 2")
 	const want = `MACHINE   ADDRESS   REDIS    SENTINEL  NODE     DISK         CLOCK      TROUBLE
-10.0.0.2  10.0.0.2  replica  ready     unknown  unknown        right      no-keeper
+10.0.0.2  10.0.0.2  replica  ready     unknown  unknown      right      no-keeper
 vm1       10.0.0.1  master   ready     unknown  31 GiB free  3s behind  -
 vm3       10.0.0.3  down     ready     unknown  31 GiB free  unknown    stopped
 

@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,18 +12,25 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
 // makeUsersOfLastRelease is how the program of release 1.9 fills the files of a package.
-const makeUsersOfLastRelease = `make_users() {
+const makeUsersOfLastRelease = `
 	admin=$(password) node=$(password) application=$(password) reader=$(password)
 	for users in users.acl sentinel.acl; do
 		sed -e '/^user kelpie-cluster /d' -e '/^user kelpie /s/$/ +acl|dryrun/' -e "s/>ANOTHER-PASSWORD/>$admin/" -e "s/>PASSWORD/>$node/" \
 			-e "s/off >APPLICATION-PASSWORD/on >$application/" -e "s/>SENTINEL-PASSWORD/>$reader/" "$SHARE/$users" >"$ETC/$users"
-	done
-}`
+	done`
+
+// makeUsers returns the part of the function make_passwords that fills these files. The rest writes into /etc.
+func makeUsers() string {
+	_, body, _ := strings.Cut(scripts.Text(), "\nmake_passwords() {")
+	part, _, _ := strings.Cut(body, `rm -f "$ETC/fill.sed"`)
+	return part
+}
 
 // shippedUsers returns a folder with users.acl and sentinel.acl, as sed with these arguments changes them.
 func shippedUsers(t *testing.T, sed ...string) string {
@@ -49,8 +57,7 @@ func TestTheInstallerTurnsEachUserOnWithANewPassword(t *testing.T) {
 		"the package of the last release": {lastPackage, ""},
 		"the program of the last release": {packaged, makeUsersOfLastRelease},
 	} {
-		sh := exec.CommandContext(t.Context(), "sh", "-euc", ". scripts/install.sh\n"+tt.script+`
-			make_users
+		sh := exec.CommandContext(t.Context(), "sh", "-euc", ". scripts/install.sh\n"+cmp.Or(tt.script, makeUsers())+`
 			cat "$ETC"/users.acl "$ETC"/sentinel.acl | sed "s/$admin/ADMIN/; s/$node/NODE/; s/$application/APPLICATION/; s/$reader/READER/"`)
 		sh.Env = append(os.Environ(), "SHARE="+tt.share, "ETC="+t.TempDir(), "YAML=/dev/null")
 		out, err := sh.CombinedOutput()

@@ -58,9 +58,8 @@ begin_settings() {
 
 password() { od -A n -N 24 -t x1 /dev/urandom | tr -d ' \n'; }
 
-# make_users writes the users of Redis and of the Sentinel with new passwords, and turns them on. It leaves
-# the passwords in the variables admin, node, application and reader.
-make_users() {
+# make_passwords LIMIT also notes the most memory that the disks allow, in MB, unless that is 0.
+make_passwords() {
 	admin=$(password) node=$(password) application=$(password) reader=$(password)
 	prefix=$(sed -n 's/^prefix:[^A-Za-z0-9._-]*\([A-Za-z0-9._-]*\).*/\1/p' "$YAML")
 	# A file, since other users can see the arguments of sed.
@@ -74,13 +73,7 @@ make_users() {
 		s/o[nf]* >SENTINEL-PASSWORD/on >$reader/
 	END
 	for users in users.acl sentinel.acl; do sed -f "$ETC/fill.sed" "$SHARE/$users" >"$ETC/$users"; done
-	rm "$ETC/fill.sed"
-}
-
-# make_passwords LIMIT also notes the most memory that the disks allow, in MB, unless that is 0.
-make_passwords() {
-	make_users
-	rm -f "$ETC/maxmemory-mb" "$ETC/secure" "$ETC/peer.password" "$ETC/next.json" "$ETC"/*.pem
+	rm -f "$ETC/fill.sed" "$ETC/maxmemory-mb" "$ETC/secure" "$ETC/peer.password" "$ETC/next.json" "$ETC"/*.pem
 	echo "$admin" >"$ETC/admin.password"
 	[ "$1" = 0 ] || echo "$1" >"$ETC/maxmemory-mb"
 	rest="$(sed 's/$/:26379/' "$ETC/machines" | paste -s -d ,)/kelpie-confirmed?sentinel_username=reader&sentinel_password=$reader"
