@@ -4,3 +4,4 @@
 #   upgrade_step 'words of the step in the changelog' docs/guides/jobs.md 's/oldName/newName/'
 #
 # shellcheck shell=sh
+upgrade_step "compare a Python task's outbox row" clients/python/tests/test_examples.py 's/"60000ms"\}/"60000ms","meta":{"kelpie.task":"orders.invoice"}}/'

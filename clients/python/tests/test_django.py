@@ -82,7 +82,7 @@ def test_the_checks_name_the_wrong_setting() -> None:
         'KELPIE["request_timeout"] 0: must be above 0',
         """KELPIE["database"]: DATABASES has no 'other'""",
         """KELPIE["outbox_table"]: table 'a b': must be""",
-        'KELPIE["ca_file"] none.pem: ',
+        """KELPIE["ca_file"] 'none.pem' is neither a file""",
     ]
     for line, start in zip(shell(WRONG_SETTINGS).splitlines(), expected, strict=True):
         assert line.startswith(start)

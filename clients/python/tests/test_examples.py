@@ -97,7 +97,8 @@ def test_outbox(project: Path) -> None:
     extract(DOCS / "guides/outbox.md", project)
     command = [os.environ["KELPIE_TEST_BINARY"], "outbox", "schema", "sqlite"]
     rows = python("-c", PLACE_ORDER, subprocess.check_output(command, text=True))
-    assert rows.strip() == str([(17, "invoice", '{"order":17}', '{"delay":"60000ms"}')])
+    options = '{"delay":"60000ms","meta":{"kelpie.task":"orders.invoice"}}'
+    assert rows.strip() == str([(17, "invoice", '{"order":17}', options)])
 
 
 def test_the_task_for_users_of_celery(project: Path) -> None:

@@ -61,7 +61,7 @@ def test_the_hook_runs_in_the_callers_thread_for_all_but_schedules(app: kelpie.A
     metas = [line.get("meta") for line in recorder.flows["f"]]
     assert metas == [{"kind": "echo"}, {"kind": "other", "x": "y"}, None]
     assert recorder.schedules["s"]["meta"] == {"x": "y"}
-    assert row.args[-1] == '{"meta":{"kind":"echo"}}'
+    assert row.args[-1] == '{"meta":{"kind":"echo","kelpie.task":"test_meta.echo"}}'
 
 
 @pytest.mark.parametrize(

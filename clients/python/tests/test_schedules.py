@@ -28,9 +28,10 @@ def test_a_sync_sends_the_options_of_task_and_schedule(node: str) -> None:
     app.schedule("options.eu", report.request("eu"), every=86400, missed="all")
     app.schedule("options.low", clean.options(priority=1), cron="@yearly")
     assert app.sync_schedules(revision=1).added == ["options.clean", "options.eu", "options.low"]
+    meta = {"team": "sales", "kelpie.task": "test_schedules.report"}
     wanted: dict[str, dict[str, object]] = {
         "clean": {"cron": "30 2 * * *", "zone": "Europe/Berlin", "overlap": "skip", "priority": 7},
-        "eu": {"cron": "@every 86400s", "payload": {"region": "eu"}, "meta": {"team": "sales"}},
+        "eu": {"cron": "@every 86400s", "payload": {"region": "eu"}, "meta": meta},
         "low": {"kind": "options.clean", "zone": "UTC", "priority": 1, "app": "options"},
     }
     for name, want in wanted.items():

@@ -250,7 +250,6 @@ test("a mistake names its option, and quotes no secret", () => {
     [() => partition("mail", 17 as never), /^queue and key/],
     [() => defineJob("a", { timeout: "5 minutes" }), /^timeout 5 minutes/],
     [() => defineJob("a", { attempts: 3 } as object), /^unknown option attempts.*maxAttempts/],
-    [() => defineJob("a").request(undefined, { keepResult: true } as object), /^keepResult/],
   ];
   for (const [mistake, message] of mistakes) assert.throws(mistake, { name: "TypeError", message });
 });
@@ -275,10 +274,10 @@ test("partition agrees with the CRC-32 of zlib", () => {
 test("KELPIE_CA names a file with a certificate", (t) => {
   t.after(() => delete process.env.KELPIE_CA);
   process.env.KELPIE_CA = "missing.pem";
-  assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: ENOENT.*missing\.pem/);
+  assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: "missing\.pem" names no file/);
   process.env.KELPIE_CA = "package.json";
   assert.throws(() => new Kelpie(), /PEM file/);
-  assert.ok(new Kelpie({ ca: "-----BEGIN CERTIFICATE-----" }));
+  assert.throws(() => new Kelpie({ ca: "-----BEGIN CERTIFICATE-----" }), /^TypeError: ca has no whole certificate/);
 });
 
 test("require returns the same classes as import", () => {

@@ -13,6 +13,7 @@ from .._client import ENDED, Record
 from .._codec import encode, parse_time
 from .._edit import EDITABLE
 from .._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError
+from .._meta import without_mark
 from .._request import Request
 from .._transport import Interrupt
 from .attempt import deliver
@@ -166,7 +167,7 @@ class Memory:
     def request(self, method: str, path: str, body: Any, *, may_repeat: bool = False) -> Any:
         route, _, name = path.rpartition("/")
         if route == "/v1/schedules" and method == "PUT":
-            self._recorder.schedules[unquote(name)] = body
+            self._recorder.schedules[unquote(name)] = _as_given(body)
         elif route == "/v1/schedules" and method == "DELETE":
             self._recorder.schedules.pop(unquote(name), None)
         else:
@@ -175,7 +176,8 @@ class Memory:
     def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
         if query["id"] in self._recorder.flows:
             raise FlowExists(f"flow {query['id']} exists", 409)
-        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.splitlines()]
+        lines = [_as_given(json.loads(line)) for line in file.splitlines()]
+        self._recorder.flows[query["id"]] = lines
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
         raise KelpieError(f"flow {id} runs only on a node: test it with kelpie.testing.Jobs")
@@ -188,6 +190,13 @@ class Memory:
             if job.id == id and queue in job._old_queues:
                 return job
         raise JobGone(f"no such job: {id}")
+
+
+def _as_given(fields: Record) -> Record:
+    """Return a schedule or a line of a flow with only the metadata that the user has set."""
+    meta = without_mark(fields.get("meta", {}))
+    others = {name: value for name, value in fields.items() if name != "meta"}
+    return others | {"meta": meta} if meta else others
 
 
 def _has_payload(changes: dict[str, Any]) -> bool:
