@@ -59,7 +59,7 @@ func TestLargeBodiesDoNotEndANodeWith1GiB(t *testing.T) {
 		{"POST /v1/lease/settle", objects, "690001 leases"},
 		{"POST /v1/lease/settle", `[{"lease":"x","outcome":"completed","result":` + rows + "}]", "body[0].lease"},
 		{"PUT /v1/schedules/a", `{"cron":"@daily","kind":"a","payload":` + rows + "}", "payload"},
-		{"POST /v1/lease/settle", objects[:len(objects)-1], "unexpected EOF"},
+		{"POST /v1/lease/settle", objects[:len(objects)-1], "unexpected end of JSON input"},
 		{"POST /v1/lease/heartbeat", `[{"lease":"x","log":` + texts + "}]", "body[0].lease"},
 		{"POST /v1/lease", `{"queues":` + texts + "}", "length <= 100"},
 		{"PATCH /v1/queues/a", fields, "unknown field"},
