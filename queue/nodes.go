@@ -107,6 +107,10 @@ type NodeInfo struct {
 
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
 
+	// WaitingRetries lists up to 20 kinds whose retries the node has put off, because every attempt of the kind
+	// fails.
+	WaitingRetries []WaitingRetriesInfo `json:"waiting_retries,omitempty"`
+
 	// LongJobs lists up to 20 kinds whose jobs seem to hang on the node, or on one of its pull
 	// workers.
 	LongJobs []LongJobsInfo `json:"long_jobs,omitempty"`

@@ -103,8 +103,11 @@ func (j *job) waitsFor() string {
 }
 
 // mustHurry reports whether the run cuts the delay of a job short, to see how the job ends.
+// A retry that a node puts off for an outage looks like a snooze, and would be put off again and again.
 func (j *job) mustHurry(soon time.Duration) bool {
-	return j.waitsFor() == forRetry || j.waitsFor() == forSnooze && !j.isPending(soon) && j.woken < mostWakes
+	mayLast := !j.isPending(soon) || j.state.Spent > 0
+	mustWake := j.waitsFor() == forSnooze && mayLast && j.woken < mostWakes
+	return j.waitsFor() == forRetry || mustWake
 }
 
 // hurry makes those jobs due. It waits until no job of the load is active, so that a job that

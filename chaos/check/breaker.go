@@ -21,6 +21,8 @@ const (
 
 	claimWindow   = 3 * second
 	pausingClaims = 4 // a node with an open breaker has at most so many in a claimWindow
+
+	deadInOutage = 5 // jobs that may die while the handlers of all nodes fail
 )
 
 // checkBreakers checks the circuit breakers while handlers fail or a node keeps crashing. It needs a
@@ -42,6 +44,7 @@ func (j *judge) checkBreakers() {
 		j.events[FailingNodes] += len(f.hits)
 		if len(f.hits) == j.h.Run.Settings.Nodes {
 			j.checkHalfWorks(f)
+			j.checkOutage(f)
 		} else if len(f.hits) == 1 {
 			sick[hit.Target] = f
 			j.checkPausing(hit.Target, hit.T, f.heal)
@@ -182,6 +185,27 @@ func (j *judge) checkHalfWorks(f *fault) {
 		if 2*working < live {
 			j.violated(Breaker, "%d s after all handlers began to fail, only %d of %d nodes kept claiming", (from-f.hits[0].T)/second, working, live)
 		}
+	}
+}
+
+// checkOutage checks that the retries have waited while the handlers of all nodes failed, and have run afterwards.
+// The load must have only healthy jobs.
+func (j *judge) checkOutage(f *fault) {
+	j.checked(Breaker, 1)
+	dead, waiting := 0, 0
+	for k := range j.log.byJob {
+		switch j.log.space.Queue(k.queue).Job(k.id).Place {
+		case life.Dead:
+			dead++
+		case life.Delayed:
+			waiting++
+		}
+	}
+	if dead > deadInOutage {
+		j.violated(Breaker, "%d healthy jobs are dead after an outage of %d s, and %d are allowed", dead, (f.heal-f.begin)/second, deadInOutage)
+	}
+	if waiting > 0 && j.h.Final != nil {
+		j.violated(Breaker, "%d retries still wait at the end, although the outage is over", waiting)
 	}
 }
 

@@ -21,7 +21,7 @@ var breakerScenarios = []Scenario{
 		plan: func(p *planner) { oneFails(p, 8*sec) }, needs: needs{"faults": every, "failing nodes": 1},
 	},
 	{
-		Name: "failing-all", Says: "every handler of all nodes fails, and one node is killed: at least half of the live nodes keep claiming, and none is named",
+		Name: "failing-all", Says: "every handler of all nodes fails, and one node is killed: at least half of the live nodes keep claiming, none is named, and the retries wait for the end of the outage",
 		Settings: steady(25 * sec), Bars: limits(),
 		plan: allFail, needs: needs{"faults": every, "failing nodes": 3},
 	},

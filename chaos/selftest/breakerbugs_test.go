@@ -3,6 +3,7 @@ package selftest
 // breakerBugs break the circuit breakers.
 func breakerBugs() []Bug {
 	const admit, set, compare = "node/internal/breaker/admit.go", "node/internal/breaker/set.go", "node/internal/breaker/compare.go"
+	const outage = "internal/rules/blame/outage.go"
 	return []Bug{{
 		Name: "breaker-never-opens", Says: "a node that fails every job never falls behind",
 		Scenario: "failing-one", Invariants: []string{"breaker"},
@@ -19,6 +20,14 @@ func breakerBugs() []Bug {
 		Name: "breaker-without-comparison", Says: "every node that fails may pause",
 		Scenario: "failing-all", Invariants: []string{"breaker"},
 		Edits: []Edit{{compare, "s.modeOf(b.kind) == All)", "true)"}},
+	}, {
+		Name: "breaker-spends-retries", Says: "in an outage, each retry runs as a trial",
+		Scenario: "failing-all", Invariants: []string{"breaker"},
+		Edits: []Edit{{outage, "case !isTrying && isQuiet:", "case isQuiet || step > 0:"}},
+	}, {
+		Name: "breaker-waits-too-long", Says: "a retry that is put off comes back only at the end of its longest wait",
+		Scenario: "failing-all", Invariants: []string{"breaker"},
+		Edits: []Edit{{outage, "return min(backlog.Due(", "return max(backlog.Due("}},
 	}, {
 		Name: "breaker-ignores-crashes", Says: "the death of a node does not count against it",
 		Scenario: "crash-loop", Invariants: []string{"breaker"},

@@ -156,6 +156,10 @@ func (s *scene) delayed(j *job) finding {
 	case asked:
 	case j.tries.NoHandler > 0:
 		return s.noHandler(j)
+	case j.tries.Deferral == store.DeferredForOutage:
+		what := fmt.Sprintf("the end of an outage, because every attempt of its kind has failed: its retry runs at %s if a job of the kind "+
+			"has completed by then, and at %s at the latest", view.Time(j.at), view.Time(latest(j.at, millis(j.Retry(j.tries).WaitsUntil()))))
+		return finding{cause: Time, what: what, since: j.advanced(), advice: s.runNow(j)}
 	case j.tries.Snoozes > 1, j.tries.ForTurn:
 		return s.snoozes(j)
 	case j.tries.Snoozes == 1:
@@ -377,7 +381,9 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 		f.what += ", which is delayed"
 	}
 	f.advice = "to go on without it: " + s.command("cancel", head.id)
-	if head.state == queue.Delayed {
+	if head.state == queue.Delayed && head.tries.Deferral == store.DeferredForOutage {
+		f.what, f.advice = f.what+"; it waits for "+s.delayed(&head).what, s.runNow(&head)+"; "+f.advice
+	} else if head.state == queue.Delayed {
 		f.what, f.advice = fmt.Sprint(f.what, "; its next attempt is at ", view.Time(head.at)), s.runNow(&head)+"; "+f.advice
 	}
 	return f, true

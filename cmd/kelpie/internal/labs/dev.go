@@ -40,6 +40,7 @@ also for a sample flow; the log of the node, with every job, goes to stderr.
 
 Completed and cancelled jobs stay for an hour, with their payloads and logs, as if each queue
 had that retention. With --stop-on-eof they do not, so that tests see what production does.
+That flag also turns the circuit breakers off, so that no retry of a test waits for an outage.
 
 Jobs of other kinds wait for a pull worker. With --outbox the committed rows of that database
 become jobs, and are deleted there; KELPIE_OUTBOX is ignored. A test starts the command as in
@@ -126,6 +127,7 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 	var eof <-chan struct{}
 	if f.stopOnEOF {
 		eof = atEOF(cmd.InOrStdin())
+		f.config.Breaker = map[string]node.BreakerMode{"*": node.BreakerOff}
 	}
 	ctx, f.config.Abort = watchStore(ctx, s, abort.Closed, eof, done)
 	err = f.serve(ctx, cmd, s, log)

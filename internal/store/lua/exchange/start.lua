@@ -76,6 +76,8 @@ local ids = {} -- of the results; held has their current tokens
 for i = ARG_RESULTS, #ARGV, RESULT_SIZE do ids[(i - RESULT_ID) / RESULT_SIZE] = ARGV[i] end
 local held = #ids > 0 and call('HMGET', active, unpack(ids)) or ids
 
+local LABEL_LASTING = '!!!' -- after a kind, it stands for the kind's jobs that do not expire: see bookmarks.lua
+
 -- kind_limit returns how many claims the call allows for a kind, or false if it does not name it.
 -- A pull worker may name 1,000 kinds, so the text is only searched.
 local function kind_limit(kind)
