@@ -143,6 +143,9 @@ func (p *planner) job(i int) {
 	if p.w.Even {
 		d.Priority = 0
 	}
+	if p.w.UsualBackoff {
+		d.Backoff = queue.Backoff{}
+	}
 	d.Task.Run = p.between(p.w.Shortest, p.w.Longest)
 	if p.share(p.w.Chosen) {
 		d.ID = fmt.Sprintf("chosen-%d", i+1)
