@@ -59,22 +59,47 @@ func TestFaultsOfAConfig(t *testing.T) {
 	}
 }
 
-func TestPorts(t *testing.T) {
+// It changes defaultPorts, so it does not run in parallel.
+func TestNodesThatShareAHostTakeTheDefaultPortsInTurn(t *testing.T) {
+	ip := netip.MustParseAddr("127.0.0.1")
+	logger := newLogBridge(journalNone()).logger()
+	open := func(at endpoint) sockets {
+		s, err := bind(at, logger)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	first, second := open(endpoint{ip: ip, given: true}), open(endpoint{ip: ip, given: true}) // the system chooses
+	defer closeTransport(first)
+	defer func(ports []int) { defaultPorts = ports }(defaultPorts)
+	defaultPorts = []int{first.GetAutoBindPort(), second.GetAutoBindPort()}
+	closeTransport(second)
+
+	named := endpoint{ip: ip, port: uint16(defaultPorts[0]), given: true}
+	next := open(checked{bind: named}.listenAt())
+	defer closeTransport(next)
+	if got := next.GetAutoBindPort(); got != defaultPorts[1] {
+		t.Errorf("with the first of %v taken, a node that names it listens on %d", defaultPorts, got)
+	}
+	beyond := open(endpoint{ip: ip})
+	defer closeTransport(beyond)
+	if behindNAT, err := bind(checked{bind: named, advertise: named}.listenAt(), logger); err == nil {
+		closeTransport(behindNAT)
+		t.Error("a node listens on another port than it advertises")
+	}
+}
+
+func TestANamedPortThatIsTakenIsAnError(t *testing.T) {
 	t.Parallel()
 	ip := netip.MustParseAddr("127.0.0.1")
 	logger := newLogBridge(journalNone()).logger()
 
-	if l, err := net.Listen("tcp", net.JoinHostPort(ip.String(), strconv.Itoa(DefaultPort))); err == nil {
-		defer l.Close() // else somebody has it already
-	}
-	free, err := bind(endpoint{ip: ip}, logger)
+	free, err := bind(endpoint{ip: ip, given: true}, logger)
 	if err != nil {
-		t.Fatalf("the default port is taken, and no other is used: %v", err)
+		t.Fatal(err)
 	}
 	defer closeTransport(free)
-	if free.GetAutoBindPort() == DefaultPort {
-		t.Error("the default port was taken")
-	}
 	taken := uint16(free.GetAutoBindPort())
 	if again, err := bind(endpoint{ip: ip, port: taken, given: true}, logger); err == nil {
 		closeTransport(again)

@@ -100,7 +100,7 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"any port":                     {[]finding{judgeBind(nil, "10.0.0.1:0", false, nil)}, []string{"ok: any free port"}},
 		"a port of a node":             {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, []queue.NodeInfo{{Name: "n1", Gossip: "127.0.0.1:7946"}})}, []string{"ok: n1 listens"}},
 		"a port of another program":    {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", false, nil)}, []string{"error: in use by another program"}},
-		"one that need not be it":      {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", true, nil)}, []string{"warning: would take any free port"}},
+		"one that need not be it":      {[]finding{judgeBind(syscall.EADDRINUSE, "127.0.0.1:7946", true, nil)}, []string{"warning: would take the next free port"}},
 		"an address of somebody else":  {[]finding{judgeBind(fmt.Errorf("listen: %w", syscall.EADDRNOTAVAIL), "10.9.9.9:7946", false, nil)}, []string{"error: not an address of this machine"}},
 		"enough files":                 {[]finding{judgeFiles(65536, 100, 1, "of the unit")}, []string{"ok: of the unit is 65536"}},
 		"too few files":                {[]finding{judgeFiles(1024, 1000, 1, "here")}, []string{"warning: may need 5201"}},
