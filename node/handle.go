@@ -71,6 +71,7 @@ func register[In any](n *Node, kind queue.Kind[In], h queue.Handler, faults ...e
 	}
 	n.goesTo[name] = kind.Queue()
 	n.sessions.Define(name, definition) // first, so that the first job of a running node finds the definition
+	n.releases.AddReader(name, readerOf(kind))
 	n.handle(name, h)
 	if isLate {
 		n.breakers.NoteNewHandler(name)
@@ -96,7 +97,8 @@ func (n *Node) handle(kind string, h queue.Handler) {
 }
 
 // wrap adds the middleware to h. Before each attempt, the returned handler also stores the options that the job
-// has got from its kind's definition, and gives the job access to the clock of Redis.
+// has got from its kind's definition, and gives the job access to the clock of Redis. Afterwards it lets an
+// unreadable job wait for another release.
 func (n *Node) wrap(h queue.Handler) queue.Handler {
 	h = store.Chain(h, n.cfg.Middleware)
 	return func(ctx context.Context, c *queue.Claim) error {
@@ -106,7 +108,11 @@ func (n *Node) wrap(h queue.Handler) queue.Handler {
 			}
 		}
 		c.SetClock(n.redis.Data.Store())
-		return h(ctx, c)
+		err := h(ctx, c)
+		if err != nil && store.IsUnreadable(err) {
+			return n.releases.PutOff(ctx, c, err)
+		}
+		return err
 	}
 }
 

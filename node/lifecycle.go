@@ -9,6 +9,8 @@ import (
 
 	childprocess "github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
+	"github.com/kelpiehq/kelpie/node/internal/lifecycle"
+	"github.com/kelpiehq/kelpie/node/internal/session"
 )
 
 // Run joins the cluster and runs jobs. It blocks until ctx ends or Stop is called, and then shuts down
@@ -83,7 +85,16 @@ func (n *Node) redisTrouble() error {
 //
 // Stop blocks until the node has ended, and returns the result of Wait. It may be called several times. It may
 // also be called on a node that was never started, and that node cannot be started afterwards.
+//
+// The node waits for its handlers, so a handler cannot wait for the node. If ctx comes from one of the node's
+// handlers, from its middleware or from Config.OnError, Stop only begins the shutdown, and returns nil. The
+// running jobs then finish as usual, and no further job starts.
 func (n *Node) Stop(ctx context.Context) error {
+	if ctx.Value(ownContext{n.life}) != nil {
+		n.life.Stop()
+		n.awaitDraining()
+		return nil
+	}
 	if wasUnused := n.life.Stop(); wasUnused {
 		n.client.close()
 		n.life.End(nil)
@@ -94,6 +105,18 @@ func (n *Node) Stop(ctx context.Context) error {
 		n.life.Abort()
 	}
 	return n.Wait()
+}
+
+// ownContext is a key of the contexts that a node gives to the user's code.
+type ownContext struct{ life *lifecycle.Life }
+
+// awaitDraining waits for the moment that a stopping node needs until it takes no more jobs.
+func (n *Node) awaitDraining() {
+	for began := time.Now(); time.Since(began) < time.Second; time.Sleep(time.Millisecond) {
+		if s := n.sessions.Current(); s == nil || s.Phase() >= session.PhaseDraining {
+			return
+		}
+	}
 }
 
 // Wait blocks until the node has ended, and returns the error that Run would return. Use it after Start to

@@ -218,7 +218,8 @@ const (
 	// handler returned RetryIn, RetryAfter or an ordinary error.
 	OutcomeRetry = store.OutcomeRetry
 
-	// OutcomeDead means that the job has failed for good. The handler returned Discard or Undecodable.
+	// OutcomeDead means that the job has failed for good. The handler returned Discard or Undecodable. After
+	// Undecodable, a node may let the job wait for another release instead.
 	OutcomeDead = store.OutcomeDead
 )
 
@@ -231,5 +232,7 @@ const (
 func OutcomeOf(err error) (outcome Outcome, delay time.Duration) { return store.OutcomeOf(err) }
 
 // Undecodable returns an error with which a handler reports that it cannot decode the payload. err is recorded as
-// the cause. The job is dead at once, because a retry would get the same bytes.
+// the cause. A retry would get the same bytes, so the job is dead at once, unless another release of your program
+// serves its kind or has done so within the last hour. The job then waits for that release, and spends no attempt.
+// See docs/guides/changing-jobs.md.
 func Undecodable(err error) error { return store.Undecodable(err) }

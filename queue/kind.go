@@ -1,10 +1,12 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 
+	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -97,7 +99,7 @@ func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	if err != nil {
 		err = fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, store.BadInput)
 	}
-	r := Request{Kind: k.name, Payload: payload, JobOptions: k.defaults}
+	r := Request{Kind: k.name, Payload: payload, JobOptions: k.defaults, typeMark: jsonshape.Of[In]().Mark}
 	for i := range o {
 		r.apply(&o[i])
 	}
@@ -142,12 +144,12 @@ type Job[In any] struct {
 	In In // the decoded payload
 }
 
-// Handler wraps h in a [Handler] that decodes the job's input and then calls h. If the input cannot be decoded, h
-// is not called, and the job is dead without a retry.
+// Handler wraps h in a [Handler] that decodes the job's input and then calls h. If the input cannot be decoded, or
+// if the job's input has a field that In seems to have renamed, h is not called: see [Undecodable].
 func (k Kind[In]) Handler(h func(context.Context, *Job[In]) error) Handler {
 	return func(ctx context.Context, c *Claim) error {
 		job := &Job[In]{Info: c.Info}
-		if err := decode(c.Payload, &job.In); err != nil {
+		if err := cmp.Or(decode(c.Payload, &job.In), store.CheckFields[In](c)); err != nil {
 			return Undecodable(err)
 		}
 		return h(ctx, job)

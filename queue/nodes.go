@@ -119,6 +119,16 @@ type NodeInfo struct {
 	// workers. It leaves out the kinds that fail everywhere.
 	NeverCompleted []NeverCompletedInfo `json:"never_completed,omitempty"`
 
+	// Release identifies the node's program, together with the queues and kinds that the node serves with it. It
+	// is "" for a node of the command kelpie.
+	Release string `json:"release,omitempty"`
+
+	// HasCheckedJobs is true if this node has decoded a sample of the stored jobs. One node of each Release does so.
+	HasCheckedJobs bool `json:"has_checked_jobs,omitempty"`
+
+	// Unreadable lists up to 20 kinds with jobs that the node, or one of its pull workers, cannot read.
+	Unreadable []UnreadableJobsInfo `json:"unreadable,omitempty"`
+
 	// Passing identifies the requests that the node repeats in order to look past jobs whose kinds it may not
 	// take. Nodes that report the same value take turns in sending that request.
 	Passing []string `json:"passing,omitempty"`
@@ -148,6 +158,38 @@ type NodeInfo struct {
 	// HeartbeatAge is the time since Heartbeat, by Redis's clock. It is never negative: if the clock was set
 	// back, it is how far Heartbeat lies in the future.
 	HeartbeatAge time.Duration `json:"-"`
+}
+
+// UnreadableJobsInfo describes jobs of one kind whose payloads a node or one of its pull workers cannot decode.
+type UnreadableJobsInfo struct {
+	// Queue is the queue of the jobs.
+	Queue string `json:"queue"`
+
+	// Kind is the kind of the jobs.
+	Kind string `json:"kind"`
+
+	// Jobs counts the jobs.
+	Jobs int `json:"jobs"`
+
+	// Job is the id of one of the jobs.
+	Job string `json:"job"`
+
+	// Error is the first line of that job's error.
+	Error string `json:"error,omitempty"`
+
+	// IsPutOff is true if the node has claimed the jobs and has put them off. Otherwise the node has found them in
+	// its sample of the stored jobs.
+	IsPutOff bool `json:"is_put_off,omitempty"`
+
+	// IsPartial is true if the sample did not cover the whole queue, so that there may be more such jobs.
+	IsPartial bool `json:"is_partial,omitempty"`
+
+	// IsNew is true if the release that ran on this node before could run the jobs, and this release is no
+	// rollback. Such jobs stop a rollout.
+	IsNew bool `json:"is_new,omitempty"`
+
+	// LacksHandler is true if this release has no handler for the jobs at all, and only the former release has one.
+	LacksHandler bool `json:"lacks_handler,omitempty"`
 }
 
 // KnownMembers returns how many nodes this node sees through gossip, including itself.

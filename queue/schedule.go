@@ -183,6 +183,6 @@ func scheduleOf(d schedulestore.ScheduleDefinition) Schedule {
 		Job: Request{Kind: h.Kind, Payload: d.Payload, JobOptions: JobOptions{
 			Queue: d.Queue, Priority: &h.Priority, MaxAttempts: h.MaxAttempts, Backoff: h.Backoff, Timeout: h.Timeout, Retention: h.Retention,
 			Expires: h.Expires, Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
-		}, hasDefaultAttempts: h.MaxAttempts == DefaultMaxAttempts && !h.ChosenAttempts, hasDefaultTimeout: !h.ChosenTimeout},
+		}, hasDefaultAttempts: h.MaxAttempts == DefaultMaxAttempts && !h.ChosenAttempts, hasDefaultTimeout: !h.ChosenTimeout, typeMark: h.TypeMark},
 	}
 }

@@ -400,7 +400,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node at {{ $labels.instance }} reaches no other node by gossip, so dead nodes are noticed after 15 s instead of 2 s.
-          description: '"kelpie doctor" on its host tests TCP and UDP to each node. Open the gossip port (7946) for both protocols in both directions.'
+          description: '"kelpie doctor" on its host tests TCP and UDP to each node. Open the gossip ports (7946 to 7949) for both protocols in both directions.'
 
       - alert: KelpieGossipTrouble
         expr: increase(kelpie_gossip_warnings_total{trouble=~"udp|tcp|key|address|foreign"}[10m]) > 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -106,12 +107,17 @@ func AppendBackoff(header []byte, b Backoff) []byte {
 	return append(append(header, " b"...), b.text()...)
 }
 
-// WithoutChosenDefaults returns the header of a schedule without the options which only say that a default was chosen on purpose.
-// That is the header which release 1.9 writes for the same job.
-func WithoutChosenDefaults(header string) string {
-	for _, option := range []string{ChosenAttemptsOption, string(AppendTimeout(nil, DefaultTimeout)), string(AppendBackoff(nil, Backoff{}))} {
-		fixed, options, _ := strings.Cut(header, "\n")
-		header = fixed + "\n" + strings.TrimSuffix(strings.Replace(options+" ", option+" ", " ", 1), " ")
+// AsRelease19Writes returns the header of a schedule as release 1.9 writes it for the same job: without the options
+// which only say that a default was chosen on purpose, and without the mark of the payload's type.
+func AsRelease19Writes(header string) string {
+	fixed, options, _ := strings.Cut(header, "\n")
+	left := []string{ChosenAttemptsOption, string(AppendTimeout(nil, DefaultTimeout)), string(AppendBackoff(nil, Backoff{}))}
+	header = fixed + "\n"
+	for option := range strings.FieldsSeq(options) {
+		option = " " + option
+		if !slices.Contains(left, option) && !strings.HasPrefix(option, TypeMarkOption) {
+			header += option
+		}
 	}
 	return header
 }

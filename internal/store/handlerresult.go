@@ -43,6 +43,8 @@ type handlerResult struct {
 	signal  string // that a snooze waits for
 	forTurn bool   // see SnoozeForTurn
 	stopped bool   // a release is an interruption
+
+	unreadable string // the error of a payload: see PutOffUnreadable
 }
 
 func (o *handlerResult) Error() string {
@@ -68,7 +70,7 @@ func OutcomeOf(err error) (Outcome, time.Duration) {
 	switch {
 	case err == nil:
 		return OutcomeComplete, 0
-	case errors.Is(err, errUndecodable) && (!chosen || o.verb == OutcomeRetry):
+	case IsUnreadable(err):
 		return OutcomeDead, 0
 	case chosen && o.verb == OutcomeRelease: // no failure, and released programs know only four outcomes
 		return OutcomeSnooze, 0

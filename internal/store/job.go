@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 )
 
@@ -83,9 +84,10 @@ type Header struct {
 	Backoff        Backoff
 	Expires        time.Duration
 	Unique         UniqueKey
-	Origins        string        // the queues from which it has moved here, between commas; only with ChosenID
-	Schedule       string        // that has started the job
-	Expect         time.Duration // only in the header of a schedule
+	Origins        string         // the queues from which it has moved here, between commas; only with ChosenID
+	Schedule       string         // that has started the job
+	Expect         time.Duration  // only in the header of a schedule
+	TypeMark       jsonshape.Mark // of the Go type that has written the payload
 	Traceparent    string
 	Digest         string
 	Group          string
@@ -158,8 +160,7 @@ func (h *Header) option(o string) (err error) {
 	case 'e':
 		h.Await, h.HeaderOnly = true, value == "h"
 	case 'f':
-		h.Flow = parseFlowMark(value)
-		h.Saved = h.Saved || h.Flow != nil && h.Flow.Round > 0
+		h.setFlow(value)
 	case 'g':
 		h.Group = value
 	case 'h':
@@ -186,6 +187,8 @@ func (h *Header) option(o string) (err error) {
 		h.Traceparent = value
 	case 't':
 		err = h.setTimeout(value)
+	case 'T':
+		h.TypeMark = jsonshape.Mark(value)
 	case 'r':
 		h.Retention, err = parseMillis(value)
 	case 'b':
@@ -203,6 +206,12 @@ func (h *Header) option(o string) (err error) {
 	default: // ignore options of later minor versions
 	}
 	return err
+}
+
+func (h *Header) setFlow(value string) {
+	h.Flow = parseFlowMark(value)
+	isLaterRound := h.Flow != nil && h.Flow.Round > 0
+	h.Saved = h.Saved || isLaterRound
 }
 
 func (h *Header) setTimeout(value string) (err error) {

@@ -67,6 +67,7 @@ func (c *call) visibleNodes(l nodeList) nodeList {
 		n.PulledQueues = slices.DeleteFunc(slices.Clone(n.PulledQueues), c.hidden)
 		n.PullWorkers = view.VisibleWorkers(n.PullWorkers, func(name string) bool { return !c.hidden(name) })
 		n.Breakers = slices.DeleteFunc(slices.Clone(n.Breakers), func(b view.Breaker) bool { return c.hidden(b.Queue) })
+		n.Unreadable = slices.DeleteFunc(slices.Clone(n.Unreadable), func(u view.Unreadable) bool { return c.hidden(u.Queue) })
 		n.LongJobs = slices.DeleteFunc(slices.Clone(n.LongJobs), func(l view.LongJobs) bool { return c.hidden(l.Queue) })
 		n.NeverCompleted = slices.DeleteFunc(slices.Clone(n.NeverCompleted), func(k view.NeverCompleted) bool { return c.hidden(k.Queue) })
 		return n

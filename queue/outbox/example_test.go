@@ -62,5 +62,5 @@ func ExampleTable_Insert() {
 	fmt.Println(s.Args[1:]...)
 	// Output:
 	// INSERT INTO "kelpie_outbox" (uuid, kind, queue, payload, options) VALUES (CAST($1 AS uuid), $2, $3, $4, $5)
-	// mail.send default {"To":"ada@example.org"} {"delay":"1m30s"}
+	// mail.send default {"To":"ada@example.org"} {"delay":"1m30s","meta":{"kelpie.type":"ctU71"}}
 }

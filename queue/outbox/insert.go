@@ -147,6 +147,7 @@ func (t table) encode(r queue.Request, traceparent string) (newRow, error) {
 	} else if len(r.Payload) > 0 {
 		payload = string(r.Payload)
 	}
+	putTypeMark(&r)
 	text, err := writeOptions(&r.JobOptions, binary, traceparent)
 	if text != "" {
 		optionsJSON = text

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -73,4 +75,26 @@ func jobFields(object []byte, hasPayload bool) (rest []byte, traceparent string,
 		}
 	}
 	return fmt.Appendf(nil, "{%s}", bytes.Join(fields, []byte(","))), traceparent, nil
+}
+
+// typeKey is the key of the metadata under which a row has the mark of the Go type that has written its payload. A
+// relay of release 1.9 would refuse a row with a new field.
+const typeKey = "kelpie.type"
+
+// putTypeMark moves the mark of a request into its metadata, unless the metadata is too full for it.
+func putTypeMark(r *queue.Request) {
+	if mark := *r.TypeMark(); mark != "" {
+		if meta := r.Meta.With(typeKey, string(mark)); store.CheckMeta(meta) == nil {
+			r.Meta = meta
+		}
+	}
+}
+
+// takeTypeMark undoes putTypeMark, so that the job has only the metadata that its user has given it.
+func takeTypeMark(r *queue.Request) {
+	if mark := jsonshape.Mark(r.Meta.Get(typeKey)); mark.IsValid() {
+		pairs := r.Meta.Map()
+		delete(pairs, typeKey)
+		*r.TypeMark(), r.Meta = mark, store.MetaOf(pairs)
+	}
 }

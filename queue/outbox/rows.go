@@ -124,6 +124,7 @@ func (r *row) parse() (err error) {
 	if r.outcome.Traceparent, err = readOptions(r.options, &r.request); err != nil {
 		return fmt.Errorf("options: %w", err)
 	}
+	takeTypeMark(&r.request)
 	_ = input.PrepareWebhook(&r.request) // an invalid webhook becomes a dead job, as after any enqueue
 	return nil
 }

@@ -23,9 +23,9 @@ const (
 // partLayers lists the parts of a node from the bottom to the top. A part imports only those of
 // lower layers. The package node is above all of them.
 var partLayers = []string{
-	"loglimit waits web fleet lifecycle",
+	"loglimit waits web fleet lifecycle putoff",
 	"conns handlers",
-	"breaker dataloss errorhook gossip metrics pacing slots statedir supervisor",
+	"breaker dataloss errorhook gossip metrics pacing releases slots statedir supervisor",
 	"session",
 }
 

@@ -112,7 +112,7 @@ test("a schema converts the payload, and refuses a wrong one at both ends", asyn
   assert.equal(await good.result(), 205);
   await assert.rejects(rounded.result(), { name: "JobDead", message: /size: / });
   assert.deepEqual(warnings, [
-    `job ${rounded.id} (report) failed in attempt 1 of 3, and is dead: its payload does not fit at "size"`,
+    `job ${rounded.id} (report) failed in attempt 1 of 3, and is dead: its payload does not fit at "size" (during a deploy it waits instead)`,
   ]);
 });
 

@@ -11,6 +11,8 @@ import "context"
 // Hooks tell the command what its node does.
 type Hooks struct {
 	Listens func(address string) // the HTTP server is bound to this HOST:PORT
+
+	IsForTests bool // the node serves a test kit, in which no job waits for a deploy
 }
 
 type key struct{}

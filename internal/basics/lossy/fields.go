@@ -124,3 +124,20 @@ func (f field) isHiddenBy(other field) bool {
 	}
 	return other.isTagged || !f.isTagged
 }
+
+// StoredField is a field that encoding/json stores.
+type StoredField struct {
+	reflect.StructField
+	Key string // its name in JSON
+}
+
+// StoredFields returns the fields of a struct that encoding/json stores, with those of its embedded structs.
+func StoredFields(t reflect.Type) (stored []StoredField) {
+	all := fieldsOf(t, nil, nil)
+	for _, f := range all {
+		if f.key != "" && !slices.ContainsFunc(all, f.isHiddenBy) {
+			stored = append(stored, StoredField{f.StructField, f.key})
+		}
+	}
+	return stored
+}

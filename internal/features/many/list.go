@@ -7,6 +7,7 @@
 package many
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -140,7 +141,7 @@ func (h *Handler[In]) warn(text string) {
 // the call still runs 2 s after the job's timeout: see leaveAt.
 func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, isRepeat bool) (*member[In], error) {
 	in, err := h.decode(c)
-	if err != nil {
+	if err = cmp.Or(err, store.CheckFields[In](c)); err != nil {
 		return nil, queue.Undecodable(err)
 	}
 	m := &member[In]{ctx: ctx, claim: c, job: &queue.Job[In]{Info: c.Info, In: in}, began: began, isRepeat: isRepeat}

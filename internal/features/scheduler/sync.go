@@ -109,12 +109,12 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 	return done, err
 }
 
-// setID identifies the list of schedules. It ignores whether a default was chosen on purpose, because nodes of
-// release 1.9 do not store that. Otherwise they and newer nodes would refuse each other's syncs of one revision.
+// setID identifies the list of schedules. It ignores the options that nodes of
+// release 1.9 do not store. Otherwise they and newer nodes would refuse each other's syncs of one revision.
 func (s Sync) setID() string {
 	all := slices.Clone(s.Schedules)
 	for i := range all {
-		all[i].Header = store.WithoutChosenDefaults(all[i].Header)
+		all[i].Header = store.AsRelease19Writes(all[i].Header)
 	}
 	return schedulestore.NewScheduleSet(s.App, all).ID
 }

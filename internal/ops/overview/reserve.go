@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const reserveEvery = 5 * time.Second
@@ -106,13 +107,35 @@ func (r *reader) readReserve(ctx context.Context) {
 	}
 }
 
-func (s *Snapshot) reserveProblems() (all []Problem) {
+// plannedAbsence returns the silence with which "kelpie machines" has announced the reboot of a machine, if there is one.
+func (j *judgement) plannedAbsence(m health.Machine) store.Silence {
+	if silence := j.facts.silences[string(RuleReserve)+":"+m.Address]; silence.Until.After(j.At) {
+		return silence
+	}
+	return store.Silence{}
+}
+
+// plannedLack returns the silence of a planned absence if no other machine keeps the reserve from being whole.
+func (j *judgement) plannedLack() (planned store.Silence) {
+	for _, m := range j.Reserve.Machines {
+		absence := j.plannedAbsence(m)
+		blocks := slices.ContainsFunc(m.Troubles, func(t health.Trouble) bool { return t.Level == health.Blocks })
+		if blocks && absence.Key == "" {
+			return store.Silence{}
+		}
+		planned = cmp.Or(planned, absence)
+	}
+	return planned
+}
+
+func (j *judgement) reserveProblems() (all []Problem) {
+	s := j.Snapshot
 	if s.Reserve == nil {
 		return nil
 	}
 	if !s.Reserve.Whole {
 		all = append(all, Problem{
-			Rule: RuleReserve, Action: ActionNodes, Advice: AdviceReserve(s.Reserve),
+			Rule: RuleReserve, Action: ActionNodes, Advice: AdviceReserve(s.Reserve), Silence: j.plannedLack(),
 			Title: "The reserve of Redis is not whole, so no further machine may fail.", Detail: DescribeLacks(s.Reserve),
 		})
 	}
@@ -127,7 +150,9 @@ func (s *Snapshot) reserveProblems() (all []Problem) {
 		for _, t := range m.Troubles {
 			if t.Level == health.Problem && t.Cause != health.Refusing { // RuleMemory names the jobs to purge
 				key := string(RuleMachine) + ":" + m.Name + ":" + string(t.Cause)
-				all = append(all, Problem{Key: key, Rule: RuleMachine, Action: ActionNodes, Title: m.Describe(t) + ".", Advice: t.Remedy()})
+				all = append(all, Problem{
+					Key: key, Rule: RuleMachine, Action: ActionNodes, Title: m.Describe(t) + ".", Advice: t.Remedy(), Silence: j.plannedAbsence(m),
+				})
 			}
 		}
 	}

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -25,7 +27,7 @@ func TestProblemsNameAMachineAndItsCommand(t *testing.T) {
 	for _, m := range s.Reserve.Machines {
 		got = append(got, m.Name+" "+m.Node+": "+m.Troubles[len(m.Troubles)-1].Command)
 	}
-	for _, p := range s.reserveProblems() {
+	for _, p := range (&judgement{Snapshot: &s}).reserveProblems() {
 		got = append(got, fmt.Sprintf("%s|%s|%s|%s", p.Key, p.Title, p.Detail, p.Advice))
 		if p.Key != "" && CheckKey(p.Key) != nil {
 			t.Errorf("%s cannot be silenced", p.Key)
@@ -52,5 +54,33 @@ func TestTheBrakeIsNoLackOfMemory(t *testing.T) {
 	s.explainMemory(&p)
 	if text := p.Title + p.Detail + p.Advice; !strings.Contains(text, "disks of Redis are nearly full") || strings.Contains(text, "memory") {
 		t.Errorf("got %+v", p)
+	}
+}
+
+func TestOnlyThePlannedAbsenceOfAMachineIsSilenced(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for name, tt := range map[string]struct {
+		down       []int // indexes of machines; the reboot of the last one is planned
+		until      time.Time
+		isSilenced bool
+	}{
+		"the machine that reboots": {[]int{2}, now.Add(time.Minute), true},
+		"it takes too long":        {[]int{2}, now.Add(-time.Second), false},
+		"another machine":          {[]int{1}, now.Add(time.Minute), false},
+		"a further machine":        {[]int{1, 2}, now.Add(time.Minute), false},
+	} {
+		seen := []health.Seen{
+			{Facts: health.Facts{Address: "10.0.0.1"}, IsMaster: true}, {Facts: health.Facts{Address: "10.0.0.2"}}, {Facts: health.Facts{Address: "10.0.0.3"}},
+		}
+		for _, i := range tt.down {
+			seen[i].Gone, seen[i].Redis = true, health.Symptom{Cause: health.Stopped, Text: "does not run"}
+		}
+		j := judgement{Snapshot: &Snapshot{At: now, Reserve: &sentinel.Reserve{Confirmed: true, Machines: health.Diagnose(seen)}}}
+		j.Reserve.Lacks = j.Reserve.LacksOfMachines()
+		j.facts.silences = map[string]store.Silence{"reserve:10.0.0.3": {Key: "reserve:10.0.0.3", Until: tt.until}}
+		if p := j.reserveProblems()[0]; p.Rule != RuleReserve || (p.Silence.Key != "") != tt.isSilenced {
+			t.Errorf("%s: got %+v", name, p)
+		}
 	}
 }

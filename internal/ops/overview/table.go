@@ -34,6 +34,7 @@ var table = []rule{
 	{ruleOld, "", (*judgement).releaseProblems},
 	{RuleOutbox, "", (*judgement).outboxProblems},
 	{RuleFlowLag, "", (*judgement).ofFlows},
+	{ruleUnreadable, "jobs unreadable", (*judgement).unreadableProblems},
 	{RuleFailing, "kind fails", (*judgement).takerProblems},
 	{RuleLong, "long jobs", (*judgement).takerProblems},
 	{RuleMove, "unfinished move", eachQueue((*judgement).unfinishedMove)},

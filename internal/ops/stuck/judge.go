@@ -160,6 +160,8 @@ func (s *scene) delayed(j *job) finding {
 		what := fmt.Sprintf("the end of an outage, because every attempt of its kind has failed: its retry runs at %s if a job of the kind "+
 			"has completed by then, and at %s at the latest", view.Time(j.at), view.Time(latest(j.at, millis(j.Retry(j.tries).WaitsUntil()))))
 		return finding{cause: Time, what: what, since: j.advanced(), advice: s.runNow(j)}
+	case j.tries.Deferral == store.DeferredUnreadable:
+		return s.unreadable(j)
 	case j.tries.Snoozes > 1, j.tries.ForTurn:
 		return s.snoozes(j)
 	case j.tries.Snoozes == 1:
@@ -173,6 +175,20 @@ func (s *scene) delayed(j *job) finding {
 		return finding{cause: Time, what: "its due time, and " + s.noHandler(j).what, since: millis(j.Enqueued)}
 	}
 	return finding{cause: Time, what: "its due time", since: millis(j.Enqueued)}
+}
+
+func (s *scene) unreadable(j *job) finding {
+	failure := j.lastError()
+	until := view.Time(millis(j.UnreadableWait(failure.At.UnixMilli(), failure.Worker != "").Until))
+	sooner := "an hour after only one release of its program is left"
+	if failure.Worker != "" {
+		sooner = "10 minutes after the last start of a worker"
+	}
+	what := fmt.Sprintf("a release that can read its payload, because %s could not; it is dead %s, and at %s at the latest",
+		view.Taker(failure.Node, failure.Worker), sooner, until)
+	advice := "deploy a release that reads this payload; to correct the payload: " + s.command("edit --set-payload JSON", j.id) +
+		"; to give the job up: " + s.command("cancel", j.id)
+	return finding{cause: Time, what: what, since: failure.At, advice: advice}
 }
 
 func (j *job) lastError() store.Failure { return append(j.tries.Failures(), store.Failure{})[0] }
@@ -381,8 +397,10 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 		f.what += ", which is delayed"
 	}
 	f.advice = "to go on without it: " + s.command("cancel", head.id)
-	if head.state == queue.Delayed && head.tries.Deferral == store.DeferredForOutage {
-		f.what, f.advice = f.what+"; it waits for "+s.delayed(&head).what, s.runNow(&head)+"; "+f.advice
+	isPutOff := head.tries.Deferral == store.DeferredForOutage || head.tries.Deferral == store.DeferredUnreadable
+	if head.state == queue.Delayed && isPutOff {
+		own := s.delayed(&head)
+		f.what, f.advice = f.what+"; it waits for "+own.what, own.advice+"; "+f.advice
 	} else if head.state == queue.Delayed {
 		f.what, f.advice = fmt.Sprint(f.what, "; its next attempt is at ", view.Time(head.at)), s.runNow(&head)+"; "+f.advice
 	}

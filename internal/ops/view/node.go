@@ -38,7 +38,27 @@ type Node struct {
 	LongJobs []LongJobs `json:"long_jobs,omitempty" doc:"The kinds whose jobs run far longer there than on other nodes or workers."`
 
 	NeverCompleted []NeverCompleted `json:"never_completed,omitempty" doc:"The kinds that have just failed there and have not completed there since the start or a reload of their program, unless they fail everywhere."`
+
+	Address        string       `json:"address,omitempty" doc:"The address on which the node gossips."`
+	Release        string       `json:"release,omitempty" doc:"Identifies the Go program of the node, with its queues and kinds. A node of the command kelpie has none."`
+	HasCheckedJobs bool         `json:"has_checked_jobs,omitempty" doc:"The node has decoded a sample of the stored jobs. One node of each release does that."`
+	Unreadable     []Unreadable `json:"unreadable,omitempty" doc:"The kinds with jobs that the node, or one of its pull workers, cannot read."`
 }
+
+// Unreadable is the JSON of jobs whose payloads cannot be decoded.
+type Unreadable struct {
+	Queue        string `json:"queue"`
+	Kind         string `json:"kind"`
+	Jobs         int    `json:"jobs"`
+	Job          string `json:"job" doc:"The id of one of them."`
+	Error        string `json:"error,omitempty"`
+	IsPutOff     bool   `json:"is_put_off,omitempty" doc:"The node has claimed them and put them off. Otherwise it has found them in its sample."`
+	IsPartial    bool   `json:"is_partial,omitempty" doc:"The sample did not cover the whole queue."`
+	IsNew        bool   `json:"is_new,omitempty" doc:"The former release of the node could run them, and this release is no rollback."`
+	LacksHandler bool   `json:"lacks_handler,omitempty" doc:"Only the former release has a handler for them."`
+}
+
+func unreadableOf(u queue.UnreadableJobsInfo) Unreadable { return Unreadable(u) }
 
 // NodeOf returns the JSON of a node.
 func NodeOf(n queue.NodeInfo) Node {
@@ -50,6 +70,7 @@ func NodeOf(n queue.NodeInfo) Node {
 		Active:       n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...), Breakers: Map(n.Breakers, breakerOf),
 		LongJobs: Map(n.LongJobs, longJobsOf), NeverCompleted: Map(n.NeverCompleted, neverCompletedOf),
+		Address: n.Gossip, Release: n.Release, HasCheckedJobs: n.HasCheckedJobs, Unreadable: Map(n.Unreadable, unreadableOf),
 	}
 }
 

@@ -73,6 +73,26 @@ func (c Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string,
 	return c.withoutLeaving(ctx, queue, slices.Compact(names), leaving.Val())
 }
 
+// IsBeingDeployed reports that a deploy of the pull workers of a kind may be going on: a worker of the kind has
+// started within the given time, and the worker that asks has not been the only one of its queue.
+func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, within time.Duration) (bool, error) {
+	workers, err := c.WorkersOfKind(ctx, queue, kind)
+	if err != nil {
+		return false, err
+	}
+	pipe, firstPolls := c.Redis.Pipeline(), []*redis.StringCmd{}
+	now, lastTwo := pipe.Time(ctx), pipe.ZRange(ctx, c.Keys.Of(queue, "workers"), -2, -1)
+	for _, name := range append(workers, worker) {
+		firstPolls = append(firstPolls, pipe.Get(ctx, c.Keys.Shared("firstpoll:"+name)))
+	}
+	err = store.PipelineError(pipe.Exec(ctx))
+	isNew := func(firstPoll *redis.StringCmd) bool { // a first poll reaches Redis up to a second late
+		return firstPoll.Val() == "" || now.Val().Sub(time.UnixMilli(store.ParseInt(firstPoll.Val()))) < within
+	}
+	hasCompany := slices.ContainsFunc(lastTwo.Val(), func(name string) bool { return name != worker })
+	return hasCompany && slices.ContainsFunc(firstPolls, isNew), store.Wrap("list workers", queue, "", err)
+}
+
 // withoutLeaving drops the workers that have not polled since they said that they leave.
 func (c Store) withoutLeaving(ctx context.Context, queue string, names []string, leaving []redis.Z) ([]string, error) {
 	pipe, leftAt, polledAt := c.Redis.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}

@@ -29,7 +29,7 @@ func newSet(t *testing.T, mode Mode) (_ *Set, dials func() int64) {
 	t.Cleanup(func() { _ = rdb.Close() })
 	s := New()
 	s.SetModes(func(string) Mode { return mode })
-	s.Connect(Env{Node: "n1", Store: testkit.Must(queue.New(rdb, queue.Options{})).Store(), ErrorLine: error.Error})
+	s.Connect(Env{Node: "n1", Store: testkit.Must(queue.New(rdb, queue.Options{})).Store()})
 	return s, count.Load
 }
 

@@ -14,7 +14,7 @@ type Key struct{ Queue, Kind string }
 // Count counts jobs until their due times. The zero value is ready to use. It is not safe for concurrent use.
 type Count struct {
 	jobs    int
-	byTick  map[int64]int // the jobs by their due time, in units of blame.DueEvery
+	byTick  map[int64]int // the jobs by the last tick in which they are not due; a tick lasts blame.DueEvery
 	tick    int64         // earlier ticks have passed
 	lastDue blame.Millis
 }
@@ -25,7 +25,7 @@ func (c *Count) Add(now, due blame.Millis) {
 		c.byTick, c.tick = map[int64]int{}, now/blame.DueEvery
 	}
 	c.jobs++
-	c.byTick[max(due/blame.DueEvery, c.tick)]++ // the clock may have been set back
+	c.byTick[max((due-1)/blame.DueEvery, c.tick)]++ // the clock may have been set back
 	c.lastDue = max(c.lastDue, due)
 }
 

@@ -8,7 +8,7 @@ func TestAJobCountsUntilItIsDue(t *testing.T) {
 	c.Add(10_000, 12_000)
 	c.Add(10_000, 15_000)
 	c.Add(4_000, 5_000) // after the clock was set back
-	for _, at := range []struct{ now, want int64 }{{10_000, 3}, {11_000, 2}, {12_100, 1}, {1 << 50, 0}} {
+	for _, at := range []struct{ now, want int64 }{{10_000, 3}, {11_000, 2}, {11_999, 2}, {12_000, 1}, {1 << 50, 0}} {
 		if got := c.Jobs(at.now); int64(got) != at.want {
 			t.Errorf("at %d ms there are %d jobs, want %d", at.now, got, at.want)
 		}

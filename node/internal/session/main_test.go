@@ -92,7 +92,7 @@ func (h *space) runner(name string, workers int, work queue.Handler) *Runner {
 	h.t.Cleanup(env.Redis.Close)
 	env.Breakers.SetModes(func(string) breaker.Mode { return "" })
 	env.Breakers.Connect(breaker.Env{
-		Node: name, Store: env.Redis.Data.Store(), Nodes: env.Redis.Nodes, Running: r.RunningAttempts, ErrorLine: ErrorLine, Warn: env.Redis.Warn, Log: env.Log,
+		Node: name, Store: env.Redis.Data.Store(), Nodes: env.Redis.Nodes, Running: r.RunningAttempts, Warn: env.Redis.Warn, Log: env.Log,
 	})
 	r.Connect(env)
 	return r

@@ -40,7 +40,7 @@ also for a sample flow; the log of the node, with every job, goes to stderr.
 
 Completed and cancelled jobs stay for an hour, with their payloads and logs, as if each queue
 had that retention. With --stop-on-eof they do not, so that tests see what production does.
-That flag also turns the circuit breakers off, so that no retry of a test waits for an outage.
+With that flag no job waits for the end of an outage or of a deploy: circuit breakers are off.
 
 Jobs of other kinds wait for a pull worker. With --outbox the committed rows of that database
 become jobs, and are deleted there; KELPIE_OUTBOX is ignored. A test starts the command as in
@@ -178,7 +178,8 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.St
 			cancel()
 		}
 	})
-	err = n.Run(devnode.With(cmdnode.With(ctx), &devnode.Hooks{Listens: func(address string) { listens <- address }}))
+	hooksOfDev := &devnode.Hooks{Listens: func(address string) { listens <- address }, IsForTests: f.stopOnEOF}
+	err = n.Run(devnode.With(cmdnode.With(ctx), hooksOfDev))
 	stop()
 	return cmp.Or(unprinted, err)
 }

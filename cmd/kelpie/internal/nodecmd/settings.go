@@ -111,7 +111,7 @@ func (f *Flags) AddClusterFlags(cmd *cobra.Command) {
 // AddGossipFlags adds the flags of the gossip with other nodes.
 func (f *Flags) AddGossipFlags(cmd *cobra.Command) {
 	c, fs := &f.Config, cmd.Flags()
-	fs.StringVar(&c.Gossip, "gossip", "", "`HOST:PORT` to listen on for gossip, or off. HOST is an address, a host name or an interface such as eth1 (default: the local address towards Redis, port 7946 or a free one)")
+	fs.StringVar(&c.Gossip, "gossip", "", "`HOST:PORT` to listen on for gossip, or off. HOST is an address, a host name or an interface such as eth1 (default: the local address towards Redis, and the first free port of 7946 to 7949)")
 	fs.StringVar(&c.Advertise, "gossip-advertise", "", "`HOST[:PORT]` at which other nodes reach the gossip (default: the address it listens on)")
 	fs.Var(cli.SecretsFlag(&c.GossipKeys, "KEYS", config.ParseSecret(parseGossipKey)), "gossip-key",
 		"keys of the gossip: the first encrypts, all decrypt. Each is 32 bytes in base64 or a passphrase; redis: the key that the nodes share in Redis; off: no encryption. Better in KELPIE_GOSSIP_KEY or --gossip-key-file (default redis)")

@@ -1,7 +1,8 @@
 // Package rollout judges whether a rolling restart may go on after a host has restarted.
 //
 // It stops a rollout if the unit keeps crashing, or if a restarted node or worker fails every job
-// of a kind that others complete. Jobs that fail everywhere stop nothing.
+// of a kind that others complete. Jobs that fail everywhere stop nothing. It also stops a rollout
+// whose release cannot run jobs that the former release could: see unreadable.go.
 package rollout
 
 import (
@@ -25,6 +26,10 @@ type Node struct {
 	Name           string           `json:"name"`
 	Breakers       []Breaker        `json:"breakers"`
 	NeverCompleted []NeverCompleted `json:"never_completed"`
+
+	Release        string       `json:"release"`
+	HasCheckedJobs bool         `json:"has_checked_jobs"`
+	Unreadable     []Unreadable `json:"unreadable"`
 }
 
 // Breaker is a kind of which a node, or its pull worker, has failed many jobs in a row.
@@ -93,14 +98,21 @@ func Judge(w Watch, s Sample) (Watch, Verdict) {
 	if s.Crashes != w.crashes || f.absent != nil {
 		w.crashes, w.quietUntil = s.Crashes, s.Now.Add(nextCrash)
 	}
+	unreadable, isChecked := w.findUnreadable(self, s.Nodes)
 	const failsAll = ": fails every job of a kind that others complete; "
 	switch took := s.Now.Sub(w.first.Now).Abs(); {
 	case s.Crashes-w.first.Crashes >= manyCrashes:
 		v.Fault = fmt.Sprintf(`%s: keeps crashing; "journalctl -u %s" there shows why`, self, w.Unit)
+	case unreadable != "":
+		v.Fault = unreadable
 	case f.failing != nil:
 		v.Fault = names(f.failing) + failsAll + `"kelpie top" shows the error`
-	case !f.hasDoubt() && !s.Now.Before(w.quietUntil):
+	case !f.hasDoubt() && !s.Now.Before(w.quietUntil) && isChecked:
 		v.IsOver = true
+	case !f.hasDoubt() && !isChecked:
+		if took >= longest {
+			v.IsOver, v.Note = true, self+`: its check of the stored jobs has not ended within 90 s, so the rollout goes on; watch "kelpie top"`
+		}
 	case took < longest:
 		if took >= shortest && !w.hasTold {
 			v.Note, w.hasTold = self+": there were failures or crashes; waiting up to 90 s to see whether the release is the cause", true

@@ -1,0 +1,142 @@
+package releases
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/releasestore"
+	"github.com/kelpiehq/kelpie/node/internal/handlers"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// This file checks the stored jobs. Only one node of a release does so, and its description has the result. If that
+// node goes, another node of the release takes over in its next round.
+
+const (
+	checkEvery = 15 * time.Second // while the check is repeated
+
+	// rolloutTakes is how long the check is repeated after a deploy, because the former release still enqueues jobs.
+	rolloutTakes = 10 * time.Minute
+)
+
+// checkIfDue returns the time until the next round.
+func (r *rounds) checkIfDue(ctx context.Context, own releasestore.Release, readers map[string]Reader) (time.Duration, error) {
+	r.mu.Lock()
+	hasChecked, former, hadFindings := r.hasChecked, r.former, len(r.stored) > 0
+	r.mu.Unlock()
+	isRollingOut := former != nil && time.Since(r.began) < rolloutTakes
+	if hasChecked && !hadFindings && !isRollingOut {
+		return markEvery, nil
+	}
+	nodes, err := r.env.Redis.Data.Nodes(ctx) // no cached list, which may lack a node that has just started
+	id := own.ID()
+	isChecker := func(n queue.NodeInfo) bool { return n.Release == id && n.HasCheckedJobs && n.Name != r.env.Node }
+	if err != nil || (!hasChecked && slices.ContainsFunc(nodes, isChecker)) {
+		return markEvery, err
+	}
+	c := check{Keeper: r.Keeper, own: own, readers: readers, former: former, nodes: nodes}
+	found, err := c.run(ctx)
+	if err != nil {
+		return 0, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hasChecked, r.stored = true, found
+	if len(found) > 0 || isRollingOut {
+		return checkEvery, nil
+	}
+	return markEvery, nil
+}
+
+// check is one look at the stored jobs.
+type check struct {
+	*Keeper
+	own     releasestore.Release
+	readers map[string]Reader
+	former  *former
+	nodes   []queue.NodeInfo
+}
+
+func (c *check) run(ctx context.Context) (all []queue.UnreadableJobsInfo, _ error) {
+	queues := slices.Clone(c.own.Queues)
+	if c.former != nil {
+		queues = append(queues, c.former.Queues...)
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(queues))) {
+		found, err := c.ofQueue(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// ofQueue returns one finding for each kind. Its example is a job that stops a rollout, if there is one.
+func (c *check) ofQueue(ctx context.Context, name string) ([]queue.UnreadableJobsInfo, error) {
+	byJob := map[string]queue.UnreadableJobsInfo{}
+	isWhole, err := c.store.Sample(ctx, name, func(job *queue.Claim) {
+		if finding, isFound := c.ofJob(job); isFound {
+			byJob[job.ID] = finding
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	open, err := c.store.OpenJobs(ctx, name, slices.Sorted(maps.Keys(byJob)))
+	byKind := map[string]queue.UnreadableJobsInfo{}
+	for _, id := range open {
+		finding := byJob[id]
+		sum := byKind[finding.Kind]
+		if !sum.IsNew {
+			finding.Jobs = sum.Jobs
+			sum = finding
+		}
+		sum.Jobs++
+		sum.IsPartial = !isWhole
+		byKind[finding.Kind] = sum
+	}
+	return slices.Collect(maps.Values(byKind)), err
+}
+
+func (c *check) ofJob(job *queue.Claim) (_ queue.UnreadableJobsInfo, isFound bool) {
+	finding := queue.UnreadableJobsInfo{Queue: job.Queue, Kind: job.Kind, Job: job.ID}
+	if !c.own.Serves(job.Queue, job.Kind) {
+		finding.IsNew, finding.LacksHandler = true, true
+		return finding, c.losesHandler(job)
+	}
+	err := read(c.readers[job.Kind], job)
+	if err == nil {
+		return finding, false
+	}
+	finding.Error = handlers.ErrorLine(err)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	finding.IsNew = c.isNew(job)
+	return finding, true
+}
+
+// read survives a panic in a user's UnmarshalJSON.
+func read(r Reader, job *queue.Claim) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("panic: %v", v)
+		}
+	}()
+	return r.Read(job)
+}
+
+// losesHandler is for a job that this release does not serve. It reports that the former release has served the job,
+// and that nobody else will once the rollout has replaced that release everywhere.
+func (c *check) losesHandler(job *queue.Claim) bool {
+	stays := func(n queue.NodeInfo) bool {
+		pulled := n.Pulled[job.Queue]
+		isPulled := slices.Contains(pulled, job.Kind) || slices.Contains(pulled, store.AnyKind)
+		return isPulled || (n.Release != c.former.id && runs(n, job.Queue, job.Kind))
+	}
+	return c.former != nil && c.former.Serves(job.Queue, job.Kind) && !slices.ContainsFunc(c.nodes, stays)
+}
