@@ -15,7 +15,8 @@ may take. Work pauses for a few seconds when the master stops. A machine stops o
 two can do without it, and the next follows when it is ready again. The command stops if a restarted
 node keeps crashing, or fails every job of a kind that others complete. If you interrupt it, a node that
 is finishing its jobs still restarts. The lines of "kelpie cron" go on during a restart. A reboot ends
-them, so it asks if some run.
+them, so it asks if some run. Before a reboot, the nodes in your own programs on that host finish their
+jobs too. The planned absence of a machine raises no alert for 15 minutes.
 
 A repeat within an hour leaves out the hosts that an interrupted run has done, unless their packages
 or the files in /etc/kelpie or /etc/systemd have changed.

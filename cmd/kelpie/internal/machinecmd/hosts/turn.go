@@ -39,7 +39,11 @@ func (o *Operator) turn(ctx context.Context, s plan.Step) error {
 	if err := host.Upload(ctx, strings.NewReader(turnScript(s)), turnFile); err != nil {
 		return err
 	}
-	err := host.Run(ctx, asStep(remote.Quote(scripts.RunDetached, turnFile)), nil, o.Progress)
+	call := []string{scripts.RunDetached, turnFile}
+	if s.Action == plan.Reboot {
+		call = append(call, "1") // systemd-run complains when the host goes down, so its errors go to stdout, which is dropped
+	}
+	err := host.Run(ctx, asStep(remote.Quote(call...)), nil, o.Progress)
 	if ctx.Err() != nil && s.Undo == nil {
 		o.Say(s.Host, `finishes this step by itself; "systemctl stop `+scripts.DetachedUnit+`" there gives it up`)
 	}

@@ -20,7 +20,7 @@ func hasTokens(tokens ...access.Token) hostChange { return func(h *Host) { h.Tok
 func TestThePlansOfChanges(t *testing.T) {
 	t.Parallel()
 	seesOtherPrograms := func(h *Host) {
-		h.LiveNodes = []string{"vm1", "shop", "vm4"}
+		h.LiveNodes = []LiveNode{{Name: "vm1"}, {Name: "shop"}, {Name: "vm4"}}
 		h.Clients = []Client{
 			{Address: "10.0.0.2", User: "kelpie"}, // the node of vm2
 			{Address: "10.0.0.2", User: "enqueue"},
@@ -95,6 +95,12 @@ func TestThePlansOfChanges(t *testing.T) {
 			plan:     Rotate,
 			finishes: true,
 			want:     wanted{question: "Finish the rotation?"},
+		},
+		"finishing a rotation names the nodes in the user's programs": {
+			hosts:    hosts(installed, installed, installed).with(onAll(isRotating(handedOver)), on("vm1", seesGuests)),
+			plan:     Rotate,
+			finishes: true,
+			want:     wanted{question: "Finish the rotation?", warning: "mail, shop"},
 		},
 		"finishing a rotation updates a host that was left out before it drops the old secrets": {
 			hosts:    hosts(installed, installed, installed, installed).with(onServers(isRotating("node-begin", handedOver))),

@@ -55,10 +55,10 @@ type Facts struct {
 	HasBadNodeCert    bool
 	Tokens            []access.Token // of its first token file
 	OtherTokens       []access.Token
-	PlainTokens       []string // names of those that arrive in clear, during a move to TLS
-	Login             string   // a digest of the password of its nodes
-	LiveNodes         []string // names, if it is the master
-	Clients           []Client // of its Redis
+	PlainTokens       []string   // names of those that arrive in clear, during a move to TLS
+	Login             string     // a digest of the password of its nodes
+	LiveNodes         []LiveNode // of the whole cluster, if it is the master
+	Clients           []Client   // of its Redis
 
 	HasData, IsReplica bool
 	IsMaster           bool // its Redis says so now
@@ -91,6 +91,9 @@ type Facts struct {
 
 // Client is a program that is connected to Redis.
 type Client struct{ Address, User string }
+
+// LiveNode is a node that Redis knows. Address is the address on which it gossips, or "".
+type LiveNode struct{ Name, Address string }
 
 // Node is a unit of a node that runs, or is enabled.
 type Node struct {
@@ -183,9 +186,7 @@ func (f *Facts) readEncoded(name string, text []byte) {
 			Tokens []string `json:"plain_tokens"`
 		}](text).Tokens
 	case "live-nodes":
-		for _, n := range fromJSON[[]struct{ Name string }](text) {
-			f.LiveNodes = append(f.LiveNodes, n.Name)
-		}
+		f.LiveNodes = fromJSON[[]LiveNode](text)
 	}
 }
 

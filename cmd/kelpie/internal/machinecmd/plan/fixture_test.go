@@ -132,6 +132,11 @@ func hasChosenMaxMemoryMB(mb int64) hostChange { return func(h *Host) { h.Chosen
 func hasCheckedBackup(id string) hostChange    { return func(h *Host) { h.Restore = "checked " + id } }
 func hasPlacedBackup(id string) hostChange     { return func(h *Host) { h.Restore = "placed " + id } }
 
+// seesGuests lets the master know nodes in the user's own programs: shop on vm2, and mail on vm4.
+func seesGuests(h *Host) {
+	h.LiveNodes = []LiveNode{{"vm2", "10.0.0.2:7947"}, {"shop", "10.0.0.2:7946"}, {"mail", "10.0.0.4:7947"}}
+}
+
 // isMovingToTLS and isRotating give a host an unfinished change, of which it has passed some stages.
 func isMovingToTLS(passed ...string) hostChange { return hasOpenChange("tls-a", passed) }
 func isRotating(passed ...string) hostChange    { return hasOpenChange("rotate-a", passed) }
@@ -217,10 +222,10 @@ var actionNames = map[Action]string{
 func describeStep(s Step) string {
 	what := actionNames[s.Action]
 	if s.Call != nil {
-		what = s.Call[0]
+		what = nameOfCall(s.Call)
 	}
 	for _, call := range s.Calls {
-		what = strings.TrimPrefix(what+", "+call[0], ", ")
+		what = strings.TrimPrefix(what+", "+nameOfCall(call), ", ")
 	}
 	if s.File.Path != "" {
 		what = map[Action]string{Write: "write ", CheckSettings: "check "}[s.Action] + s.File.Path
@@ -229,4 +234,12 @@ func describeStep(s Step) string {
 		what += ", with input from " + from
 	}
 	return s.Host + ": " + what
+}
+
+// nameOfCall returns the name of a function of the scripts, or a whole command of the program.
+func nameOfCall(call []string) string {
+	if call[0] == "kelpie" {
+		return strings.Join(call, " ")
+	}
+	return call[0]
 }

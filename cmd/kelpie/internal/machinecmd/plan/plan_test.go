@@ -277,6 +277,11 @@ func TestThePlanOfRestart(t *testing.T) {
 			restart: Restart{Only: "vm3", Reboots: true, IgnoreFailing: true},
 			reserve: whole,
 		},
+		"a reboot drains the nodes in the user's programs on that host, and waits for them": {
+			hosts:   hosts(installed, installed, installed).with(on("vm1", seesGuests)),
+			restart: Restart{Only: "vm2", Reboots: true, IgnoreFailing: true},
+			reserve: whole,
+		},
 		"a host that keeps the reserve from being whole restarts first": {
 			hosts:   hosts(installed, installed, installed),
 			reserve: Reserve{Blocked: []string{"10.0.0.3"}},
@@ -330,6 +335,11 @@ func TestThePlanOfRemove(t *testing.T) {
 			hosts: hosts(installed, installed, installed, installed),
 			only:  "vm4",
 			want:  wanted{question: "jobs of vm4"},
+		},
+		"a removal names the nodes in the user's programs on that host": {
+			hosts: hosts(installed, installed, installed, installed).with(on("vm1", seesGuests)),
+			only:  "vm4",
+			want:  wanted{question: "jobs of vm4", warning: "on vm4, and go on taking jobs until you stop them: mail."},
 		},
 		"removing one of the three machines is refused": {
 			hosts: hosts(installed, installed, installed),

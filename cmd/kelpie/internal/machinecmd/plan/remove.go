@@ -26,6 +26,10 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 	if err := cmp.Or(checkRemoval(due), due.checkNoCrontabs()); err != nil {
 		return p, err
 	}
+	if guests := all.guestsOf(due...); guests != nil {
+		p.warn("these nodes run in your own programs on %s, and go on taking jobs until you stop them: %s. "+
+			"They cannot start again with the credential kelpie.redis, which is deleted", due.names(), strings.Join(guests, " "))
+	}
 	if name != "" && due[0].Agent.IsSetUp {
 		p.add(all.deleteTokens(all.hashesOf(due[0].agentTokenName(), ""))...)
 	}

@@ -50,7 +50,7 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 	} else if done := all.where(func(h Host) bool { return h.Restarted == r.how() }); len(done) > 0 {
 		p.warn("this continues an interrupted %s, which has done %s", r.how(), done.names())
 		for _, h := range done.where(func(Host) bool { return r.Reboots }) { // it may have been this computer
-			r.awaitReturn(&p, h)
+			r.awaitReturn(&p, h, nil)
 		}
 	}
 	if r.Reboots {
@@ -61,10 +61,10 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 		p.add(h.configChecks()...)
 	}
 	for _, h := range due {
-		r.addHost(&p, h, all.Servers(), reserve)
+		r.addHost(&p, h, all, reserve)
 	}
 	if r.Only == "" {
-		p.warnOfOtherNodes(all)
+		p.warnOfOtherNodes(all, all.guestsOf(all.where(func(Host) bool { return r.Reboots })...)...)
 		for _, h := range all {
 			p.add(h.step("end the "+r.how(), scripts.Forget, restarted).quiet())
 		}
@@ -88,14 +88,14 @@ func turnOf(h Host, reserve Reserve) int {
 // restarted is the note with which a repeat of the command skips a host.
 const restarted = "restarted"
 
-func (r Restart) addHost(p *Plan, h Host, servers Hosts, reserve Reserve) {
+func (r Restart) addHost(p *Plan, h Host, all Hosts, reserve Reserve) {
 	if h.IsServer {
-		observer := servers.where(func(other Host) bool { return other.Name != h.Name })[0]
+		observer := all.Servers().where(func(other Host) bool { return other.Name != h.Name })[0]
 		p.add(Step{Host: observer.Name, What: "make sure that " + h.Name + " may stop", Action: AwaitOthers, Address: h.Address()})
 	}
 	if r.Reboots {
-		p.add(r.reboot(h, reserve))
-		r.awaitReturn(p, h)
+		p.add(r.reboot(h, reserve).withGuests(all.guestsOf(h)))
+		r.awaitReturn(p, h, all.guestsOf(h))
 		return
 	}
 	if h.IsServer {
@@ -119,16 +119,31 @@ func (r Restart) reboot(h Host, reserve Reserve) Step {
 	if r.Only == "" {
 		calls = append(calls, []string{scripts.Note, restarted, r.how()})
 	}
+	if h.IsServer {
+		calls = append(calls, h.expectAbsence(rebootTakes))
+	}
 	s := h.afterJobs(scripts.Drain, "reboot", append(calls, []string{"systemctl", "reboot"})...).as(Reboot)
 	s.Rescue = append(s.Rescue, []string{scripts.Forget, restarted})
 	return s
 }
 
-func (r Restart) awaitReturn(p *Plan, h Host) {
+// A machine's absence raises no alert for rebootTakes. After its return, nodes need noticedWithin to see that it is back.
+const rebootTakes, noticedWithin = "15m", "30s"
+
+// expectAbsence returns the call that silences the problems which the absence of the host causes.
+func (h Host) expectAbsence(duration string) []string {
+	return []string{"kelpie", "silence", "reserve:" + h.Address(), "--for", duration, "--json"}
+}
+
+func (r Restart) awaitReturn(p *Plan, h Host, guests []string) {
 	if h.IsServer {
 		p.add(h.AwaitReserve())
 	}
 	p.add(h.AwaitNodes()...)
+	if h.IsServer {
+		p.add(h.step("end its planned absence", h.expectAbsence(noticedWithin)...).quiet())
+	}
+	p.add(h.awaitGuests(guests)...)
 	if !r.IgnoreFailing {
 		p.add(h.watches()...)
 	}

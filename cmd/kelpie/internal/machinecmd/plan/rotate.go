@@ -52,8 +52,10 @@ func (all Hosts) hasRotated() bool {
 func (c *change) finishRotation() {
 	if !c.all.havePassed(c.id, finishing) {
 		c.Question = `This ends the old passwords, the old first token and the old authorities. Each program that does not have the variables ` +
-			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. ` +
-			c.all.otherNodes("stop unless they have the new address") + "Finish the rotation?"
+			`of "kelpie machines rotate" yet will fail, with TLS also those that have a token of their own. Finish the rotation?`
+		if others := c.all.otherNodes("stop unless they were restarted with the new address"); others != "" {
+			c.warn("%s", strings.TrimSpace(others)) // a warning is shown with --yes too
+		}
 	}
 	c.jointStage(finishing)
 	c.setNodes("give the node the new secrets", "begin") // on hosts that the first run has not named

@@ -158,30 +158,3 @@ func (h Host) configChecks() (steps []Step) {
 	}
 	return steps
 }
-
-// otherNodeNames returns the names of the live nodes that run on none of the hosts.
-func (all Hosts) otherNodeNames() (names []string) {
-	for _, h := range all {
-		names = append(names, h.LiveNodes...)
-	}
-	for _, h := range all {
-		for _, n := range h.Nodes {
-			names = slices.DeleteFunc(names, func(name string) bool { return name == n.Name })
-		}
-	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
-}
-
-// LeftAlone returns the warning of a command that does not reach those nodes, or "".
-func (all Hosts) LeftAlone() string {
-	if names := all.otherNodeNames(); len(names) > 0 {
-		return "these nodes are left alone, since they run on other hosts or in your own programs: " + strings.Join(names, " ")
-	}
-	return ""
-}
-
-func (p *Plan) warnOfOtherNodes(all Hosts) {
-	if warning := all.LeftAlone(); warning != "" {
-		p.warn("%s", warning)
-	}
-}

@@ -76,11 +76,11 @@ begin_step() {
 	flock --shared 9
 }
 
-# run_detached FILE runs a script as a unit, which goes on without this connection. It shows the messages meanwhile.
+# run_detached FILE [FD] runs a script as a unit that outlives this connection, and shows its messages. FD gets systemd's.
 run_detached() {
 	: >"$1.log"
 	systemd-run --quiet --wait --collect --unit kelpie-step --property DefaultDependencies=no \
-		--property StandardOutput=null --property "StandardError=append:$1.log" sh -eu "$1" &
+		--property StandardOutput=null --property "StandardError=append:$1.log" sh -eu "$1" 2>&"${2:-2}" &
 	tail --lines +1 --follow --sleep-interval 0.1 --pid $! "$1.log" >&2
 	wait $!
 }
