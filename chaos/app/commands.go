@@ -33,11 +33,12 @@ type appCopy struct {
 	api    string // HOST:PORT
 	port   string
 
-	child  *process.Child
-	since  time.Time // the start of child
-	joined bool      // child has reached the run
-	again  bool      // child is not the first one
-	fault  *fault    // that it is under, or nil
+	command string // of the user, with which it starts; "" for a node of the run
+	child   *process.Child
+	since   time.Time // the start of child
+	joined  bool      // child has reached the run
+	again   bool      // child is not the first one with its command
+	fault   *fault    // that it is under, or nil
 }
 
 func (c *appCopy) String() string { return "copy " + strconv.Itoa(c.number) }
@@ -54,7 +55,7 @@ func (r *run) start(ctx context.Context, redisAddr string) (err error) {
 		return err
 	}
 	for i := range r.Count {
-		c := &appCopy{number: i + 1, port: r.freePort(ctx)}
+		c := &appCopy{number: i + 1, port: r.freePort(ctx), command: r.Node + r.Worker}
 		if c.redis, err = r.startProxy(ctx, redisAddr, names, c); err != nil {
 			return err
 		}
@@ -212,21 +213,24 @@ func isReady(ctx context.Context, api string) bool {
 
 // copyCommand returns the command of a copy. The gossip port is new at each start: the old one
 // must refuse connections, or a death is noticed only after the lease.
-func (r *run) copyCommand(ctx context.Context, c *appCopy) process.Command {
+func (r *run) copyCommand(ctx context.Context, c *appCopy, line string) process.Command {
 	name, own := "copy-"+strconv.Itoa(c.number), []string{"KELPIE_COPY=" + strconv.Itoa(c.number), "PORT=" + c.port}
-	if r.Node == "" && r.Worker == "" {
+	if line == "" {
 		command := r.node(ctx, name, c.redis, c.api)
 		command.Env = append(command.Env, own...)
 		return command
 	}
 	own = append(own, "KELPIE_GOSSIP="+net.JoinHostPort(host, r.freePort(ctx)))
-	return r.shell(name, r.Node+r.Worker, append(r.addresses(c.redis, c.api), own...))
+	return r.shell(name, line, append(r.addresses(c.redis, c.api), own...))
 }
 
 // supervise keeps a copy running until ctx ends.
 func (r *run) supervise(ctx context.Context, c *appCopy) {
 	for ctx.Err() == nil {
-		child, err := r.group.Start(r.copyCommand(ctx, c))
+		r.mu.Lock()
+		line := c.command
+		r.mu.Unlock()
+		child, err := r.group.Start(r.copyCommand(ctx, c, line))
 		if err != nil {
 			r.abort(err)
 			return
@@ -243,11 +247,11 @@ func (r *run) supervise(ctx context.Context, c *appCopy) {
 		r.log.pairs.EndCopy(c.number)
 		r.mu.Lock()
 		expected, started := c.fault != nil && c.fault.name != Freeze, c.joined || c.again
-		c.joined, c.again = false, true
+		c.joined, c.again = false, c.command == line
 		r.mu.Unlock()
 		switch {
 		case !started:
-			r.abort(fmt.Errorf("%v did not start: %s %s", c, r.subject(), outcome(child)))
+			r.abort(fmt.Errorf("%v did not start: %s %s", c, cmp.Or(line, r.subject()), outcome(child)))
 		case !expected:
 			r.note("%v ended without a fault and starts again: it %s", c, outcome(child))
 			_ = history.Sleep(ctx, time.Second) // the loop checks ctx
@@ -289,6 +293,9 @@ func (r *run) runCommand(ctx context.Context, name, line string) (output []strin
 		ports = append(ports, c.port)
 	}
 	env := append(r.addresses(r.redis, r.api), "PORT="+ports[0], "KELPIE_PORTS="+strings.Join(ports, " "))
+	if r.Deploy.Command != "" {
+		env = append(env, r.Deploy.releaseVariable())
+	}
 	child, err := r.group.Start(r.shell(name, line, env))
 	if err != nil {
 		return nil, err

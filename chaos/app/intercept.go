@@ -21,6 +21,8 @@ type queueLog struct {
 	store *store.Store
 	next  int64           // index of the first entry that was not read; guarded by run.reading
 	asked map[string]bool // the limits of kinds with which copies have asked for jobs; guarded by run.mu
+
+	isPausedByRun bool // see pauseAll; only one goroutine at a time calls that
 }
 
 // keyForm splits a key into prefix, queue and the rest.

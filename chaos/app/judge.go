@@ -19,7 +19,7 @@ type ending struct {
 	jobs     []job
 	unproven error  // why the run did not reach its end
 	check    *Check // nil if it did not run
-	failed   error  // of the check
+	failed   error  // of the check, or of an upgrade that has left jobs without a handler
 	outbox   outbox.Status
 }
 
@@ -210,11 +210,11 @@ func (t *tally) countState(j job, b *body) {
 
 // judgeDeath excuses a job that a fault has cost its only attempt, or has crashed once too often.
 func (r *run) judgeDeath(j job, b *body, listed Job, t *tally) {
-	if len(j.attempts) > 0 && r.faultOf(*j.last()) != "" && (b.maxAttempts == 1 || j.last().verb == crashed) {
+	if j.unreadable == "" && len(j.attempts) > 0 && r.faultOf(*j.last()) != "" && (b.maxAttempts == 1 || j.last().verb == crashed) {
 		t.excused++
 		return
 	}
-	d, again := t.died[b.kind], slices.ContainsFunc(listed.Causes, isFault)
+	d, again := t.died[b.kind], j.unreadable == "" && slices.ContainsFunc(listed.Causes, isFault)
 	if d.all++; again {
 		d.again++
 	}
@@ -254,6 +254,9 @@ func (r *run) failures(end ending, t *tally) (why []string) {
 func (r *run) doubts(end ending, t *tally) (why []string) {
 	if end.unproven != nil {
 		return []string{end.unproven.Error()}
+	}
+	if r.Deploy.Command != "" && r.carriedOver == 0 {
+		why = append(why, "no job of the first release was left for the second: let the load enqueue jobs for at least 20 s")
 	}
 	untested := slices.DeleteFunc(slices.Sorted(maps.Keys(t.repeatable)), func(kind string) bool { return t.tested[kind] })
 	if len(untested) > 0 {

@@ -34,6 +34,8 @@ type job struct {
 	woken    int  // snoozes that the run has cut short
 	advanced bool // the run has cut its delay short
 
+	unreadable string // the error, if the run has given the job up: see endUnreadable
+
 	// inspect sets these.
 	body      *body // nil if it was never seen
 	lost      bool
@@ -274,6 +276,9 @@ func (r *run) inspect(ctx context.Context) ([]job, error) {
 	for i, j := range r.log.all {
 		jobs[i] = *j
 		jobs[i].attempts, jobs[i].body, jobs[i].lastError = slices.Clone(j.attempts), r.log.bodies[j.jobKey], lastErrors[j.jobKey]
+		if j.unreadable != "" {
+			jobs[i].died, jobs[i].lastError = true, j.unreadable
+		}
 		jobs[i].lost = err == nil && missing[j.jobKey] && (r.log.open[j.jobKey] == j || j.state.Place == life.Dead)
 	}
 	return jobs, err

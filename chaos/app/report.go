@@ -33,6 +33,24 @@ type Report struct {
 	Faults   []Fault  `json:"faults"`
 	Dead     []Job    `json:"dead"`
 	RanAgain []Job    `json:"ran_again"`
+
+	Rollback *Report `json:"rollback,omitempty"` // with two releases: the run from the new release back to the old one
+}
+
+// RollbackDir is the folder of the rollback's run, within the folder of the upgrade's run.
+const RollbackDir = "rollback"
+
+// AddRollback adds the run of the rollback to the report of the upgrade, which gets the worse of the two verdicts, and
+// writes the report again.
+func (r *Report) AddRollback(dir string, back *Report) error {
+	r.Rollback = back
+	for _, why := range back.Why {
+		r.Why = append(r.Why, "in the rollback: "+why)
+	}
+	if r.Verdict == check.Pass || back.Verdict == check.Fail {
+		r.Verdict = back.Verdict
+	}
+	return r.write(dir)
 }
 
 // Kind counts the jobs of a kind.
@@ -107,6 +125,12 @@ func (r *Report) Text(w io.Writer) {
 	}
 	if r.Verdict == check.Pass {
 		fmt.Fprintln(w, "PASS:", r.summary())
+	}
+	if r.Rollback != nil {
+		fmt.Fprint(w, "\nThe rollback:\n\n")
+		back := *r.Rollback
+		back.Verdict = r.Verdict // one PASS must not hide a FAIL
+		back.Text(w)
 	}
 }
 

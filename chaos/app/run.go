@@ -8,6 +8,7 @@
 //
 //  1. Start Redis and the copies, and wait until all have joined.
 //  2. Run the load. Kill, stop and freeze copies that hold jobs, and overlap and repeat jobs.
+//     With a second release, replace the copies meanwhile: see deploy.go.
 //  3. After the load, run its delayed jobs. End the faults when no job is left.
 //  4. Judge the log, run the user's check, end all processes and write the report.
 //
@@ -51,6 +52,7 @@ var Faults = []string{Kill, Stop, Freeze, Repeat}
 type Options struct {
 	Node, Worker string // the shell command of a copy; at most one of them
 	Load, Check  string // shell commands
+	Deploy       Deploy // optional: the release that replaces Node or Worker during the load
 
 	Config   []byte              // the configuration file of the run's nodes, without addresses and programs
 	Prefix   string              // in that file
@@ -105,6 +107,9 @@ type run struct {
 	repeating bool
 	seen      map[string]int // jobs by kind, as far as Repeat has counted them
 	notes     []string
+
+	deployedAt  time.Time // since when only one release runs
+	carriedOver int       // the jobs that waited when the last copy of the first release was stopped
 }
 
 // Run does a whole run and writes its report. It blocks until every process that it started is
@@ -197,10 +202,13 @@ func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error 
 	r.work.Go(func() { r.follow(ctx) })
 	endFaults := r.beginFaults(ctx)
 	r.tell("the load runs")
-	_, err := r.runCommand(ctx, "load", r.Load)
+	err := r.runLoad(ctx)
 	if err == nil {
 		r.tell("the load has ended")
 		err = r.awaitJobs(ctx, end)
+	}
+	if cause, isStranded := errors.AsType[stranded](err); isStranded && r.Deploy.Command != "" {
+		err = r.afterStranded(ctx, end, cause)
 	}
 	endFaults()
 	if err == nil && r.Worker == "" { // an idle worker that has started again gives no sign of life
@@ -224,6 +232,23 @@ func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error 
 		end.check, end.failed = &Check{Passed: err == nil, Output: output}, err
 	}
 	return nil
+}
+
+// runLoad runs the load, and meanwhile deploys the second release if there is one.
+func (r *run) runLoad(ctx context.Context) error {
+	var deploying sync.WaitGroup
+	loadEnded := make(chan struct{})
+	if r.Deploy.Command != "" {
+		deploying.Go(func() {
+			if err := r.deploy(ctx, loadEnded); err != nil {
+				r.abort(err)
+			}
+		})
+	}
+	_, err := r.runCommand(ctx, "load", r.Load)
+	close(loadEnded)
+	deploying.Wait()
+	return err
 }
 
 // tell passes a message on.

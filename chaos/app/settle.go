@@ -46,7 +46,7 @@ func (r *run) awaitIdle(ctx context.Context, end *ending) error {
 				return fmt.Errorf("--outbox: %w", err)
 			}
 		}
-		if err = cmp.Or(err, r.readLogs(ctx), r.hurry(ctx)); err != nil {
+		if err = cmp.Or(err, r.readLogs(ctx), r.endUnreadable(ctx), r.hurry(ctx)); err != nil {
 			return err
 		}
 		r.mu.Lock()
@@ -67,7 +67,7 @@ func (r *run) awaitIdle(ctx context.Context, end *ending) error {
 		case idle && wasIdle && time.Since(began) > r.Timeout:
 			return fmt.Errorf("the outbox still has %s %v after the load (--timeout)", plural(rows, "row"), r.Timeout)
 		case len(busy) == 0 && len(waiting) > 0 && still > patience:
-			return fmt.Errorf("jobs wait that nobody runs: %s. No copy serves their queue or kind, or a pause, a limit or a dead job holds them back", r.describe(ctx, waiting))
+			return stranded{fmt.Errorf("jobs wait that nobody runs: %s. No copy serves their queue or kind, or a pause, a limit or a dead job holds them back", r.describe(ctx, waiting))}
 		case len(busy)+len(waiting) > 0 && time.Since(began) > r.Timeout:
 			return fmt.Errorf("jobs have not ended %v after the load (--timeout): %s", r.Timeout, r.describe(ctx, append(busy, waiting...)))
 		case time.Since(began) > r.Timeout+patience:

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/chaos/app"
+	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
@@ -34,6 +35,10 @@ The run does these faults until no job is left. Delayed jobs run too, after all 
 
 Then --check looks at what the handlers have done. THE HANDLERS REALLY RUN, so give them a test
 database and test accounts. A run needs a redis-server or valkey-server on the PATH.
+
+With --upgrade-to, the copies are replaced by a second release during the load. A second run then
+goes the other way, as a rollback does. A job that the remaining release cannot read counts as dead.
+The load and the check run in both, and get the release at the start in KELPIE_RELEASE: old or new.
 
 Commands run with "sh -c", and must use the addresses in KELPIE_REDIS or KELPIE_API. All get
 KELPIE_CHAOS_DIR, a folder for their files. A copy gets KELPIE_GOSSIP, a free PORT and its
@@ -55,7 +60,7 @@ type chaosAppFlags struct {
 	seeded *cli.Value[uint64]
 	asJSON bool
 
-	database *databases.Database // of --outbox
+	database *databases.Database // of --outbox; only in the copy of the flags that one run gets
 }
 
 func newChaosApp() *cobra.Command {
@@ -64,6 +69,7 @@ func newChaosApp() *cobra.Command {
 		Use: "app", Short: "Break your own application and check that its handlers survive", Long: chaosAppHelp,
 		Example: `  kelpie chaos app --node './shop -redis "$KELPIE_REDIS" -gossip "$KELPIE_GOSSIP"' --load ./load.sh --check ./check.sh
   kelpie chaos app --worker 'python -m kelpie worker shop.jobs:app' --load 'python load.py' --check 'pytest after_chaos.py'
+  kelpie chaos app --node './old/shop' --upgrade-to './new/shop' --load ./load.sh --check ./check.sh
   kelpie chaos app --node-config kelpie.yaml --load ./enqueue.sh --check ./check.sh --faults repeat`,
 		Args: cli.ExactArgs(0, ""),
 		RunE: cli.Run(f.run),
@@ -71,6 +77,7 @@ func newChaosApp() *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringVar(&f.Node, "node", "", "`COMMAND` of a Go program that is a node")
 	fs.StringVar(&f.Worker, "worker", "", "`COMMAND` of a pull worker; the run starts its nodes")
+	fs.StringVar(&f.Deploy.Command, "upgrade-to", "", "`COMMAND` of the next release of --node or --worker")
 	fs.StringVar(&f.config, "node-config", "", "`FILE` with the settings of nodes that run programs and webhooks, or serve --worker")
 	fs.StringVar(&f.Load, "load", "", "`COMMAND` that enqueues jobs; it runs once, when all copies are ready")
 	fs.StringVar(&f.Check, "check", "", "`COMMAND` that exits with 0 if the work of the jobs is right")
@@ -87,7 +94,7 @@ func newChaosApp() *cobra.Command {
 	fs.StringVar(&f.Dir, "report", "", "`FOLDER` of the logs and the report (default chaos-app-<seed>)")
 	cli.JSONFlag(cmd, &f.asJSON, "report.json")
 	// These variables belong to other commands, and KELPIE_OUTBOX may name the real database.
-	cli.CommandLineOnly(cmd, "node", "worker", "node-config", "load", "check", "count", "outbox", "timeout")
+	cli.CommandLineOnly(cmd, "node", "worker", "upgrade-to", "node-config", "load", "check", "count", "outbox", "timeout")
 	return cmd
 }
 
@@ -105,6 +112,8 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 		return cli.Usagef("the application is missing: give --node, --worker or --node-config")
 	case f.Node != "" && f.Worker+f.config != "":
 		return cli.Usagef("--node cannot be given together with --worker or --node-config")
+	case f.Deploy.Command != "" && f.Node+f.Worker == "":
+		return cli.Usagef("--upgrade-to needs the present release in --node or --worker")
 	case f.Load == "" || f.Check == "":
 		return cli.Usagef("--load and --check are required: one enqueues jobs, the other looks at their work")
 	}
@@ -118,9 +127,6 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 	f.Command = repeatCommand("kelpie chaos app", f.Seed, cmd.Flags())
 	if f.Outbox != "" { // it may have a password
 		f.Command = strings.Replace(f.Command, "--outbox "+cli.ShellQuote(f.Outbox), "--outbox ...", 1)
-		if err := f.completeOutbox(); err != nil {
-			return cli.Usagef("--outbox: %v", err)
-		}
 	}
 	if f.Kelpie, err = os.Executable(); err != nil {
 		return cli.Failedf("path of this program: %w", err)
@@ -153,15 +159,44 @@ func (f *chaosAppFlags) completeOutbox() error {
 	return nil
 }
 
+// runOnce does one run with a copy of the flags, since the URL of the outbox may depend on the run's folder.
+func (f *chaosAppFlags) runOnce(ctx context.Context) (*app.Report, error) {
+	one := *f
+	if one.Outbox != "" {
+		if err := one.completeOutbox(); err != nil {
+			return nil, cli.Usagef("--outbox: %v", err)
+		}
+		defer one.database.DB.Close()
+	}
+	return app.Run(ctx, one.Options)
+}
+
+// runRollback does the run from the new release to the old one, and adds it to the report of the upgrade.
+func (f *chaosAppFlags) runRollback(ctx context.Context, upgrade *app.Report) error {
+	back := *f
+	back.Dir, back.Deploy = filepath.Join(f.Dir, app.RollbackDir), app.Deploy{Command: f.Node + f.Worker, IsRollback: true}
+	if f.Node != "" {
+		back.Node = f.Deploy.Command
+	} else {
+		back.Worker = f.Deploy.Command
+	}
+	f.Tell("the rollback begins")
+	r, err := back.runOnce(ctx)
+	if r == nil {
+		r, err = &app.Report{Verdict: check.Unknown, Why: []string{err.Error()}}, nil
+	}
+	return errors.Join(err, upgrade.AddRollback(f.Dir, r))
+}
+
 func (f *chaosAppFlags) run(cmd *cobra.Command, _ []string) error {
 	f.Tell = newChaosProgress(cmd.ErrOrStderr()).tell
 	if err := f.complete(cmd); err != nil {
 		return err
 	}
-	if f.database != nil {
-		defer f.database.DB.Close()
+	r, err := f.runOnce(cmd.Context())
+	if r != nil && err == nil && f.Deploy.Command != "" && cmd.Context().Err() == nil {
+		err = f.runRollback(cmd.Context(), r)
 	}
-	r, err := app.Run(cmd.Context(), f.Options)
 	if r == nil {
 		return explainChaos(err)
 	}
