@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -29,12 +30,12 @@ type settings struct{ redis, db, listen, gossip, password string }
 
 func main() {
 	s := settings{password: os.Getenv("SHOP_PASSWORD")}
-	flag.StringVar(&s.redis, "redis", "", "address of Redis (default $KELPIE_REDIS or redis://127.0.0.1:6379)")
+	flag.StringVar(&s.redis, "redis", "", "address of Redis (default $KELPIE_REDIS, the credential kelpie.redis, or redis://127.0.0.1:6379)")
 	flag.StringVar(&s.db, "db", "shop.db", "SQLite file of the orders")
 	flag.StringVar(&s.listen, "listen", "127.0.0.1:8080", "address of the web server")
 	flag.StringVar(&s.gossip, "gossip", "", "address for the gossip between nodes, or off")
 	flag.Parse()
-	s.redis = cmp.Or(s.redis, os.Getenv("KELPIE_REDIS"), "redis://127.0.0.1:6379")
+	s.redis = cmp.Or(s.redis, os.Getenv("KELPIE_REDIS"), credential("kelpie.redis"), "redis://127.0.0.1:6379")
 	redis.SetLogger(redisLog{})
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -44,6 +45,12 @@ func main() {
 		slog.Error("the shop has failed", "error", err)
 		os.Exit(1)
 	}
+}
+
+// credential returns a secret that systemd has loaded for this service, or "".
+func credential(name string) string {
+	text, _ := os.ReadFile(os.Getenv("CREDENTIALS_DIRECTORY") + "/" + name) // it is missing outside of systemd
+	return strings.TrimSpace(string(text))
 }
 
 // redisLog passes the messages of go-redis to slog. It prints them to stderr otherwise.
