@@ -50,6 +50,8 @@ type tally struct {
 type deaths struct {
 	all, again int    // again: they died after a fault had made them run again
 	lastError  string // of one of those, or else of any
+
+	hasUnreadable bool // in a run with two releases
 }
 
 func (d deaths) describe(kind string) string {
@@ -215,6 +217,7 @@ func (r *run) judgeDeath(j job, b *body, listed Job, t *tally) {
 		return
 	}
 	d, again := t.died[b.kind], j.unreadable == "" && slices.ContainsFunc(listed.Causes, isFault)
+	d.hasUnreadable = d.hasUnreadable || j.unreadable != ""
 	if d.all++; again {
 		d.again++
 	}
@@ -234,6 +237,8 @@ func (r *run) failures(end ending, t *tally) (why []string) {
 	for _, kind := range slices.Sorted(maps.Keys(t.died)) {
 		switch d := t.died[kind]; {
 		case slices.Contains(r.AllowDead, kind):
+		case d.hasUnreadable:
+			why = append(why, d.describe(kind)+" (docs/guides/changing-jobs.md says how to change a job)")
 		case d.again > 0:
 			why = append(why, d.describe(kind))
 		default:

@@ -52,11 +52,11 @@ var releases = map[string]func(*node.Node) producer{
 	"renamed-well": func(n *node.Node) producer {
 		type both struct {
 			Customer string `json:"customer"`
-			Event    string `json:"event,omitempty"`
-			EventID  string `json:"event_id,omitempty"`
+			Event    string `json:"event"`
+			EventID  string `json:"event_id"`
 		}
 		return serve(n, "hook.deliver", func(d both) error { return deliver(d.Customer, cmp.Or(d.EventID, d.Event)) },
-			func(event string) both { return both{Customer: "ada", Event: event} })
+			func(event string) both { return both{"ada", event, event} })
 	},
 	"new-kind": func(n *node.Node) producer { return plain(n, "webhook.send") },
 	"new-kind-well": func(n *node.Node) producer {

@@ -44,7 +44,8 @@ func (w Watch) findUnreadable(name string, nodes []Node) (fault string, isChecke
 		return "", isChecked
 	}
 	return name + ": the new release cannot run jobs that the former release could run:\n" + strings.Join(lines, "\n") +
-		"\nRoll back. Then deploy a release that runs both the old and the new jobs: see docs/guides/changing-jobs.md", isChecked
+		"\nThis host needs a rollback. Afterwards, jobs that the new release has enqueued may be unreadable in turn, and \"kelpie top\" names them." +
+		"\nThey wait for an hour, so deploy a release that runs both the old and the new jobs soon: see docs/guides/changing-jobs.md", isChecked
 }
 
 func (u Unreadable) describe() string {
