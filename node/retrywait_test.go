@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -70,7 +71,8 @@ var shopWays = map[string]func(*shop, Config){
 	},
 }
 
-// inShop runs a test in virtual time with two takers, each of which has probably completed a job.
+// inShop runs a test in virtual time with two takers. One may have completed all jobs so far, so the test starts
+// when the other can read in Redis that the kind has worked. Nodes write that every 10 s.
 func inShop(t *testing.T, way string, mode BreakerMode, test func(*testing.T, *shop)) {
 	virtual.Only(t, func(t *testing.T) {
 		s := &shop{testFleet: &testFleet{testCluster: newTestCluster(t)}, runs: map[string]int{}}
@@ -83,6 +85,10 @@ func inShop(t *testing.T, way string, mode BreakerMode, test func(*testing.T, *s
 		pass(2 * time.Second)
 		s.enqueueRaw(30, "good", queue.JobOptions{})
 		pass(3 * time.Second)
+		eventually(t, time.Minute, "the history in Redis has a completion", func() bool {
+			runs, _, err := historystore.Of(s.client.Store()).Runs(t.Context(), "default", "raw")
+			return err == nil && runs.NewestStart != 0
+		})
 		test(t, s)
 	})
 }
