@@ -43,7 +43,7 @@ func failingTenant(s *history.Settings) {
 // steady gives three nodes 60 plain jobs a second, so that each node runs several at a time.
 func steady(d time.Duration) history.Settings {
 	return cluster(3, 60*int(d/sec), d, func(s *history.Settings) {
-		s.Work, s.Reloads, s.Settle = history.Work{Producers: 1, Shortest: 150 * ms, Longest: 300 * ms, UsualBackoff: true}, true, 40*sec
+		s.Work, s.Reloads, s.Settle = history.Work{Producers: 1, Shortest: 150 * ms, Longest: 300 * ms, UsualBackoff: true}, true, 25*sec
 	})
 }
 
