@@ -44,6 +44,10 @@ type NodeInfo struct {
 	// DrainNodes it also counts the slots for which the node is still fetching jobs.
 	Active int `json:"active"`
 
+	// Overrunning is how many of the Active jobs have timed out or were cancelled, while their handlers keep
+	// running. Each such handler occupies a worker until it returns.
+	Overrunning int `json:"overrunning,omitempty"`
+
 	// Draining is true if the node takes no new jobs: see Client.DrainNodes.
 	Draining bool `json:"draining"`
 

@@ -150,7 +150,7 @@ func (c *Client) retire(ctx context.Context, queue string) error {
 		return err
 	}
 	if retired {
-		c.store.Redis.Unlink(ctx, c.store.Keys.List(queue, []string{"rates", "worked", "kindruns"})...) // after an error they expire
+		c.store.Redis.Unlink(ctx, c.store.Keys.List(queue, []string{"rates", "worked", "kindruns", "kinderrors"})...) // after an error they expire
 		// The sweeper stops reading its ends. If a running flow creates it again, scans find them.
 		c.store.Redis.SRem(ctx, c.store.Keys.Flow("", "queues"), queue)
 		return nil

@@ -53,6 +53,9 @@ func (s Server) NearlyFull() bool { return s.MaxBytes > 0 && s.Bytes >= s.MaxByt
 // setNoEviction is the advice for an evicting policy.
 const setNoEviction = "set maxmemory-policy noeviction, on a managed service in its parameter group or console"
 
+// CheckEviction is the advice for a server that does not tell its policy, such as Redis Cloud.
+const CheckEviction = `check in the console of its service that the eviction policy is "no eviction", or a full Redis deletes jobs`
+
 // Name returns the name and the version of the server program, such as "redis-server 7.0.15".
 func (s Server) Name() string {
 	if s.Embedded() {
@@ -107,6 +110,9 @@ func (s Server) Warnings() []string {
 	}
 	if s.Evicts() {
 		w = append(w, fmt.Sprintf("maxmemory-policy is %s: Redis throws jobs away when it is full; %s", s.Eviction, setNoEviction))
+	}
+	if s.Eviction == "" {
+		w = append(w, "Redis does not tell its maxmemory-policy; "+CheckEviction)
 	}
 	if s.EvictsLock() {
 		w = append(w, fmt.Sprintf("maxmemory-policy is %s: a full Redis deletes history and the state of workers; %s", s.Eviction, setNoEviction))

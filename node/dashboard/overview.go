@@ -85,6 +85,9 @@ func overviewLead(s *overview.Snapshot) string {
 	if s.Counting.Any() {
 		text += " Some numbers are still being counted."
 	}
+	for _, u := range s.Unknown {
+		text += " " + u.String()
+	}
 	if s.Flows.Unchecked {
 		text += " " + overview.UncheckedFlows
 	}

@@ -47,7 +47,8 @@ func (s *Snapshot) full(q *Queue) *Problem {
 
 // noteFullRedis changes the advice to retry or reschedule a job, which a full Redis refuses.
 func (s *Snapshot) noteFullRedis(p *Problem) {
-	full := s.Redis.MaxBytes > 0 && s.Redis.Bytes >= s.Redis.MaxBytes
+	isAtLimit := s.Redis.MaxBytes > 0 && s.Redis.Bytes >= s.Redis.MaxBytes
+	full := isAtLimit || s.Redis.isFull
 	for _, command := range []string{"kelpie dead retry", "kelpie jobs retry", "kelpie jobs reschedule"} {
 		if full && strings.Contains(p.Advice, command) {
 			p.Advice = "Redis is full, so first raise maxmemory or remove jobs; then " + p.Advice

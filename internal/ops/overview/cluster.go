@@ -39,7 +39,9 @@ func (r *reader) readPart(name string, version any, read func() error) error {
 	if old := r.parts[name]; old.version == now.version && time.Since(old.readAt) < 30*time.Second {
 		return nil
 	}
-	if err := read(); err != nil && !errors.Is(err, queue.ErrWrongType) {
+	if err := read(); errors.Is(err, queue.ErrWrongType) {
+		r.noteUnread("the cluster", err)
+	} else if err != nil {
 		return err
 	}
 	r.parts[name] = now

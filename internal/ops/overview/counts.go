@@ -29,6 +29,7 @@ type queueState struct {
 	groupsFor    groupVersion // at the last read of its groups
 	groupsAt     time.Time
 	leftAt       time.Time
+	errorsAt     time.Time
 	unservedAt   time.Time
 	unservedFor  []string // the kinds that were counted then
 	hasMoves     bool     // jobs are on their way to another queue
@@ -119,7 +120,8 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 		reply := replies.List(i)
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
 		meta := parseHash(reply.List(1))
-		q.oldestKind = reply.Str(10)
+		q.oldestKind, q.isQuiet = reply.Str(10), reply.Int(14) == 1
+		q.claimedAt = time.UnixMicro(store.ParseInt(meta["fence"]))
 		q.hasMoves, q.deadEdits = meta["transfers"] != "", meta["dead_edits"]
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 		if q.Waiting > 0 && q.Throttled == 0 && q.oldestKind == "" {

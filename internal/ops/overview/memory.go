@@ -48,7 +48,8 @@ func memoryUsed(info map[string]string) int64 {
 // readSizes measures the queues while Redis is short of memory: once a minute, and after a queue
 // has lost half of its jobs.
 func (r *reader) readSizes(ctx context.Context) (bool, error) {
-	if memoryUsed(r.info) < MemoryPercent || time.Now().Before(r.sizesDue) {
+	isShort := memoryUsed(r.info) >= MemoryPercent || errors.Is(r.refusal, queue.ErrFull)
+	if !isShort || time.Now().Before(r.sizesDue) {
 		return false, nil
 	}
 	old := filter(r.queues, func(q *queueState) bool {

@@ -33,13 +33,15 @@ type reader struct {
 	checker       scheduler.Checker
 	flowSearch    flowSearch
 	info          map[string]string
+	refusal       error                  // why Redis has refused the last write, or nil
+	unread        map[string]failedRead  // by Unknown.What
 	inspected     chan *sentinel.Reserve // gets the result of the last inspection
 
-	polledAt, serverDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue, sizesDue time.Time
+	polledAt, serverDue, refusalDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue, sizesDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
-	return &reader{client: c, store: c.Store(), known: *emptySnapshot(), cluster: cluster{parts: map[string]part{}}}
+	return &reader{client: c, store: c.Store(), known: *emptySnapshot(), cluster: cluster{parts: map[string]part{}}, unread: map[string]failedRead{}}
 }
 
 // poll reads what must be current: the nodes, and the counts that have changed.
@@ -70,20 +72,33 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 	return r.readCounts(ctx, r.queues)
 }
 
-// tasks are the background work. Each does one short step, and reports whether there was one.
-var tasks = []func(*reader, context.Context) (bool, error){
-	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
-	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
-	(*reader).readStuckFlows, (*reader).readServer, (*reader).readSizes,
-	(*reader).readOutboxes, (*reader).readLeft, (*reader).readUnserved, (*reader).readMoves,
+// task is a part of the background work.
+type task struct {
+	what string // that it reads: see Unknown.What
+	// step does one short step, and reports whether there was one.
+	step func(*reader, context.Context) (bool, error)
 }
 
-// work runs the tasks in turn, until none has work or more returns false.
+var tasks = []task{
+	{ofQueues, (*reader).readChanged}, {ofHistory, (*reader).readTotalHistory}, {ofHistory, (*reader).readHistories},
+	{"the dead jobs", (*reader).readDead}, {"the dead jobs", (*reader).readWorks}, {"the groups", (*reader).readGroups},
+	{ofStuckJobs, (*reader).readStuck}, {ofSchedules, (*reader).readSchedules},
+	{ofFlows, (*reader).readFlows}, {ofFlows, (*reader).readStuckFlows},
+	{ofRedis, (*reader).readServer}, {ofRedis, (*reader).readRefusal}, {ofRedis, (*reader).readSizes},
+	{"the outboxes", (*reader).readOutboxes}, {"the circuit breakers", (*reader).readLeft}, {"the kinds", (*reader).readErrors},
+	{"the kinds", (*reader).readUnserved}, {"the moves between queues", (*reader).readMoves},
+}
+
+// work runs the tasks in turn, until none has work or more returns false. A key of the wrong type makes only the
+// figures of one task unknown. A master that is away has a problem of its own.
 func (r *reader) work(ctx context.Context, more func(done int) bool) error {
 	for done, idle := 0, 0; idle < len(tasks) && more(done); {
-		worked, err := tasks[r.nextTask](r, ctx)
+		t := tasks[r.nextTask]
+		worked, err := t.step(r, ctx)
 		r.nextTask = (r.nextTask + 1) % len(tasks)
-		if err != nil && !errors.Is(err, queue.ErrWrongType) && !r.store.IsMasterAway(err) {
+		if errors.Is(err, queue.ErrWrongType) {
+			r.noteUnread(t.what, err)
+		} else if err != nil && !r.store.IsMasterAway(err) {
 			return err
 		}
 		if idle++; worked {
@@ -100,21 +115,6 @@ func due(at *time.Time, interval time.Duration) bool {
 	}
 	*at = time.Now().Add(interval)
 	return true
-}
-
-func (r *reader) readServer(ctx context.Context) (worked bool, err error) {
-	if !due(&r.serverDue, 10*time.Second) {
-		return false, nil
-	}
-	start := time.Now()
-	if _, err := r.store.Now(ctx); err != nil {
-		return true, err
-	}
-	r.known.Redis.RoundTrip = time.Since(start)
-	if r.info, err = r.store.Info(ctx); err == nil { // not CONFIG: each refusal would fill the ACL log
-		r.known.Redis.Server = store.ServerOf(r.info)
-	}
-	return true, nil // all else works without the right to INFO
 }
 
 func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
@@ -221,7 +221,8 @@ func (r *reader) snapshot(err error) *Snapshot {
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)
 	markHot(s.Masters, s.Queues)
-	s.judge(facts{r.info, r.noSweeperSince, r.silences, r.checker.Problems(s.Schedules, r.live, s.At), r.checker.IsGone})
+	s.Unknown = r.unknown(&s)
+	s.judge(facts{r.info, r.refusal, r.noSweeperSince, r.silences, r.checker.Problems(s.Schedules, r.live, s.At), r.checker.IsGone})
 	slices.SortStableFunc(s.Queues, func(a, b *Queue) int { return trueFirst(a.Trouble != "", b.Trouble != "") })
 	return &s
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -29,6 +30,21 @@ func (s *scene) die(n int64) {
 
 func (s *scene) fallBehind() {
 	s.q.OldestWaiting, s.q.History.Hour.Slots[59] = 7*time.Minute, historystore.Counts{Enqueued: 300, Completed: 100}
+}
+
+func (s *scene) standStill() {
+	s.node.Kinds, s.q.oldestKind = []string{"send"}, "send"
+	s.q.OldestWaiting, s.q.claimedAt, s.q.isQuiet = 3*time.Minute, noon.Add(-time.Hour), true
+}
+
+func (s *scene) pull() {
+	s.node.Workers, s.node.Pulled = 0, map[string][]string{"mail": {"send"}}
+	s.Workers = []view.PullWorker{{Name: "w1", Queues: []string{"mail"}, Kinds: []string{"send"}}}
+}
+
+func (s *scene) failKind() {
+	s.q.errors = map[string]historystore.Errors{"send": {First: noon.Add(-90 * time.Second), Count: 12, Text: "no route"}}
+	s.q.failingJobs.Jobs = map[string]int64{"send": 4}
 }
 
 func (s *scene) limitQueue(active int64, busy int) {
@@ -146,6 +162,31 @@ var ruleCases = map[string]struct {
 	"no handler is wanted": {func(s *scene) { s.q.Unserved = []string{"old"} }, "unserved:mail", "to give them up: kelpie jobs cancel -q mail -k old"},
 	"broken":               {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
 
+	"its node is drained":               {func(s *scene) { s.standStill(); s.node.Draining = true }, "unserved:mail", "drained: n1."},
+	"its pull worker's node is drained": {func(s *scene) { s.standStill(); s.pull(); s.node.Draining = true }, "unserved:mail", "kelpie nodes resume n1"},
+	"it still finishes a job":           {func(s *scene) { s.standStill(); s.node.Draining, s.node.Active = true, 1 }, "", ""},
+	"a queue stands still":              {(*scene).standStill, "stalled:mail", "stood still for 3 minutes"},
+	"it has a pull worker":              {func(s *scene) { s.standStill(); s.pull() }, "stalled:mail", "pull workers"},
+	"that worker restarts":              {func(s *scene) { s.standStill(); s.pull(); s.Workers = nil }, "", ""},
+	"it also grows":                     {func(s *scene) { s.standStill(); s.fallBehind() }, "stalled:mail", "look at the logs of n1"},
+	"its node is silent":                {func(s *scene) { s.standStill(); s.node.Active, s.node.HeartbeatAge = 4, time.Minute }, "stalled:mail", "start or restart n1"},
+	"its node has no workers":           {func(s *scene) { s.standStill(); s.node.Workers = 0 }, "stalled:mail", "start a node with workers"},
+	"its handlers hang":                 {func(s *scene) { s.standStill(); s.node.Active, s.node.Overrunning = 4, 4 }, "stalled:mail", "restart n1"},
+	"due jobs are not promoted":         {func(s *scene) { s.standStill(); s.q.Waiting, s.q.OldestWaiting, s.q.NextDue = 0, 0, -time.Hour }, "stalled:mail", "overdue"},
+	"its clock was set back":            {func(s *scene) { s.standStill(); s.q.claimedAt = noon.Add(time.Hour) }, "stalled:mail", ""},
+	"a job has started lately":          {func(s *scene) { s.standStill(); s.q.claimedAt = noon.Add(-time.Minute) }, "", ""},
+	"a job has ended lately":            {func(s *scene) { s.standStill(); s.q.isQuiet = false }, "", ""},
+	"all workers have long jobs":        {func(s *scene) { s.standStill(); s.node.Active = 4 }, "", ""},
+	"long jobs fill its limit":          {func(s *scene) { s.standStill(); s.q.Limit, s.q.Active = 1, 1 }, "", ""},
+	"long jobs fill a kind's max":       {func(s *scene) { s.standStill(); s.node.KindMax, s.node.Active = map[string]int{"send": 1}, 1 }, "", ""},
+	"it stands still in a pause":        {func(s *scene) { s.standStill(); s.pause(time.Minute) }, "", ""},
+	"it stands still without node":      {func(s *scene) { s.standStill(); clear(s.node.Queues) }, "unserved:mail", ""},
+
+	"a kind only fails":          {(*scene).failKind, "failing:kind:send", "12 attempts have failed within 90 seconds, and none has completed. The last error is “no route”"},
+	"its jobs were cancelled":    {func(s *scene) { s.failKind(); clear(s.q.failingJobs.Jobs) }, "", ""},
+	"a few of its jobs are dead": {func(s *scene) { s.failKind(); clear(s.q.failingJobs.Jobs); s.die(4) }, "failing:kind:send", ""},
+	"many of its jobs are dead":  {func(s *scene) { s.failKind(); clear(s.q.failingJobs.Jobs); s.die(10) }, "dead:mail:c", ""},
+
 	"a schedule": {func(s *scene) {
 		s.schedules = []scheduler.Problem{{Schedule: "backup", Queue: "mail", Title: "It hangs."}}
 	}, "schedule:backup", "It hangs."},
@@ -193,7 +234,6 @@ var ruleCases = map[string]struct {
 	"no sweeper":          {func(s *scene) { s.noSweeperSince = noon.Add(-10 * time.Second) }, "sweeper", "No node is the sweeper"},
 	"the sweeper changes": {func(s *scene) { s.noSweeperSince = noon.Add(-9 * time.Second) }, "", ""},
 	"a node is lost":      {func(s *scene) { s.lose(6 * time.Minute) }, "lost:n2", "6 minutes ago"},
-	"a node restarts":     {func(s *scene) { s.lose(4 * time.Minute) }, "", ""},
 
 	"a cloned machine":          {func(s *scene) { s.twin(time.Minute) }, "name:n1", "2 running nodes have the name n1"},
 	"a quick restart":           {func(s *scene) { s.twin(time.Second) }, "", ""},
@@ -243,12 +283,12 @@ func TestEachRuleAndItsSilence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := judged(tt.change, store.Silence{Key: tt.key, Until: noon}) // it is over
 			if tt.key == "" {
-				if s.Headline() != "All is well" {
+				if isWell := s.Headline() == "All is well"; len(s.Problems) > 0 || isWell == (len(s.died) > 0) {
 					t.Errorf("got %+v", s.Problems)
 				}
 				return
 			}
-			if s.Headline() != "One thing needs you" || !has(s.Problems, tt.key) || !strings.Contains(fmt.Sprint(s.Problems), tt.text) {
+			if !strings.HasPrefix(s.Headline(), "One thing needs you") || !has(s.Problems, tt.key) || !strings.Contains(fmt.Sprint(s.Problems), tt.text) {
 				t.Fatalf("got %+v, want %s with %q", s.Problems, tt.key, tt.text)
 			}
 			for _, key := range []string{tt.key, string(s.Problems[0].Rule)} {
@@ -258,6 +298,19 @@ func TestEachRuleAndItsSilence(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestTheHeadlineNamesADeadNodeAtOnce(t *testing.T) {
+	died := func(s *scene) { s.lose(3 * time.Second) }
+	for want, s := range map[string]*scene{
+		"1 of 2 nodes is running: n2 has died":                      judged(died, store.Silence{}),
+		"One thing needs you; 1 of 2 nodes is running: n2 has died": judged(func(s *scene) { died(s); s.die(10) }, store.Silence{}),
+		"All is well": judged(died, store.Silence{Key: "lost:n2", Until: noon.Add(time.Hour)}),
+	} {
+		if got := s.Headline(); got != want || has(s.Problems, "lost:n2") {
+			t.Errorf("the headline is %q with %+v, want %q", got, s.Problems, want)
+		}
 	}
 }
 

@@ -19,7 +19,7 @@ const searchPeriod = 10 * time.Second
 // Later ones take one step for each poll, and together two steps a second.
 func (r *reader) readStuck(ctx context.Context) (bool, error) {
 	var next *queueState
-	period := max(searchPeriod, time.Duration(len(r.queues))*time.Second/2)
+	period := min(max(searchPeriod, time.Duration(len(r.queues))*time.Second/2), longestAge/2)
 	for _, q := range r.queues {
 		switch age := r.known.At.Sub(q.searchedAt).Abs(); {
 		case q.Broken || q.Counting:
@@ -46,6 +46,9 @@ func (r *reader) searchAgain() {
 	}
 	for _, q := range r.queues {
 		q.unservedAt, q.movesAt = time.Time{}, time.Time{}
+		if len(q.errors) > 0 {
+			q.errorsAt = time.Time{}
+		}
 		if q.stuck != nil {
 			q.searchedAt = time.Time{}
 		}
@@ -85,7 +88,11 @@ func covers(p Problem, cause stuck.Cause) bool {
 	case stuck.Lane:
 		return p.Rule == RuleLanes && p.Jobs > 0
 	case stuck.Worker:
-		return p.Rule == RuleBehind && p.Action == ActionQueue
+		isBehind := p.Rule == RuleBehind && p.Action == ActionQueue
+		isDrained := p.Rule == RuleUnserved && p.Action == ActionNodes
+		return isBehind || isDrained || p.Rule == RuleStalled
+	case stuck.Overdue:
+		return p.Rule == RuleStalled
 	}
 	return false
 }

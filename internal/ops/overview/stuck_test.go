@@ -34,6 +34,9 @@ type world struct {
 	redis *miniredis.Miniredis
 	now   time.Time
 	node  string // further fields of its description
+
+	// The node claims a job only when the test says so. Without this field, its queue does not count as stalled then.
+	seesStandstills bool
 }
 
 func newWorld(t *testing.T) *world {
@@ -88,7 +91,14 @@ func (w *world) noteLongWait() {
 func (w *world) problems() []Problem {
 	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"heartbeat_ms":1000,"minor_format":` + fmt.Sprint(store.MinorFormat) + w.node + `}`
 	must(w.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(info)}))
-	return filter(must(Read(w.ctx, w.Client, patience)).Problems, func(p Problem) bool { return p.Queue != "" || p.Rule == RuleFlowLag })
+	r := newReader(batchingClient(w.ctx, w.Client, &budget{}))
+	r.flowSearch.whole = true
+	check(r.poll(w.ctx, nil))
+	check(r.work(w.ctx, func(int) bool { return true }))
+	for _, q := range r.queues {
+		q.isQuiet = q.isQuiet && w.seesStandstills
+	}
+	return filter(r.snapshot(nil).Problems, func(p Problem) bool { return p.Queue != "" || p.Rule == RuleFlowLag })
 }
 
 // want checks the keys of all problems, and a text of them.
@@ -118,6 +128,19 @@ func (w *world) limitQueue(l queue.Limits) {
 }
 
 var stuckCases = map[string]func(w *world){
+	"a standstill is one problem, from two minutes on": func(w *world) {
+		w.seesStandstills = true
+		w.add(3, queue.JobOptions{})
+		w.run(1, nil)
+		w.pass(119 * time.Second)
+		w.want("behind:mail", "")
+		for _, d := range []time.Duration{2 * time.Second, 5 * time.Minute, time.Hour} {
+			w.pass(d)
+			w.want("stalled:mail", "2 jobs wait")
+		}
+		w.run(2, nil)
+		w.want("", "")
+	},
 	"three interruptions in a row": func(w *world) {
 		w.add(1, queue.JobOptions{ID: "long"})
 		for range 3 {
@@ -288,7 +311,7 @@ var stuckCases = map[string]func(w *world){
 		w.want("", "")
 		w.node = `,"draining":true`
 		w.pass(time.Minute)
-		w.want("stuck:mail:worker", "Its nodes are draining")
+		w.want("unserved:mail", "are drained: n1")
 	},
 	"nobody takes the job of a group whose rate allows it": func(w *world) {
 		w.limitGroups("1/h")

@@ -30,6 +30,13 @@ function read.version(meta)
   return table.concat(m, ' ')
 end
 
+-- is_quiet says that no attempt has completed or failed in this minute, or in the one before.
+local function is_quiet(minutes)
+  local this, before = int(floor(ms / 60000)), int(floor(ms / 60000) - 1)
+  local n = call('HMGET', minutes, this .. ' completed', this .. ' failed', before .. ' completed', before .. ' failed')
+  return not (n[1] or n[2] or n[3] or n[4])
+end
+
 -- counts returns what parseCounts reads.
 function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns, saved)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
@@ -39,9 +46,26 @@ function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed
   if waits > 0 then throttled, bytes = throttled_since(jobs, waiting, meta) end
   work = work + 25 + cost + (throttled and 15 + bytes / 400 or 0)
   local came, went = lastminute(minutes)
+  local has_old_jobs = waits > 0 and ms - (since or 0) > 60000 or due and ms - due > 60000
   return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
     call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), since and ms - since or 0,
-    due and tonumber(due) - ms or 0, kind or '', came, went, throttled and ms - throttled or 0}
+    due and tonumber(due) - ms or 0, kind or '', came, went, throttled and ms - throttled or 0,
+    has_old_jobs and is_quiet(minutes) and 1 or 0}
+end
+
+-- errors returns the kinds that have had at least some errors since their last completion, each with its value in
+-- kinderrors. A completion that lies in the future comes from a clock that was set back.
+function read.errors(kinderrors, worked)
+  local least, all, failing = tonumber(nextarg()), weighed(call('HGETALL', kinderrors)), {}
+  work = work + 3
+  for i = 1, #all, 2 do
+    local first, errors = match(all[i + 1], '^(%d+) %d+ (%d+)')
+    if first and tonumber(errors) >= least then
+      local completed_at = tonumber(call('ZSCORE', worked, 'last ' .. all[i]) or 0)
+      if completed_at < tonumber(first) or completed_at > ms + 60000 then append(failing, all[i], all[i + 1]) end
+    end
+  end
+  return failing
 end
 
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it

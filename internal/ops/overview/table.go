@@ -29,6 +29,7 @@ var table = []rule{
 	{RuleDataLoss, "", (*judgement).ofLosses},
 	{RuleReserve, "", (*judgement).reserveProblems},
 	{RuleMemory, "", (*judgement).ofRedis},
+	{RuleWrites, "", (*judgement).ofRedis},
 	{RuleMachine, "", (*judgement).reserveProblems},
 	{RuleBroken, "cannot be read", eachQueue(mainReason)},
 	{ruleOld, "", (*judgement).releaseProblems},
@@ -39,6 +40,7 @@ var table = []rule{
 	{RuleLong, "long jobs", (*judgement).takerProblems},
 	{RuleMove, "unfinished move", eachQueue((*judgement).unfinishedMove)},
 	{RuleUnserved, "not served", (*judgement).ofUnserved},
+	{RuleStalled, "stands still", eachQueue((*judgement).stalled)},
 	{RuleFull, "full", eachQueue((*judgement).full)},
 	{RuleMissed, "", (*judgement).ofCrontabs},
 	{RuleSchedule, "", (*judgement).ofSchedules},
@@ -76,6 +78,7 @@ var Rules = func() (names []Rule) {
 // facts are what the rules need beside a snapshot.
 type facts struct {
 	info           map[string]string // the reply of Redis to INFO
+	refusal        error             // why Redis refuses writes, or nil
 	noSweeperSince time.Time
 	silences       map[string]store.Silence
 	schedules      []scheduler.Problem
@@ -104,15 +107,21 @@ func (s *Snapshot) findProblems(f facts, queueByName map[string]*Queue) []Proble
 			j.reasons[q] = cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q), s.outgrows(q))
 		}
 	}
-	// Stuck jobs are reported only if no other problem explains them, so that rule runs after all others.
-	stuckAt := slices.Index(Rules, RuleStuck)
-	for _, r := range slices.Concat(table[:stuckAt], table[stuckAt+1:], table[stuckAt:stuckAt+1]) {
+	// A stalled queue and a stuck job are reported only if no other problem explains them, so their rules run last.
+	lastRules := []Rule{RuleStalled, RuleStuck}
+	inTurn := func(a, b rule) int { return slices.Index(lastRules, a.name) - slices.Index(lastRules, b.name) }
+	for _, r := range slices.SortedStableFunc(slices.Values(table), inTurn) {
 		for _, p := range r.find(j) {
 			if p.Rule == r.name {
 				j.found = append(j.found, p)
 			}
 		}
 	}
+	// A stalled queue also falls behind, but the advice to add workers would be wrong.
+	stalled := filter(j.found, func(p Problem) bool { return p.Rule == RuleStalled })
+	j.found = slices.DeleteFunc(j.found, func(p Problem) bool {
+		return p.Rule == RuleBehind && slices.ContainsFunc(stalled, func(other Problem) bool { return other.Queue == p.Queue })
+	})
 	slices.SortStableFunc(j.found, mostUrgentFirst)
 	return j.found
 }
@@ -151,9 +160,11 @@ func ofQueueAlone(check func(*Queue) *Problem) queueCheck {
 // falls behind. One reason is enough. For example, a paused queue also falls behind, but that tells nothing new.
 func mainReason(j *judgement, q *Queue) *Problem { return j.reasons[q] }
 
-func (j *judgement) ofNodes() []Problem     { return j.nodeProblems(j.facts.noSweeperSince) }
-func (j *judgement) ofLosses() []Problem    { return j.lossProblems(j.facts.silences) }
-func (j *judgement) ofRedis() []Problem     { return redisProblems(j.facts.info) }
+func (j *judgement) ofNodes() []Problem  { return j.nodeProblems(j.facts.noSweeperSince) }
+func (j *judgement) ofLosses() []Problem { return j.lossProblems(j.facts.silences) }
+func (j *judgement) ofRedis() []Problem {
+	return append(refusalProblems(j.facts.refusal, j.facts.info), redisProblems(j.facts.info)...)
+}
 func (j *judgement) ofFlows() []Problem     { return j.Flows.problems() }
 func (j *judgement) ofSchedules() []Problem { return j.plain }
 func (j *judgement) ofCrontabs() []Problem  { return j.crontabs }

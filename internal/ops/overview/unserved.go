@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -67,7 +66,24 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 	case len(q.Unserved) > 0:
 		return s.unservedKinds(q)
 	}
-	return nil
+	return s.drained(q)
+}
+
+// drained finds a queue all of whose nodes were drained and not resumed. A node that still finishes its jobs is
+// probably about to be restarted, so it is no problem yet.
+func (s *Snapshot) drained(q *Queue) *Problem {
+	if max(q.waited(), q.OldestThrottled) <= behindAfter {
+		return nil
+	}
+	nodes := s.takersOf(q)
+	if !areDrained(nodes) || slices.ContainsFunc(nodes, func(n Node) bool { return n.Active > n.Overrunning }) {
+		return nil
+	}
+	return &Problem{
+		Rule: RuleUnserved, Action: ActionNodes, Jobs: q.Waiting, Title: "Nobody can run the jobs in " + q.Name + ".",
+		Detail: "All nodes that serve it are drained: " + firstNames(namesOf(nodes)) + ". " + backlog(q),
+		Advice: "kelpie nodes resume " + strings.Join(first(namesOf(nodes), namedInLines), " "),
+	}
 }
 
 func (s *Snapshot) unservedQueue(q *Queue) *Problem {
@@ -85,7 +101,7 @@ func (s *Snapshot) unservedQueue(q *Queue) *Problem {
 		p.Advice += "; to move the jobs: kelpie jobs edit -q " + q.Name + " --all --set-queue NEW"
 	}
 	if lost := filter(s.Nodes, func(n Node) bool { return n.State == Dead }); len(lost) > 0 {
-		p.Detail += " Lost nodes: " + strings.Join(view.Map(first(lost, 5), func(n Node) string { return n.Name }), ", ") + "."
+		p.Detail += " Lost nodes: " + strings.Join(namesOf(first(lost, 5)), ", ") + "."
 		p.Advice = "start the lost node that served it; otherwise " + p.Advice
 	}
 	return p

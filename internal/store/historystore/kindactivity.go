@@ -3,6 +3,7 @@ package historystore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,6 +27,7 @@ type Activity struct {
 	newestStart, longest    atomic.Int64 // of completed attempts (ms)
 	completed, failed, took atomic.Int64 // attempts, and the ms of the completed ones
 	died                    atomic.Bool
+	errors                  unsentErrors
 }
 
 // Started counts the first attempt of a job.
@@ -42,6 +44,7 @@ func (a *Activity) Started(at time.Time, waited time.Duration) {
 
 // Completed notes that a job has completed.
 func (a *Activity) Completed(at time.Time) {
+	a.errors.end()
 	if ms := at.UnixMilli(); a.last.Load() < ms {
 		a.first.CompareAndSwap(0, ms)
 		a.last.Store(ms)
@@ -62,8 +65,11 @@ func (a *Activity) Ran(start blame.Millis, end time.Time) {
 	a.completed.Add(1)
 }
 
-// Failed counts an attempt that has ended with an error or a crash.
-func (a *Activity) Failed() { a.failed.Add(1) }
+// Failed counts an attempt of a job that has ended with an error or a crash. text is the error in one line.
+func (a *Activity) Failed(at time.Time, job, text string) {
+	a.failed.Add(1)
+	a.errors.add(at, job, text)
+}
 
 // HasCompleted reports a completion since the last SendActivity.
 func (a *Activity) HasCompleted() bool { return a.last.Load() > 0 }
@@ -122,7 +128,7 @@ func (c Store) SendActivity(ctx context.Context, all []*Activity) error {
 			return store.Wrap("send activity", queue, "", err)
 		}
 	}
-	return c.sendKindRuns(ctx, all)
+	return errors.Join(c.sendKindRuns(ctx, all), c.sendErrors(ctx, all))
 }
 
 // trimWorked removes the oldest members of the key worked. The ACL has no ZREMRANGEBYRANK.

@@ -300,7 +300,7 @@ func (s *Session) info() []byte {
 	i := s.env.Describe()
 	i.Session, i.Active, i.Draining, i.Passing = s.id, s.ActiveJobs(), s.Draining(), s.fleet.Passing(time.Now())
 	i.Pulled, i.Leased = s.pulled()
-	i.PullWorkers = s.pullWorkers()
+	i.PullWorkers, i.Overrunning = s.pullWorkers(), s.overrunning()
 	b, _ := json.Marshal(i) // plain fields: cannot fail
 	return b
 }

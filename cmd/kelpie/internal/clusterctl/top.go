@@ -47,7 +47,8 @@ Problems do not change the exit code. "kelpie silence" hides one by its key in b
 
 The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A problem is {key,
 rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
-read everything. On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
+read everything. If a part cannot be read or is too old, it also has unknown: {what, why, advice}.
+On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
 jobs_per_minute, percent, hot, advice}. away_queues names the queues that cannot be read. Behind
 Sentinels it has reserve: {whole, confirmed, lacks, instances: {role, address, trouble}}. On three
 machines that also has the machines of "kelpie machines".`,
@@ -85,6 +86,7 @@ type topJSON struct {
 	Silenced []overview.Problem `json:"silenced"`
 	Queues   []view.Queue       `json:"queues"`
 	Nodes    []view.Node        `json:"nodes"`
+	Unknown  []overview.Unknown `json:"unknown,omitempty"`
 	Masters  []overview.Master  `json:"masters,omitempty"`
 	Away     []string           `json:"away_queues,omitempty"`
 	Reserve  *sentinel.Reserve  `json:"reserve,omitempty"`
@@ -102,7 +104,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	return out.Result(topJSON{
 		view.Time(s.At), s.Headline(), s.Counting.Any() || s.Flows.Unchecked,
 		append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
-		cli.Map(s.Queues, (*overview.Queue).View), view.WithWorkers(cli.Map(s.Nodes, overview.Node.View), s.Workers), s.Masters, s.Away, s.Reserve,
+		cli.Map(s.Queues, (*overview.Queue).View), view.WithWorkers(cli.Map(s.Nodes, overview.Node.View), s.Workers), s.Unknown, s.Masters, s.Away, s.Reserve,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 
@@ -138,6 +140,9 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	}
 	if s.Flows.Unchecked {
 		lines = append(lines, wrap(" ", overview.UncheckedFlows, width)...)
+	}
+	for _, u := range s.Unknown {
+		lines = slices.Concat(lines, wrap("?", u.String(), width), wrap("  >", u.Advice, width))
 	}
 	for _, p := range s.Problems[:min(len(s.Problems), problems)] {
 		lines = slices.Concat(lines, wrap("!", p.Title+" "+p.Detail+" ["+p.Key+"]", width), wrap("  >", p.Advice, width))

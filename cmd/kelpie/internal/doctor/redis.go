@@ -178,8 +178,14 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	if gone := infoNumber(info["evicted_keys"]); gone > 0 {
 		all = append(all, bad(cli.ExitFailed, noeviction+"; give Redis more memory, or other data a Redis of their own", "Redis has deleted %s keys since its start", cli.FormatCount(gone)))
 	}
-	if most == 0 {
-		return append(all, fine("%s used", humanize.IBytes(uint64(used))))
+	if s.Eviction == "" {
+		all = append(all, fine("this Redis does not tell its maxmemory-policy: %s", store.CheckEviction))
+	}
+	if most == 0 && full {
+		return append(all, bad(cli.ExitFailed, `give Redis more memory in the console of its service, or free the largest queue as "kelpie top" advises`,
+			"Redis is full and takes no new jobs: %s used", humanize.IBytes(uint64(used))))
+	} else if most == 0 {
+		return append(all, fine("%s used; this Redis does not tell its limit, so Kelpie cannot warn before it is full: set an alert in the console of its service", humanize.IBytes(uint64(used))))
 	}
 	share := 100 * used / most
 	found := fmt.Sprintf("%s used, %d %% of %s", humanize.IBytes(uint64(used)), share, of)

@@ -1,0 +1,103 @@
+package historystore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// The hash kinderrors counts the errors that each kind of a queue has had since its last completion, on all nodes
+// together. The circuit breakers cannot tell that: ten nodes with two errors each have no streak worth a report.
+// The value of a kind is:
+//
+//	<ms of the first error> <ms of the last> <errors> <id of the job, or * for several jobs> <the last error>
+//
+// The value is void if the sorted set worked has a completion after the first error.
+const severalJobs = "*"
+
+// Errors describes the attempts of a kind that have failed since a job of the kind last completed.
+type Errors struct {
+	First, Last time.Time
+	Count       int64
+	Text        string // of the last error
+
+	job string // its id, or severalJobs
+}
+
+// AreOfSeveralJobs is false if one bad job explains all the errors.
+func (e Errors) AreOfSeveralJobs() bool { return e.job == severalJobs }
+
+// ParseErrors reads a value of the hash kinderrors. It returns the zero value for a text that it cannot read.
+func ParseErrors(value string) Errors {
+	fields := strings.SplitN(value, " ", 5)
+	if len(fields) < 5 {
+		return Errors{}
+	}
+	at := func(ms string) time.Time { return time.UnixMilli(store.ParseInt(ms)).UTC() }
+	return Errors{First: at(fields[0]), Last: at(fields[1]), Count: store.ParseInt(fields[2]), job: fields[3], Text: fields[4]}
+}
+
+// unsentErrors is the part of an Activity that collects errors.
+type unsentErrors struct {
+	hasFailed atomic.Bool // since the last completion. It spares the completions of a healthy kind the mutex
+
+	mu       sync.Mutex
+	errors   Errors
+	isStored bool // this node has sent errors, so it must also send their end
+}
+
+func (u *unsentErrors) add(at time.Time, job, text string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.hasFailed.Store(true)
+	if cmp.Or(u.errors.job, job) != job {
+		job = severalJobs
+	}
+	u.errors = Errors{First: cmp.Or(u.errors.First, at), Last: at, Count: u.errors.Count + 1, Text: text, job: job}
+}
+
+// end forgets the errors, because a job has completed.
+func (u *unsentErrors) end() {
+	if !u.hasFailed.Load() {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.hasFailed.Store(false)
+	u.errors = Errors{}
+}
+
+// take returns the errors since the last call, and whether Redis needs to hear of them or of their end.
+func (u *unsentErrors) take() (e Errors, isNews bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	e, u.errors = u.errors, Errors{}
+	isNews = e.Count > 0 || (u.isStored && !u.hasFailed.Load())
+	u.isStored = u.hasFailed.Load()
+	return e, isNews
+}
+
+// sendErrors makes no call for the queues in which the last attempt of each kind has completed.
+func (c Store) sendErrors(ctx context.Context, all []*Activity) (err error) {
+	const argsOfKind = 6
+	byQueue := map[string][]any{}
+	for _, a := range all {
+		if e, isNews := a.errors.take(); isNews {
+			byQueue[a.Queue] = append(byQueue[a.Queue], a.Kind, e.First.UnixMilli(), e.Last.UnixMilli(), e.Count, e.job, e.Text)
+		}
+	}
+	for queue, args := range byQueue {
+		for some := range slices.Chunk(args, argsOfKind*kindsAtOnce) {
+			_, failure := c.Run(ctx, store.KindErrorsScript, queue, append([]any{workedKept.Milliseconds()}, some...)...)
+			err = errors.Join(err, store.Wrap("send activity", queue, "", failure))
+		}
+	}
+	return err
+}
