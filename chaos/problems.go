@@ -1,42 +1,61 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
-	"slices"
-	"sync"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
 
-	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// watchProblems notes what "kelpie top" shows during the scenario calm, except for the settings of
-// Redis and the jobs that the load lets die. The function that it returns ends that, and returns one
-// problem of each rule.
-func (r *run) watchProblems(ctx context.Context) func() []string {
-	if r.plan.Scenario != "calm" {
-		return func() []string { return nil }
+const (
+	lookEvery   = 5 * time.Second
+	lookTimeout = 20 * time.Second
+	// shortestWatched is the length of the shortest run in which a trouble can last until it must be reported.
+	shortestWatched = 2 * time.Minute
+)
+
+// recordLooks calls "kelpie top" as an operator would, until ctx ends. It calls the binary under test, because the
+// rules of the harness's own build would hide a bug. Short runs with faults are left out: they can prove nothing
+// about the problems, and the calls would disturb the times that they measure.
+func (r *run) recordLooks(ctx context.Context) error {
+	if r.plan.Settings.Duration < shortestWatched && !r.plan.IsCalm() {
+		return nil
 	}
-	ctx, stop := context.WithCancel(ctx)
-	snapshots, done := overview.New(ctx, r.space).Listen(ctx), make(chan struct{})
-	seen := []overview.Rule{overview.RulePersistence, overview.RuleEviction, overview.RuleDead}
-	var all []string
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case s := <-snapshots:
-				for _, p := range s.Problems {
-					if !slices.Contains(seen, p.Rule) {
-						seen, all = append(seen, p.Rule), append(all, p.Title+" "+p.Detail)
-					}
-				}
+	looks, err := history.Append(filepath.Join(r.Dir, evidence.LooksFile))
+	if err != nil {
+		return err
+	}
+	defer looks.Close()
+	for history.Sleep(ctx, lookEvery) == nil {
+		if look := r.look(ctx); ctx.Err() == nil {
+			if err := looks.Write(look); err != nil {
+				return err
 			}
 		}
-	}()
-	return sync.OnceValue(func() []string {
-		stop()
-		<-done
-		return all
-	})
+	}
+	return nil
+}
+
+func (r *run) look(ctx context.Context) (look evidence.Look) {
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	defer cancel()
+	var stderr bytes.Buffer
+	top := exec.CommandContext(ctx, r.Kelpie, "top", "--json", "--redis", r.store.url, "--prefix", r.prefix)
+	top.Env, top.Stderr = append(os.Environ(), "KELPIE_CONFIG=off"), &stderr
+	look.T = history.Now()
+	out, err := top.Output()
+	if err == nil {
+		err = json.Unmarshal(out, &struct{ Problems *[]evidence.Problem }{&look.Problems})
+	}
+	if err != nil {
+		look.Error = err.Error() + ": " + stderr.String()
+	}
+	look.End = history.Now()
+	return look
 }

@@ -27,6 +27,10 @@ func (r *run) setSchedules(ctx context.Context) error {
 		return err
 	}
 	defer calls.Close()
+	missed := queue.MissedAll
+	if s.Work.MayMissTicks {
+		missed = queue.MissedOnce
+	}
 	for i := range s.Work.Schedules {
 		op := history.Op{
 			T: history.Now(), Phase: history.Invoke, Client: "schedules", N: i + 1, Verb: "schedule", By: load.ByLibrary,
@@ -35,7 +39,7 @@ func (r *run) setSchedules(ctx context.Context) error {
 		payload := load.Task{Op: fmt.Sprintf("%s/%d", op.Client, op.N), Run: s.Work.Longest}.Seal()
 		op.Sum = history.Sum(payload)
 		err := r.space.SetSchedule(ctx, queue.Schedule{
-			Name: op.Schedule, Cron: "* * * * * *", Missed: queue.MissedAll,
+			Name: op.Schedule, Cron: "* * * * * *", Missed: missed,
 			Job: queue.Request{Kind: load.Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{Queue: op.Queue}},
 		})
 		if err := errors.Join(err, calls.Write(op), calls.Write(load.Ended(op, "", err))); err != nil {

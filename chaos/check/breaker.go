@@ -167,8 +167,14 @@ func (j *judge) checkHealed(node string, from, healed int64) {
 	j.violated(Breaker, "%s ran %d jobs in the %d s after it was healed, and never two at a time", node, len(runs), (by-healed)/second)
 }
 
+// leastLoad is the number of jobs a second below which one node could take them all.
+const leastLoad = 20
+
 // checkHalfWorks checks that at least half of the live nodes keep claiming while all of them fail.
 func (j *judge) checkHalfWorks(f *fault) {
+	if s := j.h.Run.Settings; float64(s.Jobs) < leastLoad*s.Duration.Seconds() {
+		return
+	}
 	for from := f.hits[0].T + opensWithin; from+claimWindow <= f.heal; from += second {
 		live, working := 0, 0
 		for _, hit := range f.hits {

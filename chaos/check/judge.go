@@ -7,6 +7,7 @@
 //	calls of producers   Which replies did the producers get, and were they true?
 //	faults               Which fault explains a dead session, a lost job or a second run?
 //	crontabs, messages   Did each tick of a crontab run once, and was somebody told if it did not?
+//	looks at "top"       Was a person told when work stood still, and only then?
 //	final state          Does what is left in Redis match the log?
 //
 // Redis writes the log of a queue together with each state change. Each process writes a ledger
@@ -110,7 +111,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
 		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused, j.checkAhead, j.checkResume, j.checkSignals, j.checkGrowth, j.checkMachines,
-		j.checkTakenAhead, j.checkEdits, j.checkOutputs, j.checkHealthy, j.checkLines, j.checkCrontabs, j.checkLags, j.countCalls,
+		j.checkTakenAhead, j.checkEdits, j.checkOutputs, j.checkHealthy, j.checkLines, j.checkCrontabs, j.checkTold, j.checkQuiet, j.checkLags, j.countCalls,
 		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()

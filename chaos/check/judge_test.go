@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
@@ -403,6 +404,8 @@ var broken = map[string]struct {
 	"a job that waits beside free workers":                   {healthy, func(w *world) { w.waitInSoak(func() {}) }},
 	"a follower that misses the end of a text":               {followed, (*world).followShort},
 	"a failed tick that nobody hears of":                     {crontabRule, func(w *world) { w.playCrontab("sfs", nil) }},
+	"a standstill that nobody hears of":                      {toldRule, func(w *world) { w.standStill(); w.look(evidence.Problem{Rule: "dead"}, 0, 0) }},
+	"a false alarm":                                          {quietRule, func(w *world) { w.once("x", "n1-a"); w.look(evidence.Problem{Rule: "behind"}, 0, 0) }},
 	"a sick master that stays": {sickRule, func(w *world) {
 		hit := w.strike("machine-slow-disk", "", "", time.Second)
 		w.h.FaultEvents = append(w.h.FaultEvents, history.FaultEvent{T: hit.T, N: hit.N, Kind: hit.Kind, Phase: machines.Wrong, Note: "not within 30s"})

@@ -34,9 +34,9 @@ func (j *judge) checkTicks() {
 			return
 		}
 		for due := j.h.Run.FirstTick; due <= j.h.Run.LastTick; due += tickEvery {
-			if k, fired := jobs[tick{c.Schedule, due}]; !fired {
+			if k, fired := jobs[tick{c.Schedule, due}]; !fired && !j.h.Run.Settings.Work.MayMissTicks {
 				j.violated(Ticks, "tick %d of %s made no job", due, c.Schedule)
-			} else if len(j.runs.byJob[k]) == 0 {
+			} else if fired && len(j.runs.byJob[k]) == 0 {
 				j.violated(Ticks, "tick %d of %s made %s, which never ran", due, c.Schedule, k)
 			}
 		}

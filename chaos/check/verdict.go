@@ -173,6 +173,8 @@ var Rules = []struct{ Name, Sentence string }{
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, none fired early, and each tick of a crontab ran once"},
 	{crontabRule, "no tick of a crontab ran twice or early, each tick succeeded, was skipped behind a run or was reported, and no all-clear came without a success"},
+	{toldRule, "while a queue stood still, a kind only failed, Redis refused jobs or a schedule had lost ticks, kelpie top had a problem that named it"},
+	{quietRule, "kelpie top had no false problem in a run without faults, in rolling restarts, or in a soak"},
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
 	{Breaker, "a node that failed or crashed left jobs to the others until it was healed, no other node was named, and at least half of the nodes kept claiming"},
 	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
@@ -296,6 +298,7 @@ var Coverages = []string{
 	evidence.FollowedOutputs, evidence.RestartedOutputs, evidence.FollowersOfNewNode,
 	evidence.MinutesWithOutput, evidence.MinutesWithCalls, evidence.MinutesWithLines, evidence.MinutesWithMoves, evidence.MinutesWithLags,
 	evidence.CronTicks, evidence.RunsInOutage, evidence.SkippedTicks, evidence.UnfinishedRuns, evidence.ReportedTicks, evidence.CronAllClears,
+	evidence.StalledQueues, evidence.FailingKinds, evidence.LongRefusals, evidence.GapsOfSchedule,
 	evidence.CancelOfMissingJob, evidence.RemovalBeforeStep, evidence.EndDuringLostLooks, evidence.CancelOnDeadNode, evidence.LateResult,
 }
 

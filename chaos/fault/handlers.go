@@ -19,6 +19,10 @@ var handlerKinds = []Kind{
 		Aims: []string{Random, All}, Needs: []string{OwnHandlers}, inject: failHandlers,
 	},
 	{
+		Name: "drain", Says: "an operator drains the nodes, and resumes them after For",
+		Aims: []string{All}, inject: drainNodes,
+	},
+	{
 		Name: "reload", Says: "SIGHUP: the node reads its unchanged configuration again",
 		Aims: []string{All}, Needs: []string{OwnHandlers}, holds: []resource{process}, inject: reload,
 	},
@@ -28,6 +32,18 @@ func failHandlers(ctx context.Context, i *injection) error {
 	for _, t := range i.targets {
 		i.onHeal(func(context.Context) error { return i.w.Handlers.SetFailing(t.name, false) })
 		if err := i.w.Handlers.SetFailing(t.name, true); err != nil {
+			return err
+		}
+		i.record(history.FaultEvent{Phase: history.Hit, Target: t.name, Session: t.session})
+	}
+	i.wait(ctx)
+	return nil
+}
+
+func drainNodes(ctx context.Context, i *injection) error {
+	for _, t := range i.targets {
+		i.onHeal(func(ctx context.Context) error { return i.w.Space.ResumeNodes(ctx, t.session) })
+		if err := i.w.Space.DrainNodes(ctx, t.session); err != nil {
 			return err
 		}
 		i.record(history.FaultEvent{Phase: history.Hit, Target: t.name, Session: t.session})

@@ -23,7 +23,6 @@ type Final struct {
 	Condemned []string              `json:"condemned"`
 	Flows     map[string]FlowFinal  `json:"flows,omitempty"`    // by id
 	Losses    []string              `json:"losses,omitempty"`   // the problems about lost data
-	Problems  []string              `json:"problems,omitempty"` // that "kelpie top" has shown; only in the scenario calm
 	Restarts  int                   `json:"restarts,omitempty"` // of a Redis or a Sentinel on three machines
 }
 

@@ -77,7 +77,9 @@ type Work struct {
 	Grouped   int `json:"grouped,omitempty"`   // share with a group; the run also changes limits and rates
 	Flows     int `json:"flows,omitempty"`     // number of flows, beside the other jobs
 
-	UsualBackoff bool `json:"usual_backoff,omitempty"` // jobs have the default backoff, so their retries may wait for an outage
+	UsualBackoff bool `json:"usual_backoff,omitempty"`  // jobs have the default backoff, so their retries may wait for an outage
+	Attempts     int  `json:"attempts,omitempty"`       // of each job; default 3
+	MayMissTicks bool `json:"may_miss_ticks,omitempty"` // schedules have the default policy for missed ticks, and not "all"
 
 	Edited  bool `json:"edited,omitempty"`  // the run edits and moves jobs, and kills these commands
 	Written bool `json:"written,omitempty"` // each attempt writes output, which the run follows through the nodes; in a soak only some

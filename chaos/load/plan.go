@@ -143,6 +143,9 @@ func (p *planner) job(i int) {
 	if p.w.Even {
 		d.Priority = 0
 	}
+	if p.w.Attempts > 0 {
+		d.Max = p.w.Attempts
+	}
 	if p.w.UsualBackoff {
 		d.Backoff = queue.Backoff{}
 	}

@@ -129,8 +129,10 @@ func (t *trial) mistake() string {
 }
 
 // waitsForRealTime reports whether the scenario cannot end within a minute. On three machines each fault waits for
-// an election, and a crontab has only one tick a minute.
-func (t *trial) waitsForRealTime() bool { return t.onMachines() || t.scenario == cronScenario }
+// an election, a crontab has only one tick a minute, and a standstill is a problem only after minutes.
+func (t *trial) waitsForRealTime() bool {
+	return t.onMachines() || t.scenario == cronScenario || t.scenario == standstillScenario
+}
 
 // last returns the last lines of a text.
 func last(text string) string {
