@@ -40,7 +40,7 @@ func (r *run) setSchedules(ctx context.Context) error {
 		op.Sum = history.Sum(payload)
 		err := r.space.SetSchedule(ctx, queue.Schedule{
 			Name: op.Schedule, Cron: "* * * * * *", Missed: missed,
-			Job: queue.Request{Kind: load.Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{Queue: op.Queue}},
+			Job: queue.Request{Kind: load.Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{Queue: op.Queue, MaxAttempts: s.Work.Attempts}},
 		})
 		if err := errors.Join(err, calls.Write(op), calls.Write(load.Ended(op, "", err))); err != nil {
 			return err

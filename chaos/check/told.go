@@ -188,6 +188,8 @@ func (j *judge) isTrueAnyway(p evidence.Problem) bool {
 	switch p.Rule {
 	case "persistence", "eviction", "memory", "dead":
 		return true
+	case "unserved": // a soak piles up jobs without a worker, and fills some queues before it starts their workers
+		return !slices.Contains(j.h.Run.Settings.Queues, p.Queue)
 	}
-	return false
+	return p.Key == "failing:"+evidence.SickWorker
 }

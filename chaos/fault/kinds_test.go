@@ -29,6 +29,8 @@ var deeds = map[string]struct {
 		"health begin hit hit hit heal end health"},
 	"rolling": {history.Fault{}, []string{"term n1", "start n1", "term n2", "start n2", "term n3", "start n3"},
 		"health begin hit hit hit heal end health"},
+	"drain": {history.Fault{For: time.Second}, []string{"drain", "drain", "drain", "resume", "resume", "resume"},
+		"health begin hit hit hit heal end health"},
 	"cut-redis":   {history.Fault{Aim: "sweeper", For: time.Second}, []string{"cut n1", "mend n1"}, whole},
 	"half-open":   {history.Fault{Aim: "sweeper"}, []string{"up n1 blocked lost", "down n1 blocked lost", "up n1 open", "down n1 open"}, whole},
 	"no-replies":  {history.Fault{Aim: "sweeper"}, []string{"up n1 open", "down n1 blocked lost", "up n1 open", "down n1 open"}, whole},

@@ -16,7 +16,8 @@ func TestEachGuaranteeHasAScenario(t *testing.T) {
 	table, _, _ := strings.Cut(rest, "\n\n")
 	for row := range strings.Lines(table) {
 		for name := range strings.SplitSeq(strings.Split(row, "|")[3], ",") {
-			if _, ok := Find(strings.Trim(name, " `")); !ok {
+			name = strings.Trim(name, " `")
+			if _, ok := Find(name); !ok && !strings.HasPrefix(name, "kelpie chaos app") { // that runs the user's own program
 				t.Errorf("there is no scenario %s: %s", name, row)
 			}
 		}

@@ -20,7 +20,7 @@ import (
 const (
 	troubledQueue = "soak-troubles"
 	troubledKind  = "order"
-	sickWorker    = "sick"
+	sickWorker    = evidence.SickWorker
 	sickCrash     = "out of memory"
 	sickError     = "no space left on device"
 

@@ -33,20 +33,20 @@ func TestWarningsNameWhatEndangersJobs(t *testing.T) {
 		change func(*Server)
 		word   string // in the only warning; "": none
 	}{
-		"an AOF and no eviction is sound":     {func(*Server) {}, ""},
-		"nothing is kept":                     {func(s *Server) { s.AOF, s.RDB = false, false }, "loses all jobs"},
-		"snapshots only":                      {func(s *Server) { s.AOF = false }, "snapshots only"},
-		"snapshots that cannot be seen":       {func(s *Server) { s.AOF, s.NoConfig = false, true }, "since CONFIG is not allowed"},
-		"an AOF without a right to CONFIG":    {func(s *Server) { s.NoConfig = true }, ""},
-		"an AOF that is never synced":         {func(s *Server) { s.Fsync = "no" }, "appendfsync"},
-		"a default user without rights":       {func(s *Server) { s.Replay = "no permissions" }, "ACL SETUSER default off ~* &* +@all"},
-		"one that was only turned off":        {func(s *Server) { s.Replay = "OK" }, ""},
-		"a policy that evicts jobs":           {func(s *Server) { s.Eviction = "allkeys-lru" }, "throws jobs away"},
-		"a policy that evicts the lock":       {func(s *Server) { s.Eviction = "volatile-lru" }, "deletes history"},
-		"too old for min-replicas-to-write":   {func(s *Server) { s.Version = "6.2.6" }, "min-replicas-to-write is not met"},
-		"the oldest version without a fault":  {func(s *Server) { s.Version = "6.2.7" }, ""},
-		"an embedded store":                   {func(s *Server) { *s = Server{Engine: "miniredis"} }, "not durable"},
-		"a policy that cannot be seen is not": {func(s *Server) { s.Eviction = "" }, ""},
+		"an AOF and no eviction is sound":    {func(*Server) {}, ""},
+		"nothing is kept":                    {func(s *Server) { s.AOF, s.RDB = false, false }, "loses all jobs"},
+		"snapshots only":                     {func(s *Server) { s.AOF = false }, "snapshots only"},
+		"snapshots that cannot be seen":      {func(s *Server) { s.AOF, s.NoConfig = false, true }, "since CONFIG is not allowed"},
+		"an AOF without a right to CONFIG":   {func(s *Server) { s.NoConfig = true }, ""},
+		"an AOF that is never synced":        {func(s *Server) { s.Fsync = "no" }, "appendfsync"},
+		"a default user without rights":      {func(s *Server) { s.Replay = "no permissions" }, "ACL SETUSER default off ~* &* +@all"},
+		"one that was only turned off":       {func(s *Server) { s.Replay = "OK" }, ""},
+		"a policy that evicts jobs":          {func(s *Server) { s.Eviction = "allkeys-lru" }, "throws jobs away"},
+		"a policy that evicts the lock":      {func(s *Server) { s.Eviction = "volatile-lru" }, "deletes history"},
+		"too old for min-replicas-to-write":  {func(s *Server) { s.Version = "6.2.6" }, "min-replicas-to-write is not met"},
+		"the oldest version without a fault": {func(s *Server) { s.Version = "6.2.7" }, ""},
+		"an embedded store":                  {func(s *Server) { *s = Server{Engine: "miniredis"} }, "not durable"},
+		"a policy that cannot be seen":       {func(s *Server) { s.Eviction = "" }, "check in the console"},
 	} {
 		s := sound
 		tt.change(&s)

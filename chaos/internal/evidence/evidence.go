@@ -41,6 +41,9 @@ const (
 // RepairedJobs is a name of Coverage: healthy jobs that were enqueued with a mistake, and edited.
 const RepairedJobs = "repaired jobs"
 
+// SickWorker is the name of the pull worker of a soak that fails or crashes on each job.
+const SickWorker = "sick"
+
 // Troubles says how the healthy jobs of a soak have fared beside a sick worker, a failing tenant and a kind without a worker.
 type Troubles struct {
 	Ended     int        `json:"ended"`
