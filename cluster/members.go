@@ -253,6 +253,7 @@ type Meta struct {
 	HTTP     string // address of its HTTP server, or ""
 	Draining bool   // it takes no new jobs
 	RedisOK  bool   // Redis answers it
+	Outage   string // what it knows about the latest outage of Redis, or ""
 }
 
 const (
@@ -266,6 +267,7 @@ const (
 	tagNode    = 2
 	tagHTTP    = 3
 	tagVersion = 4
+	tagOutage  = 5
 )
 
 var errMeta = errors.New("invalid metadata")
@@ -289,7 +291,7 @@ func encodeMeta(node string, m Meta, limit int) []byte {
 	for _, f := range []struct {
 		tag  byte
 		text string
-	}{{tagSession, m.Session}, {tagNode, node}, {tagHTTP, m.HTTP}, {tagVersion, m.Version}} {
+	}{{tagSession, m.Session}, {tagNode, node}, {tagHTTP, m.HTTP}, {tagVersion, m.Version}, {tagOutage, m.Outage}} {
 		if f.text == "" || len(f.text) > 255 || !printable(f.text) || len(b)+2+len(f.text) > limit {
 			continue
 		}
@@ -323,6 +325,8 @@ func decodeMeta(b []byte) (node string, m Meta, err error) {
 			m.HTTP = text
 		case tagVersion:
 			m.Version = text
+		case tagOutage:
+			m.Outage = text
 		}
 	}
 	return node, m, nil

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
+	"github.com/kelpiehq/kelpie/internal/rules/outage"
 )
 
 const help = `Usage: kelpie-redis COMMAND
@@ -41,6 +42,11 @@ type Program struct {
 	Probes func(prefix string) [][]any
 	// Settings returns those of this machine's node, for a backup.
 	Settings func() ([]byte, error)
+	// NodeAnswers reports whether a node answers HTTP requests at an address.
+	NodeAnswers func(ctx context.Context, address string) bool
+	// PostNoNode posts to url that no node runs in the namespace with this key prefix, or that nodes run again.
+	// Its error does not contain the URL.
+	PostNoNode func(ctx context.Context, url, prefix string, r outage.Report, hasMaster bool) error
 }
 
 // Run runs a command of kelpie-redis, and returns its exit code. Some commands replace the process.

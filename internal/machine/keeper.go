@@ -49,7 +49,9 @@ func (h *host) keep(ctx context.Context) error {
 	for _, address := range h.all {
 		loops.Go(func() { k.watchSentinel(ctx, address) })
 	}
-	for _, loop := range []func(context.Context){k.watchDisk, k.watchCopy, k.watchUsers, k.storeFacts, k.watchLag, k.watchBackups} {
+	for _, loop := range []func(context.Context){
+		k.watchDisk, k.watchCopy, k.watchUsers, k.storeFacts, k.watchLag, k.watchBackups, k.watchNodes, k.watchNodeUnit,
+	} {
 		loops.Go(func() { loop(ctx) })
 	}
 	h.say("the keeper looks after %s", h.self)

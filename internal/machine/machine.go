@@ -28,7 +28,8 @@
 // parent process, so they keep running if it dies. Its decisions are the pure functions of decide.go.
 //
 // It also keeps a slow replica from falling ever further behind (catchup.go), and deletes older backups
-// if Redis needs their room (backups.go).
+// if Redis needs their room (backups.go). It reports a node that keeps crashing (nodeunit.go), and sends
+// a notification when no node is left to send one (nonode.go).
 //
 // To move the master to another machine, the keeper stops it. The ways that keep it running lose writes, or
 // leave it refusing writes if the program that switches dies: CLIENT PAUSE, min-replicas-to-write, and Redis's

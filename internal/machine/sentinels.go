@@ -22,6 +22,7 @@ type post struct {
 	Copy    *aof.Copy `json:"copy,omitempty"`    // describes those files; set while no master serves
 
 	Unproven unproven `json:"unproven,omitempty"`
+	Outage   string   `json:"outage,omitempty"` // the keeper's outage.Note
 
 	idle int64 // seconds since it was posted
 }

@@ -76,15 +76,20 @@ func (h *host) awaitAddress(ctx context.Context) error {
 	}
 }
 
-// unitState returns "masked" or "stopped" for a unit that systemd will not start, and else "".
-func unitState(ctx context.Context, unit string) string {
+// unitProperties asks systemd for properties of a unit, whose names are separated by commas.
+func unitProperties(ctx context.Context, unit, names string) fields {
 	if health.Root() != "" {
-		return ""
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property=LoadState,ActiveState", unit).Output() // then nothing is known
-	switch state := splitFields(string(out), "\n", "="); {
+	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property="+names, unit).Output() // then nothing is known
+	return splitFields(string(out), "\n", "=")
+}
+
+// unitState returns "masked" or "stopped" for a unit that systemd will not start, and else "".
+func unitState(ctx context.Context, unit string) string {
+	switch state := unitProperties(ctx, unit, "LoadState,ActiveState"); {
 	case state["LoadState"] == "masked":
 		return "masked"
 	case state["ActiveState"] == "inactive", state["ActiveState"] == "failed":

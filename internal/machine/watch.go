@@ -28,6 +28,9 @@ type shared struct {
 	reading    bool
 	copy       *aof.Copy // while it may have to be compared
 
+	outage   string          // see watchNodes
+	nodeUnit health.NodeUnit // see watchNodeUnit
+
 	last         observation // of the main loop
 	lastFacts    string      // JSON of all machines
 	lastUnproven unproven
@@ -67,6 +70,7 @@ func (k *keeper) collected() observation {
 		}
 	}
 	s.facts.Lacks, s.facts.Users, s.facts.Disk.Error = k.lacks, k.users, k.writeError
+	s.facts.NodeUnit = k.nodeUnit
 	if k.writingSince != 0 && now-k.writingSince > hangsAfter {
 		s.facts.Disk.Error = health.DiskHangs
 	}
@@ -98,7 +102,7 @@ func (k *keeper) watchSentinel(ctx context.Context, address string) {
 		var mine *post
 		k.locked(func() {
 			if k.last.self != "" {
-				mine = &post{Facts: k.last.facts, Reading: k.reading, Copy: k.copy, Unproven: k.lastUnproven}
+				mine = &post{Facts: k.last.facts, Reading: k.reading, Copy: k.copy, Unproven: k.lastUnproven, Outage: k.outage}
 			}
 		})
 		a := k.askSentinel(ctx, l, mine)

@@ -26,7 +26,7 @@ var partLayers = []string{
 	"loglimit waits web fleet lifecycle putoff",
 	"conns handlers",
 	"breaker dataloss errorhook gossip metrics pacing releases slots statedir supervisor",
-	"session",
+	"session alerts",
 }
 
 // partLayer returns the layer of a package, or -1 if it is no listed part.

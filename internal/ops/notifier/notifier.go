@@ -8,6 +8,8 @@
 // The jobs have their own queue, whose problems are never reported. Each node with the setting leases these
 // jobs as a pull worker does, so busy workers do not delay them. A job does not contain the URL, which is a
 // secret. The node that runs the job takes the URL from its own setting.
+//
+// Jobs need Redis and a node. For an outage of either, see outage.go. For the loss of everything, see alive.go.
 package notifier
 
 import (
@@ -50,7 +52,7 @@ var jobOptions = queue.JobOptions{
 	Backoff: queue.Backoff{Growth: store.Exponential, Base: 5 * time.Second, Max: 5 * time.Minute},
 }
 
-// Target is the setting notify: a URL, which is a secret, or a kind.
+// Target is the setting notify or notify_alive: a URL, which is a secret. The setting notify may also be a kind.
 type Target string
 
 // IsURL reports whether t is meant as a URL.
@@ -69,10 +71,18 @@ func (t Target) Check() error {
 	switch {
 	case t == "webhook":
 		return errors.New("must be the URL itself, not the kind webhook")
-	case t.IsURL() && t.request(nil).Check() != nil:
-		return errors.New("must be a valid http or https URL without a user or password")
-	case !t.IsURL() && queue.CheckName("kind", string(t)) != nil:
+	case t.IsURL():
+		return t.CheckURL()
+	case queue.CheckName("kind", string(t)) != nil:
 		return errors.New("must be a URL that begins with https:// or http://, or the name of a kind")
+	}
+	return nil
+}
+
+// CheckURL is Check for a setting that cannot name a kind.
+func (t Target) CheckURL() error {
+	if t.request(nil).Check() != nil {
+		return errors.New("must be a valid http or https URL without a user or password")
 	}
 	return nil
 }

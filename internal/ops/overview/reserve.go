@@ -50,7 +50,7 @@ func DescribeMachines(machines []health.Machine) string {
 	}), ", ")
 }
 
-// WithNodes returns a copy of a reserve whose machines have the state of their nodes. A machine
+// WithNodes returns a copy of a reserve whose machines have the state of their own nodes. A machine
 // without a keeper also gets the name of its node.
 func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 	if r == nil || r.Machines == nil {
@@ -63,7 +63,7 @@ func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 		m.Node = "none"
 		name := ""
 		for _, n := range nodes {
-			isHere := n.Name == m.Name || strings.HasPrefix(n.Gossip, m.Address+":")
+			isHere := n.isOwnNodeOf(*m)
 			if isHere && m.Node != string(Running) {
 				m.Node, name = string(n.State), n.Name
 			}
@@ -77,6 +77,29 @@ func WithNodes(r *sentinel.Reserve, nodes []Node) *sentinel.Reserve {
 	with.Lacks = append(append([]string{}, with.LacksOfMachines()...), r.OtherLacks()...)
 	return &with
 }
+
+// isOwnNodeOf reports whether n is the node that the unit kelpie runs on a machine. Other nodes can have the same
+// address: guests, which run in the user's own programs, and further instances of the unit kelpie@.
+//
+// A guest names its release, unless it is older than 1.10. The own node has the name of the machine. If the operator
+// has given it another name, it is recognized by its HTTP server, which "kelpie machines apply" always turns on.
+func (n Node) isOwnNodeOf(m health.Machine) bool {
+	const ownHTTPPort = ":9746"
+	switch {
+	case n.IsGuest():
+		return false
+	case n.Name == m.Name:
+		return true
+	case !strings.HasPrefix(n.Gossip, m.Address+":") && !strings.HasPrefix(n.HTTP, m.Address+":"):
+		return false
+	case strings.HasSuffix(n.HTTP, ownHTTPPort), m.Name == m.Address: // without a keeper, the machine's name is unknown
+		return true
+	}
+	return n.HTTP != "" && !strings.HasPrefix(n.Name, m.Name+"-") // HOST-INSTANCE is the name of a further instance
+}
+
+// IsGuest reports that the node runs in a program of the user, and not in the command kelpie.
+func (n Node) IsGuest() bool { return n.Release != "" }
 
 // SurvivesLossOfNode reports that nodes work on at least two hosts.
 func SurvivesLossOfNode(nodes []Node) bool {

@@ -31,7 +31,6 @@ const (
 	makeRoom     = "delete other files, enlarge the disk, purge jobs, or move the backups in " + DataDir + "/backups elsewhere"
 	manual       = "docs/troubleshoot/sick-machines.md"
 
-	manyCrashes  = 3
 	oldBackup    = 30 // hours; a day, the spread of the timer, and a change to winter time
 	maxClockSkew = 5 * time.Second
 )
@@ -65,7 +64,7 @@ func (d diagnosis) troubles() []Trouble {
 	if d.waitsForMaster() {
 		redis = Trouble{}
 	}
-	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake(), d.backup(), d.endingCertificate())...)
+	all = append(all, present(d.clock(), d.copies(), redis, sentinel, d.persistence(), d.rights(), d.brake(), d.backup(), d.endingCertificate(), d.node())...)
 	if i := slices.IndexFunc(all, func(t Trouble) bool { return t.Level == Blocks }); i >= 0 {
 		d.adviseSuccessor(&all[i])
 	}
@@ -228,7 +227,7 @@ func stoppedUnit(unit, state string) Trouble {
 }
 
 func (d diagnosis) crashes() Trouble {
-	if d.Crashes < manyCrashes {
+	if d.Crashes < ManyCrashes {
 		return Trouble{}
 	}
 	text := fmt.Sprintf("its Redis has crashed %d times in %.0f minutes, the last time with %s", d.Crashes, CrashWindow.Minutes(), d.LastCrash)
@@ -236,6 +235,18 @@ func (d diagnosis) crashes() Trouble {
 		return trouble(Crashes, Problem, text+", for lack of memory", "give the machine or the unit more memory; the kernel's log says which", kernelLog)
 	}
 	return trouble(Crashes, Problem, text, "after a repair, a restart of kelpie-redis clears this; its log says why it crashed", redisLog)
+}
+
+func (d diagnosis) node() Trouble {
+	const advice, command = `its log says why; after the repair, run "systemctl restart kelpie"`, "journalctl -u kelpie -n 30"
+	switch u := d.NodeUnit; {
+	case u.HasFailed:
+		return trouble(NodeFails, Problem, "its node has failed, and systemd does not start it again", advice, command)
+	case u.Restarts > 0:
+		text := fmt.Sprintf("its node keeps crashing: systemd has restarted it %d times in %.0f minutes", u.Restarts, CrashWindow.Minutes())
+		return trouble(NodeFails, Problem, text, advice, command)
+	}
+	return Trouble{}
 }
 
 // slowness has the trouble of each cause that makes a machine slow.

@@ -41,6 +41,8 @@ type Facts struct {
 	RedisUnit    string `json:"redis_unit,omitempty"`    // masked or stopped
 	SentinelUnit string `json:"sentinel_unit,omitempty"`
 
+	NodeUnit NodeUnit `json:"node_unit,omitzero"`
+
 	NoSentinelConf bool `json:"no_sentinel_conf,omitempty"` // the Sentinel does not run, and its settings are missing or damaged
 
 	Lacks        []string `json:"lacks,omitempty"` // commands that the user of the nodes may not run
@@ -57,6 +59,13 @@ type Disk struct {
 	Error  string `json:"error,omitempty"` // of a test write
 
 	NoInodes bool `json:"no_inodes,omitempty"`
+}
+
+// NodeUnit describes the unit kelpie, which runs the machine's own node. It is zero if all is well, and also if
+// an operator has stopped the unit.
+type NodeUnit struct {
+	Restarts  int  `json:"restarts,omitempty"` // by systemd within CrashWindow, if the node keeps crashing
+	HasFailed bool `json:"failed,omitempty"`   // the node has ended with an error, and systemd does not start it again
 }
 
 // Certificate describes the one that Kelpie has made for a machine's Redis. It is zero if all is well.
@@ -100,6 +109,9 @@ const (
 
 	// ManyCopies is the number of Facts.Copies that shows a copy which keeps failing.
 	ManyCopies = 4
+
+	// ManyCrashes is the number of crashes within CrashWindow that shows a program which keeps crashing.
+	ManyCrashes = 3
 
 	// CrashWindow is how long a crash counts.
 	CrashWindow = 5 * time.Minute

@@ -74,6 +74,7 @@ const (
 	FewBackups     Cause = "few-backups"
 	BadCertificate Cause = "certificate"
 	NoNode         Cause = "no-node"
+	NodeFails      Cause = "node-fails"
 	Settings       Cause = "settings"
 	KeptCopy       Cause = "kept-copy"
 	OldProgram     Cause = "old-program"
@@ -150,6 +151,11 @@ func (m Machine) Named(name string) Machine {
 	}
 	m.Name = name
 	return m
+}
+
+// Has reports whether the machine has a trouble with this cause.
+func (m Machine) Has(cause Cause) bool {
+	return slices.ContainsFunc(m.Troubles, func(t Trouble) bool { return t.Cause == cause })
 }
 
 // Describe returns a trouble with the name of its machine.

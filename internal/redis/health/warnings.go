@@ -60,7 +60,7 @@ var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 func (m Machine) WithNodeTrouble(name string) Machine {
 	t := trouble(NoNode, Warning, "its node does not run", `start it; if that fails, "journalctl -u kelpie" says why`, "systemctl start kelpie")
 	switch {
-	case m.Node == "running", slices.ContainsFunc(m.Troubles, func(t Trouble) bool { return t.Cause == Silent }):
+	case m.Node == "running", m.Has(Silent), m.Has(NodeFails):
 		return m
 	case m.Node == "draining":
 		t = trouble(NoNode, Warning, "its node is drained, and takes no jobs", "resume it, unless a restart is under way", "")

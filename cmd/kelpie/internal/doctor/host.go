@@ -19,9 +19,13 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/node/webhook"
 )
 
@@ -45,7 +49,8 @@ func properties(ctx context.Context, program string, args ...string) map[string]
 func (d *doctor) askSystemd(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	u := properties(ctx, "systemctl", "show", "--property=LoadState,ActiveState,UnitFileState,NeedDaemonReload,User,LimitNOFILE,StateDirectory,Environment", "--", d.unit)
+	u := properties(ctx, "systemctl", "show", "--property=LoadState,ActiveState,SubState,NRestarts,ExecMainStartTimestampMonotonic,"+
+		"UnitFileState,NeedDaemonReload,User,LimitNOFILE,StateDirectory,Environment", "--", d.unit)
 	if u["LoadState"] != "loaded" {
 		return nil
 	}
@@ -56,8 +61,19 @@ func judgeUnit(name string, u map[string]string) (all []finding) {
 	if u == nil {
 		return nil
 	}
-	if u["ActiveState"] == "failed" {
-		all = append(all, bad(cli.ExitFailed, "journalctl -u "+name+" -n 20 shows why", "%s has failed", name))
+	readLog := "journalctl -u " + name + " -n 20 shows why"
+	restarts, _ := strconv.Atoi(u["NRestarts"]) // since an operator last started the unit
+	awaitsRestart := strings.HasPrefix(u["SubState"], "auto-restart")
+	hasJustStarted := u["ActiveState"] != "inactive" && sinceStart(u) < time.Minute
+	hasJustCrashed := awaitsRestart || hasJustStarted
+	switch {
+	case u["ActiveState"] == "failed":
+		all = append(all, bad(cli.ExitFailed, readLog, "%s has failed", name))
+	case restarts >= health.ManyCrashes && hasJustCrashed:
+		advice := readLog + "; after the repair: systemctl restart " + name
+		all = append(all, bad(cli.ExitFailed, advice, "%s keeps crashing: systemd has restarted it %d times, the last time within a minute", name, restarts))
+	case awaitsRestart:
+		all = append(all, warn(readLog, "%s has ended, and systemd is about to restart it", name))
 	}
 	if u["UnitFileState"] == "disabled" {
 		all = append(all, warn("systemctl enable "+name, "%s does not start when the machine does", name))
@@ -69,6 +85,14 @@ func judgeUnit(name string, u map[string]string) (all []finding) {
 		all = append(all, fine("%s is %s", name, u["ActiveState"]))
 	}
 	return all
+}
+
+// sinceStart returns how long ago systemd last started the program of a unit.
+func sinceStart(unit map[string]string) time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // each kernel has that clock
+	started, _ := strconv.ParseInt(unit["ExecMainStartTimestampMonotonic"], 10, 64)
+	return time.Duration(now.Nano()) - time.Duration(started)*time.Microsecond
 }
 
 // nodeUser is the user of the node: that of its unit, or else the current one.
@@ -201,6 +225,10 @@ func (d *doctor) checkHTTP(ctx context.Context) []finding {
 	}
 	at := net.JoinHostPort(host, port)
 	answer, err := connect.GetHealth(ctx, at, "/readyz", d.Config.HTTPCert != "")
+	shouldRun := d.systemd["ActiveState"] == "active" || d.systemd["ActiveState"] == "activating"
+	if errors.Is(err, syscall.ECONNREFUSED) && shouldRun {
+		return []finding{warn("journalctl -u "+d.unit+" -n 20 shows why", "nobody listens on %s, although the unit %s is started", at, d.unit)}
+	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return []finding{fine("nobody listens on %s: no node runs here now", at)}
 	}

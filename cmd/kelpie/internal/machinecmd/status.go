@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
+	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
@@ -28,6 +29,8 @@ import (
 const machinesHelp = `Show each of the three machines: the role of its Redis, its Sentinel, its node, its disk and its
 clock. Then come the troubles, each with its cause and a command for root. The last line says
 whether a machine may fail now. That needs a whole reserve of Redis, and working nodes on two hosts.
+Nodes in your own programs do not count. No machine's node may keep crashing, and with the setting
+notify some node must deliver the notifications.
 The commands below install and run the machines.
 
 All of them run on your computer, and reach the hosts by ssh. Name these by --hosts or in
@@ -129,11 +132,12 @@ func (f *machinesFlags) showStatus(cmd *cobra.Command) error {
 	if err := context.Cause(cmd.Context()); err != nil {
 		return err
 	}
-	text, plain := machinesText(r, nodes), plainTokens(nodes)
+	wantsNotices := hosts.IsOnHost() && hasNotify()
+	text, plain := machinesText(r, nodes, wantsNotices), plainTokens(nodes)
 	if len(plain) > 0 {
 		text = cli.OneLine("These tokens still arrive in clear: "+strings.Join(plain, ", ")) + ". Their programs need https:// and KELPIE_CA.\n\n" + text
 	}
-	mayFail := r.Whole && overview.SurvivesLossOfNode(nodes)
+	mayFail := r.Whole && lackOfNodes(r, nodes, wantsNotices) == ""
 	err = cli.NewOutput(cmd, f.json).Result(machinesJSON{mayFail, r.Whole, r.Lacks, append([]health.Machine{}, r.Machines...), plain, unfinishedLines()}, text)
 	if hosts.IsOnHost() {
 		f.warnOfHosts(cmd, new(hosts.Operator), plan.Hosts{{}})
@@ -176,18 +180,18 @@ func plainTokens(nodes []overview.Node) (plain []string) {
 	return slices.Compact(plain)
 }
 
-func machinesText(r *sentinel.Reserve, nodes []overview.Node) string {
+func machinesText(r *sentinel.Reserve, nodes []overview.Node, wantsNotices bool) string {
 	var text strings.Builder
 	if r.Machines == nil {
 		fmt.Fprintln(&text, cli.OneLine(r.Summary()))
 	} else {
 		writeMachines(&text, r.Machines)
 	}
-	return text.String() + verdictOn(r, nodes)
+	return text.String() + verdictOn(r, nodes, wantsNotices)
 }
 
 // verdictOn begins with the lacks that belong to no machine.
-func verdictOn(r *sentinel.Reserve, nodes []overview.Node) string {
+func verdictOn(r *sentinel.Reserve, nodes []overview.Node, wantsNotices bool) string {
 	var text strings.Builder
 	for _, lack := range r.OtherLacks() {
 		fmt.Fprintf(&text, "\n! %s\n", cli.OneLine(lack))
@@ -200,10 +204,29 @@ func verdictOn(r *sentinel.Reserve, nodes []overview.Node) string {
 		return text.String() + "\n" + no
 	case nodes == nil:
 		return text.String() + "\nThe nodes could not be read in time, so it is unknown whether a machine may fail now."
-	case !overview.SurvivesLossOfNode(nodes):
-		return text.String() + "\nNodes work on fewer than two hosts. " + no
+	}
+	if lack := lackOfNodes(r, nodes, wantsNotices); lack != "" {
+		return text.String() + "\n" + lack + " " + no
 	}
 	return text.String() + "\nAny one machine may fail now."
+}
+
+// lackOfNodes returns a sentence that says why the nodes are not ready for the loss of a machine, or "".
+// wantsNotices says that this machine has the setting notify.
+func lackOfNodes(r *sentinel.Reserve, nodes []overview.Node, wantsNotices bool) string {
+	failing := slices.IndexFunc(r.Machines, func(m health.Machine) bool { return m.Has(health.NodeFails) })
+	delivers := func(n overview.Node) bool { return n.State == overview.Running && notices.Delivers(n.NodeInfo) }
+	switch {
+	case failing >= 0:
+		return "The node of " + cli.OneLine(r.Machines[failing].Name) + " fails."
+	case !overview.SurvivesLossOfNode(nodes):
+		return "Nodes work on fewer than two hosts."
+	case !overview.SurvivesLossOfNode(slices.DeleteFunc(slices.Clone(nodes), overview.Node.IsGuest)):
+		return "Apart from the nodes in your own programs, nodes work on fewer than two hosts."
+	case wantsNotices && !slices.ContainsFunc(nodes, delivers):
+		return `No node delivers notifications, although notify is set; "kelpie doctor" says more.`
+	}
+	return ""
 }
 
 func writeMachines(text *strings.Builder, machines []health.Machine) {

@@ -38,7 +38,7 @@ warning: 10.0.0.2: no keeper checks its disk, its speed and its users
 ! the number of replicas is 3, and must be 2
 
 No further machine may fail now.`
-	if got := machinesText(r, nil); got != want {
+	if got := machinesText(r, nil, false); got != want {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -59,7 +59,7 @@ func TestAMachineMayFailOnlyWithNodesOnTwoHosts(t *testing.T) {
 		"none runs":          {[]overview.Node{}, tooFew},
 		"they were not read": {nil, "it is unknown whether a machine may fail now."},
 	} {
-		if got := verdictOn(&sentinel.Reserve{Whole: true}, tt.nodes); !strings.HasSuffix(got, tt.want) {
+		if got := verdictOn(&sentinel.Reserve{Whole: true}, tt.nodes, false); !strings.HasSuffix(got, tt.want) {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

@@ -264,7 +264,9 @@ var configSections = []configSection{
 		{"http-origins", `["https://app.example.com"]`}, {"http-base-path", "/admin/jobs"},
 	}},
 	{"Outbox", []sample{{"outbox", "[cred:kelpie.outbox]"}, {"outbox-table", ""}, {"outbox-poll", ""}, {"outbox-replicas", "1"}}},
-	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}, {"dashboard-url", "https://kelpie.example.com"}}},
+	{"Notifications", []sample{
+		{"notify", "file:/etc/kelpie/notify.url"}, {"notify-alive", "file:/etc/kelpie/alive.url"}, {"dashboard-url", "https://kelpie.example.com"},
+	}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},
 	{"Gossip between the nodes", []sample{
 		{"gossip", "eth1:7946"}, {"gossip-advertise", "203.0.113.7:7946"}, {"gossip-preset", ""}, {"join", "[10.0.0.5:7946]"},
@@ -278,8 +280,8 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 # "kelpie config check" finds mistakes, "kelpie config print" shows the settings in force.
 # "systemctl reload" applies the settings that say so.
 #
-# redis, webhook_secret, gossip_key, outbox and notify can name another place: file:PATH, or
-# cred:NAME for a credential of the systemd unit, or else in /etc/credstore.
+# redis, webhook_secret, gossip_key, outbox, notify and notify_alive can name another place:
+# file:PATH, or cred:NAME for a credential of the systemd unit, or else in /etc/credstore.
 `
 
 // exampleConfig is a configuration file that explains every setting. instance is the name of

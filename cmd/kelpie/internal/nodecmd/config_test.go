@@ -70,7 +70,8 @@ func TestTheExampleHasEverySetting(t *testing.T) {
 func TestEveryCommentOfTheExampleCouldCount(t *testing.T) {
 	t.Parallel()
 	places := strings.NewReplacer("file:/etc/kelpie/webhook.secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "cred:kelpie.gossip", "a-passphrase-of-ours",
-		"file:/etc/kelpie/notify.url", "https://chat.example/hook", "cred:kelpie.outbox", "sqlite:///var/lib/shop/shop.db")
+		"file:/etc/kelpie/notify.url", "https://chat.example/hook", "file:/etc/kelpie/alive.url", "https://monitor.example/ping",
+		"cred:kelpie.outbox", "sqlite:///var/lib/shop/shop.db")
 	tried := 0
 	for line := range strings.Lines(exampleConfig("")) {
 		key, _, _ := strings.Cut(strings.TrimPrefix(line, "#"), ":")

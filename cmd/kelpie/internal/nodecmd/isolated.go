@@ -22,7 +22,7 @@ type Isolated struct {
 // tiesToCluster reports whether a setting names a server, an address or a file of the real
 // cluster.
 func tiesToCluster(key string) bool {
-	return slices.Contains([]string{"redis", "outbox", "outbox_replicas", "notify", "join", "name", "state_dir"}, key) ||
+	return slices.Contains([]string{"redis", "outbox", "outbox_replicas", "notify", "notify_alive", "join", "name", "state_dir"}, key) ||
 		strings.HasPrefix(key, "http") || strings.HasPrefix(key, "gossip") && key != "gossip_preset"
 }
 

@@ -307,6 +307,7 @@ var otherFlags = map[string]string{
 	"Advertise": "gossip-advertise", "DrainTimeout": "drain-timeout", "GossipKeyFile": "gossip-key-file", "GossipKeys": "gossip-key",
 	"HTTPCert": "http-cert", "HTTPKey": "http-key", "HTTPOpen": "http-open", "HTTPOrigins": "http-origins", "HTTPTokens": "http-tokens",
 	"DashboardURL": "dashboard-url", "HTTPBasePath": "http-base-path", "HTTPPlain": "http-plain", "KindMax": "kind-max", "Preset": "gossip-preset",
+	"NotifyAlive": "notify-alive",
 }
 
 func flagOf(field string) string { return cmp.Or(otherFlags[field], strings.ToLower(field)) }

@@ -10,10 +10,14 @@ import (
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 )
 
-// notifyFlag is the flag --notify. It shows a kind, but no URL.
-type notifyFlag struct{ target *string }
+// notifyFlag is the flag --notify or --notify-alive. It shows a kind, but no URL.
+type notifyFlag struct {
+	target  *string
+	accepts string // for the help
+	check   func(notices.Target) error
+}
 
-func (f notifyFlag) Type() string { return "URL|KIND" }
+func (f notifyFlag) Type() string { return f.accepts }
 
 func (f notifyFlag) Secret() string { return *f.target }
 
@@ -25,7 +29,7 @@ func (f notifyFlag) String() string {
 }
 
 func (f notifyFlag) Set(s string) error {
-	target, err := config.ParseSecret(func(s string) (string, error) { return s, notices.Target(s).Check() })(s)
+	target, err := config.ParseSecret(func(s string) (string, error) { return s, f.check(notices.Target(s)) })(s)
 	if err == nil {
 		*f.target = target
 	}

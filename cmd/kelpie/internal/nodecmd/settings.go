@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -63,8 +64,10 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
 	fs.Var(cli.ValueFlag(&f.command.log, "WHICH", "failed", parseOutputs), "command-log",
 		"where the output of programs goes: failed logs one line per failure; output also makes it the output of the job; all logs the output of successful programs, as level debug does; job adds each line to the log of the job; output,all does both")
-	fs.Var(notifyFlag{&c.Notify}, "notify",
+	fs.Var(notifyFlag{&c.Notify, "URL|KIND", notices.Target.Check}, "notify",
 		"URL that gets a JSON message when a problem appears or ends, or a kind that gets it as a job; the URL is a secret; better in KELPIE_NOTIFY")
+	fs.Var(notifyFlag{&c.NotifyAlive, "URL", notices.Target.CheckURL}, "notify-alive",
+		"URL of an outside monitor, which one node requests each minute while the cluster works; a secret; better in KELPIE_NOTIFY_ALIVE")
 	fs.StringVar(&c.DashboardURL, "dashboard-url", "", "`URL` at which people open the dashboard, such as https://kelpie.example.com; notifications link to it")
 	f.Outboxes.AddFlags(cmd)
 	f.level = zerolog.InfoLevel

@@ -101,6 +101,7 @@ func etcKelpie(t *testing.T) string {
 	for name, content := range map[string][]byte{
 		"tokens":     nil,
 		"notify.url": []byte("https://chat.example/hook"),
+		"alive.url":  []byte("https://monitor.example/ping"),
 		"cert.pem":   pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: testkit.Must(x509.CreateCertificate(rand.Reader, cert, cert, public, private))}),
 		"key.pem":    pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(private))}),
 	} {

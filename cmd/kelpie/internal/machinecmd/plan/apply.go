@@ -280,7 +280,16 @@ func (s *applyPlanner) startNodes() error {
 		s.rollOutSettings(h)
 		s.plan.add(h.runNodes().quiet())
 	}
+	for _, h := range s.servers {
+		s.plan.add(h.shareNotify())
+	}
 	return nil
+}
+
+// shareNotify copies the URL of the setting notify to where the keeper may read it, or removes the copy. It comes after
+// the nodes have started, because the keeper would report that none runs. Release 1.9 lacks the command, and exits with 2.
+func (h Host) shareNotify() Step {
+	return h.step("give the keeper the setting notify", "sh", "-c", "kelpie machines share-notify || [ $? = 2 ]").quiet()
 }
 
 func (h Host) runNodes() Step { return h.step("run the node", h.onUnits(scripts.RunNodes)...) }

@@ -6,7 +6,7 @@ try_drain() { drain "$@" 2>/dev/null || echo "warning: node $3 could not finish 
 
 # The programs of jobs can write only to the folder of the node, which a purge deletes.
 keep_files_of_jobs() {
-	[ -z "$(find /var/lib/kelpie ! -type d ! -name lock ! -name markers ! -name reloaded 2>/dev/null)" ] ||
+	[ -z "$(find /var/lib/kelpie ! -type d ! -name lock ! -name markers ! -name reloaded ! -name outage 2>/dev/null)" ] ||
 		mv -T /var/lib/kelpie "/var/lib/kelpie-removed-$(date +%Y%m%d-%H%M%S)"
 }
 
