@@ -137,13 +137,13 @@ func TestWhatDoesNotFitIsLeftOutInOrder(t *testing.T) {
 		want  Meta
 		node2 string
 	}{
-		"all of it fits":                 {"n", Meta{"s", "v1", "h:1", true, false}, Meta{"s", "v1", "h:1", true, false}, "n"},
-		"the version goes first":         {"n", Meta{long, long, long, false, true}, Meta{long, "", long, false, true}, "n"},
-		"then the HTTP address":          {long, Meta{long, long, long, true, true}, Meta{long, "", "", true, true}, long},
-		"a short version still finds it": {long, Meta{long, "v1", long, true, true}, Meta{long, "v1", "", true, true}, long},
-		"then the node name":             {strings.Repeat("n", 255), Meta{strings.Repeat("s", 255), "", "", true, true}, Meta{strings.Repeat("s", 255), "", "", true, true}, ""},
-		"no field is over 255 bytes":     {"n", Meta{"s", strings.Repeat("v", 256), "", false, false}, Meta{Session: "s"}, "n"},
-		"nor has it strange characters":  {"n", Meta{"s\x00", "v 1", "é", false, false}, Meta{}, "n"},
+		"all of it fits":                 {"n", Meta{"s", "v1", "h:1", true, false, "1,true,0,2"}, Meta{"s", "v1", "h:1", true, false, "1,true,0,2"}, "n"},
+		"the version goes first":         {"n", Meta{long, long, long, false, true, ""}, Meta{long, "", long, false, true, ""}, "n"},
+		"then the HTTP address":          {long, Meta{long, long, long, true, true, ""}, Meta{long, "", "", true, true, ""}, long},
+		"a short version still finds it": {long, Meta{long, "v1", long, true, true, ""}, Meta{long, "v1", "", true, true, ""}, long},
+		"then the node name":             {strings.Repeat("n", 255), Meta{strings.Repeat("s", 255), "", "", true, true, ""}, Meta{strings.Repeat("s", 255), "", "", true, true, ""}, ""},
+		"no field is over 255 bytes":     {"n", Meta{"s", strings.Repeat("v", 256), "", false, false, ""}, Meta{Session: "s"}, "n"},
+		"nor has it strange characters":  {"n", Meta{"s\x00", "v 1", "é", false, false, ""}, Meta{}, "n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := encodeMeta(tt.node, tt.in, memberlist.MetaMaxSize)
@@ -183,7 +183,7 @@ func FuzzDecodeMeta(f *testing.F) {
 	f.Add([]byte{metaVersion, 0, tagSession, 200, 'x'})
 	f.Add([]byte{metaVersion, 0, tagSession})
 	f.Add([]byte(`{"session":"json"}`))
-	f.Add(encodeMeta("n1", Meta{"s", "v", "h:1", true, true}, 512))
+	f.Add(encodeMeta("n1", Meta{"s", "v", "h:1", true, true, ""}, 512))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		node, m, err := decodeMeta(b)
 		if err != nil {

@@ -93,8 +93,8 @@ func (n *nodeSigns) seeAnswer(address string, answers bool, now time.Duration) b
 
 // watchNodes reads its file at each look, so that "kelpie machines apply" need not restart the keeper.
 func (k *keeper) watchNodes(ctx context.Context) {
-	servers := k.links(redisPort, askTimeout)
-	defer servers.close()
+	own := k.link(k.self, redisPort, askTimeout)
+	defer own.close()
 	signs := nodeSigns{answering: map[string]*streak{}}
 	saved := readText(k.data, outageName)
 	alarm := outage.NewAlarm(true, saved)
@@ -105,9 +105,9 @@ func (k *keeper) watchNodes(ctx context.Context) {
 			k.locked(func() { k.outage = "" })
 			continue
 		}
-		runs, hasMaster := k.findNode(ctx, servers, &signs, to.HTTPPort)
+		runs := k.findNode(ctx, own, &signs, to.HTTPPort)
 		if report, isDue := alarm.Look(time.Now(), !runs, k.self, k.otherAlarms()); isDue {
-			err := k.PostNoNode(ctx, to.URL, k.prefix(), report, hasMaster)
+			err := k.PostNoNode(ctx, to.URL, k.prefix(), report, k.latest().hasMaster())
 			k.report("send a notification about the nodes", err)
 			alarm.Sent(time.Now(), err)
 		}
@@ -119,26 +119,29 @@ func (k *keeper) watchNodes(ctx context.Context) {
 	}
 }
 
-// findNode reports whether a node runs, and whether the master of Redis answers.
-func (k *keeper) findNode(ctx context.Context, servers links, signs *nodeSigns, httpPort string) (runs, hasMaster bool) {
+// findNode reports whether a node runs. It reads the lease from this machine's Redis, also if that is a replica,
+// because the user peer may not read it from the others.
+func (k *keeper) findNode(ctx context.Context, own *link, signs *nodeSigns, httpPort string) bool {
 	var watcher, leaseEnd string
-	if master, _ := k.latest().newest(); master != "" {
-		lease, _ := servers[master].ask(ctx, "hmget", k.prefix()+":{cluster}:notices", "watcher", "until").Slice()
-		if len(lease) == 2 {
-			hasMaster = true
-			watcher, _ = lease[0].(string)
-			leaseEnd, _ = lease[1].(string)
-		}
+	if lease, _ := own.ask(ctx, "hmget", k.prefix()+":{cluster}:notices", "watcher", "until").Slice(); len(lease) == 2 {
+		watcher, _ = lease[0].(string)
+		leaseEnd, _ = lease[1].(string)
 	}
 	if signs.seeLease(watcher, leaseEnd, uptime()) {
 		clear(signs.answering)
-		return true, hasMaster
+		return true
 	}
 	return httpPort != "" && slices.ContainsFunc(k.all, func(address string) bool {
 		call, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		return signs.seeAnswer(address, k.NodeAnswers(call, net.JoinHostPort(address, httpPort)), uptime())
-	}), hasMaster
+	})
+}
+
+// hasMaster reports that the master which the Sentinels name serves.
+func (s observation) hasMaster() bool {
+	master, _ := s.newest()
+	return s.isTheMaster() || s.peers[master].serves()
 }
 
 func (k *keeper) otherAlarms() (peers []outage.Peer) {

@@ -84,3 +84,38 @@ func TestOnlyThePlannedAbsenceOfAMachineIsSilenced(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyItsOwnNodeCountsForAMachine(t *testing.T) {
+	t.Parallel()
+	r := &sentinel.Reserve{Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1"}}})}
+	for name, tt := range map[string]struct {
+		node queue.NodeInfo
+		want string
+	}{
+		"its own":                     {queue.NodeInfo{Name: "vm1", HTTP: "10.0.0.1:9746"}, "running"},
+		"its own with another name":   {queue.NodeInfo{Name: "vm1-main", HTTP: "10.0.0.1:9746"}, "running"},
+		"and with another port":       {queue.NodeInfo{Name: "first", HTTP: "10.0.0.1:80"}, "running"},
+		"a guest":                     {queue.NodeInfo{Name: "vm1-hookd", Release: "hookd-1"}, "none"},
+		"a guest with the same name":  {queue.NodeInfo{Name: "vm1", Release: "hookd-1"}, "none"},
+		"a guest that has no release": {queue.NodeInfo{Name: "hookd"}, "none"},
+		"a further instance":          {queue.NodeInfo{Name: "vm1-mail", HTTP: "10.0.0.1:9747"}, "none"},
+	} {
+		tt.node.Gossip = "10.0.0.1:7946"
+		if got := WithNodes(r, []Node{{tt.node, Running}}).Machines[0].Node; got != tt.want {
+			t.Errorf("%s: %s, want %s", name, got, tt.want)
+		}
+	}
+}
+
+func TestANodeThatKeepsCrashingIsAProblemBesideAGuest(t *testing.T) {
+	t.Parallel()
+	for want, unit := range map[string]health.NodeUnit{"vm1: its node keeps crashing": {Restarts: 100}, "vm1: its node has failed": {HasFailed: true}} {
+		r := &sentinel.Reserve{Whole: true, Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", NodeUnit: unit}}})}
+		s := Snapshot{Nodes: []Node{{queue.NodeInfo{Name: "vm1-hookd", Gossip: "10.0.0.1:7946", Release: "hookd-1"}, Running}, {queue.NodeInfo{Name: "vm2"}, Running}}}
+		s.Reserve = WithNodes(r, s.Nodes)
+		got := (&judgement{Snapshot: &s}).reserveProblems()
+		if len(got) != 1 || got[0].Key != "machine:vm1:node-fails" || !strings.HasPrefix(got[0].Title, want) {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}

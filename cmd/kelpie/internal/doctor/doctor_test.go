@@ -106,6 +106,10 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"too few files":                {[]finding{judgeFiles(1024, 1000, 1, "here")}, []string{"warning: may need 5201"}},
 		"a unit that runs":             {judgeUnit("kelpie", map[string]string{"ActiveState": "active", "UnitFileState": "enabled"}), []string{"ok: kelpie is active"}},
 		"a unit that has failed":       {judgeUnit("kelpie", map[string]string{"ActiveState": "failed", "UnitFileState": "disabled"}), []string{"error: has failed", "warning: does not start"}},
+		"a unit that crashes at once":  {judgeUnit("kelpie", crashed("activating", "auto-restart", "40", 2*time.Second)), []string{"error: keeps crashing"}},
+		"one that crashes later":       {judgeUnit("kelpie", crashed("active", "running", "3", 20*time.Second)), []string{"error: keeps crashing"}},
+		"one that has crashed once":    {judgeUnit("kelpie", crashed("activating", "auto-restart", "0", time.Hour)), []string{"warning: about to restart"}},
+		"one that has recovered":       {judgeUnit("kelpie", crashed("active", "running", "40", 2*time.Minute)), []string{"ok: kelpie is active"}},
 		"a unit that was just changed": {judgeUnit("kelpie", map[string]string{"ActiveState": "active", "NeedDaemonReload": "yes"}), []string{"warning: not read the current version"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -121,6 +125,12 @@ func TestTheDoctorsJudgement(t *testing.T) {
 			}
 		})
 	}
+}
+
+// crashed returns the properties of a unit that systemd has last started some time ago.
+func crashed(state, subState, restarts string, ago time.Duration) map[string]string {
+	started := sinceStart(nil) - ago
+	return map[string]string{"ActiveState": state, "SubState": subState, "NRestarts": restarts, "ExecMainStartTimestampMonotonic": fmt.Sprint(started.Microseconds())}
 }
 
 func TestPeersAreNamedUpToABound(t *testing.T) {

@@ -73,3 +73,30 @@ func TestTheStatusNamesEachHostThatItCouldNotRead(t *testing.T) {
 		t.Errorf("the notes are %q", notes)
 	}
 }
+
+func TestTheCheckFailsForTheMachinesOwnNodes(t *testing.T) {
+	t.Parallel()
+	nodes := func(release string, pulled map[string][]string) (all []overview.Node) {
+		for _, host := range []string{"10.0.0.1", "10.0.0.2"} {
+			all = append(all, overview.Node{NodeInfo: queue.NodeInfo{Gossip: host + ":7946", Release: release, Pulled: pulled}, State: overview.Running})
+		}
+		return all
+	}
+	delivering := map[string][]string{"kelpie.notify": {"kelpie.notify"}}
+	for name, tt := range map[string]struct {
+		unit  health.NodeUnit
+		nodes []overview.Node
+		want  string
+	}{
+		"all is well":            {health.NodeUnit{}, nodes("", delivering), "Any one machine may fail now."},
+		"a node keeps crashing":  {health.NodeUnit{Restarts: 9}, nodes("", delivering), "The node of vm3 fails."},
+		"a node has failed":      {health.NodeUnit{HasFailed: true}, nodes("", delivering), "The node of vm3 fails."},
+		"only guests run":        {health.NodeUnit{}, nodes("shop-1", delivering), "Apart from the nodes in your own programs"},
+		"nobody sends a message": {health.NodeUnit{}, nodes("", nil), "No node delivers notifications"},
+	} {
+		r := &sentinel.Reserve{Whole: true, Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Name: "vm3", NodeUnit: tt.unit}, IsMaster: true}})}
+		if got := verdictOn(r, tt.nodes, true); !strings.Contains(got, tt.want) {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}

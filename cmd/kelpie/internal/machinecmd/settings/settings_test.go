@@ -49,6 +49,7 @@ func TestAFileIsMergedIntoThatOfAHost(t *testing.T) {
 		"another order of queues":               {applied: "queues: a,b", vm1: "queues: a,b", others: "queues: a,b", next: "queues: b,a", want: "queues: b,a"},
 		"an own order":                          {applied: "queues: a,b", vm1: "queues: b,a", others: "queues: a,b", next: "queues: a,b", want: "queues: b,a"},
 		"a hidden secret stays":                 {vm1: "notify: https://x/k", others: "notify: https://x/k", next: "notify: file:/etc/kelpie/secrets/notify", want: "notify: https://x/k"},
+		"nor is the URL of a monitor":           {vm1: "notify_alive: https://x/k", others: "notify_alive: https://x/k", lost: "notify_alive: removes (secret)"},
 		"a lost secret is not shown":            {vm1: "notify: https://x/k", others: "notify: https://x/k", lost: "notify: removes (secret)"},
 	} {
 		all := installed(tt.applied, tt.vm1, tt.others, tt.others)
