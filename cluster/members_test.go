@@ -160,7 +160,7 @@ func TestMetadataSurvivesTheWire(t *testing.T) {
 	text := rapid.StringMatching(`[!-~]{0,100}`)
 	rapid.Check(t, func(t *rapid.T) {
 		node := text.Draw(t, "node")
-		in := Meta{text.Draw(t, "session"), text.Draw(t, "version"), text.Draw(t, "http"), rapid.Bool().Draw(t, "draining"), rapid.Bool().Draw(t, "redis")}
+		in := Meta{text.Draw(t, "session"), text.Draw(t, "version"), text.Draw(t, "http"), rapid.Bool().Draw(t, "draining"), rapid.Bool().Draw(t, "redis"), text.Draw(t, "outage")}
 		b := encodeMeta(node, in, memberlist.MetaMaxSize)
 		gotNode, got, err := decodeMeta(b)
 		if err != nil || gotNode != node || got != in {

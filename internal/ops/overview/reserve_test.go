@@ -110,7 +110,7 @@ func TestOnlyItsOwnNodeCountsForAMachine(t *testing.T) {
 func TestANodeThatKeepsCrashingIsAProblemBesideAGuest(t *testing.T) {
 	t.Parallel()
 	for want, unit := range map[string]health.NodeUnit{"vm1: its node keeps crashing": {Restarts: 100}, "vm1: its node has failed": {HasFailed: true}} {
-		r := &sentinel.Reserve{Whole: true, Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", NodeUnit: unit}}})}
+		r := &sentinel.Reserve{Whole: true, Machines: health.Diagnose([]health.Seen{{Facts: health.Facts{Address: "10.0.0.1", Name: "vm1", NodeUnit: unit}}, {Facts: health.Facts{Name: "vm2"}}})}
 		s := Snapshot{Nodes: []Node{{queue.NodeInfo{Name: "vm1-hookd", Gossip: "10.0.0.1:7946", Release: "hookd-1"}, Running}, {queue.NodeInfo{Name: "vm2"}, Running}}}
 		s.Reserve = WithNodes(r, s.Nodes)
 		got := (&judgement{Snapshot: &s}).reserveProblems()

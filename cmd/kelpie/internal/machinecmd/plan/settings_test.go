@@ -91,3 +91,23 @@ func TestNoStepLeavesANodeDrained(t *testing.T) {
 		}
 	}
 }
+
+func TestEachKeeperGetsTheSettingNotifyAfterAllNodesRun(t *testing.T) {
+	t.Parallel()
+	p, err := Apply{}.Plan(hosts(installed, installed, installed, installed))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var given []string
+	for _, s := range p.Steps {
+		switch s.What {
+		case "run the node":
+			given = nil
+		case "give the keeper the setting notify":
+			given = append(given, s.Host)
+		}
+	}
+	if got := strings.Join(given, " "); got != "vm1 vm2 vm3" {
+		t.Errorf("it goes to %q", got)
+	}
+}
