@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/internal/machine"
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
@@ -36,7 +37,7 @@ func newShareNotify() *cobra.Command {
 
 // ownNotify returns the settings notify and http of this machine's node.
 func ownNotify() (_ notices.Target, http string, _ error) {
-	file, _, err := config.Find(health.Root() + config.DefaultPath)
+	file, _, err := config.Find(health.Root() + scripts.SettingsFile)
 	if file == nil {
 		return "", "", err
 	}
