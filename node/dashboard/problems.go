@@ -24,7 +24,8 @@ type cardButton struct {
 
 // showsAdvice reports whether a card has the advice for the command line, because no button can replace it.
 func showsAdvice(p overview.Problem) bool {
-	return p.Action == "" || (p.Rule == overview.RuleSchedule || p.Rule == overview.RuleLine) && p.Job == ""
+	isOfSchedule := (p.Rule == overview.RuleSchedule || p.Rule == overview.RuleLine) && p.Job == ""
+	return p.Action == "" || p.Rule == overview.RuleStalled || isOfSchedule
 }
 
 // Card returns the card of a problem. The error of dead jobs is in its title, so that the cards of one kind differ.

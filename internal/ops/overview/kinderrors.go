@@ -71,7 +71,7 @@ func (s *Snapshot) failingKinds(q *Queue) (all []symptom) {
 func (s *Snapshot) onlyErrors(y symptom) Problem {
 	selection := "-q " + y.queue + " -k " + y.kind
 	return Problem{
-		Rule: RuleFailing, Action: ActionQueue, Title: fmt.Sprintf("Every attempt of kind %s in %s fails.", y.kind, y.queue),
+		Rule: RuleFailing, Title: fmt.Sprintf("Every attempt of kind %s in %s fails.", y.kind, y.queue),
 		Detail: fmt.Sprintf("%s have failed within %s, and none has completed. The last error is “%s”.",
 			count(y.errors.Count, "attempt"), span(s.At.Add(s.Ahead(y.queue)).Sub(y.errors.First)), y.errors.Text),
 		Advice: "remove the cause of that error; then, to run the retries at once: kelpie jobs reschedule " + selection +
