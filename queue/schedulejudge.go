@@ -28,12 +28,13 @@ func runsToJudge(all []schedulestore.ListedRun) []schedulestore.ListedRun {
 		// The job of a crontab entry died because its host was cut off from the nodes, but the host has
 		// since reported that the run of the same tick completed.
 		isLostJob := r.State == Dead && r.Origin == schedulestore.OriginTick && hasCompleted(all, r.Tick)
-		// The run was started for a past tick, and a newer tick has a run that tells more about the present.
-		isOldRepeat := r.Origin == schedulestore.OriginPast && hasEnded(r.ScheduleRun) &&
-			slices.ContainsFunc(all, func(other schedulestore.ListedRun) bool { return other.Tick.After(r.Tick) })
-		return isLostJob || isOldRepeat
+		return isLostJob || isEndedRepeat(r)
 	})
 }
+
+// isEndedRepeat reports whether a run has repeated an older tick and has ended. The run of the later tick tells
+// more about the present.
+func isEndedRepeat(r schedulestore.ListedRun) bool { return r.IsOldRepeat && hasEnded(r.ScheduleRun) }
 
 // hasCompleted reports whether any run for the given tick has completed. One tick can have several runs.
 func hasCompleted(runs []schedulestore.ListedRun, tick time.Time) bool {
@@ -69,15 +70,14 @@ func failedRun(runs []schedulestore.ListedRun) schedulestore.ListedRun {
 	return schedulestore.ListedRun{}
 }
 
-// watch sets the fields that only a schedule with Expect has: whether it is late, which ticks got no run, and
-// since when its newest run has been waiting. r.From is when the schedule was last paused, resumed or given
+// watch sets the fields that only a schedule with Expect has: whether it is late, and since when its newest
+// run has been waiting. r.From is when the schedule was last paused, resumed or given
 // other times. Lateness counts from the first tick after that, or after the last success if that is later.
 func (s *ScheduleInfo) watch(r schedulestore.ScheduleRecord, f schedulestore.Fired, e *cron.Expression, now time.Time) {
 	s.Watch.FiresAfter = time.UnixMilli(r.From)
 	s.Watch.Settled = time.UnixMilli(max(f.Success.UnixMilli(), r.From))
 	s.Watch.IsUnrecorded = f.IsUnrecorded
 	s.judgeLateness(f, e, now)
-	s.judgeGaps(f.Gap, e, s.Watch.FiresAfter)
 	if s.Expect != ExpectOff && !s.Paused {
 		s.Watch.WaitingSince = waitingSince(f.Runs)
 	}
@@ -144,40 +144,77 @@ func waitingSince(runs []schedulestore.ListedRun) (since time.Time) {
 	return since
 }
 
-// judgeGaps turns the time spans in which ticks got no run into s.Gaps, and joins gaps that follow each other
-// directly. Ticks up to the time from do not count, because the schedule was paused then, or had other times.
+// judgeGaps sets s.Gaps, and the fields of Watch for the gaps that are a problem now. Ticks up to r.From are no
+// problem, because a person has paused, resumed or retimed the schedule since then. Ticks up to r.Start cannot be
+// listed, because the schedule had other times then.
 //
-// It also sets Watch.Missed if the gaps are long enough to report to operators. For example, an hourly schedule
-// with an Expect of 2 hours gets no run at 01:00, 02:00 and 03:00. The gap lasts until the run of 04:00, which
-// is 3 hours, so it is reported.
-func (s *ScheduleInfo) judgeGaps(spans []schedulestore.GapSpan, e *cron.Expression, from time.Time) {
-	var missed ScheduleGap // all gaps so far, joined into one
-	var noted time.Time    // when a gap last grew
+// With Expect, all open gaps are measured as one. For example, an hourly schedule with an Expect of 2 hours gets
+// no run at 01:00, 02:00 and 03:00. The gap lasts until the run of 04:00, which is 3 hours, so it is reported.
+// Without Expect each gap is measured by itself, so that two short reboots do not add up to a problem.
+func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedulestore.GapSpan, e *cron.Expression) {
+	gaps := gapsOf(spans, e, time.UnixMilli(r.Start))
+	for _, gap := range gaps {
+		s.Gaps = append(s.Gaps, gap.ScheduleGap)
+	}
+	open := slices.DeleteFunc(slices.Clone(spans), func(span schedulestore.GapSpan) bool { return !span.IsOpen })
+	// Counting the ticks of a long gap takes time, so they are counted again only if the result can differ.
+	if len(open) < len(spans) || r.From != r.Start {
+		gaps = gapsOf(open, e, time.UnixMilli(r.From))
+	}
+	if s.Expect == 0 {
+		gaps = slices.DeleteFunc(gaps, func(g notedGap) bool {
+			return !lateness.IsReportedWithoutExpect(g.noted.Sub(g.First), g.length(e), s.Missed == MissedSkip)
+		})
+	}
+	var all notedGap
+	for _, gap := range gaps {
+		all = all.join(gap)
+	}
+	if all.Ticks == 0 || s.Expect == ExpectOff {
+		return
+	}
+	if s.Expect != 0 && all.length(e) <= lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
+		return
+	}
+	s.Watch.Missed, s.Watch.MissedAt = all.ScheduleGap, all.noted
+	for _, gap := range gaps {
+		s.Watch.Reported = append(s.Watch.Reported, gap.ScheduleGap)
+	}
+}
+
+// notedGap is a gap with the time at which it last grew.
+type notedGap struct {
+	ScheduleGap
+	noted time.Time
+}
+
+func (g notedGap) join(next notedGap) notedGap {
+	return notedGap{g.Join(next.ScheduleGap), later(g.noted, next.noted)}
+}
+
+// length returns how long a gap lasts: until the next tick, or until it was noted if that is later.
+func (g notedGap) length(e *cron.Expression) time.Duration {
+	return later(g.noted, e.Next(g.Last)).Sub(g.First)
+}
+
+// gapsOf turns the time spans in which ticks got no run into gaps, the oldest first, and joins gaps that follow
+// each other directly. It leaves out the ticks up to the time from.
+func gapsOf(spans []schedulestore.GapSpan, e *cron.Expression, from time.Time) (gaps []notedGap) {
 	for _, span := range slices.SortedFunc(slices.Values(spans), func(a, b schedulestore.GapSpan) int { return a.After.Compare(b.After) }) {
-		after := later(later(span.After, from), missed.Last) // spans can overlap, and no tick may count twice
+		after := later(span.After, from)
 		last, count := e.Last(after, span.Last, 1)
 		if count == 0 {
 			continue
 		}
-		gap := ScheduleGap{First: e.Next(after).In(e.Zone()), Last: last[0].In(e.Zone()), Ticks: count}
-		n := len(s.Gaps)
-		continuesLastGap := n > 0 && e.Next(missed.Last).Equal(gap.First)
-		if continuesLastGap {
-			s.Gaps[n-1].Last, s.Gaps[n-1].Ticks = gap.Last, s.Gaps[n-1].Ticks+count
+		gap := notedGap{ScheduleGap{First: e.Next(after).In(e.Zone()), Last: last[0].In(e.Zone()), Ticks: count}, span.Noted}
+		if n := len(gaps); n > 0 && e.Next(gaps[n-1].Last).Equal(gap.First) {
+			gaps[n-1] = gaps[n-1].join(gap)
 		} else {
-			s.Gaps = append(s.Gaps, gap)
+			gaps = append(gaps, gap)
 		}
-		missed = ScheduleGap{First: s.Gaps[0].First, Last: gap.Last, Ticks: missed.Ticks + count}
-		noted = later(noted, span.Noted)
+		from = gap.Last // spans can overlap, and no tick may count twice
 	}
-	if missed.Ticks == 0 || s.Expect == ExpectOff {
-		return
-	}
-	// The gap lasts until the next tick, or until it was noted if that is later.
-	nextRun := later(noted, e.Next(missed.Last))
-	if nextRun.Sub(missed.First) > lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
-		s.Watch.Missed, s.Watch.MissedAt = missed, noted
-	}
+	return gaps
 }
 
 func later(a, b time.Time) time.Time {

@@ -23,9 +23,9 @@ type schedulesView struct {
 
 type scheduleRow struct {
 	queue.ScheduleInfo
-	Problem *overview.Problem   // nil if it has none, or if that is silenced
-	Strip   []queue.ScheduleRun // its listed runs, the oldest first
-	Last    *queue.ScheduleRun
+	Problem *overview.Problem  // nil if it has none, or if that is silenced
+	Strip   []view.RunOrGap    // its listed runs and its gaps, the oldest tick first
+	Last    *queue.ScheduleRun // the run of the latest tick
 
 	Hosts []scheduleRow // if the row stands for a crontab's line on several hosts; its other fields are those of the first
 }
@@ -38,6 +38,26 @@ func (s scheduleRow) Command() string { return view.CommandOf(s.ScheduleInfo) }
 
 // ShownHosts returns the first hosts. A search lists all.
 func (s scheduleRow) ShownHosts() []scheduleRow { return firstOf(s.Hosts, 20) }
+
+// ShownGaps returns the newest gaps of the strip, whose times are written below it.
+func (s scheduleRow) ShownGaps() (gaps []*queue.ScheduleGap) {
+	for _, cell := range s.Strip {
+		if cell.Gap != nil {
+			gaps = append(gaps, cell.Gap)
+		}
+	}
+	return gaps[max(len(gaps)-3, 0):]
+}
+
+// HostsWithGaps counts the hosts that have a gap, because the strip shows only the first host.
+func (s scheduleRow) HostsWithGaps() (n int) {
+	for _, host := range s.Hosts {
+		if len(host.Gaps) > 0 {
+			n++
+		}
+	}
+	return n
+}
 
 // SickHosts counts the hosts with a problem.
 func (s scheduleRow) SickHosts() int { return countSick(s.Hosts) }
@@ -117,7 +137,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 	runs, _ := overview.Cached(ctx, r.monitor, fmt.Sprint("runs ", key.Sum32()), func(ctx context.Context, c *queue.Client) (map[[2]string][]queue.ScheduleRun, error) {
 		runs := map[[2]string][]queue.ScheduleRun{}
 		for i, f := range schedulestore.Of(c.Store()).ReadFired(ctx, records, schedulestore.ListedRuns) {
-			for _, run := range slices.Backward(f.Runs) {
+			for _, run := range f.Runs {
 				at := [2]string{records[i].Name, records[i].Queue}
 				runs[at] = append(runs[at], run.ScheduleRun)
 			}
@@ -126,12 +146,19 @@ func (r *request) addStrips(rows []scheduleRow) {
 	})
 	for i := range rows {
 		row := &rows[i]
-		row.Strip = runs[[2]string{row.Name, row.Job.Queue}]
-		if row.Strip == nil {
-			row.Strip = row.Runs
+		listed := runs[[2]string{row.Name, row.Job.Queue}]
+		if listed == nil {
+			listed = row.Runs
 		}
-		if len(row.Strip) > 0 {
-			row.Last = &row.Strip[len(row.Strip)-1]
+		row.Strip = view.RunsAndGaps(listed, row.Gaps)
+		slices.Reverse(row.Strip)
+		// A wrong clock can have fired ticks of the future. Such a run is the last one only if there is no other.
+		// The runs are newer than the snapshot, so its time gets a margin.
+		future := r.snapshot().At.Add(time.Minute)
+		for _, cell := range row.Strip {
+			if cell.Run != nil && (row.Last == nil || cell.Run.Tick.Before(future)) {
+				row.Last = cell.Run
+			}
 		}
 	}
 }

@@ -50,7 +50,8 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 		queue.ScheduleInfo
 		Payload string
 		View    view.Schedule
-	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, "")})
+		History []view.RunOrGap
+	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, ""), view.RunsAndGaps(s.Runs, s.Gaps)})
 }
 
 // retryOverlaps reports whether a retry can break the overlap policy of a schedule. An order makes it wait.

@@ -16,12 +16,13 @@ import (
 type place struct {
 	name, base string
 	mounted    bool
+	past       func(*testing.T, *shop) // plays what has happened before the nodes start; may be nil
 }
 
 var (
-	atRoot    = place{"root", "", false}
-	belowPath = place{"base-path", "/admin/jobs", false}
-	mounted   = place{"mounted", "/admin/jobs", true}
+	atRoot    = place{name: "root"}
+	belowPath = place{name: "base-path", base: "/admin/jobs"}
+	mounted   = place{name: "mounted", base: "/admin/jobs", mounted: true}
 )
 
 // everywhere runs a test at the root of a node, and in an application.

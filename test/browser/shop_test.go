@@ -59,6 +59,9 @@ func openShop(t *testing.T, p place, withCrash bool) *shop {
 	}
 	tokenFile := filepath.Join(t.TempDir(), "tokens")
 	check(t, os.WriteFile(tokenFile, lines, 0o600))
+	if p.past != nil {
+		p.past(t, s)
+	}
 	s.addHistory(t)
 	s.addFailures(t)
 	s.addSchedules(t)

@@ -45,6 +45,7 @@ type apps struct {
 	unnamed      string          // the ids of the sets of the live nodes that name no app
 	unnamedSince time.Time       // when those ids last changed, by the clock of Redis
 	waiting      map[string]bool // by name, the schedules that no live node declares and that must not fire
+	files        nodeFiles       // nil until noteFiles has read it
 }
 
 // declaredSet caches one set. Its id is a hash of its content, so the schedules need to be read only once.
@@ -61,7 +62,7 @@ func (a *apps) reset(ids []string) {
 	for _, id := range ids {
 		sets[id] = cmp.Or(a.sets[id], &declaredSet{used: time.Now()})
 	}
-	a.sets = sets
+	a.sets, a.files = sets, nil
 	a.applied, a.checked = map[string]string{}, time.Time{}
 	a.unsettled = len(ids)+len(a.waiting) > 0
 }
@@ -82,7 +83,12 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.deleteUnusedSets(ctx, nodes)
+	// If this fails, the schedules of absent nodes must stay, but the other apps need not wait.
+	filesErr := s.noteFiles(ctx, nodes)
+	err = filesErr
+	if err == nil {
+		err = s.deleteUnusedSets(ctx, nodes)
+	}
 	all := s.deciders(nodes)
 	if ids := setIDs(all[DefaultApp]); ids != a.unnamed {
 		a.unnamed, a.unnamedSince = ids, ClockOf(nodes)
@@ -98,10 +104,11 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	}
 	// With more sets than apps, a node that starts or stops can change the decider without changing the
 	// version.
-	a.unsettled = len(a.sets) > len(all)
+	a.unsettled = len(a.sets) > len(all) || filesErr != nil
 	for app, deciders := range all {
 		ids := setIDs(deciders)
-		if a.applied[app] == ids {
+		lacksFiles := IsUnnamed(app) && filesErr != nil
+		if a.applied[app] == ids || lacksFiles {
 			continue
 		}
 		delete(a.applied, app)
@@ -121,11 +128,16 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	return changed, err
 }
 
-// deleteUnusedSets deletes the sets that no live node has declared for keepUnused. Otherwise each deploy with
-// other schedules would leave a set in Redis for ever. The schedules that were made from a set stay.
+// deleteUnusedSets deletes the sets that no live or absent node has declared for keepUnused. Otherwise each
+// deploy with other schedules would leave a set in Redis for ever. The schedules that were made from a set stay.
 func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo) (err error) {
 	for _, n := range nodes {
 		if set := s.apps.sets[n.ScheduleSet]; set != nil {
+			set.used = time.Now()
+		}
+	}
+	for _, f := range s.apps.files {
+		if set := s.apps.sets[f.Set]; set != nil {
 			set.used = time.Now()
 		}
 	}
@@ -215,8 +227,8 @@ func (c change) act() store.DeclaredChange {
 // is false if more changes can follow although the deciders stay the same, so that deploy must plan again: a
 // set could not be read yet, or a removal was put off.
 //
-// A named app loses an undeclared schedule at once. In the default app, the schedule may belong to a node that
-// only restarts, so Judge decides. Unless the verdict is Keep, plan also stops such a schedule from firing.
+// A named app loses an undeclared schedule at once. In the default app, the schedule goes on if an absent node
+// has declared it. Otherwise Judge decides, and unless its verdict is Keep, plan stops the schedule from firing.
 func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) (changes []change, final bool, err error) {
 	if complete, err := s.readSets(ctx, deciders); !complete {
 		return nil, false, err
@@ -226,8 +238,11 @@ func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) 
 		return append(removed, changed...), true, nil
 	}
 	s.apps.waiting = map[string]bool{}
+	undeclared, spared := len(removed), s.declaredByAbsentNodes()
+	removed = slices.DeleteFunc(removed, func(c change) bool { return spared[c.Name] })
+	final = len(removed) == undeclared
 	if len(removed) == 0 {
-		return changed, true, nil
+		return changed, final, nil
 	}
 	verdicts, err := Judge(ctx, s.store.Store, nodes, s.apps.unnamedSince)
 	for _, c := range removed {
@@ -237,7 +252,7 @@ func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) 
 	case err != nil:
 		return nil, false, err
 	case verdicts[DefaultApp] == Remove:
-		return append(removed, changed...), true, nil
+		return append(removed, changed...), final, nil
 	}
 	return changed, false, nil
 }

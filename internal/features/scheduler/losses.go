@@ -43,15 +43,14 @@ func IsUnserved(s *queue.ScheduleInfo, live []queue.NodeInfo, now time.Time) boo
 	return IsAway(s, live) && hasWaitedTooLong
 }
 
-// Missed words the problem of a schedule whose gaps are long enough to report, which means that Watch.Missed is
-// set.
-func Missed(s *queue.ScheduleInfo) Problem {
-	gap := s.Watch.Missed
-	p := Problem{Tick: gap.Last, Advice: "to make up for the first one: " + RunAgainCommand(s.Name, gap.First)}
-	p.Title = fmt.Sprintf("%s has missed %d ticks from %s to %s.", s.Name, gap.Ticks, formatTick(gap.First), formatTick(gap.Last))
+// Missed words the problem of a schedule that has a gap to report, such as Watch.Missed.
+func Missed(name string, gap queue.ScheduleGap) Problem {
+	p := Problem{Tick: gap.Last}
+	p.Title = fmt.Sprintf("%s has missed %d ticks from %s to %s.", name, gap.Ticks, formatTick(gap.First), formatTick(gap.Last))
+	p.Advice = fmt.Sprintf("if one run makes up for all: kelpie schedules run %s; for the first one alone: %s", name, RunAgainCommand(name, gap.First))
 	if gap.Ticks == 1 {
-		p.Title = fmt.Sprintf("%s has missed its tick of %s.", s.Name, formatTick(gap.First))
-		p.Advice = "to make up for it: " + RunAgainCommand(s.Name, gap.First)
+		p.Title = fmt.Sprintf("%s has missed its tick of %s.", name, formatTick(gap.First))
+		p.Advice = "to make up for it: " + RunAgainCommand(name, gap.First)
 	}
 	return p
 }

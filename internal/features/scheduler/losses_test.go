@@ -142,15 +142,15 @@ func TestEachRunHasItsOwnDeadline(t *testing.T) {
 	})
 }
 
-func TestAWatchedScheduleGoesOnAfterAJumpOfTheClock(t *testing.T) {
+func TestAScheduleGoesOnAfterAJumpOfTheClock(t *testing.T) {
 	for name, tt := range map[string]struct {
 		expect time.Duration
 		ticks  float64 // that fire while the clock is ahead
 		want   int     // further jobs in the ten minutes after the clock has returned
 	}{
-		"it leaves out the tick that has fired":  {queue.ExpectAuto, 1, 9},
-		"it waits if its list may lack a tick":   {queue.ExpectAuto, schedulestore.ListedRuns + 1, 0},
-		"a schedule without expect always waits": {0, 1, 5},
+		"it leaves out the tick that has fired":   {queue.ExpectAuto, 1, 9},
+		"it waits if its list may lack a tick":    {queue.ExpectAuto, schedulestore.ListedRuns + 1, 0},
+		"a schedule without expect does the same": {0, 1, 9},
 	} {
 		n := newNight(t, func(s *queue.Schedule) {
 			s.Cron, s.Overlap, s.Expect, s.Missed = "* * * * *", queue.OverlapAllow, tt.expect, queue.MissedSkip

@@ -200,6 +200,7 @@ func (s *Scheduler) refresh(ctx context.Context) {
 			f.Last = s.entries[i].last
 		}
 		s.entries[i].setLast(f.Last)
+		s.entries[i].mustWait = false // restart looks again, because a run by hand ends the wait
 	}
 	s.refreshed = time.Now()
 	s.registered, s.failed = map[string]bool{}, map[string]time.Time{}

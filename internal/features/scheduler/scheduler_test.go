@@ -200,8 +200,8 @@ func TestClockIsSetBack(t *testing.T) {
 	for _, minute := range []float64{1, 2, -60, 1, 2, 3, -3000, -2999} {
 		w.at(minute)
 	}
-	w.want("jobs", w.waiting(), "[1 2 3 -2999]")
-	w.want("log lines", strings.Count(w.lines.String(), "starts again from now"), 1)
+	w.want("jobs", w.waiting(), "[1 2 0 3 -2999]") // 0 is the latest missed tick after -60, and 1 and 2 do not fire again
+	w.want("log lines", strings.Count(w.lines.String(), "starts again from now"), 2)
 }
 
 func TestChangesOfASchedule(t *testing.T) {

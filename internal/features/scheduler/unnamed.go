@@ -17,9 +17,12 @@ import (
 // their live nodes declare is in force, and the newest file wins a conflict.
 //
 // The hard case is a declaration that disappears. web1 declares the schedule report, and web2 declares backup.
-// At 10:00 web1 stops, and Kelpie cannot tell a restart from a deletion. So report stops firing, but is kept.
-// If web1 is back by 10:02, report catches up on its ticks. Otherwise report is removed. Judge makes this
-// decision, for schedules and for limits.
+// At 10:00 web1 stops, and Kelpie cannot tell a restart from a deletion. So report keeps firing while web1 is only
+// away: see absent.go.
+//
+// Judge decides about the other schedules that no live node declares, and about limits. Suppose that a node with a
+// newer file seems to have replaced web1. Then report stops firing, but is kept. If web1 is back within 2 minutes,
+// report catches up on its ticks. Otherwise report is removed.
 
 // The files that name no app form one app, the default app, which is stored under two names: DefaultApp for a
 // file with schedules, and LimitsOnlyApp for a file with only limits. With two names, Judge can tell for each
@@ -32,7 +35,7 @@ const (
 // AdviceApps says what to do about nodes of one app whose files differ.
 const AdviceApps = `give each file its own app (the setting "app"), or finish the rollout`
 
-// GraceTime is how long a node without a named app can be away before its declarations are removed.
+// GraceTime is how long Judge lets a removal wait for a node that may only be restarting.
 const GraceTime = 2 * time.Minute
 
 // AppOf returns the app that a stored name stands for.
@@ -55,7 +58,7 @@ func NodesOf(app string, nodes []queue.NodeInfo) []queue.NodeInfo {
 
 // FilesDiffer returns a warning if self and another node both name no app, and declare different schedules or
 // limits. Otherwise it returns "". Such a setup is risky, because a node that is down for longer than GraceTime
-// can lose its declarations.
+// can lose its limits, and after a day its schedules.
 func FilesDiffer(self queue.NodeInfo, nodes []queue.NodeInfo) string {
 	for _, n := range nodes {
 		same := n.ScheduleSet == self.ScheduleSet && maps.EqualFunc(n.Limits, self.Limits, maps.Equal)
@@ -111,7 +114,7 @@ func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) 
 	_, ended, err := sweepstore.Of(s).Sessions(ctx)
 	back := map[string]bool{}
 	for _, n := range nodes {
-		if described := n.App != "" || n.Queues != nil; described {
+		if isDescribed(n) {
 			back[store.NodeName(n.Session)] = true
 		}
 	}
@@ -122,6 +125,9 @@ func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) 
 	}
 	return last, err
 }
+
+// isDescribed reports whether a node has stored its description.
+func isDescribed(n queue.NodeInfo) bool { return n.App != "" || n.Queues != nil }
 
 // ClockOf returns the time at which the nodes were listed, by the clock of Redis, without a further call.
 // Without nodes it returns the local time.

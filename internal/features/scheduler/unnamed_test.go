@@ -1,12 +1,15 @@
 package scheduler
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // twoHosts starts two nodes whose files name no app. That of b is newer.
@@ -43,17 +46,90 @@ func TestARolloutAndARollbackWithoutAnApp(t *testing.T) {
 	w.wantInForce("after the rollback", "kelpie/billing")
 }
 
-func TestARestartLosesNoTick(t *testing.T) {
+func TestAScheduleGoesOnWhileItsNodeIsDown(t *testing.T) {
+	for name, meanwhile := range map[string]func(w *world, stopB func()){
+		"nothing else happens": func(*world, func()) {},
+		"the other node restarts, and is the new sweeper": func(w *world, stopB func()) {
+			stopB()
+			w.startNode("b", DefaultApp, "2", "cleanup")
+			w.Scheduler = New(w.client, w.log, &Counters{})
+		},
+		"the other node gets a new file": func(w *world, stopB func()) {
+			stopB()
+			w.startNode("b", DefaultApp, "3", "cleanup", "report")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, stopA, stopB := twoHosts(t)
+			stopA()
+			w.at(1)
+			meanwhile(w, stopB)
+			for minute := 2.0; minute <= 5; minute++ {
+				for _, set := range w.apps.sets {
+					set.used = set.used.Add(-2 * keepUnused)
+				}
+				w.at(minute)
+			}
+			w.want("runs while its node is away", len(w.info("billing").Runs), 5)
+			p := w.problemOf("billing")
+			w.want("only a note says so", p.Early && strings.Contains(p.Text(), "keeps firing"), true)
+			w.want("exists after 23 hours", w.hasAt(23*hour, "billing"), true)
+			w.want("exists after a day", w.hasAt(day+1, "billing"), false)
+		})
+	}
+}
+
+func TestTheScheduleOfAnAbsentNodeStillReportsADeadRun(t *testing.T) {
+	w, stopA, _ := twoHosts(t)
+	stopA()
+	n := &night{world: w, node: testkit.Must(w.store.Session("db1-1"))}
+	n.start(1)
+	n.end(1.5, errDiskFull)
+	n.end(1.5, errDiskFull)
+	p := w.problemOf("billing")
+	w.want("problem", []any{p.Title, p.Early}, []any{"The last run of schedule billing is dead.", false})
+}
+
+func TestTheScheduleOfAnAbsentNodeCanBeRemoved(t *testing.T) {
 	w, stopA, _ := twoHosts(t)
 	stopA()
 	w.at(0)
-	w.at(1.5)
-	w.want("runs while its node is away", len(w.info("billing").Runs), 0)
-	p := w.problemOf("billing")
-	w.want("an early problem says so", p.Early && strings.Contains(p.Title, "its ticks wait"), true)
-	w.startNode("a", DefaultApp, "1", "billing")
-	w.at(1.6)
-	w.want("runs when it is back", len(w.info("billing").Runs), 1)
+	w.must(w.client.RemoveSchedule(t.Context(), "billing"))
+	w.wantInForce("afterwards", "kelpie/cleanup")
+	w.want("the schedule of a live node stays", errors.Is(w.client.RemoveSchedule(t.Context(), "cleanup"), queue.ErrWrongState), true)
+}
+
+func TestADeployRemovesAScheduleAlthoughItsNodeNeverReturns(t *testing.T) {
+	for name, deploy := range map[string]func(w *world, stopOld func()){
+		"a node of another name starts afterwards": func(w *world, stopOld func()) {
+			stopOld()
+			w.redis.SetTime(noon.Add(61 * time.Minute))
+			w.startNode("new", DefaultApp, "2", "report")
+		},
+		"a node of another name starts before": func(w *world, stopOld func()) {
+			w.startNode("new", DefaultApp, "2", "cleanup")
+			w.at(60.5)
+			stopOld()
+		},
+		"a node with the same file gets a new one": func(w *world, stopOld func()) {
+			stopTwin := w.startNode("twin", DefaultApp, "1", "billing", "cleanup")
+			w.startNode("other", DefaultApp, "0", "report")
+			stopOld()
+			w.at(60.5)
+			stopTwin()
+			w.startNode("twin", DefaultApp, "2", "cleanup")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			stopOld := w.startNode("old", DefaultApp, "1", "billing", "cleanup")
+			w.at(0)
+			w.at(60)
+			deploy(w, stopOld)
+			w.at(61)
+			w.want("exists two minutes later", w.hasAt(63.1, "billing"), false)
+		})
+	}
 }
 
 func TestAfterAnOutageTheFirstNodeWaitsForTheOthers(t *testing.T) {
@@ -72,6 +148,8 @@ func TestAfterAnOutageTheFirstNodeWaitsForTheOthers(t *testing.T) {
 func TestAScheduleGoesAlthoughNodesKeepLeaving(t *testing.T) {
 	w, stopA, _ := twoHosts(t)
 	stopA()
+	w.redis.SetTime(noon.Add(time.Second))
+	w.startNode("a2", DefaultApp, "2", "cleanup") // it replaces a
 	for minute, want := range []bool{true, true, false} {
 		w.startNode(fmt.Sprint("pod", minute), DefaultApp, "2", "cleanup")()
 		w.want(fmt.Sprint("exists in minute ", minute), w.hasAt(float64(minute), "billing"), want)

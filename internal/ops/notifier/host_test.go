@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,7 +23,8 @@ type host struct {
 	offUntil, cutUntil int // it starts nothing, or it reaches no node
 	limitUntil         int // it polls, but gets no job
 	failsUntil         int
-	nextTakes          int // how long the next run takes
+	failsWith          string // the error of a failed run, if it is not "disk full"
+	nextTakes          int    // how long the next run takes
 
 	jumpedUntil   int // how far the clock of Redis has ever been ahead
 	wasJumpedOver map[int]bool
@@ -117,7 +119,7 @@ func (h *host) talk() {
 		for ; len(r.claims) > 0 && r.end <= h.now; r.claims = r.claims[1:] {
 			var err error
 			if r.fails {
-				err = errors.New("disk full")
+				err = errors.New(cmp.Or(h.failsWith, "disk full"))
 			}
 			r.settledBy = r.claims[0]
 			h.settle(r.settledBy.Settle("a", err))

@@ -90,7 +90,7 @@ func (n *night) check(err error) {
 }
 
 func (n *night) setClock() {
-	var queues []string
+	queues := []string{queue.DefaultQueue}
 	for _, h := range n.hosts {
 		queues = append(queues, h.queue())
 	}

@@ -14,8 +14,8 @@ import (
 // missedBy returns the share of one schedule in the problem "missed". late is the lateness of that
 // schedule, or zero.
 func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map[string]store.Silence) sickLine {
-	missed, name := scheduler.Missed(info), info.Job.Queue
-	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick}
+	missed, name := scheduler.Missed(info.Name, info.Watch.Missed), info.Job.Queue
+	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick, gaps: info.Watch.Reported}
 	p.Title, p.Detail = missed.Title, strings.TrimSpace(late.Title+" "+late.Detail)
 	p.Advice = cmp.Or(late.Advice, missed.Advice) // the cause of the lateness must go first, such as a run that hangs
 	// An operator who has silenced the host or the line expects its gaps. These gaps get a key of their own, so that other gaps are still reported.

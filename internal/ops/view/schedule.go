@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -36,7 +37,7 @@ type Schedule struct {
 	LateSince   string `json:"late_since,omitempty" doc:"Only if expect has passed without a successful run."`
 	LateCause   string `json:"late_cause,omitempty" enum:"waiting,still running,expired,cancelled,dead,given up,not fired,paused"`
 
-	Gaps []ScheduleGap `json:"gaps,omitempty" doc:"With expect: the ticks that got no run, the oldest first. A gap stays for an hour, and until a later success."`
+	Gaps []ScheduleGap `json:"gaps,omitempty" doc:"The ticks that got no run, the oldest first. A gap stays for at least an hour, and until 20 later runs have started."`
 
 	Host    string `json:"host,omitempty" doc:"Of a crontab's line, unless any host may run it."`
 	Command string `json:"command,omitempty" doc:"The first 300 characters of a crontab's command. Only with the role payload."`
@@ -64,7 +65,42 @@ type ScheduleGap struct {
 	Ticks int    `json:"ticks"`
 }
 
-func runOf(r queue.ScheduleRun) ScheduleRun {
+// RunOrGap is one row in the history of a schedule. One of its fields is nil.
+type RunOrGap struct {
+	Run *queue.ScheduleRun
+	Gap *queue.ScheduleGap
+}
+
+func (r RunOrGap) tick() time.Time {
+	if r.Gap != nil {
+		return r.Gap.Last
+	}
+	return r.Run.Tick
+}
+
+// RunsAndGaps puts the gaps of a schedule between its runs, the latest tick first. Runs of the same tick keep
+// their order. A gap is left out if each of its ticks has a listed job, such as an expired one, which says more.
+func RunsAndGaps(runs []queue.ScheduleRun, gaps []queue.ScheduleGap) (all []RunOrGap) {
+	for i := range runs {
+		all = append(all, RunOrGap{Run: &runs[i]})
+	}
+	for i, gap := range gaps {
+		listed := map[int64]bool{}
+		for _, run := range runs {
+			if !run.Tick.Before(gap.First) && !run.Tick.After(gap.Last) {
+				listed[run.Tick.UnixMilli()] = true
+			}
+		}
+		if len(listed) < gap.Ticks {
+			all = append(all, RunOrGap{Gap: &gaps[i]})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b RunOrGap) int { return b.tick().Compare(a.tick()) })
+	return all
+}
+
+// ScheduleRunOf returns the JSON of a run.
+func ScheduleRunOf(r queue.ScheduleRun) ScheduleRun {
 	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Expired: r.Expired, Node: r.Node, StartedByHost: r.StartedByHost}
 	if r.Node != "" {
 		v.DurationMS = new(r.Duration.Milliseconds())
@@ -88,7 +124,7 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 		Host: cronqueue.Host(s.Job.Queue), Command: CommandOf(s),
 		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
-		Runs: Map(s.Runs, runOf), Expect: FormatExpect(s.Expect), LateCause: s.LateCause,
+		Runs: Map(s.Runs, ScheduleRunOf), Expect: FormatExpect(s.Expect), LateCause: s.LateCause,
 	}
 	for _, gap := range s.Gaps {
 		v.Gaps = append(v.Gaps, ScheduleGap{FormatTick(gap.First), FormatTick(gap.Last), gap.Ticks})

@@ -38,10 +38,10 @@ type Fired struct {
 	Missed, Skipped int64
 	Success         time.Time // when the last successful run has ended; zero if none is known
 	Runs            []ListedRun
+	Gap             []GapSpan
 	Err             error
 
 	// The fields below are set only for a schedule with expect.
-	Gap          []GapSpan
 	Failed       ListedRun // the newest run that died or was deleted; kept for an hour, and until a later success
 	IsUnrecorded bool      // the outcome of some run is not yet copied from its job into the list: see RecordRuns
 }
@@ -87,6 +87,7 @@ type ListedRun struct {
 	Origin          Origin
 	IsDeleted       bool // its job is gone
 	IsStalled       bool // the job is dead because its worker crashed or stopped answering
+	IsOldRepeat     bool // it was started for a past tick, and a later tick has a run too
 }
 
 // isUnwatchedSuccess reports whether a run without an origin counts as a success. Kelpie does not follow such a
@@ -95,6 +96,29 @@ type ListedRun struct {
 func (r ListedRun) isUnwatchedSuccess() bool {
 	isCompletedOrUnknown := r.State == store.Completed || r.State == ""
 	return r.Origin == "" && isCompletedOrUnknown
+}
+
+// isOldRepeat reports whether f.Runs[i] was started for a past tick, while a later tick has a run too. A run
+// without an origin is recognized by its place: the run of a later tick was started before it. A tick in the
+// future does not count, because a wrong clock has fired it. is_old_repeat in lua/runs.lua has the same rule.
+func (f Fired) isOldRepeat(i int, now time.Time) bool {
+	run := f.Runs[i]
+	isLater := func(other ListedRun) bool { return other.Tick.After(run.Tick) && !other.Tick.After(now) }
+	if run.Origin != "" {
+		return run.Origin == OriginPast && slices.ContainsFunc(f.Runs, isLater)
+	}
+	return run.Tick.UnixMilli() < f.Last && slices.ContainsFunc(f.Runs[i+1:], isLater)
+}
+
+// ListedTicks returns the ticks of the listed runs of a schedule in Unix ms, the newest run first. Unlike
+// ReadFired, it costs Redis only one command.
+func (c Store) ListedTicks(ctx context.Context, r ScheduleRecord) (ticks []int64, err error) {
+	runs, err := c.Redis.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), r.Name+" runs").Result()
+	for line := range strings.Lines(store.Reply(runs).Str(0)) {
+		tick, _, _ := strings.Cut(line, " ")
+		ticks = append(ticks, store.ParseInt(tick))
+	}
+	return ticks, err
 }
 
 // LastTicks returns the last tick and the counts of missed and skipped ticks of each schedule, in the order of
@@ -158,13 +182,14 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 		}
 		return nil
 	}
+	now := time.UnixMilli(r.Int(1))
 	for n := range list {
-		// A schedule has: 0 its ticks, 1 its last success, 2 its runs, and with expect 3 the spans of its gap,
+		// A schedule has: 0 its ticks, 1 its last success, 2 its runs, 3 the spans of its gap, and with expect
 		// 4 its failed run, 5 whether an outcome is unrecorded.
 		one := list.List(n)
 		f, success := parseFired(one.Str(0)), one.Int(1)
 		for i := range one.List(2) {
-			run := parseRun(one.List(2).List(i), time.UnixMilli(r.Int(1)))
+			run := parseRun(one.List(2).List(i), now)
 			if run.isUnwatchedSuccess() {
 				success = max(success, run.Ended.UnixMilli())
 			}
@@ -173,12 +198,12 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 		if success > 0 {
 			f.Success = time.UnixMilli(success).UTC()
 		}
-		for i := range one.List(3) {
-			span := one.List(3).List(i)
-			f.Gap = append(f.Gap, GapSpan{time.UnixMilli(span.Int(0)), time.UnixMilli(span.Int(1)), time.UnixMilli(span.Int(2))})
+		for i := range f.Runs {
+			f.Runs[i].IsOldRepeat = f.isOldRepeat(i, now)
 		}
+		f.Gap = parseSpans(one.Str(3), f.Success, now)
 		if failed := one.List(4); len(failed) > 0 {
-			f.Failed = parseRun(failed, time.UnixMilli(r.Int(1)))
+			f.Failed = parseRun(failed, now)
 		}
 		f.IsUnrecorded = one.Int(5) == 1
 		out[at[n]] = f

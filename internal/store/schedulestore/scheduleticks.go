@@ -21,6 +21,7 @@ type Tick struct {
 	ScheduleDefinition
 	After   int64  // the last tick of the schedule, as the caller knows it; 0 if none
 	At      int64  // the time of this tick, which becomes the last tick
+	From    int64  // ScheduleRecord.From, so that the ticks of a pause are not noted as missed
 	GivenUp int    // missed ticks that get no job; added to Fired.Missed
 	JobID   string // "" records the tick without a job
 	Anyway  bool   // start the job even if the previous job has not ended
@@ -82,7 +83,7 @@ func (c Store) Fire(ctx context.Context, queue string, epoch int64, ticks []Tick
 		case epoch != ManualRun && t.ReplacesWaiting():
 			overlap = "replace-waiting"
 		}
-		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload, t.keepFor())
+		args = append(args, t.Name, t.After, t.At, t.GivenUp, overlap, t.JobID, header, t.Payload, t.keepFor(), t.From)
 	}
 	for {
 		r, err := c.RunAsSweeper(ctx, store.FireScript, queue, args)

@@ -3,6 +3,7 @@ package schedulestore
 import (
 	"context"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
@@ -11,7 +12,8 @@ import (
 
 // A schedule with the option expect is called watched. Kelpie promises that each of its ticks completes, that a
 // person acts on the tick, or that a message reports it. lua/ticks.lua keeps track of these ticks, and this
-// file contains the types and the calls for that record.
+// file contains the types and the calls for that record. A schedule without expect has only the gaps that the
+// sweeper has left by giving up ticks.
 //
 // Suppose that a crontab entry ticks each minute, and Redis is down from 02:00:30 to 02:04:30. The sweeper
 // gives up the ticks 02:01 to 02:03, and Redis notes them as a gap, which means ticks without a run. But the
@@ -21,6 +23,28 @@ import (
 type GapSpan struct {
 	After, Last time.Time
 	Noted       time.Time // when the span last grew
+	IsOpen      bool      // the span can still be a problem; otherwise it is only history
+}
+
+// openFor is the least time for which a span stays open. It must equal the time in still_counts in lua/ticks.lua.
+const openFor = time.Hour
+
+// parseSpans parses the spans that lua/ticks.lua stores. A span is open for an hour and until a later success,
+// unless a person has answered it with a run by hand. After the clock was set back, no time stays in the future.
+func parseSpans(text string, success, now time.Time) (spans []GapSpan) {
+	past := func(ms string) time.Time { return time.UnixMilli(min(store.ParseInt(ms), now.UnixMilli())) }
+	for word := range strings.FieldsSeq(text) {
+		times := strings.Split(word, "-")
+		if len(times) != 3 {
+			continue
+		}
+		span := GapSpan{After: past(times[0]), Last: past(times[1]), Noted: past(times[2])}
+		isAnswered := times[2] == "0"
+		isOver := !success.Before(span.Last) && now.Sub(span.Noted) >= openFor
+		span.IsOpen = !isAnswered && !isOver
+		spans = append(spans, span)
+	}
+	return spans
 }
 
 // ScheduleGap is a series of ticks that got no run.
@@ -29,12 +53,27 @@ type ScheduleGap struct {
 	Ticks       int
 }
 
-// Watch contains the facts about a watched schedule that package scheduler needs to word its problems.
+// Join returns the gap that reaches from the first tick of g, which may be zero, to the last tick of a later
+// gap. Some ticks between the two gaps may have run, and these are not counted.
+func (g ScheduleGap) Join(later ScheduleGap) ScheduleGap {
+	if g.Ticks == 0 {
+		return later
+	}
+	return ScheduleGap{First: g.First, Last: later.Last, Ticks: g.Ticks + later.Ticks}
+}
+
+// Watch contains the facts about a schedule that package scheduler needs to word its problems.
 type Watch struct {
-	// Missed joins all gaps into one, so some ticks between its first and its last tick may have run. It is
-	// zero if the gaps are too short to report (see lateness.Tolerance). MissedAt is when a gap last grew.
+	// Reported lists the gaps that are a problem now, the oldest first, and Missed joins them into one. MissedAt
+	// is when one of them last grew.
+	Reported []ScheduleGap
 	Missed   ScheduleGap
 	MissedAt time.Time
+
+	// Ahead is how far the last tick lies in the future, after the clock was set back. Otherwise it is 0.
+	Ahead time.Duration
+
+	// Of the fields below, a schedule without expect has only Failed and HasCompleted.
 
 	// FiresAfter is when the schedule was made, or last paused, resumed or given other times. The sweeper
 	// ignores earlier ticks.
@@ -58,7 +97,7 @@ func (c Store) RecordRuns(ctx context.Context, queue string, names []string) err
 	const noJob, isWatched = "", 1 // a manual run without a job only brings the list of runs up to date
 	args := []any{ManualRun}
 	for _, name := range names {
-		args = append(args, name, 0, 0, 0, "allow", noJob, "", "", isWatched)
+		args = append(args, name, 0, 0, 0, "allow", noJob, "", "", isWatched, 0)
 	}
 	_, err := c.Run(ctx, store.FireScript, queue, args...)
 	return err

@@ -53,9 +53,6 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 	if v.LateSince != "" {
 		add("late since", v.LateSince+" ("+v.LateCause+")")
 	}
-	if len(v.Gaps) > 0 {
-		add("without a run", cli.Map(v.Gaps, gapText)...)
-	}
 	add("kind", v.Kind)
 	add("queue", v.Queue)
 	if s.Job.Group != "" {
@@ -79,7 +76,11 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 	}
 	add("payload", payloadText(queue.Record{Payload: s.Job.Payload}))
 	add("next", v.Next...)
-	add("runs", cli.Map(v.Runs, func(r view.ScheduleRun) string {
+	add("runs", cli.Map(view.RunsAndGaps(s.Runs, s.Gaps), func(row view.RunOrGap) string {
+		if row.Gap != nil {
+			return gapText(*row.Gap)
+		}
+		r := view.ScheduleRunOf(*row.Run)
 		r.Node = cmp.Or(v.Host, r.Node) // the node has only leased the job to the host's agent
 		return runText(r)
 	})...)
@@ -97,9 +98,9 @@ func runText(r view.ScheduleRun) string {
 	return text
 }
 
-func gapText(gap view.ScheduleGap) string {
+func gapText(gap queue.ScheduleGap) string {
 	if gap.Ticks == 1 {
-		return gap.First
+		return view.FormatTick(gap.First) + "  no run"
 	}
-	return fmt.Sprintf("%s to %s (%d ticks)", gap.First, gap.Last, gap.Ticks)
+	return fmt.Sprintf("%s  no run for %d ticks, up to %s", view.FormatTick(gap.First), gap.Ticks, view.FormatTick(gap.Last))
 }
