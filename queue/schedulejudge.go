@@ -189,7 +189,7 @@ type notedGap struct {
 }
 
 func (g notedGap) join(next notedGap) notedGap {
-	return notedGap{g.Join(next.ScheduleGap), later(g.noted, next.noted)}
+	return notedGap{schedulestore.JoinGaps(g.ScheduleGap, next.ScheduleGap), later(g.noted, next.noted)}
 }
 
 // length returns how long a gap lasts: until the next tick, or until it was noted if that is later.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,6 +49,7 @@ func TestANewCauseIsNews(t *testing.T) {
 }
 
 func TestAnErrorThatAlwaysDiffersSendsFewMessages(t *testing.T) {
+	testkit.Slow(t)
 	n, h0, _ := eveningOf(t)
 	h0.failsUntil = 9000
 	for n.now < 5400 {

@@ -53,9 +53,9 @@ type ScheduleGap struct {
 	Ticks       int
 }
 
-// Join returns the gap that reaches from the first tick of g, which may be zero, to the last tick of a later
+// JoinGaps returns the gap that reaches from the first tick of g, which may be zero, to the last tick of a later
 // gap. Some ticks between the two gaps may have run, and these are not counted.
-func (g ScheduleGap) Join(later ScheduleGap) ScheduleGap {
+func JoinGaps(g, later ScheduleGap) ScheduleGap {
 	if g.Ticks == 0 {
 		return later
 	}
