@@ -10,26 +10,27 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const (
 	listedGroups = 200     // that DeadGroups returns
 	maxCauses    = 100_000 // counted per queue; it bounds the memory
-	maxCauseText = 200     // bytes
 )
 
 // DeadGroup summarizes the dead jobs of a queue that have failed for the same cause: they have the same kind and,
 // apart from details such as numbers, the same last error. It is unrelated to JobOptions.Group.
 type DeadGroup struct {
 	// Cause is a short code for the cause. Put it into Filter.Cause to select these jobs. A cause has the same
-	// code in all queues and releases.
+	// code in all queues.
 	Cause string
 
 	// Queue and Kind are the queue and the kind of the jobs.
 	Queue, Kind string
 
-	// Error is the error of the jobs' last attempts, with # in place of each number, id, time and address.
+	// Error is the [ErrorLine] of the jobs' last attempts, with # in place of each number, id, time and address.
+	// An exit status or an HTTP status stays.
 	Error string
 
 	// Jobs is the number of dead jobs with this cause.
@@ -127,13 +128,13 @@ func causeOf(r *Record) string {
 	if len(r.Errors) == 0 && r.State != Dead {
 		return ""
 	}
-	return store.CauseCode(r.Kind, withoutNumbers(lastError(r)))
+	return store.CauseCode(r.Kind, errorcause.Text(lastError(r)))
 }
 
 // CauseOf returns the values that DeadGroup.Cause and DeadGroup.Error have for a job with this kind and this last
 // error.
 func CauseOf(kind, lastError string) (code, text string) {
-	text = withoutNumbers(lastError)
+	text = errorcause.Text(lastError)
 	return store.CauseCode(kind, text), text
 }
 
@@ -148,46 +149,7 @@ func CheckCause(s string) error {
 	return nil
 }
 
-// status finds the number of an exit or an HTTP status, which tells causes apart.
-var status = regexp.MustCompile(`(?i)^` + statusForm)
-
-const statusForm = `\b(?:exit|status)(?: status| code)?:? [0-9]{1,3}\b`
-
-// numbers matches the parts of an error that differ from job to job. It also matches a status such as "exit
-// status 3" as a whole, so that withoutNumbers can keep that number.
-var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
-	statusForm,
-	`\b[a-z][a-z0-9+.-]*://[^\s"'<>()]+`,                         // URL
-	`[^\s"'<>()=:,;]+@[^\s"'<>()=:,;]+`,                          // mail address
-	`"[^\s"]+"|'[^\s']+'|` + "`[^\\s`]+`",                        // quoted word
-	`\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b`,            // UUID
-	`\b(?:[0-9a-f]{1,4}:{1,2}){2,7}[0-9a-f]{1,4}\b`,              // IPv6 and hardware addresses
-	`\b[0-9a-f]{8,}\b`,                                           // hexadecimal
-	`[a-z]*[0-9][a-zµ0-9]*(?:[-.:,/+_ ]+[a-z]*[0-9][a-zµ0-9]*)*`, // number, time, IPv4 address, id
-}, "|"))
-
-// ErrorLine shortens the text of an error to its first line. If the other lines are a stack trace that names an
-// exception, ErrorLine appends that exception, unless the first line already begins with it.
-func ErrorLine(text string) string {
-	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	line = strings.TrimSpace(line)
-	exception := strings.TrimSpace(store.Exception.FindString(rest))
-	name, _, _ := strings.Cut(exception, ":")
-	if !strings.HasPrefix(line, exception[strings.LastIndex(name, ".")+1:]) { // a pull worker begins with it, without its module
-		line += " " + exception
-	}
-	return strings.TrimSpace(line)
-}
-
-// withoutNumbers returns ErrorLine with # for what differs from job to job.
-func withoutNumbers(text string) string {
-	line := ErrorLine(text)
-	line = numbers.ReplaceAllStringFunc(line[:min(len(line), 5*maxCauseText)], func(s string) string {
-		if status.MatchString(s) {
-			return s
-		}
-		return "#"
-	})
-	line = strings.ToValidUTF8(line[:min(len(line), maxCauseText)], "")
-	return strings.Join(strings.Fields(line), " ")
-}
+// ErrorLine shortens the text of an error to one line that names its cause. That is the first line, followed by
+// the exception if the other lines are a stack trace. If the error is the exit of a program with what it has
+// printed, such as "exit 1: starting\nquota exceeded", the cause comes from the end: "exit 1: quota exceeded".
+func ErrorLine(text string) string { return errorcause.Line(text) }

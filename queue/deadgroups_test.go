@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -32,7 +33,7 @@ func TestCausesStayTheSame(t *testing.T) {
 		{"exit 1: Traceback (most recent call last):\n  File \"/srv/a.py\", line 3, in <module>\nsqlite3.OperationalError: database is locked", "exit 1: Traceback (most recent call last): #.OperationalError: database is locked", "h5sa2dxp"},
 		{"\n first\tline \nsecond line", "first line", "scro3noh"},
 	} {
-		text := withoutNumbers(tt.error)
+		text := errorcause.Text(tt.error)
 		if code := store.CauseCode("mail.send", text); text != tt.text || code != tt.code {
 			t.Errorf("%q:\n%q, code %s\nwant %q, code %s", tt.error, text, code, tt.text, tt.code)
 		}
@@ -52,7 +53,7 @@ func TestALongErrorKeepsItsCause(t *testing.T) {
 		"Go names it first":               "panic: no address\n" + strings.Repeat("main.size()\n\t/srv/shop/orders.go:17\n", 200),
 	} {
 		stored := store.CutError(text, store.MaxErrorText)
-		if got, want := withoutNumbers(stored), withoutNumbers(text); got != want || len(stored) > store.MaxErrorText || !strings.HasSuffix(stored, text[len(text)-500:]) {
+		if got, want := errorcause.Text(stored), errorcause.Text(text); got != want || len(stored) > store.MaxErrorText || !strings.HasSuffix(stored, text[len(text)-500:]) {
 			t.Errorf("%s: %d bytes with the cause %q, want %q and the end of the text", name, len(stored), got, want)
 		}
 	}

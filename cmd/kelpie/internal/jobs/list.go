@@ -182,7 +182,7 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 			view.DeadGroup
 			Retry string `json:"retry"`
 		}{view.DeadGroupOf(g), retry}
-		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), cli.Shorten(g.Error, 80), advice); err != nil {
+		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), store.CutError(g.Error, 200), advice); err != nil {
 			return err
 		}
 	}
