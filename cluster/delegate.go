@@ -29,7 +29,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 }
 
 func (d delegate) record(n *memberlist.Node, s State) {
-	m := Member{Name: n.Name, Addr: net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))), State: s, Since: time.Now(), Self: n.Name == d.c.name}
+	m := Member{Name: n.Name, Addr: net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))), State: s, Since: time.Now(), Self: n.Name == d.c.Name()}
 	var err error
 	if m.Node, m.Meta, err = decodeMeta(n.Meta); err != nil {
 		d.c.bridge.logLine("WARN", "the metadata of "+n.Name+" cannot be read")
@@ -98,7 +98,7 @@ func (c *Cluster) Send(member string, msg []byte) error {
 	if !ok || m.State == Left {
 		return fmt.Errorf("%s is not a member", member)
 	}
-	return c.send(m, encodeMessage(kindDirect, c.name, msg))
+	return c.send(m, encodeMessage(kindDirect, c.Name(), msg))
 }
 
 func (c *Cluster) send(m Member, b []byte) error {
@@ -113,7 +113,7 @@ func (c *Cluster) send(m Member, b []byte) error {
 // sayGoodbye tells all members that this node leaves, so that they do not take
 // it for dead.
 func (c *Cluster) sayGoodbye() {
-	b := encodeMessage(kindLeave, c.name, nil)
+	b := encodeMessage(kindLeave, c.Name(), nil)
 	for _, m := range c.members.list() {
 		if m.State == Alive && !m.Self {
 			_ = c.send(m, b) // if it is lost, this node shows as dead, which has no effect

@@ -167,7 +167,7 @@ func (c *Cluster) targets(ctx context.Context, s *joiner) map[string]bool {
 			c.log.Debug().Err(err).Msg("peers unknown in this round")
 		}
 	}
-	s.updateSelf(slices.Contains(peers, c.addr), time.Now())
+	s.updateSelf(slices.Contains(peers, c.self.Load().addr), time.Now())
 	out := map[string]bool{}
 	for _, m := range c.members.list() {
 		if m.State == Dead && !c.members.hasAddr(m.Addr) {
@@ -215,7 +215,7 @@ func (c *Cluster) resolve(ctx context.Context, place string) []string {
 // isSelf reports whether a name stands for this machine: Debian's /etc/hosts
 // gives it a loopback address, where other machines cannot connect.
 func (c *Cluster) isSelf(host string, ip netip.Addr) bool {
-	own, err := netip.ParseAddrPort(c.addr)
+	own, err := netip.ParseAddrPort(c.self.Load().addr)
 	return ip.Unmap().IsLoopback() && host != ip.String() && err == nil && !own.Addr().IsLoopback()
 }
 
@@ -314,7 +314,7 @@ func (s *joiner) unreached(targets map[string]bool) map[string]int {
 // enough.
 func (c *Cluster) reportForeignNodes(s *joiner) {
 	if !s.selfSince.IsZero() && time.Since(s.selfSince) >= clashAfter {
-		c.warnings.report(AddressClash, c.addr)
+		c.warnings.report(AddressClash, c.self.Load().addr)
 	}
 	for addr, f := range s.failed {
 		switch {

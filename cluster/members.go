@@ -181,8 +181,8 @@ func (r *memberTable) counts() (others, alive, dead int) {
 	return r.others, r.others + r.ours, r.lost
 }
 
-// prune forgets members that died or left long ago, and the oldest above the
-// limit.
+// prune forgets members that died or left long ago, the old addresses of nodes
+// that have moved, and the oldest members above the limit.
 func (r *memberTable) prune(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,7 +190,7 @@ func (r *memberTable) prune(now time.Time) {
 	for _, m := range r.byName {
 		switch age := now.Sub(m.Since); {
 		case m.State == Alive || m.Self:
-		case m.State == Left && age > keepLeft, m.State == Dead && age > keepDead:
+		case m.State == Left && age > keepLeft, m.State == Dead && age > keepDead, r.hasMoved(m):
 			r.replace(m, nil)
 		default:
 			gone = append(gone, m)

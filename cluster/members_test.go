@@ -228,9 +228,10 @@ func TestASeedThatIsThisMachineIsNoLoopbackAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := &Cluster{addr: tt.own, lookup: func(context.Context, string, string) ([]netip.Addr, error) {
+			c := &Cluster{lookup: func(context.Context, string, string) ([]netip.Addr, error) {
 				return []netip.Addr{netip.MustParseAddr("127.0.1.1"), netip.MustParseAddr("10.0.0.11")}, nil
 			}}
+			c.self.Store(&identity{addr: tt.own})
 			if got := c.resolve(t.Context(), tt.seed); !slices.Equal(got, tt.want) {
 				t.Errorf("%s is %v, want %v", tt.seed, got, tt.want)
 			}

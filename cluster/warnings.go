@@ -29,6 +29,8 @@ const (
 	NameClash      Trouble = "name"      // two live members have the same node name
 	AddressClash   Trouble = "address"   // two live members have the same address
 	Starved        Trouble = "starved"   // memberlist rates the health of this node badly
+
+	addressLost Trouble = "lost" // the machine no longer has the address of this node, and the node cannot move
 )
 
 // advice has the text of each warning. %[1]s is the address of this node, %[2]s
@@ -46,6 +48,8 @@ var advice = map[Trouble]string{
 	NameClash:      "two live nodes have one name (%[2]s); no job gets lost, since each process has its own session, but people cannot tell them apart. Give each node its own --name",
 	AddressClash:   "two live nodes advertise the same address (%[2]s): only one of them can be reached. Set the address of each machine with --gossip or --gossip-advertise",
 	Starved:        "gossip of this node is late or lost (its health score is %[2]s, 0 is best): it has too little CPU, or its network loses packets",
+	addressLost: "this machine no longer has the address at which this node gossips (%[1]s), and the node cannot move: %[2]s. " +
+		"It continues without gossip. Repair the network, or correct --gossip and --gossip-advertise and restart the node",
 }
 
 // Troubles returns all kinds of warnings, sorted.
@@ -63,12 +67,16 @@ const (
 type warnings struct {
 	log zerolog.Logger
 
-	self       string                     // address of this node, set before the first report
-	reword     func(advice string) string // replaces flags for an application; also set before the first report
+	reword     func(advice string) string // replaces flags for an application; set before the first report
 	silent     atomic.Bool                // shutting down
 	suspicions atomic.Int64               // of this node about others
 
+	// hasNoAddress is true while the machine lacks the address of this node. That explains all other troubles,
+	// so their advice would mislead.
+	hasNoAddress atomic.Bool
+
 	mu     sync.Mutex
+	self   string // address of this node, set before the first report
 	causes map[Trouble]*cause
 }
 
@@ -90,9 +98,16 @@ func newWarnings(log zerolog.Logger) *warnings {
 	return t
 }
 
+func (t *warnings) setSelf(addr string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.self = addr
+}
+
 // report counts a problem, and logs it if it is time to.
 func (t *warnings) report(kind Trouble, who ...string) {
-	if t.silent.Load() {
+	isExplained := t.hasNoAddress.Load() && kind != addressLost
+	if t.silent.Load() || isExplained {
 		return
 	}
 	t.mu.Lock()
