@@ -22,7 +22,8 @@ type historyView struct {
 	Counting, Empty bool
 	Queue           *overview.Queue
 	Sum             historystore.Counts
-	Failed, Wait    string
+	Failed          string
+	Wait, WaitShare string // see waitText
 	Caption         string
 	Drawing         template.HTML
 	Ticks           []string
@@ -33,7 +34,8 @@ type historyView struct {
 
 func (r *request) history(q *overview.Queue) historyView {
 	h := q.History
-	v := historyView{Range: r.value("range"), Queue: q, Wait: waitText(h.Waited(len(h.Waits)).Quantile(0.95))}
+	v := historyView{Range: r.value("range"), Queue: q}
+	v.Wait, v.WaitShare = waitText(h.Waited(len(h.Waits)))
 	series, step, layout := h.Hour, "minute", "15:04"
 	switch v.Range {
 	case "day":
@@ -57,15 +59,21 @@ func (r *request) history(q *overview.Queue) historyView {
 	return v
 }
 
-// waitText names a bucket of waits by its bound. The last bucket has none.
-func waitText(bound time.Duration) string {
-	switch last := len(historystore.WaitBounds) - 1; bound {
-	case 0:
-		return ""
-	case historystore.WaitBounds[last]:
-		return "> " + duration(historystore.WaitBounds[last-1])
+// waitText says how long jobs have waited for their start, and for what share of them that is true. It names the
+// bound that 95 % have kept. The last bucket has no bound, so it gives the share of the jobs in that bucket instead.
+func waitText(waits historystore.Waits) (wait, share string) {
+	bound, last := waits.Quantile(0.95), len(waits)-1
+	if bound == 0 {
+		return "", ""
 	}
-	return "< " + duration(bound)
+	if bound != historystore.WaitBounds[last] {
+		return "< " + duration(bound), "95 %"
+	}
+	var all int64
+	for _, n := range waits {
+		all += n
+	}
+	return "> " + duration(historystore.WaitBounds[last-1]), percent(float64(waits[last]) / float64(all))
 }
 
 func failedShare(c historystore.Counts) float64 {
@@ -75,6 +83,9 @@ func failedShare(c historystore.Counts) float64 {
 func percent(share float64) string {
 	if share > 0 && share < 0.001 {
 		return "< 0.1 %"
+	}
+	if share < 1 && share > 0.999 {
+		return "> 99.9 %"
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", 100*share), ".0") + " %"
 }

@@ -30,3 +30,18 @@ func TestTheAxisOfAChartHasRoundNumbers(t *testing.T) {
 		}
 	}
 }
+
+func TestTheWaitForAStartNamesItsTrueShare(t *testing.T) {
+	const last = len(historystore.Waits{}) - 1
+	for want, waits := range map[string]historystore.Waits{
+		" for ":                 {},
+		"< 10 ms for 95 %":      {1: 96, last: 4},
+		"> 10 min for 47 %":     {0: 53, last: 47},
+		"> 10 min for 6 %":      {2: 94, last: 6},
+		"> 10 min for > 99.9 %": {0: 1, last: 9999},
+	} {
+		if wait, share := waitText(waits); wait+" for "+share != want {
+			t.Errorf("%v: %s for %s, want %s", waits, wait, share, want)
+		}
+	}
+}

@@ -5,33 +5,42 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
-const causesPerPage = 50
+const (
+	causesPerPage = 50
+	uncounted     = -1 // in place of DeadGroup.LastHour
+)
 
 type deadView struct {
 	Groups             []deadRow
 	Queues, Kinds      []string // suggestions
 	Jobs, Others       int64    // in all groups that match; in groups that are too small to be kept
 	Causes             int
-	Previous, Next     int    // pages, or 0
-	List               string // address of the list with the same filter
+	Previous, Next     int       // pages, or 0
+	List               string    // address of the list with the same filter
+	ReadAt             time.Time // only of an old search
 	Counting, Searches bool
+	IsCut              bool // see deadMatches
 }
 
 type deadRow struct {
 	overview.DeadGroup
 	Parts []string // of the error, between what differs from job to job
-	Bars  string   // an SVG path
+	Bars  string   // an SVG path; "" if the filter selects only some jobs of the cause
+
+	errorPart, since string // of the filter
 }
 
-// Address returns path with the filter for the jobs of the group.
+// Address returns path with the filter for the jobs that the row counts.
 func (g deadRow) Address(path string) string {
-	return link(path, "state", "dead", "queue", g.Queue, "cause", g.Cause)
+	return link(path, "state", "dead", "queue", g.Queue, "cause", g.Cause, "error", g.errorPart, "since", g.since)
 }
 
 func deadPage(r *request) error {
@@ -48,17 +57,30 @@ func deadPage(r *request) error {
 		Queues: suggestQueues(s), Kinds: suggestKinds(s), List: list,
 		Counting: s.At.IsZero(), Searches: f.searches(),
 	}
-	var groups []*overview.DeadGroup
-	for i := range s.Dead {
-		if g := &s.Dead[i]; f.fitsGroup(g) {
-			groups, v.Jobs = append(groups, g), v.Jobs+g.Jobs
-		}
-	}
 	var all int64
 	for _, q := range s.Queues {
 		if cmp.Or(f.queue, q.Name) == q.Name {
 			all, v.Others, v.Counting = all+q.Dead, v.Others+q.OtherDead, v.Counting || q.Counting || q.CountingDead
 		}
+	}
+	copied := f.takeCopiedCause(s)
+	groups := where(s.Dead, f.fitsGroup)
+	if f.Error != "" || !f.Since.IsZero() {
+		found, err := r.searchDead(f, partWait)
+		if err != nil {
+			return err
+		}
+		groups = withDetails(found.Groups, groups)
+		v.Others, v.IsCut, v.Counting = found.MoreJobs, found.isCut, v.Counting || found.isRunning
+		if s.At.Sub(found.readAt) > oldList {
+			v.ReadAt = found.readAt
+		}
+	}
+	if copied != "" {
+		groups = where(groups, func(g overview.DeadGroup) bool { return containsFold(g.Error, copied) })
+	}
+	for _, g := range groups {
+		v.Jobs += g.Jobs
 	}
 	if v.Causes = len(groups); !v.Searches {
 		v.Jobs = all
@@ -67,19 +89,53 @@ func deadPage(r *request) error {
 	if groups = groups[(page-1)*causesPerPage:]; len(groups) > causesPerPage {
 		groups, v.Next = groups[:causesPerPage], page+1
 	}
-	v.Groups, v.Previous = view.Map(groups, deadRowOf), page-1
+	v.Previous = page - 1
+	v.Groups = view.Map(groups, func(g overview.DeadGroup) deadRow { return deadRowOf(g, f.Error, r.value("since")) })
 	return r.render("dead", "Dead jobs", v)
 }
 
-func (f *jobFilter) fitsGroup(g *overview.DeadGroup) bool {
-	ahead, _ := f.Shift(g.Queue)
-	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(f.Since.Add(ahead)) &&
-		(f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)) &&
-		(f.Error == "" || strings.Contains(strings.ToLower(g.Error), strings.ToLower(f.Error)))
+// takeCopiedCause removes the text from the filter and returns it, if the user has copied it from a cause, as with
+// "disk # is full". No job has such a text in its error.
+func (f *jobFilter) takeCopiedCause(s *overview.Snapshot) (text string) {
+	isCopied := strings.ContainsAny(f.Error, "#…") && slices.ContainsFunc(s.Dead, func(g overview.DeadGroup) bool { return containsFold(g.Error, f.Error) })
+	if isCopied {
+		text, f.Error = f.Error, ""
+	}
+	return text
 }
 
-func deadRowOf(g *overview.DeadGroup) deadRow {
-	row := deadRow{DeadGroup: *g, Parts: strings.SplitN(visible(cmp.Or(g.Error, "No error text")), "#", 20)}
+func containsFold(text, part string) bool {
+	return strings.Contains(strings.ToLower(text), strings.ToLower(part))
+}
+
+// fitsGroup checks the conditions that all jobs of a cause meet or fail together.
+func (f *jobFilter) fitsGroup(g overview.DeadGroup) bool {
+	fitsKind := f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)
+	return fitsKind && cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause
+}
+
+// withDetails adds to the groups of a search what the snapshot knows of their causes. The deaths of the last hour
+// stay only if the search has found all jobs of the cause.
+func withDetails(found []queue.DeadGroup, known []overview.DeadGroup) []overview.DeadGroup {
+	byCause := map[[2]string]overview.DeadGroup{}
+	for _, g := range known {
+		byCause[[2]string{g.Queue, g.Cause}] = g
+	}
+	return view.Map(found, func(matching queue.DeadGroup) overview.DeadGroup {
+		g := byCause[[2]string{matching.Queue, matching.Cause}]
+		if g.Jobs != matching.Jobs {
+			g.LastHour = uncounted
+		}
+		g.DeadGroup = matching
+		return g
+	})
+}
+
+func deadRowOf(g overview.DeadGroup, errorPart, since string) deadRow {
+	row := deadRow{DeadGroup: g, Parts: strings.SplitN(visible(cmp.Or(g.Error, "No error text")), "#", 20), errorPart: errorPart, since: since}
+	if g.LastHour == uncounted {
+		return row
+	}
 	most := float64(max(slices.Max(g.Hour[:]), 3))
 	for i, n := range g.Hour {
 		row.Bars += fmt.Sprintf("M%d 26v-%.1fh4V26z", 6*i, 0.6+24*float64(n)/most)

@@ -15,19 +15,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
-	flowsPerPage = 50
-	failedSteps  = 5 // whose failed jobs the page of a flow shows
-	failedJobs   = 5 // of each
+	flowsPerPage  = 50
+	failedSteps   = 5  // whose failed jobs the page of a flow shows
+	failedJobs    = 5  // of each
+	searchedPages = 20 // of cancelled jobs, among which a page looks for failed jobs
 )
 
 var (
 	listedFlowStates = []flows.State{flows.Failed, flows.Running, flows.Completed, flows.Cancelled}
-	stepStates       = []flows.State{flows.Failed, flows.Running, flows.Blocked, flows.Completed, flows.Skipped}
+	stepStates       = []flows.State{flows.Failed, flows.Running, flows.Blocked, flows.Completed, flows.Cancelled, flows.Skipped}
 )
 
 func flowRoutes() []route {
@@ -46,8 +48,8 @@ func flowRoutes() []route {
 // flowSummary is a flow with the sums of its steps.
 type flowSummary struct {
 	flows.Info
-	Jobs, Completed, Failed int
-	ByState                 []stepGroup // failed steps first
+	Jobs, Completed, Failed, Cancelled int
+	ByState                            []stepGroup // failed steps first
 }
 
 // stepGroup is the steps of a flow that have one state.
@@ -57,12 +59,13 @@ type stepGroup struct {
 }
 
 func summaryOf(f *flows.Flow) flowSummary {
-	sum := flowSummary{Info: f.Info}
-	for _, s := range f.Steps {
-		sum.Jobs, sum.Completed, sum.Failed = sum.Jobs+s.Jobs, sum.Completed+s.Completed, sum.Failed+s.Failed
+	sum := flowSummary{Info: view.CancelledApart(f.Info)}
+	for _, s := range sum.Steps {
+		sum.Jobs, sum.Completed = sum.Jobs+s.Jobs, sum.Completed+s.Completed
+		sum.Failed, sum.Cancelled = sum.Failed+s.Failed, sum.Cancelled+s.Cancelled
 	}
 	for _, state := range stepStates {
-		if steps := where(f.Steps, func(s flows.StepInfo) bool { return s.State == state }); len(steps) > 0 {
+		if steps := where(sum.Steps, func(s flows.StepInfo) bool { return s.State == state }); len(steps) > 0 {
 			sum.ByState = append(sum.ByState, stepGroup{state, steps})
 		}
 	}
@@ -188,28 +191,6 @@ func withFlow(serve func(*request, *flows.Flow) error) func(*request) error {
 	}
 }
 
-// stepJobs is a page of the jobs of a step.
-type stepJobs struct {
-	Flow string
-	Step flows.StepInfo
-	Jobs []flows.Job
-	Next int
-
-	MaySkip bool // the page offers to skip failed jobs
-}
-
-// readStepJobs keeps only what pages show of each job.
-func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyFailed bool, from, most int) (stepJobs, error) {
-	jobs, next, err := f.Jobs(ctx, step.Name, onlyFailed, from)
-	if len(jobs) > most {
-		jobs, next = slices.Clone(jobs[:most]), jobs[most].Index
-	}
-	for i := range jobs {
-		jobs[i].Result, jobs[i].Error = nil, excerpt(jobs[i].Error, 300)
-	}
-	return stepJobs{Flow: f.ID, Step: step, Jobs: jobs, Next: next}, err
-}
-
 // stepProgress says for how long the steps of a flow have run, and what they wait for.
 type stepProgress struct {
 	Waits map[string]stuck.Wait
@@ -237,7 +218,8 @@ func (p stepProgress) Took(s flows.StepInfo) string {
 }
 
 func flowPage(r *request, f *flows.Flow) (err error) {
-	sum, steps := summaryOf(f), where(f.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 })
+	sum := summaryOf(f)
+	steps := where(sum.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 })
 	var failed []stepJobs
 	if sum.Failed > 0 { // an entry of its own, so that it does not slow the updates of the graph
 		failed, err = overview.Cached(r.ctx, r.monitor, fmt.Sprint(flowURL(f.ID), " ", len(steps)), func(ctx context.Context, _ *queue.Client) (all []stepJobs, _ error) {
@@ -263,7 +245,7 @@ func flowPage(r *request, f *flows.Flow) (err error) {
 		Graph      graph
 		FailedJobs []stepJobs
 		MoreSteps  int
-	}{sum, progress, graphOf(f.Steps), failed, len(steps) - len(failed)})
+	}{sum, progress, graphOf(sum.Steps), failed, len(steps) - len(failed)})
 }
 
 func stepPage(r *request, f *flows.Flow) error {
@@ -272,13 +254,14 @@ func stepPage(r *request, f *flows.Flow) error {
 	if i < 0 {
 		return fail(http.StatusNotFound, "Flow %s has no step %.100s.", f.ID, name)
 	}
+	step := view.CancelledApart(f.Info).Steps[i]
 	page, err := overview.Cached(r.ctx, r.monitor, fmt.Sprint(stepURL(f.ID, name), " ", onlyFailed, from), func(ctx context.Context, _ *queue.Client) (stepJobs, error) {
-		return readStepJobs(ctx, f, f.Steps[i], onlyFailed, from, rowsPerPage)
+		return readStepJobs(ctx, f, step, onlyFailed, from, rowsPerPage)
 	})
 	if err != nil {
 		return err
 	}
-	page.Step = f.Steps[i]
+	page.Step = step
 	page.MaySkip = r.caller.Has(access.Operate) && page.Step.Failed > page.Step.Held && !f.Cancelling && f.State != flows.Cancelled
 	return r.render("step", name+" of "+f.ID, page)
 }

@@ -12,7 +12,7 @@ func TestFormats(t *testing.T) {
 		{duration(2400 * time.Millisecond), "2.4 s"}, {duration(2 * time.Hour), "2 h"}, {duration(130 * time.Minute), "2 h 10 min"},
 		{shortName("vm1.example.org"), "vm1"}, {shortName("worker-eu-west-3"), "…west-3"}, {shortName("10.0.113.27"), "…113.27"},
 		{duration(100 * time.Second), "100 s"}, {troubleText(1, 3), "1 of 3 queues has trouble."}, {troubleText(2, 3), "2 of 3 queues have trouble."},
-		{percent(0.0001), "< 0.1 %"}, {waitText(time.Hour), "> 10 min"},
+		{percent(0.0001), "< 0.1 %"},
 		{visible("a\u202e\xff\x1b東\n"), `a\u202e\xff\u001b東` + "\n"},
 		{link("/jobs?a=1&b=2", "a", "", "c", "x&y"), "/jobs?b=2&c=x%26y"},
 		{localAddress("/jobs?a=//"), "/jobs?a=//"}, {localAddress("//a.example"), "/"}, {localAddress(`/\a.example`), "/"},

@@ -26,6 +26,7 @@ type jobView struct {
 	Gone            bool
 	MovedTo         string // the queue of a job that is gone, if the caller may use it
 	NeedsEdit       bool   // it cannot run as it is
+	Stopping        bool   // it is active, and was cancelled
 	HeldBack        string
 	Wait            stuck.Wait
 	nodes           []queue.NodeInfo
@@ -63,6 +64,9 @@ func jobPage(r *request) error {
 		if err == nil {
 			v.Wait, err = stuck.OfJob(ctx, c, j)
 		}
+		if err == nil {
+			v.Stopping, err = view.IsStopping(ctx, c.Store(), j)
+		}
 		if err == nil && len(j.Errors) > 0 { // without them the timeline is less exact
 			v.starts = store.ParseHistory(c.Store().Redis.HGet(ctx, c.Store().Keys.Of(name, "tries"), id).Val()).Starts()
 		}
@@ -91,7 +95,7 @@ func jobPage(r *request) error {
 		v.nodes = r.snapshot().Served.Live
 		v.NeedsEdit = needsEdit(r.snapshot(), &v.Record)
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
-		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
+		v.jobRow, v.Deadline = r.jobRow(v.Record, v.Stopping, now), v.StartedAt().Add(v.Timeout)
 		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
@@ -258,7 +262,12 @@ func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all [
 		}
 		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), j.LastNode, j.FinishedAt)
 	case queue.Cancelled:
-		add("wait", "cancelled", "", j.FinishedAt)
+		if view.CancelledWhileRunning(*j) {
+			add("wait", "waited", "", j.LastStart)
+			add("stalled", fmt.Sprint(j.Attempts+1, ": cancelled"), j.LastNode, j.FinishedAt)
+		} else {
+			add("wait", "cancelled", "", j.FinishedAt)
+		}
 	}
 	layOutPhases(all)
 	return all

@@ -131,6 +131,8 @@ type jobList struct {
 	jobs   []queue.Record
 	next   string // "" at the end
 	readAt time.Time
+
+	stopping map[store.JobRef]bool // active jobs that were cancelled
 }
 
 // merges reports whether the jobs of several queues are sorted together.
@@ -218,6 +220,26 @@ func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error
 		for i, j := range some {
 			value, _ := values[i].(string)
 			j.Progress, _, _ = store.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
+		}
+	}
+	return nil
+}
+
+// readStopping finds the active jobs of the list that were cancelled.
+func (l *jobList) readStopping(ctx context.Context, s *store.Store) error {
+	l.stopping = map[store.JobRef]bool{}
+	isRead := map[string]bool{}
+	for _, j := range l.jobs {
+		if j.State != queue.Active || isRead[j.Queue] {
+			continue
+		}
+		ids, err := view.ReadStopping(ctx, s, j.Queue)
+		if err != nil {
+			return err
+		}
+		isRead[j.Queue] = true
+		for id := range ids {
+			l.stopping[store.JobRef{Queue: j.Queue, ID: id}] = true
 		}
 	}
 	return nil

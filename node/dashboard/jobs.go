@@ -70,6 +70,12 @@ type jobRow struct {
 	Preview      string // the start of the payload
 }
 
+// WasCut reports that a cancel has ended the last attempt.
+func (j jobRow) WasCut() bool { return view.CancelledWhileRunning(j.Record) }
+
+// HidesAttempts reports that the number of attempts is not known.
+func (j jobRow) HidesAttempts() bool { return view.HidesAttempts(j.Record) }
+
 var listOrders = map[queue.State]string{
 	"":              "Active jobs come first.",
 	queue.Active:    "The longest running come first.",
@@ -112,7 +118,9 @@ func jobsPage(r *request) error {
 		First: r.filterAddress("/jobs"), Next: list.next, Order: f.order(s), Searches: f.searches(), Reading: !ready,
 		Reached: list.reached(), IsLive: !ready || !r.search().Searches(), Actions: r.jobButtons(f),
 	}
-	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
+	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow {
+		return r.jobRow(j, list.stopping[store.JobRef{Queue: j.Queue, ID: j.ID}], list.readAt.Add(s.Ahead(j.Queue)))
+	})
 	if s.At.Sub(list.readAt) > oldList {
 		v.ReadAt = list.readAt
 	}
@@ -184,7 +192,13 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 		defer time.AfterFunc(listWait, cancel).Stop()
 	}
 	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, s.Away, at)
-	l, err = overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (jobList, error) { return f.list(ctx, c, s, at) })
+	l, err = overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (jobList, error) {
+		l, err := f.list(ctx, c, s, at)
+		if err == nil {
+			err = l.readStopping(ctx, c.Store())
+		}
+		return l, err
+	})
 	if err != nil && ctx.Err() != nil {
 		return jobList{}, false, nil
 	}
@@ -221,17 +235,20 @@ func suggestKinds(s *overview.Snapshot) (kinds []string) {
 	return kinds[:min(len(kinds), suggestions)]
 }
 
-func (r *request) jobRow(j queue.Record, now time.Time) jobRow {
+func (r *request) jobRow(j queue.Record, isStopping bool, now time.Time) jobRow {
 	row := jobRow{Record: j, Attempt: j.Attempts, Used: view.AttemptsUsed(j), Status: r.jobStatus(&j, now), Preview: view.PayloadStart(j)}
-	if j.State != queue.Dead && j.State != queue.Cancelled {
+	hasNoAttemptLeft := j.State == queue.Dead || j.State == queue.Cancelled
+	if !hasNoAttemptLeft || row.WasCut() {
 		row.Attempt++
 	}
-	if p := j.Progress; p != nil {
-		row.Note = strings.TrimSuffix(fmt.Sprintf("%.0f %%: %s", p.Percent, p.Text), ": ")
-	} else if len(j.Errors) > 0 && j.State != queue.Completed {
-		row.Note = queue.ErrorLine(j.Errors[0].Error)
+	if isStopping {
+		row.Status += "; " + view.Stopping
 	}
-	row.Note = excerpt(row.Note, 300)
+	if p := j.Progress; p != nil {
+		row.Note = excerpt(strings.TrimSuffix(fmt.Sprintf("%.0f %%: %s", p.Percent, p.Text), ": "), 300)
+	} else if len(j.Errors) > 0 && j.State != queue.Completed {
+		row.Note = causeLine(j.Errors[0].Error)
+	}
 	return row
 }
 
@@ -268,6 +285,9 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	text := "at " + r.zone.seconds(j.FinishedAt)
 	if j.State == queue.Completed && !j.StartedAt().IsZero() {
 		text += ", ran " + duration(max(j.FinishedAt.Sub(j.StartedAt()), 0))
+	}
+	if view.CancelledWhileRunning(*j) {
+		text += ", after it had run for " + duration(max(j.FinishedAt.Sub(j.StartedAt()), 0))
 	}
 	if view.HasOnlyID(*j) {
 		text += ", " + view.NotKept

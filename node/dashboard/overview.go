@@ -210,13 +210,18 @@ func findPage(r *request) error {
 	for _, i := range s.Schedules {
 		all = append(all, searchResult{"Schedule", i.Name, i.Cron, "/schedules/" + i.Name})
 	}
-	for _, g := range where(s.Dead, func(g overview.DeadGroup) bool { return r.matchesSearch(g.Error) }) {
-		all = append(all, searchResult{"Error", g.Error, plural(g.Jobs, "dead job") + " in " + g.Queue, link("/jobs", "state", queue.Dead, "queue", g.Queue, "cause", g.Cause)})
+	isExact := func(f searchResult) bool { return f.Name == text }
+	all = where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })
+	if !slices.ContainsFunc(all, isExact) { // this search reads each dead job
+		causes, err := r.findErrors(text)
+		if err != nil {
+			return err
+		}
+		all = append(all, causes...)
 	}
-	if exact := where(all, func(f searchResult) bool { return f.Name == text }); len(exact) == 1 {
+	if exact := where(all, isExact); len(exact) == 1 {
 		return r.redirect(exact[0].URL)
 	}
-	all = where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })
 	if searches := r.searchesFor(text); len(all) == 0 && searches != nil && len(r.snapshot().Away) == 0 {
 		return r.redirect(searches[0].URL)
 	}

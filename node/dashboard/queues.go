@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -135,7 +134,7 @@ func queuePage(r *request) error {
 	v := queueView{Queue: q, Pause: r.pauseText(q), History: r.history(q)}
 	v.Problems = firstOf(where(slices.Concat(s.Problems, s.Silenced), func(p overview.Problem) bool { return p.Queue == name }), 10)
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
-	v.Lead = queueLead(s, q, v.Problems)
+	v.Lead = strings.TrimSpace(r.queueLead(s, q, v.Problems))
 	v.Kinds, v.KindsKnown = r.kinds(name)
 	v.Kinds, v.AllKinds = firstOf(v.Kinds, listedKinds), len(v.Kinds)
 	if v.Limits, v.Overrides = queueLimits(q.QueueInfo), overridesText(q.QueueInfo); q.Grouped {
@@ -146,7 +145,7 @@ func queuePage(r *request) error {
 }
 
 // queueLead says how jobs flow, and why they wait unless a problem says so.
-func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem) string {
+func (r *request) queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem) string {
 	if q.Counting {
 		return "Its jobs are still being counted."
 	} else if q.Away {
@@ -154,7 +153,7 @@ func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem
 	} else if q.Broken {
 		return "It cannot be read, because one of its keys has the wrong type."
 	}
-	text := fmt.Sprintf("In the last minute %s enqueued, and %s ended.", plural(q.LastMinute.In, "job was", "jobs were"), number(q.LastMinute.Out))
+	text := r.recentText(q.Name)
 	if q.Waiting == 0 || q.Paused {
 		return text
 	}
@@ -166,7 +165,7 @@ func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem
 		text += " " + why
 	}
 	if d, ok := q.EmptyIn(); ok && d > time.Second && q.BlockedGroups+q.PausedGroups == 0 { // their jobs stay
-		text += " At this rate the backlog is gone in " + duration(d) + "."
+		text += " At the rate of the last two minutes, the backlog is gone in " + duration(d) + "."
 	}
 	return text
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +39,10 @@ func TestProblemsLeadToTheirRepair(t *testing.T) {
 	check(t, c.jobs.Resume(t.Context(), "default"))
 	c.post(p.button("Move jobs")).want(200, "Move 2 jobs?").without("New kind").confirm("set_queue", "default").want(200, "Moved 2 jobs.")
 	c.until("/audit", "edited 2 jobs in defualt", "new queue default", "new kind echo, of kind ehco")
-	c.until("/queues/default", "In the last minute", "3 ended")
+	testkit.Eventually(t, "the page counts 3 ended jobs", func() bool { // a new minute may have begun between them
+		ended := c.get("/queues/default").matches(`enqueued and (\d+) ended`)
+		return len(ended) == 2 && store.ParseInt(ended[0])+store.ParseInt(ended[1]) == 3
+	})
 
 	c.put(10, "default", "fail", "DecodeError: the payload does not fit task send: to")
 	p = c.until("/", "10 jobs of kind fail died in default: “DecodeError", "Edit the newest").without("Retry 10")

@@ -1,21 +1,51 @@
 package view
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // AttemptsUsed is the count of attempts that people see. Unlike Record.Attempts it includes the one
-// that runs, or that has completed the job. It can exceed the maximum, since earlier crashes
-// count once they are known to be the job's fault.
+// that runs, that has completed the job, or that a cancel has ended. It can exceed the maximum, since earlier
+// crashes count once they are known to be the job's fault.
 func AttemptsUsed(r queue.Record) int {
-	if r.State == queue.Active || r.State == queue.Completed {
+	if r.State == queue.Active || r.State == queue.Completed || CancelledWhileRunning(r) {
 		return r.Attempts + 1
 	}
 	return r.Attempts
+}
+
+// CancelledWhileRunning reports that a cancel has ended an attempt of the job, which may therefore have had
+// effects. It is false if that attempt has failed, because Record.Errors lists such an attempt.
+func CancelledWhileRunning(r queue.Record) bool {
+	hasFailed := len(r.Errors) > 0 && !r.Errors[0].At.Before(r.LastStart)
+	return r.State == queue.Cancelled && !r.LastStart.IsZero() && !hasFailed
+}
+
+// HidesAttempts reports that a job was cancelled, and that nothing is kept that could tell whether it was running.
+func HidesAttempts(r queue.Record) bool { return r.State == queue.Cancelled && HasOnlyID(r) }
+
+// Stopping is what people are told of an active job that was cancelled.
+const Stopping = "it was cancelled, and is stopping"
+
+// ReadStopping returns the ids of the active jobs of a queue that were cancelled, and whose handlers still run.
+func ReadStopping(ctx context.Context, s *store.Store, name string) (map[string]struct{}, error) {
+	ids, err := s.Redis.SMembersMap(ctx, s.Keys.Of(name, "cancels")).Result()
+	return ids, store.Wrap("read", name, "", err)
+}
+
+// IsStopping is ReadStopping for one job.
+func IsStopping(ctx context.Context, s *store.Store, r queue.Record) (bool, error) {
+	if r.State != queue.Active {
+		return false, nil
+	}
+	isMarked, err := s.Redis.SIsMember(ctx, s.Keys.Of(r.Queue, "cancels"), r.ID).Result()
+	return isMarked, store.Wrap("read", r.Queue, r.ID, err)
 }
 
 // AfterReason returns the text of an error for a place behind its reason. The text of a panic

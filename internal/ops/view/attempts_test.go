@@ -43,3 +43,23 @@ func TestLogPartsHaveTheNumbersOfTheirAttempts(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAttemptThatACancelHasEndedIsUsed(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	failedAt := func(d time.Duration) []queue.Failure { return []queue.Failure{{At: start.Add(d)}} }
+	for name, tt := range map[string]struct {
+		job  queue.Record
+		want int
+	}{
+		"it never ran":                  {queue.Record{}, 0},
+		"its first attempt ran":         {queue.Record{LastStart: start}, 1},
+		"its second attempt ran":        {queue.Record{LastStart: start, Attempts: 1, Errors: failedAt(-time.Second)}, 2},
+		"it waited for a retry":         {queue.Record{Attempts: 1, Errors: failedAt(0)}, 1},
+		"it failed as it was cancelled": {queue.Record{LastStart: start, Attempts: 1, Errors: failedAt(time.Second)}, 1},
+	} {
+		tt.job.State = queue.Cancelled
+		if got := AttemptsUsed(tt.job); got != tt.want {
+			t.Errorf("%s: %d attempts, want %d", name, got, tt.want)
+		}
+	}
+}

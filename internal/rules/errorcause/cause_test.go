@@ -32,6 +32,7 @@ func TestOutputsWithTheSameCauseGetTheSameText(t *testing.T) {
 		"Python, the inner cause":    python + "OSError: WHY\n\nThe above exception was the direct cause of the following exception:\n\n" + python + "SyncError: gave up",
 		"Python, the outer cause":    python + "KeyError: 'a'\n\nDuring handling of the above exception, another exception occurred:\n\n" + python + "SyncError: WHY",
 		"Python, caught before":      python + "OSError: the cache is cold\nsyncing WHO\nsync failed: WHY",
+		"Python in a crontab":        "Traceback (most recent call last):\n…\nrun()\nValueError: WHY\nDETAIL: Key (WHO) exists.",
 		"Node.js":                    "starting sync of WHO\n" + node + "Error: WHY" + frames + " {\n  user: WHO\n}\n\nNode.js v22.1.0",
 		"Node.js, the inner cause":   node + "TypeError: fetch failed" + frames + " {\n  [cause]: Error: WHY" + frames + "\n}\n\nNode.js v22.1.0",
 		"Node.js throws a string":    "/srv/sync.js:3\nthrow why\n^\nWHY\n(Use `node --trace-uncaught ...` to show where the exception was thrown)\n\nNode.js v22.1.0",

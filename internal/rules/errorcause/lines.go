@@ -38,8 +38,8 @@ var (
 	// leftOut matches the note on the missing middle of a long output, and the broken line after that note.
 	leftOut = regexp.MustCompile(`(?m)^\[[0-9]+ bytes left out\]\n(?:.*\n)?`)
 
-	// frame matches a line of a stack trace of Python, Node.js, Java or Ruby, and the start of a trace of Go.
-	frame = regexp.MustCompile(`^\s+(?:File "|at |from \S+:[0-9])|^goroutine [0-9]+ `)
+	// frame matches a line of a stack trace of Python, Node.js, Java, Ruby or Go.
+	frame = regexp.MustCompile(`^\s+(?:File "|at |from \S+:[0-9])|^\s*/\S+\.go:[0-9]+(?: \+0x|$)`)
 
 	// traceHead matches the line with which Python and Node.js begin to report an exception.
 	traceHead = regexp.MustCompile(`^Traceback \(most recent call last\):$|^\S*[/.]\S*:[0-9]+$`)
@@ -141,7 +141,7 @@ func exceptions(output []string) (lines []string) {
 		lines = append(lines, output[last])
 	}
 	failsLater := failureWord.MatchString(output[end]) && !detail.MatchString(output[end])
-	hasTrace := slices.ContainsFunc(output, frame.MatchString)
+	hasTrace := slices.ContainsFunc(output, frame.MatchString) || slices.ContainsFunc(output, traceHead.MatchString)
 	if end > last && (failsLater || !hasTrace) {
 		lines = append(lines, output[end])
 	}

@@ -58,6 +58,9 @@ func (f *Flow) StateOf(j *Job) State {
 	return Open
 }
 
+// WasCancelled is the error of a job that was cancelled, alone or with its flow. Such a job counts as failed.
+const WasCancelled = "the job was cancelled"
+
 // Found is the state of a job as its queue reports it.
 type Found struct {
 	State  State // Open, Completed or Failed; "" if the job is missing
@@ -157,6 +160,9 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 		if isBehind {
 			step.Held++
 		}
+		if found.Error == WasCancelled {
+			step.Cancelled++
+		}
 		j.Error, j.Round = found.Error, f.Round
 		d.Writes = append(d.Writes, Write{Fail, j})
 	default: // the job is missing
@@ -177,6 +183,9 @@ func (f *Flow) uncount(j *Job) {
 	step.Failed--
 	if j.WasHeld() {
 		step.Held = max(step.Held-1, 0) // a record of release 1.4 lacks this count
+	}
+	if j.Error == WasCancelled {
+		step.Cancelled = max(step.Cancelled-1, 0) // a record of release 1.9 lacks this count
 	}
 }
 

@@ -124,6 +124,7 @@ type Progress struct {
 	Completed int   `json:"c,omitempty"`
 	Failed    int   `json:"f,omitempty"` // counts only the failures of the current round
 	Held      int   `json:"h,omitempty"` // how many of the Failed jobs only wait behind a dead job
+	Cancelled int   `json:"x,omitempty"` // how many of the Failed jobs were cancelled
 	Skipped   int   `json:"k,omitempty"` // how many of the Completed jobs are failed jobs that a user has skipped
 
 	Outdated bool   `json:"outdated,omitempty"`
@@ -161,7 +162,8 @@ func (f *Flow) Note(mark string, round int64) {
 	}
 	if round != f.Round {
 		for i := range f.Status.Steps {
-			f.Status.Steps[i].Failed, f.Status.Steps[i].Held = 0, 0
+			step := &f.Status.Steps[i]
+			step.Failed, step.Held, step.Cancelled = 0, 0, 0
 		}
 	}
 	f.Mark, f.Round, f.Scan = mark, round, Scan{Pause: firstPause, Required: true}

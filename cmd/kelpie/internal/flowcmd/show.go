@@ -76,7 +76,7 @@ func (f *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 			page, next = page[:f.limit-l.N], 0
 		}
 		for _, flow := range page {
-			n := countsOf(flow.Info)
+			n := countsOf(view.CancelledApart(flow.Info))
 			if err := l.Add(view.FlowOf(flow.Info), flow.ID, stateText(flow.Info), part(n.completedSteps, n.steps), part(n.completed, n.jobs),
 				strconv.Itoa(n.failed), cli.JSONTime(flow.StartedAt).String(), cli.JSONTime(flow.FinishedAt).String()); err != nil {
 				return err
@@ -135,11 +135,12 @@ func newShow() *cobra.Command {
 		Use:   "show ID",
 		Short: "Show a flow with its steps",
 		Long: `Show a flow with its steps. A flow is running, completed, failed or cancelled. A step is blocked
-(it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
+(it waits for other steps), running, completed, failed, cancelled, or skipped (its "when" is not met).
 A running step says since when it runs, what its oldest job waits for, and what helps.
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
 jobs, completed, failed}]}, and cancelling, warnings, outdated, inputs, adds_to, batch, held and skipped where they apply.
+There a cancelled job or step counts as failed.
 A step also has started_at and finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
@@ -175,7 +176,7 @@ func show(c call) error {
 	}
 	_ = c.out.Print("\n")
 	l := c.out.Listing("STEP", "KIND", "QUEUE", "STATE", "JOBS", "COMPLETED", "FAILED", "AFTER")
-	for _, s := range f.Steps {
+	for _, s := range view.CancelledApart(f).Steps {
 		after := cli.FirstOf(s.After)
 		if s.When != "" && s.When != flows.Completed {
 			after += " (when " + string(s.When) + ")"
@@ -217,6 +218,7 @@ func listJobs(c call, step string, onlyFailed bool) error {
 	if onlyFailed {
 		empty = "step " + step + " has no failed jobs"
 	}
+	info := c.flow.Steps[slices.IndexFunc(c.flow.Steps, func(s flows.StepInfo) bool { return s.Name == step })]
 	l := c.out.Listing("INDEX", "ID", "STATE", "RESULT OR ERROR")
 	for from := 0; ; {
 		page, next, err := c.flow.Jobs(c.ctx, step, onlyFailed, from)
@@ -225,6 +227,8 @@ func listJobs(c call, step string, onlyFailed bool) error {
 			state := string(j.State)
 			if j.Skipped {
 				state = "skipped"
+			} else if view.WasCancelled(info, j) {
+				state = "cancelled"
 			}
 			if err := l.Add(view.FlowJobOf(j), strconv.Itoa(j.Index), j.ID, state, cli.Shorten(outcome, 100)); err != nil {
 				return err

@@ -265,7 +265,11 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		}
 		return out.PrintJSON(b)
 	}
-	jobText(out.W, r, held, wait)
+	isStopping, err := view.IsStopping(cmd.Context(), c.Store(), r)
+	if err != nil {
+		return j.Explain(err)
+	}
+	jobText(out.W, r, held, isStopping, wait)
 	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 { // it is only a hint
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
 	}

@@ -69,6 +69,9 @@ func jobRow(r queue.Record) []string {
 
 // attemptsCell formats attempts and crashes.
 func attemptsCell(r queue.Record) string {
+	if view.HidesAttempts(r) {
+		return fmt.Sprintf("?/%d", r.MaxAttempts)
+	}
 	cell := fmt.Sprintf("%d/%d", view.AttemptsUsed(r), r.MaxAttempts)
 	if r.Stalls == 0 {
 		return cell
@@ -77,10 +80,16 @@ func attemptsCell(r queue.Record) string {
 }
 
 func attemptsText(r queue.Record) string {
+	if view.HidesAttempts(r) {
+		return view.NotKept + "; the job may have been running when it was cancelled"
+	}
 	caused := max(r.Attempts-r.Failures, 0)
 	text := fmt.Sprintf("%d of %d", view.AttemptsUsed(r), r.MaxAttempts)
 	if r.Attempts > 0 {
 		text += fmt.Sprintf(" (%s, %s)", cli.Plural(r.Failures, "failure", "failures"), cli.Plural(caused, "crash", "crashes"))
+	}
+	if view.CancelledWhileRunning(r) {
+		text += "; the last one was cancelled while it ran"
 	}
 	if free := r.Stalls - caused; free > 0 {
 		text += fmt.Sprintf("; crashes of its node that spent none: %d", free)
@@ -101,7 +110,7 @@ func whenOf(r queue.Record) time.Time {
 
 // jobText prints one job for people. Its lines have the names of the JSON fields. Lines that
 // concern only a waiting or an active job are left out for others.
-func jobText(w io.Writer, r queue.Record, held string, wait stuck.Wait) {
+func jobText(w io.Writer, r queue.Record, held string, isStopping bool, wait stuck.Wait) {
 	line := func(name, value string) { fmt.Fprintf(w, "%-13s%s\n", name, cli.OneLine(value)) }
 	some := func(name, value string) {
 		if value != "" {
@@ -117,7 +126,7 @@ func jobText(w io.Writer, r queue.Record, held string, wait stuck.Wait) {
 	some("group", r.Group)
 	some("order", string(r.Order))
 	some("unique", r.Unique)
-	line("state", stateText(r))
+	line("state", stateText(r, isStopping))
 	some("waits for", wait.For)
 	some("held back", held)
 	some("since", SinceText(wait))
@@ -224,7 +233,10 @@ func SinceText(w stuck.Wait) string {
 	return text
 }
 
-func stateText(r queue.Record) string {
+func stateText(r queue.Record, isStopping bool) string {
+	if isStopping {
+		return string(r.State) + "; " + view.Stopping
+	}
 	if view.HasOnlyID(r) {
 		return string(r.State) + ", and " + view.NotKept + ": " + view.WhyNotKept
 	}

@@ -29,7 +29,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 	active := someRecord
 	active.State, active.Holder, active.Fence, active.FinishedAt = queue.Active, "n1-abc", 1800000005000000, time.Time{}
 	for _, r := range []queue.Record{someRecord, active} {
-		b, err := jobJSON(r, queue.WaitsForWorker, "", wait)
+		b, err := jobJSON(r, queue.WaitsForWorker, "", false, wait)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestJobViews(t *testing.T) {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	jobText(&text, someRecord, "", stuck.Wait{})
+	jobText(&text, someRecord, "", false, stuck.Wait{})
 	testkit.Golden(t, *update, "jobs.txt", list(false))
 	testkit.Golden(t, *update, "jobs.json", list(true))
 	testkit.Golden(t, *update, "job.txt", text.Bytes())

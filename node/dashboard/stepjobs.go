@@ -1,0 +1,69 @@
+package dashboard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// stepJobs is a page of the jobs of a step.
+type stepJobs struct {
+	Flow string
+	Step flows.StepInfo
+	Jobs []stepJob
+	Next int
+
+	MaySkip bool // the page offers to skip failed jobs
+}
+
+// stepJob is a job in such a page. Its Error is empty unless it says more than Cause.
+type stepJob struct {
+	flows.Job
+	Cause string // the most telling line of the error
+}
+
+// readStepJobs keeps only what pages show of each job. step comes from view.CancelledApart.
+func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyFailed bool, from, most int) (stepJobs, error) {
+	page := stepJobs{Flow: f.ID, Step: step}
+	if onlyFailed && step.Failed == 0 {
+		return page, nil
+	}
+	var jobs []flows.Job
+	for range searchedPages {
+		found, next, err := f.Jobs(ctx, step.Name, onlyFailed, from)
+		if err != nil {
+			return page, err
+		}
+		jobs = append(jobs, slices.DeleteFunc(found, func(j flows.Job) bool { return onlyFailed && view.WasCancelled(step, j) })...)
+		page.Next, from = next, next
+		searchesOn := onlyFailed && step.Cancelled > 0 && len(jobs) < min(most, step.Failed)
+		if next == 0 || !searchesOn {
+			break
+		}
+	}
+	if len(jobs) > most {
+		jobs, page.Next = jobs[:most], jobs[most].Index
+	}
+	page.Jobs = view.Map(jobs, func(j flows.Job) stepJob { return stepJobOf(step, j) })
+	return page, nil
+}
+
+func stepJobOf(step flows.StepInfo, j flows.Job) stepJob {
+	if view.WasCancelled(step, j) {
+		j.State, j.Error = flows.Cancelled, ""
+	}
+	row := stepJob{Job: j, Cause: causeLine(j.Error)}
+	row.Result, row.Error = nil, excerpt(j.Error, 2<<10)
+	if row.Error == row.Cause {
+		row.Error = ""
+	}
+	return row
+}
+
+// causeLine shortens an error for a row of a list. Of a long line it keeps both ends, because a wrapped error of
+// Go names its cause last.
+func causeLine(text string) string { return excerpt(store.CutError(queue.ErrorLine(text), 300), 450) }
