@@ -98,7 +98,8 @@ func telling(text string) []string {
 	}
 	var output []string
 	for line := range strings.Lines(leftOut.ReplaceAllString(text[len(exit):], "")) {
-		if line = strings.TrimRight(line, " \t\r\n"); letter.MatchString(line) && !footer.MatchString(line) {
+		line = strings.TrimRight(line, " \t\r\n")
+		if letter.MatchString(line) && !footer.MatchString(line) {
 			output = append(output, line)
 		}
 	}

@@ -29,7 +29,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 	active := someRecord
 	active.State, active.Holder, active.Fence, active.FinishedAt = queue.Active, "n1-abc", 1800000005000000, time.Time{}
 	for _, r := range []queue.Record{someRecord, active} {
-		b, err := jobJSON(r, queue.WaitsForWorker, "", false, wait)
+		b, err := jobJSON(r, queue.WaitsForWorker, "", wait)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 			fields[name] = true
 		}
 		var text bytes.Buffer
-		jobText(&text, r, "", wait)
+		jobText(&text, r, "", false, wait)
 		for _, found := range regexp.MustCompile(`(?m)^(\w+(?: \w+)*) [ (]`).FindAllStringSubmatch(text.String(), -1) {
 			lines[strings.ReplaceAll(found[1], " ", "_")] = true
 		}
