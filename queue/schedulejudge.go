@@ -161,10 +161,11 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 	if len(open) < len(spans) || r.From != r.Start {
 		gaps = gapsOf(open, e, time.UnixMilli(r.From))
 	}
+	isOfLongOutage := func(g notedGap) bool {
+		return lateness.IsReportedWithoutExpect(g.noted.Sub(g.First), g.length(e), s.Missed == MissedSkip)
+	}
 	if s.Expect == 0 {
-		gaps = slices.DeleteFunc(gaps, func(g notedGap) bool {
-			return !lateness.IsReportedWithoutExpect(g.noted.Sub(g.First), g.length(e), s.Missed == MissedSkip)
-		})
+		gaps = slices.DeleteFunc(gaps, func(g notedGap) bool { return !isOfLongOutage(g) })
 	}
 	var all notedGap
 	for _, gap := range gaps {
@@ -173,7 +174,9 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 	if all.Ticks == 0 || s.Expect == ExpectOff {
 		return
 	}
-	if s.Expect != 0 && all.length(e) <= lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
+	// A user who has asked for ExpectAuto must not hear less than a user without Expect.
+	needsNoLength := s.Expect == 0 || (s.Expect == ExpectAuto && slices.ContainsFunc(gaps, isOfLongOutage))
+	if !needsNoLength && all.length(e) <= lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
 		return
 	}
 	s.Watch.Missed, s.Watch.MissedAt = all.ScheduleGap, all.noted

@@ -50,6 +50,23 @@ func snapshotOf(letter rune, at time.Time) *overview.Snapshot {
 	return s
 }
 
+func TestAQueueThatStopsGetsNoAllClearForFallingBehind(t *testing.T) {
+	var h history
+	var r record
+	var got []string
+	for i, rule := range slices.Concat(slices.Repeat([]overview.Rule{overview.RuleBehind}, 6), slices.Repeat([]overview.Rule{overview.RuleStalled}, 20)) {
+		s := &overview.Snapshot{At: noon.Add(time.Duration(i) * 10 * time.Second), Queues: []*overview.Queue{{QueueInfo: queue.QueueInfo{Name: "mail"}}}}
+		s.Problems = []overview.Problem{{Key: string(rule) + ":mail", Rule: rule, Queue: "mail"}}
+		r, _ = h.compare(record{Problems: r.Problems}, s, "kelpie")
+		for _, m := range r.Unsent {
+			got = append(got, m.Event+" "+m.Key)
+		}
+	}
+	if want := []string{"appeared behind:mail", "appeared stalled:mail"}; !slices.Equal(got, want) {
+		t.Errorf("the messages are %q, want %q", got, want)
+	}
+}
+
 func TestWhenMessagesAreSent(t *testing.T) {
 	for name, tt := range map[string]struct{ seen, want string }{ // a letter for each 10 s
 		"a problem appears once and ends once":  {"xxxx..........", "appeared@1 ended@10"},
