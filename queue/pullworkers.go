@@ -43,4 +43,9 @@ type PullWorkerInfo struct {
 	// UnreportedFaults counts the faults that an agent cannot report, because the nodes reject the schedule
 	// that lists these faults. It is 0 for other workers.
 	UnreportedFaults int `json:"unreported_faults,omitempty"`
+
+	// FormerHost and PresentHost are the two names of an agent's host, if the agent cannot tell whether that host
+	// was renamed or cloned. Otherwise they are "".
+	FormerHost  string `json:"former_host,omitempty"`
+	PresentHost string `json:"present_host,omitempty"`
 }

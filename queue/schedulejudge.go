@@ -103,8 +103,9 @@ func (s *ScheduleInfo) judgeLateness(f schedulestore.Fired, e *cron.Expression, 
 		if run.Expired {
 			one.Cause = lateness.Expired
 		}
-		if s.Overlap == OverlapSkip && run.State == Active {
-			one.Blocks = e.Next(cmp.Or(run.Started, run.Enqueued))
+		mustEndSoon := s.Overlap == OverlapSkip || cronqueue.Is(s.Job.Queue)
+		if mustEndSoon && run.State == Active {
+			one.NextTick = e.Next(cmp.Or(run.Started, run.Enqueued))
 		}
 		isUnfinished := !hasEnded(run.ScheduleRun)
 		// A run has no origin if it was started before the schedule had Expect, or by release 1.8.
@@ -176,12 +177,14 @@ func (s *ScheduleInfo) judgeGaps(r schedulestore.ScheduleRecord, spans []schedul
 	}
 	// A user who has asked for ExpectAuto must not hear less than a user without Expect.
 	needsNoLength := s.Expect == 0 || (s.Expect == ExpectAuto && slices.ContainsFunc(gaps, isOfLongOutage))
-	if !needsNoLength && all.length(e) <= lateness.Tolerance(s.Expect, cronqueue.Is(s.Job.Queue)) {
-		return
-	}
-	s.Watch.Missed, s.Watch.MissedAt = all.ScheduleGap, all.noted
+	var each []ScheduleGap
 	for _, gap := range gaps {
-		s.Watch.Reported = append(s.Watch.Reported, gap.ScheduleGap)
+		each = append(each, gap.ScheduleGap)
+	}
+	if isLine := cronqueue.Is(s.Job.Queue); needsNoLength || all.length(e) > lateness.Tolerance(s.Expect, isLine) {
+		s.Watch.Missed, s.Watch.MissedAt, s.Watch.Reported = all.ScheduleGap, all.noted, each
+	} else if isLine {
+		s.Watch.Short = each
 	}
 }
 

@@ -19,10 +19,13 @@ import (
 // crontabRule is the name of the invariant.
 const crontabRule = "crontabs"
 
+// filesKey is the key of the problem that lists the faults of crontab files.
+const filesKey = "line:crontab"
+
 const (
-	// allowedGap is how long an entry without the option expect may miss its ticks unreported, so that a host can
-	// reboot. The value comes from the manual and not from Kelpie's code, which is what is judged.
-	allowedGap = 3 * time.Minute
+	// A gap under shortGap goes into the daily summary, so that a reboot wakes nobody. It is settled once its host
+	// has had time to report. The values come from the manual and not from Kelpie's code, which is what is judged.
+	shortGap, settledWithin = 3 * time.Minute, 4 * time.Minute
 	// endSlop covers that a program records the end of its run in whole seconds, and that Kelpie learns of the end
 	// a moment later. It is in µs.
 	endSlop = 2 * second
@@ -102,6 +105,10 @@ func (a alert) isAbout(s cronSeries) bool {
 		return host != ""
 	case a.Key == "missed":
 		return slices.Contains(words, entry)
+	case a.Event == "summary":
+		return strings.Contains(a.Text, " "+strings.TrimSuffix(entry+"."+host, ".")+" (")
+	case a.Key == filesKey:
+		return slices.Contains(words, s[0].File)
 	}
 	return a.Key == "line:"+entry
 }
@@ -113,20 +120,25 @@ func (j *judge) checkCronTick(s cronSeries, i int, alerts []alert) {
 	j.countCronRuns(tick)
 	name := fmt.Sprintf("the tick of %s, %d s into the run,", s, (tick.T-j.h.Run.Begin)/second)
 	// A problem that is still open at the tick covers that tick, because Kelpie does not repeat its message.
-	covers := func(a alert) bool { return a.cleared > tick.T && a.isAbout(s) }
+	covers := func(a alert) bool {
+		if a.Event == "summary" { // it lists only lost ticks, and only those before it
+			return len(tick.Runs) == 0 && a.T > tick.T && a.isAbout(s)
+		}
+		return a.cleared > tick.T && a.isAbout(s)
+	}
 	switch {
 	case len(tick.Runs) > 1:
 		j.violated(crontabRule, "%s ran %d times", name, len(tick.Runs))
 	case len(tick.Runs) == 1 && tick.Runs[0].Start < tick.T:
 		j.violated(crontabRule, "%s started %d s early", name, (tick.T-tick.Runs[0].Start)/second)
-	case len(tick.Runs) == 1 && tick.Runs[0].Succeeded:
+	case len(tick.Runs) == 1 && (tick.Runs[0].Succeeded || tick.Runs[0].IsOnTime):
 	case s.isSkipped(i):
 		j.events[evidence.SkippedTicks]++
 	case slices.ContainsFunc(alerts, covers):
 		j.events[evidence.ReportedTicks]++
 	case len(tick.Runs) == 1:
 		j.violated(crontabRule, "%s ran without success, and no message said so", name)
-	case !s.isInShortGap(i):
+	case !s.waitsForSummary(i, alerts):
 		j.violated(crontabRule, "%s did not run, and no message said so", name)
 	}
 }
@@ -162,10 +174,11 @@ func (s cronSeries) isSkipped(i int) bool {
 	return false
 }
 
-// isInShortGap reports whether the tick s[i], which has no run, lies in a gap that the manual lets go unreported.
-// A gap lasts from the first of several ticks in a row without a run until the next tick. For example, an entry
-// that misses 01:00, 01:01 and 01:02 has a gap of 3 minutes.
-func (s cronSeries) isInShortGap(i int) bool {
+// waitsForSummary reports whether the tick s[i], which has no run, belongs into the summary of the next day. That needs a
+// short gap, and a summary that has come before the gap was settled, since the manual promises at most one a day.
+// A gap lasts from the first of several ticks in a row without a run until the next tick. For example, an entry that
+// misses 01:00 and 01:01 has a gap of 2 minutes.
+func (s cronSeries) waitsForSummary(i int, alerts []alert) bool {
 	isMissed := func(k int) bool { return len(s[k].Runs) == 0 && !s.isSkipped(k) }
 	first, last := i, i
 	for first > 0 && isMissed(first-1) {
@@ -174,17 +187,20 @@ func (s cronSeries) isInShortGap(i int) bool {
 	for last < len(s)-1 && isMissed(last+1) {
 		last++
 	}
-	allowed := allowedGap
-	if s[i].Expect > 0 {
-		allowed = s[i].Expect
-	}
-	return time.Duration(last-first+1)*s[i].Period <= allowed
+	cameBefore := func(a alert) bool { return a.Event == "summary" && a.T < s[last].T+settledWithin.Microseconds() }
+	return time.Duration(last-first+1)*s[i].Period < shortGap && slices.ContainsFunc(alerts, cameBefore)
 }
 
 // checkAllClear checks that a success has come before the all-clear of a message, for each series that the message
 // is about. The all-clear about a host says only that the host is back, so one success on that host is enough.
 func (j *judge) checkAllClear(a alert, about []cronSeries) {
 	j.checked(crontabRule, 1)
+	if a.Key == filesKey { // this all-clear says only that the files are whole again
+		if slices.ContainsFunc(j.faults.all, func(b *fault) bool { return b.is("cron-file-blank") && a.cleared < b.heal }) {
+			j.violated(crontabRule, "the problem %s got an all-clear %d s into the run, but a file was still blank", a.Key, (a.cleared-j.h.Run.Begin)/second)
+		}
+		return
+	}
 	owing := slices.DeleteFunc(slices.Clone(about), func(s cronSeries) bool { return s.hasRecovered(a) })
 	isHostBack := a.isAboutHost() && len(owing) < len(about)
 	if len(owing) > 0 && !isHostBack {

@@ -15,7 +15,7 @@ import (
 func (w *world) playCrontab(ticks string, change func(*evidence.CronTick), messages ...string) {
 	begin := w.t
 	for i, letter := range ticks {
-		tick := evidence.CronTick{T: begin + int64(i)*60*second, Entry: "dump", Host: "web1", Period: time.Minute}
+		tick := evidence.CronTick{T: begin + int64(i)*60*second, Entry: "dump", Host: "web1", File: "backups", Period: time.Minute}
 		run := evidence.CronRun{Start: tick.T, End: tick.T + 5*second, Succeeded: letter != 'f'}
 		switch letter {
 		case 'e':
@@ -48,7 +48,7 @@ func (w *world) playCrontab(ticks string, change func(*evidence.CronTick), messa
 func TestEachTickOfACrontabRunsOnceOrIsReported(t *testing.T) {
 	t.Parallel()
 	serial := func(tick *evidence.CronTick) { tick.IsSerial = true }
-	expectsMinute := func(tick *evidence.CronTick) { tick.Expect = time.Minute }
+	isSlow := func(tick *evidence.CronTick) { tick.Runs[0].IsOnTime = true }
 	onAny := func(tick *evidence.CronTick) { tick.Host = "" }
 	for name, tt := range map[string]struct {
 		ticks    string
@@ -68,10 +68,17 @@ func TestEachTickOfACrontabRunsOnceOrIsReported(t *testing.T) {
 		"a run never ends":                       {"sHs", nil, nil, "ran without success"},
 		"ticks are skipped behind a run":         {"h--s", serial, nil, ""},
 		"but not after its end":                  {"h------s", serial, nil, "did not run"},
-		"and not if overlaps are allowed":        {"h--s", expectsMinute, nil, "did not run"},
-		"a reboot leaves a short gap":            {"s---s", nil, nil, ""},
+		"and not if overlaps are allowed":        {"h--s", nil, nil, "did not run"},
+		"a reboot leaves a short gap":            {"s-s", nil, nil, "did not run"},
+		"a summary names it":                     {"s-s", nil, []string{"300 summary short-gaps dump.web1 (01:01)"}, ""},
+		"a late summary omits it":                {"s-s", nil, []string{"400 summary short-gaps dump.web2 (01:01) upload.web1 (01:01)"}, "did not run"},
+		"the summary of the day came before":     {"s--s", nil, []string{"30 summary short-gaps upload.web1 (01:00)"}, ""},
+		"a longer gap cannot wait for the next":  {"s---s", nil, []string{"30 summary short-gaps upload.web1 (01:00)"}, "did not run"},
+		"a summary excuses no failure":           {"sfs", nil, []string{"300 summary short-gaps dump.web1 (01:01)"}, "ran without success"},
+		"a slow run is still in progress":        {"sH", isSlow, nil, ""},
+		"a blank file is reported":               {"s----", nil, []string{"40 appeared line:crontab web1 backups"}, ""},
+		"another file is blank":                  {"s----", nil, []string{"40 appeared line:crontab web1 other"}, "did not run"},
 		"a longer gap is not reported":           {"s----s", nil, nil, "did not run"},
-		"expect shortens the allowed gap":        {"s--s", expectsMinute, nil, "did not run"},
 		"a gap is reported as missed":            {"s----s", nil, []string{"430 appeared missed dump.web1"}, ""},
 		"the gaps of others do not count":        {"s----s", nil, []string{"430 appeared missed upload.web1"}, "did not run"},
 		"the host is reported as away":           {"s----s", nil, []string{"250 appeared unserved:kelpie.cron.web1"}, ""},

@@ -21,6 +21,25 @@ var crontabKinds = []Kind{
 		i.killAgent()
 		return i.switchHost(ctx, cronhosts.PowerOff)
 	}),
+	crontabKind("cron-file-blank", "one of a host's crontabs is blank for For", func(ctx context.Context, i *injection) error {
+		i.onHeal(func(context.Context) error { return i.w.CronHosts.SetBlank(i.aim, false) })
+		if err := i.w.CronHosts.SetBlank(i.aim, true); err != nil {
+			return err
+		}
+		i.wait(ctx)
+		return nil
+	}),
+	crontabKind("cron-host-renamed", "a host's agent restarts under another host name; after For an operator confirms the rename", func(ctx context.Context, i *injection) error {
+		i.onHeal(func(ctx context.Context) error { return i.w.CronHosts.ConfirmRename(ctx, i.aim) })
+		i.w.CronHosts.Rename(i.aim, "ip-10-0-0-7")
+		return i.restartAgent(ctx)
+	}),
+	crontabKind("cron-log-blocked", "a host's agent restarts with a log that is a full pipe, which nobody reads to the end of the run", func(ctx context.Context, i *injection) error {
+		if err := i.w.CronHosts.Set(i.aim, cronhosts.BlockedLog, true); err != nil {
+			return err
+		}
+		return i.restartAgent(ctx)
+	}),
 	crontabKind("cron-entry-fails", "one entry of a host's crontab exits with 1 for For", func(ctx context.Context, i *injection) error {
 		return i.switchHost(ctx, cronhosts.Failing)
 	}),
@@ -40,6 +59,16 @@ func crontabKind(name, says string, inject injectFunc) Kind {
 func (i *injection) killAgent() {
 	i.onHeal(func(ctx context.Context) error { return i.w.CronHosts.StartAgent(ctx, i.aim) })
 	i.w.CronHosts.KillAgent(i.aim)
+}
+
+// restartAgent replaces the agent at once, and waits until the fault is over.
+func (i *injection) restartAgent(ctx context.Context) error {
+	i.killAgent()
+	if err := i.repairLast(ctx); err != nil {
+		return err
+	}
+	i.wait(ctx)
+	return nil
 }
 
 // switchHost turns a switch of the host on until the fault is over.

@@ -9,7 +9,7 @@ import (
 
 var cronOutages = Scenario{
 	Name: "cron-outages",
-	Says: "three hosts run a crontab while all Redis servers stop for minutes and fail over, an agent is killed, a host is off, and entries fail and hang: " +
+	Says: "three hosts run a crontab while all Redis servers stop for minutes and fail over, an agent is killed, a host is off, one is renamed, a file is blank, a log is blocked, and entries are slow, fail and hang: " +
 		"no tick runs twice or early, each tick succeeds or is reported, and no all-clear comes without a success",
 	Settings: cluster(3, 1_000, 0, func(s *history.Settings) { s.Crontabs = true }),
 	Server:   Server{Fsync: "always", Sentinel: true},
@@ -48,6 +48,11 @@ func badWeek(p *planner) {
 	// Both faults come while the entry that takes 20 s runs. During the outage a run starts 5 to 15 s after its tick.
 	add(tick(1+p.rand.IntN(7))+p.between(16*sec, 18*sec), p.between(0, 5*sec), "cron-agent-kill", failing)
 	add(tick(0)+p.between(5*sec, 15*sec), p.between(6*minute, 8*minute+20*sec), "cron-host-off", away)
+
+	// The further bad events of hosts. The blank file comes before the outage, so that its own message must explain its ticks.
+	add(0, 0, "cron-log-blocked", hanging)
+	add(tick(0)+25*sec, p.between(100*sec, 2*minute), "cron-file-blank", failing)
+	add(tick(8)+p.between(25*sec, 50*sec), p.between(70*sec, 90*sec), "cron-host-renamed", hanging)
 
 	p.end, p.cursor = 0, tick(12)+30*sec-lastStart
 }

@@ -18,14 +18,18 @@ var lastNight = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // addNight sets a schedule in the queue night, and lets one run write a text and end.
 func (s *site) addNight(name, text string, result error) (id string) {
+	return s.addRunIn("night", name, text, result)
+}
+
+func (s *site) addRunIn(queueName, name, text string, result error) (id string) {
 	ctx, session := s.t.Context(), must(s.jobs.Store().Session("db1-"+name))
-	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
+	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: queueName, MaxAttempts: 1}}
 	check(s.t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "@yearly", Overlap: queue.OverlapSkip, Expect: queue.ExpectAuto, Job: job}))
 	id = must(s.jobs.Store().RunSchedule(ctx, name, lastNight, nil))
-	c := must(session.Fetch(ctx, "night", store.Fetch{Want: 1})).Claims[0]
+	c := must(session.Fetch(ctx, queueName, store.Fetch{Want: 1})).Claims[0]
 	write := func(_ context.Context, c *queue.Claim) error { fmt.Fprint(c.Output(), text); return result }
 	c.Run(ctx, write, func(err error) {
-		must(session.Fetch(ctx, "night", store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}, Bye: true}))
+		must(session.Fetch(ctx, queueName, store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}, Bye: true}))
 	})
 	return id
 }
@@ -46,6 +50,16 @@ func TestOneClickLeadsFromTheSchedulesToTheOutputOfAFailure(t *testing.T) {
 	if got := file.header.Get("Content-Type") + " " + file.header.Get("Content-Disposition"); got != "text/plain; charset=utf-8 attachment; filename=output.txt" {
 		t.Errorf("the download is %s", got)
 	}
+}
+
+func TestOnlyTheRolePayloadSeesTheLastLinesOfAFailedEntry(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	check(t, s.jobs.CreateQueue(t.Context(), "kelpie.cron.db1"))
+	s.addRunIn("kelpie.cron.db1", "script.db1", "connecting\nwrong password <i>s3cr3t</i>\n", errors.New("exit 1"))
+	c := s.start("n1")
+	c.until("/schedules/script.db1", "exit 1", "The failed run printed last", "wrong password &lt;i&gt;s3cr3t")
+	c.as("read").until("/schedules/script.db1", "exit 1").without("s3cr3t")
 }
 
 func TestRunAgainNeverStartsASecondRun(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -51,7 +52,21 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 		Payload string
 		View    view.Schedule
 		History []view.RunOrGap
-	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, ""), view.RunsAndGaps(s.Runs, s.Gaps)})
+		Printed []string
+	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, ""), view.RunsAndGaps(s.Runs, s.Gaps), r.lastLinesOfFailure(s)})
+}
+
+// lastLinesOfFailure returns the end of what the failed run of a crontab entry has printed, if the caller may read it.
+// The error of such a run has only its exit code, because the output can contain secrets.
+func (r *request) lastLinesOfFailure(s queue.ScheduleInfo) []string {
+	if s.Failed.State != queue.Dead || !cronqueue.Is(s.Job.Queue) || !view.MaySeeOutput(s.Job.Queue, r.caller.Has(access.Payload)) {
+		return nil
+	}
+	lines, _ := overview.Cached(r.ctx, r.monitor, "last lines "+s.Job.Queue+" "+s.Failed.JobID, func(ctx context.Context, c *queue.Client) ([]string, error) {
+		text, err := readOutput(ctx, c, s.Job.Queue, s.Failed.JobID)
+		return view.LastLines(text), err
+	}) // the page is useful without them
+	return lines
 }
 
 // retryOverlaps reports whether a retry can break the overlap policy of a schedule. An order makes it wait.

@@ -312,6 +312,6 @@ func lookAtHostileJob(b browser) {
 	b.see(hostileID)
 	isText()
 	b.click("tbody a", hostileID)
-	b.see("1 MiB, not UTF-8", `\xff\xfe`, "This is only the start.", "1 line, newest last")
+	b.see("1.0 MiB, not UTF-8", `\xff\xfe`, "This is only the start.", "1 line, newest last")
 	isText()
 }

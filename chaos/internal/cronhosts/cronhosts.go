@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
@@ -45,7 +46,9 @@ type Options struct {
 // concurrent use.
 type Hosts struct {
 	o        Options
-	crontab  string // the folder of the crontab and its program
+	crontab  string   // the folder of the program, with a subfolder for the crontab of each host
+	zone     string   // of the hosts
+	renamed  sync.Map // the present name of a host that has another one now
 	agents   map[string]*process.Service
 	receiver *receiver
 	first    time.Time // the first tick that is judged
@@ -56,7 +59,7 @@ func Open(ctx context.Context, o Options) (_ *Hosts, err error) {
 	if out, err := exec.CommandContext(ctx, "unshare", "--uts", "hostname", "probe").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("hosts with names of their own need Linux, root and the program unshare: %w: %s", err, out)
 	}
-	h := &Hosts{o: o, agents: map[string]*process.Service{}}
+	h := &Hosts{o: o, agents: map[string]*process.Service{}, zone: zoneAtNoon(time.Now())}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, h.Close())
@@ -66,14 +69,14 @@ func Open(ctx context.Context, o Options) (_ *Hosts, err error) {
 	if h.crontab, err = os.MkdirTemp("", "kelpie-crontabs-"); err != nil {
 		return nil, err
 	}
-	if err := writeCrontab(h.crontab); err != nil {
+	if err := os.WriteFile(filepath.Join(h.crontab, programFile), []byte(program), 0o600); err != nil {
 		return nil, err
 	}
 	for _, host := range evidence.CronHosts {
-		if err := os.MkdirAll(h.folderOf(host), 0o700); err != nil {
+		if err := errors.Join(os.MkdirAll(h.folderOf(host), 0o700), os.Mkdir(filepath.Join(h.crontab, host), 0o700), h.SetBlank(host, false)); err != nil {
 			return nil, err
 		}
-		h.agents[host] = process.NewService(host, o.Group, func() process.Command { return h.command(host) }, func(err error) {
+		h.agents[host] = process.NewService(host, o.Group, func() process.Command { return h.command(host, filepath.Join(h.crontab, host)) }, func(err error) {
 			o.Failed(errors.Join(fmt.Errorf("the agent of %s has ended", host), err))
 		})
 	}
@@ -86,12 +89,25 @@ func Open(ctx context.Context, o Options) (_ *Hosts, err error) {
 // folderOf returns the folder with a host's journal, the records of its programs, and its switches.
 func (h *Hosts) folderOf(host string) string { return filepath.Join(h.o.Dir, "hosts", host) }
 
-func (h *Hosts) command(host string) process.Command {
+// zoneAtNoon returns a time zone in which it is about noon, because Kelpie sends its summary of short gaps only by day.
+func zoneAtNoon(now time.Time) string { return fmt.Sprintf("Etc/GMT%+d", now.UTC().Hour()-12) }
+
+// startScript runs its arguments under the host name $0. While the switch BlockedLog is on, nobody reads their log,
+// and the pipe of that log is full.
+const startScript = `hostname "$0" || exit
+[ -e "$HOST_FOLDER/` + string(BlockedLog) + `" ] || exec "$@"
+rm -f "$HOST_FOLDER/pipe" && mkfifo "$HOST_FOLDER/pipe" && exec 3<>"$HOST_FOLDER/pipe" || exit
+dd if=/dev/zero of="$HOST_FOLDER/pipe" bs=1 count=1000000 oflag=nonblock 2>/dev/null
+exec "$@" 2>&3`
+
+// command returns the command "kelpie cron" with some arguments, as it runs on a host.
+func (h *Hosts) command(host string, args ...string) process.Command {
+	name, _ := h.renamed.LoadOrStore(host, host)
 	return process.Command{
 		Program: "unshare",
-		Args:    []string{"--uts", "sh", "-c", `hostname "$0" && exec "$@"`, host, h.o.Kelpie, "cron", filepath.Join(h.crontab, crontabFile)},
+		Args:    append([]string{"--uts", "sh", "-c", startScript, name.(string), h.o.Kelpie, "cron"}, args...),
 		Env: []string{
-			"KELPIE_API=" + strings.Join(h.o.Nodes, ","), "KELPIE_TOKEN=" + h.o.Token, "TZ=UTC",
+			"KELPIE_API=" + strings.Join(h.o.Nodes, ","), "KELPIE_TOKEN=" + h.o.Token, "TZ=" + h.zone,
 			"STATE_DIRECTORY=" + h.folderOf(host), "HOST_FOLDER=" + h.folderOf(host), "PROGRAM=" + filepath.Join(h.crontab, programFile),
 		},
 	}
@@ -131,14 +147,34 @@ func (h *Hosts) KillAgent(host string) { h.agents[host].Kill() }
 // StartAgent starts an agent again. It finds its journal as the last agent has left it.
 func (h *Hosts) StartAgent(ctx context.Context, host string) error { return h.agents[host].Start(ctx) }
 
+// Rename gives a host another name from the next start of its agent on.
+func (h *Hosts) Rename(host, name string) { h.renamed.Store(host, name) }
+
+// ConfirmRename does what an operator does who is asked whether a host was renamed.
+func (h *Hosts) ConfirmRename(ctx context.Context, host string) error {
+	c := h.command(host, "host", host)
+	confirm := exec.CommandContext(ctx, c.Program, c.Args...)
+	confirm.Env = append(os.Environ(), c.Env...)
+	if out, err := confirm.CombinedOutput(); err != nil {
+		return fmt.Errorf("kelpie cron host %s: %w: %s", host, err, out)
+	}
+	return nil
+}
+
+// SetBlank empties one of the two crontabs of a host, or writes them as they should be.
+func (h *Hosts) SetBlank(host string, isBlank bool) error {
+	return writeCrontabs(filepath.Join(h.crontab, host), isBlank)
+}
+
 // Switch is a state of a host that its programs obey.
 type Switch string
 
 // The switches.
 const (
-	PowerOff Switch = "off"                  // all programs of the host end within a second, without success
-	Failing  Switch = failingEntry + ".fail" // one entry exits with 1
-	Hanging  Switch = hangingEntry + ".hang" // another entry does not end until the switch is turned off
+	PowerOff   Switch = "off"                  // all programs of the host end within a second, without success
+	Failing    Switch = failingEntry + ".fail" // one entry exits with 1
+	BlockedLog Switch = "blocked-log"          // applies from the next start of the agent on
+	Hanging    Switch = hangingEntry + ".hang" // another entry does not end until the switch is turned off
 )
 
 // Set turns a switch of a host on or off.

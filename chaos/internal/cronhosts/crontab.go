@@ -16,12 +16,14 @@ import (
 // This file defines the crontab of the hosts, and turns the records of its program into evidence.
 
 const (
-	crontabFile = "crontab"
 	programFile = "program"
 	recordsFile = "records" // in the folder of each host
 
 	failingEntry = "invoices"
 	hangingEntry = "upload"
+	blankEntry   = "dump"
+
+	firstFile, blankFile = "first", "second" // the two crontabs of each host
 )
 
 // entry is one job of the crontab.
@@ -29,19 +31,30 @@ type entry struct {
 	name     string
 	minutes  int           // between two ticks
 	seconds  int           // how long a run takes
-	isSerial bool          // overlap=skip instead of allow
+	isSerial bool          // overlap=skip instead of the default
 	expect   time.Duration // 0 for the default
 	onAny    bool          // one run in the cluster instead of one on each host
 }
+
+// file returns the name of the entry's crontab.
+func (e entry) file() string {
+	if e.name == blankEntry {
+		return blankFile
+	}
+	return firstFile
+}
+
+// longestRun returns how long a healthy run takes at most. Its program counts seconds, which stretch on a busy machine.
+func (e entry) longestRun() time.Duration { return time.Duration(e.seconds) * time.Second * 5 / 4 }
 
 // The judge recognizes an entry in the text of a message by its name. So no name is a word that Kelpie's messages
 // use, and there are at most five entries, since a message names no more.
 var entries = []entry{
 	{name: failingEntry, minutes: 1, seconds: 2},
 	{name: hangingEntry, minutes: 1, isSerial: true, expect: time.Minute}, // a hang is reported within the run
-	{name: "dump", minutes: 1, seconds: 20, isSerial: true},               // long enough for a fault to hit it
-	{name: "mirror", minutes: 2, isSerial: true},
-	{name: "digest", minutes: 1, expect: 2 * time.Minute, onAny: true}, // an outage costs this entry its ticks
+	{name: blankEntry, minutes: 1, seconds: 20, isSerial: true},           // long enough for a fault to hit it
+	{name: "mirror", minutes: 2, seconds: 150},                            // it outlasts its period, and still runs at each tick
+	{name: "digest", minutes: 1, expect: 2 * time.Minute, onAny: true},    // an outage costs this entry its ticks
 }
 
 // program is what each entry runs. It appends a line to the host's records when it starts, and another when it ends.
@@ -58,12 +71,13 @@ if [ -e "$HOST_FOLDER/$name.fail" ]; then record failed; exit 1; fi
 record succeeded
 `
 
-func writeCrontab(folder string) error {
-	text := "MAILTO=\"\"\n"
+// writeCrontabs writes the two files of a host. The second has only blankEntry, and is empty if isBlank is true.
+func writeCrontabs(folder string, isBlank bool) error {
+	texts := map[string]string{firstFile: "MAILTO=\"\"\n", blankFile: "MAILTO=\"\"\n"}
 	for _, e := range entries {
-		options := "name=" + e.name + " overlap=allow"
+		options := "name=" + e.name
 		if e.isSerial {
-			options = "name=" + e.name + " overlap=skip"
+			options += " overlap=skip"
 		}
 		if e.expect > 0 {
 			options += " expect=" + e.expect.String()
@@ -71,12 +85,18 @@ func writeCrontab(folder string) error {
 		if e.onAny {
 			options += " on=any"
 		}
-		text += fmt.Sprintf("# kelpie: %s\n*/%d * * * * sh \"$PROGRAM\" %s %d\n", options, e.minutes, e.name, e.seconds)
+		texts[e.file()] += fmt.Sprintf("# kelpie: %s\n*/%d * * * * sh \"$PROGRAM\" %s %d\n", options, e.minutes, e.name, e.seconds)
 	}
-	return errors.Join(
-		os.WriteFile(filepath.Join(folder, crontabFile), []byte(text), 0o600),
-		os.WriteFile(filepath.Join(folder, programFile), []byte(program), 0o600),
-	)
+	if isBlank {
+		texts[blankFile] = ""
+	}
+	first := filepath.Join(folder, firstFile)
+	if _, err := os.Stat(first); err != nil { // it never changes, so its entry with on=any keeps its revision
+		if err := os.WriteFile(first, []byte(texts[firstFile]), 0o600); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(filepath.Join(folder, blankFile), []byte(texts[blankFile]), 0o600)
 }
 
 // series is an entry on one host, or an entry with on=any. Kelpie has one schedule for each.
@@ -169,6 +189,7 @@ func (s series) ticks(first, end time.Time, records []*record, toT func(time.Tim
 	for _, r := range records {
 		isOfHost := s.onAny || r.host == s.host
 		if r.entry == s.name && isOfHost {
+			r.IsOnTime = r.End == 0 && toT(end)-r.Start < s.longestRun().Microseconds()
 			runs[r.tick.Unix()] = append(runs[r.tick.Unix()], r.CronRun)
 			if r.tick.After(last) {
 				last = r.tick
@@ -179,8 +200,8 @@ func (s series) ticks(first, end time.Time, records []*record, toT func(time.Tim
 		isDue := tick.UTC().Minute()%s.minutes == 0 && !tick.After(end)
 		if isDue || runs[tick.Unix()] != nil {
 			all = append(all, evidence.CronTick{
-				T: toT(tick), Entry: s.name, Host: s.host, Runs: runs[tick.Unix()],
-				Period: time.Duration(s.minutes) * time.Minute, Expect: s.expect, IsSerial: s.isSerial,
+				T: toT(tick), Entry: s.name, Host: s.host, File: s.file(), Runs: runs[tick.Unix()],
+				Period: time.Duration(s.minutes) * time.Minute, IsSerial: s.isSerial,
 			})
 		}
 	}

@@ -31,10 +31,10 @@ type CronTick struct {
 	T     int64     `json:"t"` // of the tick
 	Entry string    `json:"entry"`
 	Host  string    `json:"host,omitempty"` // "" for an entry with on=any, which any host may run
+	File  string    `json:"file"`           // the name of the entry's crontab
 	Runs  []CronRun `json:"runs,omitempty"`
 
 	Period   time.Duration `json:"period"`           // until the entry's next tick
-	Expect   time.Duration `json:"expect,omitempty"` // the option expect, or 0 for its default
 	IsSerial bool          `json:"serial,omitempty"` // the entry has overlap=skip
 }
 
@@ -44,12 +44,13 @@ type CronRun struct {
 	End       int64 `json:"end,omitempty"` // 0 if the program still ran at the end of the chaos run
 	Succeeded bool  `json:"succeeded,omitempty"`
 	IsCutOff  bool  `json:"cut_off,omitempty"` // its host was switched off
+	IsOnTime  bool  `json:"on_time,omitempty"` // it has no End, and has not yet run for longer than its entry takes
 }
 
 // Message is a notification as its receiver got it. docs/reference/notifications.md describes the fields.
 type Message struct {
 	T     int64  `json:"t"`
-	Event string `json:"event"` // "appeared", or "ended" for an all-clear
+	Event string `json:"event"` // "appeared", "summary", or "ended" for an all-clear
 	Key   string `json:"key"`
 	Text  string `json:"text"`
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -50,7 +51,7 @@ type listed struct {
 	queues    map[string]time.Time // when it last asked for each, or held one of its jobs
 	kinds     string               // between spaces
 	moreKinds int
-	faults    int // that an agent cannot report
+	agent     cronqueue.Description
 
 	polls    int // that are open
 	calledAt time.Time
@@ -94,9 +95,9 @@ func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
 		return func(bool) {}
 	}
 	if p.Agent != nil {
-		w.faults = p.Agent.Faults
+		w.agent = *p.Agent
 		if before := r.workers[identity{name: p.Worker}]; before != nil && before != w { // an agent has no id at first
-			before.faults = 0
+			before.agent.Faults = 0
 		}
 	}
 	w.polls++
@@ -158,7 +159,8 @@ func (r *Roster) Describe(held []Held) (all []queue.PullWorkersInfo) {
 }
 
 func (w *listed) info(id identity, jobs int, now time.Time) queue.PullWorkerInfo {
-	info := queue.PullWorkerInfo{Name: id.name, Slots: w.slots, Jobs: jobs, AgentID: id.agentID, UnreportedFaults: w.faults}
+	info := queue.PullWorkerInfo{Name: id.name, Slots: w.slots, Jobs: jobs, AgentID: id.agentID, UnreportedFaults: w.agent.Faults}
+	info.FormerHost, info.PresentHost = w.agent.Former, w.agent.Present
 	if blame.HostOf(id.name) == id.name {
 		info.Address = w.address
 	}

@@ -142,7 +142,7 @@ func (n *night) notify(pulled map[string][]string) {
 	all, err := n.client.Schedules(n.ctx)
 	n.check(err)
 	n.check(scheduler.RecordRuns(n.ctx, n.client.Store(), all))
-	n.record, _ = n.history.compare(record{Problems: n.record.Problems}, overview.OfSchedules(n.clock.now, all, pulled), "kelpie")
+	n.record, _ = n.history.compare(record{Problems: n.record.Problems, Summary: n.record.Summary}, overview.OfSchedules(n.clock.now, all, pulled), "kelpie")
 	for _, m := range n.record.Unsent {
 		n.messages = append(n.messages, sent{m, n.now})
 	}
@@ -193,11 +193,11 @@ func (n *night) restore(takes int) {
 	n.record, n.backup, n.downUntil = n.backup.record, nil, n.now+takes
 }
 
-// told lists the messages as "+KEY" and "-KEY".
+// told lists the messages as "+KEY", "-KEY", and "=KEY" for a summary.
 func (n *night) told() string {
 	var all []string
 	for _, m := range n.messages {
-		all = append(all, map[string]string{"appeared": "+", "ended": "-"}[m.Event]+m.Key)
+		all = append(all, map[string]string{"appeared": "+", "ended": "-", "summary": "="}[m.Event]+m.Key)
 	}
 	return strings.Join(all, " ")
 }

@@ -87,15 +87,15 @@ func (t Target) CheckURL() error {
 	return nil
 }
 
-// Watch competes for the lease until ctx ends. While this process holds the lease, Watch enqueues a job of the
-// given kind for each message. id names the process. Messages link to the URL dashboard, unless that is "".
+// Watch competes for the lease until ctx ends. While this process holds the lease, Watch enqueues a job for
+// the target for each message. id names the process. Messages link to the URL dashboard, unless that is "".
 // failed is called with the errors of Redis.
 //
 // c must be used for nothing else, because Watch makes c store jobs even on a full Redis, which is itself a
 // problem that must be reported.
-func Watch(ctx context.Context, c *queue.Client, id, kind, dashboard string, failed func(error)) {
+func Watch(ctx context.Context, c *queue.Client, id string, target Target, dashboard string, failed func(error)) {
 	monitor := overview.New(ctx, c)
-	w := &watcher{client: c, id: id, kind: kind, dashboard: dashboard, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
+	w := &watcher{client: c, id: id, target: target, dashboard: dashboard, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
 	for {
 		if err := w.step(ctx); err != nil && ctx.Err() == nil {
 			failed(err)
@@ -108,7 +108,8 @@ func Watch(ctx context.Context, c *queue.Client, id, kind, dashboard string, fai
 
 type watcher struct {
 	client    *queue.Client
-	id, kind  string
+	id        string
+	target    Target
 	dashboard string // its URL, or ""
 	lease     time.Duration
 	look      func() *overview.Snapshot
@@ -148,19 +149,23 @@ func (w *watcher) step(ctx context.Context) error {
 
 // enqueue makes a job of each unsent message, and then removes the messages from the record. It ignores a full
 // Redis and the capacity of the queue, because messages matter most then. An id that is already taken means
-// that an earlier try has enqueued the message.
+// that an earlier try has enqueued the message. If a changed ACL makes Redis refuse jobs, a URL gets the message directly.
 func (w *watcher) enqueue(ctx context.Context) error {
 	w.client.Store().ForceEnqueues()
 	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
 	for _, m := range w.record.Unsent {
-		r := queue.Request{Kind: w.kind, JobOptions: jobOptions}
+		r := queue.Request{Kind: w.target.Kind(), JobOptions: jobOptions}
 		r.ID = m.ID
 		r.Payload, _ = json.Marshal(m) // plain fields: cannot fail
-		if _, err := client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+		_, err := client.Enqueue(ctx, r)
+		if errors.Is(err, queue.ErrRefused) && w.target.IsURL() {
+			err = w.target.postNow(ctx, m)
+		}
+		if err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
 			return err
 		}
 	}
-	_, err := w.exchange(ctx, &record{Problems: w.record.Problems})
+	_, err := w.exchange(ctx, &record{Problems: w.record.Problems, Summary: w.record.Summary})
 	return err
 }
 

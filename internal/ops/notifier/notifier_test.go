@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -141,7 +143,7 @@ func TestNextWatcherRepeatsNothingAndLosesNothing(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(func() { _ = c.Close() })
-				return &watcher{client: c, id: id, kind: "k", lease: time.Hour, look: func() *overview.Snapshot {
+				return &watcher{client: c, id: id, target: "k", lease: time.Hour, look: func() *overview.Snapshot {
 					at = at.Add(appearAfter)
 					return snapshotOf(letter, at)
 				}}
@@ -218,7 +220,7 @@ func TestAFullRedisTakesNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	server.Config("maxmemory", "1")
-	w := &watcher{client: c, id: "a", kind: "k", lease: time.Hour, look: func() *overview.Snapshot {
+	w := &watcher{client: c, id: "a", target: "k", lease: time.Hour, look: func() *overview.Snapshot {
 		at = at.Add(appearAfter)
 		return snapshotOf('x', at)
 	}}
@@ -229,6 +231,27 @@ func TestAFullRedisTakesNotifications(t *testing.T) {
 	}
 	if q, err := c.Queue(t.Context(), Queue); err != nil || q.Waiting != 1 {
 		t.Errorf("%+v, %v, want one notification", q, err)
+	}
+}
+
+func TestARedisThatRefusesJobsDoesNotSilenceTheMessage(t *testing.T) {
+	rdb, at := redistest.Dedicated(t).Client(t), noon
+	c := testkit.Must(queue.New(rdb, queue.Options{}))
+	defer c.Close()
+	testkit.Check(t, c.CreateQueue(t.Context(), "mail"))
+	testkit.Check(t, rdb.Do(t.Context(), "acl", "setuser", "default", "-@list").Err())
+	var posts atomic.Int32
+	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { posts.Add(1) }))
+	defer receiver.Close()
+	w := &watcher{client: c, id: "a", target: Target(receiver.URL), lease: time.Hour, look: func() *overview.Snapshot {
+		at = at.Add(appearAfter)
+		return snapshotOf('x', at)
+	}}
+	for range 3 {
+		testkit.Check(t, w.step(t.Context()))
+	}
+	if got := posts.Load(); got != 1 {
+		t.Errorf("%d messages have arrived, want 1", got)
 	}
 }
 

@@ -55,6 +55,9 @@ func agentProblems(live []queue.NodeInfo) (all []Problem) {
 				Advice: "stop kelpie-cron on the clone, or give the clone its own host name and token; agents that should share their runs need --name",
 			})
 		}
+		if at := slices.IndexFunc(agents, func(a agent) bool { return a.FormerHost != "" }); at >= 0 {
+			all = append(all, nameInDoubt(host, agents[at]))
+		}
 		most := slices.MaxFunc(agents, func(a, b agent) int { return cmp.Compare(a.UnreportedFaults, b.UnreportedFaults) }).UnreportedFaults
 		if most > 0 {
 			all = append(all, Problem{
@@ -66,6 +69,26 @@ func agentProblems(live []queue.NodeInfo) (all []Problem) {
 		}
 	}
 	return all
+}
+
+func nameInDoubt(host string, a agent) Problem {
+	return Problem{
+		Key: "agent:" + a.PresentHost + ":renamed", Rule: ruleAgent, Queue: cronqueue.Of(host),
+		Title: fmt.Sprintf("The host %s was called %s, and may have been renamed or cloned.", a.PresentHost, a.FormerHost),
+		Detail: fmt.Sprintf("Until you decide, it runs its lines by its own clock, and reports no run. The pauses of %s apply, and lines with on=%[1]s do not run there.",
+			a.FormerHost),
+		Advice: fmt.Sprintf("on %s, confirm the rename: kelpie cron host %s; or, if it is a new host: kelpie cron host %[1]s", a.PresentHost, a.FormerHost),
+	}
+}
+
+// mayBeRenamed reports whether the host of a queue may have been renamed. The advice for an absent
+// host, to remove its schedules, would then do harm.
+func mayBeRenamed(live []queue.NodeInfo, name string) bool {
+	return slices.ContainsFunc(live, func(n queue.NodeInfo) bool {
+		return slices.ContainsFunc(n.PullWorkers, func(same queue.PullWorkersInfo) bool {
+			return slices.ContainsFunc(same.Workers, func(w queue.PullWorkerInfo) bool { return w.FormerHost != "" && cronqueue.Of(w.FormerHost) == name })
+		})
+	})
 }
 
 // twinAddresses returns the address of each process that polls for the same line as another process.

@@ -115,7 +115,7 @@ func (s *Snapshot) explainStalled(p *Problem, q *Queue) {
 	case q.Waiting == 0:
 		why, advice = "The sweeper has not promoted them.", AdviceSweeper
 	case advice == "":
-		advice = "look at the logs of " + firstNames(namesOf(takers)) + " and of the pull workers, and restart them; to see what the jobs wait for: " +
+		advice = `run "kelpie doctor", and look at the logs of ` + firstNames(namesOf(takers)) + " and of the pull workers; if these name no cause, restart them; to see what the jobs wait for: " +
 			"kelpie jobs list -q " + q.Name + " --state waiting"
 	}
 	jobs := "Delayed jobs are overdue."

@@ -78,3 +78,15 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
+
+// LastLines returns the last three lines of a run's output that are not empty, each cut to 300 characters. A program
+// usually prints the cause of its failure last.
+func LastLines(output string) (lines []string) {
+	const most, length = 3, 300
+	for line := range strings.Lines(output) {
+		if line := strings.TrimSpace(line); line != "" {
+			lines = append(lines, fmt.Sprintf("%.*s", length, line))
+		}
+	}
+	return lines[max(len(lines)-most, 0):]
+}

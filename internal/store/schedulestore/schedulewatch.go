@@ -70,6 +70,9 @@ type Watch struct {
 	Missed   ScheduleGap
 	MissedAt time.Time
 
+	// Short lists the open gaps of a crontab entry while they are too short for a problem.
+	Short []ScheduleGap
+
 	// Ahead is how far the last tick lies in the future, after the clock was set back. Otherwise it is 0.
 	Ahead time.Duration
 

@@ -74,7 +74,7 @@ func (s *Set) Start(ctx context.Context) (stop func(), err error) {
 		running.Go(func() { e.Monitor.KeepCalling(watching, client, e.Ready, refused) })
 	}
 	if e.Target != "" {
-		running.Go(func() { notifier.Watch(watching, client, e.ID, e.Target.Kind(), e.Dashboard, failed) })
+		running.Go(func() { notifier.Watch(watching, client, e.ID, e.Target, e.Dashboard, failed) })
 		if handler := s.handler(); handler != nil {
 			running.Go(func() { notifier.Work(working, e.Jobs, e.Target.Kind(), handler, failed) })
 		} else {

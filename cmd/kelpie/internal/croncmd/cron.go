@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/agent"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/files"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/program"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/statedir"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
@@ -44,7 +45,7 @@ A comment gives the next line its options:
   name     of the line (default: from its file and command)
   on       a host, a pattern such as web*, or any for one run in the whole cluster (default: each host)
   expect   how long after its tick a run must have completed; or auto (the default), or off
-  overlap  skip, allow or replace (default skip; allow for a line of each minute)
+  overlap  skip, allow or replace (default allow; skip for a command with flock or run-one)
   expires  how late a run may start (default 1h)
   timeout  how long it may take (default 365d)
 
@@ -111,7 +112,7 @@ func New() *cobra.Command {
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "read KELPIE_API, KELPIE_TOKEN and KELPIE_CA from this `FILE`, and again at SIGHUP")
 	cmd.Flags().StringVar(&f.bootFile, "boot-file", "", "start the @reboot lines if this `FILE` exists, and delete it")
 	cli.CommandLineOnly(cmd, "env-file", "boot-file")
-	cmd.AddCommand(newCheck())
+	cmd.AddCommand(newCheck(), newHostCommand())
 	return cmd
 }
 
@@ -140,12 +141,10 @@ func (f *agentFlags) options(cmd *cobra.Command, paths []string) (o agent.Option
 		o.StatusFile = filepath.Join(folder, unit.StatusName)
 	}
 	folder := os.Getenv("STATE_DIRECTORY")
-	if folder == "" && !o.IsShared {
-		cache, err := os.UserCacheDir()
-		if err != nil {
-			return o, cli.Errorf(cli.ExitConfig, "in a container, add --name; or else set STATE_DIRECTORY", "there is no folder for the state: %w", err)
+	if !o.IsShared {
+		if folder, err = ownStateFolder(); err != nil {
+			return o, err
 		}
-		folder = filepath.Join(cache, unit.Name)
 	}
 	if folder != "" {
 		o.StateFile = filepath.Join(folder, "state.json")
@@ -164,34 +163,53 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 	if err != nil {
 		return err
 	}
-	v, err := f.variables()
-	if err != nil {
-		return err
-	}
-	a, err := agent.New(o, v)
-	if err != nil {
-		return cli.WithCode(cli.ExitConfig, err)
-	}
 	if err := program.HideAgent(); err != nil {
-		a.Log.Warn().Err(err).Msg("cannot hide the environment of the agent from its programs")
+		o.Log.Warn().Err(err).Msg("cannot hide the environment of the agent from its programs")
 	}
 	if os.Getpid() == 1 {
 		defer cli.Background(command.Reap)()
 	}
 	isReplaced := watchOwnProgram()
-	defer cli.Background(func(ctx context.Context) { f.obey(ctx, signals, a, isReplaced) })()
-	a.Run()
+	if !o.IsShared {
+		o.Folder = statedir.Dir{Path: filepath.Dir(o.StateFile)}
+		unlock, err := o.Folder.Lock()
+		if err != nil {
+			return cli.Errorf(cli.ExitConfig, "give one agent all the files, as in \"kelpie cron shop/crontab blog/crontab\"; or start this one with --name",
+				"%s: %w", o.Folder.Path, err)
+		}
+		defer unlock()
+	}
+	// An agent also ends when an operator has given its host another name. The next agent then has that name.
+	for present, mustExit := o.Host.Name, false; !mustExit; {
+		if !o.IsShared {
+			o.Name = o.Folder.Host(present)
+			o.Host.Name = o.Name.Name
+		}
+		v, err := f.variables()
+		if err != nil {
+			return err
+		}
+		a, err := agent.New(o, v)
+		if err != nil {
+			return cli.WithCode(cli.ExitConfig, err)
+		}
+		stopObeying := cli.Background(func(ctx context.Context) { mustExit = f.obey(ctx, signals, a, isReplaced) })
+		a.Run()
+		stopObeying()
+	}
 	return nil
 }
 
-func (f *agentFlags) obey(ctx context.Context, signals <-chan os.Signal, a *agent.Agent, isReplaced func() bool) {
+// obey acts on signals until ctx ends, and reports whether one has asked the process to exit.
+func (f *agentFlags) obey(ctx context.Context, signals <-chan os.Signal, a *agent.Agent, isReplaced func() bool) (mustExit bool) {
 	stop := a.Stop
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return mustExit
 		case s := <-signals:
 			if s != syscall.SIGHUP || f.envFile == "" {
+				mustExit = true
 				stop()
 				stop = a.Abort
 				continue
@@ -208,6 +226,7 @@ func (f *agentFlags) obey(ctx context.Context, signals <-chan os.Signal, a *agen
 		}
 		if isReplaced() {
 			a.Log.Info().Msg("the program was replaced, so the agent exits once it is idle")
+			mustExit = true
 			a.StopWhenIdle()
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -272,6 +273,11 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 	jobText(out.W, r, held, isStopping, wait)
 	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 { // it is only a hint
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
+		if r.State == queue.Dead && cronqueue.Is(r.Queue) { // the error of a crontab entry does not say why it has failed
+			for _, line := range view.LastLines(text.Displayed()) {
+				fmt.Fprintf(out.W, "%-13s| %s\n", "", cli.OneLine(line))
+			}
+		}
 	}
 	return out.Flush()
 }

@@ -135,7 +135,7 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 			_, _ = io.Copy(w, io.NewSectionReader(out, 0, 2*maxBootOutput)) // after an error, use what was read
 		})
 		if err != nil {
-			a.noteBootFault(folder, f, l, strings.TrimSuffix(fmt.Sprintf("has failed (its output is in %s): %v: %s", out.Name(), err, printed.summary()), ": "))
+			a.noteBootFault(folder, f, l, fmt.Sprintf("has failed (its output is in %s): %v", out.Name(), err))
 		} else {
 			log.Info().Msg("completed")
 		}

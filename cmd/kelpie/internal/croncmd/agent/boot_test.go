@@ -52,7 +52,7 @@ func TestTheFailureOfABootLineIsAFaultUntilAnEdit(t *testing.T) {
 	h.write("tabs/b", "@reboot touch "+h.path("runs")+"\n")
 	testkit.Check(t, os.Chmod(h.path("tabs/b"), 0o666))
 	h.write("booted", "")
-	h.start(h.withBootFile).awaitFault("exit 3: no share")
+	h.start(h.withBootFile).awaitFault(".log): exit 3; an edit")
 	h.stop()
 	testkit.Check(t, os.Chmod(h.path("tabs/b"), 0o600))
 	h.start(h.withBootFile).await(h.run("a.web1"), queue.Completed)

@@ -56,11 +56,11 @@ func (r *replay) each(name, options, script string) string {
 		name, options, r.hour.Hour(), r.hour.Day(), r.hour.Month(), r.dir, script)
 }
 
-func (r *replay) boot() {
-	r.start(func(a *Agent) {
+func (r *replay) boot(changes ...func(*Agent)) {
+	r.start(append(changes, func(a *Agent) {
 		a.times.retry, a.times.poll = 20*time.Millisecond, 50*time.Millisecond
 		a.times.forJob, a.times.forSweeper, a.times.startWithin = time.Millisecond, 50*time.Millisecond, 5*time.Hour
-	})
+	})...)
 	testkit.Eventually(r, "the agent has read its files", func() bool { return r.agent.applied.Load() != nil && r.read("status") != "" })
 }
 

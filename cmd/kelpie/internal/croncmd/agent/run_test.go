@@ -15,7 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func TestAProgressBarPushesNoLineOutOfTheOutputOrTheError(t *testing.T) {
+func TestAProgressBarPushesNoLineOutOfTheOutput(t *testing.T) {
 	t.Parallel()
 	h := newSite(t).host("web1")
 	h.write("bar.sh", `bar() { seq -f 'copied %50g' "$1" "$2" | tr '\n' '\r'; echo; }
@@ -26,9 +26,6 @@ echo begins; bar 1 6000; echo warning; bar 6001 12000; echo no space; exit 23`)
 	lastState := func(n int) string { return fmt.Sprintf("copied %50d", n) }
 	if got := h.output(id); got != "begins\n"+lastState(6000)+"\nwarning\n"+lastState(12000)+"\nno space\n" {
 		t.Errorf("output %.500q", got)
-	}
-	if got := h.job(id).Errors[0].Error; !strings.HasSuffix(got, "warning\n"+lastState(12000)+"\nno space") {
-		t.Errorf("error %q", got)
 	}
 }
 
@@ -44,10 +41,10 @@ func TestAFailedRunHasItsOutputAndNamesTheCause(t *testing.T) {
 	h.write("go", "")
 	h.await(id, queue.Dead)
 	p := scheduler.CheckOne(t.Context(), h.jobs, must(h.jobs.Schedule(t.Context(), "backup.web1")))
-	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1 in "+h.path("tabs/a")+":2: dumping … 1 | 2 | no database”") {
+	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1 in "+h.path("tabs/a")+":2”") {
 		t.Errorf("problem %+v", p)
 	}
-	if got := h.output(id); got != "dumping\npassword\n1\n2\nno database\n" || strings.Contains(h.job(id).Errors[0].Error, "password") {
+	if got := h.output(id); got != "dumping\npassword\n1\n2\nno database\n" || h.job(id).Errors[0].Error != "exit 1 in "+h.path("tabs/a")+":2" {
 		t.Errorf("output %q, error %q", got, h.job(id).Errors[0].Error)
 	}
 	for token, isRefused := range map[string]bool{"read": true, "payload": true, "all": false} {
@@ -164,7 +161,7 @@ func TestAResultIsRepeatedUntilRedisAnswers(t *testing.T) {
 func TestARunThatHasLostItsLeaseFinishesAlone(t *testing.T) {
 	t.Parallel()
 	h := newSite(t).host("web1")
-	h.write("tabs/a", h.line("name=a", "echo begin >>runs; "+untilGo+"; echo end >>runs"))
+	h.write("tabs/a", h.line("name=a overlap=skip", "echo begin >>runs; "+untilGo+"; echo end >>runs"))
 	h.start(func(a *Agent) { a.times.lease, a.times.heartbeat = 3*time.Second, time.Hour })
 	h.await(h.run("a.web1"), queue.Dead)
 	next := h.run("a.web1")

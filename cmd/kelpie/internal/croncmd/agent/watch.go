@@ -34,6 +34,7 @@ const looksPerRetry = 12
 func (a *Agent) watch() {
 	last := a.applied.Load().look
 	for n := 1; sleep(a.work.polling, a.times.look); n++ {
+		a.followDecision()
 		look, changed := a.Host.Look()
 		applied, isRetry := a.applied.Load(), n%looksPerRetry == 0
 		mayHaveHealed := isRetry && slices.ContainsFunc(applied.all, table.Line.IsFault)

@@ -32,7 +32,7 @@ func describe(l Line) string {
 
 func TestTheSamples(t *testing.T) {
 	t.Parallel()
-	const quiet, defaults = "warnings []", "any=false on=[] -1ns skip 1h0m0s 8760h0m0s"
+	const quiet, defaults = "warnings []", "any=false on=[] -1ns allow 1h0m0s 8760h0m0s"
 	for file, lines := range map[string]map[int][]string{
 		"cron.d/shop": {
 			5:  {"shop.pg_dump-0ecb [30 2 * * *]  as postgres", "$(date +%F).gz", "only gzip can fail"},
@@ -49,9 +49,9 @@ func TestTheSamples(t *testing.T) {
 		},
 		"cron.d/fleet": {
 			3:  {"fleet.clean-tmp-9a74", defaults},
-			7:  {"backup [", "on=[db1] 6h0m0s skip 1h0m0s 12h0m0s"},
+			7:  {"backup [", "on=[db1] 6h0m0s allow 1h0m0s 12h0m0s"},
 			10: {"fleet.warm-cache-79d1 [*/5 * * * *]", "on=[web*] -1ns allow"},
-			13: {"invoices [", "any=true on=[] -1ns skip 12h0m0s"},
+			13: {"invoices [", "any=true on=[] -1ns allow 12h0m0s"},
 			16: {"fleet.follow-feed-cad4", "-2ns skip"},
 		},
 		"cron.d/traps": {

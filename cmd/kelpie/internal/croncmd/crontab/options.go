@@ -99,13 +99,12 @@ var ownLock = regexp.MustCompile(`\b(flock|run-one)\b`)
 
 // readOptions returns the options of an entry: the defaults, overridden by the comments above the entry.
 //
-// The default for overlap is skip. But the runs of an entry that is due each minute may overlap, as in cron,
-// because such an entry is often the scheduler of a framework, which needs every minute. If that entry takes a
-// lock of its own, the default stays skip, because an overlapping run would only fail.
-func readOptions(comments []string, expression, command string) (Options, error) {
-	o := Options{Expect: queue.ExpectAuto, Overlap: queue.OverlapSkip, Expires: time.Hour, Timeout: 365 * 24 * time.Hour}
-	if expression == everyMinute && !ownLock.MatchString(command) {
-		o.Overlap = queue.OverlapAllow
+// By default runs may overlap, as in cron. If the command takes a lock, the default is skip, because an
+// overlapping run would only fail on that lock.
+func readOptions(comments []string, command string) (Options, error) {
+	o := Options{Expect: queue.ExpectAuto, Overlap: queue.OverlapAllow, Expires: time.Hour, Timeout: 365 * 24 * time.Hour}
+	if ownLock.MatchString(command) {
+		o.Overlap = queue.OverlapSkip
 	}
 	seen := map[string]bool{}
 	for _, word := range strings.Fields(strings.Join(comments, " ")) {

@@ -35,8 +35,6 @@ var fields = [5]field{
 
 const day, weekday = 2, 4 // in fields
 
-const everyMinute = "* * * * *"
-
 var shortForms = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
 	"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",

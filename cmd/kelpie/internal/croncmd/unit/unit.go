@@ -18,7 +18,8 @@ const (
 	Name          = "kelpie-cron"
 	VariablesFile = "/etc/kelpie-cron/env"
 	NextTokenFile = "/etc/kelpie-cron/token.next" // from "kelpie machines", until it is in VariablesFile
-	StatusName    = "status.json"                 // in the runtime directory
+	StateFolder   = "/var/lib/kelpie-cron"
+	StatusName    = "status.json" // in the runtime directory
 	StatusFile    = "/run/kelpie-cron/" + StatusName
 )
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/statedir"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/certs"
@@ -28,6 +29,7 @@ func (h Host) variablesOfAgent() unit.Variables {
 // AgentFacts describes the agent for crontabs.
 func (h Host) AgentFacts() unit.Facts {
 	name, _ := os.Hostname() // without one, the host gets no agent
+	name = statedir.Dir{Path: string(h) + unit.StateFolder}.Host(name).Name
 	f := unit.Facts{Host: name, IsSetUp: strings.Contains(h.read(agentVariables), agentMark), Runs: unit.ReadStatus(string(h) + unit.StatusFile).Runs}
 	if token := h.variablesOfAgent().Token; token != "" {
 		f.TokenHash = access.HashOf(token)

@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+)
+
+// This file handles a host whose name has changed. Package statedir has judged whether it was renamed or cloned.
+//
+// Suppose that db1 boots as ip-10-0-0-7, and that this cannot be judged. If the agent took the jobs of db1, a clone
+// would steal them from the original. If it made new schedules, a renamed host would start its paused entries. So a
+// host in doubt does neither. Its clock starts the entries, as cron would, and the pauses of db1 apply. Its polls tell
+// the nodes both names, which makes a problem, and "kelpie cron host" ends the doubt.
+
+// noteName records the name of the host, unless that is in doubt.
+func (a *Agent) noteName() {
+	switch name := a.Name; {
+	case name.InDoubt:
+		a.enterDoubt()
+	case name.Name != "":
+		if name.Name != name.Present {
+			a.Log.Info().Msgf("this host is now called %s, and keeps the name %s in Kelpie; to change that: kelpie cron host %[1]s", name.Present, name.Name)
+		}
+		_ = a.Folder.Decide(name.Name, name.Present) // the state file reports a folder that cannot be written
+	}
+	a.decidedAt = a.Folder.DecidedAt()
+}
+
+func (a *Agent) enterDoubt() {
+	if !a.isInDoubt.Swap(true) {
+		a.Log.Error().Msgf(`this host was called %s, and is now %s, so its lines run by its own clock; if it was renamed, run "kelpie cron host %[1]s", `+
+			`and if it is a new host, "kelpie cron host %[2]s"`, a.Name.Name, a.Name.Present)
+	}
+}
+
+// noteRefusal handles the error of a poll of the host's queue. If the token of a renamed host lacks the former queue,
+// an operator may have meant to make it a new host. Its entries must not stop for that.
+func (a *Agent) noteRefusal(err error) {
+	if a.Name.Name != a.Name.Present && hasStatus(err, http.StatusForbidden) {
+		a.enterDoubt()
+	}
+}
+
+// namesForOn returns the names to which the host answers in the option on.
+func (a *Agent) namesForOn() []string {
+	name := a.Name
+	name.InDoubt = name.InDoubt && !a.isConfirmed.Load()
+	return name.NamesForOn()
+}
+
+// followDecision applies what an operator has decided with "kelpie cron host". A confirmed rename applies at once. A new
+// host needs a new agent, which starts when this one has stopped. Only watch calls followDecision.
+func (a *Agent) followDecision() {
+	at := a.Folder.DecidedAt()
+	if a.IsShared || at.Equal(a.decidedAt) {
+		return
+	}
+	a.decidedAt = at
+	if name := a.Folder.Host(a.Name.Present).Name; name != a.Name.Name {
+		a.Log.Info().Msgf("this machine is now the host %s, so the agent starts again once it is idle", name)
+		a.StopWhenIdle()
+		return
+	}
+	// The entries with on= come first, because a sync would remove the schedules of those that are missing.
+	a.isConfirmed.Store(true)
+	applied := a.applied.Load()
+	a.apply(applied.look, applied.changed)
+	if a.isInDoubt.Swap(false) {
+		a.Log.Info().Msgf("the rename is confirmed, so this machine is the host %s", a.Name.Name)
+		notify(a.changed)
+	}
+}
+
+// announceDoubt replaces a poll of the host's queue. It asks for a kind that has no jobs. The token may have the queue of
+// only one of the two names, and only the former queue has the pauses that apply.
+func (a *Agent) announceDoubt(c *client, wait time.Duration) (err error) {
+	for _, host := range []string{a.Name.Name, a.Name.Present} {
+		var header http.Header
+		description := cronqueue.Description{ID: a.id, Former: a.Name.Name, Present: a.Name.Present}
+		err = c.call(a.work.polling, request{
+			method: http.MethodPost, path: "/lease", header: &header, agent: description.String(), wait: wait,
+			in: map[string]any{"queues": []string{cronqueue.Of(host)}, "kinds": []string{cronqueue.DoubtKind}, "wait": wait.String(), "worker": cronqueue.Agent(host)},
+		})
+		if err == nil && host == a.Name.Name {
+			a.notePauses(header.Get(cronqueue.PausedHeader))
+		}
+		if !hasStatus(err, http.StatusForbidden) {
+			break
+		}
+	}
+	return err
+}

@@ -1,0 +1,68 @@
+package croncmd
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/statedir"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const hostHelp = `Say which host this machine is in Kelpie, after its name has changed. Run it on that machine, as the
+user of the agent.
+
+The former name confirms a rename: the lines keep their schedules, their history and their pauses.
+A running agent applies that within seconds.
+
+The present name makes the machine a new host, as is right for a clone. A running agent applies
+that once none of its lines runs; restart the agent if you do not want to wait.`
+
+// ownStateFolder returns the folder of an agent without --name.
+func ownStateFolder() (string, error) {
+	if folder := os.Getenv("STATE_DIRECTORY"); folder != "" {
+		return folder, nil
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", cli.Errorf(cli.ExitConfig, "in a container, add --name; or else set STATE_DIRECTORY", "there is no folder for the state: %w", err)
+	}
+	return filepath.Join(cache, unit.Name), nil
+}
+
+// stateOfAgent returns the state folder for a command that an operator runs beside the agent.
+func stateOfAgent() statedir.Dir {
+	folder, _ := ownStateFolder() // without one there is no record, and nothing can be written
+	if _, err := os.ReadDir(unit.StateFolder); err == nil {
+		folder = cmp.Or(os.Getenv("STATE_DIRECTORY"), unit.StateFolder)
+	}
+	return statedir.Dir{Path: folder}
+}
+
+func newHostCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "host NAME", Short: "Say which host a renamed or cloned machine is", Long: hostHelp,
+		Example: "  kelpie cron host db1", Args: cli.ExactArgs(1, "the name of the host"),
+		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
+			present, _ := os.Hostname() // an agent does not start without one
+			name, state := args[0], stateOfAgent()
+			known := state.Host(present)
+			isOwnName := name == known.Name || name == present
+			if !isOwnName || queue.CheckName("queue", cronqueue.Of(name)) != nil {
+				return cli.Errorf(cli.ExitConfig, "if the agent runs as another user or with STATE_DIRECTORY, run this command in the same way",
+					"this machine is called %s, and %s has recorded it as %s, so it cannot be %q", present, state.Path, known.Name, name)
+			}
+			if err := state.Decide(name, present); err != nil {
+				return fmt.Errorf("%s: %w", state.Path, cli.FileError(err))
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "This machine is the host %s. Its agent needs a token for the queue %s.\n", name, cronqueue.Of(name))
+			return err
+		}),
+	}
+}
