@@ -6,7 +6,7 @@ const syncShop = "PUT /v1/apps/shop/schedules"
 
 func TestASyncSetsAndRemovesSchedules(t *testing.T) {
 	c := newSite(t).start("n1")
-	const a, b = `{"name":"a","cron":"@yearly","kind":"k","priority":7,"payload":[1, 2]}`, `{"name":"b","cron":"0 2 * * ? *","kind":"k"}`
+	const a, b = `{"name":"a","cron":"@yearly","kind":"k","priority":7,"payload":[1, 2]}`, `{"name":"b","cron":"0 9 1-7 * TUE","kind":"k"}`
 	c.do(syncShop, `{"revision":"1","dry_run":true,"schedules":[`+b+`]}`).want(200, `"added":["b"]`, `"warnings":["schedule b: `)
 	c.do("GET /v1/audit", "").want(200).without("schedule")
 	c.do(syncShop, `{"revision":"1","schedules":[`+a+`]}`).want(200, `"added":["a"]`, `"outdated":false`)
@@ -28,6 +28,7 @@ func TestAWrongSyncChangesNothingAndNamesTheSchedule(t *testing.T) {
 		`{"name":"x","cron":"@daily","kind":"k","unique":"u"}`:     "schedule x: schedules[1].unique: unknown field",
 		`{"name":"x","cron":"@daily","kind":"k","order":"strict"}`: "needs a group",
 		`{"name":"x y","cron":"@daily","kind":"k"}`:                "x y",
+		`{"name":"x","cron":"0 12 * * ? *","kind":"k"}`:            "if it comes from AWS",
 		`null`: "expected object",
 		good:   "schedule good: is named twice",
 	} {

@@ -115,9 +115,26 @@ func TestADeploymentDoesNotDelayOtherSchedules(t *testing.T) {
 	w.want("jobs and wait after the step that deploys", fmt.Sprint(w.waiting(), wait), "[1] 0s")
 }
 
-func TestTheLogWarnsOfExpressions(t *testing.T) {
+func TestAStoredExpressionOfAWSKeepsWorkingWithAWarning(t *testing.T) {
 	w := newWorld(t)
-	w.set(queue.Schedule{Name: "aws", Cron: "0 2 * * ? *", Job: queue.Request{Kind: "k"}})
+	aws := queue.Schedule{Name: "aws", Cron: "0 2 * * ? *", Job: queue.Request{Kind: "k"}}
+	d, err := aws.Definition()
+	w.must(err)
+	sync := Sync{App: "shop", Revision: "1", Schedules: []schedulestore.ScheduleDefinition{d}, Check: func(schedulestore.ScheduleRecord) error { return nil }}
+	_, err = sync.Apply(t.Context(), w.client.Store())
+	w.want("a sync of the new schedule is refused", errors.Is(err, queue.ErrBadInput), true)
+	w.want("setting it is refused", errors.Is(w.client.SetSchedule(t.Context(), aws), queue.ErrBadInput), true)
+
+	w.must(schedulestore.Of(w.client.Store()).ChangeSchedule(t.Context(), aws.Name, func(r *schedulestore.ScheduleRecord, now int64) error {
+		r.Define(d, "", "", now) // as an earlier release has stored it
+		return nil
+	}))
+	aws.Job.MaxAttempts = 2
+	w.set(aws)
+	_, err = sync.Apply(t.Context(), w.client.Store())
+	w.must(err)
+	aws.Cron = "0 3 * * ? *"
+	w.want("another such expression is refused", errors.Is(w.client.SetSchedule(t.Context(), aws), queue.ErrBadInput), true)
 	w.at(0)
 	w.at(2)
 	w.want("the schedule keeps its meaning", w.waiting(), []int{2})

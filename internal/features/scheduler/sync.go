@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -95,7 +97,7 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 		case order == 0 && set != app.Set:
 			return nil, conflict(fmt.Sprintf("revision %s is in force with other schedules; use a higher revision, or force", app.Revision))
 		}
-		if err := s.checkNames(all); err != nil {
+		if err := cmp.Or(s.checkNames(all), s.checkExpressions(all)); err != nil {
 			return nil, err
 		}
 		app.Revision, app.Set = s.Revision, set
@@ -177,6 +179,17 @@ func (s Sync) checkNames(all map[string]schedulestore.ScheduleRecord) error {
 			continue
 		}
 		return conflict(fmt.Sprintf("schedule %s %s; rename one of them, or: kelpie schedules remove %[1]s", d.Name, owner))
+	}
+	return nil
+}
+
+// checkExpressions refuses the sync if it gives a schedule a new expression that is written for AWS or Quartz,
+// and would fire at other times here.
+func (s Sync) checkExpressions(all map[string]schedulestore.ScheduleRecord) error {
+	for _, d := range s.Schedules {
+		if err := cron.CheckNew(d.Cron, all[d.Name].Cron); err != nil {
+			return fmt.Errorf("schedule %s: %w%w", d.Name, err, store.BadInput)
+		}
 	}
 	return nil
 }

@@ -149,6 +149,10 @@ func TestExpressionsOfOtherSchedulersGetAWarning(t *testing.T) {
 		"@daily":           "",
 	} {
 		parse(t, text, "")
+		isRefused := want != "" && strings.Contains(text, "?")
+		if err := CheckNew(text, "@daily"); (err != nil) != isRefused || CheckNew(text, text) != nil {
+			t.Errorf("%q as a new expression: %v; as the stored one: %v", text, err, CheckNew(text, text))
+		}
 		if got := Warning(text); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}

@@ -1,6 +1,7 @@
 package cron
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -32,6 +33,18 @@ func Warning(text string) string {
 		return ""
 	}
 	return fmt.Sprintf("cron %.80q: %s", text, why)
+}
+
+// CheckNew refuses an expression with a ? that means something else here than in the scheduler that it comes
+// from. For example, "0 12 * * ? *" fires once a day in AWS, but would fire each hour here.
+//
+// stored is the expression that the schedule has so far, or "". Earlier releases have accepted such
+// expressions, so a schedule may keep the one that it has.
+func CheckNew(text, stored string) error {
+	if warning := Warning(text); warning != "" && text != stored && strings.Contains(text, "?") {
+		return errors.New(warning + "; to keep the meaning that it has here, write * for ?")
+	}
+	return nil
 }
 
 // fromCelery explains a range of days with a weekday, or returns "". Celery needs both to match.
