@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,20 @@ func directives(text string) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// Ubuntu's automatic updates must restart no unit that runs jobs or holds them.
+func TestNeedrestartSparesTheUnitsWithJobs(t *testing.T) {
+	rule := regexp.MustCompile(`\{qr\((.*)\)\} = 0;`).FindStringSubmatch(document(t, "deploy/package/needrestart.conf"))
+	spared := regexp.MustCompile(rule[1])
+	for unit, want := range map[string]bool{
+		"kelpie": true, "kelpie@mail": true, "kelpie-redis": true, "kelpie-sentinel": true, "kelpie-cron": true,
+		"kelpie-python-worker": true, "kelpie-node-worker": true, "kelpie-keeper": false, "ssh": false,
+	} {
+		if got := spared.MatchString(unit + ".service"); got != want {
+			t.Errorf("needrestart spares %s: %v, want %v", unit, got, want)
+		}
+	}
 }
 
 // A node among several on a host differs from a single one in its names only.
