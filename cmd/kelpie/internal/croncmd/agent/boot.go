@@ -28,8 +28,14 @@ import (
 // file at each boot. If the host boots at 06:00, the agent deletes that file and starts the entries. If the
 // agent is restarted at 09:00, it finds no boot file and starts nothing, while a daemon from 06:00 keeps
 // running.
+//
+// Soon after a boot, an entry may be unable to start for a reason that passes: a directory server does not know
+// its user yet, or its home folder does not answer. The agent then tries again every 5 s for 5 minutes.
 
 const (
+	// looksAfterBoot is for how many looks at the crontabs, 5 minutes' worth, the agent tries to start an entry.
+	looksAfterBoot = 60
+
 	bootFaultsFile = "faults.json"
 	bootLogSuffix  = ".log"
 
@@ -51,6 +57,10 @@ type bootFault struct {
 	File   string `json:"file"`
 	Digest string `json:"digest"` // a hash of the crontab at the boot, to detect an edit
 	Text   string `json:"text"`
+
+	// isPending is true while this agent still tries to start the entry, and so does not report the fault. The
+	// field is not saved: if the agent ends meanwhile, the next agent reports that the entry has not started.
+	isPending bool
 }
 
 func digestOf(f files.File) string { return fmt.Sprintf("%.8x", sha256.Sum256(f.Text)) }
@@ -78,12 +88,12 @@ func (a *Agent) startBootLines() {
 	for _, f := range applied.look.Files {
 		for _, l := range a.bootLinesOf(f, applied.all) {
 			switch {
-			case l.State == table.Bad:
+			case l.State == table.Bad && !mayPass(f, l):
 				a.noteBootFault(folder, f, l, "has not started at the boot: "+l.Fault)
 			case removal != nil:
 				a.noteBootFault(folder, f, l, "has not started, since the agent cannot delete its boot file: "+removal.Error())
 			default:
-				a.startBootLine(folder, f, l)
+				go a.keepStarting(folder, f, l) // it can wait for a home folder that hangs, which must not delay other entries
 			}
 		}
 	}
@@ -101,18 +111,84 @@ func (a *Agent) bootLinesOf(f files.File, all []table.Line) (found []table.Line)
 		// see whether a @reboot entry is affected.
 		case l.Number == 0:
 			parsed, _ := crontab.Parse(f.Path, f.Text)
-			if slices.ContainsFunc(parsed, func(l crontab.Line) bool { return l.AtBoot && l.RunsOn(a.Host.Name) }) {
-				found = append(found, l)
+			for _, entry := range parsed {
+				if entry.AtBoot && entry.RunsOn(a.Host.Name) {
+					entry.Fault = l.Fault
+					found = append(found, table.Line{Line: entry, File: f.Path, State: table.Bad})
+				}
 			}
 		}
 	}
 	return found
 }
 
+// mayPass reports whether a bad entry can become good without a change to its file f. That is so if the file is
+// trusted and the entry is valid, because the fault then lies with the account of the entry's user.
+func mayPass(f files.File, l table.Line) bool {
+	parsed, _ := crontab.Parse(f.Path, f.Text)
+	isValid := slices.ContainsFunc(parsed, func(p crontab.Line) bool { return p.Number == l.Number && p.Fault == "" })
+	return f.Fault == "" && isValid && l.User != "" && !l.OnAny
+}
+
+// keepStarting tries to start a @reboot entry until it has started, and records a fault if that has not
+// happened after 5 minutes. It also gives up if the agent stops, or if the entry is taken out of its file.
+func (a *Agent) keepStarting(folder string, f files.File, l table.Line) {
+	var pending *bootFault
+	defer func() {
+		if pending != nil {
+			a.changeBootFaults(folder, func(all []bootFault) []bootFault {
+				return slices.DeleteFunc(all, func(fault bootFault) bool { return fault == *pending })
+			})
+		}
+	}()
+	for end := time.Now().Add(looksAfterBoot * a.times.look); ; {
+		err := errors.New(l.Fault)
+		if l.State == table.AtBoot {
+			err = a.startBootLine(folder, f, l)
+		}
+		switch {
+		case err == nil:
+			return
+		case time.Now().After(end):
+			a.noteBootFault(folder, f, l, "has not started at the boot: "+err.Error())
+			return
+		case pending == nil:
+			a.Log.Warn().Str("line", l.Name).Err(err).Msg("cannot start the @reboot line yet, and keeps trying")
+			pending = newBootFault(f, l, "has not started at the boot: "+err.Error())
+			pending.isPending = true
+			a.changeBootFaults(folder, func(all []bootFault) []bootFault { return append(all, *pending) })
+		}
+		if !sleep(a.work.polling, a.times.look) {
+			pending = nil // the saved fault stays for the next agent
+			return
+		}
+		var exists bool
+		f, l, exists = a.judgeAgain(l)
+		if !exists {
+			return
+		}
+	}
+}
+
+// judgeAgain looks for a @reboot entry in the present crontabs, and returns its file and its state with the
+// present accounts of the host. It finds nothing if the entry was changed or deleted, or is now left to cron.
+func (a *Agent) judgeAgain(former table.Line) (_ files.File, _ table.Line, exists bool) {
+	look := a.applied.Load().look
+	look.Files = slices.DeleteFunc(slices.Clone(look.Files), func(f files.File) bool { return f.Path != former.File })
+	for _, f := range look.Files {
+		for _, l := range a.bootLinesOf(f, a.Host.Lines(look)) {
+			if l.Name == former.Name && l.User == former.User && l.Text == former.Text {
+				return f, l, true
+			}
+		}
+	}
+	return files.File{}, former, false
+}
+
 // startBootLine starts one @reboot entry in the background. Its output goes to a log file, because a pipe would
 // break when the agent restarts. If the program ends while this agent runs, the agent mails the output, and
-// records a failure as a fault.
-func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
+// records a failure as a fault. After an error, the program has not run.
+func (a *Agent) startBootLine(folder string, f files.File, l table.Line) error {
 	log := a.Log.With().Str("line", l.Name).Logger()
 	p, err := program.New(l.Line, time.Now(), a.Host.PAM)
 	var out *os.File
@@ -120,16 +196,17 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 		out, err = a.boot.createLog(folder, l.Name)
 	}
 	if err != nil {
-		a.noteBootFault(folder, f, l, "has not started at the boot: "+err.Error())
-		return
+		return err
 	}
-	go func() { // the start can wait for a home folder that hangs, which must not delay other entries
+	wait, err := p.StartDetached(out)
+	if err != nil {
+		_ = out.Close() // nothing was written
+		return err
+	}
+	log.Info().Str("output", out.Name()).Msg("started, since the host has booted")
+	go func() {
 		defer out.Close()
-		wait, err := p.StartDetached(out)
-		if err == nil {
-			log.Info().Str("output", out.Name()).Msg("started, since the host has booted")
-			err = wait()
-		}
+		err := wait()
 		var printed output
 		printed.capture(func(w io.Writer) {
 			_, _ = io.Copy(w, io.NewSectionReader(out, 0, 2*maxBootOutput)) // after an error, use what was read
@@ -143,17 +220,30 @@ func (a *Agent) startBootLine(folder string, f files.File, l table.Line) {
 			log.Warn().Err(err).Msg("cannot mail the output")
 		}
 	}()
+	return nil
+}
+
+func newBootFault(f files.File, l table.Line, what string) *bootFault {
+	text := l.Place() + ": the @reboot line " + what + "; an edit of the file or the next boot ends this fault"
+	return &bootFault{File: f.Path, Digest: digestOf(f), Text: text}
 }
 
 // noteBootFault records that a @reboot entry has failed or has not started, and wakes the syncer to report the
-// fault. It also saves the fault in a file, so that the fault survives a restart of the agent.
+// fault.
 func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what string) {
-	fault := bootFault{f.Path, digestOf(f), l.Place() + ": the @reboot line " + what + "; an edit of the file or the next boot ends this fault"}
+	fault := newBootFault(f, l, what)
 	a.Log.Error().Msg(fault.Text)
+	a.changeBootFaults(folder, func(all []bootFault) []bootFault { return append(all, *fault) })
+	notify(a.changed)
+}
+
+// changeBootFaults changes the list of faults, and saves it in a file, so that the faults survive a restart of
+// the agent.
+func (a *Agent) changeBootFaults(folder string, change func([]bootFault) []bootFault) {
 	b := &a.boot
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.faults = append(b.faults, fault)
+	b.faults = change(b.faults)
 	text, _ := json.Marshal(b.faults) // cannot fail for these plain fields
 	err := b.makeFolder(folder)
 	if err == nil {
@@ -162,7 +252,6 @@ func (a *Agent) noteBootFault(folder string, f files.File, l table.Line, what st
 	if err != nil {
 		a.Log.Warn().Err(err).Msg("cannot save the fault, so a restart of the agent will end it")
 	}
-	notify(a.changed)
 }
 
 // makeFolder creates the folder for log files and faults at its first use. If wanted is "" or cannot be
@@ -208,7 +297,8 @@ func (b *boot) openFaults(now []files.File) (all []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, fault := range b.faults {
-		if slices.ContainsFunc(now, func(f files.File) bool { return f.Path == fault.File && digestOf(f) == fault.Digest }) {
+		isUnchanged := slices.ContainsFunc(now, func(f files.File) bool { return f.Path == fault.File && digestOf(f) == fault.Digest })
+		if isUnchanged && !fault.isPending {
 			all = append(all, fault.Text)
 		}
 	}
@@ -218,11 +308,11 @@ func (b *boot) openFaults(now []files.File) (all []string) {
 // trimBootOutput checks the log files of the @reboot entries each second, and shortens any file above 512 KiB,
 // so that the output of a daemon cannot fill the disk.
 func (a *Agent) trimBootOutput() {
-	a.boot.mu.Lock()
-	folder := a.boot.folder
-	a.boot.mu.Unlock()
-	for folder != "" && sleep(a.work.polling, a.times.retry) {
-		entries, _ := os.ReadDir(folder) // the next round tries again
+	for sleep(a.work.polling, a.times.retry) {
+		a.boot.mu.Lock()
+		folder := a.boot.folder
+		a.boot.mu.Unlock()
+		entries, _ := os.ReadDir(folder) // it may not exist yet; the next round tries again
 		for _, entry := range entries {
 			if info, err := entry.Info(); err == nil && info.Size() > maxBootOutput && strings.HasSuffix(entry.Name(), bootLogSuffix) {
 				keepEnd(filepath.Join(folder, entry.Name()), info.Size())
