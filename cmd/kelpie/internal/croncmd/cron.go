@@ -20,7 +20,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/table"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/unit"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -106,7 +105,7 @@ func New() *cobra.Command {
 			}
 			return nil
 		},
-		RunE: cli.RunOwnSignals(f.run),
+		RunE: cli.RunOwnSignals(outsideProcess1(f.run)),
 	}
 	f.add(cmd, "in place of the host's name; agents with one name share their runs")
 	cmd.Flags().StringVar(&f.envFile, "env-file", "", "read KELPIE_API, KELPIE_TOKEN and KELPIE_CA from this `FILE`, and again at SIGHUP")
@@ -163,11 +162,8 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 	if err != nil {
 		return err
 	}
-	if err := program.HideAgent(); err != nil {
+	if err := program.HideAgent(); err != nil { // it may set KELPIE_TOKEN, so the variables are read afterwards
 		o.Log.Warn().Err(err).Msg("cannot hide the environment of the agent from its programs")
-	}
-	if os.Getpid() == 1 {
-		defer cli.Background(command.Reap)()
 	}
 	isReplaced := watchOwnProgram()
 	if !o.IsShared {

@@ -2,5 +2,10 @@
 
 package program
 
+import "errors"
+
 // HideAgent works only on Linux.
 func HideAgent() error { return nil }
+
+// RunAsInit works only on Linux.
+func RunAsInit() (exitCode int, _ error) { return 0, errors.ErrUnsupported }

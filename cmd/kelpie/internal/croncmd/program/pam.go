@@ -22,9 +22,17 @@ import (
 type PAM struct{ Etc string } // the folder /etc
 
 // Variables returns NAME=VALUE for the variables of /etc/environment and /etc/default/locale. A later
-// entry wins. After an error the list still has the variables of the file that could be read.
+// entry wins. After an error the list still has the variables of the files that could be read.
+//
+// cronie passes on the locale of its own process, which systemd takes from /etc/locale.conf. So on its hosts the
+// list also has the variables of that file, and begins with the agent's own locale in case the file is missing.
 func (p PAM) Variables() (env []string, failure error) {
-	for _, name := range []string{"environment", "default/locale"} {
+	files := []string{"environment", "default/locale"}
+	if p.hasCronie() {
+		env = slices.DeleteFunc(os.Environ(), func(setting string) bool { return !localeName.MatchString(NameOf(setting)) })
+		files = append(files, "locale.conf")
+	}
+	for _, name := range files {
 		lines, err := p.lines(name)
 		if failure == nil {
 			failure = err
@@ -34,10 +42,21 @@ func (p PAM) Variables() (env []string, failure error) {
 		}
 	}
 	setByCron := []string{"HOME", "SHELL", "LOGNAME"}
-	if !p.isUbuntu() { // Ubuntu starts cron with -P, so that it sets no PATH
+	if !p.isLike("ubuntu") { // Ubuntu starts cron with -P, so that it sets no PATH
 		setByCron = append(setByCron, "PATH")
 	}
 	return slices.DeleteFunc(env, func(setting string) bool { return slices.Contains(setByCron, NameOf(setting)) }), failure
+}
+
+var localeName = regexp.MustCompile(`^(LANG|LANGUAGE|LC_[A-Z]+)$`)
+
+// userVariables returns the variables in which cron names the user of an entry. A crontab cannot change them.
+// Debian's cron sets no USER, but cronie and the cron of Alpine do.
+func (p PAM) userVariables(name string) []string {
+	if p.hasCronie() || p.isLike("alpine") {
+		return []string{"LOGNAME=" + name, "USER=" + name}
+	}
+	return []string{"LOGNAME=" + name}
 }
 
 // NameOf returns the NAME of NAME=VALUE.
@@ -93,11 +112,28 @@ func (p PAM) lines(name string) (lines []string, _ error) {
 	return lines, nil
 }
 
-var ubuntu = regexp.MustCompile(`^ID(_LIKE)?=.*\bubuntu\b`)
+func (p PAM) has(name string) bool {
+	_, err := os.Stat(filepath.Join(p.Etc, name))
+	return err == nil
+}
 
-func (p PAM) isUbuntu() bool {
+// isLike reports whether the host runs one of these distributions, or a derivative.
+func (p PAM) isLike(distributions ...string) bool {
 	lines, _ := p.lines("os-release") // without the file, the host counts as Debian
-	return slices.ContainsFunc(lines, ubuntu.MatchString)
+	for _, line := range lines {
+		name, value, _ := strings.Cut(line, "=")
+		ids := strings.Fields(strings.Trim(value, `"' `))
+		isID := name == "ID" || name == "ID_LIKE"
+		if isID && slices.ContainsFunc(ids, func(id string) bool { return slices.Contains(distributions, id) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasCronie reports whether the host's cron is cronie, as on RHEL, or would be if cron were installed.
+func (p PAM) hasCronie() bool {
+	return p.has("pam.d/crond") || p.isLike("rhel", "fedora", "suse", "arch")
 }
 
 // Warnings names the limits and variables that PAM gives a user's entries under cron, but that the agent does

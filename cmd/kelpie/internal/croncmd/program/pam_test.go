@@ -111,3 +111,23 @@ func TestMailKeepsItsTypeAndHasNoLongLine(t *testing.T) {
 		}
 	}
 }
+
+func TestALineGetsTheUserAndTheLocaleOfItsHostsCron(t *testing.T) {
+	t.Setenv("LANG", "of-agent")
+	t.Setenv("LC_TIME", "")
+	l := testkit.Must(crontab.Parse("/crontabs/"+OwnName(), []byte("USER=own\nLC_TIME=own\n@daily echo $USER,$LANG,$LC_TIME")))[0]
+	const locale = "LANG=\"de_DE.UTF-8\"\nLC_TIME=host"
+	for _, tt := range []struct {
+		files map[string]string
+		want  string
+	}{
+		{map[string]string{"os-release": `ID="rocky"` + "\n" + `ID_LIKE="rhel centos fedora"`, "locale.conf": locale}, OwnName() + ",de_DE.UTF-8,own"},
+		{map[string]string{"pam.d/crond": ""}, OwnName() + ",of-agent,own"},
+		{map[string]string{"os-release": "ID=alpine"}, OwnName() + ",,own"},
+		{map[string]string{"os-release": "ID=debian", "locale.conf": locale}, "own,,own"},
+	} {
+		if got := outputOf(t, testkit.Must(New(l, time.Now(), etcWith(t, tt.files)))); got != tt.want+"\n<nil>" {
+			t.Errorf("%v: %q, want %q", tt.files, got, tt.want)
+		}
+	}
+}

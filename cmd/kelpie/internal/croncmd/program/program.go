@@ -26,6 +26,8 @@ const (
 	defaultShell = "/bin/sh"
 	defaultPath  = "/usr/bin:/bin"
 
+	tokenVariable = "KELPIE_TOKEN"
+
 	// outputWait is how long a run waits for the output of a process that outlives the shell, such as tee.
 	outputWait = 250 * time.Millisecond
 )
@@ -35,17 +37,18 @@ type Program struct {
 	line       crontab.Line
 	env        []string
 	dir        string
+	umask      int
 	credential *syscall.Credential // nil keeps the user and groups of this process
 }
 
-// New prepares the program of an entry. It looks up the entry's user, and builds the environment that cron and
-// PAM would give the command. An entry without a user gets the agent's environment, without the token.
+// New prepares the program of an entry. It looks up the entry's user, and finds the environment and the umask
+// that cron and PAM would give the command. An entry without a user gets the agent's umask, and the agent's
+// environment without the token.
 func New(l crontab.Line, due time.Time, pam PAM) (*Program, error) {
-	p := &Program{line: l}
+	p := &Program{line: l, umask: ownUmask()}
 	last := []string{"KELPIE_JOB_DUE_AT=" + due.UTC().Format(time.RFC3339Nano)}
 	if l.User == "" {
-		own := slices.DeleteFunc(os.Environ(), func(setting string) bool { return strings.HasPrefix(setting, "KELPIE_TOKEN=") })
-		p.env = slices.Concat(own, []string{"SHELL=" + defaultShell}, l.Env, last)
+		p.env = slices.Concat(environmentWithoutToken(), []string{"SHELL=" + defaultShell}, l.Env, last)
 		return p, nil
 	}
 	u, err := LookUp(l.User)
@@ -58,8 +61,15 @@ func New(l crontab.Line, due time.Time, pam PAM) (*Program, error) {
 	}
 	home, _ := l.Getenv("HOME")
 	p.dir = cmp.Or(home, u.Home, "/")
-	p.env = slices.Concat([]string{"SHELL=" + defaultShell, "PATH=" + defaultPath, "HOME=" + u.Home}, ofHost, l.Env, []string{"LOGNAME=" + l.User}, last)
+	p.umask = pam.umask(l, u)
+	p.env = slices.Concat([]string{"SHELL=" + defaultShell, "PATH=" + defaultPath, "HOME=" + u.Home}, ofHost, l.Env, pam.userVariables(l.User), last)
 	return p, nil
+}
+
+// environmentWithoutToken returns the agent's environment for a child process. Each child needs that, because
+// any program of the same user can read the child's environment in /proc.
+func environmentWithoutToken() []string {
+	return slices.DeleteFunc(os.Environ(), func(setting string) bool { return NameOf(setting) == tokenVariable })
 }
 
 // start runs a program in its own session. As in cron, it also runs if its user cannot enter the home folder.
@@ -74,7 +84,7 @@ func (p *Program) start(args []string, input string, output *os.File) (cmd *exec
 			SysProcAttr: &syscall.SysProcAttr{Setsid: true, Credential: p.credential},
 			WaitDelay:   outputWait, // a background process may keep the input open
 		}
-		if err = cmd.Start(); err == nil || p.dir == "" {
+		if err = startWithUmask(cmd, p.umask); err == nil || p.dir == "" {
 			break
 		}
 	}

@@ -20,7 +20,8 @@ type User struct {
 	ID, Group int
 	Groups    []uint32
 	Home      string
-	IsExpired bool // the account, and not only its password
+	Comment   string // the GECOS field, which can set a umask
+	IsExpired bool   // the account, and not only its password
 }
 
 // ErrExpired says that an entry does not start because its account has expired. Cron would not start it either.
@@ -48,7 +49,7 @@ func LookUp(name string) (u User, _ error) {
 	if err != nil {
 		return u, err
 	}
-	groups, err := exec.CommandContext(ctx, "id", "-G", name).Output()
+	groups, err := ask(ctx, "id", "-G", name)
 	if err != nil {
 		return u, fmt.Errorf("cannot read the groups of user %.40q: %w", name, err)
 	}
@@ -60,14 +61,21 @@ func LookUp(name string) (u User, _ error) {
 		}
 		ids = append(ids, uint32(id))
 	}
-	return User{ID: int(ids[0]), Group: int(ids[1]), Groups: ids[2:], Home: entry.HomeDir, IsExpired: isExpired(ctx, name)}, nil
+	return User{ID: int(ids[0]), Group: int(ids[1]), Groups: ids[2:], Home: entry.HomeDir, Comment: entry.Name, IsExpired: isExpired(ctx, name)}, nil
+}
+
+// ask runs one of the host's programs, and returns its output.
+func ask(ctx context.Context, name string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = environmentWithoutToken()
+	return cmd.Output()
 }
 
 // isExpired reports whether the account has expired. It returns false if the account's shadow record cannot be
 // read, as for users in LDAP and for an agent that is not root.
 func isExpired(ctx context.Context, name string) bool {
 	const expiryField = 7 // in days since 1970; empty for never
-	text, _ := exec.CommandContext(ctx, "getent", "shadow", name).Output()
+	text, _ := ask(ctx, "getent", "shadow", name)
 	fields := strings.Split(string(text), ":")
 	if len(fields) <= expiryField {
 		return false
@@ -82,7 +90,7 @@ func passwdEntry(ctx context.Context, name string) (*user.User, error) {
 	if strings.HasPrefix(name, "-") { // it would be an option, and the getent of Alpine does not know "--"
 		return nil, unknown
 	}
-	text, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
+	text, err := ask(ctx, "getent", "passwd", name)
 	exit, _ := errors.AsType[*exec.ExitError](err)
 	switch fields := strings.Split(string(text), ":"); {
 	case errors.Is(err, exec.ErrNotFound): // as on macOS
@@ -92,7 +100,7 @@ func passwdEntry(ctx context.Context, name string) (*user.User, error) {
 	case err != nil && (exit == nil || exit.ExitCode() != notFound):
 		return nil, fmt.Errorf("cannot look up user %s: %w", crontab.Quote(name), err)
 	case len(fields) >= 7 && strings.EqualFold(fields[0], name): // getent would also take a number
-		return &user.User{Uid: fields[2], Gid: fields[3], HomeDir: fields[5]}, nil
+		return &user.User{Uid: fields[2], Gid: fields[3], Name: fields[4], HomeDir: fields[5]}, nil
 	}
 	return nil, unknown
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -26,14 +27,6 @@ const recorder = `#!/bin/sh
 { printf '%%s\n' "$#" "$@"; /usr/bin/id; umask; /usr/bin/tr '\0' '\n' </proc/$$/environ | /bin/grep -v ^KELPIE_JOB_DUE_AT= | /usr/bin/sort; pwd; /bin/cat; } >"%[1]s/$LINE.new"
 /bin/mv "%[1]s/$LINE.new" "%[1]s/$LINE.txt"
 `
-
-// inOwnMounts starts a cron that sees only these crontabs, and only these variables of PAM.
-const inOwnMounts = `for folder in /run /var/spool; do mount -t tmpfs none $folder; done
-mount -t overlay -o "lowerdir=$1/etc:/etc" none /etc
-mount --bind "$1/cron.d" /etc/cron.d
-mkdir /var/spool/cron
-cp -a "$1/crontabs" /var/spool/cron
-exec env -i "$2" -f`
 
 // environment has variables that the crontabs set too, variables that cron sets itself, and odd spellings.
 const environment = `# a comment
@@ -61,6 +54,7 @@ b
 var (
 	timesOfJob          = regexp.MustCompile(`^(@\w+|[*\d]\S*(\s+\S+){4})`)
 	blanksBeforeCommand = regexp.MustCompile(`^(2\n-c\n)[ \t]+`) // cron passes them on, and a shell skips them
+	inFoldersOfCron     = strings.NewReplacer("cron.d/", "/etc/cron.d/", "crontabs/", "/var/spool/cron/crontabs/")
 	ownUsers            = strings.NewReplacer("postgres", "daemon", "www-data", "nobody", "/opt/ops/no-user", "bin")
 )
 
@@ -94,33 +88,69 @@ func generated(r *rand.Rand, users []string) (text string) {
 	return text
 }
 
-func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
-	testkit.Slow(t)
+// host is this machine with other files in /etc, and with no crontabs but those of a test.
+type host struct {
+	*testing.T
+	cron           string // the program
+	shell, records string
+}
+
+// newHost gives the calling goroutine mounts of its own, so that the test can change /etc and cron's folders.
+// The programs that this goroutine starts see the same files. Other goroutines still see the real ones.
+func newHost(t *testing.T) host {
 	cron, err := exec.LookPath("cron")
 	if err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and Debian's cron")
 	}
-	syscall.Umask(0o022)
 	dir := t.TempDir()
-	shell, records := filepath.Join(dir, "shell"), filepath.Join(dir, "records")
-	for _, folder := range []string{"etc/cron.d", "etc/default", "etc/pam.d", "cron.d", "crontabs", "records"} {
-		testkit.Check(t, os.MkdirAll(filepath.Join(dir, folder), 0o755))
+	h := host{T: t, cron: cron, shell: filepath.Join(dir, "shell"), records: filepath.Join(dir, "records")}
+	testkit.Check(t, os.Chmod(filepath.Dir(dir), 0o755))
+	testkit.Check(t, os.Chmod(dir, 0o755))
+	testkit.Check(t, os.Mkdir(h.records, 0o755))
+	testkit.Check(t, os.Chmod(h.records, 0o777))
+	testkit.Check(t, os.WriteFile(h.shell, fmt.Appendf(nil, recorder, h.records), 0o755))
+
+	runtime.LockOSThread() // and never unlocked, so that the thread ends with the goroutine
+	testkit.Check(t, syscall.Unshare(syscall.CLONE_NEWNS))
+	testkit.Check(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
+	for _, folder := range []string{"/run", "/var/spool"} {
+		testkit.Check(t, syscall.Mount("none", folder, "tmpfs", 0, "mode=755"))
 	}
-	for name, text := range map[string]string{"etc/crontab": "", "etc/environment": environment, "etc/default/locale": "LANG=\"C.UTF-8\"\nLATER=locale\n"} {
-		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
+	for _, folder := range []string{"/run/changes", "/run/work", "/var/spool/cron/crontabs"} {
+		testkit.Check(t, os.MkdirAll(folder, 0o755))
 	}
-	testkit.Check(t, os.WriteFile(filepath.Join(dir, "etc/os-release"), testkit.Must(os.ReadFile("/etc/os-release")), 0o644))
+	testkit.Check(t, syscall.Mount("none", "/etc", "overlay", 0, "lowerdir=/etc,upperdir=/run/changes,workdir=/run/work"))
+	testkit.Check(t, os.RemoveAll("/etc/cron.d"))
+	testkit.Check(t, os.Mkdir("/etc/cron.d", 0o755))
+	h.write("/etc/crontab", "")
 	// .ci/run only unpacks the package. Without its rules for PAM, cron would not read /etc/environment.
 	if rules, err := os.ReadFile(filepath.Join(filepath.Dir(cron), "../unpacked/cron/etc/pam.d/cron")); err == nil {
-		testkit.Check(t, os.WriteFile(filepath.Join(dir, "etc/pam.d/cron"), rules, 0o644))
+		h.write("/etc/pam.d/cron", string(rules))
 	}
-	testkit.Check(t, os.Chmod(filepath.Dir(dir), 0o755))
-	testkit.Check(t, os.Chmod(records, 0o777))
-	testkit.Check(t, os.WriteFile(shell, fmt.Appendf(nil, recorder, records), 0o755))
-	paths, count := writeCrontabs(t, dir, shell)
+	return h
+}
 
-	daemon := exec.Command("unshare", "--mount", "sh", "-ec", inOwnMounts, "sh", dir, cron)
-	daemon.Stderr = os.Stderr
+func (h host) write(path, text string) { testkit.Check(h, os.WriteFile(path, []byte(text), 0o644)) }
+
+func TestMain(m *testing.M) {
+	syscall.Umask(0o022) // as systemd starts both cron and the agent
+	m.Run()
+}
+
+func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
+	testkit.Slow(t)
+	h := newHost(t)
+	h.write("/etc/environment", environment)
+	h.write("/etc/default/locale", "LANG=\"C.UTF-8\"\nLATER=locale\n")
+	h.compare(h.writeCrontabs())
+}
+
+// compare lets cron run the count entries in the files at paths, and then runs each entry with Kelpie.
+func (h host) compare(paths []string, count int) {
+	t, records := h.T, h.records
+	daemon := exec.Command(h.cron, "-f")
+	daemon.Env, daemon.Stderr = []string{}, os.Stderr
+	daemon.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // in case the wait ends the test
 	testkit.Check(t, daemon.Start())
 	testkit.Within(t, 100*time.Second, "cron has run all lines", func() bool { return len(testkit.Must(filepath.Glob(records+"/*.txt"))) == count })
 	testkit.Check(t, daemon.Process.Kill())
@@ -133,7 +163,7 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 			ofCron := strings.ReplaceAll(string(testkit.Must(os.ReadFile(record))), "\r", "") // only cron passes it on
 			ofCron = blanksBeforeCommand.ReplaceAllString(ofCron, "$1")
 			testkit.Check(t, os.Remove(record))
-			testkit.Must(testkit.Must(program.New(l, time.Now(), program.PAM{Etc: filepath.Join(dir, "etc")})).Run(t.Context(), io.Discard, time.Second))
+			testkit.Must(testkit.Must(program.New(l, time.Now(), program.PAM{Etc: "/etc"})).Run(t.Context(), io.Discard, time.Second))
 			if own := string(testkit.Must(os.ReadFile(record))); own != ofCron {
 				t.Errorf("%s:%d %q\ncron:   %q\nKelpie: %q", path, l.Number, l.Text, ofCron, own)
 			}
@@ -145,7 +175,7 @@ func TestDebiansCronAndKelpieStartTheSamePrograms(t *testing.T) {
 	}
 }
 
-func writeCrontabs(t *testing.T, dir, shell string) (paths []string, count int) {
+func (h host) writeCrontabs() (paths []string, count int) {
 	texts := map[string]string{}
 	for _, name := range []string{"cron.d/shop", "cron.d/fleet", "cron.d/traps", "cron.d/windows", "crontabs/deploy"} {
 		texts[strings.Replace(name, "deploy", "root", 1)] = ownUsers.Replace(string(testkit.Must(os.ReadFile("../testdata/" + name))))
@@ -156,12 +186,12 @@ func writeCrontabs(t *testing.T, dir, shell string) (paths []string, count int) 
 	}
 	texts["crontabs/daemon"] = generated(r, []string{""})
 	for name, text := range texts {
-		path := filepath.Join(dir, name)
-		text, n := numbered(filepath.Base(name), text, shell)
-		testkit.Check(t, os.WriteFile(path, []byte(text), 0o600))
+		path := inFoldersOfCron.Replace(name)
+		text, n := numbered(filepath.Base(name), text, h.shell)
+		testkit.Check(h, os.WriteFile(path, []byte(text), 0o600))
 		paths, count = append(paths, path), count+n
 	}
-	testkit.Check(t, os.Chown(filepath.Join(dir, "crontabs/daemon"), testkit.Must(program.LookUp("daemon")).ID, 0))
+	testkit.Check(h, os.Chown("/var/spool/cron/crontabs/daemon", testkit.Must(program.LookUp("daemon")).ID, 0))
 	slices.Sort(paths)
 	return paths, count
 }
