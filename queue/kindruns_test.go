@@ -19,7 +19,7 @@ func TestTheLatestRunsOfAKindStandBesideEarlierOnes(t *testing.T) {
 			run(time.Second)
 			s.pass(10 * time.Minute)
 		}
-		a.Failed()
+		a.Failed(time.Now(), "job", "error")
 		run(2 * time.Second)
 		run(4 * time.Second)
 		all, err := historystore.Of(s.c.store).KindRuns(s.ctx, q)
@@ -36,7 +36,7 @@ func TestTheRunsOfKindsAreBoundedAndExpire(t *testing.T) {
 		var all []*historystore.Activity
 		for i := range 300 {
 			all = append(all, &historystore.Activity{Queue: q, Kind: fmt.Sprint("k", i)})
-			all[i].Failed()
+			all[i].Failed(time.Now(), "job", "error")
 		}
 		s.ok(historystore.Of(s.c.store).SendActivity(s.ctx, all))
 		got, err := historystore.Of(s.c.store).KindRuns(s.ctx, q)

@@ -102,7 +102,8 @@ func TestACalmRunMayHaveNoProblem(t *testing.T) {
 			w.h.Run.Plan = []history.Fault{{N: 1, Kind: tt.fault}}
 		}
 		w.once("x", "n1-a")
-		w.look(evidence.Problem{Key: tt.rule, Rule: tt.rule}, 0, 10)
+		w.h.Run.Settings.Queues = []string{"orders"}
+		w.look(evidence.Problem{Key: tt.rule, Rule: tt.rule, Queue: "orders"}, 0, 10)
 		if got := ruled(t, Judge(w.history()), quietRule); got.Verdict != tt.want {
 			t.Errorf("%s: %+v, want %s", name, got, tt.want)
 		}
