@@ -9,6 +9,7 @@ import (
 
 	childprocess "github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/node/internal/lifecycle"
 	"github.com/kelpiehq/kelpie/node/internal/session"
 )
@@ -127,6 +128,7 @@ func (n *Node) Wait() error { return n.life.Wait() }
 // runToEnd runs the node for both Run and Start, and records the result for Wait.
 func (n *Node) runToEnd(ctx context.Context) (err error) {
 	defer func() { n.life.End(err) }()
+	defer logbridge.Flush(n.cfg.Log, n.cfg.Logger)
 	defer n.life.AbortOn(n.cfg.Abort)()
 	defer n.client.close()
 	// Package command passes the namespace on to the programs that it starts.

@@ -34,7 +34,7 @@ import (
 func TestMain(m *testing.M) {
 	const patience = 30 * time.Second // a busy machine can outlast the short limits of a command
 	clusterctl.HealthTimeout, connect.CompletionTimeout, jobs.NoteTimeout = patience, patience, patience
-	testscript.Main(checked{m}, map[string]func(){"kelpie": mainChecked})
+	testscript.Main(checked{m}, map[string]func(){"kelpie": mainChecked, goNodeProgram: mainOfGoNode})
 }
 
 // leaksEnv makes kelpie check at its end that no goroutine is left.

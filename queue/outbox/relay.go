@@ -113,6 +113,7 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 // Run also publishes the relay's Info for the dashboard and "kelpie top". They report a problem if no relay
 // with this name has run for 15 minutes.
 func (r *Relay) Run(ctx context.Context) error {
+	defer logbridge.Flush(r.opts.Log, r.opts.Logger)
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	running, stop := context.WithCancel(ctx)

@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { type Duration, millis } from "../duration.js";
 import { checkNames } from "../options.js";
 import type { ErrorHook } from "./handlers.js";
+import { print } from "./log-queue.js";
 import type { Address } from "./protocol.js";
 
 /** Receives the worker's log messages. `console`, pino and winston all fit this interface. */
@@ -29,7 +30,7 @@ export interface WorkerOptions {
   ahead?: boolean | undefined;
   /** Called for each failed attempt, and for an error that a job leaves uncaught. Default: the error is logged. */
   onError?: ErrorHook | undefined;
-  /** Receives the worker's log messages. Default: they are written to stderr. */
+  /** Receives the worker's log messages. Default: they go to stderr, and are buffered or dropped while it is blocked. */
   logger?: Logger | undefined;
   /** The worker's name in the dashboard. It must be unique. Default HOST:PID:NUMBER, with a random number. */
   name?: string | undefined;
@@ -85,8 +86,6 @@ export interface Settings {
   systemd: boolean;
   health: Address | undefined;
 }
-
-const print = (message: string): void => console.error(`kelpie: ${message}`);
 
 /** Containers can share both the host name and the process id. Nodes find the host only before numbers. */
 function defaultName(): string {

@@ -11,23 +11,51 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/basics/logqueue"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// NewLog returns a log as text for a terminal, or else as JSON. Lines that cannot be written
-// are dropped: a node must outlive the reader of its log. The log of the standard library,
+// NewLog returns a log as text for a terminal, or else as JSON. The log of the standard library,
 // which net/http uses, goes there, too.
+//
+// A node must outlive the reader of its log, so the lines for a file go through package logqueue.
+// A command that has made a log must write nothing else to w, because that write could block.
 func NewLog(w io.Writer, level zerolog.Level) zerolog.Logger {
 	zerolog.TimeFieldFormat = TimeFormat
 	zerolog.ErrorHandler = func(error) {}
-	w = forJournal(w, asWarning) // for the log of the standard library
-	if IsTerminal(w) {
-		w = console(w)
+	to := w
+	if f, ok := w.(*os.File); ok {
+		to = logqueue.ForFile(f, func(dropped int) []byte {
+			var line bytes.Buffer
+			notice := formatFor(f, &line)
+			notice.Warn().Int("dropped", dropped).Msg(logqueue.Message)
+			return line.Bytes()
+		})
 	}
-	l := zerolog.New(w).Level(level).With().Timestamp().Logger()
+	l := formatFor(w, to).Level(level)
 	log.SetFlags(0)
 	log.SetOutput(l.With().Str(zerolog.LevelFieldName, zerolog.LevelWarnValue).Logger())
 	return l
+}
+
+// formatFor returns a logger that writes to the writer to, in the format that suits stream.
+func formatFor(stream, to io.Writer) zerolog.Logger {
+	to = forJournal(stream, to, asWarning) // for the log of the standard library
+	if IsTerminal(stream) {
+		to = console(to)
+	}
+	return zerolog.New(to).With().Timestamp().Logger()
+}
+
+// writeLastWords writes the error of a command, which may be empty. If the command has made a log,
+// the error follows the lines that still wait, and the exit waits at most 2 s for them all.
+func writeLastWords(stderr io.Writer, text []byte) {
+	f, _ := stderr.(*os.File)
+	if queued := logqueue.Existing(f); queued != nil {
+		queued.Flush(text)
+	} else if len(text) > 0 {
+		_, _ = stderr.Write(text)
+	}
 }
 
 // console writes lines for a terminal. zerolog quotes text fields, but not the message and
@@ -66,10 +94,10 @@ const (
 	asDebug   = '7'
 )
 
-// forJournal returns a writer with priorities if w is connected to the journal of systemd,
-// else w itself.
-func forJournal(w io.Writer, priority byte) io.Writer {
-	if f, ok := w.(*os.File); ok && leadsToJournal(f, os.Getenv("JOURNAL_STREAM")) {
+// forJournal returns a writer that adds priorities to the lines for w, if they end up in a stream
+// that is connected to the journal of systemd. Otherwise it returns w itself.
+func forJournal(stream, w io.Writer, priority byte) io.Writer {
+	if f, ok := stream.(*os.File); ok && leadsToJournal(f, os.Getenv("JOURNAL_STREAM")) {
 		return journal{w, priority}
 	}
 	return w

@@ -56,7 +56,10 @@ func Main(root *cobra.Command, args []string, in io.Reader, out, errOut io.Write
 	case unwritten != nil && !errors.As(err, new(runError)):
 		err = runError{unwritten}
 	}
-	return report(forJournal(errOut, asError), cmd, err)
+	var lastWords bytes.Buffer
+	code := report(forJournal(errOut, &lastWords, asError), cmd, err)
+	writeLastWords(errOut, lastWords.Bytes())
+	return code
 }
 
 // noLog drops what the Redis library would print. Every fault is returned as an error, too.

@@ -6,9 +6,10 @@ import faulthandler
 import os
 import signal
 import sys
+import traceback
 from multiprocessing.connection import Connection
 
-from . import programs, start_method, started
+from . import log_queue, programs, start_method, started
 from .protocol import INTERRUPT_SIGNAL, STACKS_SIGNAL, STOP_SIGNALS, Marks, Setup
 from .runner import Runner
 from .running import on_interrupt_signal, programs_of_running_job
@@ -27,6 +28,16 @@ def main(
     started.watch(programs_of_running_job)
     if hasattr(sys.stdout, "reconfigure"):  # a child may be killed, and its buffer with it
         sys.stdout.reconfigure(line_buffering=True)
+    try:
+        _work(setup, marks, pipe)
+    except Exception:  # multiprocessing would print it, and never exit if stderr is blocked
+        log_queue.write_last_words(traceback.format_exc().rstrip())
+        sys.exit(1)
+    finally:
+        log_queue.flush()  # a child of the fork server skips atexit
+
+
+def _work(setup: Setup, marks: Marks, pipe: Connection) -> None:
     start_method.reset()
     app = setup.target.load()
     start_method.prepare_descendants()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import argparse
 import inspect
 import re
-import sys
 from collections.abc import Callable
 from typing import Any
 
+from .log_queue import write_last_words
 from .supervisor import BAD_SETTINGS, Worker
 from .target import TargetError
 
@@ -62,12 +62,12 @@ def run_worker(options: dict[str, Any], before: Callable[[Worker], object] | Non
     try:
         worker = Worker(**options)
     except ValueError as error:
-        print(f"kelpie: {error}", file=sys.stderr)
+        write_last_words(f"kelpie: {error}")
         return 2
     if before:
         before(worker)
     try:
         return worker.run()
     except TargetError as error:
-        print(f"kelpie: {error}", file=sys.stderr)
+        write_last_words(f"kelpie: {error}")
         return BAD_SETTINGS

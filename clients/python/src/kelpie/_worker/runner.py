@@ -28,7 +28,7 @@ from .._app import App
 from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_hooks, run
 from .._job import Stopped, TimedOut
 from .._threads import in_wait_thread
-from . import programs
+from . import log_queue, programs
 from .calls import ChildLists
 from .outbox import Outbox
 from .output import OutputSender
@@ -309,6 +309,7 @@ def _crash(error: BaseException) -> None:
         return
     try:
         log.error("a process of the worker has failed", exc_info=error)
+        log_queue.flush()
     finally:
         os._exit(1)
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from types import ModuleType
 
 from .._app import App
+from .log_queue import LAYOUT, QueuedHandler
 
 
 class TargetError(ValueError):
@@ -34,8 +35,8 @@ class Target:
             logger.setLevel(self.log_level.upper())
             logger.disabled = False  # dictConfig disables the loggers that it does not name
             if not logger.hasHandlers():
-                layout = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
-                logging.basicConfig(level=self.log_level.upper(), format=layout)
+                level = self.log_level.upper()
+                logging.basicConfig(level=level, format=LAYOUT, handlers=[QueuedHandler()])
                 for handler in logging.root.handlers:
                     handler.addFilter(_has_no_other_handler)
         return app

@@ -1,5 +1,5 @@
-import { writeSync } from "node:fs";
 import { durationWords } from "../../duration.js";
+import { print } from "../log-queue.js"; // the application's logger needs the main thread
 import { stopGrace } from "../protocol.js";
 import { lookAtMain } from "./interrupt.js";
 import type { Lease, Leases } from "./leases.js";
@@ -77,14 +77,5 @@ export class Guard {
       const lease = open.find(({ text }) => text === blocker?.lease);
       if (lease) lease.place = blocker?.place;
     });
-  }
-}
-
-/** The logger and process.stderr need the main thread. */
-export function print(line: string): void {
-  try {
-    writeSync(2, `kelpie: ${line}\n`);
-  } catch {
-    // stderr is full or closed
   }
 }

@@ -2,9 +2,9 @@
 
 import { parentPort } from "node:worker_threads";
 import { sleep } from "../../duration.js";
+import { print } from "../log-queue.js";
 import { longestPoll, type ThreadData } from "../protocol.js";
 import { Client } from "./client.js";
-import { print } from "./guard.js";
 import { serveHealth } from "./health.js";
 import { exitMain } from "./interrupt.js";
 import { Notifier } from "./notifier.js";

@@ -1,0 +1,22 @@
+package logqueue
+
+import (
+	"os"
+	"sync"
+)
+
+var queues sync.Map // *os.File -> *Writer
+
+// ForFile returns the one queue that this process has for a file such as os.Stderr. The first call
+// for a file creates the queue, and decides the format of its notices.
+func ForFile(f *os.File, notice Notice) *Writer {
+	w, _ := queues.LoadOrStore(f, New(fileWriter(f), notice))
+	return w.(*Writer)
+}
+
+// Existing returns the queue that ForFile has created for a file, or nil if no log uses the file.
+func Existing(f *os.File) *Writer {
+	found, _ := queues.Load(f)
+	w, _ := found.(*Writer)
+	return w
+}

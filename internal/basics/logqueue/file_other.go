@@ -1,0 +1,10 @@
+//go:build !unix
+
+package logqueue
+
+import (
+	"io"
+	"os"
+)
+
+func fileWriter(f *os.File) io.Writer { return f }
