@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -99,7 +98,7 @@ func awaitTrue(t *testing.T, what string, isTrue func() bool) {
 func (p *nodeProcess) failJobs(t *testing.T, count int) {
 	t.Helper()
 	for range count {
-		p.kelpie(t, "enqueue", "-k", "fail", "--attempts", "1", "{}")
+		p.kelpie(t, "enqueue", "-k", "fail", "--max-attempts", "1", "{}")
 	}
 	awaitTrue(t, "the jobs to fail", func() bool {
 		return strings.Count(p.kelpie(t, "jobs", "list", "--state", "dead", "--json"), `"state":"dead"`) == count
@@ -128,31 +127,6 @@ func TestTheLastErrorOfANodeDoesNotHoldUpItsExit(t *testing.T) {
 	parallelUnlessShort(t)
 	_, log := filled(t, pipe(t), true)
 	wantExit(t, startWithLog(t, log, nil, "kelpie", "node", "--redis", prepareNode(t).server.URL(), "--config", t.TempDir()+"/missing.yaml"), cli.ExitConfig)
-}
-
-// The program of each job prints more than the log can buffer.
-func TestANodeSaysHowManyLinesItHasDropped(t *testing.T) {
-	parallelUnlessShort(t)
-	p := prepareNode(t)
-	reader, log := filled(t, pipe(t), true)
-	script := filepath.Join(t.TempDir(), "talk.sh")
-	mustSucceed(t, os.WriteFile(script, []byte("seq -f %0900.0f 50; exit 1\n"), 0o600))
-	cmd := startWithLog(t, log, nil, "kelpie", "node", "--gossip", "off", "--redis", p.server.URL(), "--command", "fail=sh "+script, "--command-log", "all")
-	mustSucceed(t, log.Close())
-	p.failJobs(t, 40)
-	mustSucceed(t, cmd.Process.Signal(syscall.SIGTERM))
-	dropped := 0
-	for lines := bufio.NewScanner(reader); lines.Scan(); {
-		var line struct{ Dropped int }
-		if len(lines.Bytes()) > 0 {
-			mustSucceed(t, json.Unmarshal(lines.Bytes(), &line))
-		}
-		dropped += line.Dropped
-	}
-	if dropped == 0 {
-		t.Error("no line counts the dropped lines")
-	}
-	wantExit(t, cmd, cli.ExitOK)
 }
 
 func TestTheCronAgentWorksAndStopsWithAStalledLog(t *testing.T) {

@@ -87,15 +87,19 @@ def test_jobs_run_and_sigterm_ends_the_worker(app: kelpie.App, queue: str, log: 
         if log == "closed pipe":
             with open(os.devnull) as nothing:
                 os.dup2(nothing.fileno(), reader)
-        for job in [app.enqueue("fail", queue=queue, max_attempts=1) for _ in range(12)]:
-            assert job.wait(timeout=PATIENCE).state == "dead"
+        for _ in range(12):
+            job = app.enqueue("fail", queue=queue, max_attempts=1, keep_result=True)
+            with pytest.raises(kelpie.JobDead, match="ValueError"):
+                job.result(timeout=PATIENCE)
         talk = app.enqueue("talk", {"lines": 1}, queue=queue, keep_result=True)
         assert talk.result(timeout=PATIENCE) == 1
         process.terminate()
         assert process.wait(PATIENCE) == 0
 
 
-@pytest.mark.parametrize(("log", "flag"), [("pipe", "--preload"), ("non-blocking pipe", "--no-ahead")])
+@pytest.mark.parametrize(
+    ("log", "flag"), [("pipe", "--preload"), ("non-blocking pipe", "--no-ahead")]
+)
 def test_each_line_is_written_or_counted(app: kelpie.App, queue: str, log: str, flag: str) -> None:
     with stalled_worker(log, flag) as (process, reader):
         talk = app.enqueue("talk", {"lines": 3000}, queue=queue, keep_result=True)
