@@ -10,7 +10,7 @@ var queues sync.Map // *os.File -> *Writer
 // ForFile returns the one queue that this process has for a file such as os.Stderr. The first call
 // for a file creates the queue, and decides the format of its notices.
 func ForFile(f *os.File, notice Notice) *Writer {
-	w, _ := queues.LoadOrStore(f, New(fileWriter(f), notice))
+	w, _ := queues.LoadOrStore(f, &Writer{to: fileWriter(f), writeNow: noWaitWriter(f), notice: notice})
 	return w.(*Writer)
 }
 

@@ -1,7 +1,7 @@
 // Package logqueue writes a log in such a way that a reader who has stopped cannot stop the program.
 //
 // While the log is read, Write returns only after its line was written, so a crash loses no line.
-// A blocked write to a file cannot be interrupted, so another goroutine does the writing. Once a
+// A blocked write cannot be interrupted, so another goroutine does each write that could block. Once a
 // line has waited for 100 ms, the log counts as blocked: Write then only adds its line to a buffer,
 // or drops it if the buffer is full. When the reader is back, it gets the buffered lines in their
 // order, and a notice with the number of the dropped ones. After that, Write waits again.
@@ -37,6 +37,10 @@ type Writer struct {
 	to     io.Writer
 	notice Notice
 
+	// writeNow writes as much as fits without blocking, and may be nil. It saves a healthy log the
+	// switch to the goroutine, which costs far more than the write. It is called under mu.
+	writeNow func(text []byte) (written int)
+
 	mu         sync.Mutex
 	waiting    []entry       // in order; the first ones stay here while they are being written
 	size       int           // of waiting, in bytes
@@ -52,9 +56,6 @@ type entry struct {
 	done  chan struct{} // closed after the write
 }
 
-// New returns a queue for a log. All lines for that log must go through the same queue.
-func New(to io.Writer, notice Notice) *Writer { return &Writer{to: to, notice: notice} }
-
 // Write takes one line. It waits at most 100 ms, and never fails: a line that cannot be written,
 // as on a full disk or a closed pipe, counts as dropped.
 func (w *Writer) Write(line []byte) (int, error) {
@@ -68,11 +69,15 @@ func (w *Writer) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// offer queues or drops a line. It returns nil if the caller must not wait for the line.
+// offer writes, queues or drops a line. It returns nil if the caller must not wait for the line.
 func (w *Writer) offer(line []byte) (done <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.writeNow != nil && w.idle == nil && w.dropped == 0 {
+		line = line[w.writeNow(line):]
+	}
 	switch {
+	case len(line) == 0:
 	case !w.isBlocked:
 		return w.addLine(line)
 	case w.size < bufferSize:

@@ -49,7 +49,7 @@ func kibLine(n int) string { return fmt.Sprintf("%01023d\n", n) }
 func TestALineIsWrittenBeforeWorkGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{delay: 99 * time.Millisecond}
-		w := New(r, notice)
+		w := &Writer{to: r, notice: notice}
 		want := ""
 		for _, line := range []string{"short\n", strings.Repeat("x", 2*bufferSize) + "\n", "last\n"} {
 			fmt.Fprint(w, line)
@@ -64,7 +64,7 @@ func TestALineIsWrittenBeforeWorkGoesOn(t *testing.T) {
 func TestABlockedLogIsBufferedThenDroppedAndCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{resume: make(chan struct{})}
-		w := New(r, notice)
+		w := &Writer{to: r, notice: notice}
 		var want strings.Builder
 		wantDuration(t, "writing 1,500 lines", 100*time.Millisecond, func() {
 			for n := range 1500 {
@@ -88,7 +88,7 @@ func TestABlockedLogIsBufferedThenDroppedAndCounted(t *testing.T) {
 func TestASlowReaderDelaysManyWritersOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{delay: 90 * time.Millisecond}
-		w := New(r, notice)
+		w := &Writer{to: r, notice: notice}
 		wantDuration(t, "writing", 100*time.Millisecond, func() {
 			var writers sync.WaitGroup
 			for range 20 {
@@ -107,7 +107,7 @@ func TestASlowReaderDelaysManyWritersOnlyOnce(t *testing.T) {
 func TestAnExitWaitsTwoSecondsOnceAndKeepsItsLastWords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{resume: make(chan struct{})}
-		w := New(r, notice)
+		w := &Writer{to: r, notice: notice}
 		for n := range 1030 {
 			fmt.Fprint(w, kibLine(n))
 		}
@@ -124,7 +124,7 @@ func TestAnExitWaitsTwoSecondsOnceAndKeepsItsLastWords(t *testing.T) {
 func TestLinesThatFailAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{err: errors.New("no space left on device")}
-		w := New(r, notice)
+		w := &Writer{to: r, notice: notice}
 		for range 3 {
 			fmt.Fprintln(w, "lost")
 		}
@@ -135,6 +135,38 @@ func TestLinesThatFailAreCounted(t *testing.T) {
 			t.Errorf("the log has %q", got)
 		}
 	})
+}
+
+// Some lines are longer than the pipe, so that only their first part is written at once.
+func TestConcurrentLinesReachAPipeWhole(t *testing.T) {
+	read, write, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer read.Close()
+	w := ForFile(write, notice)
+	go func() {
+		var writers sync.WaitGroup
+		for _, letter := range "abcd" {
+			writers.Go(func() {
+				for _, size := range []int{10, 100_000, 5000, 10} {
+					fmt.Fprintln(w, strings.Repeat(string(letter), size))
+				}
+			})
+		}
+		writers.Wait()
+		w.Flush(nil)
+		write.Close()
+	}()
+	text, err := io.ReadAll(read)
+	if err != nil || len(text) != 4*105_024 {
+		t.Fatalf("read %d bytes, %v", len(text), err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if strings.Trim(line, line[:1]) != "\n" {
+			t.Errorf("a line of %q is mixed with another", line[:1])
+		}
+	}
 }
 
 // BenchmarkHealthyLog shows what the queue adds to each line while a pipe is read.

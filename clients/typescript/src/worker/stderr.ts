@@ -19,9 +19,9 @@ interface Handle {
 
 let stream: { _handle?: Handle } | undefined;
 
-/** Returns no stream with a handle for a file on a disk, whose writes always block. */
+/** The result has no handle where writes cannot be kept from blocking: for a file on a disk, on Windows, and in Bun. */
 function openStream(): object {
-  if (process.platform === "win32") return {};
+  if (process.platform === "win32" || process.versions.bun) return {};
   if (isMainThread) return process.stderr;
   if (isatty(stderr)) return new WriteStream(stderr);
   const kind = fstatSync(stderr);
