@@ -68,7 +68,7 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 		case !missed.isAtRisk():
 		case missed.areMostlyOn(node) && !missed.endWithFirstCrash():
 			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
-		case j.pointsOf(node, known, known) >= doubtfulFrom:
+		case j.pointsOf(node, nil, known, known) >= doubtfulFrom:
 			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
 		}
 	}

@@ -91,14 +91,15 @@ func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
 }
 
 // pointsOf adds up the misses of a node since its last completion. The death of a session counts once.
-// most is the highest sum between the two times.
-func (j *judge) pointsOf(node string, fromUS, untilUS int64) (most int) {
+// most is the highest sum between the two times. If like is not nil, only crashes and the jobs of its kind count.
+func (j *judge) pointsOf(node string, like *key, fromUS, untilUS int64) (most int) {
 	points, died := 0, map[string]bool{}
 	for _, a := range j.outcomesOf(node, untilUS) {
 		if a.countedUS > fromUS {
 			most = max(most, points)
 		}
 		switch {
+		case like != nil && !a.end.isCrash() && j.isOfMany(a.key) != j.isOfMany(*like):
 		case a.end.verb == "C":
 			points = 0
 		case !a.end.isMiss(), died[a.session]:
@@ -112,6 +113,11 @@ func (j *judge) pointsOf(node string, fromUS, untilUS int64) (most int) {
 		}
 	}
 	return max(most, points)
+}
+
+// isOfMany reports which of the load's two kinds a job has. A node counts its failures in a row for each kind.
+func (j *judge) isOfMany(k key) bool {
+	return slices.ContainsFunc(j.runs.byJob[k], func(r *run) bool { return r.Call > 0 })
 }
 
 // mayShareARow reports that a session has completed nothing, after at least two others have died.
@@ -142,5 +148,6 @@ func (j *judge) mayLeave(s history.Step, id string) bool {
 	if isPulled || missed.areMostlyOn(node) || j.mayShareARow(s.Who, s.US) {
 		return true
 	}
-	return j.pointsOf(node, s.US-requestTakes, s.US) >= failingFrom
+	from := s.US - requestTakes
+	return max(j.pointsOf(node, nil, from, s.US), j.pointsOf(node, &key{s.Queue, id}, from, s.US)) >= failingFrom
 }

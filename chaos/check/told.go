@@ -188,7 +188,7 @@ func (j *judge) isTrueAnyway(p evidence.Problem) bool {
 	switch p.Rule {
 	case "persistence", "eviction", "memory", "dead":
 		return true
-	case "unserved": // a soak piles up jobs without a worker, and fills some queues before it starts their workers
+	case "unserved", "stuck", "left": // a soak has further queues with a sick worker, and with jobs that have no worker
 		return !slices.Contains(j.h.Run.Settings.Queues, p.Queue)
 	}
 	return p.Key == "failing:"+evidence.SickWorker
