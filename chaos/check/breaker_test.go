@@ -143,3 +143,23 @@ func TestRulesOfACrashLoop(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeCountsItsFailuresForEachKind(t *testing.T) {
+	t.Parallel()
+	for call, want := range map[int]string{0: Fail, 1: Pass} {
+		w := newWorld()
+		w.member("x", "")
+		w.failOn("x", "n3-c")
+		w.member("y", "")
+		w.failMany(3)
+		w.enqueue("good", 0)
+		w.claim("good", "n2-b")
+		w.h.Marks[len(w.h.Marks)-1].Call = call // only the other kind runs in calls of many jobs
+		w.finish("good", "C")
+		w.pass(time.Second)
+		w.claim("y", "n2-b")
+		if got := ruled(t, Judge(w.history()), Order); got.Verdict != want {
+			t.Errorf("after a completion in a call of %d jobs the rule is %s, want %s: %v", call, got.Verdict, want, got.Details)
+		}
+	}
+}

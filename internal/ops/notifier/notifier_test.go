@@ -153,7 +153,7 @@ func TestNextWatcherRepeatsNothingAndLosesNothing(t *testing.T) {
 				t.Fatal(err) // the capacity must not refuse the second message
 			}
 			if tt.noJobYet {
-				first.kind = "no valid kind"
+				first.target = "no valid kind"
 			}
 			_, _ = first.step(ctx), first.step(ctx)
 			if ok, err := second.exchange(ctx, nil); ok || err != nil {
