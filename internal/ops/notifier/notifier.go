@@ -117,7 +117,13 @@ type watcher struct {
 	revision string // identifies the version of record that Redis stores
 	record   record
 	history  history
+
+	failedEnqueues int // in a row, each right after Redis had renewed the lease
 }
+
+// postDirectlyAfter is the number of failed enqueues after which a URL gets the messages without a job. Redis then
+// answers but refuses jobs, as after a change of its ACL, and nobody would hear of that otherwise.
+const postDirectlyAfter = 2
 
 // step renews the lease, and reports what has changed since the last step. It does nothing more if another node
 // holds the lease. If the record still contains unsent messages, as after a crash or an error, step only
@@ -149,22 +155,27 @@ func (w *watcher) step(ctx context.Context) error {
 
 // enqueue makes a job of each unsent message, and then removes the messages from the record. It ignores a full
 // Redis and the capacity of the queue, because messages matter most then. An id that is already taken means
-// that an earlier try has enqueued the message. If a changed ACL makes Redis refuse jobs, a URL gets the message directly.
+// that an earlier try has enqueued the message.
 func (w *watcher) enqueue(ctx context.Context) error {
 	w.client.Store().ForceEnqueues()
 	client := w.client.WithCallOptions(callopts.Options{IgnoreCapacity: true})
 	for _, m := range w.record.Unsent {
+		if w.failedEnqueues >= postDirectlyAfter && w.target.IsURL() {
+			if err := w.target.postNow(ctx, m); err != nil {
+				w.failedEnqueues = 0 // Redis may accept jobs again
+				return err
+			}
+			continue
+		}
 		r := queue.Request{Kind: w.target.Kind(), JobOptions: jobOptions}
 		r.ID = m.ID
 		r.Payload, _ = json.Marshal(m) // plain fields: cannot fail
-		_, err := client.Enqueue(ctx, r)
-		if errors.Is(err, queue.ErrRefused) && w.target.IsURL() {
-			err = w.target.postNow(ctx, m)
-		}
-		if err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+		if _, err := client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+			w.failedEnqueues++
 			return err
 		}
 	}
+	w.failedEnqueues = 0
 	_, err := w.exchange(ctx, &record{Problems: w.record.Problems, Summary: w.record.Summary})
 	return err
 }

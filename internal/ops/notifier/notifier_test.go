@@ -247,12 +247,11 @@ func TestARedisThatRefusesJobsDoesNotSilenceTheMessage(t *testing.T) {
 		at = at.Add(appearAfter)
 		return snapshotOf('x', at)
 	}}
-	for range 3 {
-		testkit.Check(t, w.step(t.Context()))
-	}
-	if got := posts.Load(); got != 1 {
-		t.Errorf("%d messages have arrived, want 1", got)
-	}
+	testkit.Eventually(t, "the message has arrived, and is no longer unsent", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // an enqueue is repeated until its context ends
+		defer cancel()
+		return w.step(ctx) == nil && posts.Load() > 0 && len(w.record.Unsent) == 0
+	})
 }
 
 func TestALeaseDoesNotOutliveAClockThatWasSetBack(t *testing.T) {

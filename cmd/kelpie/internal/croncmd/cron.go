@@ -170,7 +170,7 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 		o.Folder = statedir.Dir{Path: filepath.Dir(o.StateFile)}
 		unlock, err := o.Folder.Lock()
 		if err != nil {
-			return cli.Errorf(cli.ExitConfig, "give one agent all the files, as in \"kelpie cron shop/crontab blog/crontab\"; or start this one with --name",
+			return cli.Errorf(cli.ExitConfig, "give one agent all the files, as in \"kelpie cron shop/crontab blog/crontab\"; or, if this one has other files than the first, start it with --name",
 				"%s: %w", o.Folder.Path, err)
 		}
 		defer unlock()

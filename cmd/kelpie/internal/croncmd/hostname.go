@@ -21,8 +21,8 @@ user of the agent.
 The former name confirms a rename: the lines keep their schedules, their history and their pauses.
 A running agent applies that within seconds.
 
-The present name makes the machine a new host, as is right for a clone. A running agent applies
-that once none of its lines runs; restart the agent if you do not want to wait.`
+The present name makes the machine a new host, as is right for a clone. It has no history and no
+pauses. A running agent applies that once none of its lines runs, or when you restart it.`
 
 // ownStateFolder returns the folder of an agent without --name.
 func ownStateFolder() (string, error) {
@@ -61,7 +61,12 @@ func newHostCommand() *cobra.Command {
 			if err := state.Decide(name, present); err != nil {
 				return fmt.Errorf("%s: %w", state.Path, cli.FileError(err))
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "This machine is the host %s. Its agent needs a token for the queue %s.\n", name, cronqueue.Of(name))
+			text := fmt.Sprintf("This machine is the host %s, with its schedules and pauses.\n", name)
+			if name != known.Name {
+				text = fmt.Sprintf("This machine is the new host %s. The pauses of %s no longer apply, and the agent's token must allow the queue %s.\n"+
+					"If no machine is %[2]s any more: kelpie schedules remove --host %[2]s\n", name, known.Name, cronqueue.Of(name))
+			}
+			_, err := fmt.Fprint(cmd.OutOrStdout(), text)
 			return err
 		}),
 	}
