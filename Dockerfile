@@ -9,7 +9,7 @@
 # With FILES=given, the files of /image come from the build context instead of a compiler.
 ARG FILES=built
 
-FROM golang:1.26 AS built
+FROM golang:1.27 AS built
 WORKDIR /src
 RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o /image/kelpie ./cmd/kelpie && \

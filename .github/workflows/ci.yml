@@ -17,7 +17,7 @@ jobs:
       matrix:
         include:
           # The oldest versions that are supported. Go's is in go.mod, and Django 6 needs Python 3.12.
-          - { name: oldest, go: "", node: "20", python: "3.12\n3.10" }
+          - { name: oldest, go: "", node: "26", python: "3.12\n3.10" }
           # The last Python for which mypy and pydantic are built. A step below tests the newest.
           - { name: newest, go: stable, node: latest, python: "3.14" }
     steps:

@@ -39,12 +39,12 @@ jobs:
           fetch-depth: 0 # some parts build earlier releases
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       # 3.10 is the oldest Python of the client, and 3.12 that of Django 6. The last one is python3.
       - uses: actions/setup-python@v6
         with:
@@ -107,7 +107,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - if: matrix.name == 'outbox'
         uses: mamba-org/setup-micromamba@v3
@@ -133,6 +133,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # it checks the standard library too
+          go-version: 1.27.x # it checks the standard library too
           check-latest: true
       - run: make vulncheck

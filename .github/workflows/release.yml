@@ -30,12 +30,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # the Go of the nightly tests. RELEASING.md says how to raise it
+          go-version: 1.27.x # the Go of the nightly tests. RELEASING.md says how to raise it
           check-latest: true
           cache: false # other workflows can write to it
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - uses: actions/setup-python@v6
         with:
@@ -137,7 +137,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v6
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v7
         with: { name: dist, path: dist }

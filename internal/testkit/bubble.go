@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-// Bubble is synctest.Test, but safe with the race detector. In Go 1.26 all timers of a bubble share
+// Bubble is synctest.Test, but safe with the race detector. All timers of a bubble share
 // one context of the detector, which crashes if two threads fire timers at once. So with the
 // detector, the process runs on one thread while any bubble is open.
 func Bubble(t *testing.T, f func(*testing.T)) {

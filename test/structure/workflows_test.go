@@ -289,7 +289,7 @@ func goVersions(t *testing.T, workflow string) (versions []string) {
 }
 
 // oldestMacOS is the first macOS on which the programs of each Go run, by its release notes.
-var oldestMacOS = map[string]string{"1.26": "12", "1.27": "13"}
+var oldestMacOS = map[string]string{"1.27": "13"}
 
 func TestTheReleaseIsBuiltWithTheGoOfTheTests(t *testing.T) {
 	t.Parallel()
@@ -300,7 +300,7 @@ func TestTheReleaseIsBuiltWithTheGoOfTheTests(t *testing.T) {
 	version := strings.TrimSuffix(built[0], ".x")
 	macOS, isKnown := oldestMacOS[version]
 	if !isKnown {
-		t.Fatalf("the release is built with Go %q: name a version such as 1.26.x, and add it to oldestMacOS", built[0])
+		t.Fatalf("the release is built with Go %q: name a version such as 1.27.x, and add it to oldestMacOS", built[0])
 	}
 	for name, want := range map[string]string{
 		"Dockerfile":                  "FROM golang:" + version + " ",

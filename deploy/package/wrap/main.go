@@ -32,10 +32,10 @@ type platform struct {
 
 func (p platform) name() string { return p.os + "-" + p.arch }
 
-// The binary for Linux is static, so one wheel serves glibc and musl. Go 1.26 needs macOS 12.
+// The binary for Linux is static, so one wheel serves glibc and musl. Go 1.27 needs macOS 13.
 var platforms = []platform{
-	{"darwin", "amd64", "x64", []string{"macosx_12_0_x86_64"}},
-	{"darwin", "arm64", "arm64", []string{"macosx_12_0_arm64"}},
+	{"darwin", "amd64", "x64", []string{"macosx_13_0_x86_64"}},
+	{"darwin", "arm64", "arm64", []string{"macosx_13_0_arm64"}},
 	{"linux", "amd64", "x64", []string{"manylinux2014_x86_64", "manylinux_2_17_x86_64", "musllinux_1_1_x86_64"}},
 	{"linux", "arm64", "arm64", []string{"manylinux2014_aarch64", "manylinux_2_17_aarch64", "musllinux_1_1_aarch64"}},
 }

@@ -94,9 +94,9 @@ func (s *state) warn(use Use, name, change string) {
 }
 
 // hasReplacementCharacter looks for U+FFFD, which encoding/json puts in place of a byte that is not
-// UTF-8. Go 1.26 writes it as an escape sequence, and Go 1.27 as the character itself.
+// UTF-8.
 func hasReplacementCharacter(encoded []byte) bool {
-	return bytes.Contains(encoded, []byte(`\ufffd`)) || bytes.Contains(encoded, []byte("\uFFFD"))
+	return bytes.Contains(encoded, []byte("\uFFFD"))
 }
 
 // mayChange reports whether a type has an interface, or a field that JSON drops. Most have neither.
