@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
 // Evidence is the result of a TCP connection attempt to a member's gossip
@@ -173,7 +175,7 @@ func classify(err error) Evidence {
 	switch {
 	case err == nil:
 		return Accepted
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, netio.ErrRefused):
 		return Refused
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.EHOSTDOWN),
 		errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():

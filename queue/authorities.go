@@ -28,8 +28,6 @@ var inlineCA = regexp.MustCompile(`([?&]ca=)[^&@/]{64,}`)
 // restorePlus undoes what an address does to the text of a PEM file: each + that is not escaped arrives as a space.
 var restorePlus = strings.NewReplacer(" CERTIFICATE-----", " CERTIFICATE-----", " ", "+")
 
-const wrongAuthority = "the certificate of the server is not from an authority in ca of the Redis address (without ca: of the system); take the current address"
-
 // authorities are the certificates of the parameter ca. It is safe for concurrent use.
 type authorities struct {
 	file    string // "" if the address has the certificates themselves
@@ -75,6 +73,16 @@ func (a *authorities) dial(config *tls.Config, connect func(*tls.Config) (net.Co
 	return conn, err
 }
 
+// explainUnknown words the error that the authority of a server's certificate is not in config. a may be nil.
+func (a *authorities) explainUnknown(config *tls.Config) string {
+	const text = "the certificate of the server is not from an authority in "
+	isOfAddress := a != nil && config != nil && config.RootCAs == a.first
+	if config != nil && config.RootCAs != nil && !isOfAddress {
+		return text + "RootCAs of the program's tls.Config"
+	}
+	return text + "ca of the Redis address (without ca: of the system); take the current address"
+}
+
 // isFileOf reports whether config trusts the authorities that were read from a's file. That is not the case if
 // the program has put its own authorities into config.
 func (a *authorities) isFileOf(config *tls.Config) bool {
@@ -84,7 +92,7 @@ func (a *authorities) isFileOf(config *tls.Config) bool {
 // setDialer lets o, the options for one server, connect through dial. a may be nil.
 func (a *authorities) setDialer(o *redis.Options) {
 	if o.Dialer != nil {
-		secureDialer(o, a)
+		adaptDialer(o, a)
 		return
 	}
 	if !a.isFileOf(o.TLSConfig) {

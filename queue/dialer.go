@@ -6,60 +6,55 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"reflect"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
-// This file keeps a program's changes to the options of go-redis from turning TLS off. Without it, two changes
-// would send the password of a rediss:// address in clear: clearing TLSConfig, and setting a Dialer, because
-// go-redis ignores TLSConfig once it has a dialer.
+// This file joins a program's changes to the options of go-redis with those of the address. Without it, a new
+// tls.Config would drop the parameter ca. And two changes would send the password of a rediss:// address in clear:
+// clearing TLSConfig, and setting a Dialer, because go-redis ignores TLSConfig once it has a dialer.
 
-// applyTuning lets the program's functions change o. If the address asks for TLS, o still has a TLSConfig
-// afterwards.
+// applyTuning lets the program's functions change o. What they leave empty in TLSConfig then comes from the address.
 func applyTuning(o *redis.Options, tune []func(*redis.Options)) {
-	ofAddress := o.TLSConfig
+	ofAddress := o.TLSConfig.Clone()
 	for _, t := range tune {
 		t(o)
 	}
-	o.TLSConfig = cmp.Or(o.TLSConfig, ofAddress)
+	if ofAddress == nil {
+		return
+	}
+	c := cmp.Or(o.TLSConfig, ofAddress).Clone() // the program may share its own
+	c.ServerName = cmp.Or(c.ServerName, ofAddress.ServerName)
+	if c.RootCAs == nil { // a program that names its own authorities wants them checked
+		c.RootCAs, c.InsecureSkipVerify = ofAddress.RootCAs, c.InsecureSkipVerify || ofAddress.InsecureSkipVerify
+	}
+	if len(c.Certificates) == 0 && c.GetClientCertificate == nil {
+		c.GetClientCertificate = ofAddress.GetClientCertificate
+	}
+	o.TLSConfig = c
 }
 
-// secureDialer makes the program's dialer in o respect o.TLSConfig: the new dialer adds TLS to each connection
-// that lacks it. secureDialer does nothing unless o has both a dialer and a TLSConfig. trusted may be nil.
-func secureDialer(o *redis.Options, trusted *authorities) {
+// adaptDialer makes the program's dialer in o fit for Kelpie. The new dialer adds TLS to each connection that lacks
+// it, if o has a TLSConfig. It also adds deadlines, which a connection through SSH lacks. trusted may be nil.
+func adaptDialer(o *redis.Options, trusted *authorities) {
 	dial, config := o.Dialer, o.TLSConfig
-	if dial == nil || config == nil {
+	if dial == nil {
 		return
 	}
 	o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		return trusted.dial(config, func(c *tls.Config) (net.Conn, error) {
 			conn, err := dial(ctx, network, addr)
-			if err != nil || hasTLS(conn) {
-				return conn, err
+			if err != nil {
+				return nil, err
 			}
-			return addTLS(ctx, conn, addr, c)
+			if c == nil || netio.HasTLS(conn) {
+				return netio.WithDeadlines(conn), nil
+			}
+			return addTLS(ctx, netio.WithDeadlines(conn), addr, c)
 		})
 	}
-}
-
-// hasTLS reports whether conn is a TLS connection, or embeds one as its net.Conn. Embedding is how a dialer
-// usually wraps a connection, for example to count its bytes.
-func hasTLS(conn net.Conn) bool {
-	if _, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
-		return true
-	}
-	wrapper := reflect.Indirect(reflect.ValueOf(conn))
-	if wrapper.Kind() != reflect.Struct {
-		return false
-	}
-	for field, value := range wrapper.Fields() {
-		if field.Anonymous && field.Type == reflect.TypeFor[net.Conn]() {
-			inner, _ := reflect.TypeAssert[net.Conn](value)
-			return hasTLS(inner)
-		}
-	}
-	return false
 }
 
 // addTLS makes the TLS handshake on conn, and closes conn if that fails. Unless config names a server, the

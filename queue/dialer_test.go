@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -66,6 +67,8 @@ type tlsServers struct {
 	pem     string // the file with the servers' certificate and key
 	ca      string // the file with the authority
 	client  *tls.Config
+
+	first *redis.Client // of the server that was started first
 }
 
 func newTLSServers(t *testing.T) *tlsServers {
@@ -98,6 +101,7 @@ func (s *tlsServers) start(name, settings string, args ...string) *redis.Client 
 	testkit.Must(s.group.Start(process.Command{Name: name, Program: s.program, Args: append([]string{file}, args...)}))
 	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + port, Password: passwordUnderTLS, TLSConfig: s.client})
 	s.t.Cleanup(func() { _ = rdb.Close() })
+	s.first = cmp.Or(s.first, rdb)
 	testkit.Eventually(s.t, name+" answers", func() bool { return rdb.Ping(s.t.Context()).Err() == nil })
 	return rdb
 }
@@ -111,21 +115,23 @@ func (s *tlsServers) startCluster() string {
 	return rdb.Options().Addr
 }
 
+// tlsSetups each start servers, and return the scheme without "redis" or "rediss", and the address from its host on.
+var tlsSetups = map[string]func(s *tlsServers) (kind, rest string){
+	"one server": func(s *tlsServers) (string, string) { return "", s.start("master", "").Options().Addr + "?" },
+	"behind a Sentinel": func(s *tlsServers) (string, string) {
+		master := strings.Replace(s.start("master", "").Options().Addr, ":", " ", 1)
+		watcher := s.start("sentinel", "sentinel monitor m "+master+" 2", "--sentinel")
+		return "+sentinel", watcher.Options().Addr + "/m?sentinel_password=" + passwordUnderTLS + "&"
+	},
+	"a cluster": func(s *tlsServers) (string, string) {
+		testkit.NeedsCluster(s.t)
+		return "+cluster", s.startCluster() + "?"
+	},
+}
+
 func TestAProgramsOptionsCannotTurnTLSOff(t *testing.T) {
 	t.Parallel()
-	// Each function returns the scheme without "redis" or "rediss", and the address from its host on.
-	for name, start := range map[string]func(s *tlsServers) (kind, rest string){
-		"one server": func(s *tlsServers) (string, string) { return "", s.start("master", "").Options().Addr + "?" },
-		"behind a Sentinel": func(s *tlsServers) (string, string) {
-			master := strings.Replace(s.start("master", "").Options().Addr, ":", " ", 1)
-			watcher := s.start("sentinel", "sentinel monitor m "+master+" 2", "--sentinel")
-			return "+sentinel", watcher.Options().Addr + "/m?sentinel_password=" + passwordUnderTLS + "&"
-		},
-		"a cluster": func(s *tlsServers) (string, string) {
-			testkit.NeedsCluster(s.t)
-			return "+cluster", s.startCluster() + "?"
-		},
-	} {
+	for name, start := range tlsSetups {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newTLSServers(t)

@@ -74,7 +74,8 @@ var (
 	ErrFormat = store.ErrFormat
 
 	// ErrNoTLS comes together with ErrUnreachable. It means that the address asks for TLS, but the server does
-	// not answer in TLS.
+	// not answer in TLS. A server with TLS that has no free connection can cause it too, but only until this
+	// process has connected to that server once.
 	ErrNoTLS = store.ErrNoTLS
 
 	// ErrWantsTLS comes together with ErrUnreachable. It means that the address does not ask for TLS, but the

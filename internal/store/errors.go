@@ -9,9 +9,10 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
 // The errors that calls return. Test for them with errors.Is, because they are usually wrapped in an error that
@@ -73,7 +74,7 @@ var (
 	ErrBusy = errors.New("Redis is busy or still loading")
 	// ErrWrongType means that one of Kelpie's keys has an unexpected Redis type. Nothing was written.
 	ErrWrongType = errors.New("a key of the namespace has the wrong type")
-	// ErrNoTLS comes together with ErrUnreachable. The client uses TLS, but the server does not. Nothing was sent.
+	// ErrNoTLS comes together with ErrUnreachable. The client uses TLS, but the server may not. Nothing was sent.
 	ErrNoTLS = errors.New("the server does not answer in TLS")
 	// ErrWantsTLS comes together with ErrUnreachable. The server closed the connection before its first reply,
 	// which is typical of a server that expects TLS.
@@ -139,6 +140,29 @@ func (e *OpError) Error() string {
 // Unwrap returns Err, so that errors.Is and errors.As can inspect it.
 func (e *OpError) Unwrap() error { return e.Err }
 
+// HandshakeError means that a server has not answered a TLS handshake. A server without TLS does that, but so does
+// a server with TLS at maxclients, which hangs up before it could send its reason.
+type HandshakeError struct {
+	Err    error
+	HadTLS bool // this process has used TLS with that server before, so the error is no ErrNoTLS
+}
+
+func (e *HandshakeError) Error() string {
+	const hungUp = "the server hung up in the TLS handshake: it has no free connection (maxclients), or "
+	switch {
+	case ConnectionLost(e.Err) && e.HadTLS:
+		return hungUp + "is shutting down: " + e.Err.Error()
+	case ConnectionLost(e.Err):
+		return hungUp + "has no TLS: " + e.Err.Error()
+	case e.HadTLS:
+		return "the server did not answer the TLS handshake in time: " + e.Err.Error()
+	}
+	return ErrNoTLS.Error() + ": " + e.Err.Error()
+}
+
+func (e *HandshakeError) Unwrap() error        { return e.Err }
+func (e *HandshakeError) Is(target error) bool { return target == ErrNoTLS && !e.HadTLS }
+
 // FencedError is returned to a sweeper whose epoch is older than the latest one of the
 // queue.
 type FencedError struct{ Seen int64 }
@@ -185,7 +209,7 @@ func Explain(err error) (kind error, definite bool) {
 		}
 		return nil, true
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted),
-		errors.Is(err, os.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
+		errors.Is(err, os.ErrNotExist), errors.Is(err, netio.ErrRefused):
 		return ErrUnreachable, true
 	case errors.Is(err, redis.ErrClosed):
 		return ErrClosed, true
@@ -203,7 +227,7 @@ func network(err error) bool {
 
 // ConnectionLost reports that the other side ended the connection before its reply.
 func ConnectionLost(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, netio.ErrReset) || errors.Is(err, netio.ErrBroken)
 }
 
 // decided reports whether err is one of this package's errors with a known outcome: the reply

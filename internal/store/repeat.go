@@ -43,7 +43,7 @@ func (c *Store) Repeat(ctx context.Context, call func() error) error {
 // IsLate reports that a call had a connection, but no reply in time. On a new connection that may be
 // the reply to the TLS handshake.
 func IsLate(err error) bool {
-	if errors.Is(err, ErrNoTLS) {
+	if errors.As(err, new(*HandshakeError)) {
 		return errors.Is(err, context.DeadlineExceeded)
 	}
 	netErr, ok := errors.AsType[net.Error](err)

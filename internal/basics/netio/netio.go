@@ -1,5 +1,5 @@
-// Package netio opens the sockets of a node, and reads a stream up to a mark. Tests in virtual time
-// replace the sockets: see internal/testkit/virtual.
+// Package netio opens the sockets of a node, adapts wrapped connections, and reads a stream up to a mark. Tests
+// in virtual time replace the sockets: see internal/testkit/virtual.
 package netio
 
 import (

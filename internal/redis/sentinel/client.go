@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
 // Address names a master and its Sentinels.
@@ -185,6 +187,9 @@ type masterConn struct {
 
 // track makes a connection hold the watch until its pool closes it.
 func (h *Handle) track(conn net.Conn, m *master) net.Conn {
+	if h.server.Protocol == 2 {
+		conn = netio.Checkable(conn)
+	}
 	h.watch.hold(h)
 	stop := context.AfterFunc(m.ctx, func() { _ = conn.Close() })
 	return &masterConn{conn, m, sync.OnceFunc(func() {
@@ -218,10 +223,5 @@ func (c *masterConn) SyscallConn() (syscall.RawConn, error) {
 	if socket, ok := c.Conn.(syscall.Conn); ok {
 		return socket.SyscallConn()
 	}
-	return unchecked{}, nil
+	return netio.Unchecked{}, nil
 }
-
-// unchecked stands for the socket below TLS, in which go-redis must not look for data.
-type unchecked struct{ syscall.RawConn }
-
-func (unchecked) Read(func(uintptr) bool) error { return nil }

@@ -6,11 +6,11 @@ import (
 	"net"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
@@ -174,7 +174,7 @@ func troubleOf(err error) health.Symptom {
 		return health.Symptom{Cause: health.Other, Text: "has a certificate that is not from an authority in ca of the Redis address", Advice: "take the current address"}
 	case isExpired(err):
 		return health.Symptom{Cause: health.BadCertificate, Text: "has a certificate that has expired", Advice: health.RenewCertificates}
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, netio.ErrRefused):
 		return symptom(health.Stopped, "does not run")
 	case errors.As(err, new(net.Error)), errors.Is(err, net.ErrClosed):
 		return symptom(health.Silent, "does not answer")

@@ -8,7 +8,8 @@ import (
 	"errors"
 	"io"
 	"net"
-	"syscall"
+
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
 func (h *Handle) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
@@ -57,5 +58,5 @@ func isExpired(err error) bool {
 
 // hungUp reports that a Sentinel closed the connection, as a TLS port does to a plain client.
 func (a answer) hungUp() bool {
-	return errors.Is(a.err, io.EOF) || errors.Is(a.err, syscall.ECONNRESET)
+	return errors.Is(a.err, io.EOF) || errors.Is(a.err, netio.ErrReset)
 }

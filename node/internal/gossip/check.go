@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
 // This file helps to check the addresses that a user has written, before a node starts.
@@ -54,7 +54,7 @@ func BracketsHint(s string) string {
 // IsUsedBy reports whether err says that the port of an address is in use.
 func IsUsedBy(err error, address string) bool {
 	failed, ok := errors.AsType[*net.OpError](err)
-	if !ok || failed.Addr == nil || !errors.Is(err, syscall.EADDRINUSE) {
+	if !ok || failed.Addr == nil || !errors.Is(err, netio.ErrInUse) {
 		return false
 	}
 	_, port, _ := net.SplitHostPort(failed.Addr.String())
