@@ -168,7 +168,7 @@ func TestAScheduleGoesOnAfterAJumpOfTheClock(t *testing.T) {
 
 func TestTicksWithoutARunMakeAGap(t *testing.T) {
 	for outage, isMissed := range map[float64]bool{30: false, 90: true} {
-		n := newNight(t, func(s *queue.Schedule) { s.Cron, s.Overlap = "*/10 * * * *", queue.OverlapAllow })
+		n := newNight(t, func(s *queue.Schedule) { s.Cron, s.Overlap, s.Expect = "*/10 * * * *", queue.OverlapAllow, time.Hour })
 		n.start(outage + 5)
 		n.end(outage+6, nil)
 		s := n.info("backup")
