@@ -23,7 +23,7 @@ server linux amd64
 server linux arm64
 server darwin amd64
 server darwin arm64"
-nfpm=v2.49.2
+nfpm=v2.48.0
 
 # The outcome must not hang on the caller's settings.
 for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$name"; done
