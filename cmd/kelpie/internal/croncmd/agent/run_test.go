@@ -41,10 +41,10 @@ func TestAFailedRunHasItsOutputAndNamesTheCause(t *testing.T) {
 	h.write("go", "")
 	h.await(id, queue.Dead)
 	p := scheduler.CheckOne(t.Context(), h.jobs, must(h.jobs.Schedule(t.Context(), "backup.web1")))
-	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1 in "+h.path("tabs/a")+":2”") {
+	if p.Title != "backup failed on web1." || !strings.Contains(p.Detail, "“exit 1 ("+h.path("tabs/a")+":2)”") {
 		t.Errorf("problem %+v", p)
 	}
-	if got := h.output(id); got != "dumping\npassword\n1\n2\nno database\n" || h.job(id).Errors[0].Error != "exit 1 in "+h.path("tabs/a")+":2" {
+	if got := h.output(id); got != "dumping\npassword\n1\n2\nno database\n" || h.job(id).Errors[0].Error != "exit 1 ("+h.path("tabs/a")+":2)" {
 		t.Errorf("output %q, error %q", got, h.job(id).Errors[0].Error)
 	}
 	for token, isRefused := range map[string]bool{"read": true, "payload": true, "all": false} {
