@@ -244,7 +244,7 @@ func TestTwoNodesMayBearTheSameName(t *testing.T) {
 	for range 3 {
 		probe.checkMembers(members, time.Now().Add(clashAfter+time.Second))
 	}
-	if heard.count("two live nodes have one name (twin)") != 1 || probe.Health().Warnings[NameClash] != 3 {
+	if heard.count("two live nodes have one name (twin)") != 1 || heard.count("its own --prefix instead") != 1 || probe.Health().Warnings[NameClash] != 3 {
 		t.Errorf("want one warning, got %s", heard.String())
 	}
 }

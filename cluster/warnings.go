@@ -45,9 +45,10 @@ var advice = map[Trouble]string{
 		"Open TCP and UDP for the gossip port towards it, or give the machine more CPU",
 	ForeignCluster: "%[2]s is not of this cluster and cannot join. Give all nodes of one cluster the same --prefix, and remove addresses of other clusters and programs from --join",
 	WrongKey:       "the gossip of %[2]s cannot be read: its key is different. Give all nodes of one cluster the same --gossip-key (or none, and the same Redis), and clusters that share machines different --prefix",
-	NameClash:      "two live nodes have one name (%[2]s); no job gets lost, since each process has its own session, but people cannot tell them apart. Give each node its own --name",
-	AddressClash:   "two live nodes advertise the same address (%[2]s): only one of them can be reached. Set the address of each machine with --gossip or --gossip-advertise",
-	Starved:        "gossip of this node is late or lost (its health score is %[2]s, 0 is best): it has too little CPU, or its network loses packets",
+	NameClash: "two live nodes have one name (%[2]s); no job gets lost, since each process has its own session, but people cannot tell them apart. Give each node its own --name. " +
+		"If they belong to different environments, such as staging and production, give each its own --prefix instead, or they run each other's jobs",
+	AddressClash: "two live nodes advertise the same address (%[2]s): only one of them can be reached. Set the address of each machine with --gossip or --gossip-advertise",
+	Starved:      "gossip of this node is late or lost (its health score is %[2]s, 0 is best): it has too little CPU, or its network loses packets",
 	addressLost: "this machine no longer has the address at which this node gossips (%[1]s), and the node cannot move: %[2]s. " +
 		"It continues without gossip. Repair the network, or correct --gossip and --gossip-advertise and restart the node",
 }

@@ -28,7 +28,8 @@ func (s *Snapshot) nameProblems() (all []Problem) {
 				Key: "name:" + name, Rule: ruleName, Action: ActionNodes,
 				Title:  fmt.Sprintf("%d running nodes have the name %s.", nodes[name], name),
 				Detail: "A drain or a rolling restart cannot tell them apart.",
-				Advice: "give each its own host name, --name or --instance (in Go: Config.Name or Config.Instance), and restart it",
+				Advice: "if they belong to different environments, such as staging and production, give each its own --prefix, or they run each other's jobs; " +
+					"otherwise give each its own host name, --name or --instance (in Go: Config.Prefix, Config.Name or Config.Instance); then restart them",
 			})
 		}
 	}

@@ -236,6 +236,7 @@ var ruleCases = map[string]struct {
 	"a node is lost":      {func(s *scene) { s.lose(6 * time.Minute) }, "lost:n2", "6 minutes ago"},
 
 	"a cloned machine":          {func(s *scene) { s.twin(time.Minute) }, "name:n1", "2 running nodes have the name n1"},
+	"staging beside production": {func(s *scene) { s.twin(time.Minute) }, "name:n1", "give each its own --prefix"},
 	"a quick restart":           {func(s *scene) { s.twin(time.Second) }, "", ""},
 	"the old session is silent": {func(s *scene) { s.twin(time.Minute); s.node.HeartbeatAge = time.Minute }, "", ""},
 	"the old process drains":    {func(s *scene) { s.twin(time.Minute); s.node.Draining = true }, "", ""},
