@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
@@ -34,6 +35,8 @@ type fileEnqueue struct {
 	stops       input.Stops
 	fault       error // of Redis, or a full queue
 	noRoom      bool  // that fault is a full Redis or a full queue
+
+	hasUnknownField bool // some job has one
 }
 
 // run returns when the input ends, Redis or stdout fails, or ctx ends. Its goroutine can be
@@ -113,6 +116,9 @@ func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 	}
 	if err != nil {
 		b.bad++
+		if fields, ok := errors.AsType[input.FieldErrors](err); ok && !b.hasUnknownField {
+			b.hasUnknownField = slices.ContainsFunc(fields, isUnknownField)
+		}
 		groups.add(it.Place, err.Error())
 		line.Error, line.QueueFull = err.Error(), errors.Is(res.Err, queue.ErrQueueFull)
 		line.StopsGroup = it.StopsGroup
@@ -174,24 +180,43 @@ func (b *fileEnqueue) end(err error) error {
 	case b.bad == 0:
 		return nil
 	case b.stored == 0:
-		return cli.BadDataf("no job was stored: %s", b.failures())
+		return b.noneStored()
 	}
 	return cli.Failedf("%s", b.partlyStored())
 }
 
-func (b *fileEnqueue) partlyStored() string {
-	return cli.Plural(b.stored, "job is", "jobs are") + " stored; " + b.failures()
+// noneStored returns the error for an input whose jobs were all refused. If they have unknown fields, the input is
+// probably a list of plain records, such as an export or the answer of an API.
+func (b *fileEnqueue) noneStored() error {
+	var hint string
+	if b.hasUnknownField {
+		filter := "{payload: .}"
+		if b.last.Element > 0 {
+			filter = ".[] | " + filter
+		}
+		hint = `if the input has plain records, put each into the field "payload" of a job: jq -c '` + filter + `' FILE | kelpie enqueue --file - -k ` + cmp.Or(b.base.Kind, "KIND")
+	}
+	return cli.Errorf(cli.ExitData, hint, "no job was stored, because %s", b.failures("was refused", "were refused"))
 }
 
-func (b *fileEnqueue) failures() string {
+func isUnknownField(f input.FieldError) bool {
+	return !slices.Contains(input.FieldNames(input.InJob), f.Field)
+}
+
+func (b *fileEnqueue) partlyStored() string {
+	return cli.Plural(b.stored, "job is", "jobs are") + " stored; " + b.failures("is not", "are not")
+}
+
+// failures returns a sentence about the refused jobs, which ends with the words for one job or for several.
+func (b *fileEnqueue) failures(one, several string) string {
 	what := "line"
 	if b.last.Element > 0 {
 		what = "element"
 	}
 	if b.bad == 1 {
-		return "the " + what + " named above is not"
+		return "the " + what + " named above " + one
 	}
-	return fmt.Sprintf("the %d %ss named above are not", b.bad, what)
+	return fmt.Sprintf("the %d %ss named above %s", b.bad, what, several)
 }
 
 // abort ends a run that Redis, stdout or the input has stopped.
