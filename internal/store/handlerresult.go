@@ -43,6 +43,7 @@ type handlerResult struct {
 	signal  string // that a snooze waits for
 	forTurn bool   // see SnoozeForTurn
 	stopped bool   // a release is an interruption
+	noRoom  bool   // see NoRoom
 
 	unreadable string // the error of a payload: see PutOffUnreadable
 }
@@ -79,3 +80,11 @@ func OutcomeOf(err error) (Outcome, time.Duration) {
 	}
 	return OutcomeRetry, 0
 }
+
+// NoRoom returns the error of a handler that could not begin its work, because its node lacks a resource that
+// running jobs hold. The job returns to its queue and spends no attempt, also if it has only one. The node logs
+// why, and takes fewer jobs for a while.
+func NoRoom(why error) error { return &handlerResult{verb: OutcomeRelease, err: why, noRoom: true} }
+
+// NoRoomOf returns the argument of NoRoom if the attempt has ended with that error, and otherwise nil.
+func NoRoomOf(s *Result) error { return s.noRoom }

@@ -67,8 +67,8 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 // context ended, or nil. node is the name in the failure record.
 //
 // If err is not nil, and the node stopped the handler because of a shutdown or a lost session, Judge returns what
-// Interrupted returns. There are two exceptions: a snooze always puts the job back into its queue, and a wait for
-// a signal begins as usual. A panic in a method of err counts as a panic of the handler.
+// Interrupted returns. There are two exceptions: a snooze or NoRoom always puts the job back into its queue, and a
+// wait for a signal begins as usual. A panic in a method of err counts as a panic of the handler.
 func (c *Claim) Judge(node string, cause, err error) (s *Result) {
 	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}
@@ -92,6 +92,8 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 			return c.waits(node, o)
 		} else if ok && o.verb == OutcomeSnooze {
 			return c.Released()
+		} else if ok && o.noRoom {
+			return c.Settle(node, err)
 		}
 		return c.Interrupted(node, cause)
 	case errors.Is(cause, ErrTimeout) && !errors.Is(err, ErrTimeout):

@@ -49,7 +49,11 @@ func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []s
 
 // writeInputs writes one line for each input. Only one page of them is in memory.
 func writeInputs(ctx context.Context, path string, job *queue.Info) (err error) {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	var file *os.File // it stays open while Redis is read
+	err = withFreeFiles(func() (err error) {
+		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		return err
+	})
 	if err != nil {
 		return err
 	}

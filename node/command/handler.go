@@ -61,7 +61,10 @@
 //	exit 75             waits for a signal (EX_TEMPFAIL), if the program has written a line "wait"
 //	any other exit      another attempt after the backoff, dead after the last one
 //	a signal            the same; SIGKILL may come from the kernel, short of memory
-//	cannot be started   the same
+//	cannot be started   the same, unless file descriptors are lacking
+//
+// A running program takes about five of the node's file descriptors. If too few are left to start one, its job
+// returns to its queue and spends no attempt, and the node takes fewer jobs for 5 s.
 //
 // After a failure, the job's error contains the exit code or signal, and the first 1 KB and the last 2 KB
 // of the program's output. After exit 0, the same excerpt goes to the node's log: at level info with
@@ -175,31 +178,26 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	saves := &saver{ctx: ctx, job: &job.Info, stop: stop, saved: saved}
-	files, err := openReportFiles(saves)
+	files, err := makeReportFiles(saves)
+	if isOutOfFiles(err) { // some file systems need descriptors of their own
+		return returnIfOutOfFiles(err)
+	}
 	if warned := h.noFiles.Swap(err != nil); err != nil && !warned {
 		h.log.Warn().Err(err).Msg("programs cannot report results or progress: set TMPDIR to a writable folder")
 	}
 	defer files.close()
-	flowEnv, err := files.prepareFlow(ctx, &job.Info)
+	namespaceEnv, jobEnv, err := files.prepare(ctx, &job.Info, saves)
 	if err != nil {
-		return err
-	}
-	savedEnv, err := saves.prepare(files)
-	if err != nil {
-		return err
-	}
-	if files == noReportFiles && store.IsAwaited(&job.Info) {
-		return errors.New("the job is awaited, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
-	}
-	namespaceEnv, err := files.prepareNamespace(ctx)
-	if err != nil {
-		return err
+		return returnIfOutOfFiles(err)
 	}
 	ctx, span := h.startSpan(ctx)
 	// The later of two values wins, so Options.Env can name another Redis.
-	p, cause, err := h.execute(running, job, slices.Concat(namespaceEnv, h.environment(ctx, job.Info, files), flowEnv, savedEnv))
+	p, cause, err := h.execute(running, job, slices.Concat(namespaceEnv, h.environment(ctx, job.Info, files), jobEnv), files)
 	if err != nil {
 		endSpan(span, nil, err)
+		if isOutOfFiles(err) {
+			return returnIfOutOfFiles(err)
+		}
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), h.explainStart(err))
 	}
 	if errors.Is(p.readErr, os.ErrDeadlineExceeded) {
@@ -216,6 +214,23 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		err = files.takeAdded(&job.Info)
 	}
 	return err
+}
+
+// prepare writes the files that the program reads, and returns the variables that name them.
+func (f *reportFiles) prepare(ctx context.Context, job *queue.Info, saves *saver) (namespaceEnv, jobEnv []string, err error) {
+	flowEnv, err := f.prepareFlow(ctx, job)
+	if err != nil {
+		return nil, nil, err
+	}
+	savedEnv, err := saves.prepare(f)
+	if err != nil {
+		return nil, nil, err
+	}
+	if f == noReportFiles && store.IsAwaited(job) {
+		return nil, nil, errors.New("the job is awaited, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
+	}
+	namespaceEnv, err = f.prepareNamespace(ctx)
+	return namespaceEnv, append(flowEnv, savedEnv...), err
 }
 
 // LogOutput changes Options.LogOutput. The change also applies to programs that are already running.

@@ -56,9 +56,15 @@ type process struct {
 //
 // For a moment after the fork, a child is still in the process group of the node. A signal for that
 // group, such as Ctrl-C, then kills it before the program has begun. Such a child is started again.
-func (h *Handler) execute(ctx context.Context, job *queue.Job[[]byte], env []string) (p *process, cause, err error) {
+func (h *Handler) execute(ctx context.Context, job *queue.Job[[]byte], env []string, files *reportFiles) (p *process, cause, err error) {
+	start := func() (err error) {
+		if err = files.listen(); err == nil {
+			p, err = h.start(job, env)
+		}
+		return err
+	}
 	for {
-		if p, err = h.start(job, env); err != nil {
+		if err = withFreeFiles(start); err != nil {
 			return nil, nil, err
 		}
 		if cause = p.await(ctx, h.grace); cause != nil || !p.gotSignalOfNode() {
@@ -260,6 +266,12 @@ func (c *children) forget(p *process) {
 	if pid := p.cmd.Process.Pid; c.pids[pid] == p { // a later program may have got the PID
 		delete(c.pids, pid)
 	}
+}
+
+func (c *children) isEmpty() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.pids) == 0
 }
 
 func (c *children) has(pid int) bool {

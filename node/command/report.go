@@ -22,17 +22,18 @@ type reportFiles struct {
 	result, progress string // paths
 	add              string // path, if the step of a flow declares it
 	dir              string
-	pipe             *os.File
-	lastLine         string // finish writes it, to end the reader after all lines of the program
+	saves            *saver
+	pipe             *os.File // open from listen until finish
+	lastLine         string   // finish writes it, to end the reader after all lines of the program
 	done             chan struct{}
 }
 
 // noReportFiles drops what a program reports.
 var noReportFiles = &reportFiles{result: os.DevNull, progress: os.DevNull}
 
-// openReportFiles makes the files and passes their lines on until finish. With an error it
+// makeReportFiles makes the folder and the pipe, which needs no file descriptor. With an error it
 // returns noReportFiles.
-func openReportFiles(saves *saver) (*reportFiles, error) {
+func makeReportFiles(saves *saver) (*reportFiles, error) {
 	temp, err := filepath.Abs(os.TempDir()) // the program may have another working directory
 	if err != nil {
 		return noReportFiles, err
@@ -41,15 +42,22 @@ func openReportFiles(saves *saver) (*reportFiles, error) {
 	if err != nil {
 		return noReportFiles, err
 	}
-	f := &reportFiles{result: dir + "/result", progress: dir + "/progress", dir: dir, lastLine: rand.Text(), done: make(chan struct{})}
-	if err = makeFIFO(f.progress); err == nil {
-		f.pipe, err = os.OpenFile(f.progress, os.O_RDWR, 0)
-	}
-	if err != nil {
+	f := &reportFiles{result: dir + "/result", progress: dir + "/progress", dir: dir, saves: saves, lastLine: rand.Text(), done: make(chan struct{})}
+	if err := makeFIFO(f.progress); err != nil {
 		return noReportFiles, errors.Join(err, os.RemoveAll(dir))
 	}
-	go f.readProgress(saves)
 	return f, nil
+}
+
+// listen opens the pipe, unless it is open already, and passes its lines on until finish.
+func (f *reportFiles) listen() (err error) {
+	if f == noReportFiles || f.pipe != nil {
+		return nil
+	}
+	if f.pipe, err = os.OpenFile(f.progress, os.O_RDWR, 0); err == nil {
+		go f.readProgress(f.saves)
+	}
+	return err
 }
 
 // maxProgressLine is how many bytes of a line are read.
@@ -189,7 +197,13 @@ func (f *reportFiles) finish() {
 
 // close deletes the files.
 func (f *reportFiles) close() {
-	if f.finish(); f != noReportFiles {
-		_ = os.RemoveAll(f.dir)
+	if f == noReportFiles {
+		return
 	}
+	f.finish()
+	// RemoveAll needs file descriptors unless the folder is empty, and the node may have none left.
+	for _, name := range []string{"progress", "saved", "result", "inputs", "add", "redis"} {
+		_ = os.Remove(f.dir + "/" + name)
+	}
+	_ = os.RemoveAll(f.dir)
 }

@@ -15,3 +15,5 @@ func attributes() *syscall.SysProcAttr { return nil }
 func kill(int, syscall.Signal) error { return errors.ErrUnsupported }
 
 func makeFIFO(string) error { return errors.ErrUnsupported }
+
+func highestOfNextFiles(int) (int, error) { return 0, errors.ErrUnsupported }

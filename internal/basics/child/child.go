@@ -41,3 +41,7 @@ func ReadRest(pipe *os.File, w io.Writer) (isClosed bool) {
 	})
 	return isClosed
 }
+
+// FilesNeeded estimates how many files a node has open: 5 for each running program, one for each queue, and 200
+// for Redis, gossip and HTTP.
+func FilesNeeded(programs, queues int) int { return 5*programs + queues + 200 }

@@ -25,6 +25,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/basics/child"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/node/webhook"
 )
@@ -198,10 +199,9 @@ func (d *doctor) checkFiles(context.Context) []finding {
 	return []finding{judgeFiles(most, max(cmp.Or(d.Config.Workers, 10), 0), len(d.Config.Queues), from)}
 }
 
-// judgeFiles counts up to 5 files for a job that runs a program, and 200 for Redis, gossip and
-// HTTP.
+// judgeFiles assumes that each worker runs a program.
 func judgeFiles(most uint64, workers, queues int, from string) finding {
-	need := uint64(5*workers + queues + 200)
+	need := uint64(child.FilesNeeded(workers, queues))
 	if most < need {
 		return warn(fmt.Sprintf("LimitNOFILE=%d in the unit, or ulimit -n", max(need, 65536)), "the limit %s is %d, and %d workers may need %d", from, most, workers, need)
 	}

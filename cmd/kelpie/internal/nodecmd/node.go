@@ -132,6 +132,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 	if f.UnreadableConfig != "" {
 		log.Warn().Str("file", f.UnreadableConfig).Msg("this user may not read the configuration file: it is ignored")
 	}
+	f.command.warnOfFileLimit(&f.Config, log)
 	defer StartTraces(log)()
 	defer relaxCollector()()
 	reload := supervisor.Reloading(newReload(cmd, f, p, log))

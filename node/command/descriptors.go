@@ -1,0 +1,63 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"syscall"
+
+	"github.com/kelpiehq/kelpie/internal/basics/child"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// A process may have only so many files open. This file keeps programs from using up the node's file descriptors,
+// and recognizes a start that has failed for lack of them.
+
+const (
+	// filesToStart is how many descriptors the start of a program needs at once: the progress pipe, both ends
+	// of the pipes for input, output, the tether and the fork, and one for the process itself.
+	filesToStart = 10
+
+	// maxReserve is the most descriptors that programs leave to the rest of the node, such as new connections
+	// to Redis. Under a limit of 512, the reserve is a quarter of the limit.
+	maxReserve = 128
+)
+
+// opening makes the check for free descriptors and their use one step.
+var opening sync.Mutex
+
+// withFreeFiles calls open, unless the descriptors for one more program would come from the node's reserve.
+//
+// The system always hands out the lowest free number, so the reserve is simply the highest numbers. While no
+// program runs, one program may use the reserve, because a node with a very low limit would otherwise run none.
+func withFreeFiles(open func() error) error {
+	opening.Lock()
+	defer opening.Unlock()
+	highest, err := highestOfNextFiles(filesToStart)
+	if isOutOfFiles(err) {
+		return err
+	}
+	limit := child.FileLimit()
+	if highest >= limit-min(limit/4, maxReserve) && !known.isEmpty() {
+		return syscall.EMFILE
+	}
+	return open()
+}
+
+func isOutOfFiles(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
+// returnIfOutOfFiles takes the error of a program that has not started. If descriptors were lacking, it returns
+// an error that sends the job back to its queue, and that names the remedy. It returns any other error unchanged.
+func returnIfOutOfFiles(err error) error {
+	switch {
+	case errors.Is(err, syscall.EMFILE):
+		return store.NoRoom(fmt.Errorf("too few file descriptors to start a program, under a limit of %d open files: "+
+			"raise that limit (LimitNOFILE in the unit, or ulimit -n), or lower the number of workers", child.FileLimit()))
+	case errors.Is(err, syscall.ENFILE):
+		return store.NoRoom(errors.New("too few file descriptors to start a program, because the whole system has too many open files: " +
+			"raise its limit (sysctl fs.file-max on Linux), or lower the number of workers"))
+	}
+	return err
+}
