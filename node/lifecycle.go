@@ -82,7 +82,8 @@ func (n *Node) redisTrouble() error {
 
 // Stop shuts the node down gracefully: the node takes no more jobs, and waits up to Config.DrainTimeout for
 // the running handlers. If ctx ends first, the running jobs return to their queues at once, as with
-// Config.Abort. So do not pass a context that SIGTERM has already cancelled.
+// Config.Abort. So do not pass a context that SIGTERM has already cancelled. Returning the jobs takes a moment
+// after the end of ctx. If Redis does not answer for 0.5 s of that time, the node ends without returning them.
 //
 // Stop blocks until the node has ended, and returns the result of Wait. It may be called several times. It may
 // also be called on a node that was never started, and that node cannot be started afterwards.
@@ -104,8 +105,17 @@ func (n *Node) Stop(ctx context.Context) error {
 	case <-n.life.Ended():
 	case <-ctx.Done():
 		n.life.Abort()
+		if n.redisReady.Load() && !n.life.WaitWhileAnswered(n.pingRedis) {
+			n.redis.Close() // each remaining step of the stop then fails at once, and not at its own time-out
+		}
 	}
 	return n.Wait()
+}
+
+// pingRedis makes a small call that every node has the right to make.
+func (n *Node) pingRedis(ctx context.Context) error {
+	_, _, err := n.redis.Control.Store().LastBeat(ctx, n.cfg.Name)
+	return err
 }
 
 // ownContext is a key of the contexts that a node gives to the user's code.

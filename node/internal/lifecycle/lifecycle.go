@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 )
 
 // Life is the one run of a node.
@@ -86,6 +87,29 @@ func (l *Life) End(result error) {
 
 // Ended is closed by End.
 func (l *Life) Ended() <-chan struct{} { return l.ended }
+
+const (
+	longestSilence = 500 * time.Millisecond // of Redis, after the deadline of a stop
+	probeEvery     = 50 * time.Millisecond
+)
+
+// WaitWhileAnswered is for a stop whose deadline has passed. It waits for End as long as probe, a small call to
+// Redis, keeps succeeding. It returns false once no probe has succeeded for longestSilence.
+func (l *Life) WaitWhileAnswered(probe func(context.Context) error) (hasEnded bool) {
+	for giveUpAt := time.Now().Add(longestSilence); time.Now().Before(giveUpAt); {
+		select {
+		case <-l.ended:
+			return true
+		case <-time.After(probeEvery):
+		}
+		ctx, cancel := context.WithDeadline(context.Background(), giveUpAt)
+		if probe(ctx) == nil {
+			giveUpAt = time.Now().Add(longestSilence)
+		}
+		cancel()
+	}
+	return false
+}
 
 // Wait blocks until End, and returns the result.
 func (l *Life) Wait() error {

@@ -2,12 +2,14 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -51,10 +53,13 @@ func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 			return true, 0
 		case <-poll:
 		}
-		if time.Since(asked) >= askEvery {
+		if time.Since(asked) >= askEvery || waits.Closed(s.env.Abort) {
 			asked = time.Now()
-			if s.redisAnswers() {
+			switch err := s.probeRedis(); {
+			case err == nil:
 				heard = time.Now()
+			case errors.Is(err, queue.ErrClosed): // Node.Stop has given up on Redis
+				return false, time.Since(heard)
 			}
 		}
 		s.endPoll() // another poll may have begun since the last call
@@ -73,13 +78,13 @@ func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 	}
 }
 
-// redisAnswers probes Redis with a small call. Heartbeats are too slow for this: their
+// probeRedis makes a small call. Heartbeats are too slow for this: their
 // time-out equals handBackLeast.
-func (s *Session) redisAnswers() bool {
+func (s *Session) probeRedis() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askFor)
 	defer cancel()
 	_, _, err := s.env.Redis.Control.Store().LastBeat(ctx, s.id)
-	return err == nil
+	return err
 }
 
 // allResultsSent reports that no result waits to be sent.
