@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
@@ -23,8 +24,10 @@ const (
 	maxReserve = 128
 )
 
-// opening makes the check for free descriptors and their use one step.
-var opening sync.Mutex
+var (
+	opening  sync.Mutex   // makes the check for free descriptors and their use one step, if few are left
+	starting atomic.Int64 // counts the starts in progress that do not hold that lock
+)
 
 // withFreeFiles calls open, unless the descriptors for one more program would come from the node's reserve.
 //
@@ -32,14 +35,21 @@ var opening sync.Mutex
 // program runs, one program may use the reserve, because a node with a very low limit would otherwise run none.
 func withFreeFiles(open func() error) error {
 	opening.Lock()
-	defer opening.Unlock()
+	unlock := sync.OnceFunc(opening.Unlock)
+	defer unlock()
 	highest, err := highestOfNextFiles(filesToStart)
 	if isOutOfFiles(err) {
 		return err
 	}
 	limit := child.FileLimit()
-	if highest >= limit-min(limit/4, maxReserve) && !known.isEmpty() {
+	free := limit - min(limit/4, maxReserve) - highest
+	if free <= 0 && !known.isEmpty() {
 		return syscall.EMFILE
+	}
+	if free > filesToStart*int(starting.Load()) { // as usual, there are enough to start programs side by side
+		starting.Add(1)
+		defer starting.Add(-1)
+		unlock()
 	}
 	return open()
 }
