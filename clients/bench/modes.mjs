@@ -13,7 +13,7 @@ export async function run({ work, enqueue, enqueueMany }) {
       .split("\n")
       .map((line) => JSON.parse(line));
   if (mode === "fill") {
-    for (const left = payloads(); left.length > 0; ) await enqueueMany(left.splice(0, 1000));
+    for (const left = payloads(); left.length > 0;) await enqueueMany(left.splice(0, 1000));
     return;
   }
   const { count } = await import("./tally.mjs");

@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
 import { Discard, defineJob, defineSchedule, Kelpie, Outbox, RetryIn, Snooze, Step } from "@kelpiehq/client";
@@ -80,15 +81,9 @@ const handleOf = (id) => handles.get(id) ?? kelpie.job(queue, id);
 
 const follow = (id) => collect(handleOf(id).output(), (part) => ({ ...part, at_ms: Date.now() }));
 
-async function withSqlite(file, use) {
-  const { default: sqlite } = await import("node-sqlite3-wasm"); // Node 20 has no node:sqlite
-  const db = new sqlite.Database(file);
-  try {
-    db.exec("PRAGMA locking_mode = EXCLUSIVE"); // this build has WAL only so
-    use(db);
-  } finally {
-    db.close();
-  }
+function withSqlite(file, use) {
+  using db = new DatabaseSync(file, { timeout: 60_000 }); // a node that relays the outbox may hold the lock
+  use(db);
 }
 
 const outcomeOf = (one) =>
@@ -141,11 +136,11 @@ const commands = {
   }),
   flows: async ({ state }) => ({ ids: await collect(kelpie.flows({ state }), ({ id }) => id) }),
   sql: ({ file, script }) => withSqlite(file, (db) => db.exec(script)),
-  async outbox({ file, jobs, end }) {
+  outbox({ file, jobs, end }) {
     const { sql, args, ids } = outbox.insert(jobs.map(requestOf), { traceparent: jobs[0].traceparent });
-    await withSqlite(file, (db) => {
+    withSqlite(file, (db) => {
       db.exec("BEGIN");
-      db.run(sql, args);
+      db.prepare(sql).run(...args);
       db.exec(end);
     });
     return { ids };

@@ -59,7 +59,8 @@ async function load(file: string): Promise<ScheduleDefinition[]> {
   if (!existsSync(file)) throw new Refusal(`there is no file ${file}`, badSettings);
   const module = await import(pathToFileURL(file).href).catch((error) => {
     if (error instanceof TypeError && !("code" in error)) throw new Refusal(String(error.stack), badSettings);
-    if (error?.code !== "ERR_UNKNOWN_FILE_EXTENSION") throw error;
+    // Node.js runs TypeScript by removing its types, which is not enough for an enum or a .tsx file.
+    if (!["ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX", "ERR_UNKNOWN_FILE_EXTENSION"].includes(error?.code)) throw error;
     throw new Refusal(`this Node.js cannot load ${file}: compile it, and name the JavaScript file`, badSettings);
   });
   const exported = { ...module.default, ...module }; // the exports of CommonJS are in default

@@ -27,7 +27,7 @@ export function chooseTransport(route: Route, custom: typeof fetch | undefined):
 
 /** Other runtimes imitate `process`, but not all of node:net. */
 function isNode(): boolean {
-  const agent = (globalThis as { navigator?: { userAgent?: string } }).navigator?.userAgent ?? "Node.js";
+  const agent = globalThis.navigator?.userAgent ?? "";
   return agent.startsWith("Node.js") && typeof globalThis.process?.getBuiltinModule === "function";
 }
 
@@ -50,7 +50,7 @@ function isNodesFetch(fetch: object): boolean {
 
 /** Node sets an Agent without options as soon as anything uses fetch or its classes. */
 function isDefaultAgent(agent: object): boolean {
-  // On Node 26 the first place holds an adapter for the agent in the second, which is checked too.
+  // The first place holds an adapter for the agent in the second, which is checked too.
   if (agent.constructor?.name === "Dispatcher1Wrapper") return true;
   const fields = Object.getOwnPropertySymbols(agent);
   const field = (name: string) => Reflect.get(agent, fields.find((key) => key.description === name) ?? "");

@@ -28,7 +28,7 @@ export function durationText(name: string, duration: Duration): string {
 
 /** Like setTimeout, but also for more than 24 days, which count as 24 days. */
 export function after(ms: number, f: () => void): ReturnType<typeof setTimeout> {
-  return setTimeout(f, Math.min(Math.max(ms, 0), longestTimer)); // newer runtimes warn of a negative time
+  return setTimeout(f, Math.min(Math.max(ms, 0), longestTimer)); // Node warns of a negative time
 }
 
 /** Waits, and throws the reason of the signal as soon as that aborts. */

@@ -1,6 +1,5 @@
 // JSON that changes no number silently. JSON.parse rounds integers above 2^53, and JSON.stringify
-// writes NaN as null and a Map as {}. Node 20 has no access to the text of a number, so such a
-// number passes through both functions as a string that begins with a random mark.
+// writes NaN as null and a Map as {}.
 
 import { TooLarge } from "./errors.js";
 
@@ -8,7 +7,11 @@ const longDigits = /(?<![\d."])(?:\d{17}|9\d{15})/;
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const encoder = new TextEncoder();
 
-/** Like JSON.parse, but an integer that a number cannot hold becomes a bigint. */
+/**
+ * Like JSON.parse, but an integer that a number cannot hold becomes a bigint. Such an integer passes through
+ * JSON.parse as a string that begins with a random mark. A reviver could read the text of the number, but it
+ * overflows the stack on data that is nested 3,000 levels deep.
+ */
 export function parseJson(text: string): unknown {
   if (!longDigits.test(text)) return JSON.parse(text);
   const mark = crypto.randomUUID();
@@ -16,7 +19,6 @@ export function parseJson(text: string): unknown {
     /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token,
   );
   const root: Record<string, unknown> = { value: JSON.parse(marked) };
-  // A reviver would overflow the stack on deeply nested data.
   const open = [root];
   for (let parent = open.pop(); parent; parent = open.pop()) {
     for (const [key, value] of Object.entries(parent)) {
@@ -32,18 +34,13 @@ export function parseJson(text: string): unknown {
  * gets an exponent, so that no reader takes it for an exact integer.
  */
 export function toJson(value: unknown, { bigint }: { bigint: boolean }): string | undefined {
-  let mark: string | undefined;
-  const verbatim = (token: string): string => {
-    mark ??= crypto.randomUUID();
-    return mark + token;
-  };
-  const text: string | undefined = JSON.stringify(value, (key, part: unknown) => {
-    if (typeof part === "bigint" && bigint) return verbatim(String(part));
+  return JSON.stringify(value, (key, part: unknown) => {
+    if (typeof part === "bigint" && bigint) return JSON.rawJSON(String(part));
     const lost = lostInJson(part);
     if (lost) throw new TypeError(`${lost}${key && ` in ${JSON.stringify(key)}`} is not JSON`);
-    return typeof part === "number" && Math.abs(part) > Number.MAX_SAFE_INTEGER ? verbatim(part.toExponential()) : part;
+    const isInexact = typeof part === "number" && Math.abs(part) > Number.MAX_SAFE_INTEGER;
+    return isInexact ? JSON.rawJSON(part.toExponential()) : part;
   });
-  return mark ? text?.replace(new RegExp(`"${mark}([^"]*)"`, "g"), "$1") : text;
 }
 
 function lostInJson(value: unknown): string | undefined {

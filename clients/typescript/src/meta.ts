@@ -118,7 +118,7 @@ function pairFault(key: string, value: string): string | undefined {
   const bytes = byteLength(value);
   if (!/^[\w.-]{1,64}$/.test(key)) return `meta: key ${JSON.stringify(key)}: must be 1 to 64 of A-Z a-z 0-9 . _ -`;
   if (bytes > 256) return `meta: the value of ${key} has ${bytes} bytes: must be at most 256`;
-  if (value.includes("\0") || /\p{Cs}/u.test(value)) return `meta: the value of ${key} must be UTF-8 without NUL`;
+  if (value.includes("\0") || !value.isWellFormed()) return `meta: the value of ${key} must be UTF-8 without NUL`;
   return undefined;
 }
 

@@ -1,4 +1,4 @@
-// Uses the installed tarball in a CommonJS project, with the older tools of ../commonjs.
+// Uses the installed tarball in a CommonJS project, with Jest and the oldest supported TypeScript from ../commonjs.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

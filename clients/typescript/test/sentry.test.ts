@@ -32,10 +32,7 @@ test("jobs that run at the same time have their own scopes, also at a time-out",
   timeout: 120_000,
 }, async (t) => {
   const kelpie = new Kelpie({ url: await startNode(t), requestTimeout: "1m", retryFor: "1m" });
-  let meet = (): void => {};
-  const met = new Promise<void>((resolve) => {
-    meet = resolve;
-  });
+  const { promise: met, resolve: meet } = Promise.withResolvers<void>();
   let started = 0;
   const worker = new Worker(kelpie, { manageProcess: false, logger: quiet }).handle(work, async (name, job) => {
     Sentry.setUser({ id: name });

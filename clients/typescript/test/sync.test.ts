@@ -60,6 +60,7 @@ test("the command says what it has done", { skip }, async (t) => {
     "nested.cjs": `const k = require(${JSON.stringify(dist("cjs/index.js"))}); exports.__esModule = true;
       exports.default = [${yearly("a")}]; exports.byName = { b: ${yearly("b")}, loop: exports };`,
     "wrong.cjs": `const k = require(${JSON.stringify(dist("cjs/index.js"))}); k.defineSchedule("a", k.defineJob("k"), {});`,
+    "enum.mts": "export enum Hour { Night = 3 }",
     "none.mjs": "export const schedules = [];",
     "other.mjs": "export const port = 1;",
   })) {
@@ -80,6 +81,7 @@ test("the command says what it has done", { skip }, async (t) => {
   assert.match(sync("nested.cjs --revision 1").stdout, /^unchanged a\nunchanged b\n/);
   assert.match(sync("wrong.cjs --revision 3", 78).stderr, /schedule a: needs either cron or every.*wrong\.cjs:1/s);
   assert.match(sync("other.mjs --revision 3", 78).stderr, /exports no schedule/);
+  assert.match(sync("enum.mts --revision 3", 78).stderr, /cannot load enum.mts: compile it/);
   assert.match(sync("typo.mjs --revision 3", 78).stderr, /there is no file typo.mjs/);
   assert.match(sync("two.mjs", 2).stderr, /--revision is missing/);
 });

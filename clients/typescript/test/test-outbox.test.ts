@@ -1,26 +1,26 @@
 // A TestKelpie with the rows of an outbox in SQLite.
 
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { type TestContext, test } from "node:test";
 import { defineJob, Outbox } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
 import { Worker } from "@kelpiehq/client/worker";
-import sqlite from "node-sqlite3-wasm";
 
 const mail = defineJob<unknown>("mail", { queue: "mail", keepResult: true });
 const outbox = new Outbox("sqlite", { table: "jobs" });
 
 function open(t: TestContext, wrap = (rows: unknown): unknown => rows) {
-  const db = new sqlite.Database();
+  const db = new DatabaseSync(":memory:");
   t.after(() => db.close());
   db.exec(`CREATE TABLE jobs (seq INTEGER PRIMARY KEY, uuid TEXT DEFAULT (hex(randomblob(16))), kind TEXT,
     queue TEXT DEFAULT 'default', payload TEXT, options TEXT, error TEXT)`);
   const insert = (...args: Parameters<Outbox["insert"]>): string => {
     const statement = outbox.insert(...args);
-    db.run(statement.sql, statement.args);
+    db.prepare(statement.sql).run(...statement.args);
     return statement.ids[0] as string;
   };
-  return { db, insert, kelpie: new TestKelpie({ outbox, query: (sql) => wrap(db.all(sql)) }) };
+  return { db, insert, kelpie: new TestKelpie({ outbox, query: (sql) => wrap(db.prepare(sql).all()) }) };
 }
 
 test("drain runs the rows of an open transaction and those of handlers, but none that was rolled back", async (t) => {
@@ -42,7 +42,7 @@ test("drain runs the rows of an open transaction and those of handlers, but none
     ["second", {}, traceparent],
   ]);
   assert.equal(await kelpie.job(mail, id).result(), "sent");
-  assert.deepEqual(db.all("SELECT * FROM jobs"), []);
+  assert.deepEqual(db.prepare("SELECT * FROM jobs").all(), []);
 });
 
 for (const [driver, wrap] of Object.entries({

@@ -260,3 +260,12 @@ test("a result or a saved value with a private field completes its job", async (
   await kelpie.drain(worker);
   assert.deepEqual(await handle.result(), { order: 17 });
 });
+
+test("a large integer arrives as a bigint, also 9,000 levels deep", async () => {
+  const depth = 9000; // a reviver of JSON.parse would overflow the stack
+  const text = `${"[".repeat(depth)}${2n ** 63n}${"]".repeat(depth)}`;
+  const fetch = async () => new Response(text, { headers: { "content-type": "application/json" } });
+  let value: unknown = await new Kelpie({ url: "http://kelpie.invalid", fetch }).request("GET", "/v1/jobs");
+  for (let level = 0; level < depth; level++) [value] = value as unknown[];
+  assert.equal(value, 2n ** 63n);
+});

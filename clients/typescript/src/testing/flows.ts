@@ -59,7 +59,7 @@ export class Flows {
 
   /** Returns true after it has run jobs, and false once no flow can go on. */
   async advance(drain: Drain): Promise<boolean> {
-    for (const began = performance.now(); ; ) {
+    for (const began = performance.now(); ;) {
       const flows: FlowInfo[] = [];
       for await (const flow of listFlows(this.#api, "running")) flows.unshift(flow);
       if (await this.#runDue(flows, drain)) return true;

@@ -73,7 +73,7 @@ function startThread(): Shared {
   const thread = newThread();
   const users = new Set<LinkEvents>();
   const interrupts = `kelpie.thread.${thread.threadId}`;
-  thread.on("error", (error) => {
+  thread.on("error", (error: Error) => {
     if (shared?.thread === thread) shared = undefined;
     for (const user of users) user.fail(error);
   });

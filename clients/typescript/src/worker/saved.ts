@@ -267,7 +267,7 @@ export class Saved {
    */
   async #moveOrCall(name: string, isLeftBehind: boolean, call: () => Promise<unknown>): Promise<unknown> {
     const { running } = this.#open;
-    for (let isOverdue = false; ; ) {
+    for (let isOverdue = false; ;) {
       const timing = await this.#job.timing();
       this.#checkGoesOn();
       if (this.#values.unstored.size > 0) {

@@ -46,7 +46,7 @@ interface Internals {
 }
 
 /**
- * process.on gives signals only to the main thread, so this uses an internal class of Node 20 to 26. The
+ * process.on gives signals only to the main thread, so this uses an internal class of Node. The
  * returned function stops listening.
  */
 export function listenForSignals(listener: (signal: string) => void, warn: (text: string) => void): () => void {

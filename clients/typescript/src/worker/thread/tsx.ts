@@ -1,4 +1,4 @@
-// On older versions of Node, such as 20, tsx registers its loader only in the main thread.
+// tsx 4.21 and older register their loader only in the main thread.
 
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
