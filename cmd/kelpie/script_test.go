@@ -54,15 +54,19 @@ func TestScripts(t *testing.T) {
 				testkit.Slow(t)
 				w.masters = redistest.Cluster(t, redisserver.ClusterOptions{})
 			}
-			testscript.Run(t, testscript.Params{
-				Files: []string{file}, Setup: w.setup, RequireExplicitExec: true, RequireUniqueNames: true,
-				Condition: condition,
-				Cmds: map[string]func(*testscript.TestScript, bool, []string){
-					"exits": w.exits, "server": w.server, "pause": w.pause, "redis": w.redis, "repeat": w.repeat, "eventually": w.eventually,
-					"users": w.users, "cluster": w.cluster, "examples": w.examples, "sqlite": w.sqlite,
-				},
-			})
+			testscript.Run(t, w.params(file))
 		})
+	}
+}
+
+func (w *world) params(file string) testscript.Params {
+	return testscript.Params{
+		Files: []string{file}, Setup: w.setup, RequireExplicitExec: true, RequireUniqueNames: true,
+		Condition: condition,
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){
+			"exits": w.exits, "server": w.server, "pause": w.pause, "redis": w.redis, "repeat": w.repeat, "eventually": w.eventually,
+			"users": w.users, "cluster": w.cluster, "examples": w.examples, "sqlite": w.sqlite,
+		},
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 // right is a harmless probe for a command that nodes and administrators need. It uses a key of
 // the wrong type, so that the command fails, or a missing key, so that it does nothing. Redis
 // checks permissions before either.
+//
+// A probe has the form of the real calls, because a managed service may refuse one form and allow another. For
+// example, ElastiCache Serverless refuses a script without a key.
 type right struct {
 	command string
 	args    []any // stringKey and missingKey are placeholders
@@ -31,8 +34,8 @@ const (
 var rights = []right{
 	{"blpop", []any{stringKey, "0.01"}}, // it blocks if a full Redis has refused to create the key
 	{"del", []any{missingKey}},
-	{"eval", []any{"return 1", 0}},
-	{"evalsha", []any{strings.Repeat("0", 40), 0}},
+	{"eval", []any{"return 1", 1, missingKey}},
+	{"evalsha", []any{strings.Repeat("0", 40), 1, missingKey}},
 	{"exists", []any{missingKey}},
 	{"expire", []any{missingKey, 1}},
 	{"get", []any{missingKey}},
@@ -160,6 +163,7 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 // and administrators need, and may write the keys of the namespace. A missing permission could
 // otherwise stop a script halfway. Its only write creates the key "format" if that is missing.
 // ErrRefused lists the missing permissions in ACL SETUSER syntax. ErrBusy: try again later.
+// It also finds two servers on which no permission helps: see ErrScriptTime and ErrShards.
 func (c *Store) CheckRights(ctx context.Context) error {
 	if c.Cluster != nil { // each server has its own users, and checks rights before it redirects
 		return c.checkMasters(ctx, (*Store).CheckRights)
@@ -172,7 +176,12 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	for i, r := range rights {
 		commands[i] = pipe.Do(ctx, r.words(text, absent)...)
 	}
-	clock := pipe.Eval(ctx, "return redis.call('TIME')", nil)
+	plain := pipe.Eval(ctx, "return 1", []string{absent})
+	clock := pipe.Eval(ctx, "return redis.call('TIME')", []string{absent})
+	var acrossSlots *redis.Cmd
+	if !c.isMaster { // without a cluster address, a node waits for keys of several hash slots with one BLPOP
+		acrossSlots = pipe.Do(ctx, "blpop", text, absent, "0.01")
+	}
 	if _, err := pipe.Exec(ctx); err != nil && !isAnswer(err) {
 		return Wrap("check rights", "", "", err)
 	}
@@ -195,18 +204,31 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	if keys {
 		lacks = append(lacks, "~"+c.Keys.Prefix+":*")
 	}
-	if len(lacks) == 0 {
-		return Wrap("check rights", "", "", explainScriptTime(clock.Err()))
+	if len(lacks) > 0 {
+		return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
 	}
-	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
+	if acrossSlots != nil {
+		if kind, _ := Explain(acrossSlots.Err()); kind == ErrShards {
+			return Wrap("check rights", "", "", acrossSlots.Err())
+		}
+	}
+	return Wrap("check rights", "", "", explainScripts(plain.Err(), clock.Err()))
 }
 
-// explainScriptTime explains the error of a script that only reads the clock.
-func explainScriptTime(err error) error {
-	if kind, _ := Explain(err); isAnswer(err) && (kind == nil || kind == ErrRefused) {
-		return fmt.Errorf("%w: %v", ErrScriptTime, err)
+// explainScripts explains the errors of two scripts that differ only in that the second reads the clock. It blames
+// TIME only if the first script has run.
+func explainScripts(plain, clock error) error {
+	err := cmp.Or(plain, clock)
+	kind, _ := Explain(err)
+	switch {
+	case !isAnswer(err):
+		return err
+	case kind == ErrCluster, redis.HasErrorPrefix(err, "ASK "): // the master that has the key judges the scripts
+		return nil
+	case plain != nil, kind != nil && kind != ErrRefused:
+		return err
 	}
-	return err
+	return fmt.Errorf("%w: %v", ErrScriptTime, err)
 }
 
 // words returns the command with real keys in place of the placeholders.

@@ -152,3 +152,19 @@ func TestCauseIsOneWordOfFew(t *testing.T) {
 		})
 	}
 }
+
+func TestTimeIsBlamedOnlyIfAScriptWithoutItHasRun(t *testing.T) {
+	t.Parallel()
+	refused := answerError("ERR not supported")
+	for name, tt := range map[string]struct{ plain, clock, want error }{
+		"both scripts run":           {nil, nil, nil},
+		"only TIME is refused":       {nil, refused, ErrScriptTime},
+		"all scripts are refused":    {refused, refused, refused},
+		"another master has the key": {answerError("MOVED 1 h:1"), answerError("MOVED 1 h:1"), nil},
+		"the key moves just now":     {nil, answerError("ASK 1 h:1"), nil},
+	} {
+		if got := explainScripts(tt.plain, tt.clock); !errors.Is(got, tt.want) {
+			t.Errorf("%s: got %v, want %v", name, got, tt.want)
+		}
+	}
+}

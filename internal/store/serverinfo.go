@@ -27,15 +27,15 @@ type Server struct {
 	Bytes    int64  // the memory in use (used_memory)
 	Replicas int    // the number of connected replicas
 	// Replay tells whether Redis's default user may write: "OK", the reason why it may not, or "" if that is
-	// unknown. This matters because Redis replays the append-only file with the permissions of that user.
+	// unknown. This matters because most versions replay the append-only file with the permissions of that user.
 	Replay string
 }
 
 // Embedded reports whether the server is the in-process store, which loses all jobs when the process ends.
 func (s Server) Embedded() bool { return s.Engine == "miniredis" }
 
-// Forgets reports whether a restart of Redis would lose all jobs although the append-only file contains them. That
-// happens if Redis's default user may not write: see Replay.
+// Forgets reports whether a restart of Redis may lose all jobs although the append-only file contains them. Redis 7.0
+// and Valkey 9.1 lose them if the default user may not write, and Redis 8.8 keeps them: see Replay.
 func (s Server) Forgets() bool { return s.AOF && s.Replay != "" && s.Replay != "OK" }
 
 // Evicts reports whether the eviction policy (allkeys-*) lets Redis delete jobs when its memory is full.
@@ -106,7 +106,7 @@ func (s Server) Warnings() []string {
 		w = append(w, "appendfsync is no: a crash of the machine may lose many seconds of jobs; set everysec or always")
 	}
 	if s.Forgets() {
-		w = append(w, "the default user of Redis may not write, so a restart of Redis loses all jobs, although they are in its AOF; turn that user off and leave it its rights: ACL SETUSER default off ~* &* +@all")
+		w = append(w, "the default user of Redis is not allowed to write, so a restart of Redis may lose all jobs, although they are in its AOF; turn that user off and leave it its rights: ACL SETUSER default off ~* &* +@all")
 	}
 	if s.Evicts() {
 		w = append(w, fmt.Sprintf("maxmemory-policy is %s: Redis throws jobs away when it is full; %s", s.Eviction, setNoEviction))

@@ -60,6 +60,11 @@ func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 		f.Found = who + ": " + f.Found
 		all = append(all, f)
 	}
+	showsMemoryError := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "memory" && f.Status == statusError })
+	allAnswer := len(clocks) == len(masters)
+	if !showsMemoryError && allAnswer && errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull) { // INFO may lack the limit
+		all = append(all, of("memory", bad(cli.ExitFailed, adviceMoreMemory, "a master is full, and its queues take no new jobs"))...)
+	}
 	return append(all, of("clock", judgeMasterClocks(clocks)...)...)
 }
 
@@ -78,7 +83,8 @@ func (d *doctor) examineMaster(ctx context.Context, m *store.Store) (r masterRep
 	one.RDB = m.Redis
 	replication := one.checkReplication(ctx)
 	if one.server.Replicas == 0 && replication[0].Status == statusOK {
-		replication[0] = warn("redis-cli --cluster add-node NEW:PORT HOST:PORT --cluster-slave", "no replica, so its queues stop while it is away")
+		replication[0] = warn("redis-cli --cluster add-node NEW:PORT HOST:PORT --cluster-slave; on a managed service add a replica in its console",
+			"no replica, so its queues stop while it is away")
 	}
 	const coverage = "cluster-require-full-coverage"
 	return masterReport{ahead: ahead, found: slices.Concat(
@@ -96,7 +102,7 @@ func judgeCoverage(required string) finding {
 	case "no":
 		return fine("it goes on while another master is away")
 	case "":
-		return fine("cluster-require-full-coverage should be no; it cannot be seen without the right config|get")
+		return warn(askElsewhere, "cluster-require-full-coverage should be no, but it cannot be seen, because Redis refuses CONFIG GET")
 	}
 	return warn("redis-cli CONFIG SET cluster-require-full-coverage no, then CONFIG REWRITE, on each server", "it stops while any other master is away")
 }

@@ -47,6 +47,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 		return errorFinding(d.explain(d.nodesErr)), done
 	}
 	if d.server.TooOld() {
+		d.client = nil // the other checks would blame its missing commands on its settings
 		return bad(cli.ExitConfig, "install "+queue.MinVersion+" or newer, or Valkey", "%s at %s is too old", d.server.Name(), d.Address()), done
 	}
 	return fine("%s at %s", d.server.Name(), d.Address()), done
@@ -108,6 +109,10 @@ func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 	return all
 }
 
+// askElsewhere is the advice for a setting that Redis hides. It names both ways, because a managed service refuses the
+// commands to all users, so no right helps there.
+const askElsewhere = "look in the console of a managed service; on your own Redis, run this as a user with the rights config|get and acl|dryrun"
+
 // judgePersistence says which jobs a crash of Redis, or of its machine, can lose.
 func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	const appendonly = overview.AdviceAppendOnly
@@ -115,8 +120,8 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case s.Embedded():
 		return []finding{bad(cli.ExitFailed, "install redis-server or valkey-server", "an embedded store, which keeps nothing")}
 	case !s.AOF && s.NoConfig:
-		all = append(all, warn("set appendonly yes; "+overview.AdviceNoAOF,
-			"no AOF, and whether Redis takes snapshots cannot be seen without the right config|get: its restart may lose all jobs"))
+		all = append(all, warn("on your own Redis set appendonly yes; "+overview.AdviceNoAOF,
+			"no AOF, and whether Redis takes snapshots cannot be seen, because it refuses CONFIG GET: its restart may lose all jobs"))
 	case !s.AOF && !s.RDB:
 		all = append(all, bad(cli.ExitFailed, appendonly, "Redis keeps nothing on disk: its restart loses all jobs"))
 	case !s.AOF:
@@ -129,15 +134,15 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case s.Fsync == "everysec":
 		all = append(all, fine("AOF, a crash of the machine may lose 2 s of jobs"))
 	default:
-		all = append(all, fine("AOF, appendfsync cannot be seen without the right config|get"))
+		all = append(all, warn(askElsewhere, "AOF, but appendfsync cannot be seen, because Redis refuses CONFIG GET"))
 	}
 	switch {
 	case s.Forgets():
 		all = append(all, bad(cli.ExitFailed, "redis-cli ACL SETUSER default off '~*' '&*' +@all, and the same in the configuration of each server",
-			"the default user of Redis may not write: a restart of Redis drops all jobs from its AOF"))
-	case s.AOF && s.Replay == "":
-		all = append(all, warn("redis-cli ACL GETUSER default, as its administrator, must show ~* and +@all, be it on or off: else a restart drops all jobs from the AOF",
-			"the rights of the default user of Redis cannot be seen without the right acl|dryrun"))
+			"the default user of Redis is not allowed to write: a restart of Redis may drop all jobs from its AOF"))
+	case s.AOF && s.Replay == "" && s.Fsync != "": // without Fsync, the warning above asks for both rights
+		all = append(all, warn("on your own Redis, redis-cli ACL GETUSER default must show ~* and +@all, or a restart may drop all jobs from the AOF; a managed service looks after that itself",
+			"the rights of the default user of Redis cannot be seen, because Redis refuses ACL DRYRUN"))
 	}
 	for _, last := range []struct{ field, what string }{
 		{"aof_last_write_status", "write to the AOF"}, {"aof_last_bgrewrite_status", "rewrite of the AOF"}, {"rdb_last_bgsave_status", "snapshot"},
@@ -179,13 +184,10 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 		all = append(all, bad(cli.ExitFailed, noeviction+"; give Redis more memory, or other data a Redis of their own", "Redis has deleted %s keys since its start", cli.FormatCount(gone)))
 	}
 	if s.Eviction == "" {
-		all = append(all, fine("this Redis does not tell its maxmemory-policy: %s", store.CheckEviction))
+		all = append(all, warn(store.CheckEviction, "this Redis does not tell its maxmemory-policy"))
 	}
-	if most == 0 && full {
-		return append(all, bad(cli.ExitFailed, `give Redis more memory in the console of its service, or free the largest queue as "kelpie top" advises`,
-			"Redis is full and takes no new jobs: %s used", humanize.IBytes(uint64(used))))
-	} else if most == 0 {
-		return append(all, fine("%s used; this Redis does not tell its limit, so Kelpie cannot warn before it is full: set an alert in the console of its service", humanize.IBytes(uint64(used))))
+	if most == 0 {
+		return append(all, judgeUnknownLimit(used, full))
 	}
 	share := 100 * used / most
 	found := fmt.Sprintf("%s used, %d %% of %s", humanize.IBytes(uint64(used)), share, of)
@@ -199,6 +201,21 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	return append(all, fine("%s", found))
 }
 
+const adviceMoreMemory = `give Redis more memory in the console of its service, or free the largest queue as "kelpie top" advises`
+
+// judgeUnknownLimit judges the memory of a Redis that does not tell its limit. used is 0 if it does not tell that
+// figure either.
+func judgeUnknownLimit(used int64, full bool) finding {
+	use := ""
+	if used > 0 {
+		use = "; " + humanize.IBytes(uint64(used)) + " used"
+	}
+	if full {
+		return bad(cli.ExitFailed, adviceMoreMemory, "Redis is full and takes no new jobs%s", use)
+	}
+	return warn("set an alert for its memory in the console of its service", "this Redis does not tell its limit, so Kelpie cannot warn before it is full%s", use)
+}
+
 // checkReplication checks the replicas, and whether Redis waits for them.
 func (d *doctor) checkReplication(ctx context.Context) []finding {
 	if d.server.Embedded() {
@@ -206,7 +223,7 @@ func (d *doctor) checkReplication(ctx context.Context) []finding {
 	}
 	least := -1 // not known
 	for _, name := range []string{"min-replicas-to-write", "min-slaves-to-write"} {
-		if v, err := d.RDB.ConfigGet(ctx, name).Result(); err == nil {
+		if v, err := d.RDB.ConfigGet(ctx, name).Result(); err == nil && v[name] != "" {
 			least = max(least, int(infoNumber(v[name])))
 		}
 	}
@@ -237,7 +254,9 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 		return fine("master without replicas")
 	case least < 0 && required:
 		return fine("master, replicas: %d, min-replicas-to-write is on", replicas)
-	case least <= 0:
+	case least < 0:
+		return fine("master, replicas: %d; a failover may lose the last jobs", replicas)
+	case least == 0:
 		return fine("master, replicas: %d; a failover may lose the last jobs, since min-replicas-to-write is 0", replicas)
 	}
 	return fine("master, replicas: %d, min-replicas-to-write: %d", replicas, least)
@@ -265,9 +284,9 @@ func judgeConnections(info map[string]string, needed int64) []finding {
 	case most == 0:
 		return nil
 	case used*5 >= most*4:
-		return []finding{warn("raise maxclients; a node needs 14 connections and one for each of its queues", "%s of %s connections are in use", cli.FormatCount(used), cli.FormatCount(most))}
+		return []finding{warn("raise maxclients, on a managed service with a larger plan; a node needs 14 connections and one for each of its queues", "%s of %s connections are in use", cli.FormatCount(used), cli.FormatCount(most))}
 	case needed*5 >= most*4:
-		return []finding{warn("raise maxclients to "+cli.FormatCount(needed*3/2)+", and the limit of open files of Redis with it",
+		return []finding{warn("raise maxclients to "+cli.FormatCount(needed*3/2)+", and the limit of open files of Redis with it; on a managed service choose a larger plan",
 			"maxclients is %s, and under load the nodes may open %s connections; %s are in use", cli.FormatCount(most), cli.FormatCount(needed), cli.FormatCount(used))}
 	}
 	return []finding{fine("%s of %s are in use", cli.FormatCount(used), cli.FormatCount(most))}
