@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -171,7 +172,7 @@ func removeKeys(ctx context.Context, address, prefix string) error {
 		return err
 	}
 	defer space.Close()
-	masters, err := store.OnMasters(ctx, space.Store(), func(m *store.Store) (any, error) { return nil, unlinkAll(ctx, m.Redis, prefix) })
+	masters, err := store.OnMasters(ctx, space.Store(), func(m *store.Store) (any, error) { return nil, unlinkAll(ctx, rediscluster.Whole(m.Redis), prefix) })
 	for _, m := range masters {
 		err = errors.Join(err, m.Err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/pacing"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -275,7 +276,7 @@ func TestALostSessionLeavesNoJobAheadInThePool(t *testing.T) {
 		var s sleeper
 		f.enqueueSleeps(1500, shortJob, queue.JobOptions{})
 		n := f.addSleeper(&s, far, func(c *Config) { c.Strict = true })
-		testkit.Check(t, f.client.Store().Redis.FlushAll(t.Context()).Err())
+		testkit.Check(t, rediscluster.Whole(f.client.Store().Redis).FlushAll(t.Context()).Err())
 		pass(5 * time.Second)
 		f.enqueueSleeps(1, 0, queue.JobOptions{Queue: f.queues[1].Name})
 		pass(time.Second)

@@ -96,7 +96,7 @@ func (c *Client) size(ctx context.Context, queue string, s State) (int64, error)
 	case Active:
 		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "active")).Result()
 	case Waiting:
-		pipe := c.store.Redis.Pipeline()
+		pipe := c.store.Pipeline()
 		n := c.store.CountWaiting(ctx, pipe, queue)
 		store.SendPipeline(ctx, pipe)
 		return n.Size(), n.Err()

@@ -448,7 +448,7 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 // after the other reads, and starts again if the two differ.
 func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) {
 	for look := 1; ; look++ {
-		pipe := c.store.Redis.Pipeline()
+		pipe := c.store.Pipeline()
 		before := c.store.Lookup(ctx, pipe, queue, id)
 		body := pipe.HGet(ctx, c.store.Keys.Of(queue, "jobs"), id)
 		tried := pipe.HGet(ctx, c.store.Keys.Of(queue, "tries"), id)

@@ -202,7 +202,7 @@ func (n NodeInfo) KnownMembers() int { return len(n.Members) + n.More }
 // Nodes returns the live nodes, sorted by name, with one entry for each session (see NodeInfo.Session). If a
 // node has not described itself yet, its entry contains only Name, Session and the fields that come from Redis.
 func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
-	pipe := c.store.Redis.Pipeline() // no MULTI: a full Redis refuses even reads in it
+	pipe := c.store.Pipeline() // no MULTI: a full Redis refuses even reads in it
 	beats := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("sessions"), 0, -1)
 	infos := pipe.HGetAll(ctx, c.store.Keys.Shared("nodes"))
 	epoch, now := pipe.Get(ctx, c.store.Keys.Shared("epoch")), pipe.Time(ctx)
@@ -330,7 +330,7 @@ type LostNode struct {
 // LostNodes returns the nodes that were declared dead and whose last heartbeat is at most 24 hours old, sorted
 // by name. It leaves out a node if a node of the same name is running again, or has shut down cleanly since.
 func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
-	pipe := c.store.Redis.Pipeline()
+	pipe := c.store.Pipeline()
 	lost := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("lost"), 0, -1)
 	ended := pipe.ZRangeWithScores(ctx, c.store.Keys.Shared("condemned"), 0, -1)
 	live := pipe.ZRange(ctx, c.store.Keys.Shared("sessions"), 0, -1)
@@ -378,7 +378,7 @@ func (c *Client) DrainNodes(ctx context.Context, sessions ...string) error {
 	if len(fields) == 0 {
 		return nil
 	}
-	return store.Wrap("drain", "", "", c.store.Force(ctx, func(pipe redis.Pipeliner) {
+	return store.Wrap("drain", "", "", c.store.Force(ctx, func(pipe store.Pipe) {
 		for some := range slices.Chunk(fields, 2000) {
 			pipe.HSet(ctx, c.store.Keys.Shared("meta"), some...)
 		}

@@ -229,7 +229,7 @@ func (c *Client) Bytes(ctx context.Context, queues ...string) ([]int64, error) {
 }
 
 func (c *Client) measure(ctx context.Context, queues []string, samples ...int) ([]int64, error) {
-	pipe := c.store.Redis.Pipeline()
+	pipe := c.store.Pipeline()
 	var sizes []*redis.IntCmd
 	for _, q := range queues {
 		for _, key := range sized {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // lookForFlowsEvery is how often a sweeper without flows checks that there are none. It matters only
@@ -17,7 +17,7 @@ func (t *term) runFlows(ctx context.Context) {
 	for !t.hasFlows.Load() {
 		if pause(ctx, lookForFlowsEvery, t.flowsFound) && t.flows.Needed(ctx) {
 			space := t.s.o.Space.Store()
-			t.s.record(ctx, "run flows", space.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, space.Keys.Shared("meta"), "flows", "1") }))
+			t.s.record(ctx, "run flows", space.Force(ctx, func(pipe store.Pipe) { pipe.HSet(ctx, space.Keys.Shared("meta"), "flows", "1") }))
 			t.noteFlows()
 		}
 		if ctx.Err() != nil {

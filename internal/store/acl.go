@@ -170,7 +170,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	}
 	ctx = sentinel.Unconfirmed(checking(ctx))
 	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	pipe.SetNX(ctx, text, FormatVersion, 0)
 	commands := make([]*redis.Cmd, len(rights))
 	for i, r := range rights {

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // AuditEntry is an entry of the audit log.
@@ -106,7 +104,7 @@ func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 
 // AuditLog returns the newest n entries of both lists of the audit log, the newest first.
 func (c *Store) AuditLog(ctx context.Context, n int) ([]AuditEntry, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	acts, routine := pipe.LRange(ctx, c.Keys.Shared("acts"), 0, int64(n-1)), pipe.LRange(ctx, c.Keys.Shared("routine"), 0, int64(n-1))
 	err := PipelineError(pipe.Exec(ctx))
 	a, b := DecodeEach[AuditEntry](acts.Val()), DecodeEach[AuditEntry](routine.Val())
@@ -127,7 +125,7 @@ func (c *Store) PushJSON(ctx context.Context, list string, v any, most int64) er
 	if err != nil {
 		return err
 	}
-	return c.Force(ctx, func(pipe redis.Pipeliner) {
+	return c.Force(ctx, func(pipe Pipe) {
 		pipe.LPush(ctx, c.Keys.Shared(list), text)
 		pipe.LTrim(ctx, c.Keys.Shared(list), 0, most-1)
 	})

@@ -124,7 +124,7 @@ func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) 
 		if err := c.silence(ctx, l.Key(), d); err != nil {
 			return err
 		}
-		err := c.Force(ctx, func(pipe redis.Pipeliner) {
+		err := c.Force(ctx, func(pipe Pipe) {
 			pipe.ZAddXX(ctx, c.Keys.Shared("losses"), redis.Z{Score: score, Member: l.member})
 		})
 		if err != nil {

@@ -77,7 +77,7 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 		fields = append(fields, s.DeclaredField())
 	}
 	for some := range slices.Chunk(queues, QueuesAtOnce) {
-		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
+		pipe, replies := c.Pipeline(), make([]*redis.SliceCmd, len(some))
 		for i, q := range some {
 			replies[i] = pipe.HMGet(ctx, c.Keys.Of(q, "meta"), fields...)
 		}
@@ -131,7 +131,7 @@ func (c *Store) LimitsStamp(ctx context.Context, app string) (string, error) {
 
 // SetLimitsStamp stores the stamp of an app's limits. "" deletes it.
 func (c *Store) SetLimitsStamp(ctx context.Context, app, stamp string) error {
-	return WrapError("declare limits", c.Force(ctx, func(pipe redis.Pipeliner) {
+	return WrapError("declare limits", c.Force(ctx, func(pipe Pipe) {
 		if stamp == "" {
 			pipe.HDel(ctx, c.Keys.Shared("meta"), "limits "+app)
 		} else {

@@ -3,8 +3,6 @@ package store
 import (
 	"context"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // devRetention is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
@@ -18,7 +16,7 @@ const devRetention = "dev_retention"
 // SetDevRetention makes all queues keep their finished jobs for d, including queues that are created later.
 // It works like a default retention for queues that have none. Only "kelpie dev" uses it.
 func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
-	err := c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, Millis(d)) })
+	err := c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, Millis(d)) })
 	if err != nil {
 		return WrapError("keep finished jobs", err)
 	}
@@ -43,5 +41,5 @@ func (c *Store) copyDevRetention(ctx context.Context, queue string, ms int64) er
 	if old[1] == "1" {
 		mode = "1"
 	}
-	return Wrap("keep finished jobs", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, meta, devRetention, ms, "log", mode) }))
+	return Wrap("keep finished jobs", queue, "", c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, meta, devRetention, ms, "log", mode) }))
 }

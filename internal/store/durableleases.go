@@ -89,7 +89,7 @@ type Reported struct {
 func (c *Store) LastReports(ctx context.Context, queue string, ids []string) (all map[string]Reported, now time.Time, err error) {
 	all = make(map[string]Reported, len(ids))
 	for some := range slices.Chunk(ids, 1000) {
-		pipe := c.Redis.Pipeline()
+		pipe := c.Pipeline()
 		tokens, clock := pipe.HMGet(ctx, c.Keys.Of(queue, "active"), some...), pipe.Time(ctx)
 		values := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), some...)
 		if err := PipelineError(pipe.Exec(ctx)); err != nil {

@@ -58,7 +58,7 @@ func (c *Store) readStreams(ctx context.Context, keys, after []string, wait time
 	if c.Cluster == nil || len(keys) == 1 {
 		return c.Redis.XRead(ctx, &redis.XReadArgs{Streams: append(keys, after...), Count: 1000, Block: wait}).Result()
 	}
-	pipe, reads := c.Redis.Pipeline(), make([]*redis.XStreamSliceCmd, len(keys))
+	pipe, reads := c.Pipeline(), make([]*redis.XStreamSliceCmd, len(keys))
 	for i, key := range keys {
 		reads[i] = pipe.XRead(ctx, &redis.XReadArgs{Streams: []string{key, after[i]}, Count: 1000, Block: -1})
 	}
@@ -81,7 +81,7 @@ const listenFor = time.Minute
 func (c *Store) Listen(ctx context.Context, queue string) error {
 	now, err := c.AskTime(ctx, queue)
 	if err == nil {
-		err = c.Force(ctx, func(pipe redis.Pipeliner) {
+		err = c.Force(ctx, func(pipe Pipe) {
 			pipe.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli())
 		})
 	}

@@ -323,7 +323,7 @@ func PipelineError(cmds []redis.Cmder, err error) error {
 
 // SendPipeline executes a pipeline and leaves the errors in its commands. go-redis alone does
 // not set them when the connection is refused.
-func SendPipeline(ctx context.Context, pipe redis.Pipeliner) {
+func SendPipeline(ctx context.Context, pipe Pipe) {
 	cmds, err := pipe.Exec(ctx)
 	if err == nil || slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }) {
 		return

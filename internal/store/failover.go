@@ -2,8 +2,6 @@ package store
 
 import (
 	"context"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // NoteMaster stores the address of the master behind Sentinels. If another one was stored, it
@@ -19,5 +17,5 @@ func (c *Store) NoteMaster(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	return WrapError("note the master", c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, meta, "master", addr) }))
+	return WrapError("note the master", c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, meta, "master", addr) }))
 }

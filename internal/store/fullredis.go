@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
 // Above maxmemory Redis refuses each command that may need memory, and each MULTI. But it lets a
@@ -29,21 +31,21 @@ return 1`
 // Each has one key, and at most some thousand arguments. Their replies are not available.
 //
 // A Redis with free memory gets only the plain commands. The refused ones are sent again in a script.
-func (c *Store) Force(ctx context.Context, add func(redis.Pipeliner)) error {
-	return c.force(ctx, c.Redis.Pipeline(), add)
+func (c *Store) Force(ctx context.Context, add func(Pipe)) error {
+	return c.force(ctx, c.Pipeline(), add)
 }
 
 // ForceTx is Force for writes to one hash slot that must happen together.
-func (c *Store) ForceTx(ctx context.Context, add func(redis.Pipeliner)) error {
+func (c *Store) ForceTx(ctx context.Context, add func(Pipe)) error {
 	if !c.Sentinel.Confirms() {
-		return c.force(ctx, c.Redis.TxPipeline(), add)
+		return c.force(ctx, rediscluster.Whole(c.Redis).TxPipeline(), add)
 	}
-	pipe := c.Redis.Pipeline() // a transaction cannot be confirmed, but a script can
+	pipe := c.Pipeline() // a transaction cannot be confirmed, but a script can
 	add(pipe)
 	return c.sendOpened(ctx, pipe.Cmds())
 }
 
-func (c *Store) force(ctx context.Context, pipe redis.Pipeliner, add func(redis.Pipeliner)) error {
+func (c *Store) force(ctx context.Context, pipe Pipe, add func(Pipe)) error {
 	add(pipe)
 	cmds, err := pipe.Exec(ctx)
 	first := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return IsFullError(cmd.Err()) })
@@ -71,7 +73,7 @@ func (c *Store) sendOpened(ctx context.Context, cmds []redis.Cmder) error {
 		slot, _, _ := strings.Cut(fmt.Sprint(cmd.Args()[1]), "}")
 		bySlot[slot] = append(bySlot[slot], cmd)
 	}
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	for slot, some := range bySlot {
 		keys, args := []string{slot + "}:absent"}, []any{}
 		for _, cmd := range some {

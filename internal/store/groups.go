@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
 // lua/lanes.lua describes the data of groups.
@@ -181,7 +183,7 @@ func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []Gro
 		return nil, "", fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, BadInput)
 	}
 	key := c.Keys.Of(queue, "groups")
-	fields, at, err := c.Redis.HScan(ctx, key, at, "", 2*groupsAtOnce).Result()
+	fields, at, err := rediscluster.Whole(c.Redis).HScan(ctx, key, at, "", 2*groupsAtOnce).Result()
 	var names, configured []string
 	for pair := range slices.Chunk(fields, 2) {
 		if name, ok := strings.CutPrefix(pair[0], "set "); ok {
@@ -226,7 +228,7 @@ func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, m
 // active counts all of that group's active jobs. The name is "" if no group has an active job.
 func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, active int64, err error) {
 	key := c.Keys.Of(queue, "slots")
-	sample, _, err := c.Redis.HScan(ctx, key, 0, "", 100).Result() // the embedded store answers HRANDFIELD in another form
+	sample, _, err := rediscluster.Whole(c.Redis).HScan(ctx, key, 0, "", 100).Result() // the embedded store answers HRANDFIELD in another form
 	seen := map[string]int{}
 	for slot := range slices.Chunk(sample, 2) {
 		if id, group := slot[0], slot[1]; !strings.Contains(id, " ") {
@@ -255,7 +257,7 @@ const (
 
 // Unsorted returns how many waiting jobs of a queue no node has sorted into a group.
 func (c *Store) Unsorted(ctx context.Context, queue string) (int64, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	n := c.CountWaiting(ctx, pipe, queue)
 	sorted := pipe.ZCount(ctx, c.Keys.Of(queue, "waiting"), fmt.Sprint(int64(LanesStart)), "+inf")
 	err := PipelineError(pipe.Exec(ctx))

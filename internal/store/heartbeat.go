@@ -7,8 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Heartbeat is the request with which a node shows that it is alive.
@@ -162,7 +160,7 @@ func IsWrongType(err error) bool { return err != nil && strings.Contains(err.Err
 func (c *Store) GossipKey(ctx context.Context, offered []byte) ([]byte, error) {
 	key := c.Keys.Shared("gossip")
 	if offered != nil {
-		if err := c.Force(ctx, func(pipe redis.Pipeliner) { pipe.SetNX(ctx, key, offered, 0) }); err != nil {
+		if err := c.Force(ctx, func(pipe Pipe) { pipe.SetNX(ctx, key, offered, 0) }); err != nil {
 			return nil, Wrap("gossip key", "", "", err)
 		}
 	}

@@ -42,7 +42,7 @@ func (s *Session) Poll(ctx context.Context, on *Store, queue string, x Fetch, wa
 // afterWake sends a wait for the queue's wake token and an exchange in one pipeline. Redis
 // runs the exchange when the wait ends.
 func (c *Store) afterWake(ctx context.Context, queue string, exchange []any, wait time.Duration) (Reply, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	token := pipe.BLPop(ctx, max(wait, time.Second), c.Keys.Of(queue, "wake"))
 	made := pipe.Do(ctx, exchange...)
 	SendPipeline(ctx, pipe)

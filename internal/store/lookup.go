@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
 // SortedSets are the states that are stored as sorted sets. active is a hash. Most waiting
@@ -35,7 +37,7 @@ type JobLookup struct {
 
 // Lookup adds the commands that locate a job to a pipeline. It avoids MULTI, in which a full Redis refuses
 // even reads. The body is checked last, so that a job deleted meanwhile is not mistaken for one in fifo.
-func (c *Store) Lookup(ctx context.Context, pipe redis.Pipeliner, queue, id string) (a JobLookup) {
+func (c *Store) Lookup(ctx context.Context, pipe Pipe, queue, id string) (a JobLookup) {
 	a.token = pipe.HGet(ctx, c.Keys.Of(queue, "active"), id)
 	for _, p := range SortedSets {
 		a.scores = append(a.scores, pipe.ZScore(ctx, c.Keys.Of(queue, p), id))
@@ -73,7 +75,7 @@ func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place
 		left[i] = i
 	}
 	for look := 0; look < MaxLookups && len(left) > 0; look++ {
-		pipe, asked := c.Redis.Pipeline(), make([]JobLookup, len(left))
+		pipe, asked := c.Pipeline(), make([]JobLookup, len(left))
 		for n, i := range left {
 			asked[n] = c.Lookup(ctx, pipe, queue, ids[i])
 		}
@@ -94,7 +96,7 @@ func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place
 // WaitingCount holds the pipelined commands that count the waiting jobs of a queue.
 type WaitingCount struct{ ranked, line, gaps *redis.IntCmd }
 
-func (c *Store) CountWaiting(ctx context.Context, pipe redis.Pipeliner, queue string) WaitingCount {
+func (c *Store) CountWaiting(ctx context.Context, pipe Pipe, queue string) WaitingCount {
 	return WaitingCount{
 		pipe.ZCard(ctx, c.Keys.Of(queue, "waiting")),
 		pipe.LLen(ctx, c.Keys.Of(queue, "fifo")),
@@ -120,7 +122,7 @@ type Snapshot struct {
 
 // Snapshot reads the position of a queue.
 func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	now := pipe.Time(ctx)
 	meta := pipe.HMGet(ctx, c.Keys.Of(queue, "meta"), "sequence", "head", "lined", "grouped")
 	if _, err := pipe.Exec(ctx); err != nil {
@@ -215,7 +217,7 @@ func (c *Store) findQueues(ctx context.Context, ids []string) ([][]string, error
 	var away AwayError
 	homes := make([][]string, len(ids))
 	for from, all := 0, len(ids)*len(queues); from < all; from += lookupBatch {
-		pipe := c.Redis.Pipeline()
+		pipe := c.Pipeline()
 		known := make([]*redis.BoolCmd, min(lookupBatch, all-from))
 		for i := range known {
 			pair := from + i
@@ -268,7 +270,7 @@ func SplitToken(token string) (fence, session string) {
 func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJob, error] {
 	return func(yield func(ActiveJob, error) bool) {
 		for cursor := uint64(0); ; {
-			page, next, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), cursor, "", 1000).Result()
+			page, next, err := rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Of(queue, "active"), cursor, "", 1000).Result()
 			if err != nil {
 				yield(ActiveJob{}, Wrap("scan", queue, "", err))
 				return

@@ -77,7 +77,7 @@ func (c *Store) Reachable(ctx context.Context, queues []string) (up []string, _ 
 	if c.Cluster == nil {
 		return queues, nil
 	}
-	pipe, probes := c.Redis.Pipeline(), make([]*redis.BoolCmd, len(queues))
+	pipe, probes := c.Pipeline(), make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {
 		probes[i] = pipe.HExists(ctx, c.Keys.Of(q, "jobs"), "")
 	}

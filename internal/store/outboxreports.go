@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // OutboxReport is the latest status that any relay of an outbox has stored. It stays in Redis after the
@@ -24,7 +22,7 @@ func (c *Store) ReportOutbox(ctx context.Context, name, host string, info json.R
 	}
 	text, err := json.Marshal(OutboxReport{now, host, info})
 	if err == nil {
-		err = c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("outboxes"), name, text) })
+		err = c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("outboxes"), name, text) })
 	}
 	return Wrap("report an outbox", "", "", err)
 }

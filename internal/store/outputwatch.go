@@ -71,7 +71,7 @@ func (w *outputWatches) byQueue() map[string][]*outputWatch {
 func (c *Store) lookAtOutputs(byQueue map[string][]*outputWatch) {
 	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(context.Background()), time.Second)
 	defer cancel()
-	pipe, tokens, texts := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}, map[string]*redis.SliceCmd{}
+	pipe, tokens, texts := c.Pipeline(), map[string]*redis.SliceCmd{}, map[string]*redis.SliceCmd{}
 	for queue, watches := range byQueue {
 		ids := make([]string, len(watches))
 		for i, w := range watches {

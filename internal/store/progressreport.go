@@ -81,7 +81,7 @@ func (c *Store) ReportClaims(ctx context.Context, queue string, claims []*Claim)
 // SinceReport returns the age of the last Report with this token, by Redis's clock. ok is false
 // if there is none.
 func (c *Store) SinceReport(ctx context.Context, queue, id, token string) (age time.Duration, ok bool, err error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	value, now := pipe.HGet(ctx, c.Keys.Of(queue, "progress"), id), pipe.Time(ctx)
 	if err := PipelineError(pipe.Exec(ctx)); err != nil {
 		return 0, false, Wrap("read progress", queue, id, err)

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // AnyKind stands for all kinds. It is no valid name.
@@ -18,7 +16,7 @@ const PulledFor = 10 * time.Minute
 
 // MarkPulled registers a queue and tells all nodes that pull workers take these kinds from it.
 func (c *Store) MarkPulled(ctx context.Context, queue string, kinds []string) error {
-	return Wrap("register", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) {
+	return Wrap("register", queue, "", c.Force(ctx, func(pipe Pipe) {
 		pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
 		for _, kind := range kinds {
 			pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", PulledFor)
@@ -127,7 +125,7 @@ type HeldJob struct{ Queue, ID, Token string }
 
 // IsStillSuspect reports whether the attempt j of a suspect job is still active and has saved no new value.
 func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	token, text := pipe.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID), pipe.HGet(ctx, c.Keys.Of(j.Queue, "saved"), j.ID)
 	if err := PipelineError(pipe.Exec(ctx)); err != nil {
 		return false, Wrap("read", j.Queue, j.ID, err)

@@ -28,7 +28,7 @@ func (c *Store) ClockOf(queue string) *ServerClock {
 
 // PipelineOf returns a pipeline that can send commands without a key, such as INFO, to the server that has a
 // queue. On a cluster, the commands next to them in the pipeline must use keys of that queue.
-func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, error) {
+func (c *Store) PipelineOf(ctx context.Context, queue string) (Pipe, error) {
 	if cluster, ok := c.Redis.(*redis.ClusterClient); ok { // a program has brought its own
 		master, err := cluster.MasterForKey(ctx, queue)
 		if err != nil {
@@ -36,7 +36,7 @@ func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, 
 		}
 		return master.Pipeline(), nil
 	}
-	return c.Redis.Pipeline(), nil
+	return c.Pipeline(), nil
 }
 
 // IsMasterAway reports an error of a cluster that may affect only the queues of one master.

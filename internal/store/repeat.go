@@ -7,8 +7,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -62,10 +60,10 @@ func RepeatRead[T any](ctx context.Context, c *Store, read func() (T, error)) (v
 }
 
 // RepeatPipeline is RepeatRead for the reads of a pipeline.
-func (c *Store) RepeatPipeline(ctx context.Context, pipe redis.Pipeliner) error {
+func (c *Store) RepeatPipeline(ctx context.Context, pipe Pipe) error {
 	cmds := pipe.Cmds()
 	_, err := RepeatRead(ctx, c, func() (any, error) {
-		try := c.Redis.Pipeline()
+		try := c.Pipeline()
 		for _, cmd := range cmds {
 			cmd.SetErr(nil)
 		}

@@ -301,7 +301,7 @@ func (c *Store) WaitsFor(ctx context.Context, queue string, ids []string) (map[s
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	pipe, scores := c.Redis.Pipeline(), make([]*redis.FloatCmd, len(ids))
+	pipe, scores := c.Pipeline(), make([]*redis.FloatCmd, len(ids))
 	entries := pipe.HMGet(ctx, c.Keys.Of(queue, "saved"), ids...)
 	for i, id := range ids {
 		scores[i] = pipe.ZScore(ctx, c.Keys.Of(queue, "delayed"), id)

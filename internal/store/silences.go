@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Silence hides a problem for some time.
@@ -34,7 +32,7 @@ func (c *Store) silence(ctx context.Context, key string, d time.Duration) error 
 	if err != nil {
 		return err
 	}
-	return Wrap("silence", "", "", c.ForceTx(ctx, func(pipe redis.Pipeliner) {
+	return Wrap("silence", "", "", c.ForceTx(ctx, func(pipe Pipe) {
 		pipe.HDel(ctx, c.Keys.Shared("silenced"), append(over, key)...)
 		if d > 0 {
 			text, _ := json.Marshal(Silence{key, Actor(ctx), now.Add(d)}) // plain fields: cannot fail

@@ -212,7 +212,7 @@ func (c *Store) transfersOf(ctx context.Context, queues []string) (found []Trans
 	if len(queues) == 0 {
 		return nil, nil
 	}
-	pipe, marks := c.Redis.Pipeline(), make([]*redis.BoolCmd, len(queues))
+	pipe, marks := c.Pipeline(), make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {
 		marks[i] = pipe.HExists(ctx, c.Keys.Of(q, "meta"), "transfers")
 	}

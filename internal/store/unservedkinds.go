@@ -16,7 +16,7 @@ func (c *Store) unservedKey(queue, kind string) string { return c.Keys.Of(queue,
 
 // MarkUnserved notes that jobs of a kind are postponed for lack of a handler.
 func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
-	return Wrap("mark unserved", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) {
+	return Wrap("mark unserved", queue, "", c.Force(ctx, func(pipe Pipe) {
 		for _, k := range []string{kind, AnyKind} {
 			pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*maxUnservedDelay)
 		}
@@ -27,7 +27,7 @@ func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
 // It leaves out a queue that it cannot read.
 func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
 	for _, some := range [][]string{{AnyKind}, kinds} { // mostly the first round leaves no queue
-		pipe, found := c.Redis.Pipeline(), map[string]*redis.IntCmd{}
+		pipe, found := c.Pipeline(), map[string]*redis.IntCmd{}
 		for _, q := range queues {
 			keys := make([]string, len(some))
 			for i, kind := range some {

@@ -33,7 +33,7 @@ func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string
 	for i, q := range queues {
 		keys[i] = on.Keys.Of(q, "wake")
 	}
-	pipe, others := on.Redis.Pipeline(), make([]*redis.IntCmd, len(keys))
+	pipe, others := on.Pipeline(), make([]*redis.IntCmd, len(keys))
 	first := pipe.BLPop(ctx, max(wait, time.Second), append(keys, s.waitKey())...)
 	for i, key := range keys {
 		others[i] = pipe.Del(ctx, key)
@@ -53,7 +53,7 @@ func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string
 // EndWait ends the running WaitForJobs of the session, or else one that starts within a second. Closing the
 // connection would end the wait too, but could lose a wake token.
 func (s *Session) EndWait(ctx context.Context) error {
-	return Wrap("end a wait", "", "", s.c.Force(ctx, func(pipe redis.Pipeliner) {
+	return Wrap("end a wait", "", "", s.c.Force(ctx, func(pipe Pipe) {
 		pipe.LPush(ctx, s.waitKey(), "1")
 		pipe.Expire(ctx, s.waitKey(), time.Second)
 	}))
@@ -99,7 +99,7 @@ func (c *Store) Backlogs(ctx context.Context, queues []string) ([]int64, error) 
 	if err != nil || len(at) == 0 {
 		return sizes, Wrap("count", "", "", err)
 	}
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	all := make([]WaitingCount, len(at))
 	for i, k := range at {
 		all[i] = c.CountWaiting(ctx, pipe, queues[k])
@@ -125,7 +125,7 @@ const queuesPerExists = 16
 
 // nonempty returns the indices of the queues where jobs may wait.
 func (c *Store) nonempty(ctx context.Context, queues []string) (at []int, err error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	var found []*redis.IntCmd
 	share := queuesPerExists
 	if c.Cluster != nil {
@@ -239,7 +239,7 @@ func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wa
 	w.ended(queue, !IsNil(err))
 	w.mu.Unlock()
 	if err == nil && w.isLeft(queue) { // the node is full by now, so the token is for another one
-		_ = c.Force(ctx, func(pipe redis.Pipeliner) { pipe.LPush(ctx, c.Keys.Of(queue, what), "1") })
+		_ = c.Force(ctx, func(pipe Pipe) { pipe.LPush(ctx, c.Keys.Of(queue, what), "1") })
 	}
 }
 
@@ -255,7 +255,7 @@ func (w *tokenWaits) isLeft(queue string) bool {
 
 // poll takes the tokens by deleting their lists, which have at most one.
 func (w *tokenWaits) poll(ctx context.Context, c *Store, what string, queues []string) {
-	pipe, deleted := c.Redis.Pipeline(), make([]*redis.IntCmd, len(queues))
+	pipe, deleted := c.Pipeline(), make([]*redis.IntCmd, len(queues))
 	for i, q := range queues {
 		deleted[i] = pipe.Del(ctx, c.Keys.Of(q, what))
 	}

@@ -56,7 +56,7 @@ func (r *Runner) dropCopies(ctx context.Context) error {
 	if r.store.Cluster != nil {
 		keep = keepCopiesOnCluster
 	}
-	pipe := r.store.Redis.Pipeline()
+	pipe := r.store.Pipeline()
 	size, now := pipe.ZCard(ctx, key), pipe.Time(ctx)
 	if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 {
 		return store.WrapError("delete recorded results", err)

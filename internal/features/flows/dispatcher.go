@@ -103,7 +103,7 @@ func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 	// A failed pass saves nothing, so the flows in d.failed keep their old times and stay at the start of the key.
 	// They are mixed with at most d.room other flows, whose passes ran beside them. Skip the rest of that range.
 	first, last := max(len(d.failed)-d.room, 0), len(d.failed)+2*d.room
-	pipe := d.store.Redis.Pipeline()
+	pipe := d.store.Pipeline()
 	page, now := pipe.ZRangeWithScores(ctx, d.store.Keys.Flow("", "due"), int64(first), int64(last)), pipe.Time(ctx)
 	if _, err := pipe.Exec(ctx); err != nil {
 		return false, store.WrapError("look for due flows", err)

@@ -365,7 +365,7 @@ func (d *Draft) Abandon(ctx context.Context) {
 	defer cancel()
 	s := d.flow.store
 	if now, err := s.ServerTime(ctx, store.FlowsName); err == nil {
-		_ = s.Force(ctx, func(pipe redis.Pipeliner) {
+		_ = s.Force(ctx, func(pipe store.Pipe) {
 			pipe.ZAddXX(ctx, s.Keys.Flow("", "due"), redis.Z{Score: float64(now), Member: d.flow.UID})
 		})
 	}

@@ -111,7 +111,7 @@ func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
 // list reads the names of the queues that flows use, and whether any flow is running. It keeps the position in
 // each stream that it knows already, and begins a new stream at its start.
 func (e *endReader) list(ctx context.Context) error {
-	pipe := e.store.Redis.Pipeline()
+	pipe := e.store.Pipeline()
 	names, running := pipe.SMembers(ctx, e.store.Keys.Flow("", "queues")), pipe.ZCard(ctx, e.store.Keys.Flow("", "running"))
 	if _, err := pipe.Exec(ctx); err != nil {
 		return store.WrapError("list the queues of flows", err)

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -84,7 +82,7 @@ func (r *Runner) storeLag(ctx context.Context) error {
 	if lag == 0 {
 		return nil
 	}
-	return store.WrapError("store the lag of flows", r.store.Force(ctx, func(pipe redis.Pipeliner) {
+	return store.WrapError("store the lag of flows", r.store.Force(ctx, func(pipe store.Pipe) {
 		pipe.Set(ctx, r.store.Keys.Flow("", "lag"), lag.Milliseconds(), 2*tidyEvery)
 	}))
 }

@@ -90,7 +90,7 @@ func readRunning(ctx context.Context, c *queue.Client, uids []string, err error)
 		return nil, store.WrapError("list flows", err)
 	}
 	s := c.Store()
-	pipe, reads := s.Redis.Pipeline(), make([]*redis.SliceCmd, len(uids))
+	pipe, reads := s.Pipeline(), make([]*redis.SliceCmd, len(uids))
 	for i, uid := range uids {
 		reads[i] = askRecord(ctx, s, pipe, uid)
 	}
@@ -125,7 +125,7 @@ func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs
 		failed *redis.StringSliceCmd
 	}
 	var reads []read
-	pipe := s.Redis.Pipeline()
+	pipe := s.Pipeline()
 	for _, f := range all {
 		for i, step := range f.Steps {
 			if step.State != Running {

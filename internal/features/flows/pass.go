@@ -236,7 +236,7 @@ func (p *pass) choose(ctx context.Context) (numbers []flowrules.Number, err erro
 // jobs. scan asks Redis for one job more than a page, to learn whether another page follows and where it begins.
 func (p *pass) scan(ctx context.Context) error {
 	spans, last := p.ToScan()
-	pipe, pages := p.store.Redis.Pipeline(), make([]*redis.ZSliceCmd, len(spans))
+	pipe, pages := p.store.Pipeline(), make([]*redis.ZSliceCmd, len(spans))
 	for i, s := range spans {
 		pages[i] = pipe.ZRangeByScoreWithScores(ctx, p.store.Keys.Flow(p.UID, "open"), &redis.ZRangeBy{Min: s.From.String(), Max: "(" + s.To.String(), Count: flowrules.PageJobs + 1})
 	}
@@ -457,7 +457,7 @@ func (p *pass) removeJobs(ctx context.Context) (int, error) {
 	queues, split := p.byQueue(jobs)
 	for _, name := range queues {
 		err = cmp.Or(err, p.runner.onQueue(ctx, name, func(ctx context.Context) error {
-			pipe := p.store.Redis.Pipeline()
+			pipe := p.store.Pipeline()
 			size, now := pipe.HLen(ctx, p.store.Keys.Of(name, "jobs")), pipe.Time(ctx)
 			// Skip a queue without jobs: it may have been removed, and the script would leave a key behind in it.
 			if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 {

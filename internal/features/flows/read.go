@@ -31,7 +31,7 @@ const maxEarlyHints = 3
 // the job's completion is recorded already, the hint is dropped.
 func (p *pass) read(ctx context.Context, uid string, hints []string) (err error) {
 	s := p.sender.store
-	pipe, added := s.Redis.Pipeline(), map[string]*redis.FloatCmd{}
+	pipe, added := s.Pipeline(), map[string]*redis.FloatCmd{}
 	fields, due, now := askRecord(ctx, s, pipe, uid), pipe.ZScore(ctx, s.Keys.Flow(uid, "due"), uid), pipe.Time(ctx)
 	p.hinted = map[flowrules.Number]string{}
 	for _, id := range hints {
@@ -82,7 +82,7 @@ type earlyRead struct {
 
 // askEarly adds the read of the given jobs to a pipeline that already reads their record. A pipeline is not
 // atomic, so askEarly also reads the revision once more at the end, for jobsAt to compare.
-func askEarly(ctx context.Context, s *store.Store, pipe redis.Pipeliner, uid string, numbers []flowrules.Number) earlyRead {
+func askEarly(ctx context.Context, s *store.Store, pipe store.Pipe, uid string, numbers []flowrules.Number) earlyRead {
 	if len(numbers) == 0 {
 		return earlyRead{}
 	}

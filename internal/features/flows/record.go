@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -33,7 +34,7 @@ type record struct {
 
 // askRecord adds the read of a record to a pipeline, or makes the read at once if pipe is a plain client. Pass
 // the result to parseRecord.
-func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
+func askRecord(ctx context.Context, s *store.Store, pipe rediscluster.Sender, uid string) *redis.SliceCmd {
 	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), flowrules.Fields...)
 }
 

@@ -203,7 +203,7 @@ func (p *pass) rerunPass(next int64) int64 {
 func (r *Runner) tidyOutdated(ctx context.Context) error {
 	key := r.store.Keys.Flow("", string(Outdated))
 	uids, err := r.store.Redis.ZRange(ctx, key, 0, 99).Result()
-	pipe, states := r.store.Redis.Pipeline(), map[string]*redis.StringCmd{}
+	pipe, states := r.store.Pipeline(), map[string]*redis.StringCmd{}
 	for _, uid := range uids {
 		states[uid] = pipe.HGet(ctx, r.store.Keys.Flow(uid, "record"), "state")
 	}

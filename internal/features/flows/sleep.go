@@ -86,7 +86,7 @@ func (p *pass) countDelayed(ctx context.Context, jobs []flowrules.Job) bool {
 // that is not delayed.
 func (r *Runner) dueTimes(ctx context.Context, queue string, ids []string) (times []int64, err error) {
 	err = r.onQueue(ctx, queue, func(ctx context.Context) error {
-		pipe, scores, key := r.store.Redis.Pipeline(), make([]*redis.FloatCmd, len(ids)), r.store.Keys.Of(queue, "delayed")
+		pipe, scores, key := r.store.Pipeline(), make([]*redis.FloatCmd, len(ids)), r.store.Keys.Of(queue, "delayed")
 		for i, id := range ids {
 			scores[i] = pipe.ZScore(ctx, key, id)
 		}
@@ -145,7 +145,7 @@ func (w *watch) nextJobs(ctx context.Context) (map[string][]string, error) {
 	if len(page) == watchPage {
 		w.after = page[watchPage-1].Score
 	}
-	pipe, texts := w.store.Redis.Pipeline(), make([]*redis.StringCmd, len(page))
+	pipe, texts := w.store.Pipeline(), make([]*redis.StringCmd, len(page))
 	for i, z := range page {
 		texts[i] = pipe.HGet(ctx, w.store.Keys.Flow(z.Member.(string), "record"), "status")
 	}

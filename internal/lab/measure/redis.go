@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -227,7 +228,7 @@ func Sweep(ctx context.Context, rdb store.Conn, prefix string) (gone int64, err 
 
 func sweepOnce(ctx context.Context, rdb store.Conn, prefix string) (gone int64, err error) {
 	for cursor := uint64(0); ; {
-		keys, next, err := rdb.Scan(ctx, cursor, prefix+":*", 1000).Result()
+		keys, next, err := rediscluster.Whole(rdb).Scan(ctx, cursor, prefix+":*", 1000).Result()
 		if err != nil {
 			return gone, fmt.Errorf("look for the keys of the bench: %w", err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -88,7 +89,7 @@ func (b batcher) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPip
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		if b.to.Cluster != nil || len(cmds) > 0 && cmds[0].Name() == "memory" {
 			b.count(ctx, (len(cmds)+pipelineSize-1)/pipelineSize)
-			_, err := b.to.Redis.Pipelined(sentinel.Unconfirmed(ctx), func(pipe redis.Pipeliner) error { return pipe.BatchProcess(ctx, cmds...) })
+			_, err := rediscluster.Whole(b.to.Redis).Pipelined(sentinel.Unconfirmed(ctx), func(pipe redis.Pipeliner) error { return pipe.BatchProcess(ctx, cmds...) })
 			return err
 		}
 		for rest := cmds; len(rest) > 0; {

@@ -49,7 +49,7 @@ func (r *reader) readPart(name string, version any, read func() error) error {
 }
 
 func (r *reader) readCluster(ctx context.Context) error {
-	pipe, key := r.store.Redis.Pipeline(), r.store.Keys.Shared
+	pipe, key := r.store.Pipeline(), r.store.Keys.Shared
 	beats, now := pipe.ZRangeWithScores(ctx, key("sessions"), 0, -1), pipe.Time(ctx)
 	lock, lockTTL, epoch := pipe.Get(ctx, key("sweeper")), pipe.PTTL(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
 	queues, meta := pipe.SCard(ctx, key("queues")), pipe.HMGet(ctx, key("meta"), "schedules", "flows")

@@ -95,7 +95,7 @@ func surveyEach(ctx context.Context, s *store.Store, function string, queues []*
 	if queues = first(queues, pipelineSize); function == "dead" { // each call may take a millisecond
 		queues = first(queues, 3)
 	}
-	pipe, calls := s.Redis.Pipeline(), make([]*redis.Cmd, len(queues))
+	pipe, calls := s.Pipeline(), make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
 		calls[i] = surveyScript.Lua().EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
 	}

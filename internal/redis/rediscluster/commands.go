@@ -13,12 +13,92 @@ import (
 // takes seconds. So the types that users hold, such as queue.Client, contain only Commands and
 // Handle. TestAPackageOfJobsCompilesNoRedisClient checks that.
 type Commands interface {
-	redis.Cmdable
-	Do(ctx context.Context, args ...any) *redis.Cmd
-	Process(ctx context.Context, cmd redis.Cmder) error
+	Sender
 	AddHook(redis.Hook)
 	Close() error
 }
+
+// Pipe is a pipeline whose methods do not lead to *redis.Client either.
+type Pipe interface {
+	Sender
+	Len() int
+	BatchProcess(ctx context.Context, cmds ...redis.Cmder) error
+	Cmds() []redis.Cmder
+	Exec(ctx context.Context) ([]redis.Cmder, error)
+}
+
+// Sender has the commands that Kelpie uses, of a client or a pipeline. It cannot embed redis.Cmdable, because the
+// result of each command like SCAN leads to *redis.Client. Whole gives these commands.
+type Sender interface {
+	redis.ListCmdable
+	redis.ScriptingFunctionsCmdable
+	redis.StreamCmdable
+	redis.StringCmdable
+
+	Do(ctx context.Context, args ...any) *redis.Cmd
+	Process(ctx context.Context, cmd redis.Cmder) error
+
+	ConfigGet(ctx context.Context, parameter string) *redis.MapStringStringCmd
+	Info(ctx context.Context, section ...string) *redis.StringCmd
+	MemoryUsage(ctx context.Context, key string, samples ...int) *redis.IntCmd
+	Ping(ctx context.Context) *redis.StatusCmd
+	Time(ctx context.Context) *redis.TimeCmd
+	Unlink(ctx context.Context, keys ...string) *redis.IntCmd
+
+	Del(ctx context.Context, keys ...string) *redis.IntCmd
+	Dump(ctx context.Context, key string) *redis.StringCmd
+	Exists(ctx context.Context, keys ...string) *redis.IntCmd
+	Expire(ctx context.Context, key string, expiration time.Duration) *redis.BoolCmd
+	Keys(ctx context.Context, pattern string) *redis.StringSliceCmd
+	PExpire(ctx context.Context, key string, expiration time.Duration) *redis.BoolCmd
+	PTTL(ctx context.Context, key string) *redis.DurationCmd
+	Rename(ctx context.Context, key, newkey string) *redis.StatusCmd
+	RestoreReplace(ctx context.Context, key string, ttl time.Duration, value string) *redis.StatusCmd
+	TTL(ctx context.Context, key string) *redis.DurationCmd
+	Type(ctx context.Context, key string) *redis.StatusCmd
+
+	HDel(ctx context.Context, key string, fields ...string) *redis.IntCmd
+	HExists(ctx context.Context, key, field string) *redis.BoolCmd
+	HGet(ctx context.Context, key, field string) *redis.StringCmd
+	HGetAll(ctx context.Context, key string) *redis.MapStringStringCmd
+	HIncrBy(ctx context.Context, key, field string, incr int64) *redis.IntCmd
+	HKeys(ctx context.Context, key string) *redis.StringSliceCmd
+	HLen(ctx context.Context, key string) *redis.IntCmd
+	HMGet(ctx context.Context, key string, fields ...string) *redis.SliceCmd
+	HRandField(ctx context.Context, key string, count int) *redis.StringSliceCmd
+	HSet(ctx context.Context, key string, values ...any) *redis.IntCmd
+	HSetNX(ctx context.Context, key, field string, value any) *redis.BoolCmd
+	HVals(ctx context.Context, key string) *redis.StringSliceCmd
+
+	SAdd(ctx context.Context, key string, members ...any) *redis.IntCmd
+	SCard(ctx context.Context, key string) *redis.IntCmd
+	SIsMember(ctx context.Context, key string, member any) *redis.BoolCmd
+	SMembers(ctx context.Context, key string) *redis.StringSliceCmd
+	SMembersMap(ctx context.Context, key string) *redis.StringStructMapCmd
+	SRem(ctx context.Context, key string, members ...any) *redis.IntCmd
+
+	ZAdd(ctx context.Context, key string, members ...redis.Z) *redis.IntCmd
+	ZAddGT(ctx context.Context, key string, members ...redis.Z) *redis.IntCmd
+	ZAddLT(ctx context.Context, key string, members ...redis.Z) *redis.IntCmd
+	ZAddNX(ctx context.Context, key string, members ...redis.Z) *redis.IntCmd
+	ZAddXX(ctx context.Context, key string, members ...redis.Z) *redis.IntCmd
+	ZCard(ctx context.Context, key string) *redis.IntCmd
+	ZCount(ctx context.Context, key, min, max string) *redis.IntCmd
+	ZIncrBy(ctx context.Context, key string, increment float64, member string) *redis.FloatCmd
+	ZRandMember(ctx context.Context, key string, count int) *redis.StringSliceCmd
+	ZRange(ctx context.Context, key string, start, stop int64) *redis.StringSliceCmd
+	ZRangeArgs(ctx context.Context, z redis.ZRangeArgs) *redis.StringSliceCmd
+	ZRangeArgsWithScores(ctx context.Context, z redis.ZRangeArgs) *redis.ZSliceCmd
+	ZRangeByScore(ctx context.Context, key string, opt *redis.ZRangeBy) *redis.StringSliceCmd
+	ZRangeByScoreWithScores(ctx context.Context, key string, opt *redis.ZRangeBy) *redis.ZSliceCmd
+	ZRangeWithScores(ctx context.Context, key string, start, stop int64) *redis.ZSliceCmd
+	ZRem(ctx context.Context, key string, members ...any) *redis.IntCmd
+	ZRemRangeByRank(ctx context.Context, key string, start, stop int64) *redis.IntCmd
+	ZScore(ctx context.Context, key, member string) *redis.FloatCmd
+}
+
+// Whole returns all commands of a client or pipeline. Each of them comes from go-redis, or is a Client.
+func Whole(s Sender) redis.Cmdable { return s.(redis.Cmdable) }
 
 // Handle is a Client behind an interface, for the same reason. nil stands for a single server.
 type Handle struct{ routing }

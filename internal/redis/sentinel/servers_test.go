@@ -20,6 +20,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -132,7 +133,7 @@ func TestOneMachineMayBeSilentButNotTwo(t *testing.T) {
 		"a signal":       func() error { return c.Signal(ctx, "default", "first", "go", nil) },
 		"a read":         func() error { return rdb.HLen(ctx, "kelpie:{default}:jobs").Err() },
 		"an empty reply": func() error { return rdb.Get(ctx, "none").Err() },
-		"a transaction":  func() error { return c.Store().ForceTx(ctx, func(p redis.Pipeliner) { p.HSet(ctx, "{a}", "f", 1) }) },
+		"a transaction":  func() error { return c.Store().ForceTx(ctx, func(p store.Pipe) { p.HSet(ctx, "{a}", "f", 1) }) },
 	}, func(name string, err error) {
 		if !queue.IsUnknown(err) {
 			t.Errorf("%s without replicas: %v, want an unknown outcome", name, err)

@@ -19,7 +19,7 @@ const FirstPollKept = 10 * time.Minute
 // already. ShareFirstPolls returns the times that Redis has for these workers. It works on a full Redis.
 func (c Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis) (map[string]blame.Millis, error) {
 	key := func(worker string) string { return c.Keys.Shared("firstpoll:" + worker) }
-	err := c.Force(ctx, func(pipe redis.Pipeliner) {
+	err := c.Force(ctx, func(pipe store.Pipe) {
 		for worker, at := range here {
 			if at != 0 {
 				pipe.Do(ctx, "set", key(worker), at, "nx", "px", FirstPollKept.Milliseconds())
@@ -30,7 +30,7 @@ func (c Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis
 	if err != nil {
 		return nil, store.Wrap("note workers", "", "", err)
 	}
-	pipe, replies := c.Redis.Pipeline(), map[string]*redis.StringCmd{}
+	pipe, replies := c.Pipeline(), map[string]*redis.StringCmd{}
 	for worker := range here {
 		replies[worker] = pipe.Get(ctx, key(worker))
 	}

@@ -50,7 +50,7 @@ func (c Store) markWorkers(ctx context.Context, queue string, byKey map[string]m
 	if err != nil {
 		return err
 	}
-	err = c.Force(ctx, func(pipe redis.Pipeliner) {
+	err = c.Force(ctx, func(pipe store.Pipe) {
 		for key, polled := range byKey {
 			polls := make([]redis.Z, 0, len(polled))
 			for name, at := range polled {
@@ -62,7 +62,7 @@ func (c Store) markWorkers(ctx context.Context, queue string, byKey map[string]m
 			pipe.Expire(ctx, key, store.PulledFor)
 		}
 	})
-	pipe, old := c.Redis.Pipeline(), map[string]*redis.StringSliceCmd{}
+	pipe, old := c.Pipeline(), map[string]*redis.StringSliceCmd{}
 	for key := range byKey {
 		old[key] = pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-store.PulledFor).UnixMilli(), 10)})
 	}
@@ -86,7 +86,7 @@ type Worker struct {
 
 // Workers returns, by name, the pull workers that hold jobs of a queue or have polled it lately.
 func (c Store) Workers(ctx context.Context, queue string) ([]Worker, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	polls := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "workers"), 0, -1)
 	reports := pipe.HGetAll(ctx, c.Keys.Of(queue, "progress"))
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {

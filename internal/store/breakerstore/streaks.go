@@ -36,7 +36,7 @@ func parseStreak(text string, now blame.Millis) (r blame.Streak) {
 }
 
 // readStreaks sends some reads, and sets StreakClock.
-func (c Store) readStreaks(ctx context.Context, pipe redis.Pipeliner) error {
+func (c Store) readStreaks(ctx context.Context, pipe store.Pipe) error {
 	now := pipe.Time(ctx)
 	err := store.PipelineError(pipe.Exec(ctx))
 	if err == nil {
@@ -53,7 +53,7 @@ func (c Store) AllStreaks(ctx context.Context, kind string) (Streaks, error) {
 
 // StreaksOfKinds is AllStreaks for several kinds.
 func (c Store) StreaksOfKinds(ctx context.Context, kinds []string) (map[string]Streaks, error) {
-	pipe, replies := c.Redis.Pipeline(), map[string]*redis.MapStringStringCmd{}
+	pipe, replies := c.Pipeline(), map[string]*redis.MapStringStringCmd{}
 	for _, kind := range kinds {
 		replies[kind] = pipe.HGetAll(ctx, c.streaksKey(kind))
 	}
@@ -74,7 +74,7 @@ func (c Store) StreaksOf(ctx context.Context, kinds []string, takers ...blame.Ta
 	for i, taker := range takers {
 		fields[i] = string(taker)
 	}
-	pipe, replies := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
+	pipe, replies := c.Pipeline(), map[string]*redis.SliceCmd{}
 	for _, kind := range kinds {
 		replies[kind] = pipe.HMGet(ctx, c.streaksKey(kind), fields...)
 	}
@@ -95,7 +95,7 @@ func (c Store) StreaksOf(ctx context.Context, kinds []string, takers ...blame.Ta
 
 // WriteStreaks stores streaks by kind, and deletes the empty ones. It works on a full Redis.
 func (c Store) WriteStreaks(ctx context.Context, all map[string]Streaks) error {
-	return store.Wrap("write failures", "", "", c.Force(ctx, func(pipe redis.Pipeliner) {
+	return store.Wrap("write failures", "", "", c.Force(ctx, func(pipe store.Pipe) {
 		for kind, streaks := range all {
 			for taker, streak := range streaks {
 				if text, _ := json.Marshal(streak); streak.Equal(blame.Streak{}) { // plain fields: cannot fail

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -34,7 +35,7 @@ func (c Store) MarkWorkerKinds(ctx context.Context, queue string, asked map[Work
 
 // UnmarkWorkerKinds undoes MarkWorkerKinds for workers that have left.
 func (c Store) UnmarkWorkerKinds(ctx context.Context, queue string, left []WorkerKind) error {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	for _, w := range left {
 		pipe.ZRem(ctx, c.Keys.Of(queue, "workers:"+w.Kind), w.Worker)
 	}
@@ -61,7 +62,7 @@ func (c Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	pipe, recent := c.Redis.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
+	pipe, recent := c.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
 	named := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+kind), recent)
 	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+store.AnyKind), recent)
 	leaving := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, leavingKey), 0, -1)
@@ -80,7 +81,7 @@ func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, 
 	if err != nil {
 		return false, err
 	}
-	pipe, firstPolls := c.Redis.Pipeline(), []*redis.StringCmd{}
+	pipe, firstPolls := c.Pipeline(), []*redis.StringCmd{}
 	now, lastTwo := pipe.Time(ctx), pipe.ZRange(ctx, c.Keys.Of(queue, "workers"), -2, -1)
 	for _, name := range append(workers, worker) {
 		firstPolls = append(firstPolls, pipe.Get(ctx, c.Keys.Shared("firstpoll:"+name)))
@@ -95,7 +96,7 @@ func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, 
 
 // withoutLeaving drops the workers that have not polled since they said that they leave.
 func (c Store) withoutLeaving(ctx context.Context, queue string, names []string, leaving []redis.Z) ([]string, error) {
-	pipe, leftAt, polledAt := c.Redis.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}
+	pipe, leftAt, polledAt := c.Pipeline(), map[string]float64{}, map[string]*redis.FloatCmd{}
 	for _, z := range leaving {
 		name := z.Member.(string)
 		if _, isListed := slices.BinarySearch(names, name); isListed {
@@ -119,7 +120,7 @@ const runsSample = 200
 
 // SomeRuns returns the active jobs of a queue, or a sample of many.
 func (c Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
-	pairs, _, err := c.Redis.HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runsSample).Result()
+	pairs, _, err := rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Of(queue, "active"), 0, "", runsSample).Result()
 	if err != nil || len(pairs) == 0 {
 		return nil, store.Wrap("list active jobs", queue, "", err)
 	}
@@ -127,7 +128,7 @@ func (c Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
 	for pair := range slices.Chunk(pairs, 2) {
 		ids, tokens = append(ids, pair[0]), append(tokens, pair[1])
 	}
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	reports, records := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "tries"), ids...)
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, store.Wrap("list active jobs", queue, "", err)

@@ -35,7 +35,7 @@ type jobsFlow struct {
 
 // FlowsOfJobs reads the flows of jobs. It sends no command if none of the jobs belongs to a flow.
 func (c Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) {
-	pipe, records := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
+	pipe, records := c.Pipeline(), map[string]*redis.SliceCmd{}
 	for _, id := range ids {
 		if uid, _, ok := store.FlowOfJob(id); ok && records[uid] == nil {
 			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), flowrules.Fields...)
@@ -125,7 +125,7 @@ func (c Store) HandOver(ctx context.Context, queue string, ids []string, resumed
 
 // handTo gives jobs to their flow, which is the same for all, and adds their results.
 func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []string, results map[string]error, resumed *ResumedFlows) error {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	var dead, cancelled []*redis.FloatCmd
 	for _, id := range ids {
 		dead = append(dead, pipe.ZScore(ctx, c.Keys.Of(queue, "dead"), id))

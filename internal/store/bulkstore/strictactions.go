@@ -57,7 +57,7 @@ func (c Store) InDueOrder(ctx context.Context, queue string, groupOf map[string]
 	}
 	var jobs []job
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(groupOf)), 500) {
-		pipe, scores, args := c.Redis.Pipeline(), make([]*redis.FloatCmd, len(ids)), make([]any, len(ids))
+		pipe, scores, args := c.Pipeline(), make([]*redis.FloatCmd, len(ids)), make([]any, len(ids))
 		for i, id := range ids {
 			scores[i], args[i] = pipe.ZScore(ctx, c.Keys.Of(queue, "delayed"), id), id
 		}

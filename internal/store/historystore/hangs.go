@@ -24,7 +24,7 @@ const (
 
 // sendLongest adds the commands that store a run of a kind. A run that cannot move the time after
 // which attempts are overdue needs none.
-func (c Store) sendLongest(ctx context.Context, pipe redis.Pipeliner, a *Activity, now, took blame.Millis) {
+func (c Store) sendLongest(ctx context.Context, pipe store.Pipe, a *Activity, now, took blame.Millis) {
 	if blame.OverdueFactor*took <= blame.MinOverdue {
 		return
 	}
@@ -37,7 +37,7 @@ func (c Store) sendLongest(ctx context.Context, pipe redis.Pipeliner, a *Activit
 // Runs returns the times that nodes have reported for the completed attempts of a kind. It also returns the
 // queue's limit of active jobs, or 0 if there is none.
 func (c Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, limit int, _ error) {
-	pipe, worked := c.Redis.Pipeline(), c.Keys.Of(queue, "worked")
+	pipe, worked := c.Pipeline(), c.Keys.Of(queue, "worked")
 	start, last := pipe.ZScore(ctx, worked, "start "+kind), pipe.ZScore(ctx, worked, "last "+kind)
 	longest := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "longest:"+kind), -1, -1)
 	places := pipe.HGet(ctx, c.Keys.Of(queue, "meta"), "limit")
@@ -82,7 +82,7 @@ func (c Store) SignsOfLife(ctx context.Context, queue string, claims []*store.Cl
 	for i, claim := range claims {
 		ids[i] = claim.ID
 	}
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	reports, saved := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "saved"), ids...)
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, store.Wrap("read progress", queue, "", err)

@@ -32,7 +32,7 @@ const (
 // costs time, and the next Fold tries again.
 func (c Store) indexHashes(ctx context.Context, queues []string) {
 	for some := range slices.Chunk(queues, store.QueuesAtOnce) {
-		pipe, sizes := c.Redis.Pipeline(), map[string]*redis.IntCmd{}
+		pipe, sizes := c.Pipeline(), map[string]*redis.IntCmd{}
 		for _, q := range some {
 			for _, key := range c.Keys.List(q, searchedForEachJob) {
 				sizes[key] = pipe.HLen(ctx, key)
@@ -54,7 +54,7 @@ func (c Store) index(ctx context.Context, keys []string) {
 	if len(keys) == 0 {
 		return
 	}
-	_ = c.ForceTx(sentinel.Unconfirmed(ctx), func(tx redis.Pipeliner) {
+	_ = c.ForceTx(sentinel.Unconfirmed(ctx), func(tx store.Pipe) {
 		for _, key := range keys {
 			tx.HSet(ctx, key, "", strings.Repeat("-", 65))
 			tx.HDel(ctx, key, "")

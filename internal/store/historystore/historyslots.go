@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -199,7 +200,7 @@ func (c Store) Fold(ctx context.Context, queues []string, now time.Time) error {
 // withMinutes returns the queues that have counters or cannot be read.
 func (c Store) withMinutes(ctx context.Context, queues []string) (busy []string) {
 	for some := range slices.Chunk(queues, store.QueuesAtOnce) {
-		pipe := c.Redis.Pipeline()
+		pipe := c.Pipeline()
 		sizes := make([]*redis.IntCmd, len(some))
 		for i, q := range some {
 			sizes[i] = pipe.HLen(ctx, c.Keys.Of(q, "minutes"))
@@ -224,7 +225,7 @@ func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *ra
 	fields := map[string]int64{} // a scan can return a field twice
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		var page []string
-		if page, cursor, err = c.Redis.HScan(ctx, c.Keys.Of(queue, "minutes"), cursor, "", fieldsAtOnce).Result(); err != nil {
+		if page, cursor, err = rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Of(queue, "minutes"), cursor, "", fieldsAtOnce).Result(); err != nil {
 			return nil, false, err
 		}
 		for i := 0; i+1 < len(page); i += 2 {

@@ -92,7 +92,7 @@ func (c Store) SendActivity(ctx context.Context, all []*Activity) error {
 	grown := map[string]bool{} // queues with a new kind
 	for some := range slices.Chunk(all, store.QueuesAtOnce) {
 		added := map[*Activity]*redis.IntCmd{}
-		err := c.Force(ctx, func(pipe redis.Pipeliner) {
+		err := c.Force(ctx, func(pipe store.Pipe) {
 			for _, a := range some {
 				for i := range a.waits {
 					if jobs := a.waits[i].Swap(0); jobs > 0 {

@@ -70,7 +70,7 @@ func (c Store) Mark(ctx context.Context, node string, r Release, former string) 
 		return err
 	}
 	id, at := r.ID(), float64(now.UnixMilli())
-	return store.Wrap("note the release", "", "", c.Force(ctx, func(pipe redis.Pipeliner) {
+	return store.Wrap("note the release", "", "", c.Force(ctx, func(pipe store.Pipe) {
 		pipe.Set(ctx, c.Keys.Shared("release:"+id), string(r.encode()), keptFor)
 		pipe.Set(ctx, c.Keys.Shared("releaseof:"+node), id+" "+former, keptFor)
 		pipe.ZAdd(ctx, c.Keys.Shared("releases"), redis.Z{Score: at, Member: id})
@@ -102,7 +102,7 @@ func (c Store) Recent(ctx context.Context, known map[string]Release) (map[string
 	}
 	since := &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-RecentFor).UnixMilli(), 10), Max: "+inf"}
 	ids, err := c.Redis.ZRangeByScore(ctx, c.Keys.Shared("releases"), since).Result()
-	recent, pipe, texts := map[string]Release{}, c.Redis.Pipeline(), map[string]*redis.StringCmd{}
+	recent, pipe, texts := map[string]Release{}, c.Pipeline(), map[string]*redis.StringCmd{}
 	for _, id := range ids {
 		if r, isKnown := known[id]; isKnown {
 			recent[id] = r
@@ -124,7 +124,7 @@ func (c Store) Recent(ctx context.Context, known map[string]Release) (map[string
 
 // IsOlder reports whether a program has first run before another program. To deploy it over that one is a rollback.
 func (c Store) IsOlder(ctx context.Context, program, other string) (bool, error) {
-	pipe, key := c.Redis.Pipeline(), c.Keys.Shared("programs")
+	pipe, key := c.Pipeline(), c.Keys.Shared("programs")
 	first, otherFirst := pipe.ZScore(ctx, key, program), pipe.ZScore(ctx, key, other)
 	err := store.PipelineError(pipe.Exec(ctx))
 	return first.Err() == nil && first.Val() < otherFirst.Val(), store.Wrap("read releases", "", "", err)
@@ -137,7 +137,7 @@ func (c Store) Trim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pipe, releases, programs := c.Redis.Pipeline(), c.Keys.Shared("releases"), c.Keys.Shared("programs")
+	pipe, releases, programs := c.Pipeline(), c.Keys.Shared("releases"), c.Keys.Shared("programs")
 	old := map[string]*redis.StringSliceCmd{
 		releases: pipe.ZRangeByScore(ctx, releases, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-keptFor).UnixMilli(), 10)}),
 		programs: pipe.ZRange(ctx, programs, 0, -maxPrograms-1),

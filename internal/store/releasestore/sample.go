@@ -43,7 +43,7 @@ func (c Store) Sample(ctx context.Context, queue string, visit func(*store.Claim
 // sampleBytes.
 func (c Store) samplePages(ctx context.Context, queue string) (pages [][]string, isWhole bool, _ error) {
 	delayed, waiting, fifo := c.Keys.Of(queue, "delayed"), c.Keys.Of(queue, "waiting"), c.Keys.Of(queue, store.FIFO)
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	sizes := []*redis.IntCmd{pipe.ZCard(ctx, delayed), pipe.ZCard(ctx, waiting), pipe.LLen(ctx, fifo)}
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, false, err

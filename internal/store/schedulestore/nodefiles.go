@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -37,6 +35,6 @@ func (c Store) NodeFiles(ctx context.Context) (map[string]NodeFile, error) {
 // SetNodeFiles replaces the remembered files. It also works while Redis is full.
 func (c Store) SetNodeFiles(ctx context.Context, files map[string]NodeFile) error {
 	text, _ := json.Marshal(files) // plain fields: cannot fail
-	err := c.ForceTx(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("meta"), nodeFilesField, text) })
+	err := c.ForceTx(ctx, func(pipe store.Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), nodeFilesField, text) })
 	return store.WrapError("note the files of nodes", err)
 }

@@ -125,7 +125,7 @@ func (c Store) ListedTicks(ctx context.Context, r ScheduleRecord) (ticks []int64
 // records. It reads no runs, so it is cheap enough for the scheduler to repeat. A failed read sets Fired.Err.
 func (c Store) LastTicks(ctx context.Context, records []ScheduleRecord) (out []Fired) {
 	for some := range slices.Chunk(records, 500) {
-		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
+		pipe, replies := c.Pipeline(), make([]*redis.SliceCmd, len(some))
 		for i, r := range some {
 			replies[i] = pipe.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), r.Name)
 		}

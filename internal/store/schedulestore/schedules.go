@@ -12,8 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -144,7 +143,7 @@ func parseSchedules(texts map[string]string) map[string]ScheduleRecord {
 func (c Store) scheduleTexts(ctx context.Context) (map[string]string, error) {
 	all := map[string]string{}
 	for cursor := uint64(0); ; {
-		page, next, err := c.Redis.HScan(ctx, c.Keys.Shared("schedules"), cursor, "", 200).Result()
+		page, next, err := rediscluster.Whole(c.Redis).HScan(ctx, c.Keys.Shared("schedules"), cursor, "", 200).Result()
 		for pair := range slices.Chunk(page, 2) {
 			all[pair[0]] = pair[1]
 		}
@@ -157,7 +156,7 @@ func (c Store) scheduleTexts(ctx context.Context) (map[string]string, error) {
 
 // ScheduleVersion returns the version of the schedules and the time of Redis.
 func (c Store) ScheduleVersion(ctx context.Context) (string, time.Time, error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	version, now := pipe.HGet(ctx, c.Keys.Shared("meta"), "schedules"), pipe.Time(ctx)
 	err := store.PipelineError(pipe.Exec(ctx))
 	return version.Val(), now.Val(), store.WrapError("read schedules", err)
@@ -172,7 +171,7 @@ func (c Store) ScheduleVersion(ctx context.Context) (string, time.Time, error) {
 // is stored with its queue, so it is deleted when the schedule is removed or gets another queue.
 func (c Store) ChangeSchedule(ctx context.Context, name string, change func(r *ScheduleRecord, now int64) error) error {
 	for {
-		pipe := c.Redis.Pipeline()
+		pipe := c.Pipeline()
 		old, now := pipe.HGet(ctx, c.Keys.Shared("schedules"), name), pipe.Time(ctx)
 		if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 			return err
@@ -219,7 +218,7 @@ func NewScheduleSet(app string, all []ScheduleDefinition) ScheduleSet {
 func (c Store) DeclareSet(ctx context.Context, s ScheduleSet) error {
 	found, err := c.Redis.HExists(ctx, c.Keys.Shared("apps"), s.ID).Result()
 	if err == nil && !found {
-		err = c.ForceTx(ctx, func(pipe redis.Pipeliner) {
+		err = c.ForceTx(ctx, func(pipe store.Pipe) {
 			pipe.HSet(ctx, c.Keys.Shared("apps"), s.ID, s.text)
 			pipe.HSet(ctx, c.Keys.Shared("meta"), "schedules", rand.Text())
 		})

@@ -82,7 +82,7 @@ func (c Store) trySync(ctx context.Context, app string, names []string, plan Syn
 		return false, err
 	}
 	text, _ := json.Marshal(state) // plain fields: cannot fail
-	args, history := []any{field, old, text, rand.Text(), MaxSchedules}, c.Redis.Pipeline()
+	args, history := []any{field, old, text, rand.Text(), MaxSchedules}, c.Pipeline()
 	isChange := string(text) != old
 	for name, r := range writes {
 		record := r.text()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -33,9 +34,9 @@ func (c Store) Holders(ctx context.Context, queues []string) []Holders {
 			&holderScan{at: i, key: c.Keys.Of(q, "active"), session: holding})
 	}
 	for len(open) > 0 {
-		pipe := c.Redis.Pipeline()
+		pipe := c.Pipeline()
 		for _, s := range open {
-			s.page = pipe.HScan(ctx, s.key, s.cursor, "", 1000)
+			s.page = rediscluster.Whole(pipe).HScan(ctx, s.key, s.cursor, "", 1000)
 		}
 		store.SendPipeline(ctx, pipe)
 		var left []*holderScan
@@ -94,7 +95,7 @@ func holding(_, token string) string {
 // time of their death (Redis ms). It reads the live ones first, so a session that dies
 // meanwhile appears in at least one of the maps.
 func (c Store) Sessions(ctx context.Context) (live, condemned map[string]int64, err error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	one := pipe.ZRangeWithScores(ctx, c.Keys.Shared("sessions"), 0, -1)
 	two := pipe.ZRangeWithScores(ctx, c.Keys.Shared("condemned"), 0, -1)
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
@@ -118,7 +119,7 @@ type Features struct {
 
 // RegistryAndFeatures is Registry, and reads the features in the same round trip.
 func (c Store) RegistryAndFeatures(ctx context.Context) (queues []string, condemned map[string]int64, f Features, err error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	names := pipe.SMembers(ctx, c.Keys.Shared("queues"))
 	dead := pipe.ZRangeWithScores(ctx, c.Keys.Shared("condemned"), 0, -1)
 	features := pipe.HMGet(ctx, c.Keys.Shared("meta"), "schedules", "flows")
@@ -182,7 +183,7 @@ type CountCheck struct {
 // in one round trip. Jobs that move meanwhile can cause a false alarm; the Audit then finds
 // nothing.
 func (c Store) CheckCounts(ctx context.Context, queues []string) []CountCheck {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	bodies, ids := make([]tally, len(queues)), make([]tally, len(queues))
 	moving := make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {
@@ -217,7 +218,7 @@ func (t tally) sum() (n int64, err error) {
 // most sampled jobs in fifo, since only the repair script can search that list.
 func (c Store) suspects(ctx context.Context, queue string) ([]any, error) {
 	jobs := c.Keys.Of(queue, "jobs")
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	some := []*redis.StringSliceCmd{pipe.HRandField(ctx, jobs, auditSample), pipe.LRange(ctx, c.Keys.Of(queue, store.FIFO), 0, auditSample-1)}
 	for _, p := range store.SortedSets {
 		some = append(some, pipe.ZRandMember(ctx, c.Keys.Of(queue, p), auditSample), pipe.ZRange(ctx, c.Keys.Of(queue, p), 0, auditSample-1))
@@ -230,7 +231,7 @@ func (c Store) suspects(ctx context.Context, queue string) ([]any, error) {
 		ids = append(ids, s.Val()...)
 	}
 	fifoHead := some[1].Val() // nothing else reveals an id in fifo that has no body
-	pipe = c.Redis.Pipeline()
+	pipe = c.Pipeline()
 	bodies, held, placed := make([]*redis.BoolCmd, len(ids)), make([]*redis.BoolCmd, len(ids)), make([][]*redis.FloatCmd, len(ids))
 	for i, id := range ids {
 		bodies[i], held[i] = pipe.HExists(ctx, jobs, id), pipe.HExists(ctx, c.Keys.Of(queue, "active"), id)

@@ -61,7 +61,7 @@ type Due struct {
 // NextDue returns when the next job of each queue is due, in one round trip. It runs no script
 // and moves nothing, so it is cheap even for many queues.
 func (c Store) NextDue(ctx context.Context, queues []string) []Due {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	first, clocks := make([]*redis.ZSliceCmd, len(queues)), make([]*redis.TimeCmd, len(queues))
 	now := pipe.Time(ctx)
 	for i, q := range queues {
@@ -89,7 +89,7 @@ func (c Store) NextDue(ctx context.Context, queues []string) []Due {
 // QueuesJoined returns those of the queues whose hash holders lists the session, in one round trip. The
 // session holds no job in the other queues. A queue that cannot be read is returned too.
 func (c Store) QueuesJoined(ctx context.Context, session string, queues []string) (known []string) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	joined := make([]*redis.BoolCmd, len(queues))
 	for i, q := range queues {
 		joined[i] = pipe.HExists(ctx, c.Keys.Of(q, "holders"), session)
@@ -204,7 +204,7 @@ func (c Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCur
 // TrimMany is Trim for several queues in one round trip, with a cursor, result and error for
 // each. It blocks other Redis clients meanwhile, so pass few queues.
 func (c Store) TrimMany(ctx context.Context, queues []string, epoch int64, from []TrimCursor) ([]Trimmed, []error) {
-	pipe := c.Redis.Pipeline()
+	pipe := c.Pipeline()
 	calls := make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
 		calls[i] = store.TrimScript.Lua().EvalSha(ctx, pipe, c.Keys.List(q, store.TrimScript.Keys), trimArgs(q, epoch, from[i])...)

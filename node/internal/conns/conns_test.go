@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
@@ -102,7 +103,7 @@ func TestCallsAreMeasuredByTheirScript(t *testing.T) {
 	calls = nil
 	mark()
 	rdb := r.Data.Store().Redis
-	testkit.Must(rdb.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+	testkit.Must(rediscluster.Whole(rdb).Pipelined(t.Context(), func(p redis.Pipeliner) error {
 		p.Ping(t.Context())
 		p.Ping(t.Context())
 		return nil
