@@ -190,7 +190,10 @@ func readValue(in *bufio.Reader) (raw string, words []string, err error) {
 		_, err = io.ReadFull(in, text)
 		return raw + string(text), []string{string(text[:n])}, err
 	}
-	for isArray := raw[0] == '*'; isArray && n > 0; n-- {
+	if raw[0] != '*' {
+		return raw, nil, nil
+	}
+	for range n {
 		item, more, err := readValue(in)
 		if err != nil {
 			return "", nil, err

@@ -52,6 +52,9 @@ func plainWrites(f file) map[string]string {
 
 // isRedis recognizes a client or a pipeline by its usual names.
 func isRedis(e ast.Expr) bool {
+	if call, ok := e.(*ast.CallExpr); ok && len(call.Args) == 1 { // as in rediscluster.Whole(c.Redis)
+		e = call.Args[0]
+	}
 	if field, ok := e.(*ast.SelectorExpr); ok {
 		e = field.Sel
 	}
