@@ -81,7 +81,8 @@ func (s *standIn) url() string {
 	return "redis://" + s.listener.Addr().String()
 }
 
-// serve answers the commands of one connection, one after the other.
+// serve answers the commands of one connection. It passes on the commands that arrive together in one write, because
+// a round trip for each command of a pipeline would make the stand-in too slow for the time limits of the doctor.
 func (s *standIn) serve(ctx context.Context, client net.Conn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", s.behind.Addr())
@@ -95,29 +96,39 @@ func (s *standIn) serve(ctx context.Context, client net.Conn) {
 	_, _, err = readValue(replies)
 	var transaction []string // its keys so far; nil outside of a transaction
 	for err == nil {
-		var command string
-		var words []string
-		if command, words, err = readValue(commands); err != nil {
-			return
-		}
-		words[0] = strings.ToLower(words[0])
-		keys := append(transaction, keysOf(words)...)
-		switch {
-		case words[0] == "multi":
-			transaction = []string{}
-		case words[0] == "exec":
-			transaction = nil
-		case transaction != nil:
-			transaction = keys
-		}
-		reply := s.answer(ctx, words, keys)
-		if reply == "" {
-			_, _ = io.WriteString(server, command) // the read fails too
-			if reply, _, err = readValue(replies); err != nil {
+		var passed, out strings.Builder
+		var answers []string // one for each command
+		for len(answers) == 0 || commands.Buffered() > 0 {
+			command, words, err := readValue(commands)
+			if err != nil {
 				return
 			}
+			words[0] = strings.ToLower(words[0])
+			keys := append(transaction, keysOf(words)...)
+			switch {
+			case words[0] == "multi":
+				transaction = []string{}
+			case words[0] == "exec":
+				transaction = nil
+			case transaction != nil:
+				transaction = keys
+			}
+			answer := s.answer(ctx, words, keys)
+			if answer == "" {
+				passed.WriteString(command)
+			}
+			answers = append(answers, answer)
 		}
-		_, err = io.WriteString(client, reply)
+		_, _ = io.WriteString(server, passed.String()) // if this fails, the read of the replies fails too
+		for _, answer := range answers {
+			if answer == "" {
+				if answer, _, err = readValue(replies); err != nil {
+					return
+				}
+			}
+			out.WriteString(answer)
+		}
+		_, err = io.WriteString(client, out.String())
 	}
 }
 
