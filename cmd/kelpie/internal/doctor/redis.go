@@ -292,8 +292,12 @@ func judgeConnections(info map[string]string, needed int64) []finding {
 	return []finding{fine("%s of %s are in use", cli.FormatCount(used), cli.FormatCount(most))}
 }
 
-// trips is how many round trips are measured.
-const trips = 50
+// The doctor measures up to trips round trips, and stops early after measureFor. Otherwise a Redis in another region,
+// with 100 ms for a round trip, would use up checkTimeout, and the check would fail instead of reporting the latency.
+const (
+	trips      = 50
+	measureFor = time.Second
+)
 
 func (d *doctor) checkTimes(ctx context.Context) []finding {
 	latency, apart, err := measureTimes(ctx, d.client.Store())
@@ -308,6 +312,7 @@ func (d *doctor) checkTimes(ctx context.Context) []finding {
 // measureTimes measures round trips, and the difference of the clocks by the fastest one.
 func measureTimes(ctx context.Context, s *store.Store) (latency finding, apart time.Duration, err error) {
 	took := make([]time.Duration, 0, trips)
+	start := time.Now()
 	for range trips {
 		sent := time.Now()
 		theirs, err := s.Now(ctx)
@@ -319,9 +324,12 @@ func measureTimes(ctx context.Context, s *store.Store) (latency finding, apart t
 			apart = theirs.Sub(sent.Add(trip / 2))
 		}
 		took = append(took, trip)
+		if time.Since(start) >= measureFor {
+			break
+		}
 	}
 	slices.Sort(took)
-	return judgeLatency(took[trips/2], took[trips-1]), apart, nil
+	return judgeLatency(took[len(took)/2], took[len(took)-1]), apart, nil
 }
 
 func judgeLatency(median, worst time.Duration) finding {
