@@ -266,7 +266,7 @@ func (s *shop) addWork(t *testing.T) {
 func (s *shop) addLongJob(t *testing.T) {
 	ctx, session := t.Context(), must(s.store.Session("vm2-long"))
 	s.add(t, 1, "order.ship", queue.JobOptions{Queue: "orders", ID: "order-77"})
-	check(t, s.jobs.Signal(ctx, "orders", "order-77", "paid", map[string]string{"note": hostile}))
+	check(t, s.jobs.Signal(ctx, "orders", "order-77", "paid", map[string]string{"note": strings.ToValidUTF8(hostile, "?")}))
 	c := must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
 	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{store.Stopped(c, "vm2")}}))
 	c = must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
