@@ -111,7 +111,7 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 // warning (at most one a minute) and retries. It returns an error only if the client is closed.
 //
 // Run also publishes the relay's Info for the dashboard and "kelpie top". They report a problem if no relay
-// with this name has run for 15 minutes.
+// with this name has run for 2 minutes.
 func (r *Relay) Run(ctx context.Context) error {
 	defer logbridge.Flush(r.opts.Log, r.opts.Logger)
 	var announcing sync.WaitGroup

@@ -20,8 +20,10 @@ import (
 // OutboxAfter is how long a row can wait before its outbox needs an operator.
 const OutboxAfter = time.Minute
 
-// stuckRowsAfter is the same for a held row, and for an outbox without a relay. An id is reserved for
-// 10 minutes, and then its row goes on.
+// unrelayedAfter is the same for an outbox without a relay. It leaves time for a restart of the only relay.
+const unrelayedAfter = 2 * time.Minute
+
+// stuckRowsAfter is the same for a held row. An id is reserved for 10 minutes, and then its row goes on.
 const stuckRowsAfter = 15 * time.Minute
 
 // A stored report counts as that of a live relay for reportLive. After reportKept the outbox counts
@@ -99,7 +101,7 @@ func (s *Snapshot) outboxProblems() (all []Problem) {
 		if silence < reportLive {
 			byName[name] = &relays{}
 			byName[name].add(cmp.Or(report.Host, "its host"), o)
-		} else if silence+waited >= stuckRowsAfter && silence < reportKept {
+		} else if silence+waited >= unrelayedAfter && silence < reportKept {
 			all = append(all, unrelayed(name, silence))
 		}
 	}

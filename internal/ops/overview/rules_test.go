@@ -206,9 +206,9 @@ var ruleCases = map[string]struct {
 	}, "outbox:db-5432-shop:held", "holds back 3 rows. The oldest has waited for 15 minutes. The id of a cancelled job"},
 	"a relay warns":                {func(s *scene) { s.relay(queue.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
 	"a relay runs without a node":  {func(s *scene) { s.reported(0, `{"bad":2}`) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
-	"the relays restart":           {func(s *scene) { s.reported(14*time.Minute, `{"error":"no"}`) }, "", ""},
-	"no relay is left":             {func(s *scene) { s.reported(15*time.Minute, `{}`) }, "outbox:db-5432-shop:relay", "no relay for 15 minutes"},
-	"the last relay left old rows": {func(s *scene) { s.reported(5*time.Minute, `{"oldest_ms":600000}`) }, "outbox:db-5432-shop:relay", "no relay for 5 minutes"},
+	"the relays restart":           {func(s *scene) { s.reported(110*time.Second, `{"error":"no"}`) }, "", ""},
+	"no relay is left":             {func(s *scene) { s.reported(2*time.Minute, `{}`) }, "outbox:db-5432-shop:relay", "no relay for 2 minutes"},
+	"the last relay left old rows": {func(s *scene) { s.reported(time.Minute, `{"oldest_ms":600000}`) }, "outbox:db-5432-shop:relay", "no relay for"},
 	"a node of 1.4 relays":         {func(s *scene) { s.reported(time.Hour, `{}`); s.relay(queue.OutboxInfo{}) }, "", ""},
 	"an outbox is gone":            {func(s *scene) { s.reported(7*24*time.Hour, `{}`) }, "", ""},
 	"failing relays have old counts": {func(s *scene) {
