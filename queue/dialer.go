@@ -12,7 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/netio"
 )
 
-// This file joins a program's changes to the options of go-redis with those of the address. Without it, a new
+// This file combines two sources of options for go-redis: the address, and a program's changes. Without it, a new
 // tls.Config would drop the parameter ca. And two changes would send the password of a rediss:// address in clear:
 // clearing TLSConfig, and setting a Dialer, because go-redis ignores TLSConfig once it has a dialer.
 

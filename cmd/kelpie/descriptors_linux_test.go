@@ -29,9 +29,7 @@ type limitedNode struct {
 }
 
 func startLimitedNode(t *testing.T, limit int) *limitedNode {
-	if _, err := exec.LookPath("flock"); err != nil {
-		t.Skip("needs flock")
-	}
+	testkit.Must(exec.LookPath("flock")) // each Linux has it, from util-linux or BusyBox
 	n := &limitedNode{nodeProcess: prepareNode(t), dir: t.TempDir()}
 	testkit.Check(t, os.Mkdir(n.dir+"/tmp", 0o700))
 	n.gate = testkit.Must(os.Create(n.dir + "/gate"))

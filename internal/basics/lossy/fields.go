@@ -131,7 +131,7 @@ type StoredField struct {
 	Key string // its name in JSON
 }
 
-// StoredFields returns the fields of a struct that encoding/json stores, with those of its embedded structs.
+// StoredFields returns the fields of a struct that encoding/json stores, with the fields of its embedded structs.
 func StoredFields(t reflect.Type) (stored []StoredField) {
 	all := fieldsOf(t, nil, nil)
 	for _, f := range all {

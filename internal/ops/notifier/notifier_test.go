@@ -69,6 +69,16 @@ func TestAQueueThatStopsGetsNoAllClearForFallingBehind(t *testing.T) {
 	}
 }
 
+func TestARelayHasTimeToReportAfterAnOutage(t *testing.T) {
+	var h history
+	for seconds := 0; seconds <= 40; seconds += 10 {
+		s := &overview.Snapshot{At: noon.Add(time.Duration(seconds) * time.Second), Problems: []overview.Problem{{Key: "outbox:shop:relay", Rule: overview.RuleOutbox}}}
+		if r, _ := h.compare(record{}, s, "kelpie"); (len(r.Unsent) > 0) != (seconds == 40) {
+			t.Errorf("after %d s there are %d messages", seconds, len(r.Unsent))
+		}
+	}
+}
+
 func TestWhenMessagesAreSent(t *testing.T) {
 	for name, tt := range map[string]struct{ seen, want string }{ // a letter for each 10 s
 		"a problem appears once and ends once":  {"xxxx..........", "appeared@1 ended@10"},

@@ -69,7 +69,7 @@ func (c Store) samplePages(ctx context.Context, queue string) (pages [][]string,
 	return pages, !slices.ContainsFunc(sizes, func(size *redis.IntCmd) bool { return size.Val() > samplePages*pageSize }), err
 }
 
-// OpenJobs returns those of some jobs that have not ended.
+// OpenJobs returns the jobs, among some jobs, that have not ended.
 func (c Store) OpenJobs(ctx context.Context, queue string, ids []string) (open []string, _ error) {
 	for some := range slices.Chunk(ids, 4*pageSize) {
 		places, err := c.Places(ctx, queue, some)

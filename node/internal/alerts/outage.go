@@ -16,7 +16,7 @@ import (
 
 // This file applies the rule of package outage to Redis. There is an outage while Redis answers the heartbeats of
 // neither this node nor any peer. All nodes gossip whether they reach Redis, also those without the setting notify
-// and those of release 1.9.
+// and nodes of release 1.9.
 //
 // A node that starts during an outage cannot gossip, because the key and the addresses of its peers are in Redis.
 // Its state directory tells it whether the alert was sent before its restart.

@@ -18,7 +18,7 @@ done`
 ! grep EMPTY "$KELPIE_CHAOS_DIR/ran"`
 )
 
-// The releases are those of test/examples/hookd.
+// The releases come from test/examples/hookd.
 func TestADeployFailsOnlyIfItChangesAJobCarelessly(t *testing.T) {
 	needClients(t)
 	built := filepath.Join(t.TempDir(), "hookd")

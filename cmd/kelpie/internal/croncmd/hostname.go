@@ -52,10 +52,14 @@ func newHostCommand() *cobra.Command {
 		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
 			present, _ := os.Hostname() // an agent does not start without one
 			name, state := args[0], stateOfAgent()
+			if state.DecidedAt().IsZero() {
+				return cli.Errorf(cli.ExitConfig, "if the agent runs as another user or with STATE_DIRECTORY, run this command in the same way",
+					"no agent has recorded a host name in %s", state.Path)
+			}
 			known := state.Host(present)
 			isOwnName := name == known.Name || name == present
 			if !isOwnName || queue.CheckName("queue", cronqueue.Of(name)) != nil {
-				return cli.Errorf(cli.ExitConfig, "if the agent runs as another user or with STATE_DIRECTORY, run this command in the same way",
+				return cli.Errorf(cli.ExitConfig, "give one of these two names",
 					"this machine is called %s, and %s has recorded it as %s, so it cannot be %q", present, state.Path, known.Name, name)
 			}
 			if err := state.Decide(name, present); err != nil {

@@ -88,7 +88,7 @@ func generated(r *rand.Rand, users []string) (text string) {
 	return text
 }
 
-// host is this machine with other files in /etc, and with no crontabs but those of a test.
+// host is this machine with other files in /etc, and with only a test's crontabs.
 type host struct {
 	*testing.T
 	cron           string // the program
