@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
@@ -115,4 +116,25 @@ func removeSchedule(r *request, s queue.ScheduleInfo) error {
 		return r.ask(question{Title: "Remove " + s.Name + "?", Text: text, Button: "Remove", Harm: true})
 	}
 	return r.finishAction(r.operator().RemoveSchedule(r.ctx, s.Schedule), "/schedules")
+}
+
+// repeatOf returns the newest run that was started for the same tick as the job j, and after j. An operator who
+// sees a dead run must learn of it, or she runs the tick once more.
+//
+// s should come from Client.Schedule, which lists 20 runs. A schedule of the snapshot has only its last run, so
+// with such a schedule only a repeat of the latest tick is found. s may be nil.
+func repeatOf(s *queue.ScheduleInfo, j *queue.Record) (queue.ScheduleRun, bool) {
+	if s == nil {
+		return queue.ScheduleRun{}, false
+	}
+	tick, newer := j.DueAt, s.Runs // a job that has left the list is older than all listed runs
+	if at := slices.IndexFunc(s.Runs, func(run queue.ScheduleRun) bool { return run.JobID == j.ID }); at >= 0 {
+		tick, newer = s.Runs[at].Tick, s.Runs[:at]
+	}
+	for _, run := range newer {
+		if run.Tick.Equal(tick) && !run.StartedByHost { // a host only reports the first run
+			return run, true
+		}
+	}
+	return queue.ScheduleRun{}, false
 }
