@@ -136,7 +136,7 @@ func TestARetryTakesASpreadAndAPriority(t *testing.T) {
 	c.do("GET"+q+"/jobs/one", "").want(200, `"priority":0`)
 	c.do("POST"+q+"/dead/retry", `{"over":"3h","priority":1,"expect":3}`).want(200, `"done":3`)
 	c.until("GET"+q, `"waiting":2,"delayed":2,"active":0,"dead":0`)
-	c.do("GET /v1/audit", "").want(200, "dead, over 3h0m0s, priority 1")
+	c.do("GET /v1/audit", "").want(200, "dead, over 3h, priority 1")
 }
 
 func TestSchedulesAreSetRunAndRemoved(t *testing.T) {

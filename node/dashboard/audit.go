@@ -39,7 +39,7 @@ func auditPage(r *request) error {
 var pastTense = map[string]string{
 	"retry": "retried", "cancel": "cancelled", "remove": "removed", "reschedule": "rescheduled", "pause": "paused", "resume": "resumed",
 	"edit": "edited", "copy": "copied", "enqueue": "enqueued",
-	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
+	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limits of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
 // auditText describes an action without its subject: "retried 182 jobs in mail".

@@ -14,6 +14,7 @@
 package dashboard
 
 import (
+	"crypto/rand"
 	"net/http"
 	"slices"
 	"sync"
@@ -77,13 +78,14 @@ type dashboard struct {
 	source  Source
 	origins http.CrossOriginProtection
 	streams atomic.Int64
+	forms   sentForms
 	noFlush sync.Once // logs that
 }
 
 // New returns the handler of all pages. It starts nothing. It is a part of the node, and may change
 // with any release; applications use Mount.
 func New(s Source) http.Handler {
-	d, mux, routes := &dashboard{source: s}, http.NewServeMux(), allRoutes()
+	d, mux, routes := &dashboard{source: s, forms: sentForms{mark: rand.Text()}}, http.NewServeMux(), allRoutes()
 	if !s.Guard.IsMounted() {
 		routes = append(routes, loginRoutes()...)
 	}

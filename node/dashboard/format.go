@@ -27,7 +27,7 @@ func functions(z zone, base string) template.FuncMap {
 		"clock": z.clock, "seconds": z.seconds, "zone": z.String,
 		"link": link, "queueURL": queueURL, "jobURL": jobURL, "flowURL": flowURL, "stepURL": stepURL,
 		"capital": capital, "some": some, "look": look, "outcome": runOutcome,
-		"icon": icon, "state": stateBadge, "list": func(values ...any) []any { return values },
+		"once": onceField, "icon": icon, "state": stateBadge, "list": func(values ...any) []any { return values },
 		"base":   func() string { return base },
 		"static": func(name string) string { return base + "/static/" + name + "?v=" + staticVersion() },
 	}

@@ -3,11 +3,8 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
@@ -157,76 +154,4 @@ func resetGroup(r *request, name string, g queue.GroupInfo) error {
 		return r.ask(question{Title: "Reset group " + g.Name + "?", Text: "This removes its own limit, rate and weight. A pause stays.", Button: "Reset"})
 	}
 	return r.finishAction(r.operator().ResetGroup(r.ctx, name, g.Name), r.back())
-}
-
-const rateHint = "such as 50/s or 100/m"
-
-func limitGroup(r *request, name string, g queue.GroupInfo) error {
-	if !r.confirmed() {
-		return r.askForLimits(question{
-			Title: "Limit group " + g.Name, Text: "Limits count over all nodes, and 0 means no limit. A value that you change replaces the default.",
-			Fields: []field{
-				{"At most", "limit", strconv.Itoa(g.Limit), "active jobs"},
-				{"Rate", "rate", g.Rate.String(), rateHint},
-				{"Weight", "weight", strconv.Itoa(g.Weight), "its share of the workers"},
-			},
-		})
-	}
-	f := limitForm{request: r}
-	l := queue.GroupLimit{Active: f.number("limit", 0, store.MaxActive), Rate: f.rate("rate"), Weight: f.number("weight", 1, store.MaxWeight)}
-	if f.err != nil || l == (queue.GroupLimit{}) {
-		return f.unchanged()
-	}
-	return r.finishAction(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
-}
-
-// askForLimits also sends the present values, so that the answer shows which ones the user has changed.
-func (r *request) askForLimits(q question) error {
-	q.Button, q.Hidden = "Set the limits", map[string][]string{}
-	for _, f := range q.Fields {
-		q.Hidden.Set("old_"+f.Name, f.Value)
-	}
-	return r.ask(q)
-}
-
-// limitForm reads the answer to askForLimits. It returns nil for a field that is missing or
-// unchanged, and keeps the first error.
-type limitForm struct {
-	*request
-	err error
-}
-
-func (f *limitForm) changedValue(name string) (text string, ok bool) {
-	return f.value(name), f.Form.Has(name) && f.value(name) != f.value("old_"+name)
-}
-
-func (f *limitForm) number(name string, least, most int) *int {
-	text, ok := f.changedValue(name)
-	if !ok {
-		return nil
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < least || n > most {
-		rule := fmt.Sprintf("%s %.40q: must be a number from %d to %d", strings.ReplaceAll(name, "_", " "), text, least, most)
-		f.err = cmp.Or(f.err, fail(http.StatusBadRequest, "%s", rule))
-	}
-	return &n
-}
-
-func (f *limitForm) rate(name string) *queue.Rate {
-	text, ok := f.changedValue(name)
-	if !ok {
-		return nil
-	}
-	rate, err := store.ParseRate(strings.ReplaceAll(name, "_", " "), text)
-	f.err = cmp.Or(f.err, err)
-	return &rate
-}
-
-// unchanged ends an action that has stored nothing.
-func (f *limitForm) unchanged() error {
-	if f.err != nil {
-		return f.err
-	}
-	return f.done(f.back(), "No value has changed.")
 }

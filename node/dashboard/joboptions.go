@@ -46,14 +46,14 @@ var (
 )
 
 func readRetry(r *request) (admin.JobAction, error) {
-	form := limitForm{request: r}
-	o := queue.RetryOptions{Priority: form.number("priority", 0, 9), FromStart: r.fromStart()}
-	over, err := r.over()
-	o.Over = over
+	over, wrongOver := r.over()
+	priority, wrongPriority := r.number("priority", 0, 9)
+	o := queue.RetryOptions{Over: over, Priority: priority, FromStart: r.fromStart()}
+	err := cmp.Or(wrongOver, wrongPriority)
 	if admin.EditsJobs(o) {
 		err = cmp.Or(r.need(access.Operate), err)
 	}
-	return admin.RetryWith(o), cmp.Or(err, form.err)
+	return admin.RetryWith(o), err
 }
 
 func offerRetry(r *request, q *question, jobs int) {
@@ -62,15 +62,15 @@ func offerRetry(r *request, q *question, jobs int) {
 		q.Fields = []field{r.limitField(jobs)}
 	}
 	if jobs > 1 {
-		q.Fields = append(q.Fields, field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."})
+		q.Fields = append(q.Fields, field{"Spread over", "over", "", "such as 2h. If empty, all wait at once."})
 	}
 	if !r.caller.Has(access.Operate) {
 		return
 	}
 	if jobs > 1 {
-		q.Fields = append(q.Fields, field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
+		q.Fields = append(q.Fields, field{"Priority", "priority", "", "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
 	}
-	q.Boxes = []field{{"From the start", "from_start", r.value("from_start"), "Deletes saved values and signals, so all work is done again."}}
+	q.Boxes = []field{{"From the start", "from_start", "", "Deletes saved values and signals, so all work is done again."}}
 }
 
 func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
@@ -83,7 +83,7 @@ func (r *request) over() (time.Duration, error) {
 	text := r.value("over")
 	d, err := input.Duration(cmp.Or(text, "0s"))
 	if err != nil {
-		return 0, fail(http.StatusBadRequest, "over %.40q: %v", text, err)
+		return 0, wrongField("over", "%.40q %v", text, err)
 	}
 	return d, nil
 }
@@ -109,21 +109,20 @@ func offerRun(r *request, q *question, jobs int) {
 		q.Text += " This includes jobs that were planned for later. The list Retries leaves them out."
 	}
 	if jobs > 1 {
-		q.Fields = append(q.Fields, field{"Spread over", "over", r.value("over"), "such as 10m. If empty, all are due at once."})
+		q.Fields = append(q.Fields, field{"Spread over", "over", "", "such as 10m. If empty, all are due at once."})
 	}
 }
 
 func readEdit(r *request) (admin.JobAction, error) {
-	form := limitForm{request: r}
-	e := queue.Edit{Kind: r.value("set_kind"), Queue: r.value("set_queue"), Priority: form.number("set_priority", 0, 9)}
-	err := form.err
+	priority, err := r.number("set_priority", 0, 9)
+	e := queue.Edit{Kind: r.value("set_kind"), Queue: r.value("set_queue"), Priority: priority}
 	if e.Kind != "" {
-		err = cmp.Or(err, queue.CheckName("kind", e.Kind))
+		err = cmp.Or(err, inField("set_kind", queue.CheckName("kind", e.Kind)))
 	}
 	if e.Queue != "" {
-		err = cmp.Or(err, r.mayUse(e.Queue))
+		err = cmp.Or(err, inField("set_queue", r.mayUse(e.Queue)))
 	}
-	if r.confirmed() && e.Kind == "" && e.Queue == "" && e.Priority == nil {
+	if err == nil && r.confirmed() && e.Kind == "" && e.Queue == "" && e.Priority == nil {
 		err = fail(http.StatusBadRequest, "Give a new value.")
 	}
 	return admin.EditWith(e), err
@@ -132,14 +131,14 @@ func readEdit(r *request) (admin.JobAction, error) {
 func offerEdit(r *request, q *question, jobs int) {
 	offerMove(r, q, jobs)
 	q.Fields = []field{
-		{"New kind", "set_kind", r.value("set_kind"), ""},
+		{"New kind", "set_kind", "", ""},
 		q.Fields[0],
-		{"New priority", "set_priority", r.value("set_priority"), "0 to 9"},
+		{"New priority", "set_priority", "", "0 to 9"},
 	}
 	q.Suggestions["set_kind"] = suggestKinds(r.snapshot())
 }
 
 func offerMove(r *request, q *question, _ int) {
-	q.Fields = []field{{"New queue", "set_queue", r.value("set_queue"), ""}}
+	q.Fields = []field{{"New queue", "set_queue", "", ""}}
 	q.Suggestions = map[string][]string{"set_queue": suggestQueues(r.snapshot())}
 }

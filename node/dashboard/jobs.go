@@ -174,8 +174,6 @@ func (r *request) waitsForJobs() bool {
 	return r.isRefresh() || r.value("wait") != "" || r.hasNotice() || r.search().Searches()
 }
 
-func (r *request) hasNotice() bool { return len(r.CookiesNamed(noticeCookie)) > 0 }
-
 // readJobs does not let a new page wait for a long search. The search goes on for the next request.
 func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	s := r.snapshot()

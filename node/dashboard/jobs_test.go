@@ -154,7 +154,7 @@ func TestARetryCanBeSpreadAndGetAPriority(t *testing.T) {
 	asked := c.post("/jobs/retry?state=dead", "all", "yes").want(200, "Retry 3 jobs?", "Spread over", "Priority")
 	asked.confirm("over", "soon").want(400, "Over", "must be a duration")
 	asked.confirm("priority", "10").want(400, "Priority", "0 to 9")
-	asked.confirm("over", "3h", "priority", "1").want(200, "Retried 3 jobs. Options: over 3h0m0s, priority 1.")
+	asked.confirm("over", "3h", "priority", "1").want(200, "Retried 3 jobs. Options: over 3h, priority 1.")
 	s.awaitJobs("default", queue.Delayed, 2)
 }
 

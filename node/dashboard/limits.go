@@ -2,6 +2,9 @@ package dashboard
 
 import (
 	"cmp"
+	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -46,26 +49,80 @@ func overridesText(q queue.QueueInfo) string {
 func formName(s store.Setting) string { return strings.Replace(s.Name, "_active", "_limit", 1) }
 
 func limitQueue(r *request, q queue.QueueInfo) error {
-	if !r.confirmed() {
-		text := "Limits count over all nodes, and 0 removes one. A rate is like 50/s or 100/m, and a retention like 12h or 7d."
-		if q.DeclaredLimits() != nil {
-			text += " A value that differs from the declared one is an override: it stays until somebody resets it."
+	text := "Limits count over all nodes, and 0 removes one. A rate is like 50/s or 100/m, and a retention like 12h or 7d."
+	if q.DeclaredLimits() != nil {
+		text += " A value that differs from the declared one is an override: it stays until somebody resets it."
+	}
+	fields := view.Map(store.Settings, func(s store.Setting) field { return field{capital(s.Label), formName(s), s.Of(q), s.Help} })
+	return r.askForLimits(question{Title: "Limit " + q.Name, Text: text, Fields: fields}, func() error {
+		var l queue.Limits
+		for _, s := range store.Settings {
+			if !r.hasChanged(formName(s)) {
+				continue
+			}
+			err := s.Parse(&l, r.ungrouped(formName(s)))
+			if err == nil {
+				_, err = s.Encode(l) // it checks the range
+			}
+			if err != nil {
+				return inField(formName(s), err)
+			}
 		}
-		return r.askForLimits(question{Title: "Limit " + q.Name, Text: text, Fields: view.Map(store.Settings, func(s store.Setting) field {
-			return field{strings.ToUpper(s.Label[:1]) + s.Label[1:], formName(s), s.Of(q), s.Help}
-		})})
-	}
-	f := limitForm{request: r}
-	var l queue.Limits
-	for _, s := range store.Settings {
-		if text, ok := f.changedValue(formName(s)); ok {
-			f.err = cmp.Or(f.err, s.Parse(&l, text))
+		return r.finishAction(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
+	})
+}
+
+func limitGroup(r *request, name string, g queue.GroupInfo) error {
+	return r.askForLimits(question{
+		Title: "Limit group " + g.Name, Text: "Limits count over all nodes, and 0 means no limit. A value that you change replaces the default.",
+		Fields: []field{
+			{"At most", "limit", strconv.Itoa(g.Limit), "active jobs"},
+			{"Rate", "rate", g.Rate.String(), "such as 50/s or 100/m"},
+			{"Weight", "weight", strconv.Itoa(g.Weight), "its share of the workers"},
+		},
+	}, func() error {
+		var l queue.GroupLimit
+		var wrongLimit, wrongRate, wrongWeight error
+		if r.hasChanged("limit") {
+			l.Active, wrongLimit = r.number("limit", 0, store.MaxActive)
+		}
+		if r.hasChanged("rate") {
+			l.Rate = new(queue.Rate)
+			*l.Rate, wrongRate = store.ParseRate("rate", r.ungrouped("rate"))
+		}
+		if r.hasChanged("weight") {
+			l.Weight, wrongWeight = r.number("weight", 1, store.MaxWeight)
+		}
+		if err := cmp.Or(wrongLimit, inField("rate", wrongRate), wrongWeight); err != nil {
+			return err
+		}
+		return r.finishAction(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
+	})
+}
+
+// askForLimits calls set if the user has changed a field. The question carries the values that it first showed, so
+// that set can leave the other limits alone, also if somebody else has changed them meanwhile.
+func (r *request) askForLimits(q question, set func() error) error {
+	q.Button, q.Hidden = "Set the limits", url.Values{}
+	for _, f := range q.Fields {
+		if !r.confirmed() {
+			q.Hidden.Set("old_"+f.Name, f.Value)
 		}
 	}
-	if f.err != nil || l == (queue.Limits{}) {
-		return f.unchanged()
-	}
-	return r.finishAction(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
+	return r.askThen(q, func() error {
+		changed := where(q.Fields, func(f field) bool { return r.hasChanged(f.Name) })
+		if len(changed) == 0 {
+			return r.done(r.back(), "No value has changed.")
+		}
+		if i := slices.IndexFunc(changed, func(f field) bool { return r.value(f.Name) == "" }); i >= 0 {
+			return wrongField(changed[i].Name, "The field is empty. It had the value %.40s", r.value("old_"+changed[i].Name))
+		}
+		return set()
+	})
+}
+
+func (r *request) hasChanged(name string) bool {
+	return r.Form.Has(name) && r.value(name) != r.value("old_"+name)
 }
 
 func resetLimits(r *request, q queue.QueueInfo) error {

@@ -128,17 +128,16 @@ func silence(r *request) error {
 	if err != nil {
 		return err
 	}
-	if !r.confirmed() {
-		return r.ask(question{
-			Title: "Silence this problem?", Text: p.Title + " The overview hides it for everybody.", Button: "Silence",
-			Fields: []field{{"For", "for", "1d", "such as 30m, 4h or 7d"}},
-		})
-	}
-	d, err := input.Positive(r.value("for"))
-	if err != nil {
-		return fail(http.StatusBadRequest, "Duration %.40q: %v.", r.value("for"), err)
-	}
-	return r.finishAction(r.operator().Silence(r.ctx, p.Queue, p.Key, d, duration(d)), r.back())
+	return r.askThen(question{
+		Title: "Silence this problem?", Text: p.Title + " The overview hides it for everybody.", Button: "Silence",
+		Fields: []field{{"For", "for", "1d", "such as 30m, 4h or 7d"}},
+	}, func() error {
+		d, err := input.Positive(r.value("for"))
+		if err != nil {
+			return wrongField("for", "%.40q %v", r.value("for"), err)
+		}
+		return r.finishAction(r.operator().Silence(r.ctx, p.Queue, p.Key, d, duration(d)), r.back())
+	})
 }
 
 func unsilence(r *request) error {

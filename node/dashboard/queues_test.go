@@ -87,7 +87,7 @@ func TestActionsOnAQueue(t *testing.T) {
 	c.post("/queues/mail/remove").confirm().want(409)
 	must(c.jobs.Remove(t.Context(), "mail", id, false))
 	c.post("/queues/mail/remove").confirm().want(200, "Removed queue mail.")
-	c.until("/audit", "all removed queue mail", "all resumed queue mail", "limit of queue mail 7")
+	c.until("/audit", "all removed queue mail", "all resumed queue mail", "limits of queue mail limit 7")
 	c.until("/audit?q=PAUSE", "all paused queue mail").without("resumed")
 }
 
@@ -195,7 +195,7 @@ func TestNoPageShowsAHiddenQueue(t *testing.T) {
 	id := c.put(1, "secret", "echo", "")
 	c.putSchedule("secret-plan", "secret")
 	c.post("/queues/secret/limit").confirm("limit", "1")
-	c.until("/", "jobs in secret", "secret-plan", "limit of queue secret")
+	c.until("/", "jobs in secret", "secret-plan", "limits of queue secret")
 	c = c.as("mail")
 	for _, address := range append(clusterPages, "/find?q=sec", "/find?q="+id) {
 		c.get(address).want(200).without("secret")

@@ -26,7 +26,8 @@ var files embed.FS
 // frame is the value of $ in the template "main" of a page. Data is the page's own value.
 type frame struct {
 	Data                any
-	Title, Tab, Notice  string
+	Title, Tab          string
+	Notice              notice
 	User, Prefix        string
 	Operate, Payload    bool               // roles of the caller
 	AllQueues, HasToken bool               // it may use all queues; it can log out

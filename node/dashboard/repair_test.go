@@ -101,7 +101,7 @@ func TestRetriesAreToldFromPlannedJobsAndRunNow(t *testing.T) {
 	c.post("/jobs/cancel", "job", "hooks/"+retries[0]).confirm().want(200)
 	asked := c.post(run, "all", "yes").want(200, "Run 29 jobs now?", "with a failed attempt").without("includes jobs")
 	asked.confirm("over", "soon").want(400, "must be a duration")
-	asked.confirm("over", "1h").want(200, "Rescheduled 29 jobs. Options: now, over 1h0m0s.")
+	asked.confirm("over", "1h").want(200, "Rescheduled 29 jobs. Options: now, over 1h.")
 	due, now := map[time.Time]bool{}, must(c.jobs.Store().Now(t.Context()))
 	for _, id := range retries[1:] {
 		at := c.job("hooks", id).DueAt

@@ -3,12 +3,9 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -35,6 +32,7 @@ type request struct {
 	monitor  *overview.Monitor
 	seen     *overview.Snapshot // see snapshot
 	recorded []store.AuditEntry // what its action has done
+	outcome  *outcome           // how its action has ended
 }
 
 // run checks a request and serves it.
@@ -69,6 +67,9 @@ func (r *request) run(rt route) (err error) {
 		if err := r.mayUse(name); err != nil {
 			return err
 		}
+	}
+	if r.PostForm.Get("once") != "" {
+		return r.actOnce(rt.serve)
 	}
 	return rt.serve(r)
 }
@@ -115,42 +116,6 @@ func (r *request) value(name string) string { return strings.TrimSpace(r.Form.Ge
 // isRefresh reports whether the script asks for a page that is already open.
 func (r *request) isRefresh() bool { return r.Header["Kelpie-Part"] != nil }
 
-// question is what an action asks first. The answer repeats the request, with all its fields.
-type question struct {
-	Title, Text, Button string
-	Harm                bool       // the action cannot be undone
-	Hidden              url.Values // more fields, such as the count that the user saw
-	Fields              []field
-	Boxes               []field // checkboxes; one with a Value is checked
-
-	Suggestions map[string][]string // by the name of a field
-	Refusal     error               // of the last answer, whose values the fields still have
-}
-
-// field is an input of a question: Label [Value] After.
-type field struct{ Label, Name, Value, After string }
-
-// confirmed reports whether the request is the answer to a question.
-func (r *request) confirmed() bool { return r.PostForm.Get("confirmed") == "yes" }
-
-// ask shows a question. An action begins with: if !r.confirmed() { return r.ask(...) }.
-func (r *request) ask(q question) error {
-	hidden := url.Values{}
-	maps.Copy(hidden, r.PostForm)
-	maps.Copy(hidden, q.Hidden)
-	hidden.Set("confirmed", "yes")
-	hidden.Set("back", r.back())
-	for _, f := range slices.Concat(q.Fields, q.Boxes) {
-		hidden.Del(f.Name)
-	}
-	q.Hidden = hidden
-	status := http.StatusOK
-	if q.Refusal != nil {
-		status, _ = classify(q.Refusal)
-	}
-	return r.renderStatus(status, "ask", q.Title, q)
-}
-
 // back returns the address of the page on which an action began.
 func (r *request) back() string {
 	address := r.PostForm.Get("back")
@@ -173,26 +138,6 @@ func localAddress(address string) string {
 		return "/"
 	}
 	return address
-}
-
-// noticeCookie carries the result of an action to the next page. A link cannot forge it.
-const noticeCookie = "kelpie-notice"
-
-// done ends an action. It opens a page, usually r.back(), which shows the notice once.
-func (r *request) done(address, format string, args ...any) error {
-	r.refresh()
-	r.setCookie(noticeCookie, url.QueryEscape(store.Shorten(fmt.Sprintf(format, args...), 600)), time.Minute)
-	return r.redirect(address)
-}
-
-func (r *request) takeNotice() string {
-	c, err := r.Cookie(noticeCookie)
-	if err != nil || r.isRefresh() {
-		return ""
-	}
-	r.setCookie(noticeCookie, "", deleteCookie)
-	text, _ := url.QueryUnescape(c.Value) // a broken notice is none
-	return text
 }
 
 // redirect opens another page. The script gets no 303, because fetch would follow it unseen.

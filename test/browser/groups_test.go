@@ -55,7 +55,7 @@ func actOnGroup(b browser) {
 	b.click("#groups button", "Limits")
 	b.fill("#ask [name=rate]", "100/m")
 	b.inspect("group-limits")
-	b.confirm("Limit group "+hostileID, "Changed the limit of group "+hostileID)
+	b.confirm("Limit group "+hostileID, "Changed the limits of group "+hostileID)
 	b.click("#groups button", "Pause")
 	b.confirm("Pause group "+hostileID+"?", "Paused group "+hostileID)
 	if g := must(b.jobs.Groups("tenants").Get(b.t.Context(), hostileID)); g.State != queue.GroupPaused || g.Rate.Jobs != 100 {

@@ -39,12 +39,12 @@ func (o Operator) CreateQueue(ctx context.Context, q string) error {
 	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.AuditEntry{What: store.ActionCreateQueue, Queue: q})
 }
 
-// LimitQueue stores all limits or none. Its entry has the limit of active jobs as a bare number.
+// LimitQueue stores all limits or none.
 func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) error {
 	var parts []string
 	for _, s := range store.Settings {
 		if text := s.Text(l); text != "" {
-			parts = append(parts, strings.TrimPrefix(s.Label+" "+text, "limit "))
+			parts = append(parts, s.Label+" "+text)
 		}
 	}
 	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.AuditEntry{What: store.ActionLimit, Queue: q, Detail: strings.Join(parts, ", ")})

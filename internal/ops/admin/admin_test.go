@@ -141,5 +141,5 @@ func TestLimitsAreStoredAndRecordedAllOrNone(t *testing.T) {
 	if err := o.LimitQueue(t.Context(), "mail", queue.Limits{Active: new(5), DeadLimit: new(0)}); err != nil {
 		t.Fatal(err)
 	}
-	wantLog(t, o, store.AuditEntry{What: "limit", Queue: "mail", Detail: "5, dead limit 0"})
+	wantLog(t, o, store.AuditEntry{What: "limit", Queue: "mail", Detail: "limit 5, dead limit 0"})
 }

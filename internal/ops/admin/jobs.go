@@ -20,7 +20,7 @@ import (
 type JobAction struct {
 	Name   string        // in the audit log
 	States []queue.State // from which it takes jobs
-	Words  string        // its options, such as "over 2h0m0s, priority 1"
+	Words  string        // its options, such as "over 2h, priority 1"
 	Over   time.Duration // for which a retry or a reschedule spreads the due times
 
 	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
@@ -46,7 +46,7 @@ var (
 func RetryWith(o queue.RetryOptions) JobAction {
 	var words []string
 	if o.Over > 0 {
-		words = append(words, "over "+o.Over.String())
+		words = append(words, "over "+store.FormatDuration(o.Over))
 	}
 	if o.Priority != nil {
 		words = append(words, "priority "+strconv.Itoa(*o.Priority))
@@ -143,10 +143,10 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 	if !at.IsZero() {
 		words = "due " + view.Time(at).String()
 	} else if delay > 0 {
-		words = "due in " + delay.String()
+		words = "due in " + store.FormatDuration(delay)
 	}
 	if over > 0 {
-		words += ", over " + over.String()
+		words += ", over " + store.FormatDuration(over)
 	}
 	return JobAction{
 		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,

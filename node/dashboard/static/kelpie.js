@@ -46,7 +46,7 @@
 
   // update changes only what differs, so that scroll positions and open details stay.
   const update = (old, next) => {
-    if (old.isEqualNode(next)) return;
+    if (old.isEqualNode(next) || old.name === "once" && next.name === "once") return; // a form keeps its key, so that it acts once
     if (old.nodeType !== Node.ELEMENT_NODE || old.nodeName !== next.nodeName || old.getAttribute("id") !== next.getAttribute("id")) return old.replaceWith(next);
     if (old.matches("details")) next.open = old.open;
     for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
