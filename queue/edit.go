@@ -246,6 +246,9 @@ func (r *editor) command(from State, token string, ids []string) *command {
 	if r.edit.Priority != nil {
 		priority = strconv.Itoa(*r.edit.Priority)
 	}
+	if r.client.call.KeepAfterEnd {
+		priority += "k"
+	}
 	if r.edit.Payload != nil {
 		payload = "=" + string(r.edit.Payload)
 	}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -54,6 +55,70 @@ func TestKeptJobKeepsNodeAndStartOfItsLastAttempt(t *testing.T) {
 					}
 				}
 			}
+		}
+	})
+}
+
+func TestTheLastAttemptKeepsItsWorkerAndADeadJobItsProgress(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		const worker = "web-1; ü"
+		epoch, nodes, progress := s.epoch("s-1"), 0, store.Progress{Percent: 62.5, Text: "row 5-8;\n+ 100%\u00a0ü"}
+		report := func(c *Claim) {
+			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: c.ID, Token: c.Token(), Progress: &progress}})
+			s.ok(err)
+		}
+		pulled := func(c *Claim) { c.MarkReported(); store.SetWorker(c, worker); report(c) }
+		complete := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
+		die := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)) }
+		for name, tt := range map[string]struct {
+			run  func(*Claim)
+			end  func(*store.Session, *Claim)
+			want store.LastAttempt
+		}{
+			"a handler completes":     {func(c *Claim) { c.Progress(1, "done") }, complete, store.LastAttempt{}},
+			"a handler fails":         {func(c *Claim) { c.Progress(0.625, progress.Text) }, die, store.LastAttempt{Progress: &progress}},
+			"its node crashes":        {report, func(n *store.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, store.LastAttempt{Progress: &progress}},
+			"a worker completes":      {pulled, complete, store.LastAttempt{IsPulled: true, Worker: worker}},
+			"a worker fails":          {pulled, die, store.LastAttempt{IsPulled: true, Worker: worker, Progress: &progress}},
+			"a worker without a name": {(*Claim).MarkReported, complete, store.LastAttempt{IsPulled: true}},
+		} {
+			for _, log := range [][]string{nil, {"one; line"}} {
+				nodes++
+				id, node := s.add(JobOptions{Retention: time.Hour, MaxAttempts: 1}), fmt.Sprint("vm-", nodes)
+				n := s.session(node + "-1")
+				c := s.one(n)
+				_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: id, Token: c.Token(), Log: log}})
+				s.ok(err)
+				tt.run(c)
+				tt.end(n, c)
+				got, r := store.ParseLastAttemptNote(s.rdb.HGet(s.ctx, s.key("lines"), id).Val()), s.record(id)
+				if !reflect.DeepEqual(got, tt.want) || r.LastNode != node || !slices.Equal(r.Log, log) {
+					t.Errorf("%s: the note is %+v with %+v, on node %q with the log %q", name, got, got.Progress, r.LastNode, r.Log)
+				}
+			}
+		}
+	})
+}
+
+func TestARetryMarksTheFailureOfWhichTheJobHasDied(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n, id := s.session("n-1"), s.add(JobOptions{MaxAttempts: 2})
+		fail := func(err error) {
+			c := s.one(n)
+			store.SetWorker(c, "web:1")
+			s.settle(n, c.Settle("n", err))
+		}
+		fail(Discard(errBroke))
+		s.ok(s.c.Retry(s.ctx, q, []string{id})[0].Err)
+		fail(Discard(errBroke))
+		s.ok(s.c.Retry(s.ctx, q, []string{id})[0].Err)
+		fail(errBroke)
+		history := store.ParseHistory(s.rdb.HGet(s.ctx, s.key("tries"), id).Val())
+		if got := history.Retries(); !slices.Equal(got, []bool{false, true, true}) {
+			t.Errorf("the marks are %v in %s", got, history)
+		}
+		if f := history.Failures()[1]; f.Node != "n" || f.Worker != "web:1" || f.Error != errBroke.Error() || len(history.Starts()) == 0 {
+			t.Errorf("the marked failure is %+v", f)
 		}
 	})
 }

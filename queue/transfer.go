@@ -223,6 +223,7 @@ func (r *editor) deliver(ctx context.Context, t store.Transfer) (refused []strin
 // store a job twice.
 func (r *editor) arrive(ctx context.Context, t store.Transfer) (ids []string, outcomes string, _ error) {
 	s := r.client.store
+	t.KeepAfterEnd = r.client.call.KeepAfterEnd && len(t.Jobs) == 1 // a larger transfer is left over from a bulk move
 	for range maxReads {
 		args, ids, err := s.ArriveArgs(ctx, t)
 		if err != nil || len(ids) == 0 {

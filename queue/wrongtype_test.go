@@ -58,7 +58,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return err
 		},
 		"arrive": func() error {
-			args := []any{s.now.UnixMilli(), "token", 0, "", "moved", "waiting", 0, "", "1 k 3 5 1\n", "", "", ""}
+			args := []any{s.now.UnixMilli(), "token", 0, "", "0", "moved", "waiting", 0, "", "1 k 3 5 1\n", "", "", ""}
 			_, err := s.c.sender(q).do(s.ctx, &command{script: store.ArriveScript, args: args})
 			return store.Wrap("arrive", q, "", err)
 		},

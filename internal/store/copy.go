@@ -58,7 +58,7 @@ func optionOf(options []string, letter byte) string {
 	return ""
 }
 
-// ownRetention takes back what with_queue_retention in lua/header.lua has done to the options.
+// ownRetention takes back what with_queue_retention and kept_after_repair in lua/header.lua have done to the options.
 func ownRetention(options []string) (out []string) {
 	own := optionOf(options, 'l')
 	if own == "" || own == optionOf(options, 'r') {

@@ -96,7 +96,7 @@ type Header struct {
 	Flow           *FlowMark // nil unless the job belongs to a flow
 	IsInput        bool      // a step of that flow reads its result
 	Saved          bool      // it may have values in the hash saved; if false, ignore an entry there
-	OnlyDefault    bool      // it has the retention of its queue, and none of its own
+	OnlyDefault    bool      // it has the retention of its queue or of a repair, and none of its own
 	Await          bool
 	HeaderOnly     bool   // the retention does not keep the payload
 	ForFollowers   bool   // the job has ended, and is kept for KeepOutputFor

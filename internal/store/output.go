@@ -24,7 +24,7 @@ import (
 //
 // The token in lines is that of the last attempt of a job that has ended and is kept (format 1.4).
 // If the job has no log, the token is the whole value. Older releases ignore it in both forms,
-// and delete it like a log.
+// and delete it like a log. A note can follow the token: see lastattempt.go.
 //
 // Older releases delete a job and leave its output. So each value names its job or attempt, and
 // readers ignore the values of others. lua/trim.lua deletes them.
@@ -202,6 +202,7 @@ func (s *Result) extra() (text string) {
 		if s.writesAdds() {
 			text, adds = text+"a", encodeAdds(s.claim.Fence, o.added)
 		}
+		text += s.lastAttemptNote(o)
 		lines, value := encodeLog(o.unsent()), s.value(o)
 		if len(lines)+len(adds)+len(value) == 0 {
 			text += " 0 0\t" // the same for many jobs, so that Redis reads it once

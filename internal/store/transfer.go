@@ -42,6 +42,9 @@ type Transfer struct {
 	Began          time.Time // by the clock of the source
 	Jobs           []TransferJob
 	fence          string // the source's last fence (attempt number), so that fences keep rising in the target
+
+	// KeepAfterEnd is callopts.Options.KeepAfterEnd. It is not stored: the caller who finishes the transfer sets it.
+	KeepAfterEnd bool
 }
 
 // TransferJob is one job of a transfer.
@@ -115,7 +118,7 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 		if err != nil {
 			return nil, err
 		}
-		args = []any{before.UnixMilli(), t.Token, t.fence, Reply(drops).Str(0)}
+		args = []any{before.UnixMilli(), t.Token, t.fence, Reply(drops).Str(0), Flag(t.KeepAfterEnd)}
 		return c.Redis.HMGet(ctx, c.Keys.Of(t.Source, "transfers"), fields...).Result()
 	})
 	for i, job := range t.Jobs {

@@ -89,7 +89,7 @@ func actionRoutes() []route {
 		pattern: "POST" + job + "/cancel", id: "cancelJob", summary: "Cancel a job", doc: "An active job stays active until its handler has stopped.",
 		roles: needs(access.Operate, access.Cancel), answers: answers{200: jobState{}}, serve: cancelJob,
 	}, {
-		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again, and goes on with its saved values.",
+		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again, and goes on with its saved values. It is kept for at least an hour after its end.",
 		params: []param{
 			{in: "query", name: "priority", doc: "Replaces its priority: 0 to 9.", values: strings.Split("0123456789", "")},
 			{in: "query", name: "from_start", doc: "true deletes its saved values and signals.", values: []string{"true", "false"}},

@@ -21,7 +21,7 @@ type newValues struct {
 type jobEdit struct {
 	newValues
 	Payload       json.RawMessage `json:"set_payload,omitempty" doc:"The new payload, up to 1 MiB. Its bytes are kept. null keeps the old one."`
-	PayloadBase64 []byte          `json:"set_payload_base64,omitempty" doc:"A new payload that is not JSON."`
+	PayloadBase64 []byte          `json:"set_payload_base64,omitempty" doc:"A new payload that is not JSON. It cannot replace a JSON payload."`
 }
 
 type editSelection struct {
@@ -42,6 +42,7 @@ func editRoutes() []route {
 	return []route{{
 		pattern: job + "/edit", id: "editJob", summary: "Edit a waiting, delayed or dead job",
 		doc: "The job keeps its id, state, options, metadata, errors and saved values. So a dead job also needs /retry. " +
+			"It is kept for at least an hour after its end. " +
 			"409: the job is active or has ended, the new queue has a job with its id, or the edit would break a promise of its flow, " +
 			"unique key, order or schedule. After a move, calls by id in the old queue follow the job.",
 		orAll: both, body: jobEdit{}, example: `{"set_payload":{"to":"a@example.org"}}`, answers: answers{200: jobState{}}, serve: editJob,

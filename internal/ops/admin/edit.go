@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
@@ -25,12 +26,27 @@ func EditWith(e queue.Edit) JobAction {
 	return JobAction{
 		Name: store.ActionEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			if err := checkNewPayload(ctx, c, q, id, e.Payload); err != nil {
+				return "", err
+			}
 			return c.Edit(ctx, q, id, e)
 		},
 		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.EditAll(ctx, q, s, f, e)
 		},
 	}
+}
+
+// checkNewPayload applies input.CheckReplacement to a stored job. A nil payload changes nothing.
+func checkNewPayload(ctx context.Context, c *queue.Client, q, id string, payload []byte) error {
+	if payload == nil || input.CheckJSON(payload) == nil { // JSON may replace any payload
+		return nil
+	}
+	old, err := ReadJob(ctx, c, q, id)
+	if err != nil {
+		return err
+	}
+	return store.Wrap("edit", q, id, input.CheckReplacement(old.Payload, payload))
 }
 
 // editWords describes an edit without its payload, such as "new kind mail.send, new priority 7".
@@ -139,8 +155,11 @@ func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 	switch {
 	case old.Broken != "":
 		return r, fmt.Errorf("%w: the stored job cannot be read", queue.ErrWrongState)
+	case cronqueue.Is(old.Queue) && cronqueue.Is(r.Queue):
+		return r, fmt.Errorf("%w: a host runs a crontab's entry only for its schedule, so it would refuse a copy; run the schedule instead", queue.ErrWrongState)
 	case e.Payload != nil:
 		r.Payload = e.Payload
+		return r, input.CheckReplacement(old.Payload, e.Payload)
 	case old.Forgotten:
 		return r, fmt.Errorf("%w: the job has ended and its payload is deleted; give a payload, or keep such jobs with a retention", queue.ErrWrongState)
 	}

@@ -82,8 +82,12 @@ func removal(force bool, states ...queue.State) JobAction {
 
 // ChangeJob does an action to one job. Cancel returns the new state of the job, and the other
 // actions the one that it had.
+//
+// A job that it retries or edits is kept for at least an hour after its end, so that the operator can see
+// whether the repair has worked. An action on several jobs keeps none of them, because that could fill Redis.
 func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (queue.State, error) {
 	b := o.Batch(a)
+	b.isSingle = true
 	defer b.Record(ctx)
 	state, _, err := b.ChangeJob(ctx, q, id)
 	return state, err
@@ -97,6 +101,7 @@ type Batch struct {
 	spread   *bulkstore.Spread
 	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
 	undo     *bulkstore.UndoJobs
+	isSingle bool // the batch gets only one job
 }
 
 // Batch starts a batch. The caller ends it with Record, also after an error.
@@ -105,7 +110,11 @@ func (o Operator) Batch(a JobAction) *Batch {
 }
 
 // Expect says how many jobs the batch will get. An action with Over needs that to spread their due times.
-func (b *Batch) Expect(jobs int64) { b.spread = bulkstore.NewSpread(b.action.Over, jobs) }
+// A batch that expects one job keeps that job after its end, as Operator.ChangeJob does.
+func (b *Batch) Expect(jobs int64) {
+	b.spread = bulkstore.NewSpread(b.action.Over, jobs)
+	b.isSingle = jobs == 1
+}
 
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record. It also returns the job's queue, which
 // is not q if the job was moved.
@@ -117,6 +126,7 @@ func (b *Batch) ChangeJob(ctx context.Context, q, id string) (_ queue.State, hom
 	}
 	options := callopts.ReportQueue(&q)
 	options.Spread = b.spread
+	options.KeepAfterEnd = b.isSingle
 	state, err := b.action.one(b.operator.Client.WithCallOptions(options), ctx, q, id)
 	if err != nil {
 		return state, q, err

@@ -224,10 +224,11 @@ type Step struct {
 //
 // A cancel or a removal ends the strict jobs of a queue after its other jobs: see bulkstore.SetAside.
 // A retry takes the jobs of undo steps after the other jobs of all queues: see bulkstore.UndoJobs.
+// If a counted plan retries or edits only one job, that job is kept after its end, as with ChangeJob.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
 		resumed := cmp.Or(o.Client.CallOptions().Resumed, bulkstore.NewResumedFlows()) // one record for all queues
-		client := o.Client.WithCallOptions(callopts.Options{Resumed: resumed})
+		client := o.Client.WithCallOptions(callopts.Options{Resumed: resumed, KeepAfterEnd: p.Total() == 1})
 		a := application{Plan: p, client: client, yield: yield, entryOf: map[Part]int{}, undo: bulkstore.NewUndoJobs()}
 		defer func() {
 			if p.Brief && len(a.entries) > briefEntries {

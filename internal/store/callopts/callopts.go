@@ -32,6 +32,10 @@ type Options struct {
 	// EditVersion makes Edit fail with store.ErrChanged unless the job still has this store.EditVersion.
 	EditVersion string
 
+	// KeepAfterEnd makes Retry and Edit keep the job for at least an hour after its end, so that an operator
+	// can see whether her repair has worked. It is meant for one job: many would fill Redis.
+	KeepAfterEnd bool
+
 	// Spread is shared by several calls of Retry or Reschedule, so that each call continues the due times of
 	// the call before.
 	Spread *bulkstore.Spread
@@ -60,6 +64,7 @@ func (o Options) Merge(more Options) Options {
 	o.Copied = cmp.Or(more.Copied, o.Copied)
 	o.IndependentJobs = o.IndependentJobs || more.IndependentJobs
 	o.EditVersion = cmp.Or(more.EditVersion, o.EditVersion)
+	o.KeepAfterEnd = o.KeepAfterEnd || more.KeepAfterEnd
 	o.Spread = cmp.Or(more.Spread, o.Spread)
 	o.Resumed = cmp.Or(more.Resumed, o.Resumed)
 	o.Reach = mergeReach(o.Reach, more.Reach)

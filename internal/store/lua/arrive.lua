@@ -3,7 +3,7 @@
 --       9 cancelled ZSET  10 senders HASH  11 meta HASH  12 wake LIST  13 poke LIST  14 log LIST  15 lines HASH  16 saved HASH
 --       17 transfers HASH  18 relayed ZSET  19 completed ZSET  20 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 read_ms (a time of this queue before the jobs were read)  5 token
---       6 fence (of their old queue)  7 drops (that field of meta, read with read_ms)
+--       6 fence (of their old queue)  7 drops (that field of meta, read with read_ms)  8 keep (1: see kept_after_repair)
 --       then 8 per job: id  state  time  held (see transfer.go, or '')  body  tries  saved  lines
 -- REPLY OK ms outcomes, one letter per job: O it has arrived, now or earlier; I its id or its unique key is taken here. Or
 --       only L: read the jobs again | STALE ms | OLD ms | RETIRED ms (as in enqueue)
@@ -40,6 +40,7 @@ local function receive(id, job)
   if is_taken then return outcome end
   local reserved_in = other and (call('ZSCORE', completed, id) and completed or cancelled)
   if retention or dev_retention then job.body = with_retention_of_queue(job.body, retention or dev_retention) end
+  if ARGV[8] == '1' then job.body = kept_after_repair(job.body) end
   enter_queue(id, job, reserved_in)
   has_delayed = has_delayed or job.state == 'delayed'
   if entry then note_arrival(entry, id, reserved_in == completed and 'completed' or reserved_in and 'cancelled', job) end
@@ -51,7 +52,7 @@ local function receive(id, job)
 end
 
 local outcomes = {}
-for i = 8, #ARGV, 8 do
+for i = 9, #ARGV, 8 do
   local id, state, time, held, body, its_tries, its_values, its_lines = unpack(ARGV, i, i + 7)
   local job = {state = state, time = time, held = held, body = body, tries = its_tries, saved = its_values, lines = its_lines}
   outcomes[#outcomes + 1] = receive(id, job)

@@ -3,7 +3,8 @@
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 wake LIST  14 log LIST  15 groups HASH
 --       16 results HASH  17 lines HASH  18 adds HASH  19 saved HASH  20 ends STREAM  21 transfers HASH  22 unique HASH
 --       23 fired HASH  24 output HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind  6 priority
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  5 kind
+--       6 priority, then k to keep the job after its end (see kept_after_repair; for a transfer, arrive does that)
 --       7 payload (behind a '=')  8 version (see EditVersion)  9 target (a queue)  10 token (of the transfer)
 --       11 source (this queue)  12 room (the bytes that a transfer may use)  then per job: id, and behind spaces pairs of an old option of its
 --       header and the one that replaces it. Each of 5 to 12 may be ''
@@ -16,7 +17,8 @@
 --       changes. The first write adds data: if Redis is full it refuses this one, and nothing has changed.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local from, new_kind, new_priority, new_payload = ARGV[4], ARGV[5], ARGV[6], ARGV[7]
+local from, new_kind, new_payload = ARGV[4], ARGV[5], ARGV[7]
+local new_priority, keep = match(ARGV[6], '^(%d?)(k?)$')
 local version, target, token, source, room = ARGV[8], ARGV[9], ARGV[10], ARGV[11], tonumber(ARGV[12])
 local paused, limit, logged, fence = unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'fence'))
 local running = call('HLEN', active)
@@ -195,6 +197,7 @@ local function edit(id, replacements)
   if new_body == body and target == '' then return string.lower(letters[state]) end
   local broken = broken_promise(id, body, new_body, state)
   if broken then return broken end
+  if keep == 'k' and target == '' then new_body = kept_after_repair(new_body) end
   if room and 2 * (bytes - #body + #new_body) > room then return count > 0 and 'L' or 'Y' end
   local first = #leaving + 1
   local apply = target == '' and change or send_off

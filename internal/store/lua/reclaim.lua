@@ -1,7 +1,7 @@
 -- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
---       16 ends STREAM  17 completed ZSET  18 lines HASH  19 saved HASH
+--       16 ends STREAM  17 completed ZSET  18 lines HASH  19 saved HASH  20 progress HASH
 -- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
 -- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
 --       gone before) | FENCED ms epoch
@@ -102,6 +102,7 @@ local function note_reclaimed(id, token, state, record, due, kept_until)
   note(entry, 'reclaim', id, state == 'nowhere' and '-' or state, fence, whose, spent, due and int(due) or '-', kept_until and int(kept_until) or '-')
 end
 
+local has_progress = call('TYPE', progress).ok == 'hash' -- a key of another type must not stop the recovery
 local moved, stopped, last_attempts, seen, bytes, looked = {}, {}, {}, {}, 0, 0
 for i = 5, #ARGV do
   if bytes >= most then break end
@@ -118,7 +119,8 @@ for i = 5, #ARGV do
     moved[#moved + 1] = state
     if state == 'dead' or kept_until then
       last_attempts[#last_attempts + 1] = id
-      last_attempts[#last_attempts + 1] = token
+      local reported = state == 'dead' and has_progress and progress_note(id, token) or ''
+      last_attempts[#last_attempts + 1] = reported == '' and token or token .. ';' .. reported
     end
     if entry then note_reclaimed(id, token, state, record, due, kept_until) end
   end

@@ -2,8 +2,8 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
 --       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
 --       16 unique HASH  17 lines HASH  18 poke LIST  19 timers ZSET  20 saved HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it), and v to delete the saved values
---       5 step_us (between due times; 0: all wait
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it), then v to delete the saved values,
+--       then k to keep the job after its end (see kept_after_repair)  5 step_us (between due times; 0: all wait
 --       at once)  6 start_ms (of the spread, 0: now)  7 offset_us (of the first job from the start)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
 --       E it would expire before it is due, S a newer job has replaced it, L later (too many bytes for one step).
@@ -15,7 +15,7 @@
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
-local priority, from_start = match(ARGV[4], '^(%d?)(v?)$')
+local priority, from_start, keep = match(ARGV[4], '^(%d?)(v?)(k?)$')
 local step, offset = tonumber(ARGV[5]), tonumber(ARGV[7])
 local start = ARGV[6] == '0' and ms or tonumber(ARGV[6])
 local running, poked = call('HLEN', active), call('LLEN', poke)
@@ -55,10 +55,11 @@ local function spread(id, body, due)
   if entry then note(entry, 'reschedule', id, 'waiting', 'delayed', int(due)) end
 end
 
--- set_priority stores the new priority in the header, where all later moves of the job read it.
+-- change_header stores the new priority and retention in the header, where all later moves of the job read them.
 local new_bodies = {}
-local function set_priority(id, body)
+local function change_header(id, body)
   local new_body = priority ~= '' and with_priority(body, priority) or body
+  if keep == 'k' then new_body = kept_after_repair(new_body) end
   if new_body ~= body then append(new_bodies, id, new_body) end
   return new_body
 end
@@ -70,6 +71,12 @@ local function without_values(id, body)
   append(new_bodies, id, body)
   append(restarted, id)
   return body
+end
+
+-- with_retry_mark adds the mark of a retry to the third field of a failure's line: see attempts.go.
+local function with_retry_mark(before, notes)
+  local _, separators = string.gsub(notes, ';', '')
+  return separators < 5 and before .. notes .. string.rep(';', 5 - separators) .. 'r'
 end
 
 local unlogged = {} -- jobs that have only the token of their last attempt in lines
@@ -84,7 +91,7 @@ for i = 8, #ARGV do
   outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or retry_refusal(body) or hash and not value and 'D'
     or due and overdue(body, due) and 'E' or 'O'
   if outcomes[#outcomes] == 'O' then
-    body = set_priority(id, body)
+    body = change_header(id, body)
     if from_start == 'v' and has_values(body) then body = without_values(id, body) end
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     grouped = grouped or group_of(body) ~= '-'
@@ -92,6 +99,7 @@ for i = 8, #ARGV do
     if record then
       records[#records + 1] = id
       record = string.gsub(record, '^%d+ %d+ %d+', '0 0 0')
+      record = string.gsub(record, '^([^\n]*\n%d+ %d+ )(%S+)', with_retry_mark)
       records[#records + 1] = record
     end
     if match(call('HGET', lines, id) or '', '^%d+ %S+$') then unlogged[#unlogged + 1] = id end

@@ -225,6 +225,9 @@ func newRetry(path, short string) *cobra.Command {
 A job in another state cannot be retried (exit 1). A job that died with the reason "stalled"
 may still have done its work, so check that first.
 
+If you retry only one job, it is kept for at least an hour after its end, so that
+"kelpie jobs show" tells you how it ended.
+
 A job goes on with the values that it has saved, and with its signals. --from-start deletes
 both, so all its work is done again. That cannot be undone.
 

@@ -8,7 +8,7 @@ local function store_output(queue)
     local job = queue.settled[i]
     local id, token, state, time, extra = job[1], job[2], job[3], job[4], job[5]
     if extra ~= last_extra then -- the results of a pull worker mostly have the same
-      flags, enqueued, total, text, start = match(extra, '^(%a*) (%d+) (%d+)([^\t]*)\t()')
+      flags, enqueued, total, text, start = match(extra, '^(%a*)%S* (%d+) (%d+)([^\t]*)\t()')
       last_extra, has_progress, adds_jobs = extra, match(flags, 'p'), match(flags, 'a')
     end
     local from = start

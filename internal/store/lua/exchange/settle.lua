@@ -117,6 +117,15 @@ local function keep_attempt(queue, id, token, state, time, output)
   if state == 'dead' or time and state ~= 'delayed' and outcome.verb ~= VERB_EXPIRE and (outcome.class_ ~= CLASS_HEADER_ONLY or output) then
     local list = queue.last_attempts
     local length = #list
+    if output then
+      local flags, remark = match(output, '^(%a*)(%S*)')
+      local lacks_progress = state == 'dead' and match(flags, 'p') and match(remark, '^;[^;]*$')
+      if lacks_progress then -- a pull worker sends its progress to Redis through any node
+        -- Define here: progress_note
+        remark = remark .. progress_note(id, token)
+      end
+      token = token .. remark
+    end
     list[length + 1], list[length + 2] = id, token
   end
 end

@@ -17,9 +17,9 @@
 --       class: in a snooze that waits for a signal, '?<name>' follows it
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
 --       The act of a unique job begins with '#' and its field in unique
---       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines
+--       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags>[<note>] <enqueued ms> <total>', log lines
 --       (see appended in the prelude), a tab and the result. Flags: e announce the end, p delete the progress,
---       a '<size> ' and so many bytes for adds stand before the result
+--       a '<size> ' and so many bytes for adds stand before the result. lastattempt.go explains the note
 --       Before that, an attempt that holds its group has '!<ms> ', and one that has not started in a grouped queue '!-<fence> '
 -- REPLY OK|GONE ms verdicts (a letter for each result) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
