@@ -72,6 +72,12 @@ func summaryOf(f *flows.Flow) flowSummary {
 	return sum
 }
 
+// CanRetry reports whether the flow has failed jobs that a retry would run again.
+func (s flowSummary) CanRetry() bool {
+	allowsRetry := s.State == flows.Running || s.State == flows.Failed
+	return s.Failed > 0 && allowsRetry && !s.Cancelling
+}
+
 // Current returns the first step that has failed or runs, or nil.
 func (s flowSummary) Current() *flows.StepInfo {
 	if len(s.ByState) == 0 || s.ByState[0].State != flows.Failed && s.ByState[0].State != flows.Running {
@@ -263,6 +269,7 @@ func stepPage(r *request, f *flows.Flow) error {
 	}
 	page.Step = step
 	page.MaySkip = r.caller.Has(access.Operate) && page.Step.Failed > page.Step.Held && !f.Cancelling && f.State != flows.Cancelled
+	page.MayRetry = r.caller.Has(access.Operate) && step.Failed > 0 && summaryOf(f).CanRetry()
 	return r.render("step", name+" of "+f.ID, page)
 }
 

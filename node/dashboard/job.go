@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -26,14 +27,18 @@ type jobView struct {
 	Gone            bool
 	MovedTo         string // the queue of a job that is gone, if the caller may use it
 	NeedsEdit       bool   // it cannot run as it is
+	HasExpired      bool   // it is dead, and too old for a retry
+	KeepsOutput     bool   // see jobPage
 	Stopping        bool   // it is active, and was cancelled
 	HeldBack        string
 	Wait            stuck.Wait
 	nodes           []queue.NodeInfo
 	starts          map[int64]time.Time // of the failed attempts
+	retries         []bool              // see store.AttemptHistory.Retries
 	Input, Output   content
 	Written         string              // its output
 	Of              *queue.ScheduleInfo // that has started it, if that still exists
+	Repeat          *queue.ScheduleRun  // a later run for the tick of a dead run
 	Values, Signals content
 	Timeline        []phase
 	Start, End      time.Time // of the timeline
@@ -67,8 +72,8 @@ func jobPage(r *request) error {
 		if err == nil {
 			v.Stopping, err = view.IsStopping(ctx, c.Store(), j)
 		}
-		if err == nil && len(j.Errors) > 0 { // without them the timeline is less exact
-			v.starts = store.ParseHistory(c.Store().Redis.HGet(ctx, c.Store().Keys.Of(name, "tries"), id).Val()).Starts()
+		if err == nil {
+			v.readPast(ctx, c)
 		}
 		if err == nil && j.State != queue.Active {
 			v.Written, _ = readOutput(ctx, c, name, id) // the job may have gone meanwhile
@@ -95,13 +100,54 @@ func jobPage(r *request) error {
 		v.nodes = r.snapshot().Served.Live
 		v.NeedsEdit = needsEdit(r.snapshot(), &v.Record)
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
+		v.HasExpired = isTooOldToRetry(v.Record, now)
 		v.jobRow, v.Deadline = r.jobRow(v.Record, v.Stopping, now), v.StartedAt().Add(v.Timeout)
-		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {
+		if v.Timeline = timeline(&v.Record, v.starts, v.retries, now); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
 	}
+	// Redis deletes the output of a job without a retention a minute after the job's end. The script leaves a part
+	// of an open page as it is if the answer lacks that part, so the user can go on reading the output.
+	isOver := v.Gone || v.State == queue.Completed || v.State == queue.Cancelled
+	v.KeepsOutput = r.isRefresh() && isOver && v.Written == ""
 	return r.renderStatus(status, "job", strings.TrimSpace(v.Kind+" "+id), &v)
 }
+
+// readPast adds what Redis has about the past attempts of the job, beyond its record. After an error the page
+// is only less exact.
+func (v *jobView) readPast(ctx context.Context, c *queue.Client) {
+	read := func(key string) string { return c.Store().Redis.HGet(ctx, c.Store().Keys.Of(v.Queue, key), v.ID).Val() }
+	if len(v.Errors) > 0 {
+		history := store.ParseHistory(read("tries"))
+		v.starts, v.retries = history.Starts(), history.Retries()
+	}
+	if v.LastNode != "" {
+		last := store.ParseLastAttemptNote(read("lines"))
+		if last.IsPulled {
+			v.Worker = cmp.Or(last.Worker, "a pull worker")
+		}
+		if v.State == queue.Dead {
+			v.Progress = last.Progress
+		}
+	}
+	if v.State == queue.Dead && v.Schedule != "" {
+		schedule, _ := c.Schedule(ctx, v.Schedule) // the snapshot has only the last run; the schedule may be gone
+		if run, found := repeatOf(&schedule, &v.Record); found {
+			v.Repeat = &run
+		}
+	}
+}
+
+// isTooOldToRetry reports whether a dead job can no longer be retried. now is by the clock of the job's Redis.
+func isTooOldToRetry(j queue.Record, now time.Time) bool {
+	return j.State == queue.Dead && !j.ExpiresAt.IsZero() && j.ExpiresAt.Before(now)
+}
+
+// CanRetry reports whether the state and the expiry of the job allow a retry.
+func (v *jobView) CanRetry() bool { return v.State == queue.Dead && !v.HasExpired }
+
+// IsOfCrontab reports whether the job is a run of a crontab entry. Its host would refuse a copy.
+func (v *jobView) IsOfCrontab() bool { return cronqueue.Is(v.Queue) }
 
 func scheduleOf(s *overview.Snapshot, j *queue.Record) *queue.ScheduleInfo {
 	if i := slices.IndexFunc(s.Schedules, func(s queue.ScheduleInfo) bool { return s.Name == j.Schedule && s.Job.Queue == j.Queue }); i >= 0 {
@@ -151,7 +197,9 @@ type failureRow struct {
 	queue.Failure
 	Line   string // the most telling line of the error
 	Folded bool   // the row has the other lines too
-	SameAs int    // a later attempt with this error, or 0
+
+	IsSameAsAbove bool // the next attempt had the same error
+	WasRetried    bool // the job has died of this error, and was retried
 }
 
 // Failures returns the failed attempts, so that the page has each stack trace once.
@@ -159,13 +207,18 @@ func (v *jobView) Failures() (rows []failureRow) {
 	for i, f := range v.Errors {
 		row := failureRow{Failure: f, Line: view.AfterReason(f.Reason, queue.ErrorLine(f.Error))}
 		row.Folded = strings.Contains(strings.TrimSpace(f.Error), "\n") && (i > 0 || v.LastError() == nil)
-		if same := slices.IndexFunc(v.Errors[:i], func(later queue.Failure) bool { return later.Error == f.Error }); same >= 0 {
-			row.SameAs = v.Errors[same].Attempt
+		if slices.ContainsFunc(v.Errors[:i], func(later queue.Failure) bool { return later.Error == f.Error }) {
+			row.Folded = false
 		}
+		row.WasRetried = wasRetried(v.retries, i)
+		row.IsSameAsAbove = i > 0 && v.Errors[i-1].Error == f.Error && !row.WasRetried
 		rows = append(rows, row)
 	}
 	return rows
 }
+
+// wasRetried reports whether a job was retried after its failure i. retries was read after the job, so its length can differ.
+func wasRetried(retries []bool, i int) bool { return i < len(retries) && retries[i] }
 
 // Crashed says what a dead job has probably crashed, or "".
 func (v *jobView) Crashed() string {
@@ -216,11 +269,11 @@ func (v *jobView) HidesWaits() bool {
 
 // timeline divides the life of a job. starts has the starts of failed attempts, by their ends (ms).
 // Without a start, the phase of an attempt includes the wait before it.
-func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all []phase) {
+func timeline(j *queue.Record, starts map[int64]time.Time, retries []bool, now time.Time) (all []phase) {
 	if j.EnqueuedAt.IsZero() {
 		return nil
 	}
-	last := j.EnqueuedAt
+	last, waited := j.EnqueuedAt, "waited"
 	add := func(class, label, node string, end time.Time) {
 		length := max(end.Sub(last), 0)
 		last = last.Add(length)
@@ -235,15 +288,19 @@ func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all [
 	if j.State != queue.Delayed && j.DueAt.After(last) && !j.DueAt.After(first) {
 		add("wait", "delayed", "", j.DueAt)
 	}
-	for _, f := range slices.Backward(j.Errors) {
+	for i, f := range slices.Backward(j.Errors) {
 		class := "failed"
 		if f.Reason == queue.ReasonStalled {
 			class = "stalled"
 		}
 		if start := starts[f.At.UnixMilli()]; start.Sub(last) >= shortWait {
-			add("wait", "waited", "", start)
+			add("wait", waited, "", start)
 		}
 		add(class, fmt.Sprint(f.Attempt, ": ", f.Reason), cmp.Or(f.Worker, f.Node), f.At)
+		waited = "waited"
+		if wasRetried(retries, i) {
+			waited = "dead, retried"
+		}
 	}
 	switch j.State {
 	case queue.Waiting:
@@ -254,17 +311,17 @@ func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all [
 	case queue.Delayed:
 		add("wait", "delayed", "", j.DueAt)
 	case queue.Active:
-		add("wait", "waited", "", j.StartedAt())
+		add("wait", waited, "", j.StartedAt())
 		add("active", fmt.Sprint(j.Attempts+1, ": active"), cmp.Or(j.Worker, j.Node()), now)
 	case queue.Completed:
 		if j.LastNode != "" {
-			add("wait", "waited", "", j.LastStart)
+			add("wait", waited, "", j.LastStart)
 		}
-		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), j.LastNode, j.FinishedAt)
+		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), cmp.Or(j.Worker, j.LastNode), j.FinishedAt)
 	case queue.Cancelled:
 		if view.CancelledWhileRunning(*j) {
-			add("wait", "waited", "", j.LastStart)
-			add("stalled", fmt.Sprint(j.Attempts+1, ": cancelled"), j.LastNode, j.FinishedAt)
+			add("wait", waited, "", j.LastStart)
+			add("stalled", fmt.Sprint(j.Attempts+1, ": cancelled"), cmp.Or(j.Worker, j.LastNode), j.FinishedAt)
 		} else {
 			add("wait", "cancelled", "", j.FinishedAt)
 		}

@@ -26,7 +26,7 @@ func TestTimelineShowsEveryPhase(t *testing.T) {
 	} {
 		j.EnqueuedAt = at(0)
 		var got []string
-		for _, p := range timeline(&j, map[int64]time.Time{at(7204).UnixMilli(): at(7203)}, at(7210)) {
+		for _, p := range timeline(&j, map[int64]time.Time{at(7204).UnixMilli(): at(7203)}, nil, at(7210)) {
 			if got = append(got, fmt.Sprint(p.Label, " ", duration(p.Length))); !(p.Width > 5 && p.X+p.Width <= 100) {
 				t.Errorf("%s: %+v cannot be seen", want, p)
 			}

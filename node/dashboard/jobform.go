@@ -10,7 +10,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
+	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,12 +55,13 @@ type jobForm struct {
 	Home, ID   string      // the queue and the id of the stored job
 	State      queue.State // "" for a test job, and if the stored job is gone
 	Version    string      // see admin.Version
-	Once       string      // random; see jobForm.key
+	Once       string      // random; it stays after an error, so that a repeat has the same request.idempotencyKey
 	Typed, Old jobValues
 	Payload    payloadField
 
 	Error         string
-	NotJSON       bool // the form offers to store the payload all the same
+	Wrong         string // the name of the field that Error is about, or ""
+	NotJSON       bool   // the form offers to store broken JSON all the same; never in place of JSON
 	Job           jobFacts
 	Buttons       []formButton // the first is the main one
 	Queues, Kinds []string     // suggestions
@@ -71,6 +74,8 @@ type jobFacts struct {
 	LastError, Warning string
 	Obstacle           string  // see payloadObstacle
 	Forgotten          bool    // its payload is deleted
+	IsOfFlow           bool    // so an edit can change only its priority
+	HasExpired         bool    // it is dead, and too old for a retry
 	Payload            content // only if the textarea does not have it
 }
 
@@ -140,6 +145,8 @@ func (f *jobForm) startFrom(j queue.Record) {
 
 func (f *jobForm) describe(r *request, j queue.Record) {
 	f.State, f.Job.Forgotten = j.State, j.Forgotten
+	f.Job.IsOfFlow = j.Flow != ""
+	f.Job.HasExpired = isTooOldToRetry(j, r.redisTime().Add(r.snapshot().Ahead(j.Queue)))
 	if f.Job.Obstacle = payloadObstacle(j.Payload); f.Job.Obstacle != "" {
 		f.Job.Payload = contentOf(j.Payload)
 	}
@@ -154,7 +161,7 @@ func (f *jobForm) describe(r *request, j queue.Record) {
 // refuseJobForm shows the form again, with its input and the cause of an error.
 func (r *request) refuseJobForm(f jobForm, err error) error {
 	status, _, text := r.explain(withoutContext(err))
-	f.Error = text
+	f.Error, f.Wrong = text, wrongJobField(err)
 	switch {
 	case f.ID == "" || status >= http.StatusInternalServerError:
 	case errors.Is(err, queue.ErrNoJob):
@@ -178,6 +185,21 @@ func (r *request) refuseJobForm(f jobForm, err error) error {
 	return r.showJobForm(status, f)
 }
 
+// wrongJobField returns the name of the field that an error is about, or "".
+func wrongJobField(err error) string {
+	if errors.Is(err, input.ErrNotJSON) || errors.Is(err, queue.ErrTooLarge) {
+		return "text"
+	}
+	wrong, _ := errors.AsType[fieldError](err)
+	return wrong.name
+}
+
+// IsCopy reports whether the form only makes a copy.
+func (f jobForm) IsCopy() bool { return f.Buttons[0].Do == "copy" }
+
+// OnlyPriority reports whether the form can change nothing but the priority.
+func (f jobForm) OnlyPriority() bool { return f.Job.IsOfFlow && !f.IsCopy() }
+
 func isEditable(s queue.State) bool { return slices.Contains(editJobs.States, s) }
 
 func (r *request) showJobForm(status int, f jobForm) error {
@@ -187,10 +209,14 @@ func (r *request) showJobForm(status int, f jobForm) error {
 		title, f.Buttons = "Enqueue a test job", []formButton{{"new", "Enqueue"}}
 	case r.value("copy") != "" || !isEditable(f.State) || r.needToEdit() != nil:
 		title, f.Buttons = "Copy "+f.Old.Kind, []formButton{copyButton}
-	case f.State == queue.Dead:
+	case f.State == queue.Dead && !f.Job.HasExpired:
 		f.Buttons = []formButton{{"retry", "Save and retry"}, {"save", "Only save"}, copyButton}
 	default:
 		f.Buttons = []formButton{{"save", "Save"}, copyButton}
+	}
+	// The fields of a flow's job are locked, so its copy has a form of its own. A crontab's host refuses a copy.
+	if f.OnlyPriority() || cronqueue.Is(f.Home) {
+		f.Buttons = slices.Concat(f.Buttons[:1], where(f.Buttons[1:], func(b formButton) bool { return b != copyButton }))
 	}
 	f.Queues, f.Kinds = suggestQueues(r.snapshot()), suggestKinds(r.snapshot())
 	return r.renderStatus(status, "jobform", title, f)

@@ -120,19 +120,23 @@ func TestAWrongPayloadIsEditedAndRetried(t *testing.T) {
 		c.until(address, main).without(`<button class="button main" formaction`)
 	}
 	form := c.get(job+"/edit").want(200, "Save and retry", "to must be a string")
-	form = form.submit("retry", "text", `{to:"secret"}`, "priority", "7").want(400, "not valid JSON: invalid character 't'", "Store it although")
+	form = form.submit("retry", "text", `{to:"secret"}`, "priority", "7").want(400, "is not JSON: invalid character 't'").without("Store it although")
 	if got := form.fields(); got.Get("text") != `{to:"secret"}` || got.Get("priority") != "7" {
 		t.Errorf("the form has lost its input: %v", got)
 	}
 	form.submit("retry", "kind", "a b").want(400, `"a b"`, "secret")
 	form.submit("retry", "priority", "10", "text", "secret").want(400, "riority", "secret")
-	form.submit("retry", "text", strings.Repeat("x", queue.DefaultMaxPayload+1)).want(400, "1048577 bytes", "xxxx")
+	form.submit("retry", "text", `"`+strings.Repeat("x", queue.DefaultMaxPayload-1)+`"`).want(400, "1048577 bytes", "xxxx")
 	form.submit("retry", "text", `{"to":"secret"}`, "to", "letters").want(200, "Edited and retried the job.")
 	if j := c.job("letters", id); j.State != queue.Waiting || j.Priority != 7 || string(j.Payload) != `{"to":"secret"}` || len(j.Errors) != 1 {
 		t.Errorf("the job is %+v", j)
 	}
 	c.until("/audit", "edited job "+id, "new payload, new priority 7, new queue letters", "retried job "+id).without("secret")
-	c.get("/queues/letters/jobs/"+id+"/edit").submit("save", "text", "{broken", "not_json", "yes").want(200, "Edited the job.", "{broken")
+	c.get("/queues/letters/jobs/"+id+"/edit").submit("save", "text", "{broken", "not_json", "yes").want(400, "is not JSON")
+
+	form = c.get("/queues/mail/jobs/" + c.put(1, "mail", "send", "plain") + "/edit")
+	form = form.submit("save", "text", "{broken").want(400, "not valid JSON", "Store it although")
+	form.submit("save", "not_json", "yes").want(200, "Edited the job.", "{broken")
 }
 
 func TestAFormWhoseJobHasChangedKeepsItsInput(t *testing.T) {

@@ -19,6 +19,8 @@ import (
 // testRetention keeps a test job, so that its page shows the result and the log.
 const testRetention = time.Hour
 
+var errIncompleteForm = fail(http.StatusBadRequest, "The form is not complete. Open it again.")
+
 // submitJobForm does the action of a button. It goes on if the browser leaves.
 func submitJobForm(r *request) error {
 	if err := r.needToEnqueue(); err != nil { // each button needs at least that
@@ -33,6 +35,9 @@ func submitJobForm(r *request) error {
 
 func (f *jobForm) submit(ctx context.Context, r *request) error {
 	do := r.value("do")
+	if f.Once == "" {
+		return errIncompleteForm
+	}
 	if do == "new" {
 		e, err := f.changes(r, jobValues{}, true)
 		if err != nil {
@@ -41,7 +46,7 @@ func (f *jobForm) submit(ctx context.Context, r *request) error {
 		return f.enqueue(ctx, r, e)
 	}
 	if f.ID == "" || f.Version == "" || do != "save" && do != "retry" && do != "copy" {
-		return fail(http.StatusBadRequest, "The form is not complete. Open it again.")
+		return errIncompleteForm
 	}
 	e, err := f.changes(r, f.Old, f.Payload.hasChanged())
 	switch {
@@ -55,7 +60,7 @@ func (f *jobForm) submit(ctx context.Context, r *request) error {
 
 // changes checks the form, and returns the values that differ from old.
 func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.Edit, _ error) {
-	if err := cmp.Or(queue.CheckName("kind", f.Typed.Kind), r.mayUse(f.Typed.Queue)); err != nil {
+	if err := cmp.Or(inField("kind", queue.CheckName("kind", f.Typed.Kind)), inField("to", r.mayUse(f.Typed.Queue))); err != nil {
 		return e, err
 	}
 	if f.Typed.Kind != old.Kind {
@@ -66,8 +71,8 @@ func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.
 	}
 	if f.Typed.Priority != old.Priority {
 		n, err := strconv.Atoi(f.Typed.Priority)
-		if err != nil {
-			return e, fail(http.StatusBadRequest, "Priority %.40q: must be a number from 0 to 9.", f.Typed.Priority)
+		if err != nil || n < 0 || n > 9 {
+			return e, wrongField("priority", "Priority %.40q: must be a number from 0 to 9.", f.Typed.Priority)
 		}
 		e.Priority = &n
 	}
@@ -75,9 +80,13 @@ func (f *jobForm) changes(r *request, old jobValues, withPayload bool) (e queue.
 		return e, nil
 	}
 	e.Payload = f.Payload.bytes()
+	if f.Payload.IsJSON && r.value("do") != "new" { // package admin refuses all but JSON in its place
+		f.NotJSON = false
+		return e, nil
+	}
 	if err := input.BrokenJSON(e.Payload); err != nil && !f.NotJSON {
 		f.NotJSON = true
-		return e, fail(http.StatusBadRequest, "The payload is not valid JSON: %v.", err)
+		return e, wrongField("text", "The payload is not valid JSON: %v.", err)
 	}
 	return e, nil
 }
@@ -105,13 +114,25 @@ func (f *jobForm) save(ctx context.Context, r *request, e queue.Edit, retries bo
 	_, err := r.operator().ChangeJob(ctx, admin.Retry, name, f.ID)
 	switch {
 	case err != nil && edits:
-		return r.done(address, "Edited the job, but its retry has failed: %v.", withoutContext(err))
+		return r.warn(address, "Edited the job, but its retry has failed. %s", r.explainRetry(err))
 	case err != nil:
-		return err
+		return reworded{err, r.explainRetry(err)}
 	case edits:
 		return r.done(address, "Edited and retried the job.")
 	}
 	return r.done(address, "Retried the job without a change.")
+}
+
+// explainRetry says why a retry has failed, and what the user can do.
+func (r *request) explainRetry(err error) string {
+	_, _, why := r.explain(withoutContext(err))
+	switch {
+	case errors.Is(err, queue.ErrDuplicate):
+		return why + " Retry it when the job that holds its unique key has ended, or cancel that job first."
+	case errors.Is(err, queue.ErrWrongState):
+		return why + " The job stays dead. To run it all the same, enqueue a copy."
+	}
+	return why + " Look at the state of the job, and retry it if it is still dead."
 }
 
 func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
@@ -121,25 +142,21 @@ func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
 	} else if admin.Version(j) != f.Version { // the copy would get values that the user has not seen
 		return store.ErrChanged
 	}
-	key := f.key()
+	key := r.idempotencyKey(f.content())
 	job, err := r.operator().CopyJobOnce(ctx, f.Home, f.ID, e, key)
 	return r.finishEnqueue(job, key, err)
 }
 
 func (f *jobForm) enqueue(ctx context.Context, r *request, e queue.Edit) (err error) {
 	job := queue.Request{Kind: e.Kind, Payload: e.Payload, JobOptions: queue.JobOptions{Queue: e.Queue, Priority: e.Priority, Retention: testRetention}}
-	key := f.key()
+	key := r.idempotencyKey(f.content())
 	job.SetKeyed(key)
 	job.ID, err = r.operator().EnqueueJob(ctx, job)
 	return r.finishEnqueue(job, key, err)
 }
 
-// key gives the new job an id that depends on the form and its input. So a form that is sent
-// twice stores one job, at any node.
-func (f *jobForm) key() *store.Keyed {
-	content := store.DigestOf(fmt.Sprint(f.Typed), f.Payload.bytes())
-	return &store.Keyed{ID: "k-" + digest(f.Once+" "+content), Digest: content}
-}
+// content returns all that the user has typed.
+func (f *jobForm) content() string { return fmt.Sprintf("%q %s", f.Typed, f.Payload.bytes()) }
 
 func (r *request) finishEnqueue(job queue.Request, key *store.Keyed, err error) error {
 	address := jobURL(job.Queue, key.ID)

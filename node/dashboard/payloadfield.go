@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -22,15 +23,17 @@ type payloadField struct {
 	Text   string // its lines end with LF
 	Digest string // of the text that the form began with
 	CRLF   bool   // the lines of the payload end with CRLF
+	IsJSON bool   // the stored payload is JSON, so only JSON can replace it
 }
 
 // payloadFieldOf returns the field for a stored payload. It is empty if the payload has an obstacle.
 func payloadFieldOf(payload []byte) payloadField {
+	isJSON := input.IsJSON(payload)
 	if payloadObstacle(payload) != "" {
 		payload = nil
 	}
 	text := withLF(string(payload))
-	return payloadField{text, digest(text), len(text) < len(payload)}
+	return payloadField{text, digest(text), len(text) < len(payload), isJSON}
 }
 
 // payloadObstacle says why a textarea cannot show a payload, or is "". It continues "The payload".
@@ -52,7 +55,7 @@ func payloadObstacle(payload []byte) string {
 }
 
 func (r *request) payloadField() payloadField {
-	return payloadField{withLF(r.PostForm.Get("text")), r.value("old_text"), r.value("crlf") != ""}
+	return payloadField{withLF(r.PostForm.Get("text")), r.value("old_text"), r.value("crlf") != "", r.value("old_json") != ""}
 }
 
 func (p payloadField) hasChanged() bool { return digest(p.Text) != p.Digest }

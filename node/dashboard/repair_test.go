@@ -122,7 +122,7 @@ func TestAJobsPageHasEachStackTraceOnce(t *testing.T) {
 		c.awaitJobs("mail", queue.Waiting, 1)
 		c.failAll("mail", queue.RetryIn(0, errors.New(text)))
 	}
-	p := c.get("/queues/mail/jobs/"+id).want(200, "<h1>send</h1>", "Attempts: 3 of 4.", "The same error as in attempt 3.")
+	p := c.get("/queues/mail/jobs/"+id).want(200, "<h1>send</h1>", "Attempts: 3 of 4.", "The same error as above.")
 	if strings.Count(p.body, "second.py") != 1 || strings.Count(p.body, "first.py") != 1 {
 		t.Errorf("want each stack trace once: %s", p.text)
 	}

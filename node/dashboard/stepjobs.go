@@ -17,7 +17,8 @@ type stepJobs struct {
 	Jobs []stepJob
 	Next int
 
-	MaySkip bool // the page offers to skip failed jobs
+	MaySkip  bool // the page offers to skip failed jobs
+	MayRetry bool // the page offers to retry the flow
 }
 
 // stepJob is a job in such a page. Its Error is empty unless it says more than Cause.
