@@ -137,6 +137,45 @@ func (e *OpError) Error() string {
 	return s + ": " + e.Err.Error()
 }
 
+// plain words the error for a person. The name of the operation, such as "describe", is Kelpie's own and helps only
+// in a log. So the text begins with the job or the queue. An operation without a queue names its own subject, as in
+// "read flow order-17", and stays.
+func (e *OpError) plain() string {
+	cause := strings.TrimPrefix(e.Err.Error(), ErrWrongState.Error()+": ") // the reason behind it says more
+	switch {
+	case e.Queue == "" && e.Job == "":
+		return e.Op + ": " + cause
+	case e.Queue == "":
+		return "job " + e.Job + ": " + cause
+	case cause == ErrNoQueue.Error():
+		return cause + ": " + e.Queue
+	case e.Job == "":
+		return "queue " + e.Queue + ": " + cause
+	}
+	return "job " + e.Job + " in queue " + e.Queue + ": " + cause
+}
+
+// PlainText returns the text of an error for a page or the command line, with each OpError in it worded for a
+// person. For example, "describe in queue nope: no such queue" becomes "no such queue: nope".
+func PlainText(err error) string {
+	var causes []error
+	switch e := err.(type) { // not errors.As: this function visits each error of the tree by itself
+	case *OpError:
+		return e.plain()
+	case interface{ Unwrap() error }:
+		causes = []error{e.Unwrap()}
+	case interface{ Unwrap() []error }:
+		causes = e.Unwrap()
+	}
+	text := err.Error()
+	for _, cause := range causes {
+		if cause != nil {
+			text = strings.Replace(text, cause.Error(), PlainText(cause), 1)
+		}
+	}
+	return text
+}
+
 // Unwrap returns Err, so that errors.Is and errors.As can inspect it.
 func (e *OpError) Unwrap() error { return e.Err }
 

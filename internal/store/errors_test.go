@@ -111,6 +111,23 @@ func TestAnErrorReadsAsASentence(t *testing.T) {
 	}
 }
 
+func TestAPersonReadsNoNameOfAnOperation(t *testing.T) {
+	t.Parallel()
+	holds := Wrap("remove queue", q, "", fmt.Errorf("%w: it holds 1 cancelled", ErrWrongState))
+	for want, err := range map[string]error{
+		"no such queue: nope":                                Wrap("describe", "nope", "", ErrNoQueue),
+		"queue mail: it holds 1 cancelled":                   holds,
+		"line 7: job j1 in queue mail: no such job":          fmt.Errorf("line 7: %w", Wrap("expedite", q, "j1", ErrNoJob)),
+		"queue mail: it holds 1 cancelled\nno such queue: b": errors.Join(holds, Wrap("count", "b", "", ErrNoQueue)),
+		"list nodes: the client is closed":                   WrapError("list nodes", ErrClosed),
+		"weight 0":                                           fmt.Errorf("weight 0%w", BadInput),
+	} {
+		if got := PlainText(err); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
 // answered is an error as Redis sends one.
 type answered string
 

@@ -76,7 +76,7 @@ func (r *request) explain(err error) (status int, title, text string) {
 		err = &store.MovedError{}
 	}
 	status, title = classify(err)
-	text = sentence(err.Error())
+	text = sentence(store.PlainText(err))
 	if status >= http.StatusInternalServerError && r.ctx.Err() == nil {
 		r.source.Failed(r.Pattern, err)
 		text += ` If the problem stays, run "kelpie doctor".`

@@ -220,7 +220,7 @@ func (r *actionRun) print(v jobResult) error {
 // refuse names a job that could not be changed.
 func (r *actionRun) refuse(q, id string, err error) error {
 	r.failed++
-	r.say("kelpie:", err)
+	r.say("kelpie:", store.PlainText(err))
 	if !r.out.JSON || !r.printIDs {
 		return nil
 	}
