@@ -1,17 +1,22 @@
 package api
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
+	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 type groupList struct {
 	Groups   []view.Group `json:"groups" doc:"Those with waiting or active jobs, or with settings."`
-	Unsorted int64        `json:"unsorted" doc:"Waiting jobs that no node has sorted into a group. No group counts them."`
+	Unsorted int64        `json:"unsorted" doc:"Waiting jobs that no node has sorted into a group. No group counts them as waiting."`
+	More     bool         `json:"more,omitempty" doc:"With largest or name: further groups match."`
 	Next     *string      `json:"next" doc:"The cursor of the next page; null at the end. A page before the end can be empty, and a group can be in two pages."`
 }
 
@@ -27,7 +32,12 @@ func groupRoutes() []route {
 	const all = " /v1/queues/{queue}/groups"
 	return []route{{
 		pattern: "GET" + all, id: "listGroups", summary: "List the groups of a queue, about 100 at a time",
-		roles: needs(access.Read), params: []param{cursorParam}, answers: answers{200: groupList{}}, serve: listGroups,
+		roles: needs(access.Read), params: []param{
+			cursorParam,
+			{in: "query", name: "largest", doc: "List only this many groups, 1 to 1000: those with the most waiting jobs, the largest first. The answer has no next page.", check: checkLargest},
+			{in: "query", name: "name", doc: "List only groups whose name contains this text, ignoring case. A whole name comes first. largest then has the default 100.", check: checkGroup},
+		},
+		answers: answers{200: groupList{}}, serve: listGroups,
 	}, {
 		pattern: "GET" + all + "/{group}", id: "getGroup", summary: "Read a group", doc: "A group without jobs and settings is idle.",
 		roles: needs(access.Read), answers: answers{200: view.Group{}}, serve: getGroup,
@@ -42,21 +52,47 @@ func listGroups(c *call) error {
 	if _, err := c.client.Queue(c.ctx, c.queue()); err != nil {
 		return err
 	}
-	cursor := c.query.Get("cursor")
-	page, next, err := c.client.Store().GroupPage(c.ctx, c.queue(), cursor)
-	if errors.Is(err, queue.ErrBadInput) {
-		return badCursor(cursor)
-	} else if err != nil {
+	read := pageOfGroups
+	if c.query.Has("largest") || c.query.Has("name") {
+		read = largestGroups
+	}
+	out, err := read(c)
+	if err != nil {
 		return err
 	}
-	out := groupList{Groups: view.Map(page, view.NewGroup)}
 	if out.Unsorted, err = c.client.Store().Unsorted(c.ctx, c.queue()); err != nil {
 		return err
 	}
+	return c.reply(http.StatusOK, out)
+}
+
+func pageOfGroups(c *call) (groupList, error) {
+	cursor := c.query.Get("cursor")
+	page, next, err := c.client.Store().GroupPage(c.ctx, c.queue(), cursor)
+	if errors.Is(err, queue.ErrBadInput) {
+		return groupList{}, badCursor(cursor)
+	}
+	out := groupList{Groups: view.Map(page, view.NewGroup)}
 	if next != "" {
 		out.Next = &next
 	}
-	return c.reply(http.StatusOK, out)
+	return out, err
+}
+
+func checkLargest(text string) error {
+	if n, err := strconv.Atoi(text); err != nil || n < 1 || n > store.MaxGroupMatches {
+		return fmt.Errorf("must be 1 to %d", store.MaxGroupMatches)
+	}
+	return nil
+}
+
+func largestGroups(c *call) (groupList, error) {
+	if c.query.Get("cursor") != "" {
+		return groupList{}, badField("query.cursor", "cursor: give it without largest and name, whose answer has only one page")
+	}
+	most := cmp.Or(int(store.ParseInt(c.query.Get("largest"))), store.DefaultLargestGroups)
+	groups, more, err := c.client.Store().LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
+	return groupList{Groups: view.Map(groups, view.NewRankedGroup), More: more}, err
 }
 
 func getGroup(c *call) error {

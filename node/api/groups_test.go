@@ -167,3 +167,19 @@ func TestAWaitingJobSaysWhatHoldsItBack(t *testing.T) {
 	}
 	c.until("GET /v1/queues/mail", `"throttled":4`)
 }
+
+func TestTheLargestGroupsAndAPartOfAName(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	for _, group := range []string{"a-1", "b-1", "b-1", "b-1", "B-2", "B-2"} {
+		c.do(enqueueMail, `{"kind":"a","group":"`+group+`"}`).want(201)
+	}
+	for query, want := range map[string]string{"largest=2": "b-1 B-2", "name=b-": "b-1 B-2", "name=-1&largest=5": "b-1 a-1", "name=x": ""} {
+		if got := c.do("GET"+mailGroups+"?"+query, "").want(200, `"groups":[`, `"next":null`).fields("group"); strings.Join(got, " ") != want {
+			t.Errorf("%s lists %q, want %s", query, got, want)
+		}
+	}
+	c.do("GET"+mailGroups+"?largest=1", "").want(200, `"waiting":0,"unsorted":3`, `"more":true`)
+	c.do("GET"+mailGroups+"?largest=0", "").want(422, "query.largest", "1 to 1000")
+	c.do("GET"+mailGroups+"?largest=1&cursor=7", "").want(422, "query.cursor")
+}

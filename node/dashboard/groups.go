@@ -3,9 +3,10 @@ package dashboard
 import (
 	"cmp"
 	"context"
-	"maps"
+	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
@@ -15,8 +16,9 @@ import (
 )
 
 const (
-	groupsRead  = 1000
-	groupsShown = 50 // of the blocked ones, and of the others
+	groupsShown   = 50 // of the blocked groups, of the largest, and of further paused groups
+	groupsFound   = 10 // of each queue, in Find
+	findGroupsFor = 2 * time.Second
 )
 
 // groupRoutes take the group as a parameter, because browsers and proxies change some names in a path.
@@ -31,75 +33,111 @@ func groupRoutes() []route {
 
 // groupsView is the list of groups on the page of a queue.
 type groupsView struct {
-	Rows    []groupRow
-	Matches int    // among the groups that were read
-	Partial bool   // the queue has more groups than were read
-	Trouble string // why there are no rows yet, or ""
+	Rows     []groupRow
+	Matches  int    // how many groups match the search
+	Partial  bool   // too many groups match to count them
+	Unsorted int64  // waiting jobs that no node has sorted into their groups
+	Trouble  string // why there are no rows yet, or ""
 }
 
 type groupRow struct {
-	queue.GroupInfo
+	store.RankedGroup
 	Limits  string
 	HasOwn  bool // a value differs from the default
 	Stopped bool // it can be resumed
 }
 
-func (r *request) groups(q *overview.Queue) (v groupsView) {
-	ctx, cancel := context.WithTimeout(r.ctx, partWait)
-	defer cancel()
-	all, err := overview.Cached(ctx, r.monitor, "groups "+q.Name, func(ctx context.Context, c *queue.Client) ([]queue.GroupInfo, error) {
-		return readGroups(ctx, c, q.QueueInfo)
+// groups lists the groups whose name contains the parameter q. The search through all groups and the figures of the
+// rows are cached separately. The cache repeats a costly read rarely, and so the figures stay current also while the
+// search of 100,000 groups is repeated only once a minute.
+func (r *request) groups(q *overview.Queue) groupsView {
+	part := r.value("q")
+	key := q.Name + " " + part
+	found, err := readSoon(r, "group search "+key, func(ctx context.Context, c *queue.Client) (store.GroupSearch, error) {
+		return c.Store().SearchGroups(ctx, q.Name, part, groupsShown)
 	})
-	v.Partial = len(all) > groupsRead
-	all = where(all, func(g queue.GroupInfo) bool { return r.matchesSearch(g.Name) })
-	if name := r.value("q"); v.Partial && store.CheckGroup(name) == nil {
-		var named []queue.GroupInfo
-		named, err = overview.Cached(ctx, r.monitor, "group "+q.Name+" "+name, func(ctx context.Context, c *queue.Client) ([]queue.GroupInfo, error) {
-			return c.Store().Groups(ctx, q.Name, name)
+	var v groupsView
+	if err == nil {
+		v, err = readSoon(r, "groups "+key, func(ctx context.Context, c *queue.Client) (groupsView, error) {
+			return readGroups(ctx, c.Store(), q.QueueInfo, part, found)
 		})
-		named = where(named, func(g queue.GroupInfo) bool {
-			return g.State != queue.GroupIdle || g.Active > 0 || hasOwnValues(q.QueueInfo, g)
-		})
-		all = append(named, where(all, func(g queue.GroupInfo) bool { return g.Name != name })...)
 	}
-	if err != nil && ctx.Err() != nil {
+	if errors.Is(err, context.DeadlineExceeded) {
 		return groupsView{Trouble: "The groups are still being counted."}
 	} else if err != nil {
 		return groupsView{Trouble: "The groups cannot be read now."}
 	}
-	blocked := where(all, func(g queue.GroupInfo) bool { return g.State == queue.GroupBlocked })
-	others := where(all, func(g queue.GroupInfo) bool { return g.State != queue.GroupBlocked })
-	v.Matches = len(all)
-	v.Rows = view.Map(slices.Concat(firstOf(blocked, groupsShown), firstOf(others, groupsShown)), func(g queue.GroupInfo) groupRow {
-		return groupRow{g, limitsText(int64(g.Limit), g.Rate, g.Weight), hasOwnValues(q.QueueInfo, g), !g.PausedAt.IsZero() || g.State == queue.GroupHeld}
-	})
 	return v
 }
 
-// readGroups returns the first groups and the first blocked ones, the largest first. It returns
-// more than groupsRead only if the queue has more.
-func readGroups(ctx context.Context, c *queue.Client, q queue.QueueInfo) ([]queue.GroupInfo, error) {
-	byName := map[string]queue.GroupInfo{}
-	for g, err := range c.Groups(q.Name).All(ctx) {
-		if err != nil {
-			return nil, err
+// readSoon is overview.Cached for a part of a page that a refresh can bring later.
+func readSoon[T any](r *request, key string, read func(context.Context, *queue.Client) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, partWait)
+	defer cancel()
+	return overview.Cached(ctx, r.monitor, key, read)
+}
+
+// readGroups reads the groups that a search has found. It adds blocked and paused groups however small they are,
+// because they wait for an operator.
+func readGroups(ctx context.Context, s *store.Store, q queue.QueueInfo, part string, found store.GroupSearch) (groupsView, error) {
+	names := slices.Clone(found.Names)
+	for state, count := range map[queue.GroupState]int64{queue.GroupBlocked: q.BlockedGroups, queue.GroupPaused: q.PausedGroups} {
+		if !found.Partial || count == 0 {
+			continue
 		}
-		if byName[g.Name] = g; len(byName) > groupsRead {
-			break
+		stopped, err := s.StoppedGroups(ctx, q.Name, state, groupsShown)
+		if err != nil {
+			return groupsView{}, err
+		}
+		names = append(names, view.Map(stopped, func(g queue.GroupInfo) string { return g.Name })...)
+	}
+	all, err := s.RankGroups(ctx, q.Name, part, names)
+	if err != nil {
+		return groupsView{}, err
+	}
+	blocked := where(all, func(g store.RankedGroup) bool { return g.State == queue.GroupBlocked })
+	others := where(all, func(g store.RankedGroup) bool { return g.State != queue.GroupBlocked })
+	largest := firstOf(others, groupsShown)
+	paused := where(others[len(largest):], func(g store.RankedGroup) bool { return g.State == queue.GroupPaused })
+	v := groupsView{Matches: len(all), Partial: found.Partial}
+	v.Rows = view.Map(slices.Concat(firstOf(blocked, groupsShown), largest, firstOf(paused, groupsShown)), func(g store.RankedGroup) groupRow {
+		return groupRow{g, limitsText(int64(g.Limit), g.Rate, g.Weight), hasOwnValues(q, g.GroupInfo), !g.PausedAt.IsZero() || g.State == queue.GroupHeld}
+	})
+	v.Unsorted, err = s.Unsorted(ctx, q.Name)
+	return v, err
+}
+
+// findGroups returns the largest groups whose name contains text, in the queues that the caller may see. It gives up
+// after findGroupsFor. A queue that it could not search gets a result that leads to the search on that queue's page.
+func (r *request) findGroups(text string) ([]searchResult, error) {
+	if store.CheckGroup(text) != nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, findGroupsFor)
+	defer cancel()
+	queues := where(r.snapshot().Queues, func(q *overview.Queue) bool { return q.Grouped })
+	// Queues with few groups come first, so that a queue with very many cannot use up their time.
+	slices.SortStableFunc(queues, func(a, b *overview.Queue) int { return cmp.Compare(a.Lanes, b.Lanes) })
+	var found, missed []searchResult
+	for _, q := range queues {
+		search := func(part string) string { return link(queueURL(q.Name), "q", part) + "#groups" }
+		groups, more, err := r.client.Store().LargestGroups(ctx, q.Name, text, groupsFound)
+		if err != nil {
+			missed = append(missed, searchResult{"Groups", "Groups of " + q.Name, "not searched yet; the page of the queue searches them", search(text)})
+			continue
+		}
+		for _, g := range groups {
+			jobs := plural(g.Backlog(), "waiting job")
+			if g.Unsorted > 0 {
+				jobs = "about " + jobs
+			}
+			found = append(found, searchResult{"Group", g.Name, "in " + q.Name + ", with " + jobs, search(g.Name)})
+		}
+		if more {
+			found = append(found, searchResult{"Groups", "More groups of " + q.Name, "smaller groups match too", search(text)})
 		}
 	}
-	if len(byName) > groupsRead && q.BlockedGroups > 0 {
-		blocked, err := c.Store().StoppedGroups(ctx, q.Name, queue.GroupBlocked, groupsShown)
-		if err != nil {
-			return nil, err
-		}
-		for _, g := range blocked {
-			byName[g.Name] = g
-		}
-	}
-	return slices.SortedFunc(maps.Values(byName), func(a, b queue.GroupInfo) int {
-		return cmp.Or(cmp.Compare(b.Waiting+b.Active, a.Waiting+a.Active), cmp.Compare(a.Name, b.Name))
-	}), nil
+	return append(found, missed...), r.ctx.Err()
 }
 
 func hasOwnValues(q queue.QueueInfo, g queue.GroupInfo) bool {

@@ -76,15 +76,19 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	for i := range requests {
 		requests[i] = queue.Request{Kind: "echo", JobOptions: queue.JobOptions{Group: fmt.Sprintf("g%04d", i)}}
 	}
-	for _, r := range c.jobs.EnqueueMany(ctx, requests) {
+	for _, r := range c.jobs.EnqueueMany(ctx, append(requests, requests[777], requests[777], requests[1099])) {
 		check(t, r.Err)
 	}
 	for session := must(c.jobs.Store().Session("n1-a")); must(c.jobs.Store().Unsorted(ctx, "default")) > 0; {
 		must(session.Fetch(ctx, "default", store.Fetch{}))
 	}
-	if p := c.until("/queues/default", "the largest of the first 1,000"); strings.Count(p.body, "/groups/pause") != 50 {
+	p := c.until("/queues/default", "50 of over 1,000 groups.", "g0777 ready 3", "g1099 ready 2")
+	if strings.Count(p.body, "/groups/pause") != 50 || !strings.Contains(p.target("/jobs?group="), "g0777") {
 		t.Errorf("got %s", p.text)
 	}
+	c.until("/queues/default?q=G07", "50 of 100 groups.", "g0777 ready 3").without("g1099")
+	c.until("/find?q=077", "g0777 Group in default, with 3 waiting jobs", "More groups of default")
+	c.as("mail").get("/find?q=077").without("g0777", "of default")
 	var last string
 	for g, err := range c.jobs.Groups("default").All(ctx) {
 		check(t, err)
@@ -92,4 +96,8 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	}
 	c.until("/queues/default?q="+last, last+" ready 1")
 	c.until("/queues/default?q=g9999", "No group matches.")
+	check(t, c.jobs.Groups("default").Pause(ctx, "without-jobs"))
+	check(t, c.jobs.Store().Redis.HDel(ctx, c.jobs.Store().Key("default", "meta"), "check").Err()) // the next fetch counts the paused groups
+	must(must(c.jobs.Store().Session("n1-b")).Fetch(ctx, "default", store.Fetch{}))
+	c.until("/queues/default", "without-jobs paused since", "51 of over 1,000 groups.")
 }

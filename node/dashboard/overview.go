@@ -211,12 +211,16 @@ func findPage(r *request) error {
 	}
 	isExact := func(f searchResult) bool { return f.Name == text }
 	all = where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })
-	if !slices.ContainsFunc(all, isExact) { // this search reads each dead job
+	if !slices.ContainsFunc(all, isExact) { // these searches read each dead job and each group
 		causes, err := r.findErrors(text)
 		if err != nil {
 			return err
 		}
-		all = append(all, causes...)
+		groups, err := r.findGroups(text)
+		if err != nil {
+			return err
+		}
+		all = slices.Concat(all, groups, causes)
 	}
 	if exact := where(all, isExact); len(exact) == 1 {
 		return r.redirect(exact[0].URL)

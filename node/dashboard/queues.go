@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -33,9 +34,10 @@ func hasTrouble(q *overview.Queue) bool { return q.Trouble != "" }
 // queueRow is a queue in a table. Its texts are made here, because calls in templates are slow.
 type queueRow struct {
 	*overview.Queue
-	URL, Pause, Spark string
-	Cells             []queueCell
-	Late              bool
+	URL, Spark     string
+	Pause, Trouble string // the mark behind its name, with the sign of a pause or of a warning
+	Cells          []queueCell
+	Late           bool
 }
 
 type queueCell struct{ Label, Class, Text string }
@@ -60,7 +62,11 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 		} else if q.Waiting > 0 {
 			oldest = duration(view.Oldest(q.QueueInfo))
 		}
-		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
+		pause := r.pauseText(q)
+		if q.Trouble == "" {
+			pause = cmp.Or(pause, q.Marks()) // a paused group is no warning in its first hour
+		}
+		return queueRow{q, queueURL(q.Name), sparkline(q.History.Hour), pause, q.Marks(), []queueCell{
 			count("ended a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
 			count("delayed", q.Delayed), count("active", q.Active), cell("failed", percent(failed), failed == 0, failed >= 0.05, "c-dead"),
 		}, late}
@@ -117,6 +123,8 @@ type queueView struct {
 	Limits      string
 	Overrides   string
 	Groups      groupsView
+	Removable   bool
+	NoRemoval   string // why a queue that looks unused cannot be removed, or ""
 }
 
 func queuePage(r *request) error {
@@ -141,6 +149,11 @@ func queuePage(r *request) error {
 		v.Groups = r.groups(q)
 	}
 	v.Workers = listWorkers(where(s.Workers, func(w view.PullWorker) bool { return slices.Contains(w.Queues, name) }))
+	isKnown := !q.Counting && !q.Broken && !q.Away && !s.Counting.Nodes
+	if looksUnused := len(v.Servers) == 0 && q.Waiting+q.Delayed+q.Active == 0; isKnown && looksUnused {
+		v.NoRemoval = whyNoRemoval(s, q.QueueInfo)
+		v.Removable = v.NoRemoval == ""
+	}
 	return r.render("queue", name, v)
 }
 
@@ -194,8 +207,34 @@ func resumeQueue(r *request, q queue.QueueInfo) error {
 	return r.finishAction(r.operator().ResumeQueue(r.ctx, q.Name), r.back())
 }
 
+// whyNoRemoval says what keeps a queue without open jobs from being removed, or returns "". The removal does not
+// delete ended jobs by itself, because somebody may still read their results, and their ids prevent duplicates.
+func whyNoRemoval(s *overview.Snapshot, q queue.QueueInfo) string {
+	const cannot = "The queue cannot be removed, because "
+	var kept []string
+	for _, ended := range []struct {
+		count int64
+		noun  string
+	}{{q.Dead, "dead job"}, {q.Completed, "completed job"}, {q.Cancelled, "cancelled job"}} {
+		if ended.count > 0 {
+			kept = append(kept, plural(ended.count, ended.noun))
+		}
+	}
+	if kept != nil {
+		return cannot + "it still keeps " + strings.Join(kept, " and ") + ". Remove these jobs first. " +
+			"If a job had a chosen id or belonged to a flow, you must also wait until 10 minutes after its end."
+	}
+	if slices.ContainsFunc(s.Nodes, func(n overview.Node) bool { return n.Limits[q.Name] != nil }) {
+		return cannot + "a running node declares its limits."
+	}
+	return ""
+}
+
 func removeQueue(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
+		if why := whyNoRemoval(r.snapshot(), q); why != "" {
+			return fail(http.StatusConflict, "%s", why)
+		}
 		return r.ask(question{Title: "Remove " + q.Name + "?", Text: "This deletes its settings, totals and history. A new job creates the queue again.", Button: "Remove", Harm: true})
 	}
 	return r.finishAction(r.operator().RemoveQueue(r.ctx, q.Name), "/queues")

@@ -16,6 +16,8 @@ import (
 const (
 	stoppedGroups = 100 // that are read of the blocked, and of the paused groups of a queue
 	groupsPeriod  = 10 * time.Second
+
+	troubleGroupPaused = "group paused"
 )
 
 // groupFacts are what the rules know about the groups of a queue.
@@ -23,19 +25,21 @@ type groupFacts struct {
 	blocked, paused []queue.GroupInfo
 	busiest         string // the group with most active jobs; only while jobs wait long
 	busiestActive   int64
+	largest         string // the group with most waiting jobs, if it has a large share; only while jobs pile up
+	largestWaiting  int64
 }
 
 // groupVersion says which groupFacts a queue needs, and changes when they probably do. It is zero
 // if the queue needs none.
 type groupVersion struct {
 	blocked, paused, dead int64
-	waitsLong             bool
+	waitsLong, outgrows   bool
 }
 
 func (q *Queue) groupVersion() groupVersion {
 	return groupVersion{
 		blocked: q.BlockedGroups, paused: q.PausedGroups, dead: min(q.BlockedGroups, 1) * q.Dead,
-		waitsLong: q.Grouped && q.OldestWaiting > behindAfter && q.Active > 1,
+		waitsLong: q.Grouped && !q.Paused && q.OldestWaiting > behindAfter, outgrows: q.throttledGrowth() > 0,
 	}
 }
 
@@ -63,8 +67,14 @@ func (r *reader) readGroups(ctx context.Context) (bool, error) {
 	if v.paused > 0 && err == nil {
 		f.paused, err = r.store.StoppedGroups(ctx, next.Name, queue.GroupPaused, stoppedGroups)
 	}
-	if v.waitsLong && err == nil {
+	if v.waitsLong && next.Active > 1 && err == nil {
 		f.busiest, f.busiestActive, err = r.store.BusiestGroup(ctx, next.Name)
+	}
+	if pilesUp := v.waitsLong || v.outgrows; pilesUp && err == nil {
+		var sampled []store.RankedGroup
+		if sampled, err = r.store.RankGroups(ctx, next.Name, "", nil); len(sampled) > 0 {
+			f.largest, f.largestWaiting = sampled[0].Name, sampled[0].Backlog()
+		}
 	}
 	if next.groupsFor, next.groupsAt = v, time.Now(); err == nil {
 		next.groups = f
@@ -122,10 +132,35 @@ func (s *Snapshot) pausedGroups(q *Queue) *Problem {
 	return p
 }
 
-// blameGroup adds to the problem behind that one group has nearly all active jobs.
-func blameGroup(p *Problem, q *Queue) {
+// nameLargestGroup adds to the problem behind that one group has most of the waiting jobs. A few jobs are no flood.
+func nameLargestGroup(p *Problem, q *Queue) {
+	const fewest = 10
+	name, waiting := q.groups.largest, min(q.groups.largestWaiting, q.Waiting)
+	if name == queue.NoGroup || waiting < fewest || 2*waiting <= q.Waiting {
+		return
+	}
+	p.Detail += fmt.Sprintf(" Group %s has about %d %% of the waiting jobs.", name, 100*waiting/q.Waiting)
+}
+
+func listLargest(q *Queue) string { return "kelpie groups list " + q.Name + " --largest 10" }
+
+// Marks returns the few words for the row of a queue: its trouble, and its paused groups. A pause is no trouble
+// in its first hour, but an operator must see it. Marks is "" if the queue has neither.
+func (q *Queue) Marks() string {
+	if q.PausedGroups == 0 {
+		return q.Trouble
+	}
+	paused := count(q.PausedGroups, "group") + " paused"
+	if q.Trouble == "" || q.Trouble == troubleGroupPaused {
+		return paused
+	}
+	return q.Trouble + ", " + paused
+}
+
+// blameBusiestGroup adds to the problem behind that one group has nearly all active jobs.
+func blameBusiestGroup(p *Problem, q *Queue) {
 	name, active := q.groups.busiest, min(q.groups.busiestActive, q.Active)
-	if q.Paused || name == queue.NoGroup || active < 2 || active*10 < q.Active*9 {
+	if name == queue.NoGroup || active < 2 || active*10 < q.Active*9 {
 		return
 	}
 	p.Detail += fmt.Sprintf(" Group %s has %d %% of the active jobs.", name, 100*active/q.Active)

@@ -73,3 +73,34 @@ func TestOnlyJobsThatCouldRunWaitLong(t *testing.T) {
 		}
 	})
 }
+
+func TestTheGroupWithMostOfTheBacklogIsKnown(t *testing.T) {
+	t.Parallel()
+	for name, isSorted := range map[string]bool{"in its lane": true, "in the inbox": false} {
+		t.Run(name, func(t *testing.T) {
+			redistest.Both(t, func(t *testing.T, rdb *redis.Client, _ string) {
+				s := newSpace(t, rdb)
+				s.enqueueOld(4, "a")
+				s.enqueueOld(15, "big")
+				s.enqueueOld(1, "z")
+				if isSorted {
+					s.exchange(store.Fetch{})
+				}
+				var p Problem
+				nameLargestGroup(&p, s.snapshot().Queue("mail"))
+				if p.Detail != " Group big has about 75 % of the waiting jobs." {
+					t.Errorf("got %q", p.Detail)
+				}
+			})
+		})
+	}
+}
+
+func TestAPausedGroupMarksItsQueue(t *testing.T) {
+	t.Parallel()
+	for trouble, want := range map[string]string{"": "2 groups paused", troubleGroupPaused: "2 groups paused", "jobs died": "jobs died, 2 groups paused"} {
+		if got := (&Queue{QueueInfo: queue.QueueInfo{PausedGroups: 2}, Trouble: trouble}).Marks(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ func lanes(q *Queue) *Problem {
 	case p.Jobs > 0:
 		p.Title = fmt.Sprintf("The lane of a group in %s is full.", q.Name)
 		p.Detail = "That holds back " + count(p.Jobs, "new job") + ", until the earlier jobs of the group have started."
-		p.Advice = "let the largest groups catch up: kelpie groups list " + q.Name
+		p.Advice = "let the largest groups catch up: " + listLargest(q)
 	case q.MaxLanes > 0 && q.Lanes*100 >= q.MaxLanes*lanesPercent:
 		p.Key = "lanes:" + q.Name + ":near"
 		p.Title = fmt.Sprintf("Queue %s is at about %d %% of its limit of %s groups with jobs.", q.Name, 100*q.Lanes/q.MaxLanes, digits(q.MaxLanes))

@@ -66,6 +66,11 @@ func (s *scene) hog(group string, active int64) {
 	s.q.Active, s.q.groups = 20, groupFacts{busiest: group, busiestActive: active}
 }
 
+func (s *scene) flood(group string, waiting int64) {
+	s.fallBehind()
+	s.q.Waiting, s.q.Active, s.q.groups = 1000, 20, groupFacts{largest: group, largestWaiting: waiting}
+}
+
 func (s *scene) pauseGroups(d time.Duration, waiting ...int64) {
 	for i, n := range waiting {
 		s.q.groups.paused = append(s.q.groups.paused, queue.GroupInfo{Name: fmt.Sprint("-g", i), Waiting: n, PausedAt: noon.Add(-d)})
@@ -120,19 +125,26 @@ var ruleCases = map[string]struct {
 	"one crashed nodes": {func(s *scene) { s.die(1); s.Dead[0].Crashed = "vm8" }, "dead:mail:c", "One of them probably crashed vm8."},
 	"others completed":  {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "Other jobs of this kind have completed since 12:00 UTC"},
 
-	"behind":                {(*scene).fallBehind, "behind:mail", "mail falls behind."},
-	"behind, a new queue":   {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued = 30 }, "behind:mail", "by 200 jobs a minute"},
-	"behind, queue-max":     {func(s *scene) { s.limitQueue(2, 2) }, "behind:mail", "this queue to 2 of their 4 workers"},
-	"queue-max, all busy":   {func(s *scene) { s.limitQueue(2, 4) }, "behind:mail", "raise --queue-max"},
-	"below queue-max":       {func(s *scene) { s.limitQueue(1, 4) }, "behind:mail", "All workers are busy"},
-	"behind, kind-max":      {(*scene).limitKind, "behind:mail", "kind resize to 1 worker (--kind-max)"},
-	"behind, all busy":      {func(s *scene) { s.fallBehind(); s.node.Active = 4 }, "behind:mail", "All workers are busy"},
-	"behind, at the limit":  {func(s *scene) { s.fallBehind(); s.q.Limit, s.q.Active = 2, 2 }, "behind:mail", "limit of 2 active jobs"},
-	"behind, paused":        {func(s *scene) { s.fallBehind(); s.pause(time.Minute) }, "behind:mail", "is paused"},
-	"behind, draining":      {func(s *scene) { s.fallBehind(); s.node.Draining = true }, "behind:mail", "draining"},
-	"growing, short waits":  {func(s *scene) { s.fallBehind(); s.q.OldestWaiting = time.Minute }, "", ""},
-	"long waits, no growth": {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
-	"catching up":           {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
+	"behind":               {(*scene).fallBehind, "behind:mail", "mail falls behind."},
+	"behind, a new queue":  {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued = 30 }, "behind:mail", "by 200 jobs a minute"},
+	"behind, queue-max":    {func(s *scene) { s.limitQueue(2, 2) }, "behind:mail", "this queue to 2 of their 4 workers"},
+	"queue-max, all busy":  {func(s *scene) { s.limitQueue(2, 4) }, "behind:mail", "raise --queue-max"},
+	"below queue-max":      {func(s *scene) { s.limitQueue(1, 4) }, "behind:mail", "All workers are busy"},
+	"behind, kind-max":     {(*scene).limitKind, "behind:mail", "kind resize to 1 worker (--kind-max)"},
+	"behind, all busy":     {func(s *scene) { s.fallBehind(); s.node.Active = 4 }, "behind:mail", "All workers are busy"},
+	"behind, at the limit": {func(s *scene) { s.fallBehind(); s.q.Limit, s.q.Active = 2, 2 }, "behind:mail", "limit of 2 active jobs"},
+	"behind, paused":       {func(s *scene) { s.fallBehind(); s.pause(time.Minute) }, "paused:mail", "kelpie queues resume mail"},
+	"paused, and the producers have stopped": {func(s *scene) {
+		s.q.OldestWaiting, s.q.History.Hour.Slots[40].Enqueued = 20*time.Minute, 5
+		s.pause(30 * time.Minute)
+	}, "paused:mail", "paused for 30 minutes"},
+	"behind, one large group":    {func(s *scene) { s.flood("big", 510) }, "behind:mail", "Group big has about 51 % of the waiting jobs."},
+	"behind, no group has most":  {func(s *scene) { s.flood("big", 500) }, "behind:mail", "1 node. add nodes"},
+	"behind, most have no group": {func(s *scene) { s.flood("-", 900) }, "behind:mail", "1 node. add nodes"},
+	"behind, draining":           {func(s *scene) { s.fallBehind(); s.node.Draining = true }, "behind:mail", "draining"},
+	"growing, short waits":       {func(s *scene) { s.fallBehind(); s.q.OldestWaiting = time.Minute }, "", ""},
+	"long waits, no growth":      {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
+	"catching up":                {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
 
 	"throttled jobs pile up": {func(s *scene) { s.fallBehind(); s.q.Throttled, s.q.OldestWaiting = 5, 0 }, "", ""},
 	"an old backlog under a rate": {func(s *scene) {

@@ -12,21 +12,28 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// growth returns how many more jobs were enqueued than have ended in the last minutes.
+func (q *Queue) growth(minutes int) int64 {
+	recent := q.History.Hour.Last(minutes)
+	return recent.Enqueued - recent.Ended()
+}
+
+// isHistoryStale reports that the history of a queue ends too long ago to say whether its backlog grows now.
+func (s *Snapshot) isHistoryStale(q *Queue) bool {
+	return s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
+}
+
+// behind finds a backlog that grows. A paused queue has a problem of its own.
 func (s *Snapshot) behind(q *Queue) *Problem {
-	growth := func(minutes int) int64 {
-		recent := q.History.Hour.Last(minutes)
-		return recent.Enqueued - recent.Ended()
-	}
-	stale := s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
-	if q.OldestWaiting <= behindAfter || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
+	if q.OldestWaiting <= behindAfter || q.growth(behindMinutes) <= 0 || s.isHistoryStale(q) || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}
-	if s.isNextInLine(q) || waitsOnlyAsSuspects(q) {
+	if q.Paused || s.isNextInLine(q) || waitsOnlyAsSuspects(q) {
 		return nil
 	}
 	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}
 	// The minute in which the growth began shows only a part of the rate, and throttled jobs add to it.
-	if rate := growth(1); rate > 0 && growth(2) > rate && q.Throttled == 0 {
+	if rate := q.growth(1); rate > 0 && q.growth(2) > rate && q.Throttled == 0 {
 		p.Title = fmt.Sprintf("Queue %s falls behind by %s a minute.", q.Name, count(rate, "job"))
 	}
 	s.explainBehind(p, q)
@@ -36,32 +43,42 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 // isNextInLine reports that the workers are busy, and that all waiting jobs start when the active ones end.
 func (s *Snapshot) isNextInLine(q *Queue) bool {
 	isBusy, _ := stuck.Busy(s.Served, q.QueueInfo, q.oldestKind)
-	return isBusy && !q.Paused && q.Waiting <= q.Active
+	return isBusy && q.Waiting <= q.Active
 }
 
-// outgrows finds a throttled backlog that has grown in each of the last three hours. One large
-// enqueue is no problem, however long its rate needs for it.
-func (s *Snapshot) outgrows(q *Queue) *Problem {
-	if q.Paused || q.OldestThrottled < stuck.After || s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute {
-		return nil
+// throttledGrowth returns by how many jobs a throttled backlog has grown, if it has grown in each of the last
+// three hours. Otherwise it returns 0: one large enqueue is no problem, however long its rate needs for it.
+func (q *Queue) throttledGrowth() (growth int64) {
+	if q.Paused || q.OldestThrottled < stuck.After {
+		return 0
 	}
-	var growth int64
 	for _, quarters := range []int{5, 9, 13} { // the last one is incomplete
 		c := q.History.Day.Last(quarters)
 		if c.Enqueued-c.Ended() <= growth {
-			return nil
+			return 0
 		}
 		growth = c.Enqueued - c.Ended()
 	}
 	if 2*q.Throttled < growth || q.History.Day.Last(13).Completed == 0 { // delayed jobs have grown, or it is stuck
+		return 0
+	}
+	return growth
+}
+
+// outgrows finds a queue that gets more jobs than its rates and limits allow.
+func (s *Snapshot) outgrows(q *Queue) *Problem {
+	growth := q.throttledGrowth()
+	if growth == 0 || s.isHistoryStale(q) {
 		return nil
 	}
-	return &Problem{
+	p := &Problem{
 		Key: "behind:" + q.Name + ":throttled", Rule: RuleBehind, Action: ActionGroups, Queue: q.Name, Jobs: q.Throttled,
 		Title:  "Queue " + q.Name + " has got more jobs than its rates and limits allow for over 2 hours.",
 		Detail: fmt.Sprintf("Its backlog has grown by %s. The oldest throttled one has waited for %s.", count(growth, "job"), span(q.OldestThrottled)),
-		Advice: "raise the rate or the limit, or slow its producers down; to see them: kelpie groups list " + q.Name,
+		Advice: "raise the rate or the limit, or slow its producers down; to see them: " + listLargest(q),
 	}
+	nameLargestGroup(p, q)
+	return p
 }
 
 func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
@@ -70,18 +87,17 @@ func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
 	}
 	if why, advice := s.obstruction(q); why != "" {
 		p.Detail, p.Advice = backlog(q)+" "+why, advice
+		nameLargestGroup(p, q)
 		return
 	}
 	why, advice := s.whyWaiting(q)
 	p.Detail = backlog(q) + " " + why
 	p.Advice = cmp.Or(advice, "add nodes or workers") + ", or look for slow jobs: kelpie jobs list -q " + q.Name + " --state active"
-	switch {
-	case q.Paused:
-		p.Advice = "kelpie queues resume " + q.Name
-	case q.Limit > 0 && q.Active >= q.Limit:
+	if q.Limit > 0 && q.Active >= q.Limit {
 		p.Advice = "raise the limit: kelpie queues limit " + q.Name + " N"
 	}
-	blameGroup(p, q)
+	nameLargestGroup(p, q)
+	blameBusiestGroup(p, q)
 }
 
 // capacity describes the running nodes of a queue.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -19,6 +20,7 @@ type Group struct {
 	Group           string           `json:"group" doc:"The jobs without a group form the group -."`
 	State           queue.GroupState `json:"state" enum:"blocked,paused,order,limit,held,rate,ready,idle" doc:"The first that applies."`
 	Waiting         int64            `json:"waiting" doc:"A new job counts when a node has sorted it into its group."`
+	Unsorted        int64            `json:"unsorted,omitempty" doc:"Only in a list of the largest groups: about how many further jobs of the group no node has sorted yet."`
 	Active          int64            `json:"active"`
 	OldestWaitingMS int64            `json:"oldest_waiting_ms"`
 	Until           Time             `json:"until" doc:"No job starts before this time, because of a hold or the rate."`
@@ -36,6 +38,13 @@ func NewGroup(g queue.GroupInfo) Group {
 		Group: g.Name, State: g.State, Waiting: g.Waiting, Active: g.Active, OldestWaitingMS: g.OldestWaiting.Milliseconds(),
 		Until: Time(g.Until), Head: g.Head, NoRetry: g.NoRetry, Limit: g.Limit, Rate: g.Rate.String(), Weight: g.Weight, Paused: !g.PausedAt.IsZero(),
 	}
+}
+
+// NewRankedGroup returns the JSON of a group in a list of the largest groups.
+func NewRankedGroup(g store.RankedGroup) Group {
+	v := NewGroup(g.GroupInfo)
+	v.Unsorted = g.Unsorted
+	return v
 }
 
 // HeldBack says how its group or the rate of its queue holds a waiting job back, or returns "".

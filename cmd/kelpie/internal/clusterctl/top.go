@@ -229,7 +229,7 @@ func queueLines(s *overview.Snapshot, rows int) []string {
 	}
 	row("QUEUE", "WAITING", "THROTTLED", "OLDEST", "ACTIVE", "DEAD", "IN/MIN", "OUT/MIN", "TROUBLE")
 	for _, q := range s.Queues[:min(len(s.Queues), rows)] {
-		oldest, trouble := "", q.Trouble
+		oldest, trouble := "", q.Marks()
 		if q.Waiting > 0 {
 			oldest = cli.FormatDuration(view.Oldest(q.QueueInfo))
 		}
