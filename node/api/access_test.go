@@ -52,7 +52,7 @@ func TestATokenSeesAndChangesOnlyItsQueues(t *testing.T) {
 	mail.do("GET /v1/jobs/other", "").want(404)
 	mail.do("GET /v1/dead/groups?queues=mail,hidden", "").want(403)
 	mail.do("GET /v1/events?queues=hidden", "").want(403)
-	for _, call := range []string{"GET %s", "DELETE %s", "POST %s/run", "POST %s/pause", "POST %s/resume"} {
+	for _, call := range []string{"GET %s", "DELETE %s", "POST %s/run", "POST %s/run-missed", "POST %s/pause", "POST %s/resume"} {
 		mail.do(fmt.Sprintf(call, "/v1/schedules/theirs"), "").want(404).without("hidden")
 	}
 	mail.do("PUT /v1/schedules/theirs", `{"cron":"@every 24h","kind":"a","queue":"mail"}`).want(403).without("hidden")

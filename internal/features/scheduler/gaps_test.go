@@ -106,14 +106,15 @@ func TestTheAdviceForAGapEndsItsProblem(t *testing.T) {
 		n := newNight(t, func(s *queue.Schedule) { s.Cron, s.Expect = "@hourly", expect })
 		n.complete(4.5 * hour)
 		n.want("advice", Missed("backup", n.listed().Watch.Missed).Advice,
-			"if one run makes up for all: kelpie schedules run backup; for the first one alone: kelpie schedules run backup --tick 2026-03-01T13:00:00Z")
+			"to run them in order: kelpie schedules run backup --tick 2026-03-01T13:00:00Z --missed")
 		n.must(n.repeat(hour))
 		n.complete(4.6 * hour)
 		n.want("reported ticks after a repeat", n.listed().Watch.Missed.Ticks, 2)
 		testkit.Must(n.client.RunSchedule(t.Context(), "backup"))
 		n.complete(4.7 * hour)
-		n.want("reported ticks after a run by hand", n.listed().Watch.Missed.Ticks, 0)
-		n.want("gaps", n.gaps(), "[120-180]")
+		n.want("reported ticks after a run by hand", n.listed().Watch.Missed.Ticks, 2)
+		n.wantRuns(2, 0)
+		n.want("reported ticks after the advice", n.listed().Watch.Missed.Ticks, 0)
 	}
 }
 

@@ -47,10 +47,10 @@ func IsUnserved(s *queue.ScheduleInfo, live []queue.NodeInfo, now time.Time) boo
 func Missed(name string, gap queue.ScheduleGap) Problem {
 	p := Problem{Tick: gap.Last}
 	p.Title = fmt.Sprintf("%s has missed %d ticks from %s to %s.", name, gap.Ticks, formatTick(gap.First), formatTick(gap.Last))
-	p.Advice = fmt.Sprintf("if one run makes up for all: kelpie schedules run %s; for the first one alone: %s", name, RunAgainCommand(name, gap.First))
+	p.Advice = "to run them in order: " + RunAgainCommand(name, gap.First) + " --missed"
 	if gap.Ticks == 1 {
 		p.Title = fmt.Sprintf("%s has missed its tick of %s.", name, formatTick(gap.First))
-		p.Advice = "to make up for it: " + RunAgainCommand(name, gap.First)
+		p.Advice = "to make up for it: " + RunAgainCommand(name, gap.First) + " --missed"
 	}
 	return p
 }

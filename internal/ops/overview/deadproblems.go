@@ -84,7 +84,7 @@ func causeProblem(key string, g DeadGroup) Problem {
 		p.Detail += " The payload of a job in a flow cannot be edited."
 		p.Advice = "correct the handler, then " + p.Advice + "; or start the flow anew"
 	case !g.WorksSince.IsZero():
-		p.Detail += " Other jobs of this kind have completed since " + g.WorksSince.UTC().Format("15:04 MST") + "."
+		p.Detail += " Other jobs of this kind have completed since " + g.WorksSince.UTC().Format("2006-01-02 15:04 MST") + "."
 	}
 	if g.hasStalled && g.Crashed == "" {
 		p.Detail += " The last attempt may still have done its work. Check that before a retry."

@@ -21,7 +21,7 @@ func (s *Snapshot) lossProblems(silences map[string]store.Silence) (all []Proble
 		}
 		all = append(all, Problem{
 			Key: l.Key(), Rule: RuleDataLoss,
-			Title:  server + " has lost data, noticed on " + l.At.Format("2006-01-02 at 15:04:05 MST") + ".",
+			Title:  server + " has lost data, noticed on " + l.At.UTC().Format("2006-01-02 at 15:04:05 MST") + ".",
 			Detail: extent + " Jobs may be missing, and finished jobs may run again.",
 			Advice: "enqueue missing jobs again or restore a backup, and check schedules, limits and pauses; then: kelpie silence " + l.Key(),
 		})

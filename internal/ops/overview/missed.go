@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
+	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -17,7 +18,10 @@ func (s *Snapshot) missedBy(info *queue.ScheduleInfo, late Problem, silences map
 	missed, name := scheduler.Missed(info.Name, info.Watch.Missed), info.Job.Queue
 	p := Problem{Rule: RuleMissed, Key: string(RuleMissed), Queue: name, Action: ActionSchedule, Schedule: info.Name, owedTick: missed.Tick, gaps: info.Watch.Reported}
 	p.Title, p.Detail = missed.Title, strings.TrimSpace(late.Title+" "+late.Detail)
-	p.Advice = cmp.Or(late.Advice, missed.Advice) // the cause of the lateness must go first, such as a run that hangs
+	p.Advice = missed.Advice
+	if info.LateCause != lateness.GivenUp { // another cause of the lateness must go first, such as a run that hangs
+		p.Advice = cmp.Or(late.Advice, missed.Advice)
+	}
 	// An operator who has silenced the host or the line expects its gaps. These gaps get a key of their own, so that other gaps are still reported.
 	for _, key := range []string{"missed:" + name, "unserved:" + name, "line:" + info.Job.Kind, "schedule:" + info.Name} {
 		if silence := s.silenceOf(key, silences); silence.Key != "" {

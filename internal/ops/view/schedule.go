@@ -65,6 +65,12 @@ type ScheduleGap struct {
 	Ticks int    `json:"ticks"`
 }
 
+// CatchUp is the JSON of a request to run missed ticks.
+type CatchUp struct {
+	Runs []ScheduleRun `json:"runs" doc:"The new jobs, the oldest tick first."`
+	Left int           `json:"left" doc:"Missed ticks beyond the limit of one call. Repeat the call when the jobs have ended."`
+}
+
 // RunOrGap is one row in the history of a schedule. One of its fields is nil.
 type RunOrGap struct {
 	Run *queue.ScheduleRun

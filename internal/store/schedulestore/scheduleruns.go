@@ -201,7 +201,7 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 		for i := range f.Runs {
 			f.Runs[i].IsOldRepeat = f.isOldRepeat(i, now)
 		}
-		f.Gap = parseSpans(one.Str(3), f.Success, now)
+		f.Gap = parseSpans(one.Str(3), f, now)
 		if failed := one.List(4); len(failed) > 0 {
 			f.Failed = parseRun(failed, now)
 		}

@@ -19,7 +19,7 @@ import (
 // Tick asks Fire to record one tick of a schedule and to start its job. Times are in ms.
 type Tick struct {
 	ScheduleDefinition
-	After   int64  // the last tick of the schedule, as the caller knows it; 0 if none
+	After   int64  // the last tick of the schedule, as the caller knows it; 0 if none. See also CatchUpSuffix
 	At      int64  // the time of this tick, which becomes the last tick
 	From    int64  // ScheduleRecord.From, so that the ticks of a pause are not noted as missed
 	GivenUp int    // missed ticks that get no job; added to Fired.Missed
@@ -64,6 +64,10 @@ const (
 	// ManualRun, passed in place of an epoch, makes Fire start jobs without recording a tick. Each job is due
 	// at Tick.At, or now if that is 0.
 	ManualRun = 0
+	// CatchUpSuffix ends the id of a manual run that makes up for a missed tick. Fire stores such a job only
+	// while its tick is in a gap, and otherwise answers TickEmpty. Tick.After is the tick before it in the same
+	// gap, or 0.
+	CatchUpSuffix = "-missed"
 )
 
 // Fire records ticks of schedules in one queue, enqueues their jobs, and returns one result for each tick.

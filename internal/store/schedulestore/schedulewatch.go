@@ -29,9 +29,10 @@ type GapSpan struct {
 // openFor is the least time for which a span stays open. It must equal the time in still_counts in lua/ticks.lua.
 const openFor = time.Hour
 
-// parseSpans parses the spans that lua/ticks.lua stores. A span is open for an hour and until a later success,
-// unless a person has answered it with a run by hand. After the clock was set back, no time stays in the future.
-func parseSpans(text string, success, now time.Time) (spans []GapSpan) {
+// parseSpans parses the spans that lua/ticks.lua stores. A span is open for an hour, and until the schedule has
+// had a later tick and a later success. A success alone is not enough, because it may be a run by hand, which is
+// due at another time than the missed tick. After the clock was set back, no time stays in the future.
+func parseSpans(text string, f Fired, now time.Time) (spans []GapSpan) {
 	past := func(ms string) time.Time { return time.UnixMilli(min(store.ParseInt(ms), now.UnixMilli())) }
 	for word := range strings.FieldsSeq(text) {
 		times := strings.Split(word, "-")
@@ -40,7 +41,8 @@ func parseSpans(text string, success, now time.Time) (spans []GapSpan) {
 		}
 		span := GapSpan{After: past(times[0]), Last: past(times[1]), Noted: past(times[2])}
 		isAnswered := times[2] == "0"
-		isOver := !success.Before(span.Last) && now.Sub(span.Noted) >= openFor
+		hasGoneOn := f.Last > span.Last.UnixMilli() && !f.Success.Before(span.Last)
+		isOver := hasGoneOn && now.Sub(span.Noted) >= openFor
 		span.IsOpen = !isAnswered && !isOver
 		spans = append(spans, span)
 	}
