@@ -28,6 +28,7 @@ func functions(z zone, base string) template.FuncMap {
 		"link": link, "queueURL": queueURL, "jobURL": jobURL, "flowURL": flowURL, "stepURL": stepURL,
 		"capital": capital, "some": some, "look": look, "outcome": runOutcome,
 		"once": onceField, "icon": icon, "state": stateBadge, "list": func(values ...any) []any { return values },
+		"tick": z.tick, "dated": z.dated, "local": z.local,
 		"base":   func() string { return base },
 		"static": func(name string) string { return base + "/static/" + name + "?v=" + staticVersion() },
 	}

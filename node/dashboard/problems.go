@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -42,6 +43,9 @@ func (f frame) Card(p overview.Problem) problemCard {
 	if repair, isAllowed := f.repairButton(p); isAllowed {
 		card.Buttons = append(card.Buttons, repair)
 	}
+	if p.Rule == overview.RuleMissed {
+		return f.missedCard(card)
+	}
 	if p.Action == overview.ActionSchedule && p.Job != "" {
 		card.Buttons = append(card.Buttons, cardButton{Label: "Show run", Address: jobURL(p.Queue, p.Job), Main: true})
 	}
@@ -49,6 +53,37 @@ func (f frame) Card(p overview.Problem) problemCard {
 		card.Buttons = append(card.Buttons, show)
 	}
 	return card
+}
+
+// missedCard completes the card of missed ticks. If several schedules have missed ticks, it leads to their list,
+// because an operator decides for each schedule whether its old ticks are still worth running.
+func (f frame) missedCard(card problemCard) problemCard {
+	if len(card.Parts) > 1 {
+		card.Buttons = []cardButton{{Label: "Show schedules", Address: "/schedules", Main: true}}
+		return card
+	}
+	if s := f.Snapshot.Schedule(card.Schedule); s != nil && f.Operate {
+		if err := scheduler.CheckCatchUp(s, f.Snapshot.Served.Live); err != nil {
+			card.Detail = strings.TrimSpace(card.Detail + " " + sentence(err.Error()))
+		}
+	}
+	if run := f.MissedButton(card.Schedule); run != nil {
+		card.Buttons = append(card.Buttons, *run)
+	}
+	if show := f.showButton(card.Problem); show.Label != "" {
+		card.Buttons = append(card.Buttons, show)
+	}
+	return card
+}
+
+// MissedButton returns the button that runs the missed ticks for which a schedule is reported. It returns nil if
+// there are none, or if the caller cannot run them now.
+func (f frame) MissedButton(name string) *cardButton {
+	s := f.Snapshot.Schedule(name)
+	if s == nil || s.Watch.Missed.Ticks == 0 || !f.Operate || scheduler.CheckCatchUp(s, f.Snapshot.Served.Live) != nil {
+		return nil
+	}
+	return &cardButton{Label: "Run " + plural(s.Watch.Missed.Ticks, "missed tick"), Address: missedURL(name, s.Watch.Missed), Main: true, Posts: true}
 }
 
 // repairButton returns the action that ends a problem, if there is one and the caller has its roles.

@@ -23,9 +23,10 @@ type schedulesView struct {
 
 type scheduleRow struct {
 	queue.ScheduleInfo
-	Problem *overview.Problem  // nil if it has none, or if that is silenced
-	Strip   []view.RunOrGap    // its listed runs and its gaps, the oldest tick first
-	Last    *queue.ScheduleRun // the run of the latest tick
+	Problem *overview.Problem   // nil if it has none, or if that is silenced
+	Strip   []view.RunOrGap     // its listed runs and its gaps, the oldest tick first
+	Last    *queue.ScheduleRun  // the run of the latest tick
+	listed  []queue.ScheduleRun // the runs of the strip, the newest first
 
 	Hosts []scheduleRow // if the row stands for a crontab's line on several hosts; its other fields are those of the first
 }
@@ -57,6 +58,24 @@ func (s scheduleRow) HostsWithGaps() (n int) {
 		}
 	}
 	return n
+}
+
+// PausedHosts counts the hosts on which the entry is paused.
+func (s scheduleRow) PausedHosts() int {
+	return len(where(s.Hosts, func(host scheduleRow) bool { return host.Paused }))
+}
+
+// Ticking returns the row whose next ticks are shown. For several hosts, that is the first one that is not paused.
+func (s scheduleRow) Ticking() scheduleRow {
+	if at := slices.IndexFunc(s.Hosts, func(host scheduleRow) bool { return !host.Paused }); at >= 0 {
+		return s.Hosts[at]
+	}
+	return s
+}
+
+// RepeatOf returns the run that has repeated a dead run of the strip, or nil.
+func (s scheduleRow) RepeatOf(run *queue.ScheduleRun) *queue.ScheduleRun {
+	return repeatOfDead(s.listed, run)
 }
 
 // SickHosts counts the hosts with a problem.
@@ -150,6 +169,7 @@ func (r *request) addStrips(rows []scheduleRow) {
 		if listed == nil {
 			listed = row.Runs
 		}
+		row.listed = listed
 		row.Strip = view.RunsAndGaps(listed, row.Gaps)
 		slices.Reverse(row.Strip)
 		// A wrong clock can have fired ticks of the future. Such a run is the last one only if there is no other.

@@ -3,11 +3,13 @@ package dashboard
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/features/scheduler"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -21,9 +23,12 @@ func scheduleRoutes() []route {
 		{"GET /schedules", access.Read, schedulesPage},
 		{"GET /schedules/{name}", access.Read, withSchedule(schedulePage)},
 		{"POST /schedules/{name}/run", access.Retry, withSchedule(runSchedule)},
+		{"POST /schedules/{name}/run-missed", access.Operate, withSchedule(runMissedTicks)},
 		{"POST /schedules/{name}/pause", access.Operate, withSchedule(pauseSchedule)},
 		{"POST /schedules/{name}/resume", access.Operate, withSchedule(resumeSchedule)},
 		{"POST /schedules/{name}/remove", access.Operate, withSchedule(removeSchedule)},
+		{"POST /entries/{name}/pause", access.Operate, pauseEntry},
+		{"POST /entries/{name}/resume", access.Operate, resumeEntry},
 	}
 }
 
@@ -47,14 +52,46 @@ func withSchedule(serve func(*request, queue.ScheduleInfo) error) func(*request)
 	}
 }
 
+type scheduleView struct {
+	queue.ScheduleInfo
+	Payload    string
+	View       view.Schedule
+	History    []view.RunOrGap
+	Printed    []string
+	DeclaredBy string // a running node that declares the schedule, so that it cannot be removed
+	GapsWait   error  // why its missed ticks cannot be run now
+}
+
+// RepeatOf returns the run that has repeated a dead run, or nil.
+func (v scheduleView) RepeatOf(run *queue.ScheduleRun) *queue.ScheduleRun {
+	return repeatOfDead(v.Runs, run)
+}
+
+// MissedURL returns the address that runs the ticks of a gap.
+func (v scheduleView) MissedURL(gap *queue.ScheduleGap) string { return missedURL(v.Name, *gap) }
+
 func schedulePage(r *request, s queue.ScheduleInfo) error {
-	return r.render("schedule", s.Name, struct {
-		queue.ScheduleInfo
-		Payload string
-		View    view.Schedule
-		History []view.RunOrGap
-		Printed []string
-	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, ""), view.RunsAndGaps(s.Runs, s.Gaps), r.lastLinesOfFailure(s)})
+	return r.render("schedule", s.Name, scheduleView{
+		ScheduleInfo: s, Payload: string(firstOf(s.Job.Payload, 16<<10)), View: view.ScheduleOf(s, ""), History: view.RunsAndGaps(s.Runs, s.Gaps),
+		Printed: r.lastLinesOfFailure(s), DeclaredBy: r.declaringNode(s), GapsWait: scheduler.CheckCatchUp(&s, r.snapshot().Served.Live),
+	})
+}
+
+// declaringNode returns the name of a running node that declares a schedule, or "".
+func (r *request) declaringNode(s queue.ScheduleInfo) string {
+	if s.App == "" {
+		return ""
+	}
+	nodes := where(r.snapshot().Served.Live, func(n queue.NodeInfo) bool { return n.App == s.App })
+	name, _ := overview.Cached(r.ctx, r.monitor, "declarer "+s.Name, func(ctx context.Context, c *queue.Client) (string, error) {
+		var sets scheduler.Checker
+		err := sets.Load(ctx, c.Store(), nodes, nil)
+		if at := slices.IndexFunc(nodes, func(n queue.NodeInfo) bool { return sets.Declares(n, s.Name) }); at >= 0 {
+			return nodes[at].Name, nil
+		}
+		return "", err
+	}) // after an error the page offers Remove, which checks again
+	return name
 }
 
 // lastLinesOfFailure returns the end of what the failed run of a crontab entry has printed, if the caller may read it.
@@ -82,7 +119,12 @@ func runSchedule(r *request, s queue.ScheduleInfo) error {
 	if text := r.value("tick"); text != "" {
 		tick = time.UnixMilli(store.ParseInt(text))
 		q.Title, q.Button = "Run "+s.Name+" again?", "Run again"
-		q.Text += " The job is due at " + view.FormatTick(tick.UTC()) + ", as the first one was."
+		q.Text += " The job is due at " + r.zone.dated(tick) + ", as the first one was."
+		if at := slices.IndexFunc(s.Runs, func(run queue.ScheduleRun) bool { return run.Tick.Equal(tick) }); at >= 0 && s.Runs[at].State != queue.Dead {
+			q.Text += " The newest run of this tick is " + runOutcome(s.Runs[at]) + "."
+		}
+	} else if s.Watch.Missed.Ticks > 0 {
+		q.Text += " The job is due now, so it makes up for no missed tick."
 	}
 	if !admin.IsNowOrListed(s, tick) {
 		if err := r.need(access.Operate); err != nil {
@@ -92,8 +134,59 @@ func runSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
 		return r.ask(q)
 	}
-	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, tick, nil)
+	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, tick, r.idempotencyKey(r.value("tick")))
+	if errors.Is(err, queue.ErrExists) { // the form was sent before, and the answer of Redis was lost
+		return r.done(jobURL(s.Job.Queue, id), "Ran schedule %s.", s.Name)
+	}
 	return r.finishAction(err, jobURL(s.Job.Queue, id))
+}
+
+// missedURL returns the address of the action that runs the ticks of a gap.
+func missedURL(name string, gap queue.ScheduleGap) string {
+	return link("/schedules/"+name+"/run-missed", "first", gap.First.UnixMilli(), "last", gap.Last.UnixMilli())
+}
+
+// runMissedTicks runs the missed ticks from the field first to the field last (ms). The range keeps the action to
+// the ticks that the page has shown.
+func runMissedTicks(r *request, s queue.ScheduleInfo) error {
+	within := scheduler.TickRange{First: time.UnixMilli(store.ParseInt(r.value("first"))), Last: time.UnixMilli(store.ParseInt(r.value("last")))}
+	if r.value("only_last") != "" {
+		within.First = within.Last
+	}
+	act, page := r.operator().RunMissedTicks, "/schedules/"+s.Name
+	if !r.confirmed() {
+		act = func(ctx context.Context, name string, within scheduler.TickRange) (scheduler.CatchUp, error) {
+			return scheduler.PlanMissed(ctx, r.client, name, within)
+		}
+	}
+	c, err := act(r.ctx, s.Name, within)
+	switch ticks := plural(len(c.Runs), "missed tick"); {
+	case err != nil:
+		return err
+	case len(c.Runs) == 0:
+		return r.warn(page, "No job was started, because these ticks of %s are no longer missed. Look at its last runs.", s.Name)
+	case !r.confirmed():
+		return r.ask(r.missedQuestion(s, c, within.Last))
+	case c.Left > 0:
+		return r.warn(page, "Enqueued the jobs for %s of %s, and left %s. Run the rest when these jobs have ended.", ticks, s.Name, number(c.Left))
+	default:
+		return r.done(page, "Enqueued %s for %s of %s.", plural(len(c.Runs), "job"), ticks, s.Name)
+	}
+}
+
+func (r *request) missedQuestion(s queue.ScheduleInfo, c scheduler.CatchUp, latest time.Time) question {
+	first, last := r.zone.dated(c.Runs[0].Tick), r.zone.dated(c.Runs[len(c.Runs)-1].Tick)
+	q := question{Title: "Run " + plural(len(c.Runs), "missed tick") + " of " + s.Name + "?", Button: "Run"}
+	if len(c.Runs) == 1 {
+		q.Text = fmt.Sprintf("This enqueues one job of kind %s in %s, which is due at %s.", s.Job.Kind, s.Job.Queue, first)
+		return q
+	}
+	q.Text = fmt.Sprintf("This enqueues a job of kind %s in %s for each missed tick from %s to %s. The jobs run one after another, the oldest tick first.", s.Job.Kind, s.Job.Queue, first, last)
+	if c.Left > 0 {
+		q.Text += " When they have ended, you can run the other " + number(c.Left) + "."
+	}
+	q.Boxes = []field{{Label: "Only the latest tick", Name: "only_last", After: "One job is due at " + r.zone.dated(latest) + ". The other ticks stay missed."}}
+	return q
 }
 
 func pauseSchedule(r *request, s queue.ScheduleInfo) error {
@@ -105,6 +198,32 @@ func pauseSchedule(r *request, s queue.ScheduleInfo) error {
 
 func resumeSchedule(r *request, s queue.ScheduleInfo) error {
 	return r.finishAction(r.operator().ResumeSchedule(r.ctx, s.Schedule), r.back())
+}
+
+// pauseEntry pauses a crontab entry on all its hosts that the caller may use.
+func pauseEntry(r *request) error {
+	if !r.confirmed() {
+		text := "It starts no jobs until somebody resumes it. A host that is cut off from the nodes keeps running it until that host is back."
+		return r.ask(question{Title: fmt.Sprintf("Pause %.100s on all its hosts?", r.PathValue("name")), Text: text, Button: "Pause"})
+	}
+	return r.switchEntry(true, "Paused")
+}
+
+func resumeEntry(r *request) error { return r.switchEntry(false, "Resumed") }
+
+func (r *request) switchEntry(paused bool, verb string) error {
+	entry := r.PathValue("name")
+	done, err := r.operator().SetEntryPaused(r.ctx, entry, paused, r.caller.MayUse)
+	switch {
+	case errors.Is(err, queue.ErrNoSchedule):
+		return fail(http.StatusNotFound, "No host has the crontab entry %.100s.", entry)
+	case err != nil && len(done) > 0:
+		hosts := view.Map(done, func(s queue.Schedule) string { return cronqueue.Host(s.Job.Queue) })
+		return r.warn(r.back(), "%s %s only on %s. %s", verb, entry, some(hosts), sentence(err.Error()))
+	case err != nil:
+		return err
+	}
+	return r.done(r.back(), "%s %s on %s.", verb, entry, plural(len(done), "host"))
 }
 
 func removeSchedule(r *request, s queue.ScheduleInfo) error {
@@ -137,4 +256,17 @@ func repeatOf(s *queue.ScheduleInfo, j *queue.Record) (queue.ScheduleRun, bool) 
 		}
 	}
 	return queue.ScheduleRun{}, false
+}
+
+// repeatOfDead returns the run among runs that has repeated a dead run. It returns nil for any other run.
+func repeatOfDead(runs []queue.ScheduleRun, run *queue.ScheduleRun) *queue.ScheduleRun {
+	if run.State != queue.Dead {
+		return nil
+	}
+	job := &queue.Record{}
+	job.ID = run.JobID
+	if repeat, isRepeated := repeatOf(&queue.ScheduleInfo{Runs: runs}, job); isRepeated {
+		return &repeat
+	}
+	return nil
 }

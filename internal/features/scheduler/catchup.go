@@ -79,7 +79,8 @@ func PlanMissed(ctx context.Context, client *queue.Client, name string, within T
 	if err != nil {
 		return c, err
 	}
-	return c, checkMayCatchUp(ctx, client, &s)
+	live, err := client.Nodes(ctx)
+	return c, cmp.Or(err, CheckCatchUp(&s, live))
 }
 
 // add adds the ticks of a gap that are within a range, as far as they fit into one call to Redis.
@@ -104,8 +105,8 @@ func (c *CatchUp) add(times *cron.Expression, gap queue.ScheduleGap, within Tick
 	}
 }
 
-// checkMayCatchUp returns queue.ErrWrongState if the missed ticks of a schedule must wait.
-func checkMayCatchUp(ctx context.Context, client *queue.Client, s *queue.ScheduleInfo) error {
+// CheckCatchUp returns queue.ErrWrongState if the missed ticks of a schedule must wait. live are the live nodes.
+func CheckCatchUp(s *queue.ScheduleInfo, live []queue.NodeInfo) error {
 	// One request at a time keeps the ticks in order, and limits the jobs that a very long gap can add.
 	isOpenCatchUp := func(run queue.ScheduleRun) bool {
 		isOpen := run.State == queue.Waiting || run.State == queue.Delayed || run.State == queue.Active
@@ -114,15 +115,10 @@ func checkMayCatchUp(ctx context.Context, client *queue.Client, s *queue.Schedul
 	if slices.ContainsFunc(s.Runs, isOpenCatchUp) {
 		return conflict("schedule " + s.Name + " is still running earlier missed ticks; try again when their jobs have ended")
 	}
-	host := cronqueue.Host(s.Job.Queue)
-	if host == "" {
-		return nil
-	}
-	nodes, err := client.Nodes(ctx)
-	if err == nil && !HasAgent(s, nodes) {
+	if host := cronqueue.Host(s.Job.Queue); host != "" && !HasAgent(s, live) {
 		return conflict("the agent of " + host + " is away, and may have run these ticks by itself; try again when it is back")
 	}
-	return err
+	return nil
 }
 
 // RunMissed starts a job for each missed tick of a schedule within a range, up to MaxMissedRuns. It is safe to

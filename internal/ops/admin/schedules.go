@@ -58,7 +58,7 @@ func (o Operator) SetEntryPaused(ctx context.Context, entry string, paused bool,
 			if err := change(ctx, s); errors.Is(err, queue.ErrNoSchedule) { // its host has just deleted the entry
 				continue
 			} else if err != nil {
-				return done, fmt.Errorf("done on only %d of %d hosts; repeat the action for the others: %w", len(done), len(hosts), err)
+				return done, fmt.Errorf("it has failed on %d of %d hosts, so try again: %w", len(hosts)-len(done), len(hosts), err)
 			}
 		}
 		done = append(done, s)

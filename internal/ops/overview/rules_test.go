@@ -123,7 +123,7 @@ var ruleCases = map[string]struct {
 		s.Dead[0].Example, s.Dead[0].hasFlowJob = "payload cannot be decoded: no", true
 	}, "dead:mail:c", "cannot be edited. correct the handler, then"},
 	"one crashed nodes": {func(s *scene) { s.die(1); s.Dead[0].Crashed = "vm8" }, "dead:mail:c", "One of them probably crashed vm8."},
-	"others completed":  {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "Other jobs of this kind have completed since 2025-03-01 12:00 UTC"},
+	"others completed":  {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "Other jobs of this kind have completed since 2026-03-01 12:00 UTC"},
 
 	"behind":               {(*scene).fallBehind, "behind:mail", "mail falls behind."},
 	"behind, a new queue":  {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued = 30 }, "behind:mail", "by 200 jobs a minute"},
