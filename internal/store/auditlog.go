@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -70,6 +71,27 @@ const (
 
 	recordTimeout = 3 * time.Second
 )
+
+// destination matches the part of AuditEntry.Detail that says to which queue an edit or a copy has sent jobs, and
+// which kind they have there.
+var destination = regexp.MustCompile(`(?:new kind [^ ,]+, )?(new priority \d, )?new queue ([^ ,]+)`)
+
+// VisibleEntries returns the entries of the queues that a reader may use, without the names and kinds of other queues.
+func VisibleEntries(all []AuditEntry, mayUse func(queue string) bool) (visible []AuditEntry) {
+	for _, a := range all {
+		if a.Queue == "" || !mayUse(a.Queue) {
+			continue
+		}
+		if m := destination.FindStringSubmatch(a.Detail); m != nil && !mayUse(m[2]) {
+			a.Detail = strings.Replace(a.Detail, m[0], m[1]+"new queue (hidden)", 1)
+			if a.What == ActionCopy { // its Kind is the kind of the copy
+				a.Kind = ""
+			}
+		}
+		visible = append(visible, a)
+	}
+	return visible
+}
 
 type actorKey struct{}
 

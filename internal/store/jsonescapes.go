@@ -1,6 +1,8 @@
 package store
 
 import (
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -13,10 +15,54 @@ const (
 	escapeLetters = `"\/bfnrt`
 )
 
-// ContainsText reports whether a payload contains text, as it is stored or with its JSON escapes
-// decoded. Encoders differ in what they escape: Go writes & as \u0026, and Python ü as \u00fc.
+// ContainsText reports whether FindText finds text in a payload.
 func ContainsText(payload, text string) bool {
-	return strings.Contains(payload, text) || strings.Contains(Unescape(payload), text)
+	_, from, _ := FindText(payload, text)
+	return from >= 0
+}
+
+// FindText looks for one of the spellings of text in a payload, as it is stored or with its JSON escapes decoded.
+// Encoders differ in what they escape: Go writes & as \u0026, and Python ü as \u00fc. It returns the form of the
+// payload that has the text, and the place of the text in it. from is -1 if there is none.
+func FindText(payload, text string) (form string, from, to int) {
+	all := spellings(text)
+	for _, decode := range []bool{false, true} {
+		if decode {
+			payload = Unescape(payload)
+		}
+		for _, spelling := range all {
+			if i := strings.Index(payload, spelling); i >= 0 {
+				return payload, i, i + len(spelling)
+			}
+		}
+	}
+	return payload, -1, -1
+}
+
+// These match the punctuation of JSON with the spaces around it, as far as a part of a text can show.
+var (
+	jsonColon   = regexp.MustCompile(`"\s*:\s*`)
+	jsonComma   = regexp.MustCompile(`,\s*(["{\[\d-]|true|false|null)`)
+	jsonOpening = regexp.MustCompile(`([{\[])\s+`)
+	jsonClosing = regexp.MustCompile(`\s+([}\]])`)
+)
+
+// spellings returns a text, and the other ways in which encoders write it if it contains a key of JSON. A user copies
+// `"order": 4711` from an indented page, but Go and JavaScript store `"order":4711`. Python stores a space after each
+// colon and comma.
+func spellings(text string) []string {
+	all := []string{text}
+	if !strings.Contains(text, `":`) {
+		return all
+	}
+	bare := jsonClosing.ReplaceAllString(jsonOpening.ReplaceAllString(strings.TrimSpace(text), "$1"), "$1")
+	for _, space := range []string{"", " "} {
+		spelling := jsonComma.ReplaceAllString(jsonColon.ReplaceAllString(bare, `":`+space), ","+space+"$1")
+		if !slices.Contains(all, spelling) {
+			all = append(all, spelling)
+		}
+	}
+	return all
 }
 
 // escapeFor returns the common start of the escapes that can stand for a part of text.

@@ -23,7 +23,10 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 		marks = append(marks, MetaMark(key, value))
 	}
 	ids = ids[:min(len(ids), SearchJobs)]
-	args := append(make([]any, 0, 4+len(ids)), text, strings.Join(marks, " "), SearchBytes, escapeFor(text))
+	texts := spellings(text)
+	budget := SearchBytes / len(texts) // each spelling reads the payloads again
+	texts = append(texts, "", "")
+	args := append(make([]any, 0, 6+len(ids)), text, strings.Join(marks, " "), budget, escapeFor(text), texts[1], texts[2])
 	for _, id := range ids {
 		args = append(args, id)
 	}

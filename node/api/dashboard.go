@@ -19,7 +19,7 @@ func (s *Server) pages() http.HandlerFunc {
 		})
 	})
 	return func(w http.ResponseWriter, r *http.Request) {
-		if s.source.Guard.On() || strings.Contains(r.Header.Get("Accept"), "text/html") || strings.HasPrefix(r.URL.Path, "/static/") {
+		if s.source.Guard.On() || strings.Contains(r.Header.Get("Accept"), "text/html") || strings.Contains(r.URL.Path, "/static/") {
 			pages().ServeHTTP(w, r)
 		} else {
 			writeOff(w, r)

@@ -69,9 +69,10 @@ func getAudit(c *call) error {
 	if err != nil {
 		return err
 	}
-	entries = slices.DeleteFunc(entries, func(a store.AuditEntry) bool {
-		return only != "" && a.Queue != only || !c.caller.AllQueues() && (a.Queue == "" || c.hidden(a.Queue))
-	})
+	if !c.caller.AllQueues() {
+		entries = store.VisibleEntries(entries, c.caller.MayUse)
+	}
+	entries = slices.DeleteFunc(entries, func(a store.AuditEntry) bool { return only != "" && a.Queue != only })
 	limit, _ := strconv.Atoi(cmp.Or(c.query.Get("limit"), "100")) // it was checked
 	return c.reply(http.StatusOK, auditLog{view.Map(entries[:min(limit, len(entries))], view.AuditEntryOf)})
 }

@@ -10,6 +10,8 @@
 //     script they are pages.
 //   - It checks the JSON of a payload while the user types. The server checks it again.
 //
+// Each POST form has {{once}}, so that it acts only once: see once.go.
+//
 // Addresses in Go code have no base path. Templates add it with {{base}}, and so does redirect.
 package dashboard
 
@@ -66,7 +68,7 @@ func frameRoutes() []route {
 		{"GET /static/{file}", public, serveStatic},
 		{"GET /events", access.Read, serveEvents},
 		{"/", public, func(r *request) error {
-			return fail(http.StatusNotFound, "There is no page %.200s.", r.source.BasePath+r.URL.Path)
+			return fail(http.StatusNotFound, "There is no page %.200s.", r.base+r.URL.Path)
 		}},
 	}
 }
@@ -79,14 +81,26 @@ type dashboard struct {
 	origins http.CrossOriginProtection
 	streams atomic.Int64
 	forms   sentForms
+	logouts *logouts
 	noFlush sync.Once // logs that
 }
 
 // New returns the handler of all pages. It starts nothing. It is a part of the node, and may change
 // with any release; applications use Mount.
 func New(s Source) http.Handler {
-	d, mux, routes := &dashboard{source: s, forms: sentForms{mark: rand.Text()}}, http.NewServeMux(), allRoutes()
-	if !s.Guard.IsMounted() {
+	d := &dashboard{source: s, forms: sentForms{mark: rand.Text()}, logouts: newLogouts(s)}
+	if s.BasePath != "" || s.Guard.IsMounted() {
+		return d.handler(s.BasePath)
+	}
+	moved := http.NewServeMux() // it cleans whole paths, so that its redirects stay below the base
+	moved.Handle(loopbackBase+"/", http.StripPrefix(loopbackBase, d.handler(loopbackBase)))
+	return d.moveOnLoopback(d.handler(""), moved)
+}
+
+// handler serves the pages whose links begin with base. The paths of its requests lack base.
+func (d *dashboard) handler(base string) http.Handler {
+	mux, routes := http.NewServeMux(), allRoutes()
+	if !d.source.Guard.IsMounted() {
 		routes = append(routes, loginRoutes()...)
 	}
 	for _, rt := range routes {
@@ -96,10 +110,11 @@ func New(s Source) http.Handler {
 			h.Set("X-Content-Type-Options", "nosniff")
 			h.Set("Referrer-Policy", "same-origin")
 			h.Set("Cache-Control", "no-store")
-			r := &request{Request: in, dashboard: d, w: w, ctx: in.Context(), zone: zoneOf(in)}
+			r := &request{Request: in, dashboard: d, base: base, w: w, ctx: in.Context(), zone: zoneOf(in)}
 			if in.Method == http.MethodGet {
 				r.ctx = sentinel.Unconfirmed(r.ctx)
 			}
+			r.deleteTokenCookies()
 			if err := r.run(rt); err != nil {
 				r.showError(err)
 			}

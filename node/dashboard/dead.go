@@ -35,26 +35,26 @@ type deadRow struct {
 	Parts []string // of the error, between what differs from job to job
 	Bars  string   // an SVG path; "" if the filter selects only some jobs of the cause
 
-	errorPart, since string // of the filter
+	of selection // of the page
 }
 
-// Address returns path with the filter for the jobs that the row counts.
+// Address returns path with the selection of the jobs that the row counts.
 func (g deadRow) Address(path string) string {
-	return link(path, "state", "dead", "queue", g.Queue, "cause", g.Cause, "error", g.errorPart, "since", g.since)
+	return g.of.address(path, "queue", g.Queue, "cause", g.Cause)
 }
 
 func deadPage(r *request) error {
-	f, err := r.jobFilter()
+	r.Form.Set("state", string(queue.Dead))
+	f, err := r.selection()
 	if err != nil {
-		return err
+		return r.refuseFilter(err)
 	}
-	list := link(r.filterAddress("/jobs"), "state", "dead")
-	if r.search().Searches() { // the causes of the snapshot know no payloads
-		return r.redirect(list)
+	if r.search().Searches() { // only the list can show what has matched
+		return r.redirect(f.address("/jobs"))
 	}
 	s := r.snapshot()
 	v := deadView{
-		Queues: suggestQueues(s), Kinds: suggestKinds(s), List: list,
+		Queues: suggestQueues(s), Kinds: suggestKinds(s), List: f.address("/jobs"),
 		Counting: s.At.IsZero(), Searches: f.searches(),
 	}
 	var all int64
@@ -65,7 +65,7 @@ func deadPage(r *request) error {
 	}
 	copied := f.takeCopiedCause(s)
 	groups := where(s.Dead, f.fitsGroup)
-	if f.Error != "" || !f.Since.IsZero() {
+	if !f.hasOnly("state", "queue", "kind", "cause") {
 		found, err := r.searchDead(f, partWait)
 		if err != nil {
 			return err
@@ -78,6 +78,7 @@ func deadPage(r *request) error {
 	}
 	if copied != "" {
 		groups = where(groups, func(g overview.DeadGroup) bool { return containsFold(g.Error, copied) })
+		v.List = "" // a list cannot select several causes, so only each row has a link
 	}
 	for _, g := range groups {
 		v.Jobs += g.Jobs
@@ -90,16 +91,17 @@ func deadPage(r *request) error {
 		groups, v.Next = groups[:causesPerPage], page+1
 	}
 	v.Previous = page - 1
-	v.Groups = view.Map(groups, func(g overview.DeadGroup) deadRow { return deadRowOf(g, f.Error, r.value("since")) })
+	v.Groups = view.Map(groups, func(g overview.DeadGroup) deadRow { return deadRowOf(g, f) })
 	return r.render("dead", "Dead jobs", v)
 }
 
 // takeCopiedCause removes the text from the filter and returns it, if the user has copied it from a cause, as with
 // "disk # is full". No job has such a text in its error.
-func (f *jobFilter) takeCopiedCause(s *overview.Snapshot) (text string) {
+func (f *selection) takeCopiedCause(s *overview.Snapshot) (text string) {
 	isCopied := strings.ContainsAny(f.Error, "#…") && slices.ContainsFunc(s.Dead, func(g overview.DeadGroup) bool { return containsFold(g.Error, f.Error) })
 	if isCopied {
 		text, f.Error = f.Error, ""
+		f.params.Del("error")
 	}
 	return text
 }
@@ -109,7 +111,7 @@ func containsFold(text, part string) bool {
 }
 
 // fitsGroup checks the conditions that all jobs of a cause meet or fail together.
-func (f *jobFilter) fitsGroup(g overview.DeadGroup) bool {
+func (f *selection) fitsGroup(g overview.DeadGroup) bool {
 	fitsKind := f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)
 	return fitsKind && cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause
 }
@@ -131,8 +133,8 @@ func withDetails(found []queue.DeadGroup, known []overview.DeadGroup) []overview
 	})
 }
 
-func deadRowOf(g overview.DeadGroup, errorPart, since string) deadRow {
-	row := deadRow{DeadGroup: g, Parts: strings.SplitN(visible(cmp.Or(g.Error, "No error text")), "#", 20), errorPart: errorPart, since: since}
+func deadRowOf(g overview.DeadGroup, of selection) deadRow {
+	row := deadRow{DeadGroup: g, Parts: strings.SplitN(visible(cmp.Or(g.Error, "No error text")), "#", 20), of: of}
 	if g.LastHour == uncounted {
 		return row
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 )
 
 // The snapshot knows the causes of dead jobs, but not the whole error or the time of each job. So the page Dead and
-// Find read the dead jobs themselves when they look for a text or a time.
+// Find read the dead jobs themselves when they look for more than a queue, a kind or a cause.
 
 // deadSearchTime bounds such a search. The cache would end it after 20 s, and keep nothing of it.
 const deadSearchTime = 15 * time.Second
@@ -28,7 +29,7 @@ type deadMatches struct {
 }
 
 // searchDead waits for the search for at most wait.
-func (r *request) searchDead(f jobFilter, wait time.Duration) (deadMatches, error) {
+func (r *request) searchDead(f selection, wait time.Duration) (deadMatches, error) {
 	s := r.snapshot()
 	names := where(f.queuesWith(s, queue.Dead), func(name string) bool { return !s.Queue(name).Broken })
 	if len(names) == 0 {
@@ -36,8 +37,8 @@ func (r *request) searchDead(f jobFilter, wait time.Duration) (deadMatches, erro
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, wait)
 	defer cancel()
-	key := fmt.Sprintf("causes %q %q %q %q", f.Error, r.filterAddress(""), r.caller.Queues, s.Away)
-	found, err := overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (deadMatches, error) {
+	key := fmt.Sprintf("causes %q %q %q", f.address(""), r.caller.Queues, s.Away)
+	found, err := cachedUntilReload(ctx, r, key, func(ctx context.Context, c *queue.Client) (deadMatches, error) {
 		found, err := countByCause(ctx, c, f.Filter, names)
 		found.readAt = s.At
 		return found, err
@@ -86,7 +87,7 @@ func (r *request) findErrors(text string) (all []searchResult, _ error) {
 	if text == "" {
 		return all, nil
 	}
-	found, err := r.searchDead(jobFilter{Filter: queue.Filter{Error: text}}, searchTime)
+	found, err := r.searchDead(selection{Filter: queue.Filter{Error: text}, params: url.Values{"error": {text}}}, searchTime)
 	for _, g := range found.Groups {
 		add(g, text)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -33,7 +34,9 @@ type jobAction struct {
 
 	// An action with options offers them in its question, and reads them from the answer.
 	offer func(r *request, q *question, jobs int)
-	read  func(*request) (admin.JobAction, error)
+	read  func(*request) (_ admin.JobAction, sequel string, _ error)
+
+	sequel string // sentences behind a space, which tell the user what the options have done
 }
 
 func (a jobAction) role() access.Role {
@@ -45,7 +48,7 @@ func (a jobAction) role() access.Role {
 
 // serve counts the jobs for the question, and again for its answer.
 func (a jobAction) serve(r *request) error {
-	f, err := r.jobFilter()
+	f, err := r.selection()
 	if err == nil && a.Name == store.ActionEdit {
 		err = r.needToEdit()
 	}
@@ -53,13 +56,17 @@ func (a jobAction) serve(r *request) error {
 		return err
 	}
 	a, wrongOption := a.withOptions(r)
+	limit, wrongLimit := r.number("limit", 1, math.MaxInt32)
+	if wrongLimit != nil {
+		wrongOption = wrongField("limit", "%.40q must be a number of jobs, 1 or more", r.value("limit"))
+	}
 	ids, skipped, err := r.selectedIDs(f)
 	if err != nil {
 		return err
 	}
 	note := leftOutNote(skipped)
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
-		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: bulkstore.NewIDSet(jobsInForm),
+		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: f.words(r.snapshot(), false), Brief: true, Counted: bulkstore.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
 	hasGrown := r.confirmed() && plan.Exceeds(store.ParseInt(r.value("expect")))
@@ -75,11 +82,12 @@ func (a jobAction) serve(r *request) error {
 		return cmp.Or(wrongOption, fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note))
 	case a.Name == store.ActionRetry && plan.Total() == 1 && warning == "" && wrongOption == nil && !r.fromStart(): // it destroys nothing
 	case asks:
-		q := a.question(r, plan, r.filterWords(f, true), warning)
+		q := a.question(r, plan, f.words(r.snapshot(), true), warning)
 		now, err := r.operator().CountedAt(r.ctx, plan)
 		if err != nil {
 			return err
 		}
+		f.pinTime(q.Hidden)
 		q.Hidden.Set("counted", plan.Counted.String())
 		q.Hidden.Set("asked", strconv.FormatInt(now.UnixMilli(), 10))
 		if q.Text += note; len(skipped) > 0 {
@@ -91,10 +99,11 @@ func (a jobAction) serve(r *request) error {
 		q.Refusal = wrongOption
 		return r.ask(q)
 	}
-	if err := r.keepToAnswer(&plan); err != nil {
+	total, err := r.keepToAnswer(&plan, limit)
+	if err != nil {
 		return err
 	}
-	return a.apply(r, plan, note)
+	return a.apply(r, plan, total, skipped)
 }
 
 // leftOutNote returns a sentence about the queues that an action cannot reach, behind a space.
@@ -110,9 +119,9 @@ func (a jobAction) withOptions(r *request) (jobAction, error) {
 	if a.read == nil {
 		return a, nil
 	}
-	chosen, err := a.read(r)
+	chosen, sequel, err := a.read(r)
 	if err == nil {
-		a.JobAction = chosen
+		a.JobAction, a.sequel = chosen, sequel
 	}
 	return a, err
 }
@@ -120,27 +129,25 @@ func (a jobAction) withOptions(r *request) (jobAction, error) {
 // jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
 const jobsInForm = 5000
 
-// keepToAnswer limits a plan to the jobs that the user has confirmed. Of more than jobsInForm it
-// knows only the number, and the time of the question.
-func (r *request) keepToAnswer(plan *admin.Plan) error {
+// keepToAnswer limits a plan to the jobs that the user has confirmed, and returns their number. Of more than
+// jobsInForm it knows only the number, and the time of the question. limit is the field "At most", or nil.
+func (r *request) keepToAnswer(plan *admin.Plan, limit *int) (total int, err error) {
 	plan.KeepTo(r.value("counted"))
-	plan.Filter.Limit = int(max(store.ParseInt(r.value("expect")), 0))
-	if text := r.value("limit"); text != "" {
-		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))
-		if err != nil || limit < 1 {
-			return fail(http.StatusBadRequest, "The number of jobs must be 1 or more, not %.40q.", text)
-		}
-		plan.Filter.Limit = min(limit, int(plan.Total()))
+	total = cmp.Or(int(max(store.ParseInt(r.value("expect")), 0)), int(plan.Total()))
+	if limit != nil {
+		total = min(total, *limit)
 	}
-	if asked := store.ParseInt(r.value("asked")); asked > 0 && (r.selectsAll() || plan.Action.Name != store.ActionRetry) {
-		return r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
+	plan.Filter.Limit = total
+	retriesChosenJobs := plan.Action.Name == store.ActionRetry && !r.selectsAll()
+	if asked := store.ParseInt(r.value("asked")); asked > 0 && !retriesChosenJobs {
+		err = r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
-	return nil
+	return total, err
 }
 
 // selectedIDs returns ids by queue. nil stands for all jobs of a queue. Of all queues it skips
 // those whose master is away, or was away at the question.
-func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []string, err error) {
+func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []string, err error) {
 	ids = map[string][]string{}
 	if !r.selectsAll() {
 		for _, job := range r.Form["job"] {
@@ -216,69 +223,43 @@ func (a jobAction) question(r *request, plan admin.Plan, filter, warning string)
 	return q
 }
 
-// filterWords describes a filter, without its queue and state. The audit log must not get the texts of a search.
-func (r *request) filterWords(f jobFilter, texts bool) string {
-	words := r.conditions(f)
-	for _, part := range r.search().SearchWords(texts) {
-		words = append(words, "with "+part)
-	}
-	return strings.Join(words, ", ")
-}
-
-// conditions describes the filterParams.
-func (r *request) conditions(f jobFilter) (words []string) {
-	for _, c := range [][2]string{
-		{"kind", "of kind %s"}, {"group", "in group %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"},
-		{"since", "enqueued, due or ended later than %.40s ago"},
-	} {
-		if value := r.value(c[0]); value != "" {
-			words = append(words, fmt.Sprintf(c[1], value))
-		}
-	}
-	if f.HasFailed != nil {
-		words = append(words, map[bool]string{true: "with a failed attempt", false: "without a failed attempt"}[*f.HasFailed])
-	}
-	if f.Cause == "" {
-		return words
-	}
-	for _, g := range r.snapshot().Dead {
-		if g.Cause == f.Cause {
-			return append(words, fmt.Sprintf("with cause %s (%s: “%s”)", g.Cause, g.Kind, g.Error))
-		}
-	}
-	return append(words, "with cause "+f.Cause)
-}
-
-// apply carries out a plan. It goes on if the browser leaves. note ends its message.
-func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
+// apply carries out a plan. It goes on if the browser leaves. total is the number of jobs that the user expects, and
+// skipped are the queues that the plan leaves out.
+func (a jobAction) apply(r *request, plan admin.Plan, total int, skipped []string) error {
 	var failure error
 	var refused refusals
 	var left []string
-	done, total := 0, int(plan.Total())
+	done := 0
 	for step, err := range r.operator().Apply(context.WithoutCancel(r.ctx), plan) {
 		done += len(step.IDs)
 		left = append(left, step.Left...)
 		refused.add(step.Failed)
 		if r.source.Stopping.Err() != nil {
-			err = errors.New("the node stops; repeat the action at another node")
+			err = errors.New("the node stops")
 		}
 		if failure = err; err != nil {
 			break
 		}
 	}
-	note = leftNote(left) + note
-	if a.Words != "" {
-		note = " Options: " + a.Words + "." + note
-	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
-	why := cmp.Or(refused.err(), a.whySkipped())
+	why, notes := cmp.Or(failure, refused.err(), a.whySkipped()), leftNote(left)+leftOutNote(skipped)
+	hasChangedNothing := done == 0 && !errors.Is(failure, queue.ErrUnknown)
 	switch {
+	case done >= total && notes == "":
+		return r.done(next, "%s %s.%s", a.past, plural(done, "job"), a.sequel)
 	case done >= total:
-		return r.done(next, "%s %s.%s", a.past, plural(done, "job"), note)
-	case failure != nil || done == 0:
-		return fmt.Errorf("%s %s of %s: %w.%s", a.past, number(done), plural(total, "job"), cmp.Or(failure, why), leftNote(left))
+		return r.warn(next, "%s %s.%s%s Look at the list, and repeat the action for the rest.", a.past, plural(done, "job"), a.sequel, notes)
+	case hasChangedNothing:
+		return fmt.Errorf("%s 0 of %s: %w.%s", a.past, plural(total, "job"), why, notes)
 	}
-	return r.done(next, "%s %s of %s: %v.%s", a.past, number(done), plural(total, "job"), why, note)
+	if failure != nil {
+		r.source.Failed(r.Pattern, failure)
+	}
+	if done == 0 {
+		a.sequel = ""
+	}
+	return r.warn(next, "%s %s of %s: %s.%s%s Look at the other jobs before you repeat the action.",
+		a.past, number(done), plural(total, "job"), strings.TrimSuffix(why.Error(), "."), a.sequel, notes)
 }
 
 // whySkipped explains the jobs that an action has neither changed nor refused.

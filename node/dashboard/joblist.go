@@ -6,14 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/basics/access"
-	"github.com/kelpiehq/kelpie/internal/ops/admin"
-	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -29,84 +25,6 @@ const (
 
 // listedStates is the order of the list.
 var listedStates = []queue.State{queue.Active, queue.Waiting, queue.Delayed, queue.Dead, queue.Completed, queue.Cancelled}
-
-// jobFilter selects jobs for the list and for actions. Empty fields match all jobs.
-type jobFilter struct {
-	queue.Filter
-	state       queue.State
-	queue, node string
-}
-
-// filterParams are the parameters of a filter, besides those of a search. All from kind on are fields
-// of admin.Selection.
-var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "failed", "since"}
-
-// filterAddress returns path with the filter of the request.
-func (r *request) filterAddress(path string) string {
-	s := r.search()
-	path = link(path+"?"+url.Values{"meta": s.Meta}.Encode(), "payload", s.Payload)
-	for _, name := range filterParams {
-		path = link(path, name, r.value(name))
-	}
-	return path
-}
-
-func (r *request) jobFilter() (f jobFilter, err error) {
-	f = jobFilter{state: queue.State(r.value("state")), queue: r.value("queue"), node: r.value("node")}
-	s := admin.Select(func(name string) string {
-		if !slices.Contains(filterParams, name) { // no page would show it
-			return ""
-		}
-		return r.value(name)
-	})
-	if s.Payload, s.Meta = r.search().Payload, r.search().Meta; s.Searches() {
-		if err := r.need(access.Payload); err != nil {
-			return f, err
-		}
-	}
-	if _, wrong := input.Duration(s.Since); wrong != nil && s.Since != "" {
-		return f, fail(http.StatusBadRequest, "Since %.40q %v.", s.Since, wrong)
-	}
-	if f.state != "" && !slices.Contains(queue.States, f.state) {
-		return f, fail(http.StatusBadRequest, "State %.40q must be one of %v.", f.state, queue.States)
-	}
-	if faults := s.Faults(); faults != nil {
-		return f, fail(http.StatusBadRequest, "%s", sentence(fmt.Sprintf("%s %.120q: %v", faults[0].Field, faults[0].Value, faults[0].Rule)))
-	}
-	if f.queue != "" {
-		err = r.mayUse(f.queue)
-	}
-	f.Filter = s.Filter(r.redisTime(), r.snapshot().Ahead)
-	return f, err
-}
-
-// redisTime is the time of the snapshot, or this node's before the first one.
-func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.Now()) }
-
-// searches reports whether the filter looks at each job, so that the counts of queues do not apply.
-func (f jobFilter) searches() bool {
-	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || f.HasFailed != nil || !f.Since.IsZero() ||
-		f.Payload != "" || !f.Meta.IsZero()
-}
-
-func (f jobFilter) allows(s queue.State) bool {
-	return cmp.Or(f.state, s) == s && (f.node == "" || s == queue.Active)
-}
-
-func jobsIn(q *queue.QueueInfo, s queue.State) int64 {
-	return [...]int64{q.Active, q.Waiting, q.Delayed, q.Dead, q.Completed, q.Cancelled}[slices.Index(listedStates, s)]
-}
-
-// queuesWith returns the sorted names of the queues that can have matching jobs in a state.
-func (f jobFilter) queuesWith(s *overview.Snapshot, state queue.State) (names []string) {
-	for _, q := range s.Queues {
-		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && !q.Away && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
-			names = append(names, q.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
 
 // jobCursor is the start of a page.
 type jobCursor struct {
@@ -132,16 +50,17 @@ type jobList struct {
 	next   string // "" at the end
 	readAt time.Time
 
-	stopping map[store.JobRef]bool // active jobs that were cancelled
+	stopping map[store.JobRef]bool   // active jobs that were cancelled
+	matches  map[store.JobRef]*match // of a search in the payloads
 }
 
 // merges reports whether the jobs of several queues are sorted together.
-func (f jobFilter) merges(s queue.State) bool {
+func (f selection) merges(s queue.State) bool {
 	return s == queue.Active || hasEnded(s) && !f.searches()
 }
 
 // list reads one page: state by state, and queue by queue.
-func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapshot, at jobCursor) (l jobList, err error) {
+func (f selection) list(ctx context.Context, c *queue.Client, s *overview.Snapshot, at jobCursor) (l jobList, err error) {
 	l.readAt = s.At
 	for start := time.Now(); at.state < len(listedStates); at = (jobCursor{state: at.state + 1}) {
 		state := listedStates[at.state]
@@ -182,7 +101,7 @@ func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 func startOrder(j queue.Record) string { return fmt.Sprintf("%019d.%s", j.Fence, j.Queue) }
 
 // longestRunning is JobPage for the active jobs of several queues. A job that hangs comes first.
-func (f jobFilter) longestRunning(ctx context.Context, c *queue.Client, names []string, after string) (jobs []queue.Record, next string, err error) {
+func (f selection) longestRunning(ctx context.Context, c *queue.Client, names []string, after string) (jobs []queue.Record, next string, err error) {
 	for _, name := range names {
 		before := len(jobs)
 		for j, err := range c.Search(ctx, name, queue.Active, f.Filter) {

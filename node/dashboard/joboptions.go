@@ -45,7 +45,7 @@ var (
 	}
 )
 
-func readRetry(r *request) (admin.JobAction, error) {
+func readRetry(r *request) (_ admin.JobAction, sequel string, _ error) {
 	over, wrongOver := r.over()
 	priority, wrongPriority := r.number("priority", 0, 9)
 	o := queue.RetryOptions{Over: over, Priority: priority, FromStart: r.fromStart()}
@@ -53,13 +53,22 @@ func readRetry(r *request) (admin.JobAction, error) {
 	if admin.EditsJobs(o) {
 		err = cmp.Or(r.need(access.Operate), err)
 	}
-	return admin.RetryWith(o), err
+	if over > 0 {
+		sequel += " The starts are spread over " + duration(over) + "."
+	}
+	if priority != nil {
+		sequel += " The priority is now " + strconv.Itoa(*priority) + "."
+	}
+	if o.FromStart {
+		sequel += " Saved values and signals were deleted."
+	}
+	return admin.RetryWith(o), sequel, err
 }
 
 func offerRetry(r *request, q *question, jobs int) {
 	if r.selectsAll() {
 		q.Button = "Retry"
-		q.Fields = []field{r.limitField(jobs)}
+		q.Fields = []field{limitField}
 	}
 	if jobs > 1 {
 		q.Fields = append(q.Fields, field{"Spread over", "over", "", "such as 2h. If empty, all wait at once."})
@@ -75,9 +84,8 @@ func offerRetry(r *request, q *question, jobs int) {
 
 func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
 
-func (r *request) limitField(jobs int) field {
-	return field{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(jobs)), "jobs. You can try a few first."}
-}
+// limitField begins empty, so that it cannot keep an old count when the page asks again.
+var limitField = field{"At most", "limit", "", "jobs, to try a few first. If empty, all."}
 
 func (r *request) over() (time.Duration, error) {
 	text := r.value("over")
@@ -95,15 +103,18 @@ func runOver(over time.Duration) admin.JobAction {
 	return a
 }
 
-func readRun(r *request) (admin.JobAction, error) {
+func readRun(r *request) (_ admin.JobAction, sequel string, _ error) {
 	over, err := r.over()
-	return runOver(over), err
+	if over > 0 {
+		return runOver(over), " The starts are spread over " + duration(over) + ".", err
+	}
+	return runOver(0), " Each is due now.", err
 }
 
 func offerRun(r *request, q *question, jobs int) {
 	if r.selectsAll() {
 		q.Button = "Run now"
-		q.Fields = []field{r.limitField(jobs)}
+		q.Fields = []field{limitField}
 	}
 	if r.selectsAll() && r.value("failed") == "" {
 		q.Text += " This includes jobs that were planned for later. The list Retries leaves them out."
@@ -113,7 +124,7 @@ func offerRun(r *request, q *question, jobs int) {
 	}
 }
 
-func readEdit(r *request) (admin.JobAction, error) {
+func readEdit(r *request) (_ admin.JobAction, sequel string, _ error) {
 	priority, err := r.number("set_priority", 0, 9)
 	e := queue.Edit{Kind: r.value("set_kind"), Queue: r.value("set_queue"), Priority: priority}
 	if e.Kind != "" {
@@ -125,7 +136,8 @@ func readEdit(r *request) (admin.JobAction, error) {
 	if err == nil && r.confirmed() && e.Kind == "" && e.Queue == "" && e.Priority == nil {
 		err = fail(http.StatusBadRequest, "Give a new value.")
 	}
-	return admin.EditWith(e), err
+	a := admin.EditWith(e)
+	return a, " Each has the " + a.Words + ".", err
 }
 
 func offerEdit(r *request, q *question, jobs int) {

@@ -68,6 +68,8 @@ type jobRow struct {
 	Used         int // see view.AttemptsUsed
 	Status, Note string
 	Preview      string // the start of the payload
+
+	InPayload, InError *match // what the filter of the list has found
 }
 
 // WasCut reports that a cancel has ended the last attempt.
@@ -87,7 +89,7 @@ var listOrders = map[queue.State]string{
 }
 
 // order returns the text below the list.
-func (f jobFilter) order(s *overview.Snapshot) string {
+func (f selection) order(s *overview.Snapshot) string {
 	switch text := listOrders[f.state]; {
 	case f.state == "" || f.queue != "":
 		return text
@@ -104,9 +106,9 @@ func jobsPage(r *request) error {
 	if r.waitsForJobs() {
 		r.awaitSnapshot()
 	}
-	f, err := r.jobFilter()
+	f, err := r.selection()
 	if err != nil {
-		return err
+		return r.refuseFilter(err)
 	}
 	list, ready, err := r.readJobs(f)
 	if err != nil {
@@ -115,11 +117,14 @@ func jobsPage(r *request) error {
 	s := r.snapshot()
 	v := jobsView{
 		Lead: f.lead(s), Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
-		First: r.filterAddress("/jobs"), Next: list.next, Order: f.order(s), Searches: f.searches(), Reading: !ready,
+		First: f.address("/jobs"), Next: list.next, Order: f.order(s), Searches: f.searches(), Reading: !ready,
 		Reached: list.reached(), IsLive: !ready || !r.search().Searches(), Actions: r.jobButtons(f),
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow {
-		return r.jobRow(j, list.stopping[store.JobRef{Queue: j.Queue, ID: j.ID}], list.readAt.Add(s.Ahead(j.Queue)))
+		ref := store.JobRef{Queue: j.Queue, ID: j.ID}
+		row := r.jobRow(j, list.stopping[ref], list.readAt.Add(s.Ahead(j.Queue)))
+		row.InPayload, row.InError = list.matches[ref], f.errorMatch(j)
+		return row
 	})
 	if s.At.Sub(list.readAt) > oldList {
 		v.ReadAt = list.readAt
@@ -133,7 +138,7 @@ func jobsPage(r *request) error {
 }
 
 // jobButtons returns the actions that can take a job of the list.
-func (r *request) jobButtons(f jobFilter) []jobButton {
+func (r *request) jobButtons(f selection) []jobButton {
 	all := []jobAction{retryJobs}
 	if f.state == queue.Delayed { // other lists do not tell retries from planned jobs
 		all = append(all, runJobs)
@@ -141,18 +146,21 @@ func (r *request) jobButtons(f jobFilter) []jobButton {
 	if r.needToEdit() == nil {
 		all = append(all, editJobs)
 	}
-	all = where(append(all, cancelJobs, removeJobs), func(a jobAction) bool { return slices.ContainsFunc(a.States, f.allows) })
-	return view.Map(all, func(a jobAction) jobButton { return jobButton{a.verb + a.after, r.filterAddress(a.path)} })
+	hasJobs := func(state queue.State) bool { return len(f.queuesWith(r.snapshot(), state)) > 0 }
+	all = where(append(all, cancelJobs, removeJobs), func(a jobAction) bool {
+		return r.need(a.role()) == nil && slices.ContainsFunc(a.States, hasJobs)
+	})
+	return view.Map(all, func(a jobAction) jobButton { return jobButton{a.verb + a.after, f.address(a.path)} })
 }
 
 // FilterSummary describes the filter of the page while its fields are folded. It may be "".
 func (f frame) FilterSummary() string {
-	filter, _ := f.r.jobFilter() // the page has checked it
-	return f.r.filterWords(filter, true)
+	s, _ := f.r.selection() // the page says what is wrong
+	return s.words(f.Snapshot, true)
 }
 
 // lead returns the text below the heading, or "".
-func (f jobFilter) lead(s *overview.Snapshot) string {
+func (f selection) lead(s *overview.Snapshot) string {
 	if f.Cause != "" {
 		for _, g := range s.Dead {
 			if g.Cause == f.Cause && cmp.Or(f.queue, g.Queue) == g.Queue {
@@ -175,7 +183,7 @@ func (r *request) waitsForJobs() bool {
 }
 
 // readJobs does not let a new page wait for a long search. The search goes on for the next request.
-func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
+func (r *request) readJobs(f selection) (l jobList, ready bool, err error) {
 	s := r.snapshot()
 	at, err := parseJobCursor(r.value("cursor"))
 	if err != nil || s.At.IsZero() {
@@ -189,11 +197,11 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	if !r.waitsForJobs() {
 		defer time.AfterFunc(listWait, cancel).Stop()
 	}
-	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, s.Away, at)
-	l, err = overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (jobList, error) {
+	key := fmt.Sprintln(f.address("/jobs"), r.caller.Queues, s.Away, at)
+	l, err = cachedUntilReload(ctx, r, key, func(ctx context.Context, c *queue.Client) (jobList, error) {
 		l, err := f.list(ctx, c, s, at)
 		if err == nil {
-			err = l.readStopping(ctx, c.Store())
+			err = cmp.Or(l.readStopping(ctx, c.Store()), l.readMatches(ctx, c.Store(), f.Payload))
 		}
 		return l, err
 	})
@@ -203,7 +211,7 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	return l, true, err
 }
 
-func (f jobFilter) stateTabs(s *overview.Snapshot) []stateTab {
+func (f selection) stateTabs(s *overview.Snapshot) []stateTab {
 	q := &s.Total
 	if f.queue != "" {
 		q = cmp.Or(s.Queue(f.queue), &overview.Queue{})
@@ -224,9 +232,9 @@ func suggestQueues(s *overview.Snapshot) []string {
 func suggestKinds(s *overview.Snapshot) (kinds []string) {
 	for _, n := range s.Nodes {
 		kinds = append(kinds, n.Kinds...)
-		for _, pulled := range n.Pulled {
-			kinds = append(kinds, where(pulled, func(kind string) bool { return kind != store.AnyKind })...)
-		}
+	}
+	for _, w := range s.Workers { // the snapshot hides the kinds of a worker that also serves a hidden queue
+		kinds = append(kinds, where(w.Kinds, func(kind string) bool { return kind != store.AnyKind })...)
 	}
 	slices.Sort(kinds)
 	kinds = slices.Compact(kinds)

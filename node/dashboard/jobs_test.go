@@ -139,7 +139,7 @@ func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {
 	asked := c.post(retry, "all", "yes", "back", "/dead").want(200, "Retry 120 jobs?", "disk # is full")
 	asked.confirm("limit", "0").want(400, "1 or more")
 	asked.confirm("limit", "3").want(200, "Retried 3 jobs.")
-	asked.confirm("limit", "120").want(200, "Retried 117 jobs.")
+	asked.confirm("limit", "120").want(200, "Retried 117 of 120 jobs")
 	s.awaitJobs("default", queue.Waiting, 120)
 	c.until("/dead", "51 dead jobs, 51 causes")
 }
@@ -154,7 +154,7 @@ func TestARetryCanBeSpreadAndGetAPriority(t *testing.T) {
 	asked := c.post("/jobs/retry?state=dead", "all", "yes").want(200, "Retry 3 jobs?", "Spread over", "Priority")
 	asked.confirm("over", "soon").want(400, "Over", "must be a duration")
 	asked.confirm("priority", "10").want(400, "Priority", "0 to 9")
-	asked.confirm("over", "3h", "priority", "1").want(200, "Retried 3 jobs. Options: over 3h, priority 1.")
+	asked.confirm("over", "3h", "priority", "1").want(200, "Retried 3 jobs. The starts are spread over 3 h. The priority is now 1.")
 	s.awaitJobs("default", queue.Delayed, 2)
 }
 

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/web"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 const maxStreams = 200 // of one node
@@ -55,6 +57,9 @@ func (r *request) operator() admin.Operator {
 // serveEvents tells the script of each new snapshot. The events carry no data: those of the API
 // have all counts, which is too much with 1,000 queues.
 func serveEvents(r *request) error {
+	if r.Method == http.MethodHead { // the script only asks whether the login is still valid
+		return nil
+	}
 	defer r.streams.Add(-1)
 	if r.streams.Add(1) > maxStreams {
 		return fail(http.StatusTooManyRequests, "This node updates %d pages already.", maxStreams)
@@ -66,7 +71,7 @@ func serveEvents(r *request) error {
 	defer end()
 	r.w.Header().Set("Content-Type", "text/event-stream")
 	r.w.Header().Set("X-Accel-Buffering", "no")
-	for snapshots := r.monitor.Listen(ctx); r.Method != http.MethodHead; {
+	for snapshots := r.monitor.Listen(ctx); ; {
 		select {
 		case <-snapshots:
 		case <-time.After(5 * time.Second): // Redis hangs
@@ -82,6 +87,15 @@ func serveEvents(r *request) error {
 		}
 	}
 	return nil
+}
+
+// cachedUntilReload is overview.Cached for the result of a filter, which the cache keeps longer the more it has cost.
+// A user who loads the page herself expects a new result, so only the updates of an open page use an old one.
+func cachedUntilReload[T any](ctx context.Context, r *request, key string, read func(context.Context, *queue.Client) (T, error)) (T, error) {
+	if !r.isRefresh() {
+		r.monitor.Expire(key)
+	}
+	return overview.Cached(ctx, r.monitor, key, read)
 }
 
 // awaitSnapshot gives an idle Monitor time to read, for an answer that does not refresh itself.

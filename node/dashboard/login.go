@@ -1,20 +1,12 @@
 package dashboard
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"net/http"
-	"regexp"
 	"strings"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
-)
-
-const (
-	loginLasts   = 30 * 24 * time.Hour
-	deleteCookie = -time.Second
 )
 
 func loginRoutes() []route {
@@ -25,34 +17,6 @@ func loginRoutes() []route {
 	}
 }
 
-var forwardedTLS = regexp.MustCompile(`(?i)^[^,]*\bproto="?https\b`)
-
-// hasTLS reports whether the browser uses TLS, to this node or to a proxy.
-func (r *request) hasTLS() bool {
-	return r.TLS != nil || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https") || forwardedTLS.MatchString(r.Header.Get("Forwarded"))
-}
-
-// tokenCookie returns the name of the cookie with the token, or "" if the token would cross a
-// network in plain text. The address in the browser counts, so a container's port on 127.0.0.1 works.
-func (r *request) tokenCookie() string {
-	switch {
-	case r.hasTLS() && r.source.BasePath != "": // browsers accept __Host- only for the path /
-		return "__Secure-kelpie"
-	case r.hasTLS():
-		return "__Host-kelpie"
-	case access.IsLoopback(r.Host) && !access.IsProxied(r.Request):
-		return "kelpie-token"
-	}
-	return ""
-}
-
-func (r *request) setCookie(name, value string, lasts time.Duration) {
-	http.SetCookie(r.w, &http.Cookie{
-		Name: name, Value: value, Path: cmp.Or(r.source.BasePath, "/"), MaxAge: int(lasts.Seconds()),
-		HttpOnly: true, Secure: r.hasTLS(), SameSite: http.SameSiteStrictMode,
-	})
-}
-
 // identify is findCaller with metrics.
 func (r *request) identify() (*access.Caller, error) {
 	caller, err := r.findCaller()
@@ -60,12 +24,20 @@ func (r *request) identify() (*access.Caller, error) {
 	return caller, err
 }
 
-// findCaller accepts the cookie, and all that the API accepts.
+// findCaller accepts a session, and all that the API accepts.
 func (r *request) findCaller() (*access.Caller, error) {
 	guard := r.source.Guard
-	caller, err := guard.Identify(r.Request)
-	if c, missing := r.Cookie(r.tokenCookie()); missing == nil && guard.HasTokens() && !access.NamesUser(r.Request) {
-		caller, err = guard.ByToken(c.Value)
+	c, missing := r.Cookie(r.sessionCookie())
+	if missing != nil || !guard.HasTokens() || access.NamesUser(r.Request) {
+		return guard.Identify(r.Request)
+	}
+	session, caller, err := guard.BySession(c.Value)
+	maxAge := logoutsFresh
+	if r.Method == http.MethodPost {
+		maxAge = 0
+	}
+	if err == nil && r.logouts.hasEnded(r.ctx, session, maxAge) {
+		return nil, access.ErrSessionEnded
 	}
 	return caller, err
 }
@@ -75,8 +47,8 @@ func hasExpired(err error) bool {
 	return ok
 }
 
-func (r *request) forgetToken() {
-	if c, err := r.Cookie(r.tokenCookie()); err == nil {
+func (r *request) forgetSession() {
+	if c, err := r.Cookie(r.sessionCookie()); err == nil {
 		r.setCookie(c.Name, "", deleteCookie)
 	}
 }
@@ -100,7 +72,7 @@ func (r *request) askForLogin(refusal error) error {
 		next = r.back()
 	}
 	if !hasExpired(refusal) { // else the login page needs the cookie, to say so
-		r.forgetToken()
+		r.forgetSession()
 	}
 	return r.redirect(link("/login", "next", next))
 }
@@ -115,7 +87,7 @@ func (r *request) showLogin(status int, problem string) error {
 	if !r.source.Guard.On() {
 		status = http.StatusNotFound
 	}
-	v := loginView{HasTokens: r.source.Guard.HasTokens(), Private: r.tokenCookie() != "", Next: localAddress(r.value("next")), Error: problem}
+	v := loginView{HasTokens: r.source.Guard.HasTokens(), Private: r.sessionCookie() != "", Next: localAddress(r.value("next")), Error: problem}
 	if own, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		v.Address = own.String()
 	}
@@ -131,13 +103,13 @@ func loginPage(r *request) error {
 		return r.showLogin(http.StatusOK, "")
 	}
 	if strings.Contains(r.Header.Get("Accept"), "text/html") { // a person sees this answer, and not only the script
-		r.forgetToken()
+		r.forgetSession()
 	}
 	return r.showLogin(http.StatusUnauthorized, sentence(err.Error()))
 }
 
 func login(r *request) error {
-	if r.tokenCookie() == "" {
+	if r.sessionCookie() == "" {
 		return r.showLogin(http.StatusForbidden, "")
 	}
 	secret := strings.TrimSpace(r.PostForm.Get("token"))
@@ -150,11 +122,22 @@ func login(r *request) error {
 	case !caller.Has(access.Read):
 		return r.showLogin(http.StatusForbidden, "Token "+caller.Name+" lacks the role read.")
 	}
-	r.setCookie(r.tokenCookie(), secret, loginLasts)
+	r.endSession() // the new cookie replaces it, so no logout could end it later
+	r.setCookie(r.sessionCookie(), access.NewSession(secret), access.SessionLasts)
 	return r.redirect(localAddress(r.value("next")))
 }
 
 func logout(r *request) error {
-	r.setCookie(r.tokenCookie(), "", deleteCookie)
+	r.endSession()
+	r.forgetSession()
 	return r.redirect("/login")
+}
+
+// endSession makes the cookie of the request worthless, and so each copy of it.
+func (r *request) endSession() {
+	if c, missing := r.Cookie(r.sessionCookie()); missing == nil {
+		if session, _, _ := r.source.Guard.BySession(c.Value); session.ID != "" { // the expiry of a token can be moved later
+			r.logouts.add(r.ctx, session)
+		}
+	}
 }

@@ -161,7 +161,8 @@ func TestTemplatesAddTheBasePath(t *testing.T) {
 	found := 0
 	for _, file := range must(filepath.Glob("templates/*")) {
 		for _, address := range (page{body: string(must(os.ReadFile(file)))}).matches(addresses) {
-			if found++; !strings.HasPrefix(address, "{{base}}") && !strings.HasPrefix(address, "{{static ") && !strings.HasPrefix(address, "#") {
+			found++
+			if !slices.ContainsFunc([]string{"{{base}}", "{{static ", "{{$.Docs}}", "#"}, func(start string) bool { return strings.HasPrefix(address, start) }) {
 				t.Errorf("%s: %s lacks {{base}}", file, address)
 			}
 		}

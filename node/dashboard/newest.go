@@ -21,7 +21,7 @@ type endedJobs struct {
 }
 
 // newestEnded is JobPage for the ended jobs of several queues, without a search. Its cursor has one for each queue.
-func (f jobFilter) newestEnded(ctx context.Context, c *queue.Client, state queue.State, names []string, after string) (jobs []queue.Record, next string, _ error) {
+func (f selection) newestEnded(ctx context.Context, c *queue.Client, state queue.State, names []string, after string) (jobs []queue.Record, next string, _ error) {
 	cursors, _ := url.ParseQuery(after) // JobPage checks each
 	var lists []*endedJobs
 	for _, name := range names {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -49,6 +50,7 @@ func (s *site) withoutNode() client {
 		Failed:  func(route string, err error) { s.t.Log(route, err) }, Checked: func(*access.Caller, error) {},
 	}))
 	s.t.Cleanup(server.Close)
+	server.Client().Jar = must(cookiejar.New(nil))
 	return client{site: s, url: server.URL, token: s.tokens["all"], http: server.Client()}
 }
 

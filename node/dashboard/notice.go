@@ -47,18 +47,18 @@ func (r *request) end(o outcome) error {
 	if o.IsWarning {
 		value = warningMark + value
 	}
-	r.setCookie(noticeCookie, value, time.Minute)
+	r.setCookie(r.withPort(noticeCookie), value, time.Minute)
 	return r.redirect(o.Address)
 }
 
-func (r *request) hasNotice() bool { return len(r.CookiesNamed(noticeCookie)) > 0 }
+func (r *request) hasNotice() bool { return len(r.CookiesNamed(r.withPort(noticeCookie))) > 0 }
 
 func (r *request) takeNotice() (n notice) {
-	c, err := r.Cookie(noticeCookie)
+	c, err := r.Cookie(r.withPort(noticeCookie))
 	if err != nil || r.isRefresh() {
 		return n
 	}
-	r.setCookie(noticeCookie, "", deleteCookie)
+	r.setCookie(r.withPort(noticeCookie), "", deleteCookie)
 	n.Text, n.IsWarning = strings.CutPrefix(c.Value, warningMark)
 	n.Text, _ = url.QueryUnescape(n.Text) // a broken notice is none
 	return n

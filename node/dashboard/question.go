@@ -48,11 +48,14 @@ func inField(name string, err error) error {
 	return fieldError{err, name}
 }
 
-// Wrong returns the name of the field that was refused, or "".
-func (q question) Wrong() string {
-	wrong, _ := errors.AsType[fieldError](q.Refusal)
+// fieldOf returns the name of the field that an error refuses, or "".
+func fieldOf(err error) string {
+	wrong, _ := errors.AsType[fieldError](err)
 	return wrong.name
 }
+
+// Wrong returns the name of the field that was refused, or "".
+func (q question) Wrong() string { return fieldOf(q.Refusal) }
 
 // confirmed reports whether the request is the answer to a question.
 func (r *request) confirmed() bool { return r.PostForm.Get("confirmed") == "yes" }
@@ -89,7 +92,8 @@ func (r *request) ask(q question) error {
 // askThen shows a question with fields, and calls act for its answer. If act fails, the question comes back.
 func (r *request) askThen(q question, act func() error) error {
 	if r.confirmed() {
-		if q.Refusal = act(); q.Refusal == nil {
+		q.Refusal = act()
+		if q.Refusal == nil {
 			return nil
 		}
 	}

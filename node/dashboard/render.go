@@ -42,6 +42,20 @@ func (f frame) Here(pairs ...any) string { return link(f.r.URL.RequestURI(), pai
 // Value returns a parameter of the request.
 func (f frame) Value(name string) string { return f.r.value(name) }
 
+// IsRefused reports whether the page shows a filter with a wrong value.
+func (f frame) IsRefused() bool {
+	_, ok := f.Data.(wrongFilter)
+	return ok
+}
+
+// Invalid returns the attributes of a field of the filter if the page has refused its value.
+func (f frame) Invalid(name string) template.HTMLAttr {
+	if wrong, ok := f.Data.(wrongFilter); ok && wrong.Field == name {
+		return ` aria-invalid="true" aria-describedby="refusal"`
+	}
+	return ""
+}
+
 // Away names the queues that the page lacks because their master is away, or is "".
 func (f frame) Away() string { return store.AwayText(f.Snapshot.Away) }
 
@@ -58,6 +72,9 @@ func (f frame) MayRetry() bool { return f.r.caller != nil && f.r.caller.MayRetry
 
 // IsMounted reports whether an application serves the page.
 func (f frame) IsMounted() bool { return f.r.source.Guard.IsMounted() }
+
+// Docs is the address of the API's page, which stays in its place when the pages move on loopback.
+func (f frame) Docs() string { return f.r.source.BasePath + "/docs" }
 
 // IsGet reports whether a reload of the page is harmless.
 func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }
@@ -76,6 +93,9 @@ func (r *request) render(name, title string, data any) error {
 
 func (r *request) renderStatus(status int, name, title string, data any) error {
 	f := frame{Data: data, Title: title, Tab: cmp.Or(tabs[name], name), Notice: r.takeNotice(), r: r}
+	if wrong, ok := data.(wrongFilter); ok {
+		f.Tab = wrong.Path[1:]
+	}
 	if c := r.caller; c != nil {
 		f.User, f.IsPerson = c.Actor(), c.IsUser || c.User != ""
 		f.HasToken = !f.IsPerson && c.Name != access.OpenName
@@ -84,8 +104,8 @@ func (r *request) renderStatus(status int, name, title string, data any) error {
 	if r.monitor != nil {
 		f.Prefix, f.Snapshot = r.client.Store().Prefix(), r.snapshot()
 	}
-	t, err := templates.get(name+" "+r.zone.String()+" "+r.source.BasePath, func() (*template.Template, error) {
-		return template.New("layout.html").Funcs(functions(r.zone, r.source.BasePath)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")
+	t, err := templates.get(name+" "+r.zone.String()+" "+r.base, func() (*template.Template, error) {
+		return template.New("layout.html").Funcs(functions(r.zone, r.base)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")
 	})
 	if err != nil {
 		return err

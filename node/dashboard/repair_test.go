@@ -74,7 +74,7 @@ func TestAnUnfinishedMoveIsFinishedFromItsCard(t *testing.T) {
 	ctx, s := t.Context(), c.jobs.Store()
 	ids := c.addJobs(2, "send", "", queue.JobOptions{Queue: "mial"})
 	check(t, s.Redis.Set(ctx, s.Keys.Of("mail", "saved"), "a wrong type stops the second step", 0).Err())
-	c.post("/jobs/move?queue=mial", "all", "yes").confirm("set_queue", "mail").want(504, "the move is not finished")
+	c.post("/jobs/move?queue=mial", "all", "yes").confirm("set_queue", "mail").want(200, `id="warning"`, "the move is not finished")
 	check(t, s.Redis.Del(ctx, s.Keys.Of("mail", "saved")).Err())
 	for _, id := range ids { // it began a minute ago
 		f := strings.Fields(s.Redis.HGet(ctx, s.Keys.Of("mial", "transfers"), id).Val())
@@ -101,7 +101,7 @@ func TestRetriesAreToldFromPlannedJobsAndRunNow(t *testing.T) {
 	c.post("/jobs/cancel", "job", "hooks/"+retries[0]).confirm().want(200)
 	asked := c.post(run, "all", "yes").want(200, "Run 29 jobs now?", "with a failed attempt").without("includes jobs")
 	asked.confirm("over", "soon").want(400, "must be a duration")
-	asked.confirm("over", "1h").want(200, "Rescheduled 29 jobs. Options: now, over 1h.")
+	asked.confirm("over", "1h").want(200, "Rescheduled 29 jobs. The starts are spread over 1 h.")
 	due, now := map[time.Time]bool{}, must(c.jobs.Store().Now(t.Context()))
 	for _, id := range retries[1:] {
 		at := c.job("hooks", id).DueAt

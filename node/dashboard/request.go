@@ -24,6 +24,7 @@ const maxForm = 256 << 10 // bytes
 type request struct {
 	*http.Request
 	*dashboard
+	base     string // of all links; see loopbackBase
 	w        http.ResponseWriter
 	ctx      context.Context
 	zone     zone
@@ -120,7 +121,7 @@ func (r *request) isRefresh() bool { return r.Header["Kelpie-Part"] != nil }
 func (r *request) back() string {
 	address := r.PostForm.Get("back")
 	if from, err := url.Parse(r.Referer()); address == "" && err == nil {
-		if rest, ok := strings.CutPrefix(from.RequestURI(), r.source.BasePath); ok {
+		if rest, ok := strings.CutPrefix(from.RequestURI(), r.base); ok {
 			address = rest
 		}
 	}
@@ -147,7 +148,7 @@ func (r *request) redirect(address string) error {
 		status = http.StatusNoContent
 	}
 	r.renewDeadline()
-	r.w.Header().Set("Location", r.source.BasePath+address)
+	r.w.Header().Set("Location", r.base+address)
 	r.w.WriteHeader(status)
 	return nil
 }

@@ -54,7 +54,8 @@ func (f frame) OtherSearches() []searchResult {
 		return nil
 	}
 	all := append(f.r.searchesFor(text), searchResult{What: "errors", URL: link("/jobs", "error", text)})
-	return where(all, func(o searchResult) bool { return o.URL != f.r.filterAddress("/jobs") })
+	own, _ := f.r.selection() // the page has checked it
+	return where(all, func(o searchResult) bool { return o.URL != own.address("/jobs") })
 }
 
 // reached says how far a list has come that has ended before its page was full.

@@ -46,7 +46,7 @@ func TestJobsAreFoundByPayloadAndMetadata(t *testing.T) {
 	if got := c.as("mail").listed("/jobs?payload=4711"); !slices.Equal(got, waiting) {
 		t.Errorf("a token for mail finds %d jobs, want %d", len(got), len(waiting))
 	}
-	c.get("/find?q="+url.QueryEscape(`"order": 12`)).want(200, "3 jobs.", `{"order": 12}`)
+	c.get("/find?q="+url.QueryEscape(`"order": 12`)).want(200, "3 jobs.", "{<mark>&#34;order&#34;: 12</mark>}")
 	c.get("/find?q=by=a+b").want(200, active[0], completed[0], `name="meta" value="by=a b"`)
 	c.get("/find?q=by=nobody").want(200, "No job matches. You can also search the payloads or errors of all jobs.")
 	c.get("/find?q=mai").want(200, "1 result", `href="/jobs?payload=mai"`)

@@ -45,11 +45,15 @@ type browser struct {
 
 // start opens a shop and a browser, and logs in with all rights.
 func start(t *testing.T, p place, withCrash bool) browser {
+	return startWith(t, func() *shop { return openShop(t, p, withCrash) })
+}
+
+func startWith(t *testing.T, open func() *shop) browser {
 	path, err := exec.LookPath("chromium")
 	if testing.Short() || err != nil {
 		t.Skip("needs chromium on the PATH, and a run without -short")
 	}
-	b := browser{shop: openShop(t, p, withCrash), t: t, console: &sync.Map{}}
+	b := browser{shop: open(), t: t, console: &sync.Map{}}
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path), chromedp.DisableGPU, chromedp.StartTimeout(2*patience),
 		chromedp.Flag("no-sandbox", os.Geteuid() == 0), chromedp.Flag("disable-quic", true), chromedp.IgnoreCertErrors,

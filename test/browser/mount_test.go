@@ -20,10 +20,18 @@ type place struct {
 }
 
 var (
-	atRoot    = place{name: "root"}
+	atRoot    = place{name: "root", base: "/kelpie"} // on loopback, a node without a base path moves its pages there
 	belowPath = place{name: "base-path", base: "/admin/jobs"}
 	mounted   = place{name: "mounted", base: "/admin/jobs", mounted: true}
 )
+
+// apiBase is the base path that the nodes are started with.
+func (p place) apiBase() string {
+	if p.base == atRoot.base {
+		return ""
+	}
+	return p.base
+}
 
 // everywhere runs a test at the root of a node, and in an application.
 func everywhere(t *testing.T, withCrash bool, test func(browser)) {

@@ -42,23 +42,36 @@ type shop struct {
 	redis  string
 	url    string            // of the server with the dashboard
 	api    string            // of a node, with the base path
-	tokens map[string]string // ada has all rights, and guest may read
+	tokens map[string]string // ada has all rights, guest may read, and postman may read the queue mail
+
+	tokenFile string
+}
+
+// newShop returns a shop without jobs and nodes.
+func newShop(t *testing.T, p place, redisURL string) *shop {
+	s := &shop{place: p, redis: redisURL, tokens: map[string]string{}, tokenFile: filepath.Join(t.TempDir(), "tokens")}
+	rdb := must(queue.Open(redisURL))
+	s.jobs = must(queue.New(rdb, queue.Options{Prefix: prefix}))
+	s.store = s.jobs.Store()
+	t.Cleanup(func() { _, _ = s.jobs.Close(), rdb.Close() })
+	var lines []byte
+	for _, c := range []access.Caller{
+		{Name: "ada", Roles: access.Roles, Queues: []string{"*"}},
+		{Name: "guest", Roles: []access.Role{access.Read}, Queues: []string{"*"}},
+		{Name: "postman", Roles: []access.Role{access.Read}, Queues: []string{"mail"}},
+	} {
+		secret, line := access.NewToken(c)
+		s.tokens[c.Name], lines = secret, fmt.Appendln(lines, line)
+	}
+	check(t, os.WriteFile(s.tokenFile, lines, 0o600))
+	return s
 }
 
 // openShop fills a new Redis and starts nodes. With withCrash, one more node has been killed.
 func openShop(t *testing.T, p place, withCrash bool) *shop {
 	server := redistest.Dedicated(t, redistest.WithAOF("everysec"))
-	s := &shop{place: p, redis: server.URL(), tokens: map[string]string{}}
-	s.jobs = must(queue.New(server.Client(t), queue.Options{Prefix: prefix}))
-	s.store = s.jobs.Store()
-	t.Cleanup(func() { _ = s.jobs.Close() })
-	var lines []byte
-	for name, roles := range map[string][]access.Role{"ada": access.Roles, "guest": {access.Read}} {
-		secret, line := access.NewToken(access.Caller{Name: name, Roles: roles, Queues: []string{"*"}})
-		s.tokens[name], lines = secret, fmt.Appendln(lines, line)
-	}
-	tokenFile := filepath.Join(t.TempDir(), "tokens")
-	check(t, os.WriteFile(tokenFile, lines, 0o600))
+	s := newShop(t, p, server.URL())
+	tokenFile := s.tokenFile
 	if p.past != nil {
 		p.past(t, s)
 	}
@@ -73,7 +86,7 @@ func openShop(t *testing.T, p place, withCrash bool) *shop {
 	s.startNode(t, "vm3", tokenFile, "reports")
 	s.startNode(t, "vm5", tokenFile, "reports", "thumbnails")
 	s.addWork(t)
-	if s.api = s.url + s.base; p.mounted {
+	if s.api = s.url + s.apiBase(); p.mounted {
 		s.url = s.startApplication(t)
 	}
 	return s
@@ -118,7 +131,7 @@ func newNode(redis, name, tokenFile, base string, queues ...string) *node.Node {
 }
 
 func (s *shop) startNode(t *testing.T, name, tokenFile string, queues ...string) (url string) {
-	n, ended := newNode(s.redis, name, tokenFile, s.base, queues...), make(chan error, 1)
+	n, ended := newNode(s.redis, name, tokenFile, s.apiBase(), queues...), make(chan error, 1)
 	go func() { ended <- n.Run(t.Context()) }()
 	t.Cleanup(func() { <-ended })
 	redistest.Eventually(t, name+" has an address", func() bool { return s.node(t, name).HTTP != "" })
@@ -250,7 +263,7 @@ func (s *shop) addWork(t *testing.T) {
 		s.backdate(t, "reports", id, 7*time.Minute)
 	}
 	check(t, s.jobs.Pause(ctx, "imports"))
-	check(t, s.store.Record(ctx, store.AuditEntry{Who: "cli:deploy@vm1", What: store.ActionLimit, Queue: "reports", Detail: "12"}))
+	check(t, s.store.Record(ctx, store.AuditEntry{Who: "cli:deploy@vm1", What: store.ActionLimit, Queue: "reports", Detail: "limit 12"}))
 	check(t, s.store.Record(ctx, store.AuditEntry{What: store.ActionPause, Queue: "imports"}))
 	s.add(t, 64, "import.csv", queue.JobOptions{Queue: "imports"})
 	must(s.jobs.Cancel(ctx, "invoices", s.add(t, 1, "invoice.pdf", queue.JobOptions{Queue: "invoices", Delay: time.Hour, Retention: time.Hour})[0]))

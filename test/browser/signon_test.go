@@ -73,7 +73,7 @@ func openCompany(t *testing.T, caddy string, groups map[string][]string) *compan
 		c.startGateway(i, "a")
 	}
 	front := freeAddress()
-	c.url = "https://" + front
+	c.url, c.base = "https://"+front, "" // behind a proxy the pages stay at the root
 	c.replacements = strings.NewReplacer(
 		"kelpie.example.com", front, "https://login.example.com", c.provider.url, "127.0.0.1:4180", freeAddress(), "COOKIE_SECRET", strings.Repeat("ab", 16),
 		"klp_OPS", tokens["operate"], "klp_VIEW", tokens["read"], "/etc/caddy/kelpie-ca.pem", certFile,

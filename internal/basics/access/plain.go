@@ -4,7 +4,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 	"time"
 )
 
@@ -16,8 +15,8 @@ func (g *Guard) AdmitsPlain(r *http.Request) bool {
 	}
 	secrets := []string{bearerOf(r)}
 	for _, c := range r.Cookies() {
-		if strings.Contains(c.Name, "kelpie") { // the login of the dashboard has several names
-			secrets = append(secrets, c.Value)
+		if s, err := g.unseal(c.Value); err == nil {
+			secrets = append(secrets, s.Token)
 		}
 	}
 	for _, secret := range secrets {

@@ -70,7 +70,7 @@ func TestTheReportFollowsTimeUseAndRevocation(t *testing.T) {
 		g.AdmitsPlain(plainRequest(ownAddress, otherAddress, "unknown"))
 		want("15 days ahead", time.Time{})
 		browser := plainRequest(ownAddress, otherAddress, "")
-		browser.AddCookie(&http.Cookie{Name: "kelpie-token", Value: old})
+		browser.AddCookie(&http.Cookie{Name: "kelpie-session", Value: NewSession(old)})
 		g.AdmitsPlain(browser)
 		time.Sleep(recentUse)
 		want("a cookie in plain", time.Time{}, "shop")

@@ -23,7 +23,7 @@
 //     change its verdict, add it to lasting too.
 //  2. Add it to Selection, Fields and Selection.Filter. That gives the flag, the parameter and
 //     field of the API, their checks, and the words in the audit log.
-//  3. For the dashboard, add it to filterParams, conditions and the form.
+//  3. For the dashboard, add it to filterParams and words in selection.go, and to the form.
 package admin
 
 import (

@@ -27,6 +27,7 @@ type cache struct {
 
 type entry struct {
 	readAt, usedAt time.Time // guarded by cache.mu
+	isUnwanted     bool      // see Expire; guarded by cache.mu
 	commands       atomic.Int64
 	done           chan struct{} // closed when value and err are set
 	value          any
@@ -65,6 +66,15 @@ func Cached[T any](ctx context.Context, m *Monitor, key string, read func(contex
 	}
 }
 
+// Expire lets the next call of Cached read a value again if it is older than 0.4 s, however much that costs.
+func (m *Monitor) Expire(key string) {
+	m.cache.mu.Lock()
+	defer m.cache.mu.Unlock()
+	if e := m.cache.entries[key]; e != nil {
+		e.isUnwanted = true
+	}
+}
+
 // get returns the entry of a key. The caller fills a new one.
 func (c *cache) get(key string) (e *entry, isNew bool) {
 	c.mu.Lock()
@@ -73,7 +83,7 @@ func (c *cache) get(key string) (e *entry, isNew bool) {
 	maps.DeleteFunc(c.entries, func(_ string, e *entry) bool { return now.Sub(e.usedAt) > unusedAfter })
 	e = c.entries[key]
 	if e != nil && !e.expired(now, len(c.entries)) {
-		e.usedAt = now
+		e.usedAt, e.isUnwanted = now, false
 		return e, false
 	}
 	if c.entries == nil || e == nil && len(c.entries) == cacheEntries {
@@ -90,6 +100,9 @@ func (c *cache) get(key string) (e *entry, isNew bool) {
 func (e *entry) expired(now time.Time, entries int) bool {
 	select {
 	case <-e.done:
+		if e.isUnwanted {
+			return now.Sub(e.readAt) > minAge
+		}
 		return now.Sub(e.readAt) > max(minAge, time.Duration(e.commands.Load()*int64(entries))*time.Second/cacheRate)
 	default:
 		return false

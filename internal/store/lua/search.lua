@@ -1,7 +1,7 @@
 -- search: which of some jobs have a text in their payload and pairs in their metadata; reads only
 -- KEYS  1 jobs HASH
 -- ARGV  1 text (or '')  2 marks (of the pairs, between spaces)  3 budget (bytes)  4 escape (how the JSON escapes begin that
---       can hide the text)  then per job: id
+--       can hide the text)  5 second  6 third (other spellings of the text, or '')  then per job: id
 -- REPLY OK ms read (how many jobs, from the first on) hits (their numbers, from 0) undecided (number body ...)
 -- AGAIN the same
 -- WHY   The size of a body is known only after it was read. The body that exceeds the budget ends the step, and
@@ -11,7 +11,7 @@ local text, budget, find = ARGV[1], tonumber(ARGV[3]), string.find
 local marks, hits, undecided, count = {}, {}, {}, 0
 for mark in string.gmatch(ARGV[2], '[^ ]+') do marks[#marks + 1] = mark end
 
-for i = 5, #ARGV do
+for i = 7, #ARGV do
   local body = call('HGET', jobs, ARGV[i]) or ''
   local header_end = find(body, '\n', 1, true)
   local found = header_end
@@ -19,6 +19,8 @@ for i = 5, #ARGV do
   for j = 1, #marks do found = found and find(string.sub(body, 1, header_end), marks[j], 1, true) end
   if found and text ~= '' then
     found = budget >= 0 and find(body, text, header_end + 1, true)
+    if not found and budget >= 0 and ARGV[5] ~= '' then found = find(body, ARGV[5], header_end + 1, true) end
+    if not found and budget >= 0 and ARGV[6] ~= '' then found = find(body, ARGV[6], header_end + 1, true) end
     if not found and (budget < 0 or find(body, ARGV[4], header_end + 1, true)) then
       undecided[#undecided + 1] = count - 1
       undecided[#undecided + 1] = body

@@ -18,6 +18,7 @@
   let isLeaving, isStopped, stayTimer, stream;
   const stay = () => {
     isLeaving = false;
+    $("form[aria-busy]")?.removeAttribute("aria-busy");
     if (!isStopped) return;
     isStopped = false;
     listen();
@@ -101,6 +102,21 @@
     setTimeout(() => { if (!signal.aborted) { refresh(); listen(); } }, 2000);
   };
   document.addEventListener("visibilitychange", listen);
+
+  // A page that is paused or has no live parts must also end with its login. Only a user who has typed something
+  // keeps her form, so that she can log in from another tab and send it.
+  let hasTyped;
+  addEventListener("input", e => { hasTyped ||= e.target.closest("#job-form"); });
+  const checkLogin = async () => {
+    if (!$("#zone") || isStopped || document.hidden || pressed || hasTyped || $("form[aria-busy]")) return;
+    const answer = await fetch(base + "/events", { method: "HEAD", headers: { "Kelpie-Part": "" }, redirect: "manual", cache: "no-store" }).catch(() => null);
+    if (!answer || !leadsAway(answer) && ![401, 403].includes(answer.status)) return;
+    if (isStopped || isRedirect(answer) && $("dialog[open]")) return; // a single sign-on may only renew the login
+    $("main").replaceChildren();
+    stopUpdates();
+    if (!isLeaving) location.reload();
+  };
+  setInterval(checkLogin, 2000);
   addEventListener("pointerdown", e => { pressed = e.button === 0; });
   for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => { pressed = false; });
   addEventListener("DOMContentLoaded", async () => {
@@ -142,22 +158,25 @@
     e.preventDefault();
     if (form.hasAttribute("aria-busy")) return;
     form.setAttribute("aria-busy", "true");
-    let content;
+    let content, answer;
     try {
-      const answer = await fetch(attribute("action") ?? location.href, {
+      answer = await fetch(attribute("action") ?? location.href, {
         method: "POST", redirect: "manual", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
       });
       const hasInput = form.matches("#job-form"), wantsLogin = isRedirect(answer) || answer.headers.get("Location")?.startsWith(base + "/login");
       if (hasInput && wantsLogin) content = $("#no-login").content.cloneNode(true);
-      else if (leadsAway(answer)) return follow(answer);
+      else if (leadsAway(answer)) return follow(answer); // the form stays busy while the next page loads
       const page = await parse(answer);
       if (hasInput && $("#job-form", page)) return showRefusal(form, $("#job-form", page));
       content ??= $("#ask", page);
-    } catch { /* the dialog says that there was no answer */ } finally {
-      form.removeAttribute("aria-busy");
-    }
+    } catch { /* the dialog says that there was no answer */ }
+    form.removeAttribute("aria-busy");
+    const hasFailed = !content || answer.status >= 500;
+    content ??= $("#no-answer").content.cloneNode(true);
+    // The action may have happened. The question stays with its key, so that the user can safely send it again.
+    if (hasFailed && form.matches("#ask") && !$("#ask-refusal", content)) return $("#ask-refusal", form).textContent = $("p", content).textContent;
     $("#dialog").close();
-    $("#dialog").replaceChildren(content ?? $("#no-answer").content.cloneNode(true));
+    $("#dialog").replaceChildren(content);
     $("#dialog").showModal();
   });
 
