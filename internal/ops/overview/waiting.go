@@ -28,7 +28,7 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 	if q.OldestWaiting <= behindAfter || q.growth(behindMinutes) <= 0 || s.isHistoryStale(q) || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}
-	if q.Paused || s.isNextInLine(q) || waitsOnlyAsSuspects(q) {
+	if s.isNextInLine(q) || waitsOnlyAsSuspects(q) || q.Paused {
 		return nil
 	}
 	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}
