@@ -25,15 +25,20 @@ import (
 // The nodes of these tests are far from Redis. Time is virtual, so a call takes exactly farCall.
 const farCall = 7 * time.Millisecond
 
-type farConn struct{ net.Conn }
+type farConn struct {
+	net.Conn
+	call time.Duration
+}
 
 func (c farConn) Write(p []byte) (int, error) {
-	pass(farCall)
+	pass(c.call)
 	return c.Conn.Write(p)
 }
 
 // far makes each call of a node take farCall.
-func far(c *Config) {
+func far(c *Config) { delayCalls(c, farCall) }
+
+func delayCalls(c *Config, call time.Duration) {
 	before := c.redis
 	c.redis = func(o *redis.Options) {
 		if o.Dialer = netio.Dial; before != nil {
@@ -45,7 +50,7 @@ func far(c *Config) {
 			if err != nil {
 				return nil, err
 			}
-			return farConn{conn}, nil
+			return farConn{conn, call}, nil
 		}
 	}
 }

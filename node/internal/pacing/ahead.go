@@ -52,6 +52,11 @@ func (t *Times) AreShort() bool {
 	return t.handlers.Load() >= handlersInMean && t.handler() < min(shortCalls*t.call, shortHandler)
 }
 
+// AreBriefBesideCalls reports that a worker spends a third of its time or more on the call for its next job.
+func (t *Times) AreBriefBesideCalls() bool {
+	return t.handlers.Load() >= handlersInMean && t.handler() < 2*t.call
+}
+
 // Ahead returns how many jobs a queue should hold that has some of the slots of a node.
 func (t *Times) Ahead(slots float64, workers int) int {
 	if slots == 0 || !t.AreShort() {

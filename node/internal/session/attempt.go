@@ -148,6 +148,18 @@ func (r *attempts) len() int {
 	return r.n
 }
 
+// beganBefore reports whether one of the node's own handlers has run since before a time.
+func (r *attempts) beganBefore(t time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for a := r.first; a != nil; a = a.next {
+		if !a.leased && a.began.Before(t) {
+			return true
+		}
+	}
+	return false
+}
+
 func (r *attempts) all() []*attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/slots"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -93,6 +94,9 @@ func (f *fetcher) startJobs(r *request) {
 	reply, now := r.reply, time.Now()
 	f.lastBatch = len(r.reply.Claims)
 	claims := f.keepAhead(r, now)
+	if !f.session.hasOneQueue() {
+		f.pool.SetTakesTurns(f.slots, f.fillsShortBatches(r, now))
+	}
 	f.pool.CommitSuspects(r.exchange.Suspects, claims)
 	kinds := make([]string, len(claims))
 	for i, c := range claims {
@@ -118,6 +122,17 @@ func (f *fetcher) startJobs(r *request) {
 	}
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
 	f.pool.Commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
+}
+
+// fillsShortBatches reports whether the queue should take turns with others: see turns.go in package slots. That needs
+// short jobs, and nothing that would leave a batch half empty. With a far Redis, jobs are taken ahead instead.
+func (f *fetcher) fillsShortBatches(r *request, now time.Time) bool {
+	reply := r.reply
+	isHeldBack := reply.Limited || reply.Paused || len(reply.Passed) > 0 || len(reply.Claims) < r.exchange.Want
+	if isHeldBack || f.rtt.isRemote() || !f.jobs.times.AreBriefBesideCalls() || reply.Backlog < min(f.slots.Limit(), maxClaims) {
+		return false
+	}
+	return !f.jobs.attempts.beganBefore(now.Add(-slots.StuckTurn)) // the mean knows only the handlers that have ended
 }
 
 // startClaims starts jobs that have slots. It returns those that must go back.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +16,7 @@ import (
 )
 
 var asynqSettings = []string{
-	"Concurrency is the number of workers; one queue, so no weights and no strict priority",
+	"Concurrency is the number of workers; all queues have the weight 1, and none has a strict priority",
 	"PoolSize 64: more connections than its default of 10 per core, so that no acknowledgement waits for one",
 	"LogLevel fatal, JanitorInterval an hour: nothing but the load",
 	"eager: TaskCheckInterval 10 ms and DelayedTaskCheckInterval 100 ms in place of its defaults of 1 s and 5 s",
@@ -26,6 +27,8 @@ type asynqSystem struct {
 	contender
 	rdb    *redis.Client
 	client *asynq.Client
+	queues []string
+	sent   atomic.Int64 // jobs; they go to the queues in turn
 }
 
 func openAsynq(c contender) (measure.System, func() error, error) {
@@ -34,7 +37,11 @@ func openAsynq(c contender) (measure.System, func() error, error) {
 		return nil, nil, err
 	}
 	rdb := redis.NewClient(&redis.Options{Addr: o.Addr, PoolSize: 64})
-	return &asynqSystem{c, rdb, asynq.NewClientFromRedisClient(rdb)}, rdb.Close, nil
+	a := &asynqSystem{contender: c, rdb: rdb, client: asynq.NewClientFromRedisClient(rdb), queues: []string{"default"}}
+	for i := 1; i < c.Queues; i++ {
+		a.queues = append(a.queues, fmt.Sprint("q", i))
+	}
+	return a, rdb.Close, nil
 }
 
 // Enqueue stores many jobs one by one from 50 goroutines: asynq has no call for many.
@@ -61,7 +68,7 @@ func (a *asynqSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
 }
 
 func (a *asynqSystem) enqueue(ctx context.Context, j measure.Job) error {
-	opts := []asynq.Option{asynq.Retention(a.Retention)}
+	opts := []asynq.Option{asynq.Retention(a.Retention), asynq.Queue(a.queues[int(a.sent.Add(1))%len(a.queues)])}
 	if !j.Due.IsZero() {
 		opts = append(opts, asynq.ProcessAt(j.Due))
 	}
@@ -70,7 +77,10 @@ func (a *asynqSystem) enqueue(ctx context.Context, j measure.Job) error {
 }
 
 func (a *asynqSystem) Work(ctx context.Context, workers int, handle func([]byte)) error {
-	c := asynq.Config{Concurrency: workers, LogLevel: asynq.FatalLevel, JanitorInterval: time.Hour}
+	c := asynq.Config{Concurrency: workers, LogLevel: asynq.FatalLevel, JanitorInterval: time.Hour, Queues: map[string]int{}}
+	for _, name := range a.queues {
+		c.Queues[name] = 1
+	}
 	if a.Eager {
 		c.TaskCheckInterval, c.DelayedTaskCheckInterval = 10*time.Millisecond, 100*time.Millisecond
 	}
@@ -94,9 +104,10 @@ func serveAsynq(ctx context.Context, s *asynq.Server, handle func([]byte)) error
 // Unfinished reads the keys. The Inspector of asynq would measure memory, too.
 func (a *asynqSystem) Unfinished(ctx context.Context) (int, error) {
 	pipe := a.rdb.Pipeline()
-	counts := []*redis.IntCmd{
-		pipe.LLen(ctx, "asynq:{default}:pending"), pipe.LLen(ctx, "asynq:{default}:active"),
-		pipe.ZCard(ctx, "asynq:{default}:scheduled"), pipe.ZCard(ctx, "asynq:{default}:retry"),
+	var counts []*redis.IntCmd
+	for _, name := range a.queues {
+		key := "asynq:{" + name + "}:"
+		counts = append(counts, pipe.LLen(ctx, key+"pending"), pipe.LLen(ctx, key+"active"), pipe.ZCard(ctx, key+"scheduled"), pipe.ZCard(ctx, key+"retry"))
 	}
 	_, err := pipe.Exec(ctx)
 	sum := 0

@@ -26,7 +26,23 @@ type comparison struct {
 	fleet       *fleetCase // in place of measure and options
 }
 
-var comparisons = []comparison{
+var comparisons = slices.Concat(plainComparisons, queueGrid())
+
+// queueGrid spreads the jobs of a drain over several queues. It begins with the rows for one queue, to compare them with.
+func queueGrid() (all []comparison) {
+	for _, workers := range []int{10, 100} {
+		for _, queues := range []int{1, 3, 10, 100} {
+			all = append(all, comparison{
+				name: fmt.Sprintf("queues-%d-%d", queues, workers), title: fmt.Sprintf("drain, 1 process, %d workers, queues: %d", workers, queues),
+				measure: "drain", options: measure.Options{Processes: 1, Workers: workers, Queues: queues},
+				without: "river", why: "each of its queues has its own workers",
+			})
+		}
+	}
+	return all
+}
+
+var plainComparisons = []comparison{
 	{name: "drain", title: "drain, 1 process, 100 workers", measure: "drain", options: measure.Options{Processes: 1, Workers: 100}},
 	{name: "drain-json", title: "drain, 1 process, 100 workers, handlers decode JSON into a struct", measure: "drain-json", options: measure.Options{Processes: 1, Workers: 100}},
 	{name: "drain-json-10", title: "drain, 1 process, 10 workers, handlers decode JSON into a struct", measure: "drain-json", options: measure.Options{Processes: 1, Workers: 10}},
@@ -71,6 +87,7 @@ type contender struct {
 	Name      string // kelpie, asynq, river or bare
 	Address   string // of its store
 	Retention time.Duration
+	Queues    int    // over which asynq spreads its jobs; 0 is 1
 	Eager     bool   // asynq asks its store as often as it can
 	Blind     bool   // river does not return what became of each job of a bulk
 	PID       int    // of PostgreSQL
@@ -215,6 +232,7 @@ func (c comparison) run(ctx context.Context, o options, redis, label string, sto
 		who.Transactions, who.Redis = true, redis
 	}
 	who.Name, who.Retention, who.Eager, who.Blind, who.Profile = name, c.options.Retention, variant == "eager", variant == "blind", o.profile
+	who.Queues = c.options.Queues
 	if variant == "bare" {
 		who.Name, c.options.Prefix = variant, variant
 	}
@@ -330,6 +348,14 @@ var limits = []limit{
 	{Measure: "drain-groups", Figure: "jobs/s", Against: "asynq", Bound: 1},
 	{Measure: "drain-json", Figure: "jobs/s", Against: "asynq", Bound: 6.5},
 	{Measure: "drain-json-10", Figure: "jobs/s", Against: "asynq", Bound: 3},
+	{Measure: "queues-3-10", Figure: "jobs/s", Against: "asynq", Bound: 2},
+	{Measure: "queues-3-10", Figure: "store CPU s/100k", Against: "asynq", Bound: 2},
+	{Measure: "queues-10-10", Figure: "jobs/s", Against: "asynq", Bound: 2},
+	{Measure: "queues-10-10", Figure: "store CPU s/100k", Against: "asynq", Bound: 2},
+	{Measure: "queues-100-10", Figure: "jobs/s", Against: "asynq", Bound: 1.5},
+	{Measure: "queues-100-10", Figure: "store CPU s/100k", Against: "asynq", Bound: 1.5},
+	{Measure: "queues-100-100", Figure: "jobs/s", Against: "asynq", Bound: 1.5},
+	{Measure: "queues-100-100", Figure: "store CPU s/100k", Against: "asynq", Bound: 1.5},
 	{Measure: "trickle", Figure: "store CPU s/100k", Against: "asynq", Bound: 1},
 	{Measure: "trickle", Figure: "reads/job", Against: "asynq", Bound: 1},
 	{Measure: "enqueue-single", Figure: "jobs/s", Against: "asynq", Bound: 1},
