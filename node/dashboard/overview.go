@@ -129,7 +129,7 @@ func silence(r *request) error {
 		return err
 	}
 	return r.askThen(question{
-		Title: "Silence this problem?", Text: p.Title + " The overview hides it for everybody.", Button: "Silence",
+		Title: "Silence this problem?", Text: r.zone.local(p.Title) + " The overview hides it for everybody.", Button: "Silence",
 		Fields: []field{{"For", "for", "1d", "such as 30m, 4h or 7d"}},
 	}, func() error {
 		d, err := input.Positive(r.value("for"))
