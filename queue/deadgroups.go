@@ -7,16 +7,16 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 )
 
 const (
 	listedGroups = 200     // that DeadGroups returns
-	maxCauses    = 100_000 // counted per queue; it bounds the memory
+	maxCauses    = 100_000 // counted per queue with a filter; it bounds the memory
 )
 
 // DeadGroup summarizes the dead jobs of a queue that have failed for the same cause: they have the same kind and,
@@ -53,8 +53,10 @@ type DeadGroups struct {
 }
 
 // DeadGroups counts the dead jobs that match a filter by the cause of their failure. It reads the given queues,
-// or all queues if none is given. Like [Client.Search], it reads one page of jobs at a time, and ignores
-// Filter.IDs and Filter.Limit.
+// or all queues if none is given. It ignores Filter.IDs and Filter.Limit.
+//
+// With a filter it reads all dead jobs, one page at a time like [Client.Search]. Without a filter it keeps its counts
+// in Redis for a day, if it may write there, so that later calls of any client read only what has changed.
 //
 // If a Redis key of one queue has the wrong type, or if the queue's master in a Redis Cluster is unreachable,
 // DeadGroups still returns the groups of the other queues, together with an error that names the problem.
@@ -86,25 +88,15 @@ func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (De
 
 // groupDead adds the groups of one queue.
 func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) error {
-	groups := map[string]*DeadGroup{}
-	for r, err := range c.Search(ctx, queue, Dead, *f) {
-		if err != nil {
-			return err
-		}
-		code, text := CauseOf(r.Kind, lastError(&r))
-		g := groups[code]
-		switch {
-		case g == nil && len(groups) == maxCauses: // each counts as a group
-			out.MoreGroups, out.MoreJobs = out.MoreGroups+1, out.MoreJobs+1
-			continue
-		case g == nil:
-			g = &DeadGroup{Cause: code, Queue: queue, Kind: strings.Clone(r.Kind), Error: text, First: r.FinishedAt}
-			groups[code] = g
-		}
-		g.Jobs, g.Last = g.Jobs+1, r.FinishedAt
+	causes, err := c.countDead(ctx, queue, f, out)
+	if err != nil {
+		return err
 	}
-	for _, g := range groups {
-		out.Groups = append(out.Groups, *g)
+	for _, cause := range causes {
+		out.Groups = append(out.Groups, DeadGroup{
+			Cause: cause.Code, Queue: queue, Kind: cause.Kind, Error: cause.Text, Jobs: cause.Jobs,
+			First: time.UnixMilli(cause.First).UTC(), Last: time.UnixMilli(cause.Last).UTC(),
+		})
 	}
 	slices.SortFunc(out.Groups, func(a, b DeadGroup) int {
 		return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), b.Last.Compare(a.Last), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Cause, b.Cause))
@@ -114,6 +106,29 @@ func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *De
 	}
 	out.Groups = slices.Clone(out.Groups[:min(len(out.Groups), listedGroups)])
 	return nil
+}
+
+// countDead counts the matching dead jobs of one queue. A job whose cause finds no room counts as a group of its own
+// in out.MoreGroups.
+func (c *Client) countDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) (deadstore.Tally, error) {
+	if !f.reads() {
+		if err := checkState(queue, Dead); err != nil {
+			return nil, err
+		}
+		return deadstore.Count(ctx, c.store, queue)
+	}
+	causes := deadstore.Tally{}
+	for r, err := range c.Search(ctx, queue, Dead, *f) {
+		if err != nil {
+			return nil, err
+		}
+		if len(causes) == maxCauses && causes[causeOf(&r)] == nil {
+			out.MoreGroups, out.MoreJobs = out.MoreGroups+1, out.MoreJobs+1
+			continue
+		}
+		causes.Add(deadstore.Job{ID: r.ID, Kind: r.Kind, DiedAt: r.FinishedAt.UnixMilli(), Failures: r.Errors})
+	}
+	return causes, nil
 }
 
 func lastError(r *Record) string {

@@ -190,7 +190,7 @@ func (l *load) countCommands(d time.Duration) map[string]bool {
 	defer conn.Close()
 	check(l.t, conn.SetDeadline(time.Now().Add(d)))
 	must(io.WriteString(conn, "MONITOR\r\n"))
-	marks := []string{`"command" "1"`, `"version" "1"`, `"counts" "11"`, `"dead" "3"`,
+	marks := []string{`"command" "1"`, `"version" "1"`, `"counts" "11"`, `"dead" "6"`,
 		store.PageScript.Lua().Hash(), store.PeekScript.Lua().Hash(), store.KindsScript.Lua().Hash()}
 	sent, inScripts, ours, last := map[string]float64{}, map[string]float64{}, map[string]bool{}, ""
 	lines := bufio.NewScanner(conn)

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,16 +31,20 @@ var surveySource string
 var surveyScript = store.NewScript("survey", surveySource)
 
 // survey calls a function of survey.lua once, for the first of these queues. It returns at least
-// one reply. That of a queue with a key of the wrong type is nil.
+// one reply. That of a queue with a key of the wrong type is nil. The function "dead" is the script of package deadstore.
 func survey(ctx context.Context, s *store.Store, function string, queues []*queueState, keyNames []string, args ...any) (store.Reply, error) {
+	script := surveyScript
+	if function == "dead" {
+		script = deadstore.Script
+	}
 	if s.Cluster != nil {
-		return surveyEach(ctx, s, function, queues, keyNames, args)
+		return surveyEach(ctx, s, script, function, queues, keyNames, args)
 	}
 	var keys []string
 	for _, q := range first(queues, queuesPerCall) {
 		keys = append(keys, s.Keys.List(q.Name, keyNames)...)
 	}
-	r, err := surveyScript.Run(ctx, s.Redis, keys, append([]any{function, len(keyNames)}, args...))
+	r, err := script.Run(ctx, s.Redis, keys, append([]any{function, len(keyNames)}, args...))
 	return r.List(2), store.WrapError("read queues", err)
 }
 

@@ -34,7 +34,7 @@ type queueState struct {
 	unservedFor  []string // the kinds that were counted then
 	hasMoves     bool     // jobs are on their way to another queue
 	movesAt      time.Time
-	deadEdits    string // changes when dead jobs get another kind
+	deadEdits    string // changes when dead jobs get another kind, or arrive from another queue
 	search       stuck.Search
 	searchedAt   time.Time // by Redis's clock
 	searchedFor  string    // its version then

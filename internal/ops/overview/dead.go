@@ -3,40 +3,30 @@ package overview
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"hash/maphash"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
-	maxGroups     = 200 // of a queue in a snapshot
-	deadPerCall   = 40  // queues
-	maxExample    = 200 // characters
+	maxGroups    = 200 // of a queue in a snapshot
+	deadPerCall  = 40  // queues
+	stepsPerTurn = 5   // as many as a deadstore.Counter needs for a few new jobs
+
 	regroupPeriod = time.Minute
-	largeIndex    = 100_000 // dead jobs, above which a pass over a deadIndex takes noticeable time
 )
 
-// deadIndex mirrors the sorted set dead of a queue, with the cause of each job. New jobs come at
-// its end. After a removal it reads the ids again, but no errors that it knows.
+// deadIndex is what the reader knows of the dead jobs of a queue.
 type deadIndex struct {
-	jobs    []deadJob
-	lastID  string
-	earlier map[deadKey]*cause // the jobs before a removal, until the index is complete again
-	idsOnly bool               // the next jobs are probably in earlier
-	causes  map[string]*cause
-	crashes map[deadKey]crash // the few jobs that have probably crashed nodes or workers
-	readFor [2]int64          // deadVersion when the index was last complete
-	partial bool
-	readAt  time.Time
-	edits   string // deadEdits of the queue when the index began
+	counter  deadstore.Counter
+	countFor deadVersion // when the present or last pass of the counter began
+	isWhole  bool        // a pass has ended, so that groups counts all jobs of some moment
+	readAt   time.Time
 
 	groups    []DeadGroup
 	groupedAt time.Time
@@ -44,22 +34,10 @@ type deadIndex struct {
 	worksAt   time.Time
 }
 
-type deadKey struct {
-	id uint64 // a hash
-	ms int64
-}
-
-type deadJob struct {
-	deadKey
-	cause *cause
-}
-
-type cause struct {
-	code, kind, text, example string
-	newest                    string // the id of its last job
-	hasSaved, hasStalled      bool   // one of its jobs
-	hasFlowJob                bool
-	run                       scheduledRun // of its last job
+// deadVersion changes with the dead jobs of a queue.
+type deadVersion struct {
+	size, deaths int64
+	edits        string
 }
 
 // scheduledRun is zero for a job that no schedule has started.
@@ -68,35 +46,30 @@ type scheduledRun struct {
 	tick     int64 // ms
 }
 
-type crash struct {
-	job      string
-	failures []queue.Failure
+func (q *queueState) deadVersion() deadVersion {
+	return deadVersion{q.Dead, q.Totals.Dead, q.deadEdits}
 }
 
-var seed = maphash.MakeSeed()
+func (d *deadIndex) counting(size int64) bool { return !d.counter.IsDone() || size != d.countFor.size }
 
-func keyAt(list store.Reply, i int) deadKey {
-	return deadKey{maphash.String(seed, list.Str(i)), int64(parseScore(list.Str(i + 1)))}
-}
-
-func (q *queueState) deadVersion() [2]int64 { return [2]int64{q.Dead, q.Totals.Dead} }
-
-func (d *deadIndex) counting(size int64) bool { return d.partial || size != d.readFor[0] }
-
+// readDead begins a pass for each queue whose dead jobs have changed, and takes the passes some steps further.
 func (r *reader) readDead(ctx context.Context) (bool, error) {
 	var behind []*queueState
 	for _, q := range r.queues {
+		d := &q.dead
 		switch {
 		case q.Away:
-		case q.Dead == 0 && (q.dead.causes != nil || q.dead.partial):
-			q.dead, r.dead = deadIndex{}, nil
+		case q.Dead == 0 && d.countFor.size > 0:
+			*d, r.dead = deadIndex{}, nil
 			q.OtherDead, q.otherInHour = 0, 0
-		case q.Dead > 0 && q.dead.edits != q.deadEdits: // the kind is a part of the cause
-			q.dead = deadIndex{edits: q.deadEdits, partial: true, groups: q.dead.groups}
+		case q.Dead == 0:
+		case !d.counter.IsDone():
 			behind = append(behind, q)
-		case q.Dead > 0 && (q.dead.partial || q.dead.readFor != q.deadVersion()):
+		case d.countFor != q.deadVersion() && time.Since(d.readAt) >= d.counter.Pause():
+			d.countFor = q.deadVersion()
+			d.counter.Begin()
 			behind = append(behind, q)
-		case q.Dead > 0 && time.Since(q.dead.groupedAt) > regroupPeriod: // the last hour moves
+		case time.Since(d.groupedAt) > regroupPeriod: // the last hour moves
 			r.group(q)
 		}
 	}
@@ -105,159 +78,78 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 	}
 	now := time.Now()
 	urgency := func(q *queueState) float64 { // large queues get more turns
-		return min(now.Sub(q.dead.readAt), time.Minute).Seconds() * float64(max(q.Dead-int64(len(q.dead.jobs)), 100))
+		return min(now.Sub(q.dead.readAt), time.Minute).Seconds() * float64(max(q.Dead-int64(q.dead.counter.Jobs()), 100))
 	}
 	slices.SortFunc(behind, func(a, b *queueState) int {
 		return cmp.Or(trueFirst(a.shown, b.shown), cmp.Compare(urgency(b), urgency(a)))
 	})
 	behind = first(behind, deadPerCall)
-	var args []any
-	for _, q := range behind {
-		var ms int64
-		if n := len(q.dead.jobs); n > 0 {
-			ms = q.dead.jobs[n-1].ms
-		}
-		args = append(args, q.dead.lastID, ms, store.Flag(!q.dead.idsOnly))
+	var err error
+	for step := 0; step < stepsPerTurn && len(behind) > 0 && err == nil; step++ {
+		err = r.stepDead(ctx, behind)
+		behind = filter(behind, func(q *queueState) bool { return !q.Away && !q.dead.counter.IsDone() })
 	}
-	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries", "meta", "saved"}, args...)
-	for i, q := range behind[:len(replies)] {
-		if q.Away {
-			continue
-		}
-		d := &q.dead
-		d.apply(replies.List(i))
-		if d.readAt = time.Now(); !d.partial {
-			d.readFor, d.earlier, d.idsOnly = q.deadVersion(), nil, false
-		}
-		isSlow := len(d.jobs) > largeIndex || len(d.causes) > maxGroups // grouping reads all jobs, and sorts all causes
-		tooSoon := d.partial && isSlow && time.Since(d.groupedAt) < time.Second
-		if d.earlier == nil && !tooSoon { // until then the old groups are closer to the truth
+	for _, q := range behind {
+		// The first count shows its progress. After that, the old groups are closer to the truth than a part of the new.
+		if d := &q.dead; !d.isWhole && (len(d.groups) == 0 || time.Since(d.groupedAt) > time.Second) {
 			r.group(q)
 		}
 	}
 	return true, err
 }
 
-// apply adds a reply of the function dead of survey.lua.
-func (d *deadIndex) apply(r store.Reply) {
-	size, start, list, details := int(r.Int(0)), int(r.Int(1)), r.List(3), r.List(4)
-	if d.causes == nil {
-		d.causes, d.crashes = map[string]*cause{}, map[deadKey]crash{}
+// stepDead does one step for the first of these queues.
+func (r *reader) stepDead(ctx context.Context, queues []*queueState) error {
+	var args []any
+	for _, q := range queues {
+		args = append(args, q.dead.counter.Request()...)
 	}
-	switch gone, edge, heads := len(d.jobs)-start, r.List(2), int(r.Int(5)); {
-	case gone == 0:
-	case gone > 0 && start > heads && d.jobs[heads+gone].deadKey == keyAt(edge, len(edge)-2) &&
-		(heads == 0 || d.jobs[heads-1].deadKey == keyAt(edge, 0)): // only the oldest behind the heads are gone
-		copy(d.jobs[gone:], d.jobs[:heads])
-		d.jobs = d.jobs[gone:]
-	default:
-		if d.restart(size); start > 0 {
-			return
+	replies, err := survey(ctx, r.store, "dead", queues, deadstore.Keys, args...)
+	for i, q := range queues[:len(replies)] {
+		d := &q.dead
+		d.readAt = time.Now()
+		switch {
+		case q.Away:
+			continue
+		case replies[i] == nil: // a key has the wrong type, which is a problem of its own
+			d.counter = deadstore.Counter{}
+		default:
+			d.counter.Apply(replies.List(i))
+		}
+		if d.counter.IsDone() {
+			d.isWhole = true
+			r.group(q)
 		}
 	}
-	byText := map[string]*errorText{}
-	for i := 0; i < len(list); i += 2 {
-		key := keyAt(list, i)
-		c := d.earlier[key]
-		if d.idsOnly = c != nil; c == nil && i >= len(details) {
-			break
-		} else if c == nil {
-			failures := store.ParseHistory(details.Str(i + 1)).Failures()
-			kind, run, _ := strings.Cut(details.Str(i), "\n")
-			kind, hasSaved := strings.CutSuffix(kind, " +")
-			c = d.causeOf(kind, failures, byText)
-			schedule, tick, _ := strings.Cut(run, " ")
-			c.run = scheduledRun{schedule, store.ParseInt(tick)}
-			c.hasSaved = c.hasSaved || hasSaved
-			c.hasFlowJob = c.hasFlowJob || strings.HasPrefix(list.Str(i), store.FlowJobPrefix)
-			c.hasStalled = c.hasStalled || len(failures) > 0 && failures[0].Reason == queue.ReasonStalled
-			if view.Crashed(failures, nil) != "" {
-				d.crashes[key] = crash{list.Str(i), failures}
-			}
-		}
-		d.jobs, d.lastID = append(d.jobs, deadJob{key, c}), list.Str(i)
-		c.newest = d.lastID
-	}
-	d.partial = len(d.jobs) < size
+	return err
 }
 
-func (d *deadIndex) restart(size int) {
-	if d.earlier == nil || len(d.earlier) > 2*max(size, largeIndex) {
-		d.earlier = make(map[deadKey]*cause, len(d.jobs))
-	}
-	for _, job := range d.jobs {
-		d.earlier[job.deadKey] = job.cause
-	}
-	d.jobs, d.lastID, d.idsOnly, d.partial = nil, "", true, true
-}
-
-// errorText is what equal errors share, in jobs of any kind.
-type errorText struct {
-	text, example string
-	causes        map[string]*cause // by kind
-}
-
-// causeOf returns the cause of a job. byText saves the slow search for numbers in equal errors.
-func (d *deadIndex) causeOf(kind string, failures []store.Failure, byText map[string]*errorText) *cause {
-	last := ""
-	if len(failures) > 0 {
-		last = failures[0].Error
-	}
-	e := byText[last]
-	if e == nil {
-		_, text := queue.CauseOf(kind, last)
-		e = &errorText{text, exampleOf(last), map[string]*cause{}}
-		byText[last] = e
-	}
-	if e.causes[kind] == nil {
-		code := store.CauseCode(kind, e.text)
-		if d.causes[code] == nil {
-			d.causes[code] = &cause{code: code, kind: kind, text: e.text, example: e.example}
-		}
-		e.causes[kind] = d.causes[code]
-	}
-	return e.causes[kind]
-}
-
-// exampleOf returns the start of an error, in one line.
-func exampleOf(text string) string {
-	line := fmt.Sprintf("%.*s", maxExample, queue.ErrorLine(text))
-	return strings.Join(strings.Fields(strings.ToValidUTF8(line, "")), " ")
-}
-
-// group computes the groups of a queue from its index, and forgets causes and crashes without jobs.
+// group computes the groups of a queue from its counter.
 func (r *reader) group(q *queueState) {
 	d, hourAgo := &q.dead, r.known.At.Add(q.Ahead-time.Hour).UnixMilli()
-	var groups []DeadGroup
-	index, crashes := map[*cause]int{}, d.crashes
-	clear(d.causes)
-	d.crashes = map[deadKey]crash{}
-	for _, job := range d.jobs {
-		at := time.UnixMilli(job.ms).UTC()
-		i, ok := index[job.cause]
-		if c := job.cause; !ok {
-			i, index[c], d.causes[c.code] = len(groups), len(groups), c
-			groups = append(groups, DeadGroup{
-				DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at},
-				Example:   c.example, Newest: c.newest, hasSaved: c.hasSaved, hasStalled: c.hasStalled, hasFlowJob: c.hasFlowJob, run: c.run,
-			})
-		}
-		g := &groups[i]
-		if c, ok := crashes[job.deadKey]; ok {
-			d.crashes[job.deadKey] = c
-			g.crashes = append(g.crashes, c)
-		}
-		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {
-			g.LastHour++
-			g.Hour[min(int((job.ms-hourAgo)/180_000), len(g.Hour)-1)]++
-		}
-	}
-	slices.SortFunc(groups, func(a, b DeadGroup) int { return largestFirst(&a, &b) })
-	d.groups, d.groupedAt, r.dead = slices.Clone(first(groups, maxGroups)), time.Now(), nil
+	d.groups, d.groupedAt, r.dead = nil, time.Now(), nil
 	q.OtherDead, q.otherInHour = 0, 0
-	for _, g := range groups[len(d.groups):] {
-		q.OtherDead += g.Jobs
-		q.otherInHour += g.LastHour
+	for _, c := range d.counter.Tally().LargestFirst() {
+		g := DeadGroup{
+			DeadGroup: queue.DeadGroup{
+				Cause: c.Code, Queue: q.Name, Kind: c.Kind, Error: c.Text, Jobs: c.Jobs,
+				First: time.UnixMilli(c.First).UTC(), Last: time.UnixMilli(c.Last).UTC(),
+			},
+			Example: c.Example, Newest: c.Newest, run: scheduledRun{c.Schedule, c.Tick}, crashes: c.Crashes,
+			hasSaved: c.HasSaved, hasStalled: c.HasStalled, hasFlowJob: c.HasFlowJob,
+		}
+		for _, second := range c.Recent {
+			if second.Last > hourAgo {
+				g.LastHour += second.Jobs
+				g.Hour[min(int((second.Last-hourAgo)/180_000), len(g.Hour)-1)] += int32(second.Jobs)
+			}
+		}
+		if len(d.groups) < maxGroups {
+			d.groups = append(d.groups, g)
+		} else {
+			q.OtherDead += g.Jobs
+			q.otherInHour += g.LastHour
+		}
 	}
 }
 
@@ -296,7 +188,7 @@ func (r *reader) deadGroups() []DeadGroup {
 	for _, q := range r.queues {
 		for i := range q.dead.groups {
 			g := &q.dead.groups[i]
-			if at, works := q.dead.works[g.Kind].Since(g.Last); works && !q.dead.partial {
+			if at, works := q.dead.works[g.Kind].Since(g.Last); works && q.dead.counter.IsDone() {
 				g.WorksSince = at
 			}
 			all = append(all, g)
@@ -314,8 +206,8 @@ func withCulprits(groups []DeadGroup, live []queue.NodeInfo) []DeadGroup {
 	}
 	return view.Map(groups, func(g DeadGroup) DeadGroup {
 		for _, c := range slices.Backward(g.crashes) {
-			if g.Crashed = view.Crashed(c.failures, live); g.Crashed != "" {
-				g.Job = c.job
+			if g.Crashed = view.Crashed(c.Failures, live); g.Crashed != "" {
+				g.Job = c.Job
 				break
 			}
 		}

@@ -89,7 +89,7 @@ func (r *reader) locate(q *Queue) {
 }
 
 // surveyEach is survey on a cluster. It marks the queues whose master is away; their reply is nil.
-func surveyEach(ctx context.Context, s *store.Store, function string, queues []*queueState, keyNames []string, args []any) (replies store.Reply, _ error) {
+func surveyEach(ctx context.Context, s *store.Store, script *store.Script, function string, queues []*queueState, keyNames []string, args []any) (replies store.Reply, _ error) {
 	each := len(args) / len(queues)
 	argsOf := func(i int) []any { return append([]any{function, len(keyNames)}, args[i*each:(i+1)*each]...) }
 	if queues = first(queues, pipelineSize); function == "dead" { // each call may take a millisecond
@@ -97,14 +97,14 @@ func surveyEach(ctx context.Context, s *store.Store, function string, queues []*
 	}
 	pipe, calls := s.Pipeline(), make([]*redis.Cmd, len(queues))
 	for i, q := range queues {
-		calls[i] = surveyScript.Lua().EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
+		calls[i] = script.Lua().EvalSha(ctx, pipe, s.Keys.List(q.Name, keyNames), argsOf(i)...)
 	}
 	store.SendPipeline(ctx, pipe)
 	for i, q := range queues {
 		var r store.Reply
 		value, err := calls[i].Result()
 		if store.IsNoScript(err) {
-			r, err = surveyScript.Run(ctx, s.Cluster, s.Keys.List(q.Name, keyNames), argsOf(i))
+			r, err = script.Run(ctx, s.Cluster, s.Keys.List(q.Name, keyNames), argsOf(i))
 		} else if err == nil {
 			r, err = store.ParseReply("survey", value)
 		}

@@ -60,7 +60,7 @@ func TestASnapshotAgreesWithTheClient(t *testing.T) {
 
 func (s *space) wantGroups(when string) {
 	s.t.Helper()
-	snapshot, want := s.snapshot(), must(s.DeadGroups(s.ctx, queue.Filter{}, "mail"))
+	snapshot, want := s.snapshot(), must(s.DeadGroups(s.ctx, queue.Filter{Since: time.UnixMilli(1)}, "mail")) // with a filter it reads each job
 	got := view.Map(snapshot.Dead, func(g DeadGroup) queue.DeadGroup { return g.DeadGroup })
 	if fmt.Sprint(got) != fmt.Sprint(want.Groups) || snapshot.Total.OtherDead != want.MoreJobs || snapshot.Counting.Dead {
 		s.t.Fatalf("%s: got %v and %d more (%+v), want %v", when, got, snapshot.Total.OtherDead, snapshot.Counting, want)
@@ -71,10 +71,10 @@ func TestDeadGroupsFollowEveryChange(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Client(t)
 	s := newSpace(t, rdb)
-	s.kill("mail", 500, "refused")
+	s.kill("mail", 1500, "refused")
 	check(s.reader.poll(s.ctx, nil))
 	must(s.reader.readDead(s.ctx))
-	if part := s.reader.snapshot(nil); !part.Counting.Dead || part.Dead[0].Jobs >= 500 {
+	if part := s.reader.snapshot(nil); !part.Counting.Dead || part.Dead[0].Jobs >= 1500 {
 		t.Errorf("after one step: %+v, %+v", part.Counting, part.Dead)
 	}
 	for i, ranks := range [][2]int64{{0, 9}, {100, 150}, {-5, -1}, {3, 22}, {0, -1}} {
@@ -230,15 +230,15 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 func BenchmarkMostDeadGroups(b *testing.B) {
 	r := &reader{polledAt: time.Now(), known: Snapshot{At: time.Now()}}
 	for i := range 1000 {
-		q := &queueState{dead: deadIndex{causes: map[string]*cause{}}}
+		q := &queueState{}
 		for j := range maxGroups {
-			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), "id", false, false, false, scheduledRun{}}})
+			g := queue.DeadGroup{Cause: fmt.Sprintf("%8d", j), Kind: "send", Error: fmt.Sprintf("%60d", j), Jobs: 1, Last: time.UnixMilli(int64(i * j))}
+			q.dead.groups = append(q.dead.groups, DeadGroup{DeadGroup: g, Example: fmt.Sprintf("%60d", i)})
 		}
 		r.queues = append(r.queues, q)
-		r.group(q)
 	}
 	for b.Loop() {
-		r.group(r.queues[0])
+		r.dead = nil
 		r.snapshot(nil)
 	}
 	var memory runtime.MemStats

@@ -4,7 +4,7 @@
 -- REPLY OK ms replies (one per item, from the first on as far as the work goes) failed (numbers of the items that met a
 --       key of the wrong type)
 -- WHY   A dashboard must not send thousands of commands a second. work estimates microseconds, and keeps a call short.
-local read, work, maxwork, at = {}, 0, ARGV[1] == 'dead' and 800 or 1200, 2
+local read, work, maxwork, at = {}, 0, 1200, 2
 local function nextarg()
   at = at + 1
   return ARGV[at]
@@ -66,32 +66,6 @@ function read.errors(kinderrors, worked)
     end
   end
   return failing
-end
-
--- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
--- also returns kind and last failure of each, or all failures after a crash. Reply: size, rank of the first one returned,
--- edge (id score ...), list (id score ...), details (kind failures ...), heads. The sweeper drops jobs behind so many strict
--- heads. edge has the last of these, if any, and the job after it. ' +' follows the kind of a job that has saved a value,
--- and a line '<schedule> <tick>' that of a schedule's job.
-function read.dead(dead, jobs, tries, meta, saved)
-  local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
-  local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
-  local list, details = call('ZRANGE', dead, start, start + floor((maxwork - work) / (detailed and 5.5 or 1.2)), 'WITHSCORES'), {}
-  work = work + 15 + #list * 0.6
-  for i = 1, detailed and #list or 0, 2 do
-    local body = weighed(call('HGET', jobs, list[i])) or ''
-    local has_saved = has_values(body) and match(weighed(call('HGET', saved, list[i])) or '', '\n%S+ =')
-    details[i] = (match(body, HEADER_KIND) or '') .. (has_saved and ' +' or '')
-    local schedule = match(options(body), READ_SCHEDULE)
-    if schedule then details[i] = details[i] .. '\n' .. schedule .. ' ' .. (match(options(body), READ_DUE) or 0) end
-    local record = weighed(call('HGET', tries, list[i])) or ''
-    local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
-    local crashed = string.find(record, '^[^\n]*\n%d+ %d+ %S+ stalled ')
-    details[i + 1], work = second and not crashed and string.sub(record, 1, second - 1) or record, work + 4
-    if work >= maxwork then break end
-  end
-  local heads = behind_heads(meta, dead)
-  return {call('ZCARD', dead), start, call('ZRANGE', dead, math.max(heads - 1, 0), heads, 'WITHSCORES'), list, details, heads}
 end
 
 local each, step, replies, failed = read[ARGV[1]], tonumber(ARGV[2]), {}, {}

@@ -3,41 +3,16 @@ package view
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
+	"github.com/kelpiehq/kelpie/internal/store/deadstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are
-// its last ones, newest first. The texts are those of reclaim.lua and of silent pull workers.
-// The crashes of a node or worker that the live nodes name as failing are not the job's fault.
+// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are its last ones, newest
+// first. The crashes of a node or worker that the live nodes name as failing are not the job's fault.
 func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
-	var nodes []string
-	for _, f := range slices.Backward(failures) {
-		if f.Reason == queue.ReasonStalled && !isNamed(f, live) {
-			nodes = append(nodes, f.Node)
-		}
-	}
-	switch {
-	case len(nodes) < 2 || failures[0].Reason != queue.ReasonStalled:
-		return ""
-	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
-		return "its pull workers"
-	case !strings.Contains(failures[0].Error, "the only suspect"): // on busy nodes a poison job is "not the only suspect"
-		return ""
-	}
-	var names []string
-	for _, name := range nodes {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	if last := len(names) - 1; last > 0 {
-		return strings.Join(names[:last], ", ") + " and " + names[last]
-	}
-	return names[0]
+	return deadstore.Crashed(failures, func(f queue.Failure) bool { return isNamed(f, live) })
 }
 
 // isNamed reports whether an attempt ran on a node or worker that fails while others complete.

@@ -128,7 +128,7 @@ end
 
 local new_bodies, new_tries = {}, {}
 local readmitted, classes = {}, {} -- jobs that go to the end of their class
-local renames_dead = false -- the overview groups dead jobs by kind, and must then read them again
+local renames_dead = false -- summaries count dead jobs by kind, and must then read them again
 
 local function change(id, body, new_body, state, place, score)
   local record, is_reranked = served_now(id, body, new_body, state), class(body) ~= class(new_body)

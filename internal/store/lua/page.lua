@@ -4,9 +4,8 @@
 --       7 backwards (1: from the end of a whole sorted set)
 -- REPLY OK ms list (id score ...) more (1: there may be some behind) last (score or number behind which to go on)
 -- AGAIN the same
--- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. Equal scores
---       are in the order of their bytes; Lua's own comparison follows the locale of the server. A job of fifo keeps its number,
---       and is listed there also after rank_unsorted has moved it to waiting.
+-- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. A job of
+--       fifo keeps its number, and is listed there also after rank_unsorted has moved it to waiting.
 local set = ({waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled})[ARGV[1]]
 local to, score, last, count = ARGV[3], ARGV[4], ARGV[5], tonumber(ARGV[6])
 
@@ -40,24 +39,8 @@ end
 if last == '' and is_backwards then return before(call('ZCARD', set)) end
 if last == '' then return told(call('ZRANGEBYSCORE', set, ARGV[2], to, 'WITHSCORES', 'LIMIT', 0, count)) end
 
-local function after(id)
-  for i = 1, math.min(#id, #last) do
-    local x, y = string.byte(id, i), string.byte(last, i)
-    if x ~= y then return x > y end
-  end
-  return #id > #last
-end
-local low, high = call('ZCOUNT', set, '-inf', '(' .. score), call('ZCOUNT', set, '-inf', score)
-local own = call('ZSCORE', set, last)
-if own and tonumber(own) == tonumber(score) then
-  low = call('ZRANK', set, last) + (is_backwards and 0 or 1)
-  high = low
-end
-while low < high do
-  local middle = floor((low + high) / 2)
-  if after(call('ZRANGE', set, middle, middle)[1]) then high = middle else low = middle + 1 end
-end
-if is_backwards then return before(low) end
+local low, is_there = rank_behind(set, score, last)
+if is_backwards then return before(is_there and low - 1 or low) end
 local list, out = call('ZRANGE', set, low, low + count - 1, 'WITHSCORES'), {}
 for i = 1, #list, 2 do
   if to ~= '+inf' and tonumber(list[i + 1]) > tonumber(to) then break end

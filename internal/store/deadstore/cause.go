@@ -1,0 +1,150 @@
+package deadstore
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const maxExample = 200 // characters
+
+// Cause describes the dead jobs that have the same kind and, apart from details such as numbers, the same last error.
+// Its fields are stored in Redis under their names.
+type Cause struct {
+	Code, Kind, Text string
+	Example          string // the error of the first job, with its numbers
+	Jobs             int64
+	First, Last      int64 // when the first and the last job died, in ms
+
+	Newest   string // the id of the job that died last
+	Schedule string `json:",omitempty"` // the schedule that has started Newest, if any
+	Tick     int64  `json:",omitempty"` // the tick of that run, in ms
+
+	HasSaved   bool `json:",omitempty"` // one of the jobs has saved a value
+	HasStalled bool `json:",omitempty"` // the last attempt of one of the jobs has an unknown outcome
+	HasFlowJob bool `json:",omitempty"`
+
+	Crashes []Crash  `json:",omitempty"` // oldest first
+	Recent  []Second `json:",omitempty"` // the jobs that had died less than an hour before they were counted
+}
+
+// Crash is a dead job that has probably crashed nodes or workers.
+type Crash struct {
+	Job      string
+	Failures []store.Failure // only the stalled attempts, newest first
+}
+
+// Second counts the jobs that have died within one second.
+type Second struct {
+	Last int64 // when the last of them died, in ms
+	Jobs int64
+}
+
+// Job is what a Tally needs to know of a dead job. The fields after Failures are optional.
+type Job struct {
+	ID, Kind string
+	DiedAt   int64           // in ms
+	Failures []store.Failure // newest first
+
+	schedule           string
+	tick               int64
+	hasSaved, isRecent bool
+}
+
+// Tally counts dead jobs by the code of their cause.
+type Tally map[string]*Cause
+
+// Add counts a job. It must not have died before the jobs that the tally has.
+func (t Tally) Add(j Job) {
+	var last store.Failure
+	if len(j.Failures) > 0 {
+		last = j.Failures[0]
+	}
+	text := errorcause.Text(last.Error)
+	one := Cause{
+		Code: store.CauseCode(j.Kind, text), Jobs: 1, First: j.DiedAt, Last: j.DiedAt,
+		Newest: j.ID, Schedule: j.schedule, Tick: j.tick,
+		HasSaved: j.hasSaved, HasStalled: last.Reason == store.ReasonStalled, HasFlowJob: strings.HasPrefix(j.ID, store.FlowJobPrefix),
+	}
+	if t[one.Code] == nil {
+		one.Kind, one.Text, one.Example = strings.Clone(j.Kind), text, exampleOf(last.Error)
+	}
+	if Crashed(j.Failures, func(store.Failure) bool { return false }) != "" {
+		isOrdinary := func(f store.Failure) bool { return f.Reason != store.ReasonStalled }
+		one.Crashes = []Crash{{j.ID, slices.DeleteFunc(slices.Clone(j.Failures), isOrdinary)}}
+	}
+	if j.isRecent {
+		one.Recent = []Second{{j.DiedAt, 1}}
+	}
+	t.merge(&one)
+}
+
+// merge adds jobs that have died after the jobs that the tally has. It shares no slice with later.
+func (t Tally) merge(later *Cause) {
+	c := t[later.Code]
+	if c == nil {
+		c = &Cause{Code: later.Code, Kind: later.Kind, Text: later.Text, Example: later.Example, First: later.First}
+		t[c.Code] = c
+	}
+	c.Jobs += later.Jobs
+	c.Last, c.Newest, c.Schedule, c.Tick = later.Last, later.Newest, later.Schedule, later.Tick
+	c.HasSaved = c.HasSaved || later.HasSaved
+	c.HasStalled = c.HasStalled || later.HasStalled
+	c.HasFlowJob = c.HasFlowJob || later.HasFlowJob
+	c.Crashes = append(c.Crashes, later.Crashes...)
+	for _, s := range later.Recent {
+		if n := len(c.Recent); n > 0 && c.Recent[n-1].Last/1000 == s.Last/1000 {
+			c.Recent[n-1] = Second{s.Last, c.Recent[n-1].Jobs + s.Jobs}
+		} else {
+			c.Recent = append(c.Recent, s)
+		}
+	}
+}
+
+// LargestFirst returns the causes in the order in which summaries list them.
+func (t Tally) LargestFirst() []*Cause {
+	return slices.SortedFunc(maps.Values(t), func(a, b *Cause) int {
+		return cmp.Or(cmp.Compare(b.Jobs, a.Jobs), cmp.Compare(b.Last, a.Last), cmp.Compare(a.Code, b.Code))
+	})
+}
+
+// exampleOf returns the start of an error, in one line.
+func exampleOf(text string) string {
+	line := fmt.Sprintf("%.*s", maxExample, errorcause.Line(text))
+	return strings.Join(strings.Fields(strings.ToValidUTF8(line, "")), " ")
+}
+
+// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are its last ones,
+// newest first. The texts are those of reclaim.lua and of silent pull workers. isExcused names the crashes that
+// are not the job's fault.
+func Crashed(failures []store.Failure, isExcused func(store.Failure) bool) string {
+	var nodes []string
+	for _, f := range slices.Backward(failures) {
+		if f.Reason == store.ReasonStalled && !isExcused(f) {
+			nodes = append(nodes, f.Node)
+		}
+	}
+	switch {
+	case len(nodes) < 2 || failures[0].Reason != store.ReasonStalled:
+		return ""
+	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
+		return "its pull workers"
+	case !strings.Contains(failures[0].Error, "the only suspect"): // on busy nodes a poison job is "not the only suspect"
+		return ""
+	}
+	var names []string
+	for _, name := range nodes {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return names[0]
+}

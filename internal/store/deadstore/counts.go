@@ -1,0 +1,103 @@
+package deadstore
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"hash/crc64"
+	"io"
+	"slices"
+	"strings"
+)
+
+const (
+	chunkJobs = 1000
+	maxStored = 8 << 20 // bytes; only hundreds of thousands of different causes need more
+)
+
+// counts is the value of the key causes, as compressed JSON.
+type counts struct {
+	Edits    string // the first value of history_of in count.lua, when the last pass began
+	Removals int64  // its second value
+	Chunks   []*chunk
+}
+
+// chunk counts the dead jobs behind the previous chunk, up to and including the position Last.
+type chunk struct {
+	Last   position
+	Size   int
+	Digest uint64 // the sum of the checksums of its jobs' positions
+	Causes Tally
+
+	// IsDoubtful says that the jobs may have changed, so that their ids must be compared with Digest.
+	IsDoubtful bool `json:",omitempty"`
+}
+
+// position is the place of a job in the sorted set dead.
+type position struct{ Score, ID string }
+
+func (p position) String() string { return p.Score + " " + p.ID }
+
+var crcTable = crc64.MakeTable(crc64.ECMA)
+
+func (p position) checksum() uint64 { return crc64.Checksum([]byte(p.String()), crcTable) }
+
+// uncounted returns a chunk whose jobs must all be read.
+func uncounted(last position) *chunk { return &chunk{Last: last, IsDoubtful: true} }
+
+func (c *counts) size() (jobs int) {
+	for _, ch := range c.Chunks {
+		jobs += ch.Size
+	}
+	return jobs
+}
+
+// compare marks the chunks that have changed, or may have. ranks has the number of dead jobs up to the end of each
+// chunk, and removals the number of jobs that were ever retried or deleted.
+//
+// A chunk of the same size can have lost one job and gained another, after the clock of Redis was set back. That is
+// ruled out if the chunks together have shrunk by as many jobs as the queue has counted removals.
+func (c *counts) compare(ranks []int, removals int64) {
+	lost, start := int64(0), 0
+	for i, ch := range c.Chunks {
+		size := ranks[i] - start
+		start = ranks[i]
+		if size == ch.Size {
+			continue
+		}
+		if !ch.IsDoubtful {
+			lost += int64(max(ch.Size-size, 0))
+		}
+		c.Chunks[i] = uncounted(ch.Last)
+	}
+	if lost != removals-c.Removals {
+		for _, ch := range c.Chunks {
+			ch.IsDoubtful = true
+		}
+	}
+}
+
+// encode returns "" if there is nothing to store.
+func (c *counts) encode() string {
+	if len(c.Chunks) == 0 {
+		return ""
+	}
+	var out strings.Builder
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // the level is valid
+	_ = json.NewEncoder(w).Encode(c)                  // neither these types nor a Builder can fail
+	_ = w.Close()
+	return out.String()
+}
+
+// decode returns empty counts for a value that is missing or damaged.
+func decode(stored string) counts {
+	r, err := gzip.NewReader(strings.NewReader(stored))
+	if err != nil {
+		return counts{}
+	}
+	text, err := io.ReadAll(r) // checks the checksum
+	var c counts
+	if err != nil || json.Unmarshal(text, &c) != nil || slices.Contains(c.Chunks, nil) {
+		return counts{}
+	}
+	return c
+}
