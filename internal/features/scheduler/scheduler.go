@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -82,7 +83,10 @@ func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Active.Store(0)
 	count.Overdue.Store(0)
 	count.InUse.Store(false)
-	return &Scheduler{client: c, store: schedulestore.Of(c.Store()), log: log, count: count, served: map[string]time.Time{}, warned: map[string]bool{}}
+	return &Scheduler{
+		client: c, store: schedulestore.Of(c.Store()), log: log, count: count,
+		records: map[string]schedulestore.ScheduleRecord{}, served: map[string]time.Time{}, warned: map[string]bool{},
+	}
 }
 
 // Idle reports whether Step has nothing to do while the schedules have this version.
@@ -111,8 +115,9 @@ func (s *Scheduler) Next() (next time.Time) {
 func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error) {
 	version, now, err := s.store.ScheduleVersion(ctx)
 	began := time.Now()
-	if err == nil && version != s.version {
-		err = s.load(ctx, version)
+	loads := err == nil && version != s.version
+	if loads {
+		err = s.load(ctx)
 	}
 	if err != nil {
 		return retryAfter, err
@@ -128,7 +133,7 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	for _, q := range s.inTurn(byQueue) {
 		due := byQueue[q]
 		s.served[q] = time.Now()
-		if refresh {
+		if refresh || loads {
 			due = slices.DeleteFunc(due, func(e *entry) bool { return s.mayBeRemoved(ctx, e) })
 		}
 		failure := s.fire(ctx, q, epoch, due, now)
@@ -153,11 +158,10 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	return 0, err
 }
 
-// load replaces the copy of the schedules after their version has changed. A schedule gets an entry unless it
-// is paused or its expression cannot be parsed. The new entries do not know their last ticks yet, so load
-// clears s.refreshed, which makes Step call refresh.
-func (s *Scheduler) load(ctx context.Context, version string) error {
-	records, err := s.store.Schedules(ctx)
+// load brings the copy of the schedules up to date after their version has changed. A schedule that is the same as
+// before keeps its entry, so only the changed ones are parsed, and have their last ticks read.
+func (s *Scheduler) load(ctx context.Context) error {
+	changes, err := s.store.ChangesSince(ctx, s.version)
 	if err != nil {
 		return err
 	}
@@ -165,45 +169,80 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 	if err != nil {
 		return err
 	}
-	s.version, s.records = version, records
-	s.entries, s.refreshed = nil, time.Time{}
-	s.apps.reset(sets)
-	s.count.InUse.Store(len(records)+len(sets) > 0)
-	for _, name := range slices.Sorted(maps.Keys(records)) {
-		r := records[name]
-		if times, err := cron.Parse(r.Cron, r.Zone, time.UnixMilli(r.Start)); err != nil {
-			s.warnOnce("schedule " + name + " does not fire: " + err.Error())
-		} else if !r.Paused {
-			s.entries = append(s.entries, &entry{ScheduleRecord: r, times: times})
-			if warning := cron.Warning(r.Cron); warning != "" {
-				s.warnOnce("schedule " + name + ": " + warning)
-			}
+	for name := range s.records {
+		if _, exists := changes.Records[name]; changes.IsAll && !exists {
+			changes.Records[name] = schedulestore.ScheduleRecord{}
 		}
 	}
+	maps.DeleteFunc(changes.Records, func(name string, r schedulestore.ScheduleRecord) bool { return reflect.DeepEqual(r, s.records[name]) })
+	var added []*entry
+	for _, name := range slices.Sorted(maps.Keys(changes.Records)) {
+		r := changes.Records[name]
+		if r.Name == "" {
+			delete(s.records, name)
+			continue
+		}
+		s.records[name] = r
+		if e := s.entryFor(r); e != nil {
+			added = append(added, e)
+		}
+	}
+	s.entries = slices.DeleteFunc(s.entries, func(e *entry) bool { _, hasChanged := changes.Records[e.Name]; return hasChanged })
+	s.entries = append(s.entries, added...)
+	slices.SortFunc(s.entries, func(a, b *entry) int { return cmp.Compare(a.Name, b.Name) })
+	if changes.IsAll { // Redis may have lost data, so Step must read all last ticks
+		s.refreshed = time.Time{}
+	} else {
+		s.readLastTicks(ctx, added)
+	}
+	s.version = changes.Version
+	s.apps.reset(sets)
+	s.count.InUse.Store(len(s.records)+len(sets) > 0)
 	s.count.Active.Store(int64(len(s.entries)))
 	return nil
 }
 
+// entryFor returns nil if the schedule is paused, or if its expression cannot be parsed.
+func (s *Scheduler) entryFor(r schedulestore.ScheduleRecord) *entry {
+	times, err := cron.Parse(r.Cron, r.Zone, time.UnixMilli(r.Start))
+	if err != nil {
+		s.warnOnce("schedule " + r.Name + " does not fire: " + err.Error())
+		return nil
+	}
+	if r.Paused {
+		return nil
+	}
+	if warning := cron.Warning(r.Cron); warning != "" {
+		s.warnOnce("schedule " + r.Name + ": " + warning)
+	}
+	return &entry{ScheduleRecord: r, times: times}
+}
+
 // refresh reads the last tick of each active schedule from Redis, because a failover can lose a tick, which must
-// then fire again. If a read fails, the entry keeps its old last tick. That is safe, because Fire refuses a
-// wrong last tick and returns the right one, or else reports the error.
+// then fire again.
 //
 // refresh also forgets which queues are registered, so that fire adds a queue to the list of queues again if it
 // has been removed meanwhile. It empties s.failed too, whose entries matter only for retryAfter.
 func (s *Scheduler) refresh(ctx context.Context) {
-	records := make([]schedulestore.ScheduleRecord, len(s.entries))
-	for i, e := range s.entries {
+	s.readLastTicks(ctx, s.entries)
+	s.refreshed = time.Now()
+	s.registered, s.failed = map[string]bool{}, map[string]time.Time{}
+}
+
+// readLastTicks lets an entry keep its old last tick if the read fails. That is safe, because Fire refuses a wrong
+// last tick and returns the right one, or else reports the error.
+func (s *Scheduler) readLastTicks(ctx context.Context, entries []*entry) {
+	records := make([]schedulestore.ScheduleRecord, len(entries))
+	for i, e := range entries {
 		records[i] = e.ScheduleRecord
 	}
 	for i, f := range s.store.LastTicks(ctx, records) {
 		if f.Err != nil {
-			f.Last = s.entries[i].last
+			f.Last = entries[i].last
 		}
-		s.entries[i].setLast(f.Last)
-		s.entries[i].mustWait = false // restart looks again, because a run by hand ends the wait
+		entries[i].setLast(f.Last)
+		entries[i].mustWait = false // restart looks again, because a run by hand ends the wait
 	}
-	s.refreshed = time.Now()
-	s.registered, s.failed = map[string]bool{}, map[string]time.Time{}
 }
 
 // mayBeRemoved reports whether the schedule of e may have been removed during this step, so that e must not

@@ -5,7 +5,7 @@
 -- REPLY OK ms | CHANGED ms (the record is not the old one) | LIMIT ms
 -- AGAIN OK: the record is the new one already
 -- WHY   The comparison keeps concurrent changes apart, such as a pause and a deployment. The version tells the sweeper to
---       read the schedules again. A full Redis refuses only a new schedule, so an operator can still pause or remove one.
+--       read this schedule again. A full Redis refuses only a new schedule, so an operator can still pause or remove one.
 local found = call('HGET', schedules, ARGV[1]) or ''
 if found ~= ARGV[2] and found ~= ARGV[3] then return {'CHANGED', int(ms)} end
 if found == '' and ARGV[3] ~= '' and call('HLEN', schedules) >= tonumber(ARGV[5]) then return {'LIMIT', int(ms)} end
@@ -13,5 +13,5 @@ call('HLEN', meta)
 
 if found ~= '' then call('HDEL', schedules, ARGV[1]) end
 if ARGV[3] ~= '' then call('HSET', schedules, ARGV[1], ARGV[3]) end
-call('HSET', meta, 'schedules', ARGV[4])
+set_schedule_version(ARGV[4], {ARGV[1]})
 return {'OK', int(ms)}

@@ -9,10 +9,11 @@
 --       keeps a concurrent pause. A full Redis accepts the call, so that a deployment can remove the schedule that fills it.
 local state = call('HGET', meta, ARGV[1]) or ''
 if state ~= ARGV[2] and state ~= ARGV[3] then return {'CHANGED', int(ms)} end
-local count = call('HLEN', schedules)
+local count, names = call('HLEN', schedules), {}
 for i = 6, #ARGV, 3 do
   local found = call('HGET', schedules, ARGV[i]) or ''
   if found ~= ARGV[i + 1] and found ~= ARGV[i + 2] then return {'CHANGED', int(ms)} end
+  if found ~= ARGV[i + 2] then append(names, ARGV[i]) end
   count = count + (ARGV[i + 2] == '' and 0 or 1) - (found == '' and 0 or 1)
 end
 if count > tonumber(ARGV[5]) then return {'LIMIT', int(ms)} end
@@ -25,5 +26,6 @@ for i = 6, #ARGV, 3 do
     call('HSET', schedules, ARGV[i], ARGV[i + 2])
   end
 end
-call('HSET', meta, ARGV[1], ARGV[3], 'schedules', ARGV[4])
+call('HSET', meta, ARGV[1], ARGV[3])
+set_schedule_version(ARGV[4], names)
 return {'OK', int(ms)}

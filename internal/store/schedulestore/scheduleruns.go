@@ -125,14 +125,20 @@ func (c Store) ListedTicks(ctx context.Context, r ScheduleRecord) (ticks []int64
 // records. It reads no runs, so it is cheap enough for the scheduler to repeat. A failed read sets Fired.Err.
 func (c Store) LastTicks(ctx context.Context, records []ScheduleRecord) (out []Fired) {
 	for some := range slices.Chunk(records, 500) {
-		pipe, replies := c.Pipeline(), make([]*redis.SliceCmd, len(some))
-		for i, r := range some {
-			replies[i] = pipe.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), r.Name)
+		pipe, names, replies := c.Pipeline(), map[string][]string{}, map[string]*redis.SliceCmd{}
+		for _, r := range some {
+			names[r.Queue] = append(names[r.Queue], r.Name)
+		}
+		for queue := range names {
+			replies[queue] = pipe.HMGet(ctx, c.Keys.Of(queue, "fired"), names[queue]...)
 		}
 		store.SendPipeline(ctx, pipe)
-		for _, reply := range replies {
-			f := parseFired(store.Reply(reply.Val()).Str(0))
+		taken := map[string]int{}
+		for _, r := range some {
+			reply := replies[r.Queue]
+			f := parseFired(store.Reply(reply.Val()).Str(taken[r.Queue]))
 			f.Err = reply.Err()
+			taken[r.Queue]++
 			out = append(out, f)
 		}
 	}

@@ -23,8 +23,9 @@ import (
 //
 // Each change of a record, and each new set, writes a new version into the field schedules of the shared hash
 // meta. If an operator pauses a schedule at 00:59:58, the sweeper finds another version in its next step, reads
-// all records again, and does not fire the tick 01:00. The version is a random text, because a counter could
-// repeat a value after Redis has lost writes.
+// that record again (see ChangesSince), and does not fire the tick 01:00.
+//
+// The version is a random text, because a counter could repeat a value after Redis has lost writes.
 
 // MaxSchedules is the most schedules of a namespace.
 const MaxSchedules = 10_000
@@ -119,14 +120,6 @@ func (c Store) Schedule(ctx context.Context, name string) (ScheduleRecord, error
 // Schedules returns all records by name.
 func (c Store) Schedules(ctx context.Context) (map[string]ScheduleRecord, error) {
 	texts, err := c.scheduleTexts(ctx)
-	return parseSchedules(texts), store.WrapError("read schedules", err)
-}
-
-// SchedulesAtOnce returns the same as Schedules, but reads the hash with one command. That costs Redis half as
-// much as reading it in pages, but Redis serves no other client during the read. So use it only if the hash is
-// known to be small.
-func (c Store) SchedulesAtOnce(ctx context.Context) (map[string]ScheduleRecord, error) {
-	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("schedules")).Result()
 	return parseSchedules(texts), store.WrapError("read schedules", err)
 }
 

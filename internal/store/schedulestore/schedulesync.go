@@ -93,7 +93,7 @@ func (c Store) trySync(ctx context.Context, app string, names []string, plan Syn
 		}
 	}
 	// Each agent repeats its sync every hour and after each outage. A write would give the schedules a new version,
-	// and the sweeper and every node would then read all of them again.
+	// and the sweeper and every node would then look for changes.
 	if !isChange {
 		return false, nil
 	}
