@@ -56,7 +56,8 @@ if name then
   local written = int(ms)
   -- A fence is the time of its claim in microseconds.
   if keeps_time then written = saver == fence and match(text, '^%d+ (%d+)') or string.sub(fence, 1, -4) end
-  new_text = fence .. ' ' .. written .. ' ' .. (is_new and '+' or advanced) .. (match(others, '\n.*') or '')
+  local other_lines = string.sub(others, string.find(others, '\n', 1, true) or #others + 1)
+  new_text = fence .. ' ' .. written .. ' ' .. (is_new and '+' or advanced) .. other_lines
     .. '\n' .. name .. ' =' .. fence .. '.' .. number .. (is_new and '+ ' or ' ') .. value
   new_record, answer = is_new and advanced == '-' and forgiven(call('HGET', tries, id) or ''), is_new and 1 or 0
   if entry then note(entry, 'save', id, fence, session, name, number, string.sub(redis.sha1hex(value), 1, 12), is_new and 'new' or 'same') end
