@@ -79,40 +79,62 @@ func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, err
 	if err := e.check(c.opts.MaxPayload); err != nil {
 		return "", err
 	}
-	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.editOne(ctx, queue, id, e) })
+	change := bulkstore.Change{Action: store.ActionEdit, Payload: e.Payload, Kind: e.Kind, Priority: e.Priority, Queue: e.Queue}
+	return c.changeOne(ctx, queue, id, change)
 }
 
-func (c *Client) editOne(ctx context.Context, queue, id string, e Edit) (State, error) {
-	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) {
-		run := c.newEditor(ctx, queue, e)
-		finished, err := run.finishEarlier(ctx)
-		if e.Queue == queue {
-			err = c.store.FinishTransfers(ctx, queue)
-		}
-		if i := slices.Index(finished.IDs, id); i >= 0 {
-			return letterOf(finished.States[i]), nil
-		} else if err != nil {
-			return "", err
-		}
-		outcome, err := run.send(ctx, "", ids)
-		if outcome != "R" {
-			return outcome, err
-		}
-		awaitReturn(ctx)
-		return run.send(ctx, "", ids)
-	})
-	switch outcome {
-	case "":
-	case "W", "D", "X", "w", "d", "x":
-		return formerStates[strings.ToUpper(outcome)[0]], nil
-	case "R":
-		err = fmt.Errorf("%w: the job is active", ErrWrongState)
-	case "E":
-		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
-	default:
-		err = cmp.Or(editRefusals[outcome[0]], ErrNoJob)
+func (c *Client) editHere(ctx context.Context, queue string, ids []string, e Edit) []bulkstore.Changed {
+	failure := e.check(c.opts.MaxPayload)
+	if failure == nil {
+		failure = c.checkJobs(ctx, queue, ids)
 	}
-	return "", store.Wrap("edit", queue, id, err)
+	action := byID{op: "edit", queue: queue, read: readEdited}
+	if failure != nil {
+		return action.run(ids, failure)
+	}
+	run := c.newEditor(ctx, queue, e)
+	action.send = func(ids []string) (string, error) { return run.send(ctx, "", ids) }
+	arrived, failure := run.finishEarlier(ctx)
+	if e.Queue == queue {
+		failure = c.store.FinishTransfers(ctx, queue)
+	}
+	results := map[string]bulkstore.Changed{}
+	for i, id := range arrived.IDs { // an earlier call has begun their move, and this call has finished it
+		results[id] = bulkstore.Changed{Queue: queue, State: arrived.States[i]}
+	}
+	// edit edits some jobs, and returns those of them that were active.
+	edit := func(ids []string) (active []string) {
+		for i, r := range action.run(ids, failure) {
+			results[ids[i]] = r
+			if errors.Is(r.Err, errIsActive) {
+				active = append(active, ids[i])
+			}
+		}
+		return active
+	}
+	hasArrived := func(id string) bool { return slices.Contains(arrived.IDs, id) }
+	if active := edit(slices.DeleteFunc(slices.Clone(ids), hasArrived)); len(active) > 0 {
+		awaitReturn(ctx)
+		edit(active)
+	}
+	inOrder := make([]bulkstore.Changed, len(ids))
+	for i, id := range ids {
+		inOrder[i] = results[id]
+	}
+	return inOrder
+}
+
+// readEdited turns the outcome of an edit into the state that the job had, or into its error.
+func readEdited(outcome byte) (State, error) {
+	switch outcome {
+	case 'W', 'D', 'X', 'w', 'd', 'x':
+		return formerStates[strings.ToUpper(string(outcome))[0]], nil
+	case 'R':
+		return "", errIsActive
+	case 'E':
+		return "", errHasEnded
+	}
+	return "", cmp.Or(editRefusals[outcome], ErrNoJob)
 }
 
 // EditAll applies an edit to the jobs of a queue that are in state s and match a filter, each as [Client.Edit]
@@ -255,6 +277,3 @@ func (r *editor) command(from State, token string, ids []string) *command {
 	args := []any{string(from), r.edit.Kind, priority, payload, r.client.call.EditVersion, r.edit.Queue, token, r.queue, room}
 	return &command{script: store.EditScript, args: append(args, anys(ids)...), bytes: len(payload)}
 }
-
-// letterOf returns the outcome of edit.lua for a job that it has changed.
-func letterOf(s State) string { return map[State]string{Waiting: "W", Delayed: "D", Dead: "X"}[s] }

@@ -20,7 +20,7 @@ import (
 // Cancel returns ErrNoJob if the job does not exist, and ErrWrongState if the job has already ended. After
 // ErrUnknown the job may or may not have been cancelled, because Redis did not reply.
 func (c *Client) Cancel(ctx context.Context, queue, id string) (State, error) {
-	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.cancelOne(ctx, queue, id) })
+	return c.changeOne(ctx, queue, id, bulkstore.Change{Action: store.ActionCancel})
 }
 
 // follow runs a call that names a job by its id. If an operator has moved the job to another queue, follow
@@ -33,19 +33,20 @@ func follow[T any](ctx context.Context, c *Client, queue, id string, call func(q
 	return out, err
 }
 
-func (c *Client) cancelOne(ctx context.Context, queue, id string) (State, error) {
-	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) { return c.cancel(ctx, queue, "", ids) })
-	switch outcome {
-	case "W", "D":
-		return Cancelled, nil
-	case "A":
-		return Active, nil
-	case "E":
-		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
-	case "N":
-		err = ErrNoJob
+func (c *Client) cancelHere(ctx context.Context, queue string, ids []string) []bulkstore.Changed {
+	send := func(ids []string) (string, error) { return c.cancel(ctx, queue, "", ids) }
+	read := func(outcome byte) (State, error) {
+		switch outcome {
+		case 'W', 'D':
+			return Cancelled, nil
+		case 'A':
+			return Active, nil
+		case 'E':
+			return "", errHasEnded
+		}
+		return "", ErrNoJob
 	}
-	return "", store.Wrap("cancel", queue, id, err)
+	return byID{"cancel", queue, send, read}.run(ids, c.checkJobs(ctx, queue, ids))
 }
 
 // Remove deletes a job from Redis and returns the state that the job had. An active job is removed only if
@@ -59,38 +60,23 @@ func (c *Client) cancelOne(ctx context.Context, queue, id string) (State, error)
 //     remembers its id.
 //   - ErrUnknown: Redis did not reply, so the job may or may not have been removed.
 func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (State, error) {
-	return follow(ctx, c, queue, id, func(queue string) (State, error) { return c.removeOne(ctx, queue, id, force) })
+	return c.changeOne(ctx, queue, id, bulkstore.Change{Action: store.ActionRemove, Force: force})
 }
 
-func (c *Client) removeOne(ctx context.Context, queue, id string, force bool) (State, error) {
-	outcome, err := c.single(ctx, queue, id, func(ids []string) (string, error) { return c.remove(ctx, queue, "", force, ids) })
-	switch outcome {
-	case "":
-	case "R":
-		err = fmt.Errorf("%w: the job is active", ErrWrongState)
-	case "F":
-		err = fmt.Errorf("%w: only its id is left, until 10 minutes after its end", ErrWrongState)
-	case "N":
-		err = ErrNoJob
-	default:
-		return formerStates[outcome[0]], nil
+func (c *Client) removeHere(ctx context.Context, queue string, ids []string, force bool) []bulkstore.Changed {
+	send := func(ids []string) (string, error) { return c.remove(ctx, queue, "", force, ids) }
+	read := func(outcome byte) (State, error) {
+		switch outcome {
+		case 'R':
+			return "", errIsActive
+		case 'F':
+			return "", fmt.Errorf("%w: only its id is left, until 10 minutes after its end", ErrWrongState)
+		case 'N':
+			return "", ErrNoJob
+		}
+		return formerStates[outcome], nil
 	}
-	return "", store.Wrap("remove", queue, id, err)
-}
-
-// single runs an operation on one job. It writes nothing to an empty queue, so a misspelt
-// queue name leaves no keys behind.
-func (c *Client) single(ctx context.Context, queue, id string, act func(ids []string) (string, error)) (string, error) {
-	if err := CheckName("queue", queue); err != nil {
-		return "", err
-	}
-	if err := CheckID(id); err != nil {
-		return "", err
-	}
-	if err := c.requireJobs(ctx, queue); err != nil {
-		return "", err
-	}
-	return act([]string{id})
+	return byID{"remove", queue, send, read}.run(ids, c.checkJobs(ctx, queue, ids))
 }
 
 // requireJobs returns ErrNoJob for a queue that has no job at all.

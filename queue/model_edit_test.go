@@ -242,3 +242,6 @@ func (m *model) keysText() string {
 	}
 	return strings.Join(slices.Sorted(slices.Values(list)), " ")
 }
+
+// letterOf returns the outcome of a script for a job that it has changed.
+func letterOf(s State) string { return map[State]string{Waiting: "W", Delayed: "D", Dead: "X"}[s] }

@@ -41,22 +41,37 @@ func (c *Client) rescheduleOne(ctx context.Context, queue, id string, delay time
 	if err := CheckID(id); err != nil {
 		return time.Time{}, err
 	}
-	if err := c.requireJobs(ctx, o.Queue); err != nil {
-		return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
+	results, due := c.rescheduleHere(ctx, queue, []string{id}, bulkstore.DueTime{Delay: delay, At: at})
+	if err := results[0].Err; err != nil {
+		return time.Time{}, err
 	}
-	outcome, due, err := c.reschedule(ctx, o, c.call.Spread, "", []string{id})
-	switch outcome {
-	case "":
-	case "W", "D":
-		return due, nil
-	case "R":
-		err = fmt.Errorf("%w: the job is active", ErrWrongState)
-	case "E":
-		err = fmt.Errorf("%w: the job has ended", ErrWrongState)
-	default:
-		err = cmp.Or(rescheduleRefusals[outcome[0]], ErrNoJob)
+	return due, nil
+}
+
+// rescheduleHere also returns the due time of the last job.
+func (c *Client) rescheduleHere(ctx context.Context, queue string, ids []string, to bulkstore.DueTime) (_ []bulkstore.Changed, due time.Time) {
+	o := JobOptions{Queue: queue, Delay: to.Delay, At: to.At}
+	send := func(ids []string) (outcomes string, err error) {
+		outcomes, due, err = c.reschedule(ctx, o, c.call.Spread, "", ids)
+		return outcomes, err
 	}
-	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
+	read := func(outcome byte) (State, error) {
+		switch outcome {
+		case 'W', 'D':
+			return formerStates[outcome], nil
+		case 'R':
+			return "", errIsActive
+		case 'E':
+			return "", errHasEnded
+		}
+		return "", cmp.Or(rescheduleRefusals[outcome], ErrNoJob)
+	}
+	err := o.check()
+	if err == nil {
+		err = c.checkJobs(ctx, queue, ids)
+	}
+	results := byID{"reschedule", queue, send, read}.run(ids, err)
+	return results, due
 }
 
 // reschedule sends one command that gives jobs of the queue o.Queue the due time that o specifies. It returns

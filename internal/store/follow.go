@@ -122,15 +122,15 @@ func (c *Store) FollowAfter(ctx context.Context, reach Reach, err error, queue, 
 
 // homeOf returns the queue that contains a job which a caller expected in the queue start. It returns "" if no
 // move explains why the job is missing there. For a queue that has never been part of a move, which is the usual
-// case, that takes only two reads.
+// case, that takes only one read.
 func (c *Store) homeOf(ctx context.Context, start, id string) (string, error) {
 	targets, sources, err := c.links(ctx, start)
+	if err == nil && len(targets)+len(sources) == 0 {
+		return "", nil
+	}
 	var left Header // what the queue start still stores under this id
 	if err == nil {
 		left, err = c.header(ctx, start, id)
-	}
-	if err == nil && len(targets)+len(sources) == 0 && left.MovedTo == "" {
-		return "", nil
 	}
 	// The job may be on its way into start, in a transfer that was interrupted. Finish that transfer first.
 	isAbsent := left.Kind == "" || left.Removed

@@ -30,6 +30,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -73,13 +74,16 @@ func (o Operator) named(ctx context.Context) context.Context { return store.With
 
 // jobEntry returns the entry of an action on one job. Call it first, since the action may delete the job.
 func (o Operator) jobEntry(ctx context.Context, what, q, id string) store.AuditEntry {
-	entry := store.AuditEntry{What: what, Queue: q, Target: id, Job: id, Count: 1}
+	return store.AuditEntry{What: what, Queue: q, Target: id, Job: id, Count: 1, Kind: o.kindsOf(ctx, q, []string{id})[0]}
+}
+
+// kindsOf returns the kind of each job for the audit log, or "" if it cannot read the kind.
+func (o Operator) kindsOf(ctx context.Context, q string, ids []string) []string {
 	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(ctx), time.Second)
 	defer cancel()
-	if queue.CheckName("queue", q) == nil {
-		if h, err := o.Client.Store().Headers(ctx, q, []any{id}); err == nil { // the action meets an error too
-			entry.Kind = h[0].Kind
-		}
+	if queue.CheckName("queue", q) != nil {
+		return make([]string, len(ids))
 	}
-	return entry
+	headers, _ := o.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id })) // the action meets an error too
+	return view.Map(headers, func(h store.Header) string { return h.Kind })
 }

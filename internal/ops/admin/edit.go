@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -25,12 +26,7 @@ import (
 func EditWith(e queue.Edit) JobAction {
 	return JobAction{
 		Name: store.ActionEdit, States: []queue.State{queue.Waiting, queue.Delayed, queue.Dead}, Words: editWords(e), target: e.Queue,
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			if err := checkNewPayload(ctx, c, q, id, e.Payload); err != nil {
-				return "", err
-			}
-			return c.Edit(ctx, q, id, e)
-		},
+		byID: bulkstore.Change{Action: store.ActionEdit, Payload: e.Payload, Kind: e.Kind, Priority: e.Priority, Queue: e.Queue},
 		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.EditAll(ctx, q, s, f, e)
 		},

@@ -23,8 +23,8 @@ type JobAction struct {
 	Words  string        // its options, such as "over 2h, priority 1"
 	Over   time.Duration // for which a retry or a reschedule spreads the due times
 
-	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
-	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
+	byID bulkstore.Change
+	all  func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
 
 	retry  queue.RetryOptions
 	due    *bulkstore.DueTime // of a reschedule
@@ -36,7 +36,7 @@ var (
 	Retry  = RetryWith(queue.RetryOptions{})
 	Cancel = JobAction{
 		Name: store.ActionCancel, States: []queue.State{queue.Waiting, queue.Delayed, queue.Active},
-		one: (*queue.Client).Cancel, all: (*queue.Client).CancelAll,
+		byID: bulkstore.Change{Action: store.ActionCancel}, all: (*queue.Client).CancelAll,
 	}
 	Remove      = removal(false, queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled)
 	ForceRemove = removal(true, queue.States...)
@@ -56,9 +56,7 @@ func RetryWith(o queue.RetryOptions) JobAction {
 	}
 	return JobAction{
 		Name: store.ActionRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over, retry: o,
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			return queue.Dead, c.RetryWith(ctx, q, []string{id}, o)[0].Err
-		},
+		byID: bulkstore.Change{Action: store.ActionRetry, Due: bulkstore.DueTime{Over: o.Over}, Priority: o.Priority, FromStart: o.FromStart},
 		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.RetryAllWith(ctx, q, f, o)
 		},
@@ -71,9 +69,7 @@ func EditsJobs(o queue.RetryOptions) bool { return o.Priority != nil || o.FromSt
 func removal(force bool, states ...queue.State) JobAction {
 	return JobAction{
 		Name: store.ActionRemove, States: states,
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			return c.Remove(ctx, q, id, force)
-		},
+		byID: bulkstore.Change{Action: store.ActionRemove, Force: force},
 		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.RemoveAll(ctx, q, s, f, force)
 		},
@@ -89,8 +85,8 @@ func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (que
 	b := o.Batch(a)
 	b.isSingle = true
 	defer b.Record(ctx)
-	state, _, err := b.ChangeJob(ctx, q, id)
-	return state, err
+	r := b.ChangeJobs(ctx, q, []string{id})[0]
+	return r.State, r.Err
 }
 
 // Batch does an action to many jobs by id. The jobs of one queue share an entry of the audit log.
@@ -116,28 +112,39 @@ func (b *Batch) Expect(jobs int64) {
 	b.isSingle = jobs == 1
 }
 
-// ChangeJob is Operator.ChangeJob, but leaves the audit log to Record. It also returns the job's queue, which
-// is not q if the job was moved.
-func (b *Batch) ChangeJob(ctx context.Context, q, id string) (_ queue.State, home string, _ error) {
-	isOfQueue := func(e store.AuditEntry) bool { return e.Queue == q }
-	entry := store.AuditEntry{What: b.action.Name, Target: id, Job: id, Count: 1}
-	if !slices.ContainsFunc(b.entries, isOfQueue) {
-		entry = b.operator.jobEntry(ctx, b.action.Name, q, id)
+// ChangeJobs is Operator.ChangeJob for some jobs of a queue, which share their commands: see
+// queue.Client.ChangeJobs. It returns a result for each id, and leaves the audit log to Record.
+func (b *Batch) ChangeJobs(ctx context.Context, q string, ids []string) []bulkstore.Changed {
+	client := b.operator.Client.WithCallOptions(callopts.Options{Spread: b.spread, KeepAfterEnd: b.isSingle})
+	for _, id := range ids {
+		if err := checkNewPayload(ctx, client, q, id, b.action.byID.Payload); err != nil {
+			return slices.Repeat([]bulkstore.Changed{{Queue: q, Err: err}}, len(ids))
+		}
 	}
-	options := callopts.ReportQueue(&q)
-	options.Spread = b.spread
-	options.KeepAfterEnd = b.isSingle
-	state, err := b.action.one(b.operator.Client.WithCallOptions(options), ctx, q, id)
-	if err != nil {
-		return state, q, err
+	kinds := make([]string, len(ids))
+	if b.entryOf(q) < 0 { // only the entry of a single job has a kind
+		kinds = b.operator.kindsOf(ctx, q, ids)
 	}
-	entry.Queue, entry.Detail = q, b.action.Words
-	if i := slices.IndexFunc(b.entries, isOfQueue); i >= 0 {
-		b.entries[i] = store.AuditEntry{What: entry.What, Queue: q, Count: b.entries[i].Count + 1, Detail: entry.Detail}
-	} else {
+	results := client.ChangeJobs(ctx, q, ids, b.action.byID)
+	for i, r := range results {
+		if r.Err != nil {
+			continue
+		}
+		entry := store.AuditEntry{What: b.action.Name, Queue: r.Queue, Count: 1, Detail: b.action.Words}
+		if at := b.entryOf(r.Queue); at >= 0 {
+			entry.Count += b.entries[at].Count
+			b.entries[at] = entry
+			continue
+		}
+		entry.Target, entry.Job, entry.Kind = ids[i], ids[i], kinds[i]
 		b.entries = append(b.entries, entry)
 	}
-	return state, q, nil
+	return results
+}
+
+// entryOf returns the position of the queue's entry in b.entries, or -1.
+func (b *Batch) entryOf(q string) int {
+	return slices.IndexFunc(b.entries, func(e store.AuditEntry) bool { return e.Queue == q })
 }
 
 // Record writes the entries for the jobs that were changed since its last call.
@@ -160,12 +167,8 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 	}
 	return JobAction{
 		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,
-		due: &bulkstore.DueTime{Delay: delay, At: at, Over: over},
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			before, _ := ReadJob(ctx, c, q, id) // Reschedule has the error
-			_, err := c.Reschedule(ctx, q, id, delay, at)
-			return before.State, err
-		},
+		due:  &bulkstore.DueTime{Delay: delay, At: at, Over: over},
+		byID: bulkstore.Change{Action: store.ActionReschedule, Due: bulkstore.DueTime{Delay: delay, At: at}},
 		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.EditAll(ctx, q, s, f, queue.Edit{}) // the scope of f has the due time
 		},

@@ -44,9 +44,8 @@ func TestOnlyASingleRepairKeepsItsJob(t *testing.T) {
 	byBatch := func(t *testing.T, o admin.Operator, a admin.JobAction, ids []string) {
 		b := o.Batch(a)
 		b.Expect(int64(len(ids)))
-		for _, id := range ids {
-			_, _, err := b.ChangeJob(t.Context(), "mail", id)
-			testkit.Check(t, err)
+		for _, r := range b.ChangeJobs(t.Context(), "mail", ids) {
+			testkit.Check(t, r.Err)
 		}
 	}
 	byID := func(t *testing.T, o admin.Operator, a admin.JobAction, ids []string) {

@@ -1,0 +1,126 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+)
+
+// This file has what the actions on jobs by id share. Such an action sends all its ids in one command, and
+// an action on a single job, such as Cancel, is the same action with one id.
+
+// ChangeJobs does one action to some jobs of a queue, and returns a result for each id, in the same order.
+// Each job fares as with Cancel, Remove, Reschedule, Retry or Edit, but the jobs share their commands. So ids
+// should have about 100 jobs at most, and none twice.
+//
+// It is for Kelpie's own packages, and may change in any release.
+func (c *Client) ChangeJobs(ctx context.Context, queue string, ids []string, change bulkstore.Change) []bulkstore.Changed {
+	results := c.changeHere(ctx, queue, ids, change)
+	var outage error // after which each further search would wait as long
+	for i, id := range ids {
+		r := &results[i]
+		if mayHaveMoved := errors.Is(r.Err, ErrNoJob) || errors.Is(r.Err, ErrWrongState); !mayHaveMoved {
+			continue
+		}
+		if outage != nil {
+			r.Err = outage
+			continue
+		}
+		r.Err = c.store.FollowAfter(ctx, c.call.Reach, r.Err, queue, id, func(home string) error {
+			*r = c.changeHere(ctx, home, []string{id}, change)[0]
+			return r.Err
+		})
+		if errors.Is(r.Err, ErrUnreachable) || errors.Is(r.Err, ErrBusy) || IsUnknown(r.Err) {
+			outage = r.Err
+		}
+	}
+	return results
+}
+
+// changeOne is ChangeJobs for a single job.
+func (c *Client) changeOne(ctx context.Context, queue, id string, change bulkstore.Change) (State, error) {
+	r := c.ChangeJobs(ctx, queue, []string{id}, change)[0]
+	return r.State, r.Err
+}
+
+// changeHere is ChangeJobs within one queue. It does not look for jobs that an operator has moved to another
+// queue.
+func (c *Client) changeHere(ctx context.Context, queue string, ids []string, change bulkstore.Change) []bulkstore.Changed {
+	switch change.Action {
+	case store.ActionCancel:
+		return c.cancelHere(ctx, queue, ids)
+	case store.ActionRemove:
+		return c.removeHere(ctx, queue, ids, change.Force)
+	case store.ActionReschedule:
+		results, _ := c.rescheduleHere(ctx, queue, ids, change.Due)
+		return results
+	case store.ActionEdit:
+		return c.editHere(ctx, queue, ids, Edit{Payload: change.Payload, Kind: change.Kind, Priority: change.Priority, Queue: change.Queue})
+	case store.ActionRetry:
+		var results []bulkstore.Changed
+		for _, r := range c.retryHere(ctx, queue, ids, RetryOptions{Over: change.Due.Over, Priority: change.Priority, FromStart: change.FromStart}) {
+			results = append(results, bulkstore.Changed{Queue: queue, State: Dead, Err: r.Err})
+		}
+		return results
+	}
+	panic("unknown action on jobs: " + change.Action)
+}
+
+// checkJobs validates the arguments of an action by id. It returns ErrNoJob for an empty queue, so that the
+// action writes nothing there, and a misspelt queue name leaves no keys behind.
+func (c *Client) checkJobs(ctx context.Context, queue string, ids []string) error {
+	if err := CheckName("queue", queue); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := CheckID(id); err != nil {
+			return err
+		}
+	}
+	return c.requireJobs(ctx, queue)
+}
+
+// byID describes an action on jobs of one queue.
+type byID struct {
+	op, queue string
+
+	// send sends one command, and returns an outcome letter for each id. If the jobs are large, the script
+	// handles only the first few, and the letter L marks the first job that it has left for later.
+	send func(ids []string) (string, error)
+
+	// read turns the letter of a job into the state that the action reports, or into the job's error.
+	read func(outcome byte) (State, error)
+}
+
+// run returns a result for each id. If a command fails, its error is the result of all jobs that have no outcome
+// yet. A failure that is not nil, such as that of checkJobs, is the result of all jobs, and run sends nothing.
+func (a byID) run(ids []string, failure error) []bulkstore.Changed {
+	var outcomes string
+	for failure == nil && len(outcomes) < len(ids) {
+		more, err := a.send(ids[len(outcomes):])
+		more, _, _ = strings.Cut(more, "L")
+		if err == nil && more == "" {
+			err = fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
+		}
+		outcomes, failure = outcomes+more, err
+	}
+	results := make([]bulkstore.Changed, len(ids))
+	for i, id := range ids {
+		state, err := State(""), failure
+		if i < len(outcomes) {
+			state, err = a.read(outcomes[i])
+		}
+		results[i] = bulkstore.Changed{Queue: a.queue, State: state, Err: store.Wrap(a.op, a.queue, id, err)}
+	}
+	return results
+}
+
+// The errors for the outcomes R and E, which have the same meaning in all scripts that change jobs by id.
+var (
+	errIsActive = fmt.Errorf("%w: the job is active", ErrWrongState)
+	errHasEnded = fmt.Errorf("%w: the job has ended", ErrWrongState)
+)
