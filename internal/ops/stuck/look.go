@@ -28,6 +28,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -103,24 +105,35 @@ type cursors struct{ active, groups string }
 
 // look reads the jobs with some ids. With cursors it adds those of one step of a search.
 func look(ctx context.Context, st *store.Store, name string, at cursors, ids []string) (s *scene, jobs []job, next cursors, err error) {
-	var found []job
-	for s == nil || len(jobs) < len(ids) {
-		args := []any{at.active, at.groups}
-		for _, id := range ids[len(jobs):] {
-			args = append(args, id)
-		}
-		r, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), args)
+	first, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), lookArgs(at, ids))
+	if err != nil {
+		return nil, nil, next, store.Wrap("read", name, "", err)
+	}
+	return lookOn(ctx, st, name, at, ids, first)
+}
+
+func lookArgs(at cursors, ids []string) []any {
+	args := []any{at.active, at.groups}
+	for _, id := range ids {
+		args = append(args, id)
+	}
+	return args
+}
+
+// lookOn is look for a caller that has the reply to the first call. More calls are needed only if the jobs are large.
+func lookOn(ctx context.Context, st *store.Store, name string, at cursors, ids []string, first store.Reply) (s *scene, jobs []job, next cursors, err error) {
+	s, jobs = parseScene(name, first), parseJobs(first, 7)
+	for len(jobs) < len(ids) {
+		r, err := lookScript.Run(ctx, st.Redis, st.Keys.List(name, lookKeys), lookArgs(cursors{}, ids[len(jobs):]))
 		if err != nil {
 			return nil, nil, next, store.Wrap("read", name, "", err)
 		}
-		if jobs = append(jobs, parseJobs(r, 7)...); s != nil {
-			continue
-		}
-		if s = parseScene(name, r); at != (cursors{}) {
-			found, next, at = slices.Concat(s.fronts, parseJobs(r, 10)), cursors{r.Str(5), r.Str(6)}, cursors{}
-		}
+		jobs = append(jobs, parseJobs(r, 7)...)
 	}
-	return s, append(jobs, found...), next, nil
+	if at == (cursors{}) {
+		return s, jobs, next, nil
+	}
+	return s, slices.Concat(jobs, s.fronts, parseJobs(first, 10)), cursors{first.Str(5), first.Str(6)}, nil
 }
 
 func parseScene(name string, r store.Reply) *scene {
@@ -216,11 +229,57 @@ func (s *Search) GoesOn() bool { return s.at != progress{} }
 // Step checks the jobs that were found before, the next jobs, and a page of the groups and of the
 // active jobs. It takes one command, and a few more if jobs of groups have waited for minutes.
 func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name string) error {
-	var known []string
+	return StepAll(ctx, st, served, []string{name}, []*Search{s})[0]
+}
+
+// StepAll makes a Step of the searches of several queues, and returns the error of each. searches[i] belongs
+// to names[i]. The first commands of all steps share one round trip, so pass a few hundred queues at most.
+func StepAll(ctx context.Context, st *store.Store, served Served, names []string, searches []*Search) []error {
+	calls := make([]*redis.Cmd, len(names))
+	send := func(from int) {
+		pipe := st.Pipeline()
+		for i := from; i < len(names); i++ {
+			if calls[i] == nil || store.IsNoScript(calls[i].Err()) {
+				calls[i] = lookScript.Lua().EvalSha(ctx, pipe, st.Keys.List(names[i], lookKeys), lookArgs(searches[i].next())...)
+			}
+		}
+		store.SendPipeline(ctx, pipe)
+	}
+	send(0)
+	errs := make([]error, len(names))
+	for i, name := range names {
+		at, known := searches[i].next()
+		if store.IsNoScript(calls[i].Err()) { // this call teaches the script to the queue's master, for the other queues too
+			calls[i] = lookScript.Lua().Eval(ctx, st.Redis, st.Keys.List(name, lookKeys), lookArgs(at, known)...)
+			if calls[i].Err() == nil {
+				send(i + 1)
+			}
+		}
+		value, err := calls[i].Result()
+		var reply store.Reply
+		if err == nil {
+			reply, err = store.ParseReply(lookScript.Name, value)
+		}
+		if err == nil {
+			err = searches[i].finishStep(ctx, st, served, name, reply)
+		}
+		errs[i] = store.Wrap("read", name, "", err)
+	}
+	return errs
+}
+
+// next returns where the next step goes on, and the jobs that it checks again.
+func (s *Search) next() (at cursors, known []string) {
 	for _, w := range s.Found {
 		known = append(known, w.Job)
 	}
-	scene, jobs, next, err := look(ctx, st, name, cursors{cmp.Or(s.at.active, "0"), cmp.Or(s.at.groups, "0")}, known)
+	return cursors{cmp.Or(s.at.active, "0"), cmp.Or(s.at.groups, "0")}, known
+}
+
+// finishStep is the rest of a step after the reply to its first command.
+func (s *Search) finishStep(ctx context.Context, st *store.Store, served Served, name string, first store.Reply) error {
+	at, known := s.next()
+	scene, jobs, next, err := lookOn(ctx, st, name, at, known, first)
 	if err != nil {
 		return err
 	}

@@ -1,11 +1,14 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -13,40 +16,91 @@ import (
 // searchSteps is the most steps of a search for one queue and scrape: 5,000 groups.
 const searchSteps = 20
 
+// searchesAtOnce is how many queues share a round trip.
+const searchesAtOnce = 500
+
 var stuckAge = desc("queue_stuck_seconds", "How long the oldest stuck job has not advanced, 0 without one.", "queue")
 
 // stuckGauge keeps the searches for stuck jobs from one scrape to the next.
 type stuckGauge struct {
 	mu       sync.Mutex
-	searches map[string]*stuck.Search // of the queues with open jobs
+	searches map[string]*queueSearch // of the queues with open jobs
 }
 
-// collect leaves out a queue that it cannot read.
+// queueSearch is the search of one queue.
+type queueSearch struct {
+	stuck.Search
+	name   string
+	readAt time.Time // the end of its last step; zero before the first step, and after Redis has failed
+}
+
+// collect leaves out a queue that Redis fails to read. If the scrape only runs out of time, a queue keeps the
+// value of its last step, and the next scrape begins with that queue.
 func (g *stuckGauge) collect(ctx context.Context, s sample, redis *conns.Set, queues []queue.QueueInfo) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	nodes, before := sync.OnceValues(func() ([]queue.NodeInfo, error) { return redis.Nodes.Read(ctx, redis.Nodes.SharedAge()) }), g.searches
-	g.searches = map[string]*stuck.Search{}
+	before := g.searches
+	g.searches = map[string]*queueSearch{}
+	var all []*queueSearch
 	for _, q := range queues {
 		if q.Waiting+q.Delayed+q.Active == 0 {
 			s.gauge(stuckAge, 0, q.Name)
 			continue
 		}
-		search := before[q.Name]
-		if search == nil {
-			search = &stuck.Search{}
-		}
-		g.searches[q.Name] = search
-		live, err := nodes()
-		for step := 0; err == nil && (step == 0 || step < searchSteps && search.GoesOn()); step++ {
-			err = search.Step(ctx, redis.Data.Store(), stuck.ServedBy(live), q.Name)
-		}
+		g.searches[q.Name] = cmp.Or(before[q.Name], &queueSearch{name: q.Name})
+		all = append(all, g.searches[q.Name])
+	}
+	if len(all) == 0 {
+		return
+	}
+	live, err := redis.Nodes.Read(ctx, redis.Nodes.SharedAge())
+	if err != nil && !isOutOfTime(ctx) {
+		return
+	}
+	slices.SortStableFunc(all, func(a, b *queueSearch) int { return a.readAt.Compare(b.readAt) })
+	for step, open := 0, all; err == nil && step < searchSteps && len(open) > 0; step++ {
+		open = stepAll(ctx, redis.Data.Store(), stuck.ServedBy(live), open)
+	}
+	for _, search := range all {
 		var age time.Duration
 		if len(search.Found) > 0 {
 			age = search.Found[0].Age
 		}
-		if err == nil {
-			s.gauge(stuckAge, age.Seconds(), q.Name)
+		if !search.readAt.IsZero() {
+			s.gauge(stuckAge, age.Seconds(), search.name)
 		}
 	}
+}
+
+// stepAll makes one step of each search. It returns the searches that are not yet through their queues.
+func stepAll(ctx context.Context, st *store.Store, served stuck.Served, all []*queueSearch) (open []*queueSearch) {
+	for some := range slices.Chunk(all, searchesAtOnce) {
+		names, searches := make([]string, len(some)), make([]*stuck.Search, len(some))
+		for i, search := range some {
+			names[i], searches[i] = search.name, &search.Search
+		}
+		errs := stuck.StepAll(ctx, st, served, names, searches)
+		now := time.Now()
+		for i, search := range some {
+			switch {
+			case errs[i] == nil:
+				search.readAt = now
+				if search.GoesOn() {
+					open = append(open, search)
+				}
+			case !isOutOfTime(ctx):
+				search.readAt = time.Time{}
+			}
+		}
+		if isOutOfTime(ctx) {
+			return nil
+		}
+	}
+	return open
+}
+
+// isOutOfTime asks the clock and not ctx.Err, because a read can time out just before ctx ends.
+func isOutOfTime(ctx context.Context) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	return hasDeadline && !time.Now().Before(deadline)
 }
