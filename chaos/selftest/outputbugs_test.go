@@ -6,7 +6,7 @@ func outputBugs() []Bug {
 	return []Bug{{
 		Name: "output-token-unchecked", Says: "an attempt that has lost its job still writes",
 		Scenario: "output", Invariants: []string{"output"},
-		Edits: []Edit{{write, "if call('HGET', active, id) == token then", "if true then"}},
+		Edits: []Edit{{write, "if tokens[(i + 4) / 5] == token then", "if true then"}},
 	}, {
 		Name: "output-repeat-stored", Says: "a repeated write is stored twice",
 		Scenario: "output", Invariants: []string{"output"},

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
@@ -35,6 +36,8 @@ type OutputWrite struct {
 	ID, Token string
 	IsProgram bool // a caller that may only enqueue cannot read such an output
 	joboutput.Piece
+
+	enqueued int64 // of the job, in ms. With 0 Redis must read the job's whole body to find it.
 }
 
 // outputCalls is how many calls of WriteOutput a Store makes at a time. Fetches need the other connections.
@@ -53,6 +56,9 @@ func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWr
 		w, writer := writes[i], "h"
 		if w.IsProgram {
 			writer = "p"
+		}
+		if w.enqueued > 0 {
+			writer += strconv.FormatInt(w.enqueued, 10)
 		}
 		return append(args, w.ID, w.Token, writer, w.Offset, w.Text)
 	})

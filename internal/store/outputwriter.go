@@ -71,7 +71,7 @@ func (w *outputWriter) start() {
 
 func (w *outputWriter) sendAll(ctx context.Context) {
 	for writes := w.next(ctx); writes != nil; writes = w.next(ctx) {
-		sent, err := w.send(ctx, writes)
+		sent, err := w.send(writes)
 		skip := w.ended
 		if err != nil { // also the last send must not repeat without a pause
 			skip = nil
@@ -89,7 +89,7 @@ func (w *outputWriter) next(ctx context.Context) (writes []OutputWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.buffer.Unsent() {
-		writes = append(writes, OutputWrite{w.claim.ID, w.claim.token, w.isProgram, p})
+		writes = append(writes, OutputWrite{w.claim.ID, w.claim.token, w.isProgram, p, w.claim.header.Enqueued})
 	}
 	if writes == nil || ctx.Err() != nil {
 		w.stop()
@@ -99,10 +99,8 @@ func (w *outputWriter) next(ctx context.Context) (writes []OutputWrite) {
 	return writes
 }
 
-func (w *outputWriter) send(ctx context.Context, writes []OutputWrite) (bytes int, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, joboutput.LastSendWait)
-	defer cancel()
-	acks, err := w.claim.store.WriteOutput(ctx, w.claim.Queue, writes)
+func (w *outputWriter) send(writes []OutputWrite) (bytes int, _ error) {
+	ack, err := w.claim.store.writeShared(w.claim.Queue, writes)
 	if err != nil {
 		return 0, err
 	}
@@ -112,7 +110,7 @@ func (w *outputWriter) send(ctx context.Context, writes []OutputWrite) (bytes in
 		w.buffer.Sent(piece.End())
 		bytes += len(piece.Text)
 	}
-	if acks[0] == AckStale { // the attempt has lost its job
+	if ack == AckStale { // the attempt has lost its job
 		w.isClosed, w.buffer = true, joboutput.Buffer{}
 	}
 	return bytes, nil

@@ -1,6 +1,7 @@
 -- appendoutput: adds text to the output of active jobs
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 meta HASH  6 output HASH  7 texts ZSET
--- ARGV  then 5 per item: id, token, writer (h a handler, p a program), offset (of the text in what this attempt has written), text
+-- ARGV  then 5 per item: id, token, writer (h a handler, p a program; then the job's enqueue time in ms, if the caller knows it),
+--       offset (of the text in what this attempt has written), text
 -- REPLY OK ms verdicts, from the first piece on as far as the bytes go: O stored, X stored and marked to be cancelled, S stale
 -- AGAIN the same; no byte is stored twice
 -- WHY   Only the token of the current attempt may write. Bytes that are missing before an offset become the cut, so a
@@ -42,56 +43,71 @@ local function grown(old, start, size)
   return {size = size, cut_from = math.min(cut_from, head), cut_to = math.max(old.cut_to, has_gap and start or 0, size - tail)}
 end
 
--- new_blocks returns a list (field value ...). Spaces fill the part of a block that belongs to the cut.
-local function new_blocks(id, new, start, added)
-  local list = {}
+-- add_blocks adds blocks to a list (field value ...). Spaces fill the part of a block that belongs to the cut.
+local function add_blocks(list, id, new, start, added)
   for n = floor(start / BLOCK_SIZE), floor((new.size - 1) / BLOCK_SIZE) do
     if has_block(new, n) then
-      local field, at, before = id .. ' ' .. int(n), n * BLOCK_SIZE - start, ''
+      local field, at, before = fmt('%s %d', id, n), n * BLOCK_SIZE - start, ''
       if at < 0 then before = string.sub((call('HGET', output, field) or '') .. string.rep(' ', -at), 1, -at) end
       append(list, field, before .. string.sub(added, math.max(at, 0) + 1, at + BLOCK_SIZE))
     end
   end
-  return list
+end
+
+-- The jobs of a call share their reads and writes. write_texts sends the writes that add has collected.
+local ids, has_text = {}, {}
+for i = 1, #ARGV, 5 do ids[#ids + 1] = ARGV[i] end
+local tokens = read_fields(active, ids)
+for n, value in ipairs(read_fields(output, ids)) do has_text[ids[n]] = value end
+local old_fields, new_fields, new_texts, is_unwritten, look_at = {}, {}, {}, {}, int(ms + FOLLOWERS_MS)
+local function write_texts()
+  if #new_fields == 0 then return end
+  call('ZREM', waiting, '') -- opener
+  many('HDEL', output, old_fields)
+  many('HSET', output, new_fields)
+  if #new_texts > 0 then call('HSET', meta, 'outputs', '1') end
+  many('ZADD', texts, new_texts) -- see trimoutput.lua
+  old_fields, new_fields, new_texts, is_unwritten = {}, {}, {}, {}
 end
 
 -- text_of_attempt returns the text to which a token writes, and the fields of an earlier text that it replaces. After
 -- a wait or a yield that is the text of the earlier attempt: see exchange/main.lua.
-local function text_of_attempt(id, token, writer)
-  local old = text_of(id)
+local function text_of_attempt(id, token, writer, enqueued)
+  local old = has_text[id] and text_of(id)
   if old and old.token == token then return old, {} end
-  local body = call('HGET', jobs, id) or ''
-  bytes = bytes + #body
-  local enqueued = match(body, HEADER_ENQUEUED) or '0'
+  if enqueued == '' then -- a pull worker sends only the token of its job
+    local body = call('HGET', jobs, id) or ''
+    bytes = bytes + #body
+    enqueued = match(body, HEADER_ENQUEUED) or '0'
+  end
   if old and old.goes_on and old.enqueued == enqueued then
     old.base = old.size
     return old, {}
   end
-  local empty = {enqueued = enqueued, writer = writer, first_fence = (halves(token)), base = 0, size = 0, cut_from = 0, cut_to = 0}
+  local empty = {enqueued = enqueued, writer = writer, base = 0, size = 0, cut_from = 0, cut_to = 0}
   return empty, old and fields_of(id, old) or {}
 end
 
-local function add(id, token, writer, offset, text)
-  local old, unused = text_of_attempt(id, token, writer)
+local function add(id, token, writer, enqueued, offset, text)
+  if is_unwritten[id] then write_texts() end -- the next piece of a job builds on the piece before it
+  local old, unused = text_of_attempt(id, token, writer, enqueued)
   offset = old.base + offset
   local start, size = math.max(offset, old.size), offset + #text
   if size <= start then return end
   local new = grown(old, start, size)
-  for _, n in ipairs(new.cut_to > 0 and blocks_of(old) or {}) do
-    if not has_block(new, n) then unused[#unused + 1] = id .. ' ' .. int(n) end
+  if new.cut_to > 0 then
+    for _, n in ipairs(blocks_of(old)) do
+      if not has_block(new, n) then unused[#unused + 1] = id .. ' ' .. int(n) end
+    end
   end
   if writer == 'h' then writer = old.writer end
-  call('ZREM', waiting, '') -- opener
-  many('HDEL', output, unused)
-  local fields = new_blocks(id, new, start, string.sub(text, start - offset + 1))
-  new.enqueued, new.token, new.writer = old.enqueued, token, writer
-  new.first_fence, new.base = old.first_fence, old.base
-  append(fields, id, value_of_text(new))
-  many('HSET', output, fields)
-  if old.token ~= token then -- the first write of this attempt
-    call('HSET', meta, 'outputs', '1')
-    call('ZADD', texts, int(ms + FOLLOWERS_MS), id) -- see trimoutput.lua
-  end
+  for i = 1, #unused do append(old_fields, unused[i]) end
+  add_blocks(new_fields, id, new, start, string.sub(text, start - offset + 1))
+  if old.token ~= token then append(new_texts, look_at, id) end -- the first write of this attempt
+  old.token, old.writer, old.size, old.cut_from, old.cut_to = token, writer, new.size, new.cut_from, new.cut_to
+  old.is_deleted, old.goes_on = nil, nil
+  append(new_fields, id, value_of_text(old))
+  has_text[id], is_unwritten[id] = true, true
   bytes = bytes + #text + #unused * BLOCK_SIZE
 end
 
@@ -99,10 +115,11 @@ for i = 1, #ARGV, 5 do
   if bytes >= most then break end
   local id, token, writer, offset, text = unpack(ARGV, i, i + 4)
   local verdict = 'S'
-  if call('HGET', active, id) == token then
+  if tokens[(i + 4) / 5] == token then
     verdict = marks > 0 and call('SISMEMBER', cancels, id) == 1 and 'X' or 'O'
-    add(id, token, writer, tonumber(offset), text)
+    add(id, token, string.sub(writer, 1, 1), string.sub(writer, 2), tonumber(offset), text)
   end
   verdicts[#verdicts + 1] = verdict
 end
+write_texts()
 return {'OK', int(ms), table.concat(verdicts)}

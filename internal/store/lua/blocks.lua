@@ -26,7 +26,8 @@ end
 -- which knows nothing of base, begins a new text instead of writing at a wrong offset.
 local function value_of_text(text)
   local token = text.base > 0 and text.token .. '+' or text.token
-  local value = table.concat({text.enqueued, token, int(text.size), int(text.cut_from), int(text.cut_to), text.writer}, ' ')
+  local cut = text.cut_to == 0 and '0 0' or int(text.cut_from) .. ' ' .. int(text.cut_to)
+  local value = text.enqueued .. ' ' .. token .. ' ' .. int(text.size) .. ' ' .. cut .. ' ' .. text.writer
   local marks = (text.is_deleted and 'r' or '') .. (text.goes_on and 'w' or '')
   if marks ~= '' then value = value .. ' ' .. marks end
   if text.base > 0 then value = value .. ' ' .. text.first_fence .. ' ' .. int(text.base) end
