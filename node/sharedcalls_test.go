@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -22,7 +23,7 @@ import (
 type drain struct {
 	t      testing.TB
 	url    string
-	rdb    *redis.Client
+	rdb    redis.UniversalClient
 	client *queue.Client
 }
 
@@ -42,6 +43,9 @@ func (d drain) enqueue(jobs int, o queue.JobOptions) (ids []string) {
 	return ids
 }
 
+// The figures of INFO that sum adds up.
+const scriptCalls, cpu = `cmdstat_eval\w*:calls=(\d+)`, `used_cpu_(?:sys|user):([\d.]+)`
+
 // sum adds up the figures that a pattern finds in INFO.
 func (d drain) sum(pattern string) (sum float64) {
 	for _, found := range regexp.MustCompile(pattern).FindAllStringSubmatch(d.rdb.Info(d.t.Context(), "all").Val(), -1) {
@@ -52,7 +56,6 @@ func (d drain) sum(pattern string) (sum float64) {
 
 // run runs a node until the queue has no open job. It returns the scripts and the CPU seconds of Redis for that.
 func (d drain) run(workers int, handle func(*queue.Job[[]byte])) (scripts, seconds float64) {
-	const scriptCalls, cpu = `cmdstat_eval\w*:calls=(\d+)`, `used_cpu_(?:sys|user):([\d.]+)`
 	n := testkit.Must(New(Config{Redis: d.url, Name: "n1", Workers: workers, Gossip: "off", Log: zerolog.Nop()}))
 	Handle(n, queue.Define[[]byte]("k"), func(_ context.Context, j *queue.Job[[]byte]) error {
 		handle(j)
@@ -126,5 +129,24 @@ func TestExpiredJobsNeedNoSlot(t *testing.T) {
 	totals := testkit.Must(d.client.Queue(t.Context(), queue.DefaultQueue)).Totals
 	if !slices.Equal(ran, live) || totals.Expired != expired || scripts > expired/10 {
 		t.Errorf("%d of %d jobs ran, and %d of %d expired, with %v scripts", len(ran), len(live), totals.Expired, expired, scripts)
+	}
+}
+
+func TestExpiredJobsNeedNoSlotOfAPullWorker(t *testing.T) {
+	t.Parallel()
+	h, _ := newOwnTestCluster(t)
+	const expired = 3000
+	late := queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{At: time.Now().Add(-time.Hour), Expires: time.Minute}}
+	h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{late}, expired))
+	live := h.enqueue("thumb", "1")
+	h.enqueue("thumb", "2")
+	got := h.gateway("a").Lease(t, testpull.DurablePoll(queue.DefaultQueue, time.Hour))
+	if len(got) != 1 || got[0].ID != live {
+		t.Fatalf("the worker gets %d jobs, want the first job that has not expired", len(got))
+	}
+	testkit.Eventually(t, "only the leased job is active", func() bool { return h.queue(queue.DefaultQueue).Active == 1 })
+	scripts := drain{t: t, rdb: h.rdb}.sum(scriptCalls)
+	if n := h.queue(queue.DefaultQueue).Totals.Expired; n != expired || scripts > expired/10 {
+		t.Errorf("%d of %d jobs have expired, with %v scripts", n, expired, scripts)
 	}
 }

@@ -27,11 +27,15 @@ end
 -- finish_for_followers ends a job that has output, and that would be deleted before its followers could read
 -- the last lines. It returns until when the job is kept. For any other job it does nothing and returns nothing.
 -- Only a call for a queue with output creates this function.
+local has_text -- by id, for all results of this call
 local finish_for_followers = queue.has_texts and function(id, state, announced)
-  local body = call('HEXISTS', output, id) == 1 and call('HGET', jobs, id)
-  if not body or kept(body) >= FOLLOWERS_MS then return end
+  if not has_text then
+    has_text = {}
+    for j, value in ipairs(call('HMGET', output, unpack(ids))) do has_text[ids[j]] = value end
+  end
+  local body = has_text[id] and call('HGET', jobs, id)
   -- Define here: with_mark_for_followers, finish_followed
-  return finish_followed(id, state, body, announced)
+  return body and finish_followed(id, state, body, announced)
 end
 
 -- The next three functions move a job. Each returns its new state; when it is due, or until when it
@@ -79,6 +83,7 @@ local function move_unfinished(queue, id, announced, is_unique)
   end
   if verb == VERB_EXPIRE then
     counts.expired = counts.expired + 1
+    queue.more_expired = (queue.more_expired or 0) + outcome.delay_ms
     return 'cancelled', finish(id, 'cancelled', call('HGET', jobs, id) or '', announced)
   end
   if verb == VERB_RETRY or verb == VERB_DEAD then counts.failed = counts.failed + 1 end
