@@ -54,6 +54,7 @@ type Job struct {
 	schedule           string
 	tick               int64
 	hasSaved, isRecent bool
+	texts              map[string]string // by error; jobs that share it save the slow search for numbers in equal errors
 }
 
 // Tally counts dead jobs by the code of their cause.
@@ -65,7 +66,13 @@ func (t Tally) Add(j Job) {
 	if len(j.Failures) > 0 {
 		last = j.Failures[0]
 	}
-	text := errorcause.Text(last.Error)
+	text, isKnown := j.texts[last.Error]
+	if !isKnown {
+		text = errorcause.Text(last.Error)
+	}
+	if j.texts != nil {
+		j.texts[last.Error] = text
+	}
 	one := Cause{
 		Code: store.CauseCode(j.Kind, text), Jobs: 1, First: j.DiedAt, Last: j.DiedAt,
 		Newest: j.ID, Schedule: j.schedule, Tick: j.tick,

@@ -232,6 +232,7 @@ func (c *Counter) dropIfRead() {
 
 // applyJobs adds jobs to the chunk before the present one, or to a new chunk if that is full.
 func (c *Counter) applyJobs(r store.Reply) {
+	texts := map[string]string{}
 	for fields := range slices.Chunk(r, 3) {
 		p := c.unread[0]
 		c.unread = c.unread[1:]
@@ -247,7 +248,7 @@ func (c *Counter) applyJobs(r store.Reply) {
 		if fields.Str(0) == "" || h.Removed {             // as in listings, an id without a job does not
 			continue
 		}
-		job := Job{ID: p.ID, Kind: h.Kind, DiedAt: p.ms(), Failures: store.ParseHistory(fields.Str(1)).Failures()}
+		job := Job{ID: p.ID, Kind: h.Kind, DiedAt: p.ms(), Failures: store.ParseHistory(fields.Str(1)).Failures(), texts: texts}
 		job.hasSaved, job.isRecent = fields.Int(2) == 1, job.DiedAt > c.now-time.Hour.Milliseconds()
 		if h.Schedule != "" {
 			job.schedule, job.tick = strings.Clone(h.Schedule), h.Due
