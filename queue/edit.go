@@ -76,21 +76,17 @@ var editRefusals = map[byte]error{
 //   - A job with JobOptions.Order cannot move to another queue. Its priority can change only if the job is dead
 //     or is the head (the first job) of its group.
 func (c *Client) Edit(ctx context.Context, queue, id string, e Edit) (State, error) {
-	if err := e.check(c.opts.MaxPayload); err != nil {
-		return "", err
-	}
 	change := bulkstore.Change{Action: store.ActionEdit, Payload: e.Payload, Kind: e.Kind, Priority: e.Priority, Queue: e.Queue}
 	return c.changeOne(ctx, queue, id, change)
 }
 
 func (c *Client) editHere(ctx context.Context, queue string, ids []string, e Edit) []bulkstore.Changed {
-	failure := e.check(c.opts.MaxPayload)
-	if failure == nil {
-		failure = c.checkJobs(ctx, queue, ids)
+	if err := e.check(c.opts.MaxPayload); err != nil { // it is no fault of one job, so it names none
+		return slices.Repeat([]bulkstore.Changed{{Queue: queue, Err: err}}, len(ids))
 	}
 	action := byID{op: "edit", queue: queue, read: readEdited}
-	if failure != nil {
-		return action.run(ids, failure)
+	if err := c.checkJobs(ctx, queue, ids); err != nil {
+		return action.run(ids, err)
 	}
 	run := c.newEditor(ctx, queue, e)
 	action.send = func(ids []string) (string, error) { return run.send(ctx, "", ids) }
