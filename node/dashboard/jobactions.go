@@ -158,7 +158,7 @@ func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []s
 			ids[name] = append(ids[name], id)
 		}
 		if len(ids) == 0 {
-			return nil, nil, fail(http.StatusBadRequest, "Select some jobs first, or all that match.")
+			return nil, nil, fail(http.StatusConflict, "Select some jobs first, or all that match.")
 		}
 		return ids, nil, nil
 	}
@@ -265,9 +265,9 @@ func (a jobAction) apply(r *request, plan admin.Plan, total int, skipped []strin
 // whySkipped explains the jobs that an action has neither changed nor refused.
 func (a jobAction) whySkipped() error {
 	if a.Name == store.ActionEdit {
-		return fail(http.StatusConflict, "a job has these values already, has changed its state, or came after the question")
+		return fail(http.StatusConflict, "the others have these values already, have changed their state, or were removed")
 	}
-	return fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left")
+	return fail(http.StatusConflict, "the others have changed their state or were removed since the question")
 }
 
 // refusals are the jobs that an action has refused, by cause.

@@ -99,7 +99,7 @@ func TestJobActionsAskAndObeyTokens(t *testing.T) {
 	}
 	c.as("mail").get("/queues/other/jobs/" + other[0]).want(403)
 	c.as("mail").post("/jobs/remove", "job", "other/"+other[0]).want(403)
-	c.post("/jobs/remove").want(400, "Select some jobs")
+	c.post("/jobs/remove").want(409, "Select some jobs")
 	c.post("/jobs/retry", "job", "mail/"+mail[0]).want(409, "Only dead jobs")
 	c.post("/jobs/cancel", "job", "mail/"+mail[0], "job", "other/"+other[0], "back", job).confirm().want(200, "Cancelled 2 jobs.", "has ended")
 	c.get(job).want(404, "has ended")
@@ -118,7 +118,7 @@ func TestJobActionsAskAndObeyTokens(t *testing.T) {
 	}
 	must(s.jobs.Cancel(t.Context(), "other", other[1]))
 	s.addJobs(1, "send", "", queue.JobOptions{Queue: "other"})
-	asked.confirm().want(200, "Removed 1 of 2 jobs", "came after the question")
+	asked.confirm().want(200, "Removed 1 of 2 jobs", "since the question")
 }
 
 func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {

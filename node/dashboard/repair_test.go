@@ -57,7 +57,7 @@ func TestAnEditOfManyJobsSaysWhyItRefusedSome(t *testing.T) {
 	c.addJobs(1, "old", "", queue.JobOptions{Queue: "other", Unique: "a"})
 	ordered := c.addJobs(2, "old", "", queue.JobOptions{Queue: "mail", Group: "g", Order: queue.OrderStrict})
 	c.post("/jobs/edit", "job", "mail/"+plain[0]).confirm("set_priority", "9").want(200, "Edited 1 job.")
-	c.post("/jobs/edit", "job", "mail/"+plain[0]).confirm("set_priority", "9").want(409, "has these values already")
+	c.post("/jobs/edit", "job", "mail/"+plain[0]).confirm("set_priority", "9").want(409, "have these values already")
 	asked := c.post("/jobs/edit?queue=mail", "all", "yes").want(200, "Edit 6 jobs?")
 	asked.confirm().want(400, "Give a new value.")
 	asked.confirm("set_kind", "new", "set_priority", "10").want(400, "0 to 9", `name="set_kind" value="new"`).without("More jobs match")

@@ -66,9 +66,9 @@ func TestAnActionTakesASearchAndTheAuditLogHidesIt(t *testing.T) {
 	s.addJobs(2, "send", "order-x", tagged("mail", "tenant", "acme"))
 	rest := slices.Concat(s.addJobs(1, "send", "order-x", tagged("mail")), s.addJobs(1, "send", "order-y", tagged("mail", "tenant", "acme")))
 	c := s.start("n1")
-	c.post("/jobs/cancel", "found", "yes").want(400, "Select some jobs first")
+	c.post("/jobs/cancel", "found", "yes").want(409, "Select some jobs first")
 	c.post("/jobs/cancel?payload=order-x&meta=tenant=acme", "found", "yes").
-		want(200, `2 waiting jobs in queue mail, with payload "order-x", with meta tenant=`).confirm().want(200, "Cancelled 2 jobs.")
+		want(200, `2 waiting jobs in queue mail, with “order-x” in the payload, with meta tenant=`).confirm().want(200, "Cancelled 2 jobs.")
 	if got := c.listed("/jobs?state=waiting"); !slices.Equal(got, rest) {
 		t.Errorf("%v are left, want %v", got, rest)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
+	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -147,7 +148,12 @@ func (s selection) words(snapshot *overview.Snapshot, withTexts bool) string {
 	} else if s.Cause != "" {
 		words = append(words, "with cause "+s.Cause)
 	}
-	for _, part := range s.given.SearchWords(withTexts) {
+	search := s.given
+	if withTexts && search.Payload != "" { // SearchWords would escape the quotes of JSON
+		words = append(words, "with “"+view.Visible(search.Payload)+"” in the payload")
+		search.Payload = ""
+	}
+	for _, part := range search.SearchWords(withTexts) {
 		words = append(words, "with "+part)
 	}
 	return strings.Join(words, ", ")

@@ -50,6 +50,9 @@ func (c CatchUp) Kind() string { return c.record.JobHeader().Kind }
 // PlanMissed returns the runs that RunMissed would start now. It changes nothing. It returns queue.ErrWrongState if
 // there are such runs, but they must not start yet.
 func PlanMissed(ctx context.Context, client *queue.Client, name string, within TickRange) (c CatchUp, err error) {
+	if !within.Last.IsZero() && within.Last.Unix() < within.First.Unix() {
+		return c, fmt.Errorf("the range of ticks ends at %s, before its first tick %s%w", formatTick(within.Last), formatTick(within.First), store.BadInput)
+	}
 	s, err := client.Schedule(ctx, name)
 	if err != nil || len(s.Gaps) == 0 {
 		return c, err
