@@ -17,17 +17,13 @@ func (w *Watch) seeClock(r reply) {
 	w.newest = r
 }
 
-// rescanFlows has all running flows scanned after each time that the clock was set back, until
-// ctx ends. A failover does that between two terms, so the Sweeper remembers what is done.
+// rescanFlows has all running flows checked after each time that the clock was set back, until ctx ends. A step of
+// the clock before this term needs no call, because each term begins with such a check.
 func (t *term) rescanFlows(ctx context.Context) {
-	for pause(ctx, maxSleep, nil) {
-		seen := t.s.o.Watch.setBacks.Load()
-		if seen == t.s.rescanned.Load() {
-			continue
-		}
-		t.flows.Rescan(ctx)
-		if ctx.Err() == nil {
-			t.s.rescanned.Store(seen)
+	for handled := t.s.o.Watch.setBacks.Load(); pause(ctx, maxSleep, nil); {
+		if seen := t.s.o.Watch.setBacks.Load(); seen != handled {
+			t.flows.Rescan()
+			handled = seen
 		}
 	}
 }

@@ -88,8 +88,6 @@ type Sweeper struct {
 	running  sync.Mutex           // held by Run
 	term     atomic.Pointer[term] // the present term, or nil
 	waiters  sync.WaitGroup       // goroutines that may outlive their term: checkDeaths, awaitPokes, runFlows
-
-	rescanned atomic.Int64 // Watch.setBacks at the last complete scan of all flows
 }
 
 // New returns a Sweeper. It makes no calls and starts no goroutine. The caller

@@ -19,3 +19,10 @@ func (c *Store) NoteMaster(ctx context.Context, addr string) error {
 	}
 	return WrapError("note the master", c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, meta, "master", addr) }))
 }
+
+// RunID returns the random id of the Redis process that answers, so it changes with a failover or a restart. It is
+// "" if the server does not tell it.
+func (c *Store) RunID(ctx context.Context) (string, error) {
+	text, err := c.Redis.Info(ctx, "server").Result()
+	return parseInfo(text)["run_id"], WrapError("ask Redis", err)
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/queue"
@@ -172,12 +173,29 @@ func (w *world) mendAll() {
 			}
 		}
 	}
+	w.removeFailedFlows()
 	w.pass(8 * 24 * time.Hour)
 	w.run(10)
 	w.pass(time.Hour)
 	w.run(10)
 	for _, p := range w.overview() {
 		w.obey(false, "stall: all work has ended, but the overview says: %s", p.Title)
+	}
+}
+
+// removeFailedFlows removes the flows that have failed, as the overview advises. Such a flow contains work that is not
+// done, so it stays until a user retries or removes it, and the overview must tell of it until then.
+func (w *world) removeFailedFlows() {
+	for _, run := range w.flows {
+		f, err := flows.Get(ctx, w.client, run.id)
+		if errors.Is(err, flow.ErrNoFlow) {
+			continue
+		}
+		if w.ok(err); f.State == flow.Failed {
+			isReported := slices.ContainsFunc(w.overview(), func(p overview.Problem) bool { return p.Rule == overview.RuleFlow })
+			w.obey(isReported, "drop: %s has failed, and the overview is silent", run.id)
+			w.act("remove "+run.id, func() error { return w.operator.RemoveFlow(ctx, f) })
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -84,12 +85,28 @@ func (w *world) sweep() {
 		testkit.Must(sweepstore.Of(s).Trim(ctx, q, epoch, sweepstore.TrimCursor{}))
 	}
 	w.follow()
+	w.watchFlows()
 	due := w.redis.ZRangeArgs(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", "due"), ByScore: true, Start: 0, Stop: w.now.Load()}).Val()
 	for _, f := range w.flows {
 		if len(f.hints) > 0 || slices.Contains(due, f.uid) {
 			w.advance(f)
 		}
 	}
+}
+
+// watchFlows looks once a minute for sleeping flows whose hints were lost, as the sweeper does.
+func (w *world) watchFlows() {
+	if w.since(w.watchedAt) < time.Minute {
+		return
+	}
+	w.watchedAt = w.time()
+	w.ok(flows.NewRunner(w.client, nil).Walk(ctx, false, func(uid string) {
+		for _, f := range w.flows {
+			if f.uid == uid {
+				f.hints = append(f.hints, flows.ScanHint)
+			}
+		}
+	}))
 }
 
 // advance makes the passes that are due for a flow.

@@ -53,13 +53,14 @@ type world struct {
 	changed sync.Map          // the queues in which a script has run since their log was read
 	full    bool
 
-	client   *queue.Client  // of producers, workers and checks
-	operator admin.Operator // its calls and those of runner can be interrupted
-	runner   *flows.Runner
-	relay    *outbox.Relay
-	session  *store.Session
-	sessions int
-	claims   []*queue.Claim
+	client    *queue.Client  // of producers, workers and checks
+	operator  admin.Operator // its calls and those of runner can be interrupted
+	runner    *flows.Runner
+	watchedAt time.Time // when the runner's watch has last checked the flows
+	relay     *outbox.Relay
+	session   *store.Session
+	sessions  int
+	claims    []*queue.Claim
 
 	interrupt bool // workers run between the calls of operator and runner
 	callsLeft int  // until these two fail, if it is positive

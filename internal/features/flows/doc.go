@@ -71,7 +71,7 @@
 //     late or repeated enqueue finds the id taken.
 //   - A cancel reserves the id of each missing job, because a sweeper that has not seen the cancel may still
 //     enqueue that job. A cancelled flow ends only after a complete scan, so that no id is left out.
-//   - Hints can be lost. The scan finds the end of every job without them.
+//   - Hints can be lost. The watch and the scan find the end of every job without them.
 //   - With Sentinels, all calls are confirmed, except the reads of hints and the search for due flows. A look
 //     can change jobs, so it must not rely on a record that a failover can undo.
 //   - A completion is recorded for ever, in one save with its result and the jobs that it added.
@@ -101,9 +101,10 @@
 //
 // # Sleep
 //
-// A flow sleeps if all its unfinished jobs are delayed: it gets no scan until the first job is due, or for at
-// most 12 hours. The end of a job or a request of a user wakes the flow. An end may go unannounced, so the sweeper
-// checks in bulk that one job of each step is still delayed (sleep.go).
+// A flow sleeps while it only waits for its jobs: it gets no scan for up to 12 hours (sleep.go). The end of a job or
+// a request of a user gives the flow its next pass. An end may go unannounced, so the watch checks every minute, for
+// many flows at once, that one job of each running step is still unfinished (watch.go). It also does so at the start
+// of a sweeper's term and after a failover. A call that fails makes the flow scan at once.
 //
 // # Failed flows
 //

@@ -303,7 +303,7 @@ func (d *Draft) Commit(ctx context.Context) error {
 	// Advance ends a flow that consists of empty batches at once. But flowstart.lua stores every flow as running,
 	// and only a pass of the sweeper ends a flow.
 	f.State, f.FinishedAt = Running, 0
-	f.Scan.At = f.StartedAt + 1000
+	f.Scan.At = f.StartedAt + 1000  // for a sweeper of release 1.9: see PlanFirstScan
 	plan, _ := json.Marshal(f.Plan) // cannot fail for numbers and strings
 	status, _ := json.Marshal(f.Status)
 	err = d.send(ctx, d.jobs, plan, status, strings.Join(f.queues(), " "))

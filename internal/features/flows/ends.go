@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
@@ -14,7 +15,7 @@ import (
 // This file lets the sweeper notice within milliseconds that a job of a flow has ended. Each queue announces the
 // ends of its jobs in a Redis stream. The endReader reads these streams and sorts the job ids by flow. Such an
 // id is a "hint": it tells a pass (pass.go) which job to check. A lost hint only causes a delay, because the
-// periodic scan of each flow finds every end too.
+// watch and the scans find every end too.
 //
 // Example: 1,200 jobs of flow A end, and then one job of flow B. Flows take turns, and a turn takes at most a
 // page of 500 hints. So A gets a pass with 500 hints and goes to the back of the line, B gets its pass, and A
@@ -33,6 +34,15 @@ const (
 	collectFor = 25 * time.Millisecond
 )
 
+// ScanHint takes the place of a job's id in the hints of a flow, and asks for a scan at once. It is used if any job
+// of the flow may be missing, or may have ended without an announcement.
+const ScanHint = "scan"
+
+// withScanHint puts ScanHint at the start of some hints, where no limit cuts it off.
+func withScanHint(hints []string) []string {
+	return append([]string{ScanHint}, slices.DeleteFunc(slices.Clone(hints), func(id string) bool { return id == ScanHint })...)
+}
+
 // endReader collects the announced ends of the jobs of flows, as hints for passes, and keeps the order in which
 // flows get their turns. It reads each stream from its start, which is at most about 10 minutes back.
 type endReader struct {
@@ -43,6 +53,8 @@ type endReader struct {
 	positions map[string]string // by queue: how far its stream has been read
 	listed    time.Time         // when the names of the queues were last read
 	busy      bool              // at least one flow was running at that time
+	isRefused atomic.Bool       // the Redis user may not read streams, so only scans find the ends of jobs
+	failures  atomic.Int64      // how many reads have failed for other reasons
 
 	mu         sync.Mutex          // guards all below
 	hints      map[string][]string // job ids, by the uid of their flow
@@ -72,17 +84,18 @@ func (e *endReader) run(ctx context.Context, report func(error)) {
 		n, err := e.read(ctx, wait)
 		switch {
 		case err != nil && store.Cause(err) == "refused":
+			e.isRefused.Store(true)
 			// The Redis user may lack the rights to streams. That is allowed, because scans find all ends too.
 			sleep(ctx, time.Minute, nil)
 		case err != nil:
+			e.failures.Add(1)
 			report(err)
 			sleep(ctx, retryEvery, nil)
 		case n == 0 && !e.busy:
 			sleep(ctx, time.Second, e.poked)
 			e.listed = time.Time{}
 		}
-		for e.isFull() && sleep(ctx, retryEvery, e.taken) {
-		}
+		e.awaitRoom(ctx)
 	}
 }
 
@@ -104,6 +117,9 @@ func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
 		return 0, nil
 	}
 	ends, err := e.store.ReadEnds(ctx, e.positions, wait)
+	if err == nil {
+		e.isRefused.Store(false)
+	}
 	e.addEnds(ends)
 	return len(ends), err
 }
@@ -207,6 +223,9 @@ func (e *endReader) postpone(uid string, ids []string) {
 		e.resumeAt = time.Now().Add(retryEvery)
 	}
 	ids = append(e.postponed[uid], ids...)
+	if slices.Contains(ids, ScanHint) {
+		ids = withScanHint(ids)
+	}
 	if len(ids) > 0 && len(e.postponed) < maxHints {
 		e.postponed[uid] = ids[:min(len(ids), flowrules.PageJobs)]
 	}
@@ -250,6 +269,12 @@ func (e *endReader) take(uid string) []string {
 	}
 	notify(e.taken)
 	return ids[:n:n]
+}
+
+// awaitRoom blocks while maxHints hints are waiting, or until ctx ends.
+func (e *endReader) awaitRoom(ctx context.Context) {
+	for e.isFull() && sleep(ctx, retryEvery, e.taken) {
+	}
 }
 
 // isFull reports whether so many hints are waiting that the reader must pause.

@@ -77,7 +77,7 @@ func (r *groupRig) sweep() {
 func (r *groupRig) onlyLook() {
 	p := &pass{runner: r.runner, sender: &sender{store: r.store}, ages: map[string]int64{}}
 	testkit.Check(r, p.read(r.Context(), r.flow.record.UID, nil))
-	jobs, _, err := p.readJobs(r.Context(), testkit.Must(p.choose(r.Context())))
+	jobs, _, err := p.choose(r.Context())
 	testkit.Check(r, err)
 	p.decide(r.Context(), jobs)
 }

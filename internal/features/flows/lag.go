@@ -88,12 +88,11 @@ func (r *Runner) storeLag(ctx context.Context) error {
 }
 
 // tidy does the work that belongs to no single pass, every 5 s until ctx ends. It stores the lag, deletes the
-// queues' copies of recorded results, checks a page of the sleeping flows, and cleans the list of the completed
-// flows that have an outdated step (rerun.go).
+// queues' copies of recorded results, and cleans the list of the completed flows that have an outdated step
+// (rerun.go).
 func (r *Runner) tidy(ctx context.Context) {
-	sleepers := watch{Runner: r}
 	for sleep(ctx, tidyEvery, nil) {
-		for _, work := range []func(context.Context) error{r.storeLag, r.dropCopies, sleepers.step, r.tidyOutdated} {
+		for _, work := range []func(context.Context) error{r.storeLag, r.dropCopies, r.tidyOutdated} {
 			if err := work(ctx); err != nil {
 				r.report(err)
 			}

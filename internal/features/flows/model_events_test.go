@@ -62,6 +62,23 @@ func (w *world) sweep(i int) {
 	}
 }
 
+// watch lets the first sweeper's watch check the flow. A flow that sleeps although none of its jobs is left to end
+// would stand still for hours.
+func (w *world) watch() {
+	s := &w.sweepers[0]
+	must(0, s.runner.Walk(background, false, func(string) { s.hints = withScanHint(s.hints) }))
+	f, err := Get(background, w.client, "model")
+	if err != nil || f.State != Running || len(s.hints) > 0 {
+		return
+	}
+	hasUnfinishedJobs := slices.ContainsFunc(modelQueues, func(name string) bool {
+		return w.redis.Exists(background, w.store.Key(name, "delayed"), w.store.Key(name, "waiting"), w.store.Key(name, "fifo"), w.store.Key(name, "active")).Val() > 0
+	})
+	if f.record.Sleep.Asleep && !hasUnfinishedJobs {
+		w.fail("the flow hangs in its sleep")
+	}
+}
+
 // freeze stops the second sweeper in the middle of its pass, and replaces it.
 func (w *world) freeze() {
 	if t := w.sweepers[1].pass; t != nil {

@@ -323,6 +323,9 @@ func (w *world) settleDown() {
 		for w.state == Cancelled && len(w.later) > 0 && w.chance(70) { // while they are young enough
 			w.deliver()
 		}
+		if due > w.now+watchEvery.Milliseconds() {
+			w.watch()
+		}
 		if due > w.now && len(w.sweepers[0].hints) == 0 {
 			w.wait(due - w.now)
 			w.trim()

@@ -149,10 +149,7 @@ func FirstOpen(ctx context.Context, s *store.Store, all []*Flow, most int) (jobs
 	for _, r := range reads {
 		open := slices.DeleteFunc(r.open.Val(), func(z redis.Z) bool { return slices.Contains(r.failed.Val(), flowrules.Number(z.Score).String()) })
 		for _, z := range open[:min(len(open), most)] {
-			j := flowrules.Job{Number: flowrules.Number(z.Score)}
-			if member := z.Member.(string); member != j.Number.String() { // the job's id ends in a hash
-				j.Hash = member
-			}
+			j := openJob(z)
 			jobs = append(jobs, OpenJob{r.Flow, r.Step, r.Flow.record.jobID(&j)})
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -42,12 +40,12 @@ type pass struct {
 	full   bool  // the Redis of one of the flow's queues is out of memory: see full.go
 
 	sawBlockedGroup bool // a look has found a strict group that a dead job of the flow blocks
-	replans         bool // the pass must start a scan now, whatever time was planned: see rescan.go
 
 	hinted     map[flowrules.Number]string        // the jobs whose end was announced, with their ids
 	early      map[flowrules.Number]flowrules.Job // the jobs that were read in the same round trip as the record
 	unsent     []flowrules.Number                 // the jobs that this pass is the first to handle
 	scanned    []flowrules.Number                 // the unfinished jobs on this pass's page of the scan
+	bare       map[flowrules.Number]bool          // the scanned jobs whose payloads have not been read
 	scans      bool                               // this pass checks a page of the scan
 	scanTo     flowrules.Number                   // where the next page begins; 0 if this page is the last
 	scanGoesOn bool                               // another page of the scan is left after this pass
@@ -65,6 +63,8 @@ type pass struct {
 	// decided contains the jobs that the pass has handled. The value is false if the job's queue could not be
 	// asked. A job is absent if the pass has reached a size limit before that job.
 	decided map[flowrules.Number]bool
+	// unfinished contains the jobs that a look has found unfinished in their queues.
+	unfinished map[flowrules.Number]bool
 	// ages stores, by queue, the time of that queue's clock from before the save. The calls that change the
 	// queue after the save carry this time, so that Redis can reject a call that arrives over 5 minutes late.
 	ages     map[string]int64
@@ -94,7 +94,11 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if err := p.read(ctx, uid, hints); err != nil {
 		return Outcome{Hints: hints}, err
 	}
-	p.replan()
+	p.PlanFirstScan(p.now)
+	if slices.Contains(hints, ScanHint) && p.exists() && !p.IsFinal() {
+		p.ScanSoon(p.now)
+		p.Scan.At, p.due = min(p.Scan.At, p.now), true
+	}
 
 	// A user has removed a failed flow, whose dead jobs and the jobs behind them are still in the queues. The
 	// pass treats the flow as a running flow that is being cancelled, and hides it again before the save.
@@ -112,11 +116,9 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if !p.IsFinal() {
 		p.full = !p.Cancelling && p.isFull(ctx)
 		p.withdrawing = !p.Cancelling && p.IsWithdrawing()
-		numbers, err := p.choose(ctx)
-		current := false
-		if err == nil {
-			jobs, current, err = p.jobsOf(ctx, numbers)
-		}
+		var current bool
+		var err error
+		jobs, current, err = p.choose(ctx)
 		if !current {
 			return Outcome{Again: err == nil, Hints: hints}, err
 		}
@@ -130,7 +132,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if err != nil {
 		return Outcome{Hints: hints}, err
 	}
-	p.decide(ctx, jobs)
+	jobs = p.decide(ctx, jobs)
 	p.MarkOutdated(p.Saved)
 	p.KeepPayloads(slices.Concat(jobs, withdrawn), &p.Decisions)
 	p.advance(ctx)
@@ -148,11 +150,11 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	}
 
 	// Save even if nothing has changed: only a successful save proves that the decisions rest on the current
-	// record. Then carry out the decisions in the queues.
+	// record. Then carry out the decisions in the queues. A save whose reply was lost may have been applied, and a
+	// repeated save then reports a change. Only a scan would find the jobs that were not enqueued after it.
 	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
-		return Outcome{Again: err == nil, Hints: hints}, err
+		return Outcome{Again: err == nil, Hints: withScanHint(hints)}, err
 	}
-	p.replans = false
 	p.cancelOrphans(ctx, orphans)
 	p.send(ctx)
 	p.runner.report(p.failure)
@@ -182,13 +184,17 @@ func (p *pass) prepare(ctx context.Context) (jobs []flowrules.Job, err error) {
 
 // outcome tells the dispatcher what is left after a pass that was saved. next is the time of the next planned
 // pass. Two kinds of jobs become hints for a later pass: the hinted jobs that this pass did not reach, and the
-// jobs that an enqueue found in their queue already, because those may have ended long ago.
+// jobs that an enqueue found in their queue already, because those may have ended long ago. If a call has
+// failed and no scan is planned soon, the hints also ask for a scan.
 func (p *pass) outcome(next int64) Outcome {
 	out := Outcome{Again: next <= p.now, Hints: p.existing, Large: p.Taken() > flowrules.PageJobs, Pause: p.pauseUntil(next)}
 	for n, id := range p.hinted {
 		if _, handled := p.decided[n]; !handled && !p.IsFinal() {
 			out.Hints = append(out.Hints, id)
 		}
+	}
+	if p.failure != nil && !p.ScansSoon() {
+		out.Hints = withScanHint(out.Hints)
 	}
 	return out
 }
@@ -198,72 +204,15 @@ func (p *pass) pauseUntil(next int64) time.Duration {
 	return time.Duration(min(max(next-p.now, 0), retryEvery.Milliseconds())) * time.Millisecond
 }
 
-// choose returns the numbers of the jobs that this pass handles, in this order: a page of the jobs that no pass
-// has taken yet, a page of the scan, and the hinted jobs. It also sets p.unsent, p.scans and p.scanned.
-//
-// A scan that is due waits while there is a full page of new jobs. It also waits while an undo step is being
-// withdrawn, because the scan is what runs the failed jobs again after a retry.
-func (p *pass) choose(ctx context.Context) (numbers []flowrules.Number, err error) {
-	p.unsent = p.Unsent()
-	if p.full {
-		p.unsent = p.unsent[:min(len(p.unsent), p.RoomForNew())]
-	}
-	p.scans = p.now >= p.Scan.At && len(p.unsent) < flowrules.PageJobs && !p.withdrawing
-	if p.scans {
-		if err := p.scan(ctx); err != nil {
-			return nil, err
-		}
-	}
-	taken := map[flowrules.Number]bool{}
-	numbers = slices.Concat(p.unsent, p.scanned)
-	for _, n := range numbers {
-		taken[n] = true
-	}
-	first := len(numbers)
-	for n := range p.hinted {
-		if n.Step() >= len(p.Status.Steps) || n.Index() >= p.Status.Steps[n.Step()].Sent {
-			delete(p.hinted, n) // the record does not count this job as sent, so it is handled as an unsent job
-		} else if !taken[n] {
-			numbers = append(numbers, n)
-		}
-	}
-	slices.Sort(numbers[first:])
-	return numbers, nil
-}
-
-// scan reads the next page of the scan into p.scanned, and sets p.scanTo to the start of the page after it. The
-// page contains up to PageJobs jobs that an earlier pass has taken and that have not completed, including failed
-// jobs. scan asks Redis for one job more than a page, to learn whether another page follows and where it begins.
-func (p *pass) scan(ctx context.Context) error {
-	spans, last := p.ToScan()
-	pipe, pages := p.store.Pipeline(), make([]*redis.ZSliceCmd, len(spans))
-	for i, s := range spans {
-		pages[i] = pipe.ZRangeByScoreWithScores(ctx, p.store.Keys.Flow(p.UID, "open"), &redis.ZRangeBy{Min: s.From.String(), Max: "(" + s.To.String(), Count: flowrules.PageJobs + 1})
-	}
-	if _, err := pipe.Exec(ctx); err != nil {
-		return store.WrapError("read flow", err)
-	}
-	for _, page := range pages {
-		for _, z := range page.Val() {
-			p.scanned = append(p.scanned, flowrules.Number(z.Score))
-		}
-	}
-	if len(p.scanned) > flowrules.PageJobs {
-		p.scanned, p.scanTo = p.scanned[:flowrules.PageJobs], p.scanned[flowrules.PageJobs]
-	} else if !last {
-		p.scanTo = spans[len(spans)-1].To
-	}
-	return nil
-}
-
 // decide asks the queues what has become of the given jobs, and lets package flowrules turn each answer into
 // decisions: writes to the record, and jobs to enqueue, cancel or remove. It notes each handled job in
 // p.decided.
 //
 // decide stops early once it has collected about 1 MiB of results and added payloads, or as many writes as
-// hasFullSave allows, so that one save stays small. Later passes handle the remaining jobs.
-func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
-	p.decided = make(map[flowrules.Number]bool, len(jobs))
+// hasFullSave allows, so that one save stays small. Later passes handle the remaining jobs. It returns the jobs
+// that it has decided, with their payloads if they have ended.
+func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) (decided []flowrules.Job) {
+	p.decided, p.unfinished = make(map[flowrules.Number]bool, len(jobs)), map[flowrules.Number]bool{}
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j flowrules.Job) bool {
 		// A look would make a retried job run again, which must wait until the undo step has left its queue.
 		// The scan that each retry requires comes back to the job. A recorded completion never changes.
@@ -278,13 +227,14 @@ func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
 	bytes := 0
 	for _, name := range queues {
 		if bytes >= store.MaxBatchBytes || p.hasFullSave() {
-			return
+			break
 		}
 		var found []flowrules.Found
 		asked := p.onQueue(ctx, name, func(ctx context.Context) (err error) {
 			found, err = p.look(ctx, name, split[name])
 			return err
 		})
+		found = found[:p.readPayloads(ctx, split[name], found)]
 		for i, j := range split[name] {
 			if !asked {
 				p.decided[j.Number] = false
@@ -293,7 +243,8 @@ func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
 			if i >= len(found) || p.hasFullSave() { // a look answers only for the first jobs if they are large
 				break
 			}
-			p.decided[j.Number] = true
+			p.decided[j.Number], p.unfinished[j.Number] = true, found[i].State == Open
+			decided = append(decided, j)
 			step := &p.Status.Steps[j.Number.Step()]
 			bytesBefore, completedBefore := p.Bytes, step.Completed
 			p.Decide(j, found[i], &p.Decisions)
@@ -303,6 +254,7 @@ func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) {
 			bytes += len(found[i].Result) + p.Bytes - bytesBefore // p.Bytes grows by the payloads of added jobs
 		}
 	}
+	return decided
 }
 
 // hasFullSave reports whether the pass has collected enough writes for one save. The last job can take the save
@@ -333,11 +285,6 @@ func (p *pass) advance(ctx context.Context) {
 		}
 	}
 
-	// The calls to the queues come after the save, and may fail. Only a scan can find what they left undone.
-	if len(p.Enqueue)+len(p.Cancel)+len(p.Remove) > 0 || p.failure != nil {
-		p.ScanSoon(p.now)
-	}
-
 	// The next page of the scan begins at the first job that decide did not reach. If a queue could not be
 	// asked, the scan goes on past its jobs, but does not count as complete.
 	p.scanGoesOn = p.scanTo != 0
@@ -350,8 +297,12 @@ func (p *pass) advance(ctx context.Context) {
 	}
 
 	// Drop the enqueues for which a full Redis has no room, or that would overtake a missing job of an ordered step.
+	wanted := len(p.Enqueue)
 	p.admit()
 	p.Enqueue = p.InOrder(p.Enqueue, [][]flowrules.Number{p.scanned, p.unsent}, func(n flowrules.Number) bool { return p.isStored(ctx, n) })
+	if len(p.Enqueue) < wanted || p.needsEarlyScan() {
+		p.ScanSoon(p.now)
+	}
 
 	// A change in a blocked group can affect jobs that this pass has not looked at, so another scan must follow.
 	// A user's request counts as a change, because the scan for that request may revive or remove the dead job.
@@ -376,8 +327,20 @@ func (p *pass) advance(ctx context.Context) {
 	p.Advance(p.now)
 }
 
+// needsEarlyScan reports whether a scan must follow this pass within a second. That is not so for the usual pass,
+// which records ends and enqueues new jobs, because a failure of that enqueue asks for a scan itself (see outcome).
+func (p *pass) needsEarlyScan() bool {
+	repairs := slices.ContainsFunc(p.Enqueue, func(j flowrules.Job) bool { return !slices.Contains(p.unsent, j.Number) })
+	// On a full Redis only scans enqueue the rest. In a blocked group, only a scan finds that a new job cannot start.
+	newJobsNeedScan := p.full || p.Stop.Groups || p.sawBlockedGroup || p.runner.ends.isRefused.Load()
+	if newJobsNeedScan && len(p.Enqueue) > 0 {
+		return true
+	}
+	return p.failure != nil || repairs || len(p.Cancel)+len(p.Remove) > 0
+}
+
 // send carries out the saved decisions: it enqueues, cancels and removes jobs in their queues. A failed call is
-// not repeated here, because advance has planned a scan, which finds the same jobs again.
+// not repeated here, because a scan follows, which finds the same jobs again.
 func (p *pass) send(ctx context.Context) {
 	if !p.cancelLastFirst(ctx) {
 		return

@@ -103,18 +103,25 @@ func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs
 
 // parseJob builds a job from its values in the keys "entries" and "errors". It returns false if there is no such
 // job. entry is "o" (not completed) or "c" (completed), the job's hash if it has one, a newline, and the payload
-// or result. failure is the round in which the job failed, a space and the error, or else "".
+// or result.
 func parseJob(n flowrules.Number, entry, failure string) (flowrules.Job, bool) {
 	head, data, _ := strings.Cut(entry, "\n")
 	if head == "" {
 		return flowrules.Job{}, false
 	}
-	round, text, _ := strings.Cut(failure, " ")
-	j := flowrules.Job{Number: n, Hash: head[1:], Completed: head[0] == 'c', Data: data, Error: text}
-	if text != "" {
-		j.Round = store.ParseInt(round)
-	}
+	j := flowrules.Job{Number: n, Hash: head[1:], Completed: head[0] == 'c', Data: data}
+	j.Round, j.Error = parseFailure(failure)
 	return j, true
+}
+
+// parseFailure parses a job's value in the key "errors": the round in which the job failed, a space and the error.
+// The value is "" for a job without an error.
+func parseFailure(value string) (round int64, text string) {
+	digits, text, _ := strings.Cut(value, " ")
+	if text == "" {
+		return 0, ""
+	}
+	return store.ParseInt(digits), text
 }
 
 // encodeEntry returns a job's value in the key "entries". parseJob describes the format.

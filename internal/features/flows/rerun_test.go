@@ -153,7 +153,7 @@ func TestARerunWaitsForAnActiveJobOfTheOldRun(t *testing.T) {
 		return must(q.session.Fetch(background, "a", store.Fetch{Want: 1})).Claims[0]
 	}
 	must(q.store.SettleResumed(background, "a", []*store.Result{fetch().Settle("node", store.Discard(errors.New("no")))}))
-	q.pass(time.Minute)
+	q.walk()
 	active := fetch()
 	must(0, q.flow.RetryOutdated(background))
 	q.wantRun(nil, "s0.0", "")

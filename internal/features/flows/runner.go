@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
@@ -54,6 +55,7 @@ type Runner struct {
 	queues   registry
 	full     sync.Map // the queues that have refused jobs for lack of memory
 	setbacks setbacks
+	inDoubt  atomic.Bool // calls may have been lost without an error, so the watch must check all flows
 
 	mu         sync.Mutex       // guards all below
 	running    bool             // Run was called, so scans are paced and unreachable queues are probed
@@ -108,8 +110,8 @@ func (r *Runner) Pass(ctx context.Context, uid string, hints []string) (Outcome,
 	return p.run(ctx, uid, hints)
 }
 
-// Run advances all flows until ctx ends. Besides the passes, it runs one goroutine that reads the ends of jobs
-// and one for periodic cleanup. It returns when all its goroutines have ended.
+// Run advances all flows until ctx ends. Besides the passes, it runs one goroutine that reads the ends of jobs,
+// one for the watch, and one for periodic cleanup. It returns when all its goroutines have ended.
 func (r *Runner) Run(ctx context.Context) {
 	r.mu.Lock()
 	r.running = true
@@ -117,6 +119,7 @@ func (r *Runner) Run(ctx context.Context) {
 	defer r.tasks.Wait()
 	// Hints need no confirmed reads, because a pass checks each hint against its queue.
 	r.tasks.Go(func() { r.ends.run(sentinel.Unconfirmed(ctx), r.report) })
+	r.tasks.Go(func() { r.watch(ctx) })
 	r.tasks.Go(func() { r.tidy(ctx) })
 	newDispatcher(r).run(ctx)
 }

@@ -61,6 +61,11 @@ func (q *quiet) pass(d time.Duration) (passes int) {
 	}
 }
 
+// walk lets the watch check all flows once.
+func (q *quiet) walk() {
+	must(0, q.runner.Walk(background, false, func(uid string) { q.runner.ends.add(uid, ScanHint) }))
+}
+
 func (q *quiet) want(want string) {
 	q.t.Helper()
 	got := string(q.flow.State)
@@ -77,28 +82,44 @@ func (q *quiet) onJob(script *store.Script, args ...any) {
 	must(q.store.Run(background, script, "a", append([]any{"operator", q.turn, q.now}, args...)...))
 }
 
-func TestAFlowSleepsWhileAllItsJobsAreDelayed(t *testing.T) {
+// ordered puts the jobs of a step into a strict group.
+func ordered(s modelStep) modelStep {
+	s.Request.Group, s.Request.Order = inGroup.Group, inGroup.Order
+	return s
+}
+
+func expiring(s modelStep, after time.Duration) modelStep {
+	s.Request.Expires = after
+	return s
+}
+
+func TestAFlowSleepsWhileItOnlyWaitsForItsJobs(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		steps  []modelStep
 		asleep bool
 	}{
-		"one job":           {[]modelStep{delayedStep("s0", 1, threeDays), delayedStep("s1", 1, 0, "s0")}, true},
-		"several pages":     {[]modelStep{delayedStep("s0", flowrules.PageJobs+1, threeDays), delayedStep("s1", 1, time.Hour)}, true},
-		"a job that waits":  {[]modelStep{delayedStep("s0", 1, threeDays), delayedStep("s1", 1, 0)}, false},
-		"a job is due soon": {[]modelStep{delayedStep("s0", 1, time.Minute), delayedStep("s1", 1, threeDays)}, false},
+		"a delayed job":             {[]modelStep{delayedStep("s0", 1, threeDays), delayedStep("s1", 1, 0, "s0")}, true},
+		"a job that waits":          {[]modelStep{delayedStep("s0", 1, threeDays), delayedStep("s1", 1, 0)}, true},
+		"several pages":             {[]modelStep{delayedStep("s0", flowrules.PageJobs+1, 0), delayedStep("s1", 1, time.Hour)}, true},
+		"one ordered job":           {[]modelStep{ordered(delayedStep("s0", 1, 0))}, true},
+		"ordered jobs":              {[]modelStep{ordered(delayedStep("s0", 2, 0))}, false},
+		"delayed ordered jobs":      {[]modelStep{ordered(delayedStep("s0", flowrules.PageJobs+1, threeDays)), delayedStep("s1", 1, time.Hour)}, true},
+		"ordered jobs are due soon": {[]modelStep{ordered(delayedStep("s0", 2, 2*time.Minute))}, false},
+		"a job expires later":       {[]modelStep{expiring(delayedStep("s0", 1, 0), time.Hour)}, true},
+		"a job expires meanwhile":   {[]modelStep{expiring(delayedStep("s0", 1, 0), 5*time.Minute)}, false},
 	} {
 		q := newQuiet(t, tt.steps...)
-		q.pass(10 * time.Second)
+		q.pass(70 * time.Second)
 		if passes := q.pass(10 * time.Minute); (passes == 0) != tt.asleep {
 			t.Errorf("%s: %d passes in 10 minutes", name, passes)
 		}
 	}
 }
 
-func TestASleepingFlowIsScannedTwiceADayAndWhenItIsDue(t *testing.T) {
+func TestDelayedOrderedJobsAreScannedTwiceADayAndWhenTheyAreDue(t *testing.T) {
 	t.Parallel()
-	q := newQuiet(t, delayedStep("s0", 1, threeDays))
+	q := newQuiet(t, ordered(delayedStep("s0", 2, threeDays)))
 	if passes := q.pass(threeDays - time.Millisecond); passes != 2+5 {
 		t.Errorf("%d passes", passes)
 	}
@@ -138,7 +159,7 @@ func TestASleepingFlowNoticesWhatOperatorsDo(t *testing.T) {
 				} else {
 					q.pass(0)
 					q.want("running, running 0+0/1, blocked 0+0/1")
-					must(0, (&watch{Runner: q.runner}).step(background))
+					q.walk()
 				}
 				q.pass(2 * time.Second)
 				q.want(tt.want)
@@ -156,15 +177,12 @@ func TestTheWatchFindsALostJobBehindManyFlows(t *testing.T) {
 		others = append(others, redis.Z{Score: float64(i + 1), Member: fmt.Sprint(i)})
 	}
 	must(q.redis.ZAdd(background, q.store.Keys.Flow("", "running"), others...).Result())
-	w := watch{Runner: q.runner}
 	for _, lost := range []bool{false, true} {
 		if lost {
 			q.redis.ZRem(background, q.store.Key("a", "delayed"), "flow:u:1:0")
 			q.redis.HDel(background, q.store.Key("a", "jobs"), "flow:u:1:0")
 		}
-		w.began = time.Time{}
-		must(0, w.step(background))
-		must(0, w.step(background))
+		q.walk()
 		if passes, delayed := q.pass(0), q.redis.ZCard(background, q.store.Key("a", "delayed")).Val(); (passes > 0) != lost || delayed != 2 {
 			t.Errorf("a job was lost: %v; %d passes, %d delayed jobs", lost, passes, delayed)
 		}

@@ -31,7 +31,9 @@ func (p *pass) takeStarted(ctx context.Context) {
 		}
 		p.Decide(j, flowrules.Found{}, &p.Decisions)
 		p.Status.Steps[j.Number.Step()].Sent++
-		p.ScanSoon(p.now)
+		if p.runner.ends.isRefused.Load() { // no announcement will tell of the job's end
+			p.ScanSoon(p.now)
+		}
 	}
 }
 

@@ -9,8 +9,9 @@ import (
 //
 // A queue announces the end of each job of a flow, but an announcement can be lost, and so can an enqueue. So
 // the sweeper also scans: it compares all unfinished jobs of the flow with their queues, 500 in each pass. For
-// example, the scan of a flow with 1,200 unfinished jobs takes three passes. While the flow changes nothing in
-// its queues, the pauses between scans grow: 1 s, 2 s, 4 s and so on, up to a minute.
+// example, the scan of a flow with 1,200 unfinished jobs takes three passes. A flow that only waits for its jobs
+// needs no scans (sleep.go). After a failed call, a request of a user or a change in a blocked group, the flow is
+// scanned soon, and the pauses between its scans then grow: 1 s, 2 s, 4 s and so on, up to a minute.
 //
 // A failed flow may wait for months until somebody retries it, and there may be very many such flows. So the pauses
 // of a failed flow grow up to an hour, and then its scans end. A request of a user or the end of one of its jobs
@@ -24,6 +25,10 @@ const (
 	firstPause      = 1000
 	maxPause        = 60 * 1000
 	maxPauseIfEnded = 3600 * 1000
+
+	// Scan.Pause has this value when two scans have ended since ScanSoon. The first of them may have been under way
+	// already, so only the second is sure to have seen all jobs.
+	pauseAfterEarlyScans = 4 * firstPause
 )
 
 // Scan is the progress of the current scan, which checks all unfinished jobs of a flow against their queues. A
@@ -105,11 +110,22 @@ func (f *Flow) ToScan() (spans []Span, last bool) {
 	return spans, true
 }
 
-// ScanSoon plans a scan within a second, and resets the pause between scans. A pass calls it when it changes a
-// queue, because that call may get lost, and only a scan would notice.
+// PlanFirstScan gives a flow that has had no pass yet the longest pause, because nothing can have been lost so far.
+func (f *Flow) PlanFirstScan(now int64) {
+	if f.Scan.Pause == 0 {
+		f.Scan.Pause, f.Scan.At = maxPause, now+maxPause
+	}
+}
+
+// ScanSoon plans a scan within a second, and resets the pause between scans. A pass calls it when it may leave
+// work undone that only a scan would find.
 func (f *Flow) ScanSoon(now int64) {
 	f.Scan.Pause, f.Scan.At = firstPause, min(f.Scan.At, now+firstPause)
 }
+
+// ScansSoon reports whether ScanSoon was called in this scan or the one before, so that another scan follows within
+// a second or two.
+func (f *Flow) ScansSoon() bool { return f.Scan.Pause < pauseAfterEarlyScans }
 
 // EndScan is called after the last page of a scan, and plans the next scan. The pause doubles each time, up to
 // a minute for a running flow and up to an hour for a flow that has ended. A required scan that could not reach

@@ -1,0 +1,198 @@
+package flows
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// This file contains the watch, which finds the sleeping flows (sleep.go) that wait for a job in vain. It walks
+// over all running flows, and checks one job of each running step. That costs much less than scans, because the
+// watch only reads, and 1,000 flows share each round trip.
+//
+// Example: the sweeper saves the start of the step "publish", and is killed before it enqueues the step's job. The
+// next sweeper begins with a walk, finds that the queue lacks the job, and asks for a scan of the flow. The scan
+// enqueues the job.
+
+const (
+	watchPage  = 1000             // how many running flows share a round trip
+	watchEvery = 55 * time.Second // between the starts of two walks, so that a flow goes on within a minute
+	watchTick  = time.Second      // between two checks for a failover
+)
+
+// Rescan makes the Runner check all running flows within a second, whatever times their records have planned. Call
+// it after Redis's clock was set back. For example, a scan is planned for 12:00:30, and at 12:00:00 a failover
+// promotes a replica whose clock shows 11:00:00. The scan would then come an hour late.
+func (r *Runner) Rescan() { r.inDoubt.Store(true) }
+
+// watch walks over the running flows until ctx ends. A walk begins every 55 s, and also whenever calls may have been
+// lost without an error: when this Runner has taken over from another sweeper, and after a failover. The first
+// walk waits for a second, so that it sees the last save of the previous sweeper.
+func (r *Runner) watch(ctx context.Context) {
+	ctx = sentinel.Unconfirmed(ctx) // a failover that undoes what the watch has read causes another walk
+	r.Rescan()
+	var began time.Time
+	var masters []string
+	for sleep(ctx, watchTick, nil) {
+		if now, err := r.masters(ctx); err == nil && !slices.Equal(now, masters) {
+			masters = now
+			r.Rescan()
+		}
+		inDoubt := r.inDoubt.Swap(false)
+		if !inDoubt && time.Since(began) < watchEvery {
+			continue
+		}
+		began = time.Now()
+		err := r.Walk(ctx, inDoubt, func(uid string) {
+			r.ends.add(uid, ScanHint)
+			r.ends.awaitRoom(ctx)
+		})
+		if err != nil {
+			r.report(err)
+			r.Rescan()
+		}
+	}
+}
+
+// masters returns a text for each master of Redis that changes with a failover or a restart. Some services refuse
+// INFO, or do not tell which process answers. There, each failed read of the ends of jobs counts as a failover.
+func (r *Runner) masters(ctx context.Context) (texts []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, watchTick)
+	defer cancel()
+	all, err := store.OnMasters(ctx, r.store, func(master *store.Store) (string, error) { return master.RunID(ctx) })
+	for _, master := range all {
+		if master.Value == "" {
+			master.Value = strconv.FormatInt(r.ends.failures.Load(), 10)
+		}
+		texts = append(texts, master.Addr+" "+master.Value)
+	}
+	return texts, err
+}
+
+// Walk checks all running flows once, and calls needsScan for each flow that must get a pass with ScanHint. inDoubt
+// means that any call may have been lost. Each flow then needs a scan, unless all its unfinished jobs are watched.
+func (r *Runner) Walk(ctx context.Context, inDoubt bool, needsScan func(uid string)) error {
+	for after := int64(0); ; {
+		page, err := r.store.Redis.ZRangeByScoreWithScores(ctx, r.store.Keys.Flow("", "running"), &redis.ZRangeBy{
+			Min: "(" + strconv.FormatInt(after, 10), Max: "+inf", Count: watchPage,
+		}).Result()
+		if err == nil {
+			err = r.checkFlows(ctx, page, inDoubt, needsScan)
+		}
+		if err != nil || len(page) < watchPage {
+			return store.WrapError("watch sleeping flows", err)
+		}
+		after = int64(page[watchPage-1].Score)
+	}
+}
+
+// watchedIn names the watched jobs that one check covers.
+type watchedIn struct {
+	queue   string
+	delayed bool // the jobs must still be delayed, and not only unfinished
+}
+
+// checkFlows does the work of Walk for one page of flows. If a record is damaged or a queue cannot be asked, it
+// asks for scans too, because passes report such faults and try again.
+func (r *Runner) checkFlows(ctx context.Context, page []redis.Z, inDoubt bool, needsScan func(uid string)) error {
+	pipe, texts := r.store.Pipeline(), make([]*redis.StringCmd, len(page))
+	for i, z := range page {
+		texts[i] = pipe.HGet(ctx, r.store.Keys.Flow(z.Member.(string), "record"), "status")
+	}
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil && !store.IsWrongType(err) {
+		return err
+	}
+	watched := map[watchedIn][]string{}
+	for i, z := range page {
+		uid, f := z.Member.(string), flowrules.Flow{}
+		isDamaged := json.Unmarshal([]byte(texts[i].Val()), &f.Status) != nil
+		watchesAll := f.Sleep.Asleep && len(f.Sleep.Watched) >= f.Taken()
+		switch {
+		case store.IsNil(texts[i].Err()): // the flow has been deleted meanwhile
+		case isDamaged, inDoubt && !watchesAll:
+			needsScan(uid)
+		case f.Sleep.Asleep:
+			for _, j := range f.Sleep.Watched {
+				in := watchedIn{j.Queue, f.Sleep.Delayed > 0}
+				watched[in] = append(watched[in], store.FlowJobPrefix+uid+":"+j.Name)
+			}
+		}
+	}
+	for in, ids := range watched {
+		for _, id := range r.changedJobs(ctx, in, ids) {
+			uid, _, _ := store.FlowOfJob(id)
+			needsScan(uid)
+		}
+	}
+	return nil
+}
+
+// changedJobs returns the watched jobs that are no longer as their flows have left them. After an error it returns
+// all of them.
+func (r *Runner) changedJobs(ctx context.Context, in watchedIn, ids []string) (changed []string) {
+	if in.delayed {
+		times, err := r.dueTimes(ctx, in.queue, ids)
+		for i, id := range ids {
+			if err != nil || times[i] == 0 {
+				changed = append(changed, id)
+			}
+		}
+		return changed
+	}
+	err := r.onQueue(ctx, in.queue, func(ctx context.Context) (err error) {
+		changed, err = r.endedOrMissing(ctx, in.queue, ids)
+		return store.Wrap("look at the jobs of a flow", in.queue, "", err)
+	})
+	if err != nil {
+		return ids
+	}
+	return changed
+}
+
+// endedOrMissing returns the jobs that have ended, or that their queue does not have. Ended jobs are in three sorted
+// sets. If a set has no more members than there are ids, which is usual for dead and cancelled jobs, one command
+// reads the whole set. Otherwise each id needs a command.
+func (r *Runner) endedOrMissing(ctx context.Context, queue string, ids []string) ([]string, error) {
+	pipe, sizes := r.store.Pipeline(), map[string]*redis.IntCmd{}
+	for _, state := range []string{"completed", "dead", "cancelled"} {
+		key := r.store.Keys.Of(queue, state)
+		sizes[key] = pipe.ZCard(ctx, key)
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return nil, err
+	}
+	pipe = r.store.Pipeline()
+	var wholeSets []*redis.StringSliceCmd
+	scores, stored := map[string][]*redis.FloatCmd{}, map[string]*redis.BoolCmd{}
+	for key, size := range sizes {
+		if size.Val() <= int64(len(ids)) {
+			wholeSets = append(wholeSets, pipe.ZRangeArgs(ctx, redis.ZRangeArgs{Key: key, Start: 0, Stop: -1}))
+			continue
+		}
+		for _, id := range ids {
+			scores[id] = append(scores[id], pipe.ZScore(ctx, key, id))
+		}
+	}
+	for _, id := range ids {
+		stored[id] = pipe.HExists(ctx, r.store.Keys.Of(queue, "jobs"), id)
+	}
+	err := store.PipelineError(pipe.Exec(ctx))
+	ended := map[string]bool{}
+	for _, set := range wholeSets {
+		for _, id := range set.Val() {
+			ended[id] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		hasScore := slices.ContainsFunc(scores[id], func(score *redis.FloatCmd) bool { return score.Err() == nil })
+		return stored[id].Val() && !ended[id] && !hasScore
+	}), err
+}
