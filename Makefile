@@ -92,7 +92,7 @@ bench: need-go ## the benchmarks, each beside its reference (ARGS="-benchtime 5s
 bench-peers: need-go ## other queues beside Kelpie, and the ratios, 75 minutes (ARGS="-quick", "-runs 5 drain enqueue" or "network")
 	@sh .ci/peers.sh $(ARGS)
 
-bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)
+bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback; ARGS="--chains 2000": small flows)
 	@sh .ci/clients.sh bench $(ARGS)
 
 bench-check: need-go ## the tests of test/bench, a module of its own: nothing else needs the peers

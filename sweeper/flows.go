@@ -33,3 +33,15 @@ func (t *term) noteFlows() {
 	t.hasFlows.Store(true)
 	notify(t.flowsFound)
 }
+
+// flowPokeGap is the least time between the pokes of flows that start in quick succession.
+const flowPokeGap = 5 * time.Millisecond
+
+// pauseIfFlowsPour is called after a poke for flows, and pauses if the poke before has only just come. Otherwise each of
+// 1,000 starts in a second would cost Redis a poke of its own.
+func (t *term) pauseIfFlowsPour(ctx context.Context) {
+	if time.Since(t.flowPokedAt) < flowPokeGap {
+		pause(ctx, flowPokeGap, nil)
+	}
+	t.flowPokedAt = time.Now()
+}

@@ -195,6 +195,7 @@ func (t *term) awaitPoke(ctx context.Context, queues []string) error {
 	if current := t.s.term.Load(); err == nil && q != "" && current != nil {
 		if current.schedule.poke(q, time.Now()); q == store.FlowsName {
 			current.flows.Poke()
+			t.pauseIfFlowsPour(ctx)
 		}
 	}
 	return err

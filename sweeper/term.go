@@ -49,9 +49,10 @@ type term struct {
 	scheduleVersion  atomic.Pointer[string] // nil until the registry was read
 	schedulesChanged chan struct{}          // one slot
 
-	flows      *flows.Runner
-	hasFlows   atomic.Bool
-	flowsFound chan struct{} // one slot
+	flows       *flows.Runner
+	hasFlows    atomic.Bool
+	flowPokedAt time.Time     // only awaitPokes uses it
+	flowsFound  chan struct{} // one slot
 }
 
 func newTerm(s *Sweeper, held tenure) *term {

@@ -206,22 +206,23 @@ def compare(systems: list[System], rounds: int, run: Callable[[System, int], Run
             print(f"{ours}: {with_range(ratios)} times {peer}, {verdict} {bar}")
 
 
-def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -> None:
-    """Time a batch with one callback, from the call that starts it until the callback runs."""
+def compare_flows(systems: list[System], rounds: int, size: int, shape: str, redis: Redis) -> None:
+    """Time a batch with one callback, or many chains, from the first start until the last job."""
     starts: dict[str, list[float]] = {system.name: [] for system in systems}
     ends: dict[str, list[float]] = {system.name: [] for system in systems}
     for i in range(rounds):
         for system in systems[:: -1 if i % 2 else 1]:
             redis.flushall()
             with kelpie_node() if system.is_kelpie else nullcontext():
-                limit = RUN_LIMIT + jobs / 1000
-                times = subprocess.check_output([*system.flow, str(jobs)], timeout=limit)
+                limit = RUN_LIMIT + size / 1000
+                times = subprocess.check_output([*system.flow, str(size), shape], timeout=limit)
             start, end = map(float, times.split())
             starts[system.name].append(start)
             ends[system.name].append(end)
             print(f"round {i + 1}: {system.name} {end:.2f} s", file=sys.stderr)
 
-    print(f"| {jobs:,} jobs | s until the callback | range | s of the start |\n{'| --- ' * 4}|")
+    title = f"{size:,} {'chains' if shape == 'chains' else 'jobs'}"
+    print(f"| {title} | s until the last job | range | s of the start |\n{'| --- ' * 4}|")
     for name, some in ends.items():
         spread = f"{min(some):.2f} to {max(some):.2f}"
         print(f"| {name} | {median(some):.2f} | {spread} | {median(starts[name]):.2f} |")
@@ -259,15 +260,17 @@ def parse_arguments() -> tuple[argparse.Namespace, list[System]]:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--memory", action="store_true", help="fail if the memory of a worker grows")
     mode.add_argument("--flow", type=int, metavar="N", help="time N jobs with one callback")
+    mode.add_argument("--chains", type=int, metavar="N", help="time N flows of three jobs in a row")
     parser.add_argument(
         "systems", nargs="*", help="only those whose names contain one of these words"
     )
     args = parser.parse_args()
     words = args.systems or (["python-100", "typescript-100"] if args.memory else [""])
-    known = [system for system in SYSTEMS if system.flow or not args.flow]
+    flow_size = args.flow if args.chains is None else args.chains
+    known = [system for system in SYSTEMS if system.flow or not flow_size]
     systems = [system for system in known if any(word in system.name for word in words)]
-    if args.flow is not None and args.flow < 1:
-        parser.error("--flow needs at least one job")
+    if flow_size is not None and flow_size < 1:
+        parser.error("--flow and --chains need a number of at least 1")
     if not systems or args.rounds < 1:
         parser.error(f"give at least one round, and choose from {', '.join(s.name for s in known)}")
     return args, systems
@@ -297,7 +300,9 @@ def main() -> None:
             return measure(system, jobs, redis, server.pid)
 
         if args.flow:
-            compare_flows(systems, args.rounds, args.flow, redis)
+            compare_flows(systems, args.rounds, args.flow, "batch", redis)
+        elif args.chains:
+            compare_flows(systems, args.rounds, args.chains, "chains", redis)
         elif not args.memory:
             compare(systems, args.rounds, run)
         elif not all(is_flat(system, run) for system in systems):

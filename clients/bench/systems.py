@@ -17,7 +17,7 @@ class System:
     command: tuple[str, ...]
     keys: tuple[str, ...]  # the lists and hashes that have a job until it is acknowledged
     fill: tuple[str, ...] = ()  # enqueues the jobs of a worker
-    flow: tuple[str, ...] = ()  # times a flow whose size is a further argument
+    flow: tuple[str, ...] = ()  # times a flow whose size and shape are further arguments
 
     @property
     def is_kelpie(self) -> bool:

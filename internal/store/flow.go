@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,15 +39,42 @@ func (k Keys) Flow(uid, what string) string {
 	return k.Of(FlowsName, what)
 }
 
+// OfFlow is Flow for several names.
+func (k Keys) OfFlow(uid string, names []string) []string {
+	keys := make([]string, len(names))
+	for i, name := range names {
+		keys[i] = k.Flow(uid, name)
+	}
+	return keys
+}
+
 // RunOnFlow runs a script on the keys of a flow.
 func (c *Store) RunOnFlow(ctx context.Context, s *Script, uid string, args ...any) (Reply, error) {
-	keys := make([]string, len(s.Keys))
-	for i, name := range s.Keys {
-		keys[i] = c.Keys.Flow(uid, name)
-	}
-	r, err := s.Run(ctx, c.Redis, keys, args)
+	r, err := s.Run(ctx, c.Redis, c.Keys.OfFlow(uid, s.Keys), args)
 	c.ClockOf(FlowsName).Saw(r.Int(1))
 	return r, err
+}
+
+// PrepareFlow must succeed before a client writes a new flow. It checks the format of the data, and returns the time of
+// the Redis that stores the flows. It also makes sure that the shared key "meta" has the field "flows", because the
+// sweeper does no work on flows until it sees that field. All this usually takes one round trip.
+func (c *Store) PrepareFlow(ctx context.Context) (time.Time, error) {
+	pipe, meta := c.Pipeline(), c.Keys.Shared("meta")
+	format, known := pipe.Get(ctx, c.Keys.Shared("format")), pipe.HExists(ctx, meta, "flows")
+	if c.Cluster != nil {
+		pipe.HLen(ctx, c.Keys.Flow("", "meta")) // leads TIME to the master of the flows
+	}
+	now := pipe.Time(ctx)
+	SendPipeline(ctx, pipe)
+	err := cmp.Or(checkFormat(format.Result()), known.Err(), now.Err())
+	if err != nil {
+		return time.Time{}, err
+	}
+	c.ClockOf(FlowsName).Saw(now.Val().UnixMilli())
+	if !known.Val() {
+		err = c.Redis.HSet(ctx, meta, "flows", "1").Err()
+	}
+	return now.Val(), err
 }
 
 // FlowOfJob returns the uid of a job's flow, and the rest of the job's id.

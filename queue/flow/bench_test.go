@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -157,4 +159,62 @@ func runProcess(setting string) {
 	})
 	go func() { log.Fatal(n.Run(context.Background())) }()
 	_, _ = io.Copy(io.Discard, os.Stdin)
+}
+
+var chainCount = flag.Int("chains", 2000, "how many flows BenchmarkSmallFlows starts")
+
+// BenchmarkSmallFlows reports what a job costs Redis in chains of three steps, beside a plain job on the same
+// node of 100 workers. Both figures include the enqueue. The flows are started one after the other.
+func BenchmarkSmallFlows(b *testing.B) {
+	const plainJobs = 60_000
+	s := spaceOn(b, redistest.Dedicated(b).URL())
+	s.process("worker")
+	chain := []flow.Step{flow.Job("a", work, 0), flow.Job("b", work, 0).After("a"), flow.Job("c", work, 0).After("b")}
+	s.ends(s.start(chain...), "completed, a completed 1+0/1, b completed 1+0/1, c completed 1+0/1")
+	var plain, chained redisCost
+	for b.Loop() {
+		plain.add(s, plainJobs, func() {
+			for _, r := range work.EnqueueMany(s.ctx, s.c, upTo(plainJobs)) {
+				s.ok(r.Err)
+			}
+			for q := (queue.QueueInfo{Waiting: 1}); q.Waiting+q.Active > 0; time.Sleep(20 * time.Millisecond) {
+				q, _ = s.c.Queue(s.ctx, queue.DefaultQueue)
+			}
+		})
+		chained.add(s, 3**chainCount, func() {
+			for range *chainCount {
+				s.start(chain...)
+			}
+			for s.rdb.ZCard(s.ctx, s.c.Store().Keys.Flow("", "running")).Val() > 0 {
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	b.ReportMetric(plain.microseconds/plain.jobs, "µs/plain-job")
+	b.ReportMetric(chained.microseconds/chained.jobs, "µs/flow-job")
+	b.ReportMetric(chained.commands/chained.jobs, "commands/flow-job")
+	b.ReportMetric(chained.microseconds/chained.jobs/(plain.microseconds/plain.jobs), "times-plain")
+}
+
+// redisCost sums up what some jobs have cost Redis. The commands include those inside scripts.
+type redisCost struct{ jobs, microseconds, commands float64 }
+
+// add measures run, which runs the given number of jobs.
+func (c *redisCost) add(s *space, jobs int, run func()) {
+	read := func() (microseconds, commands float64) {
+		info := s.rdb.(*redis.Client).InfoMap(s.ctx, "all")
+		s.ok(info.Err())
+		number := func(section, name string) float64 {
+			n, err := strconv.ParseFloat(info.Item(section, name), 64)
+			s.ok(err)
+			return n
+		}
+		return 1e6 * (number("CPU", "used_cpu_sys") + number("CPU", "used_cpu_user")), number("Stats", "total_commands_processed")
+	}
+	microsecondsBefore, commandsBefore := read()
+	run()
+	microseconds, commands := read()
+	c.jobs += float64(jobs)
+	c.microseconds += microseconds - microsecondsBefore
+	c.commands += commands - commandsBefore
 }

@@ -14,10 +14,19 @@ import (
 // flow needs a pass for one of two reasons. It is "due" when its time in the sorted set "due" has come. Or it
 // has "hints": ids of its jobs that may have ended, which the endReader collects (ends.go).
 //
-// Example: 20 flows are due, and there is room for 8 passes at once. The dispatcher starts 8 passes, and starts
+// Example: 200 flows are due, and there is room for 64 passes at once. The dispatcher starts 64 passes, and starts
 // another as soon as any of them ends. If one pass takes 3 s because a queue does not answer, the other flows
-// share the remaining 7 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
+// share the remaining 63 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
 // while, so that it does not keep the flows behind it from their turn.
+
+// If crowd different flows have had a pass within crowdWindow, the dispatcher starts passes in waves, with a pause of
+// wavePause before a wave that is not full. Passes that start together share their calls (share.go), so a step then
+// begins a few ms later, and costs Redis a fraction.
+const (
+	crowd       = 16
+	crowdWindow = 50 * time.Millisecond
+	wavePause   = 10 * time.Millisecond
+)
 
 // dispatcher starts a pass whenever there is room for one, so that a slow flow does not delay the others. It
 // never runs two passes of the same flow at once. Only the goroutine of Run or Settle uses a dispatcher, so its
@@ -35,6 +44,10 @@ type dispatcher struct {
 
 	failed   map[string]bool // the due flows whose passes have failed; readDue skips them until planRetry clears this
 	failedAt time.Time       // when the first of these flows failed
+
+	recent       map[string]bool // the flows that have had a pass since windowBegan
+	windowBegan  time.Time
+	crowdedUntil time.Time // until then, passes start in waves
 }
 
 // passResult is what the goroutine of a pass sends back to the dispatcher.
@@ -48,7 +61,7 @@ type passResult struct {
 
 func newDispatcher(r *Runner) *dispatcher {
 	room := cap(r.senders)
-	return &dispatcher{Runner: r, room: room, results: make(chan passResult, room), busy: map[string]bool{}, failed: map[string]bool{}}
+	return &dispatcher{Runner: r, room: room, results: make(chan passResult, room), busy: map[string]bool{}, failed: map[string]bool{}, recent: map[string]bool{}}
 }
 
 // run starts passes until ctx ends. It reads the key "due" only when it has room for a pass and has used up the
@@ -64,6 +77,7 @@ func (d *dispatcher) run(ctx context.Context) {
 			}
 		}
 		d.startPasses(ctx)
+		d.awaitWave(ctx)
 		var mustRead <-chan time.Time
 		if d.isIdle() {
 			mustRead = time.After(time.Until(d.readAt))
@@ -77,6 +91,34 @@ func (d *dispatcher) run(ctx context.Context) {
 		case result := <-d.results:
 			d.finish(result)
 		}
+		for len(d.results) > 0 {
+			d.finish(<-d.results)
+		}
+		if len(d.poked) > 0 {
+			<-d.poked
+			d.readBy(time.Now())
+		}
+	}
+}
+
+// awaitWave pauses if many flows are active and none is waiting for a pass, so that the next passes start together.
+func (d *dispatcher) awaitWave(ctx context.Context) {
+	now := time.Now()
+	hasNoBacklog := d.isIdle() && now.Before(d.readAt)
+	if hasNoBacklog && now.Before(d.crowdedUntil) {
+		sleep(ctx, wavePause, nil)
+	}
+}
+
+// noteActive counts a flow that gets a pass, for awaitWave.
+func (d *dispatcher) noteActive(uid string, now time.Time) {
+	if now.Sub(d.windowBegan) > crowdWindow {
+		d.windowBegan = now
+		clear(d.recent)
+	}
+	d.recent[uid] = true
+	if len(d.recent) >= crowd {
+		d.crowdedUntil = now.Add(crowdWindow)
 	}
 }
 
@@ -165,6 +207,7 @@ func (d *dispatcher) startPasses(ctx context.Context) {
 		}
 		d.dueFirst = !d.dueFirst
 		d.busy[uid] = false
+		d.noteActive(uid, result.began)
 		d.tasks.Go(func() {
 			result.Outcome, result.err = d.Pass(ctx, uid, hints)
 			d.results <- result

@@ -3,6 +3,7 @@ package flows
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,12 +51,14 @@ func newChains(t *testing.T) *chains {
 	return &chains{t, server, client, testkit.Must(client.Store().Session("n-1"))}
 }
 
-func (c *chains) start(steps int) *Flow {
+func (c *chains) start(steps int) *Flow { return c.startIn("q", steps) }
+
+func (c *chains) startIn(queueName string, steps int) *Flow {
 	d := testkit.Must(NewDraft(c.client, "", 0))
 	var after []string
 	for i := range steps {
 		name := fmt.Sprint("s", i)
-		request := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "q"}}
+		request := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: queueName}}
 		testkit.Check(c, d.Step(c.Context(), Definition{Name: name, Request: request, After: after}))
 		testkit.Check(c, d.Job(c.Context(), name, []byte("1")))
 		after = []string{name}
@@ -87,14 +90,16 @@ func (c *chains) complete(f *Flow) {
 }
 
 func isReadOf(uid string, cmds []redis.Cmder) bool {
-	return cmds[0].Name() == "hmget" && strings.Contains(cmds[0].String(), uid)
+	return slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool {
+		return cmd.Name() == "hmget" && strings.HasSuffix(cmd.Args()[1].(string), uid+":record")
+	})
 }
 
 func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 	c := newChains(t)
-	blocked, release := c.start(2), make(chan struct{})
+	blocked, release := c.startIn("slow", 1), make(chan struct{})
 	var others []*Flow
-	for range 4 * passesAtOnce { // more than a page of due flows
+	for range 2*passesAtOnce + 8 { // more than a page of due flows
 		others = append(others, c.start(3))
 	}
 	var passes atomic.Int64
@@ -102,6 +107,8 @@ func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 	c.run(func(ctx context.Context, cmds []redis.Cmder) {
 		if isReadOf(uid, cmds) {
 			passes.Add(1)
+		}
+		if strings.Contains(cmds[0].String(), "{slow}:jobs") && cmds[0].Name() == "evalsha" {
 			select {
 			case <-release:
 			case <-ctx.Done():
@@ -115,7 +122,9 @@ func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 		t.Errorf("the blocked flow has had %d passes, want 1", n)
 	}
 	close(release)
-	c.complete(blocked)
+	testkit.Eventually(t, "the blocked flow goes on", func() bool {
+		return c.client.Store().Redis.HLen(t.Context(), c.client.Store().Keys.Of("slow", "jobs")).Val() == 1
+	})
 }
 
 func TestFlowsThatAlwaysFailHoldUpNoOther(t *testing.T) {

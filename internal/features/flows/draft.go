@@ -294,9 +294,9 @@ func (d *Draft) Commit(ctx context.Context) error {
 		return err
 	}
 	f := &d.flow
-	now, err := store.RepeatRead(ctx, f.store, func() (time.Time, error) { return f.store.NowOf(ctx, store.FlowsName) })
+	now, err := d.prepare(ctx)
 	if err != nil {
-		return store.WrapError("start flow", store.NotSent(err))
+		return err
 	}
 	f.StartedAt = now.UnixMilli()
 	f.Advance(f.StartedAt)
@@ -320,25 +320,27 @@ func (r *record) queues() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
+// prepare returns Redis's time. It runs before the first chunk, because the sweeper must also learn of an upload that is
+// never completed, and before the last chunk.
+func (d *Draft) prepare(ctx context.Context) (time.Time, error) {
+	s := d.flow.store
+	now, err := store.RepeatRead(ctx, s, func() (time.Time, error) { return s.PrepareFlow(ctx) })
+	if err != nil {
+		return now, store.WrapError("start flow", store.NotSent(err))
+	}
+	d.written = true
+	return now, nil
+}
+
 // send uploads the current chunk with flowstart.lua, and empties the chunk. The other arguments are empty except
 // in the last call, which starts the flow. They are then the number of all jobs, the plan and status as JSON,
 // and the names of the queues.
-//
-// Before the first chunk, send sets the field "flows" in the namespace's key "meta". The sweeper does no work on
-// flows until it sees that field, and it must also clean up an upload that is never completed.
 func (d *Draft) send(ctx context.Context, total, plan, status any, queues string) error {
 	s := d.flow.store
 	if !d.written {
-		_, err := store.RepeatRead(ctx, s, func() (int64, error) {
-			if err := s.CheckFormat(ctx); err != nil {
-				return 0, err
-			}
-			return s.Redis.HSet(ctx, s.Keys.Shared("meta"), "flows", "1").Result()
-		})
-		if err != nil {
-			return store.WrapError("start flow", store.NotSent(err))
+		if _, err := d.prepare(ctx); err != nil {
+			return err
 		}
-		d.written = true
 	}
 	reply, err := bulkstore.Of(s).RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
 	switch {

@@ -261,7 +261,8 @@ func (e *endReader) take(uid string) []string {
 		return nil
 	}
 	at, n := slices.Index(e.order, uid), min(len(ids), flowrules.PageJobs)
-	e.order = slices.Delete(e.order, at, at+1)
+	copy(e.order[1:], e.order[:at]) // the flow is near the front, and the line behind it can be long
+	e.order = e.order[1:]
 	e.count -= len(ids)
 	delete(e.hints, uid)
 	if n < len(ids) {

@@ -63,6 +63,14 @@ func (s *setbacks) note(p *pass, now time.Time) {
 	}
 }
 
+// has reports whether the calls of a flow have failed, and the flow has not recovered since.
+func (s *setbacks) has(uid string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, known := s.byUID[uid]
+	return known
+}
+
 // longest returns the longest time between the first and the latest failure of any flow. It first forgets the
 // flows that have had no failure for forgetSetback.
 func (s *setbacks) longest(now time.Time) (lag time.Duration) {

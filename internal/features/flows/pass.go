@@ -94,6 +94,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if err := p.read(ctx, uid, hints); err != nil {
 		return Outcome{Hints: hints}, err
 	}
+	defer p.runner.awaitTurnIfLarge(&p.Flow)()
 	p.PlanFirstScan(p.now)
 	if slices.Contains(hints, ScanHint) && p.exists() && !p.IsFinal() {
 		p.ScanSoon(p.now)
@@ -364,12 +365,18 @@ func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, 
 	if p.full {
 		script = store.ForcedEnqueueScript
 	}
-	existing, err := p.sender.enqueue(ctx, script, r, queue, age, jobs)
-	p.existing = append(p.existing, existing...)
-	if errors.Is(err, store.ErrFull) {
+	own := &enqueuePart{record: r, jobs: jobs, age: age}
+	send := func(parts []*enqueuePart) { p.sender.enqueue(ctx, script, queue, parts) }
+	if p.mayShare(jobs) && !p.full && r.Bytes <= maxSharedBytes {
+		share(&p.runner.calls, callKind{name: "enqueue", queue: queue}, own, send)
+	} else {
+		send([]*enqueuePart{own})
+	}
+	p.existing = append(p.existing, own.existing...)
+	if errors.Is(own.err, store.ErrFull) {
 		p.runner.noteFull(queue)
 	}
-	return err
+	return own.err
 }
 
 // delete does one part of the deletion of a flow: a flow whose retention is over, that a user has removed, or

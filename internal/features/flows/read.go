@@ -30,23 +30,30 @@ const maxEarlyHints = 3
 // contains a hash instead, which read looks up in the key "open". If the hash is not there, for example because
 // the job's completion is recorded already, the hint is dropped.
 func (p *pass) read(ctx context.Context, uid string, hints []string) (err error) {
-	s := p.sender.store
-	pipe, added := s.Pipeline(), map[string]*redis.FloatCmd{}
-	fields, due, now := askRecord(ctx, s, pipe, uid), pipe.ZScore(ctx, s.Keys.Flow(uid, "due"), uid), pipe.Time(ctx)
 	p.hinted = map[flowrules.Number]string{}
+	hashes := map[string]string{} // by id
 	for _, id := range hints {
 		_, name, _ := store.FlowOfJob(id)
 		if n, hash, ok := parseName(name); ok && hash == "" {
 			p.hinted[n] = id
 		} else if ok {
-			added[id] = pipe.ZScore(ctx, s.Keys.Flow(uid, "open"), hash)
+			hashes[id] = hash
 		}
 	}
+	s, added := p.runner.store, map[string]*redis.FloatCmd{}
+	var fields *redis.SliceCmd
+	var due *redis.FloatCmd
 	var early earlyRead
-	if len(added) == 0 {
-		early = askEarly(ctx, s, pipe, uid, likelyJobs(p.hinted))
-	}
-	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+	now, err := p.runner.sharePipeline(ctx, true, func(pipe store.Pipe) {
+		fields, due = askRecord(ctx, s, pipe, uid), pipe.ZScore(ctx, s.Keys.Flow(uid, "due"), uid)
+		for id, hash := range hashes {
+			added[id] = pipe.ZScore(ctx, s.Keys.Flow(uid, "open"), hash)
+		}
+		if len(added) == 0 {
+			early = askEarly(ctx, s, pipe, uid, likelyJobs(p.hinted))
+		}
+	})
+	if err != nil {
 		return store.WrapError("read flow", err)
 	}
 	for id, number := range added {
@@ -54,9 +61,10 @@ func (p *pass) read(ctx context.Context, uid string, hints []string) (err error)
 			p.hinted[flowrules.Number(number.Val())] = id
 		}
 	}
-	p.now = now.Val().UnixMilli()
+	p.now = now.UnixMilli()
 	p.due = due.Err() == nil && int64(due.Val()) <= p.now
 	if p.record, err = parseRecord(s, uid, fields); err == nil {
+		p.record.runner = p.runner
 		p.early = early.jobsAt(p.Revision)
 	}
 	return err

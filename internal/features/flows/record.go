@@ -30,6 +30,16 @@ import (
 type record struct {
 	flowrules.Flow
 	store *store.Store
+	// runner is set if a pass has read the record. Small scripts then share their round trip with other passes.
+	runner *Runner
+}
+
+// runScript runs a script on the keys of the flow. bytes is about how much data the call moves at most.
+func (r *record) runScript(ctx context.Context, script *store.Script, bytes int, args ...any) (store.Reply, error) {
+	if r.runner != nil && bytes <= maxSharedBytes {
+		return r.runner.runShared(ctx, script, r.UID, args)
+	}
+	return r.store.RunOnFlow(ctx, script, r.UID, args...)
 }
 
 // askRecord adds the read of a record to a pipeline, or makes the read at once if pipe is a plain client. Pass
@@ -83,7 +93,7 @@ func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs
 	for i, n := range numbers {
 		args[i] = int(n)
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowReadScript, r.UID, args...)
+	reply, err := r.runScript(ctx, store.FlowReadScript, r.Bytes, args...)
 	if err != nil {
 		return nil, false, store.WrapError("read flow", err)
 	}
@@ -174,7 +184,7 @@ func (r *record) save(ctx context.Context, writes []flowrules.Write, copies map[
 	for queue, ids := range copies {
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items,
+	reply, err := r.runScript(ctx, store.FlowSaveScript, len(items), r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items,
 		store.Flag(r.HasOutdated()))
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }

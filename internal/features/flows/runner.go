@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -24,15 +25,16 @@ import (
 // 250 ms, and allows calls again after the first answer.
 
 const (
-	// passesAtOnce is how many passes normally run at the same time.
-	passesAtOnce = 8
-	// passesIfShared replaces passesAtOnce if the client confirms replies, as it does with Sentinels. Each call then
-	// takes longer, and concurrent calls share a connection, so more passes need no more connections.
-	passesIfShared = 64
+	// passesAtOnce is how many passes run at the same time, and so how many can share a call (share.go).
+	passesAtOnce = 64
+	// largeAtOnce is how many of them may work on large flows, whose calls need a connection each. The limit does not
+	// apply if the client confirms replies, as it does with Sentinels. Each call then takes longer, and concurrent
+	// calls share a connection.
+	largeAtOnce = 8
 
 	// Connections is the most connections to Redis that a Runner uses: those for concurrent passes, and one
 	// that reads the ends of jobs.
-	Connections = passesAtOnce + 1
+	Connections = largeAtOnce + 1
 
 	scanRate     = 20_000                 // how many unchanged jobs all scans together may check in a second: see pace
 	callTimeout  = 3 * time.Second        // for a call to a queue
@@ -47,7 +49,9 @@ type Runner struct {
 	client   *queue.Client
 	store    *store.Store
 	report   func(error)
-	senders  chan *sender // the free senders; each pass borrows one, so their number limits the concurrent passes
+	senders  chan *sender  // the free senders; each pass borrows one, so their number limits the concurrent passes
+	large    chan struct{} // has a value for each running pass of a large flow
+	calls    gatherer
 	ends     *endReader
 	wake     chan struct{} // one slot: a flow has hints
 	poked    chan struct{} // one slot: a flow may be due
@@ -67,21 +71,22 @@ type Runner struct {
 // NewRunner returns a Runner, and does no I/O. The Runner calls report with each error of its work, and with nil
 // after a pass in which all calls succeeded. report may be nil.
 func NewRunner(c *queue.Client, report func(error)) *Runner {
-	passes := passesAtOnce
+	large := largeAtOnce
 	if c.Store().Sentinel.Confirms() {
-		passes = passesIfShared
+		large = passesAtOnce
 	}
 	r := &Runner{
-		client: c, store: c.Store(), report: report, senders: make(chan *sender, passes),
+		client: c, store: c.Store(), report: report, senders: make(chan *sender, passesAtOnce), large: make(chan struct{}, large),
 		wake: make(chan struct{}, 1), poked: make(chan struct{}, 1), away: map[string]error{},
 	}
 	if report == nil {
 		r.report = func(error) {}
 	}
 	r.setbacks.byUID = map[string]setback{}
+	r.calls.open = map[callKind]*sharedCall{}
 	r.ends = newEndReader(r.store, r.wake)
 	name := rand.Text()[:13]
-	for i := range passes {
+	for i := range passesAtOnce {
 		r.senders <- &sender{store: r.store, queues: &r.queues, id: "f" + name + strconv.Itoa(i)}
 	}
 	return r
@@ -107,7 +112,25 @@ func notify(c chan struct{}) {
 func (r *Runner) Pass(ctx context.Context, uid string, hints []string) (Outcome, error) {
 	p := &pass{runner: r, sender: <-r.senders, ages: map[string]int64{}}
 	defer func() { r.senders <- p.sender }()
+	r.calls.count(+1)
+	defer r.calls.count(-1)
 	return p.run(ctx, uid, hints)
+}
+
+// awaitTurnIfLarge limits how many passes work on large flows at once, because each of their calls can move 1 MiB and
+// keep Redis busy for milliseconds. Call done at the end of the pass.
+func (r *Runner) awaitTurnIfLarge(f *flowrules.Flow) (done func()) {
+	jobs := 0
+	for _, step := range f.Status.Steps {
+		jobs += step.Jobs
+	}
+	if jobs <= maxSharedJobs && f.Bytes <= maxSharedBytes {
+		return func() {}
+	}
+	r.calls.count(-1) // the other passes need not wait for this one meanwhile
+	r.large <- struct{}{}
+	r.calls.count(+1)
+	return func() { <-r.large }
 }
 
 // Run advances all flows until ctx ends. Besides the passes, it runs one goroutine that reads the ends of jobs,

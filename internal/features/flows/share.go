@@ -1,0 +1,166 @@
+package flows
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// This file lets the passes (pass.go) of different flows share their calls to Redis. A round trip and the start of a
+// script cost Redis much more than the one job that a pass of a small flow handles.
+//
+// Example: the jobs of 50 flows end together, and the dispatcher starts 50 passes. Each pass stops at its read until
+// the others have got there too, and one pipeline then reads the 50 records. In the same way, one look asks the queue
+// about the 50 jobs, one pipeline has the 50 saves, and one call enqueues the next 50 jobs. A pass that runs alone
+// waits for nobody. Each pass still makes its own calls in their order, and gets its own results.
+
+const (
+	// gatherFor is the longest time for which a call waits for further passes. It matters only if a pass is slow,
+	// for example because its queue does not answer.
+	gatherFor = 2 * time.Millisecond
+
+	// A pass shares a call only if it adds at most so many jobs and bytes. A shared call of passesAtOnce passes then
+	// stays within 1 MiB, and within the 3,999 arguments that some Redis services allow.
+	maxSharedJobs  = 12
+	maxSharedBytes = store.MaxBatchBytes / passesAtOnce
+)
+
+// gatherer collects the calls of running passes.
+type gatherer struct {
+	mu      sync.Mutex
+	passes  int                      // how many passes are running
+	waiting int                      // how many of them wait in a call that has not been sent
+	open    map[callKind]*sharedCall // the calls that have not been sent
+}
+
+// callKind says which calls can be sent as one.
+type callKind struct {
+	name       string
+	queue      string
+	round      int64
+	cancelling bool
+}
+
+// sharedCall is one call to Redis with the parts of several passes.
+type sharedCall struct {
+	parts       []any
+	ready, done chan struct{} // closed when the call may be sent, and when its results are in the parts
+}
+
+// count changes the number of running passes.
+func (g *gatherer) count(change int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.passes += change
+	g.releaseIfAllWait()
+}
+
+// releaseIfAllWait lets all calls go if no pass is left that could join one. The caller has locked g.mu.
+func (g *gatherer) releaseIfAllWait() {
+	if g.waiting >= g.passes {
+		for kind := range g.open {
+			g.release(kind)
+		}
+	}
+}
+
+// release closes a call for further parts, and lets it go. The caller has locked g.mu.
+func (g *gatherer) release(kind callKind) {
+	call := g.open[kind]
+	delete(g.open, kind)
+	g.waiting -= len(call.parts)
+	close(call.ready)
+}
+
+// share adds part to the open call of its kind, and returns when that call has been made. Only the first pass of a
+// call runs its function send, which gets the parts of all passes and must store the results in them.
+func share[Part any](g *gatherer, kind callKind, part *Part, send func([]*Part)) {
+	g.mu.Lock()
+	call, joins := g.open[kind]
+	if !joins {
+		call = &sharedCall{ready: make(chan struct{}), done: make(chan struct{})}
+		g.open[kind] = call
+	}
+	call.parts = append(call.parts, part)
+	g.waiting++
+	g.releaseIfAllWait()
+	g.mu.Unlock()
+	if joins {
+		<-call.done
+		return
+	}
+
+	defer close(call.done)
+	select {
+	case <-call.ready:
+	case <-time.After(gatherFor):
+		g.mu.Lock()
+		if g.open[kind] == call {
+			g.release(kind)
+		}
+		g.mu.Unlock()
+	}
+	parts := make([]*Part, len(call.parts))
+	for i, one := range call.parts {
+		parts[i] = one.(*Part)
+	}
+	send(parts)
+}
+
+// pipelinePart is what one pass adds to a shared pipeline on the keys of the flows.
+type pipelinePart struct {
+	add  func(store.Pipe)
+	cmds []redis.Cmder
+	now  *redis.TimeCmd
+}
+
+// sharePipeline sends the commands that add puts into a pipeline, together with those of other passes. It returns the
+// first error of these commands, so a damaged flow does not affect the others. withTime asks for Redis's time too.
+func (r *Runner) sharePipeline(ctx context.Context, withTime bool, add func(store.Pipe)) (now time.Time, err error) {
+	kind, own := callKind{name: "scripts"}, &pipelinePart{add: add}
+	if withTime {
+		kind.name = "reads"
+	}
+	share(&r.calls, kind, own, func(parts []*pipelinePart) {
+		pipe := r.store.Pipeline()
+		for _, part := range parts {
+			before := pipe.Len()
+			part.add(pipe)
+			part.cmds = pipe.Cmds()[before:]
+		}
+		clock := &redis.TimeCmd{}
+		if withTime {
+			clock = pipe.Time(ctx)
+		}
+		store.SendPipeline(ctx, pipe)
+		for _, part := range parts {
+			part.now = clock
+		}
+	})
+	return own.now.Val(), store.PipelineError(own.cmds, own.now.Err())
+}
+
+// runShared runs a script on the keys of a flow, in a shared pipeline.
+func (r *Runner) runShared(ctx context.Context, script *store.Script, uid string, args []any) (store.Reply, error) {
+	var cmd *redis.Cmd
+	_, err := r.sharePipeline(ctx, false, func(pipe store.Pipe) {
+		cmd = pipe.EvalSha(ctx, script.Lua().Hash(), r.store.Keys.OfFlow(uid, script.Keys), args...)
+	})
+	if store.IsNoScript(err) {
+		return r.store.RunOnFlow(ctx, script, uid, args...)
+	} else if err != nil {
+		return nil, err
+	}
+	return store.ParseReply(script.Name, cmd.Val())
+}
+
+// mayShare reports whether the pass may put some jobs into a shared call to a queue. A flow whose calls have failed
+// lately makes its own calls, so that it cannot make the calls of healthy flows fail again and again.
+func (p *pass) mayShare(jobs []flowrules.Job) bool {
+	return len(jobs) <= maxSharedJobs && !p.runner.setbacks.has(p.UID)
+}
