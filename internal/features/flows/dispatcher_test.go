@@ -104,14 +104,14 @@ func TestABlockedFlowHoldsUpNoOtherAndGetsNoSecondPass(t *testing.T) {
 	}
 	var passes atomic.Int64
 	uid := blocked.UID() // complete changes the handle
-	c.run(func(ctx context.Context, cmds []redis.Cmder) {
+	c.run(func(_ context.Context, cmds []redis.Cmder) {
 		if isReadOf(uid, cmds) {
 			passes.Add(1)
 		}
 		if strings.Contains(cmds[0].String(), "{slow}:jobs") && cmds[0].Name() == "evalsha" {
 			select {
 			case <-release:
-			case <-ctx.Done():
+			case <-t.Context().Done():
 			}
 		}
 	})

@@ -44,7 +44,7 @@ func TestPassesThatRunTogetherMakeOneCallOfEachKind(t *testing.T) {
 	})
 }
 
-// Every third flow fails, and every 20th result is so large that a look cannot answer for all flows.
+// Every third flow fails, and half of the results are so large that a look cannot answer for all flows.
 func TestFlowsThatShareTheirCallsGetTheirOwnResults(t *testing.T) {
 	const count = 200
 	c := newChains(t)
@@ -54,8 +54,8 @@ func TestFlowsThatShareTheirCallsGetTheirOwnResults(t *testing.T) {
 		f := c.start(2)
 		all = append(all, f)
 		resultOf[f.UID()], fails[f.UID()] = fmt.Sprint(i), i%3 == 0
-		if i%20 == 1 {
-			resultOf[f.UID()] = strings.Repeat("7", 500_000+i)
+		if i%2 == 1 {
+			resultOf[f.UID()] = strings.Repeat("7", 60_000+i)
 		}
 	}
 	rdb := c.server.Client(t)

@@ -25,10 +25,11 @@ import (
 const (
 	watchPage  = 1000             // how many running flows share a round trip
 	watchEvery = 55 * time.Second // between the starts of two walks, so that a flow goes on within a minute
+	watchGap   = 3 * time.Second  // the least time between the starts of two walks, however often Redis fails
 	watchTick  = time.Second      // between two checks for a failover
 )
 
-// Rescan makes the Runner check all running flows within a second, whatever times their records have planned. Call
+// Rescan makes the Runner check all running flows within a few seconds, whatever times their records have planned. Call
 // it after Redis's clock was set back. For example, a scan is planned for 12:00:30, and at 12:00:00 a failover
 // promotes a replica whose clock shows 11:00:00. The scan would then come an hour late.
 func (r *Runner) Rescan() { r.inDoubt.Store(true) }
@@ -45,6 +46,9 @@ func (r *Runner) watch(ctx context.Context) {
 		if now, err := r.masters(ctx); err == nil && !slices.Equal(now, masters) {
 			masters = now
 			r.Rescan()
+		}
+		if time.Since(began) < watchGap {
+			continue
 		}
 		inDoubt := r.inDoubt.Swap(false)
 		if !inDoubt && time.Since(began) < watchEvery {
