@@ -191,7 +191,8 @@ func (w *world) removeFailedFlows() {
 		if errors.Is(err, flow.ErrNoFlow) {
 			continue
 		}
-		if w.ok(err); f.State == flow.Failed {
+		w.ok(err)
+		if f.State == flow.Failed {
 			isReported := slices.ContainsFunc(w.overview(), func(p overview.Problem) bool { return p.Rule == overview.RuleFlow })
 			w.obey(isReported, "drop: %s has failed, and the overview is silent", run.id)
 			w.act("remove "+run.id, func() error { return w.operator.RemoveFlow(ctx, f) })

@@ -21,7 +21,7 @@ var mayBeRefused = map[string]string{
 	"internal/store/bulkstore.lockFlow":       "it comes before a revival, which is refused too",
 	"internal/store/historystore.foldInto":    "the history catches up later",
 	"internal/store/historystore.sendLongest": "its caller runs it inside Force",
-	"internal/features/flows.send":            "no flow starts",
+	"internal/store.PrepareFlow":              "no flow starts",
 	"internal/ops/notifier.callMonitor":       "a cluster that refuses all jobs must not look alive",
 	"internal/redis/rediscluster.send":        "it passes on the transaction of its caller",
 	"queue.sendAndWaitReplicas":               "it belongs to an enqueue",

@@ -38,7 +38,8 @@ func TestPassesThatRunTogetherMakeOneCallOfEachKind(t *testing.T) {
 				}
 			})
 		}
-		if passes.Wait(); calls.Load() != 2 {
+		passes.Wait()
+		if calls.Load() != 2 {
 			t.Errorf("%d calls to two queues", calls.Load())
 		}
 	})
@@ -67,7 +68,8 @@ func TestFlowsThatShareTheirCallsGetTheirOwnResults(t *testing.T) {
 		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: count})).Claims {
 			uid, _, _ := store.FlowOfJob(job.ID)
 			var err error
-			if testkit.Check(t, job.SetResult([]byte(resultOf[uid]))); fails[uid] {
+			testkit.Check(t, job.SetResult([]byte(resultOf[uid])))
+			if fails[uid] {
 				err = store.Discard(fmt.Errorf("failure of %s", uid))
 			}
 			testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: []*store.Result{job.Settle("n", err)}}))
