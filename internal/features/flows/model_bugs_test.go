@@ -43,14 +43,14 @@ var bugs = []bug{
 ` + eachWrite}}},
 	{name: "the revision is not compared", effect: "wrong counts", seed: 75, edits: []edit{
 		{"flowsave", "(revision or '') ~= ARGV[2]", "(not revision) ~= (ARGV[2] == '') or old_state == 'removed' and revision ~= ARGV[2]"}}},
-	{name: "the revision is a counter", effect: "wrong counts", seed: 621, edits: []edit{
+	{name: "the revision is a counter", effect: "wrong counts", seed: 693, edits: []edit{
 		{"flowsave", "'revision', ARGV[3]", "'revision', (tonumber(revision) or 0) + 1"},
 		{"flowmark", "'revision', token, act, token, 'mark'", "'revision', (tonumber(call('HGET', record, 'revision')) or 0) + 1, act, token, 'mark'"}}},
 	{name: "an enqueue needs no save", effect: "twice", seed: 255, edits: []edit{
 		{"flowsave", comparison, strings.Replace(comparison, "'CHANGED'", "ARGV[7] == '' and 'OK' or 'CHANGED'", 1)}}},
-	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 525, edits: []edit{
+	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 985, edits: []edit{
 		{"flowsave", eachWrite, "  if verb == 'A' then member, value = 'n' .. number, 'on' .. number .. match(value, '\\n.*') end\n" + eachWrite}}},
-	{name: "the added jobs of a stale attempt are accepted", effect: "the attempt that added it", seed: 77, edits: []edit{{"exchange", "local us = ", `
+	{name: "the added jobs of a stale attempt are accepted", effect: "the attempt that added it", seed: 1157, edits: []edit{{"exchange", "local us = ", `
 for i = 8, #ARGV - 2, 3 do
   local enqueued, size, from = match(ARGV[i + 2], '^%+%d+ %a*a (%d+) [^\t]*\t(%d+) ()')
   if enqueued then call('HSET', KEYS[#KEYS], ARGV[i], enqueued .. ' ' .. string.sub(ARGV[i + 2], from, from + size - 1)) end
