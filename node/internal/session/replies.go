@@ -124,12 +124,15 @@ func (f *fetcher) startJobs(r *request) {
 	f.pool.Commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
 }
 
+// smallestBatch is the backlog from which a queue is worth a turn. Queues with fewer jobs are quicker side by side.
+const smallestBatch = 16
+
 // fillsShortBatches reports whether the queue should take turns with others: see turns.go in package slots. That needs
 // short jobs, and nothing that would leave a batch half empty. With a far Redis, jobs are taken ahead instead.
 func (f *fetcher) fillsShortBatches(r *request, now time.Time) bool {
 	reply := r.reply
 	isHeldBack := reply.Limited || reply.Paused || len(reply.Passed) > 0 || len(reply.Claims) < r.exchange.Want
-	if isHeldBack || f.rtt.isRemote() || !f.jobs.times.AreBriefBesideCalls() || reply.Backlog < min(f.slots.Limit(), maxClaims) {
+	if isHeldBack || f.rtt.isRemote() || !f.jobs.times.AreBriefBesideCalls() || reply.Backlog < min(f.slots.Limit(), smallestBatch) {
 		return false
 	}
 	return !f.jobs.attempts.beganBefore(now.Add(-slots.StuckTurn)) // the mean knows only the handlers that have ended
