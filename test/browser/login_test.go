@@ -76,7 +76,9 @@ func (b browser) sessionCookie() *network.Cookie {
 
 // visitAnotherLocalServer opens the user's own application, which prints the cookies that it gets.
 func visitAnotherLocalServer(b browser) {
-	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintf(w, `<!doctype html><link rel="icon" href="data:,">cookies: [%s]`, r.Header.Get("Cookie")) }))
+	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `<!doctype html><link rel="icon" href="data:,">cookies: [%s]`, r.Header.Get("Cookie"))
+	}))
 	defer application.Close()
 	must(chromedp.Call(b.ctx, network.SetCookie, network.SetCookieParams{Name: "kelpie-token", Value: b.tokens["ada"], URL: b.url + "/", Path: "/"}))
 	act(b, chromedp.Navigate(b.url+"/dead?queue=mail")) // the documented address
