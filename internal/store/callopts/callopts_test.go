@@ -11,7 +11,7 @@ import (
 func TestMergeKeepsEachOptionOfBothSides(t *testing.T) {
 	t.Parallel()
 	all := Options{
-		IgnoreCapacity: true, Copied: store.Copied{Options: " t5"}, IndependentJobs: true, EditVersion: "v",
+		IgnoreCapacity: true, Copied: store.Copied{Options: " t5"}, IndependentJobs: true, EditVersion: "v", KeepAfterEnd: true,
 		Spread: bulkstore.NewSpread(1, 1), Resumed: bulkstore.NewResumedFlows(),
 		Reach: store.Reach{OnFollow: func(string) {}}, OnSearched: func(int) {},
 	}
