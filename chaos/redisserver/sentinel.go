@@ -104,7 +104,11 @@ func (s *Sentinel) startOne(ctx context.Context, g *process.Group, o Options, na
 		if err := dial(ctx, w.addr); err != nil { // go-redis would log that nobody listens yet
 			return err
 		}
-		return w.rdb.Ping(ctx).Err()
+		info := redis.NewStringCmd(ctx, "info", "server")
+		if err := w.rdb.Process(ctx, info); err != nil {
+			return err
+		}
+		return checkProcess(info.Val(), w.child)
 	})
 	if err != nil {
 		w.child.Kill()

@@ -258,8 +258,8 @@ func (s *Server) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !strings.Contains(info, fmt.Sprintf("process_id:%d\r\n", child.PID())) {
-			return errors.New("another server answers on its port")
+		if err := checkProcess(info, child); err != nil {
+			return err
 		}
 		engine, version := Identify(info)
 		if s.name == "" {
@@ -313,4 +313,12 @@ func waitFor(ctx context.Context, child *process.Child, check func(ctx context.C
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
+}
+
+// checkProcess checks that a reply to INFO comes from child. Another test may have taken the port just before it.
+func checkProcess(info string, child *process.Child) error {
+	if !strings.Contains(info, fmt.Sprintf("process_id:%d\r\n", child.PID())) {
+		return errors.New("another server answers on its port")
+	}
+	return nil
 }
