@@ -11,7 +11,10 @@ const worker = new Worker(kelpie, { concurrency }).handle(mail, handlers.mail).h
 for (const [i, job] of chain.entries()) worker.handle(job, handlers[chainSteps[i]]);
 
 function startBatch(payloads) {
-  return kelpie.startFlow([Step.batch("mail", mail, payloads), Step.job("report", report.request(), { after: "mail" })]);
+  return kelpie.startFlow([
+    Step.batch("mail", mail, payloads),
+    Step.job("report", report.request(), { after: "mail" }),
+  ]);
 }
 
 function startChain(data) {
