@@ -59,7 +59,7 @@
 //
 // If a step starts in 3, the pass usually treats its jobs as missing without a look, and enqueues them in 5
 // (start.go). So each step of a chain needs one pass and four calls to Redis, of which two write. Passes of
-// different flows run concurrently (dispatcher.go), and those of small flows share their calls (share.go).
+// different flows run concurrently (dispatcher.go), and the passes of small flows share their calls (share.go).
 //
 // Any part of a pass may fail or be repeated, and two sweepers may work at once. These rules make that safe:
 //

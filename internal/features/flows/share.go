@@ -119,7 +119,7 @@ type pipelinePart struct {
 	now  *redis.TimeCmd
 }
 
-// sharePipeline sends the commands that add puts into a pipeline, together with those of other passes. It returns the
+// sharePipeline sends the commands that add puts into a pipeline, together with the commands of other passes. It returns the
 // first error of these commands, so a damaged flow does not affect the others. withTime asks for Redis's time too.
 func (r *Runner) sharePipeline(ctx context.Context, withTime bool, add func(store.Pipe)) (now time.Time, err error) {
 	kind, own := callKind{name: "scripts"}, &pipelinePart{add: add}

@@ -23,7 +23,7 @@ import (
 // Suppose that a daily report has missed Monday, Tuesday and Wednesday. RunMissed stores three jobs, each due at
 // its own tick. They are in an ordered group, so Tuesday's job starts only when Monday's job has ended, however
 // many workers are free. One script stores the jobs and takes their ticks out of the gap. It stores no job for a
-// tick that has left the gap, so a repeated request, or that of a second operator, runs no tick twice.
+// tick that has left the gap, so a repeated request, or a request by a second operator, runs no tick twice.
 
 // MaxMissedRuns is the most ticks that one call of RunMissed runs.
 const MaxMissedRuns = schedulestore.FireBatch

@@ -31,7 +31,7 @@ var surveySource string
 var surveyScript = store.NewScript("survey", surveySource)
 
 // survey calls a function of survey.lua once, for the first of these queues. It returns at least
-// one reply. That of a queue with a key of the wrong type is nil. The function "dead" is the script of package deadstore.
+// one reply. The reply for a queue with a key of the wrong type is nil. The function "dead" is the script of package deadstore.
 func survey(ctx context.Context, s *store.Store, function string, queues []*queueState, keyNames []string, args ...any) (store.Reply, error) {
 	script := surveyScript
 	if function == "dead" {
