@@ -62,7 +62,7 @@ func TestFaultsOfAConfig(t *testing.T) {
 // It changes defaultPorts, so it does not run in parallel.
 func TestNodesThatShareAHostTakeTheDefaultPortsInTurn(t *testing.T) {
 	ip := netip.MustParseAddr("127.0.0.1")
-	logger := newLogBridge(journalNone()).logger()
+	logger := newLogBridge(journalNone()).logger(t.Context())
 	open := func(at endpoint) sockets {
 		s, err := bind(at, logger)
 		if err != nil {
@@ -93,7 +93,7 @@ func TestNodesThatShareAHostTakeTheDefaultPortsInTurn(t *testing.T) {
 func TestANamedPortThatIsTakenIsAnError(t *testing.T) {
 	t.Parallel()
 	ip := netip.MustParseAddr("127.0.0.1")
-	logger := newLogBridge(journalNone()).logger()
+	logger := newLogBridge(journalNone()).logger(t.Context())
 
 	free, err := bind(endpoint{ip: ip, given: true}, logger)
 	if err != nil {

@@ -1,11 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"log"
 	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -23,10 +23,9 @@ const (
 // logBridge writes memberlist's log lines to zerolog. It limits repeated lines,
 // and the rate of all lines.
 type logBridge struct {
-	log    zerolog.Logger
-	now    func() time.Time
-	parse  func(text string) (reported bool) // reads each line; a line that it has reported is logged at debug level
-	silent atomic.Bool                       // shutting down: all lines are written at debug level
+	log   zerolog.Logger
+	now   func() time.Time
+	parse func(text string) (reported bool) // reads each line; a line that it has reported is logged at debug level
 
 	mu      sync.Mutex
 	seen    map[string]*line
@@ -44,26 +43,36 @@ func newLogBridge(l zerolog.Logger) *logBridge {
 	return &logBridge{log: l, now: time.Now, seen: map[string]*line{}, parse: func(string) bool { return false }}
 }
 
-func (b *logBridge) logger() *log.Logger { return log.New(b, "", 0) }
+// logger returns the logger of one memberlist. When ctx ends, that memberlist shuts down, but its goroutines go on for
+// some seconds and fail at the closed sockets. Its lines then mean nothing, so they are written at debug level, also
+// if the node has meanwhile started another memberlist at a new address.
+func (b *logBridge) logger(ctx context.Context) *log.Logger { return log.New(listLog{b, ctx}, "", 0) }
 
-// logLine logs a message of our own that other nodes can cause, with the same
-// limits.
-func (b *logBridge) logLine(level, text string) {
-	_, _ = b.Write([]byte("[" + level + "] " + text))
+type listLog struct {
+	bridge *logBridge
+	ctx    context.Context
 }
 
 // Write takes one line from log.Logger. It never fails.
-func (b *logBridge) Write(p []byte) (int, error) {
+func (l listLog) Write(p []byte) (int, error) {
 	level, text := parseLine(string(p))
-	reported := b.parse(text)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.silent.Load() || reported {
+	if l.ctx.Err() != nil || l.bridge.parse(text) {
 		level = zerolog.DebugLevel
 	}
+	l.bridge.write(level, text)
+	return len(p), nil
+}
+
+// logLine logs a message of our own that other nodes can cause, with the same
+// limits.
+func (b *logBridge) logLine(level, text string) { b.write(parseLine("[" + level + "] " + text)) }
+
+func (b *logBridge) write(level zerolog.Level, text string) {
 	if level < b.log.GetLevel() || level < zerolog.GlobalLevel() {
-		return len(p), nil // not counted
+		return // not counted
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if repeated, ok := b.admit(level, text); ok {
 		e := b.log.WithLevel(level)
 		if repeated > 0 {
@@ -75,7 +84,6 @@ func (b *logBridge) Write(p []byte) (int, error) {
 		}
 		e.Msg(text)
 	}
-	return len(p), nil
 }
 
 // admit decides whether a line is written, and returns how often it was

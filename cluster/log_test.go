@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -49,14 +50,14 @@ func TestRepeatedLinesAreCounted(t *testing.T) {
 	var j journal
 	b, pass := bridge(&j)
 	for port := range 50 {
-		b.logger().Printf("[ERR] memberlist: discarding stream from=10.0.0.1:%d", 40000+port)
+		b.logger(t.Context()).Printf("[ERR] memberlist: discarding stream from=10.0.0.1:%d", 40000+port)
 	}
-	b.logger().Printf("[ERR] memberlist: discarding stream from=10.0.0.2:1")
+	b.logger(t.Context()).Printf("[ERR] memberlist: discarding stream from=10.0.0.2:1")
 	if got := j.count("\n"); got != 2 {
 		t.Fatalf("%d lines: %s", got, j.String())
 	}
 	pass(repeatAfter)
-	b.logger().Printf("[ERR] memberlist: discarding stream from=10.0.0.1:1")
+	b.logger(t.Context()).Printf("[ERR] memberlist: discarding stream from=10.0.0.1:1")
 	if j.count(`"repeated":49`) != 1 || j.count(`"component":"gossip"`) != 3 || j.count(`"level":"error"`) != 3 {
 		t.Errorf("got %s", j.String())
 	}
@@ -67,19 +68,19 @@ func TestTheRateIsBounded(t *testing.T) {
 	var j journal
 	b, pass := bridge(&j)
 	for i := range 2000 {
-		b.logger().Printf("[WARN] memberlist: node %d", i)
+		b.logger(t.Context()).Printf("[WARN] memberlist: node %d", i)
 	}
 	if got := j.count("\n"); got != lineLimit {
 		t.Fatalf("%d lines", got)
 	}
 	pass(lineWindow)
-	b.logger().Printf("[WARN] memberlist: later")
+	b.logger(t.Context()).Printf("[WARN] memberlist: later")
 	if j.count(fmt.Sprintf(`"dropped":%d`, 2000-lineLimit)) != 1 {
 		t.Errorf("the number of dropped lines is missing")
 	}
 	for i := range 10 * maxLines {
 		pass(time.Second)
-		b.logger().Printf("[WARN] memberlist: other %d", i)
+		b.logger(t.Context()).Printf("[WARN] memberlist: other %d", i)
 	}
 	if len(b.seen) > maxLines {
 		t.Errorf("%d lines remembered", len(b.seen))
@@ -91,7 +92,7 @@ func TestDebugLinesDoNotCrowdOutErrors(t *testing.T) {
 	var j journal
 	b := newLogBridge(j.logger().Level(zerolog.InfoLevel))
 	for i := range 1000 {
-		b.logger().Printf("[DEBUG] memberlist: node %d", i)
+		b.logger(t.Context()).Printf("[DEBUG] memberlist: node %d", i)
 	}
 	b.logLine("WARN", "this matters")
 	if j.count("\n") != 1 || j.count("this matters") != 1 {
@@ -103,9 +104,12 @@ func TestErrorsAreQuietOnceTheStopHasBegun(t *testing.T) {
 	t.Parallel()
 	var j journal
 	b, _ := bridge(&j)
-	b.silent.Store(true)
-	b.logger().Printf("[ERR] memberlist: Failed to send gossip")
-	if j.count(`"level":"debug"`) != 1 || j.count(`"level":"error"`) != 0 {
+	ctx, end := context.WithCancel(t.Context())
+	stopped := b.logger(ctx)
+	end()
+	b.logger(t.Context()).Printf("[WARN] memberlist: a line of the memberlist at the new address")
+	stopped.Printf("[ERR] memberlist: Failed to send gossip")
+	if j.count(`"level":"debug"`) != 1 || j.count(`"level":"warn"`) != 1 || j.count(`"level":"error"`) != 0 {
 		t.Errorf("got %s", j.String())
 	}
 }

@@ -148,7 +148,6 @@ func (c *Cluster) move(ctx context.Context, w *addressWatch, next place) *member
 	name := fmt.Sprintf("%s.%06d", c.firstName, w.moves)
 	c.self.Store(&identity{name, old.addr, old.uses})
 	c.members.startOver(old.name, time.Now())
-	c.bridge.silent.Store(false)
 	c.warnings.silent.Store(false)
 	for {
 		c.cfg.bind, c.cfg.advertise = next.bind, next.advertise
