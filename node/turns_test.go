@@ -45,7 +45,9 @@ func TestQueuesWithShortJobsTakeTurnsAtWholeBatches(t *testing.T) {
 				f.enqueueSleeps(500*max(q.Weight, 1), briefJob, queue.JobOptions{Queue: q.Name})
 			}
 		})
-		jobs, replies := s.batches(began.Add(10*time.Millisecond), began.Add(110*time.Millisecond))
+		// A queue can be one turn ahead or behind, which is up to 81 jobs. That is under a fifth of its share of 5,000 jobs.
+		// A fixed time would not do: the number of jobs in a turn depends on the order in which goroutines run.
+		jobs, replies := s.batches(began.Add(10*time.Millisecond), s.since(began)[5200].at)
 		all := 0
 		for _, n := range jobs {
 			all += n
@@ -54,7 +56,7 @@ func TestQueuesWithShortJobsTakeTurnsAtWholeBatches(t *testing.T) {
 			share := float64(jobs[q.Name]) / float64(all) * 12 / float64(max(q.Weight, 1)) // 1 is exactly its weight
 			// Without turns a reply has one job. A batch of 9 can be split in two, if a request leaves before all its jobs have ended.
 			if share < 0.7 || share > 1.3 || jobs[q.Name] <= 3*replies[q.Name] {
-				t.Errorf("queue %s has started %d jobs from %d replies in 100 ms", q.Name, jobs[q.Name], replies[q.Name])
+				t.Errorf("queue %s has started %d of %d jobs, from %d replies", q.Name, jobs[q.Name], all, replies[q.Name])
 			}
 		}
 		if n := len(s.since(began)); n != 6000 || s.most > 10 {
