@@ -64,7 +64,7 @@ func (c *Store) PrepareFlow(ctx context.Context) (time.Time, error) {
 	if c.Cluster != nil {
 		pipe.HLen(ctx, c.Keys.Flow("", "meta")) // leads TIME to the master of the flows
 	}
-	now := pipe.Time(ctx)
+	now, sent := pipe.Time(ctx), time.Now()
 	SendPipeline(ctx, pipe)
 	err := cmp.Or(checkFormat(format.Result()), known.Err(), now.Err())
 	if err != nil {
@@ -74,7 +74,27 @@ func (c *Store) PrepareFlow(ctx context.Context) (time.Time, error) {
 	if !known.Val() {
 		err = c.Redis.HSet(ctx, meta, "flows", "1").Err()
 	}
+	if err == nil {
+		c.prepared.Store(&flowPreparation{sent, time.Since(sent)})
+	}
 	return now.Val(), err
+}
+
+// flowPreparation is a successful call of PrepareFlow.
+type flowPreparation struct {
+	sent time.Time
+	took time.Duration
+}
+
+// GuessFlowTime spares the round trip of PrepareFlow if that has succeeded within the last second. It returns
+// Redis's time as far as the client can tell, and by how much Redis's time may have passed this guess when a call
+// arrives there. flowstart.lua checks the guess, so it is about as exact as the time from PrepareFlow.
+func (c *Store) GuessFlowTime() (now time.Time, tolerance time.Duration, ok bool) {
+	last := c.prepared.Load()
+	if last == nil || time.Since(last.sent) > time.Second {
+		return time.Time{}, 0, false
+	}
+	return c.ClockOf(FlowsName).Estimate(), last.took + 5*time.Millisecond, true
 }
 
 // FlowOfJob returns the uid of a job's flow, and the rest of the job's id.

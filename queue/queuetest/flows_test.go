@@ -171,3 +171,14 @@ func TestManyEndsOfOtherJobsDoNotHideThoseOfAFlow(t *testing.T) {
 	Drain(t, s, On(square, squareIt))
 	requireFlow(t, s, flow.Completed)
 }
+
+func TestAFlowStartsAtTheTimeOfTheSpace(t *testing.T) {
+	s := New(t)
+	for _, pause := range []time.Duration{0, 0, time.Millisecond, time.Second, 0, 48 * time.Hour, 0} {
+		s.Advance(pause)
+		id := testkit.Must(flow.Start(t.Context(), s.Client(), flow.Flow{Steps: []flow.Step{flow.Job("a", square, 1)}}))
+		if f := testkit.Must(flow.Get(t.Context(), s.Client(), id)); !f.StartedAt.Equal(s.Now()) {
+			t.Errorf("after %v a flow has started at %v, want %v", pause, f.StartedAt, s.Now())
+		}
+	}
+}

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -14,19 +17,25 @@ import (
 // flow needs a pass for one of two reasons. It is "due" when its time in the sorted set "due" has come. Or it
 // has "hints": ids of its jobs that may have ended, which the endReader collects (ends.go).
 //
-// Example: 200 flows are due, and there is room for 64 passes at once. The dispatcher starts 64 passes, and starts
+// Example: 900 flows are due, and there is room for 256 passes at once. The dispatcher starts 256 passes, and starts
 // another as soon as any of them ends. If one pass takes 3 s because a queue does not answer, the other flows
-// share the remaining 63 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
+// share the remaining 255 slots meanwhile. If the passes of a flow always fail, that flow is set aside for a
 // while, so that it does not keep the flows behind it from their turn.
 
-// If crowd different flows have had a pass within crowdWindow, the dispatcher starts passes in waves, with a pause of
-// wavePause before a wave that is not full. Passes that start together share their calls (share.go), so a step then
-// begins a few ms later, and costs Redis a fraction.
+// If crowd different flows have had a pass within crowdWindow, the dispatcher starts passes in waves, with a pause
+// before a wave that is not full. Passes that start together share their calls (share.go), so a step then begins
+// a little later, and costs Redis a fraction. The pause grows with the crowd, because Redis's load matters more then:
+// it is 10 ms for up to 40 flows, 25 ms for 100 flows, and 40 ms for 160 flows or more.
 const (
-	crowd       = 16
-	crowdWindow = 50 * time.Millisecond
-	wavePause   = 10 * time.Millisecond
+	crowd             = 16
+	crowdWindow       = 50 * time.Millisecond
+	wavePausePerFlow  = 250 * time.Microsecond
+	shortestWavePause = 10 * time.Millisecond
+	longestWavePause  = 40 * time.Millisecond
 )
+
+// dueHorizon is how far beyond the time of the previous read the dispatcher looks for due flows.
+const dueHorizon = 10 * time.Second
 
 // dispatcher starts a pass whenever there is room for one, so that a slow flow does not delay the others. It
 // never runs two passes of the same flow at once. Only the goroutine of Run or Settle uses a dispatcher, so its
@@ -44,6 +53,8 @@ type dispatcher struct {
 
 	failed   map[string]bool // the due flows whose passes have failed; readDue skips them until planRetry clears this
 	failedAt time.Time       // when the first of these flows failed
+
+	dueSeenAt time.Time // Redis's time at the last read of the key "due"
 
 	recent       map[string]bool // the flows that have had a pass since windowBegan
 	windowBegan  time.Time
@@ -77,19 +88,10 @@ func (d *dispatcher) run(ctx context.Context) {
 			}
 		}
 		d.startPasses(ctx)
-		d.awaitWave(ctx)
-		var mustRead <-chan time.Time
-		if d.isIdle() {
-			mustRead = time.After(time.Until(d.readAt))
-		}
-		select {
-		case <-ctx.Done():
-		case <-mustRead:
-		case <-d.wake:
-		case <-d.poked:
-			d.readBy(time.Now())
-		case result := <-d.results:
-			d.finish(result)
+		if time.Now().Before(d.crowdedUntil) {
+			d.awaitWave(ctx)
+		} else {
+			d.awaitEvent(ctx)
 		}
 		for len(d.results) > 0 {
 			d.finish(<-d.results)
@@ -101,12 +103,37 @@ func (d *dispatcher) run(ctx context.Context) {
 	}
 }
 
-// awaitWave pauses if many flows are active and none is waiting for a pass, so that the next passes start together.
+// awaitEvent waits until there may be something to do.
+func (d *dispatcher) awaitEvent(ctx context.Context) {
+	var mustRead <-chan time.Time
+	if d.isIdle() {
+		mustRead = time.After(time.Until(d.readAt))
+	}
+	select {
+	case <-ctx.Done():
+	case <-mustRead:
+	case <-d.wake:
+	case <-d.poked:
+		d.readBy(time.Now())
+	case result := <-d.results:
+		d.finish(result)
+	}
+}
+
+// awaitWave pauses, so that the next passes start together. If the last wave has left flows without a
+// pass, it waits only until the passes of that wave have ended.
 func (d *dispatcher) awaitWave(ctx context.Context) {
-	now := time.Now()
-	hasNoBacklog := d.isIdle() && now.Before(d.readAt)
-	if hasNoBacklog && now.Before(d.crowdedUntil) {
-		sleep(ctx, wavePause, nil)
+	hasBacklog := !d.isIdle()
+	pause := time.After(min(max(time.Duration(len(d.recent))*wavePausePerFlow, shortestWavePause), longestWavePause))
+	for !hasBacklog || len(d.busy) > 0 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-pause:
+			return
+		case result := <-d.results:
+			d.finish(result)
+		}
 	}
 }
 
@@ -133,7 +160,7 @@ func (d *dispatcher) readBy(t time.Time) {
 }
 
 // readDue reads a page of the key "due", fills d.due with the flows whose time has come, and plans the next
-// read. found reports whether the page contained any flow, due or not.
+// read. found reports whether the key contains any flow, due or not.
 //
 // With Sentinels, the reply normally needs no confirmation, because each pass checks again whether its flow is
 // due. After a failed pass, readDue does ask for confirmation. While Redis can confirm nothing, this read then
@@ -145,10 +172,19 @@ func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 	// A failed pass saves nothing, so the flows in d.failed keep their old times and stay at the start of the key.
 	// They are mixed with at most d.room other flows, whose passes ran beside them. Skip the rest of that range.
 	first, last := max(len(d.failed)-d.room, 0), len(d.failed)+2*d.room
+	// Redis is slow at printing scores, so leave out the flows that are not due before the next read anyway.
+	key, horizon := d.store.Keys.Flow("", "due"), d.dueSeenAt.Add(dueHorizon)
 	pipe := d.store.Pipeline()
-	page, now := pipe.ZRangeWithScores(ctx, d.store.Keys.Flow("", "due"), int64(first), int64(last)), pipe.Time(ctx)
+	page := pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{
+		Min: "-inf", Max: strconv.FormatInt(horizon.UnixMilli(), 10), Offset: int64(first), Count: int64(last - first + 1),
+	})
+	size, now := pipe.ZCard(ctx, key), pipe.Time(ctx)
 	if _, err := pipe.Exec(ctx); err != nil {
 		return false, store.WrapError("look for due flows", err)
+	}
+	d.dueSeenAt = now.Val()
+	if size.Val() > 0 && now.Val().Add(retryEvery).After(horizon) { // this is the first read, or time has jumped
+		return d.readDue(ctx)
 	}
 	d.troubled = false
 	d.due = nil
@@ -169,7 +205,7 @@ func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 		}
 	}
 	d.planRetry()
-	return len(page.Val()) > 0, nil
+	return size.Val() > 0, nil
 }
 
 // planRetry lets the flows whose passes have failed get passes again. They wait 1 s if no other flow is due, and
@@ -192,6 +228,8 @@ func (d *dispatcher) planRetry() {
 // startPasses starts passes, each in its own goroutine, until there is no more room or no flow needs a pass. If
 // there are both due flows and flows with hints, it alternates between the two kinds, so that neither starves.
 func (d *dispatcher) startPasses(ctx context.Context) {
+	d.calls.count(+1) // keeps the first passes from sending their calls before the others have started
+	defer d.calls.count(-1)
 	for len(d.busy) < d.room {
 		uid, hinted := d.ends.next(d.busy)
 		isTurnOfDue := d.dueFirst || !hinted
@@ -208,8 +246,9 @@ func (d *dispatcher) startPasses(ctx context.Context) {
 		d.dueFirst = !d.dueFirst
 		d.busy[uid] = false
 		d.noteActive(uid, result.began)
+		d.calls.count(+1)
 		d.tasks.Go(func() {
-			result.Outcome, result.err = d.Pass(ctx, uid, hints)
+			result.Outcome, result.err = d.countedPass(ctx, uid, hints)
 			d.results <- result
 		})
 	}

@@ -21,7 +21,7 @@
 // and is 0 before the first retry. A job that failed in an earlier round counts as unfinished again.
 //
 // A look is a call of flowlook.lua, which asks a queue for the state of some jobs. A save is a call of
-// flowsave.lua, which writes the decisions of a pass to the record. A hint is the id of a job that may have
+// flowsave.lua, which writes the decisions of a pass to its record. A hint is the id of a job that may have
 // ended. Queues announce the ends of jobs in Redis streams, and the sweeper reads hints from there.
 //
 // # Keys
@@ -59,7 +59,8 @@
 //
 // If a step starts in 3, the pass usually treats its jobs as missing without a look, and enqueues them in 5
 // (start.go). So each step of a chain needs one pass and four calls to Redis, of which two write. Passes of
-// different flows run concurrently (dispatcher.go), and the passes of small flows share their calls (share.go).
+// different flows run concurrently (dispatcher.go), and the passes of small flows share their calls (share.go). The
+// sweeper keeps copies of small jobs in memory, so most passes of such flows read only the record (recall.go).
 //
 // Any part of a pass may fail or be repeated, and two sweepers may work at once. These rules make that safe:
 //

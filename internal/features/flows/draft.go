@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -236,7 +237,7 @@ func (d *Draft) Job(ctx context.Context, step string, payload []byte) error {
 	// A payload cannot be split, so a chunk without any payload bytes accepts even a payload above the limit.
 	wouldBeTooLarge := d.bytes > 0 && d.bytes+len(payload) > store.MaxBatchBytes
 	if hasAllJobs || wouldBeTooLarge {
-		if err := d.send(ctx, "", "", "", ""); err != nil {
+		if err := d.send(ctx, lastCall{}); err != nil {
 			return err
 		}
 	}
@@ -293,11 +294,28 @@ func (d *Draft) Commit(ctx context.Context) error {
 	if err := d.Check(); err != nil {
 		return err
 	}
-	f := &d.flow
+	// If flows start in quick succession, a guess of Redis's time saves each of them a round trip.
+	if now, tolerance, ok := d.flow.store.GuessFlowTime(); ok && !d.written {
+		d.written = true
+		if err := d.commitAt(ctx, now, tolerance); !errors.Is(err, errWrongGuess) {
+			return err
+		}
+	}
 	now, err := d.prepare(ctx)
 	if err != nil {
 		return err
 	}
+	return d.commitAt(ctx, now, 0)
+}
+
+// errWrongGuess means that flowstart.lua has stored nothing, because the start must be prepared first.
+var errWrongGuess = errors.New("the guess of Redis's time is wrong")
+
+// commitAt starts the flow with the given time of Redis. tolerance is 0 unless that time is a guess. After
+// errWrongGuess the draft is unchanged.
+func (d *Draft) commitAt(ctx context.Context, now time.Time, tolerance time.Duration) error {
+	f := d.flow
+	f.Status.Steps = slices.Clone(f.Status.Steps)
 	f.StartedAt = now.UnixMilli()
 	f.Advance(f.StartedAt)
 	// Advance ends a flow that consists of empty batches at once. But flowstart.lua stores every flow as running,
@@ -306,8 +324,14 @@ func (d *Draft) Commit(ctx context.Context) error {
 	f.Scan.At = f.StartedAt + 1000  // for a sweeper of release 1.9: see PlanFirstScan
 	plan, _ := json.Marshal(f.Plan) // cannot fail for numbers and strings
 	status, _ := json.Marshal(f.Status)
-	err = d.send(ctx, d.jobs, plan, status, strings.Join(f.queues(), " "))
-	d.started = err == nil || store.IsUnknown(err)
+	last := lastCall{total: strconv.Itoa(d.jobs), plan: string(plan), status: string(status), queues: strings.Join(f.queues(), " ")}
+	if tolerance > 0 {
+		last.from, last.until = strconv.FormatInt(f.StartedAt, 10), strconv.FormatInt(now.Add(tolerance).UnixMilli(), 10)
+	}
+	err := d.send(ctx, last)
+	if !errors.Is(err, errWrongGuess) {
+		d.flow, d.started = f, err == nil || store.IsUnknown(err)
+	}
 	return err
 }
 
@@ -332,25 +356,38 @@ func (d *Draft) prepare(ctx context.Context) (time.Time, error) {
 	return now, nil
 }
 
-// send uploads the current chunk with flowstart.lua, and empties the chunk. The other arguments are empty except
-// in the last call, which starts the flow. They are then the number of all jobs, the plan and status as JSON,
-// and the names of the queues.
-func (d *Draft) send(ctx context.Context, total, plan, status any, queues string) error {
+// lastCall has the arguments of flowstart.lua that are empty except in the last call, which starts the flow.
+type lastCall struct {
+	total        string // the number of all jobs
+	plan, status string // as JSON
+	queues       string // the names, with spaces between them
+	from, until  string // the range in which Redis's time must be, if the client has guessed that time
+}
+
+// send uploads the current chunk with flowstart.lua, and empties the chunk.
+func (d *Draft) send(ctx context.Context, last lastCall) error {
 	s := d.flow.store
 	if !d.written {
 		if _, err := d.prepare(ctx); err != nil {
 			return err
 		}
 	}
-	reply, err := bulkstore.Of(s).RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, append([]any{d.flow.ID, total, plan, status, queues}, d.chunk...)...)
+	args := append([]any{d.flow.ID, last.total, last.plan, last.status, last.queues, last.from, last.until}, d.chunk...)
+	began := time.Now().Round(0) // by the wall clock, which also runs while the machine is suspended
+	reply, err := bulkstore.Of(s).RequestOnFlow(ctx, store.FlowStartScript, d.flow.UID, args...)
 	switch {
+	case reply.Status() == "ASK" && time.Since(began) > flowrules.MinRetention/2:
+		// An earlier transmission of this call may have started the flow, and the flow may be deleted by now.
+		err = fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
+	case reply.Status() == "ASK":
+		return errWrongGuess
 	case reply.Status() == "TAKEN":
 		err = store.ErrFlowExists
 	case reply.Status() == "SHORT":
 		err = store.NotSent(errors.New("it has lost jobs of the flow, so nothing has started"))
 	case err != nil && strings.Contains(err.Error(), "permissions to access"):
 		err = fmt.Errorf("%w: its user lacks the keys of flows: ACL SETUSER with ~%s", store.ErrRefused, s.Keys.Of(store.FlowsName, "*"))
-	case err != nil && total == "":
+	case err != nil && last.total == "":
 		err = store.NotSent(err) // this was not the last call, so the flow has certainly not started
 	}
 	d.chunk, d.bytes = d.chunk[:0], 0

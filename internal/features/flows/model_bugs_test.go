@@ -23,17 +23,17 @@ type bug struct {
 type edit struct{ script, from, to string }
 
 const (
-	comparison = "if (revision or '') ~= ARGV[2] then return {'CHANGED', int(ms)} end"
-	eachWrite  = "  if verb == 'A' or verb == 'C' then"
+	comparison = "(revision or '') == read_revision"
+	eachWrite  = "    if verb == 'A' or verb == 'C' or verb == 'K'"
 )
 
 var bugs = []bug{
 	{name: "only the announced ends are read", effect: "hangs", seed: 1, read: blindScan},
-	{name: "a removed job counts as completed", effect: "wrong result", seed: 35, edits: []edit{
+	{name: "a removed job counts as completed", effect: "wrong result", seed: 51, edits: []edit{
 		{"flowlook", "then return 'R' end", "then return 'C', '', '' end"}}},
 	{name: "jobs are kept 10 minutes", effect: "twice", seed: 7, edits: []edit{
 		{"enqueue", "    text = ARGV[i + 1]\n", "    text = string.gsub(ARGV[i + 1], ' r%d+', ' r600000')\n"}}},
-	{name: "jobs are deleted once recorded", effect: "twice", seed: 9, edits: []edit{{"flowsave", eachWrite, `
+	{name: "jobs are deleted once recorded", effect: "twice", seed: 21, edits: []edit{{"flowsave", eachWrite, `
   for _, queue in ipairs(verb == 'C' and {'a', 'b'} or {}) do
     local name = floor(number / 2^20) .. ':' .. (member == number and number % 2^20 or member)
     if call('ZREM', 'kelpie:{' .. queue .. '}:completed', 'flow:' .. uid .. ':' .. name) == 1 then
@@ -42,12 +42,12 @@ var bugs = []bug{
   end
 ` + eachWrite}}},
 	{name: "the revision is not compared", effect: "wrong counts", seed: 75, edits: []edit{
-		{"flowsave", "(revision or '') ~= ARGV[2]", "(not revision) ~= (ARGV[2] == '') or old_state == 'removed' and revision ~= ARGV[2]"}}},
+		{"flowsave", comparison, "(not revision) == (read_revision == '') and (old_state ~= 'removed' or revision == read_revision)"}}},
 	{name: "the revision is a counter", effect: "wrong counts", seed: 693, edits: []edit{
-		{"flowsave", "'revision', ARGV[3]", "'revision', (tonumber(revision) or 0) + 1"},
+		{"flowsave", "'revision', ARGV[1]", "'revision', (tonumber(current[uid][1]) or 0) + 1"},
 		{"flowmark", "'revision', token, act, token, 'mark'", "'revision', (tonumber(call('HGET', record, 'revision')) or 0) + 1, act, token, 'mark'"}}},
 	{name: "an enqueue needs no save", effect: "twice", seed: 255, edits: []edit{
-		{"flowsave", comparison, strings.Replace(comparison, "'CHANGED'", "ARGV[7] == '' and 'OK' or 'CHANGED'", 1)}}},
+		{"flowsave", "return {'OK', int(ms), table.concat(outcomes)}", "return {'OK', int(ms), ARGV[8] == '' and 'S' or outcomes[1]}"}}},
 	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 985, edits: []edit{
 		{"flowsave", eachWrite, "  if verb == 'A' then member, value = 'n' .. number, 'on' .. number .. match(value, '\\n.*') end\n" + eachWrite}}},
 	{name: "the added jobs of a stale attempt are accepted", effect: "the attempt that added it", seed: 1157, edits: []edit{{"exchange", "local us = ", `
@@ -56,16 +56,16 @@ for i = 8, #ARGV - 2, 3 do
   if enqueued then call('HSET', KEYS[#KEYS], ARGV[i], enqueued .. ' ' .. string.sub(ARGV[i + 2], from, from + size - 1)) end
 end
 local us = `}}},
-	{name: "a completion by an older node is accepted", effect: "starts early", seed: 1, edits: []edit{
+	{name: "a completion by an older node is accepted", effect: "starts early", seed: 5, edits: []edit{
 		{"flowlook", "or own(adds, id, body)", "or own(adds, id, body) or ''"}}},
-	{name: "inputs are read without the check", effect: "is open", seed: 285, read: allStarted},
-	{name: "outdated steps are forgotten", effect: "is not outdated", seed: 173, edits: []edit{
-		{"flowsave", "'status', ARGV[5])", `'status', (string.gsub(ARGV[5], '"outdated":true', '"outdated":false')))`}}},
-	{name: "a cancel reserves no id", effect: "after the cancel", seed: 54, edits: []edit{
+	{name: "inputs are read without the check", effect: "is open", seed: 365, read: allStarted},
+	{name: "outdated steps are forgotten", effect: "is not outdated", seed: 241, edits: []edit{
+		{"flowsave", "'status', status)", `'status', (string.gsub(status, '"outdated":true', '"outdated":false')))`}}},
+	{name: "a cancel reserves no id", effect: "after the cancel", seed: 162, edits: []edit{
 		{"flowlook", "in ipairs(missing) do", "in ipairs({}) do"}}},
-	{name: "calls have no age", effect: "after the cancel", seed: 134, edits: []edit{
+	{name: "calls have no age", effect: "after the cancel", seed: 154, edits: []edit{
 		{"enqueue", "ms - age_ms > 300000", "false"}}},
-	{name: "a failed job of this round is deleted", effect: "again", seed: 55, edits: []edit{
+	{name: "a failed job of this round is deleted", effect: "again", seed: 59, edits: []edit{
 		{"flowlook", "or 0) < round or", "or 0) <= round or"}}},
 }
 

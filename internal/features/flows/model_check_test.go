@@ -78,8 +78,8 @@ func (w *world) lost(tag string) bool { return w.lostWrites && (w.victim == tag 
 const (
 	startTotal = 3 // flowstart.lua
 	markVerb   = 2 // flowmark.lua
-	saveState  = 3 // flowsave.lua
-	saveItems  = 6
+	saveState  = 3 // flowsave.lua; the model has only one flow
+	saveItems  = 7
 )
 
 // observe checks a call that Redis has run.
@@ -113,6 +113,9 @@ func (w *world) observe(by *task, script *store.Script, args []any, reply store.
 		w.cancelled = w.cancelled || verb == "cancel"
 		w.state = State(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "state").Val())
 	case store.FlowSaveScript:
+		if reply.Str(2) != "S" {
+			return
+		}
 		w.noteHeld(by, args[saveItems].([]byte))
 		w.noteDeferred(args[saveItems].([]byte))
 		w.checkSave(by, State(args[saveState].(string)))

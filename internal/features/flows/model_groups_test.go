@@ -21,10 +21,10 @@ func TestRandomFlowsKeepTheOrderOfGroups(t *testing.T) {
 }
 
 var groupBugs = []bug{
-	{name: "a retry deletes the dead head", effect: "overtakes", seed: 437, edits: []edit{
+	{name: "a retry deletes the dead head", effect: "overtakes", seed: 497, edits: []edit{
 		{"flowlook", "if place == dead and string.find(options(body), ' qs', 1, true) then\n    revive", "if false then\n    revive"},
 		{"exchange", "if is_flow_head(g.name, g.head) then", "if false then"}}},
-	{name: "the removal of a head frees held jobs", effect: "is held", seed: 279, edits: []edit{
+	{name: "the removal of a head frees held jobs", effect: "is held", seed: 355, edits: []edit{
 		{"exchange", "if is_flow_head(g.name, g.head) then", "if false then"}}},
 }
 

@@ -33,8 +33,8 @@ func TestRandomFlowsNeverRetryWorkWithItsUndo(t *testing.T) {
 }
 
 var undoBugs = []bug{
-	{name: "a retry does not know undo steps", effect: "runs again", seed: 97, read: noUndoSteps},
-	{name: "revived jobs are not noted", effect: "runs again", seed: 97, edits: []edit{
+	{name: "a retry does not know undo steps", effect: "runs again", seed: 141, read: noUndoSteps},
+	{name: "revived jobs are not noted", effect: "runs again", seed: 141, edits: []edit{
 		{"flowmark", "if retried then call('HSET', record, 'retried', retried) end", ""}}},
 }
 

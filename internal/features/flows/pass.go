@@ -41,14 +41,14 @@ type pass struct {
 
 	sawBlockedGroup bool // a look has found a strict group that a dead job of the flow blocks
 
-	hinted     map[flowrules.Number]string        // the jobs whose end was announced, with their ids
-	early      map[flowrules.Number]flowrules.Job // the jobs that were read in the same round trip as the record
-	unsent     []flowrules.Number                 // the jobs that this pass is the first to handle
-	scanned    []flowrules.Number                 // the unfinished jobs on this pass's page of the scan
-	bare       map[flowrules.Number]bool          // the scanned jobs whose payloads have not been read
-	scans      bool                               // this pass checks a page of the scan
-	scanTo     flowrules.Number                   // where the next page begins; 0 if this page is the last
-	scanGoesOn bool                               // another page of the scan is left after this pass
+	hinted     map[flowrules.Number]string // the jobs whose end was announced, with their ids
+	known      knownJobs                   // the jobs that need not be read again: see recall.go
+	unsent     []flowrules.Number          // the jobs that this pass is the first to handle
+	scanned    []flowrules.Number          // the unfinished jobs on this pass's page of the scan
+	bare       map[flowrules.Number]bool   // the scanned jobs whose payloads have not been read
+	scans      bool                        // this pass checks a page of the scan
+	scanTo     flowrules.Number            // where the next page begins; 0 if this page is the last
+	scanGoesOn bool                        // another page of the scan is left after this pass
 
 	// rerunWaits is true if the pass could not take any old job of an outdated or deferred step out of its
 	// queue, because a job is still active or the queue could not be asked.
@@ -156,6 +156,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
 		return Outcome{Again: err == nil, Hints: withScanHint(hints)}, err
 	}
+	p.remember()
 	p.cancelOrphans(ctx, orphans)
 	p.send(ctx)
 	p.runner.report(p.failure)
@@ -368,7 +369,7 @@ func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, 
 	own := &enqueuePart{record: r, jobs: jobs, age: age}
 	send := func(parts []*enqueuePart) { p.sender.enqueue(ctx, script, queue, parts) }
 	if p.mayShare(jobs) && !p.full && r.Bytes <= maxSharedBytes {
-		share(&p.runner.calls, callKind{name: "enqueue", queue: queue}, own, send)
+		share(&p.runner.calls, callKind{stage: enqueuing, queue: queue}, load{4 * len(jobs), r.Bytes}, own, send) // each job may bring its own options
 	} else {
 		send([]*enqueuePart{own})
 	}

@@ -30,16 +30,10 @@ import (
 type record struct {
 	flowrules.Flow
 	store *store.Store
-	// runner is set if a pass has read the record. Small scripts then share their round trip with other passes.
+	// runner is set if a pass has read the record. Small reads and saves are then shared with other passes.
 	runner *Runner
-}
-
-// runScript runs a script on the keys of the flow. bytes is about how much data the call moves at most.
-func (r *record) runScript(ctx context.Context, script *store.Script, bytes int, args ...any) (store.Reply, error) {
-	if r.runner != nil && bytes <= maxSharedBytes {
-		return r.runner.runShared(ctx, script, r.UID, args)
-	}
-	return r.store.RunOnFlow(ctx, script, r.UID, args...)
+	// savedAs is the revision that the last successful save has given to the record.
+	savedAs string
 }
 
 // askRecord adds the read of a record to a pipeline, or makes the read at once if pipe is a plain client. Pass
@@ -89,15 +83,15 @@ func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs
 	if len(numbers) == 0 {
 		return nil, true, nil
 	}
-	args := make([]any, len(numbers))
-	for i, n := range numbers {
-		args[i] = int(n)
+	read := r.readUpToLimit
+	if r.runner != nil && r.areSmall(numbers) {
+		read = r.readShared
 	}
-	reply, err := r.runScript(ctx, store.FlowReadScript, r.Bytes, args...)
+	values, revision, err := read(ctx, numbers)
 	if err != nil {
 		return nil, false, store.WrapError("read flow", err)
 	}
-	values, current := reply.List(3), reply.Str(2) == r.Revision
+	current = revision == r.Revision
 	jobs = make([]flowrules.Job, 0, len(values)/2)
 	for i := range len(values) / 2 {
 		j, ok := parseJob(numbers[i], values.Str(2*i), values.Str(2*i+1))
@@ -109,6 +103,43 @@ func (r *record) readJobs(ctx context.Context, numbers []flowrules.Number) (jobs
 		jobs = append(jobs, j)
 	}
 	return jobs, current, nil
+}
+
+// readUpToLimit returns the entry and the error of each of the first jobs, and the revision of the record.
+func (r *record) readUpToLimit(ctx context.Context, numbers []flowrules.Number) (values store.Reply, revision string, err error) {
+	args := make([]any, len(numbers))
+	for i, n := range numbers {
+		args[i] = int(n)
+	}
+	reply, err := r.store.RunOnFlow(ctx, store.FlowReadScript, r.UID, args...)
+	return reply.List(3), reply.Str(2), err
+}
+
+// areSmall reports whether a read of some jobs needs no limit on its bytes. The record counts only the bytes of
+// payloads, so a job is not known to be small if it may have a result.
+func (r *record) areSmall(numbers []flowrules.Number) bool {
+	mayHaveResult := func(n flowrules.Number) bool { return n.Step() >= len(r.Saved) || r.Saved[n.Step()].Completed > 0 }
+	return len(numbers) <= 2*maxSharedJobs && r.Bytes <= maxSharedBytes && !slices.ContainsFunc(numbers, mayHaveResult)
+}
+
+// readShared is readUpToLimit for small jobs, which need no script. A pipeline is not atomic, so the revision comes
+// last: if it has not changed, neither have the jobs.
+func (r *record) readShared(ctx context.Context, numbers []flowrules.Number) (values store.Reply, revision string, err error) {
+	fields := make([]string, len(numbers))
+	for i, n := range numbers {
+		fields[i] = n.String()
+	}
+	var entries, failures *redis.SliceCmd
+	var last *redis.StringCmd
+	_, err = r.runner.sharePipeline(ctx, readingJobs, r.Bytes, func(pipe store.Pipe) {
+		entries = pipe.HMGet(ctx, r.store.Keys.Flow(r.UID, "entries"), fields...)
+		failures = pipe.HMGet(ctx, r.store.Keys.Flow(r.UID, "errors"), fields...)
+		last = pipe.HGet(ctx, r.store.Keys.Flow(r.UID, "record"), "revision")
+	})
+	for i := range numbers {
+		values = append(values, store.Reply(entries.Val()).Str(i), store.Reply(failures.Val()).Str(i))
+	}
+	return values, last.Val(), err
 }
 
 // parseJob builds a job from its values in the keys "entries" and "errors". It returns false if there is no such
@@ -184,9 +215,49 @@ func (r *record) save(ctx context.Context, writes []flowrules.Write, copies map[
 	for queue, ids := range copies {
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.runScript(ctx, store.FlowSaveScript, len(items), r.UID, r.Revision, rand.Text(), string(r.State), status, nextPass, items,
-		store.Flag(r.HasOutdated()))
-	return reply.Status() == "OK", store.WrapError("save flow", err)
+	own := &savePart{uid: r.UID, args: []any{r.UID, r.Revision, string(r.State), status, nextPass, store.Flag(r.HasOutdated()), items}}
+	send := func(parts []*savePart) { sendSaves(ctx, r.store, parts) }
+	bytes := len(status) + len(items)
+	isShared := r.runner != nil && bytes <= maxSharedBytes
+	if isShared {
+		share(&r.runner.calls, callKind{stage: saving}, load{len(keysOfSave) + len(own.args), bytes}, own, send)
+	}
+	// A key of a wrong type fails the whole call before its first write, and may belong to another flow.
+	if !isShared || store.IsWrongType(own.err) {
+		send([]*savePart{own})
+	}
+	r.savedAs = own.savedAs
+	return own.savedAs != "", store.WrapError("save flow", own.err)
+}
+
+// savePart is the part of one flow in a save.
+type savePart struct {
+	uid     string
+	args    []any
+	savedAs string // the new revision; empty unless the flow is known to be saved
+	err     error
+}
+
+// keysOfSave are the keys that flowsave.lua takes for each flow. They follow the keys that all flows share.
+var keysOfSave = store.FlowSaveScript.Keys[slices.Index(store.FlowSaveScript.Keys, "record"):]
+
+// sendSaves saves several flows in one call, and gives each its result. The flows get the same new revision, which
+// does no harm, because a revision is compared only with other revisions of its own flow.
+func sendSaves(ctx context.Context, s *store.Store, parts []*savePart) {
+	script, revision := store.FlowSaveScript, rand.Text()
+	keys, args := s.Keys.OfFlow("", script.Keys[:len(script.Keys)-len(keysOfSave)]), []any{revision}
+	for _, part := range parts {
+		keys = append(keys, s.Keys.OfFlow(part.uid, keysOfSave)...)
+		args = append(args, part.args...)
+	}
+	reply, err := script.Run(ctx, s.Redis, keys, args)
+	outcomes := reply.Str(2)
+	for i, part := range parts {
+		part.err = err
+		if i < len(outcomes) && outcomes[i] == 'S' {
+			part.savedAs = revision
+		}
+	}
 }
 
 // appendItem appends one change to the argument of flowsave.lua that contains all changes. They share one

@@ -26,11 +26,12 @@ import (
 
 const (
 	// passesAtOnce is how many passes run at the same time, and so how many can share a call (share.go).
-	passesAtOnce = 64
-	// largeAtOnce is how many of them may work on large flows, whose calls need a connection each. The limit does not
-	// apply if the client confirms replies, as it does with Sentinels. Each call then takes longer, and concurrent
-	// calls share a connection.
-	largeAtOnce = 8
+	passesAtOnce = 256
+	// largeAtOnce is how many of them may work on large flows, whose calls need a connection each. The limit is
+	// largeIfConfirmed if the client confirms replies, as it does with Sentinels. Each call then takes longer, and
+	// concurrent calls share a connection.
+	largeAtOnce      = 8
+	largeIfConfirmed = 64
 
 	// Connections is the most connections to Redis that a Runner uses: those for concurrent passes, and one
 	// that reads the ends of jobs.
@@ -44,7 +45,7 @@ const (
 )
 
 // Runner advances flows for the sweeper. Between two passes it keeps nothing about a flow, except hints (the ids
-// of jobs that may have ended) and the times of failed calls.
+// of jobs that may have ended), the times of failed calls, and copies of small jobs (recall.go).
 type Runner struct {
 	client   *queue.Client
 	store    *store.Store
@@ -52,6 +53,7 @@ type Runner struct {
 	senders  chan *sender  // the free senders; each pass borrows one, so their number limits the concurrent passes
 	large    chan struct{} // has a value for each running pass of a large flow
 	calls    gatherer
+	recalled recall
 	ends     *endReader
 	wake     chan struct{} // one slot: a flow has hints
 	poked    chan struct{} // one slot: a flow may be due
@@ -73,7 +75,7 @@ type Runner struct {
 func NewRunner(c *queue.Client, report func(error)) *Runner {
 	large := largeAtOnce
 	if c.Store().Sentinel.Confirms() {
-		large = passesAtOnce
+		large = largeIfConfirmed
 	}
 	r := &Runner{
 		client: c, store: c.Store(), report: report, senders: make(chan *sender, passesAtOnce), large: make(chan struct{}, large),
@@ -83,6 +85,7 @@ func NewRunner(c *queue.Client, report func(error)) *Runner {
 		r.report = func(error) {}
 	}
 	r.setbacks.byUID = map[string]setback{}
+	r.calls.patience = gatherFor
 	r.calls.open = map[callKind]*sharedCall{}
 	r.ends = newEndReader(r.store, r.wake)
 	name := rand.Text()[:13]
@@ -110,10 +113,15 @@ func notify(c chan struct{}) {
 // Pass makes one pass over a flow. hints are the ids of jobs that may have ended. If the maximum number of
 // passes is running, Pass first waits for one of them to end.
 func (r *Runner) Pass(ctx context.Context, uid string, hints []string) (Outcome, error) {
+	r.calls.count(+1)
+	return r.countedPass(ctx, uid, hints)
+}
+
+// countedPass is Pass for a caller that has already counted the pass in r.calls.
+func (r *Runner) countedPass(ctx context.Context, uid string, hints []string) (Outcome, error) {
+	defer r.calls.count(-1)
 	p := &pass{runner: r, sender: <-r.senders, ages: map[string]int64{}}
 	defer func() { r.senders <- p.sender }()
-	r.calls.count(+1)
-	defer r.calls.count(-1)
 	return p.run(ctx, uid, hints)
 }
 

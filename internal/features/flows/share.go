@@ -16,22 +16,30 @@ import (
 //
 // Example: the jobs of 50 flows end together, and the dispatcher starts 50 passes. Each pass stops at its read until
 // the others have got there too, and one pipeline then reads the 50 records. In the same way, one look asks the queue
-// about the 50 jobs, one pipeline has the 50 saves, and one call enqueues the next 50 jobs. A pass that runs alone
+// about the 50 jobs, one script saves the 50 flows, and one call enqueues the next 50 jobs. A pass that runs alone
 // waits for nobody. Each pass still makes its own calls in their order, and gets its own results.
 
 const (
-	// gatherFor is the longest time for which a call waits for further passes. It matters only if a pass is slow,
-	// for example because its queue does not answer.
+	// gatherFor is how long a call waits for the next pass to join it. It matters only if a pass is slow, for example
+	// because its queue does not answer.
 	gatherFor = 2 * time.Millisecond
 
-	// A pass shares a call only if it adds at most so many jobs and bytes. A shared call of passesAtOnce passes then
-	// stays within 1 MiB, and within the 3,999 arguments that some Redis services allow.
+	// A pass shares a call only if it adds at most so many jobs and bytes.
 	maxSharedJobs  = 12
-	maxSharedBytes = store.MaxBatchBytes / passesAtOnce
+	maxSharedBytes = 16 << 10
+
+	// maxSharedArgs keeps a shared call within the 3,999 arguments that some Redis services allow.
+	maxSharedArgs = 3900
 )
+
+// load is about how much a pass adds to a call. A call is full at maxSharedArgs or 1 MiB, so that it keeps Redis busy
+// for a few ms at most.
+type load struct{ args, bytes int }
 
 // gatherer collects the calls of running passes.
 type gatherer struct {
+	patience time.Duration // gatherFor, except in tests that count calls
+
 	mu      sync.Mutex
 	passes  int                      // how many passes are running
 	waiting int                      // how many of them wait in a call that has not been sent
@@ -40,16 +48,33 @@ type gatherer struct {
 
 // callKind says which calls can be sent as one.
 type callKind struct {
-	name       string
+	stage      stage
 	queue      string
 	round      int64
 	cancelling bool
 }
 
+// stage is the place of a call in a pass.
+type stage int
+
+const (
+	readingRecord stage = iota
+	readingJobs
+	looking
+	saving
+	enqueuing
+)
+
 // sharedCall is one call to Redis with the parts of several passes.
 type sharedCall struct {
 	parts       []any
+	load        load
+	timeout     *time.Timer
 	ready, done chan struct{} // closed when the call may be sent, and when its results are in the parts
+}
+
+func (c *sharedCall) hasRoomFor(more load) bool {
+	return c.load.args+more.args <= maxSharedArgs && c.load.bytes+more.bytes <= store.MaxBatchBytes
 }
 
 // count changes the number of running passes.
@@ -60,11 +85,21 @@ func (g *gatherer) count(change int) {
 	g.releaseIfAllWait()
 }
 
-// releaseIfAllWait lets all calls go if no pass is left that could join one. The caller has locked g.mu.
+// releaseIfAllWait lets the calls of the earliest stage go if no pass is left that could join one. The calls of later
+// stages go on waiting, so that the passes which are behind can catch up. The caller has locked g.mu.
 func (g *gatherer) releaseIfAllWait() {
-	if g.waiting >= g.passes {
-		for kind := range g.open {
+	if g.waiting < g.passes {
+		return
+	}
+	earliest := enqueuing
+	for kind := range g.open {
+		earliest = min(earliest, kind.stage)
+	}
+	for kind, call := range g.open {
+		if kind.stage == earliest {
 			g.release(kind)
+		} else {
+			call.timeout.Reset(g.patience)
 		}
 	}
 }
@@ -79,13 +114,20 @@ func (g *gatherer) release(kind callKind) {
 
 // share adds part to the open call of its kind, and returns when that call has been made. Only the first pass of a
 // call runs its function send, which gets the parts of all passes and must store the results in them.
-func share[Part any](g *gatherer, kind callKind, part *Part, send func([]*Part)) {
+func share[Part any](g *gatherer, kind callKind, adds load, part *Part, send func([]*Part)) {
 	g.mu.Lock()
 	call, joins := g.open[kind]
+	if joins && !call.hasRoomFor(adds) {
+		g.release(kind)
+		joins = false
+	}
 	if !joins {
-		call = &sharedCall{ready: make(chan struct{}), done: make(chan struct{})}
+		call = &sharedCall{timeout: time.NewTimer(g.patience), ready: make(chan struct{}), done: make(chan struct{})}
 		g.open[kind] = call
 	}
+	call.timeout.Reset(g.patience)
+	call.load.args += adds.args
+	call.load.bytes += adds.bytes
 	call.parts = append(call.parts, part)
 	g.waiting++
 	g.releaseIfAllWait()
@@ -98,7 +140,7 @@ func share[Part any](g *gatherer, kind callKind, part *Part, send func([]*Part))
 	defer close(call.done)
 	select {
 	case <-call.ready:
-	case <-time.After(gatherFor):
+	case <-call.timeout.C:
 		g.mu.Lock()
 		if g.open[kind] == call {
 			g.release(kind)
@@ -120,13 +162,11 @@ type pipelinePart struct {
 }
 
 // sharePipeline sends the commands that add puts into a pipeline, together with the commands of other passes. It returns the
-// first error of these commands, so a damaged flow does not affect the others. withTime asks for Redis's time too.
-func (r *Runner) sharePipeline(ctx context.Context, withTime bool, add func(store.Pipe)) (now time.Time, err error) {
-	kind, own := callKind{name: "scripts"}, &pipelinePart{add: add}
-	if withTime {
-		kind.name = "reads"
-	}
-	share(&r.calls, kind, own, func(parts []*pipelinePart) {
+// first error of these commands, so a damaged flow does not affect the others. For the stage readingRecord it
+// also returns Redis's time. bytes is about how large the replies are.
+func (r *Runner) sharePipeline(ctx context.Context, at stage, bytes int, add func(store.Pipe)) (now time.Time, err error) {
+	own := &pipelinePart{add: add}
+	share(&r.calls, callKind{stage: at}, load{bytes: bytes}, own, func(parts []*pipelinePart) {
 		pipe := r.store.Pipeline()
 		for _, part := range parts {
 			before := pipe.Len()
@@ -134,7 +174,7 @@ func (r *Runner) sharePipeline(ctx context.Context, withTime bool, add func(stor
 			part.cmds = pipe.Cmds()[before:]
 		}
 		clock := &redis.TimeCmd{}
-		if withTime {
+		if at == readingRecord {
 			clock = pipe.Time(ctx)
 		}
 		store.SendPipeline(ctx, pipe)
@@ -143,20 +183,6 @@ func (r *Runner) sharePipeline(ctx context.Context, withTime bool, add func(stor
 		}
 	})
 	return own.now.Val(), store.PipelineError(own.cmds, own.now.Err())
-}
-
-// runShared runs a script on the keys of a flow, in a shared pipeline.
-func (r *Runner) runShared(ctx context.Context, script *store.Script, uid string, args []any) (store.Reply, error) {
-	var cmd *redis.Cmd
-	_, err := r.sharePipeline(ctx, false, func(pipe store.Pipe) {
-		cmd = pipe.EvalSha(ctx, script.Lua().Hash(), r.store.Keys.OfFlow(uid, script.Keys), args...)
-	})
-	if store.IsNoScript(err) {
-		return r.store.RunOnFlow(ctx, script, uid, args...)
-	} else if err != nil {
-		return nil, err
-	}
-	return store.ParseReply(script.Name, cmd.Val())
 }
 
 // mayShare reports whether the pass may put some jobs into a shared call to a queue. A flow whose calls have failed

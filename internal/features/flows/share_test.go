@@ -8,9 +8,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -19,7 +21,7 @@ import (
 func TestPassesThatRunTogetherMakeOneCallOfEachKind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		g := &gatherer{open: map[callKind]*sharedCall{}}
+		g := &gatherer{patience: gatherFor, open: map[callKind]*sharedCall{}}
 		g.count(passesAtOnce + 1) // one pass is slow, and never joins
 		var calls atomic.Int64
 		var passes sync.WaitGroup
@@ -27,7 +29,7 @@ func TestPassesThatRunTogetherMakeOneCallOfEachKind(t *testing.T) {
 			passes.Go(func() {
 				defer g.count(-1)
 				value := i
-				share(g, callKind{queue: fmt.Sprint(i % 2)}, &value, func(parts []*int) {
+				share(g, callKind{queue: fmt.Sprint(i % 2)}, load{}, &value, func(parts []*int) {
 					calls.Add(1)
 					for _, part := range parts {
 						*part *= 10
@@ -88,5 +90,111 @@ func TestFlowsThatShareTheirCallsGetTheirOwnResults(t *testing.T) {
 	}
 	if n := roundTrips.Load(); n > 5*count { // alone, a flow needs about 12
 		t.Errorf("%d flows have needed %d round trips", count, n)
+	}
+}
+
+func TestASharedCallStaysWithinItsLimits(t *testing.T) {
+	t.Parallel()
+	for _, each := range []load{{args: 48}, {bytes: maxSharedBytes}} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &gatherer{patience: gatherFor, open: map[callKind]*sharedCall{}}
+			g.count(passesAtOnce)
+			var sent atomic.Int64
+			var passes sync.WaitGroup
+			for i := range passesAtOnce {
+				passes.Go(func() {
+					defer g.count(-1)
+					share(g, callKind{}, each, &i, func(parts []*int) {
+						sent.Add(int64(len(parts)))
+						if n := len(parts); n*each.args > maxSharedArgs || n*each.bytes > store.MaxBatchBytes {
+							t.Errorf("a call has %d parts of %+v", n, each)
+						}
+					})
+				})
+			}
+			passes.Wait()
+			if sent.Load() != passesAtOnce {
+				t.Errorf("%d parts were sent", sent.Load())
+			}
+		})
+	}
+}
+
+// saveTogether saves the flows in one call, each with its next pass at the time 1.
+func saveTogether(t *testing.T, c *chains, all []*Flow) (saved []bool, errs []error) {
+	saved, errs = make([]bool, len(all)), make([]error, len(all))
+	runner := NewRunner(c.client, nil)
+	runner.calls.patience = time.Hour
+	runner.calls.count(len(all))
+	var saves sync.WaitGroup
+	for i, f := range all {
+		saves.Go(func() {
+			defer runner.calls.count(-1)
+			f.record.runner = runner
+			completion := flowrules.Write{Verb: flowrules.Complete, Job: flowrules.Job{Completed: true, Data: f.ID}}
+			saved[i], errs[i] = f.record.save(t.Context(), []flowrules.Write{completion}, nil, 1)
+		})
+	}
+	saves.Wait()
+	return saved, errs
+}
+
+func TestAChangedOrDamagedFlowDoesNotAffectTheOthersInItsSave(t *testing.T) {
+	for name, tt := range map[string]struct {
+		spoil     func(ctx context.Context, s *store.Store, uid string) error
+		wantError bool
+	}{
+		"changed": {func(ctx context.Context, s *store.Store, uid string) error {
+			return s.Redis.HSet(ctx, s.Keys.Flow(uid, "record"), "revision", "other").Err()
+		}, false},
+		"damaged": {func(ctx context.Context, s *store.Store, uid string) error {
+			return s.Redis.HSet(ctx, s.Keys.Flow(uid, "failures"), "no", "sorted set").Err()
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newChains(t)
+			s, all := c.client.Store(), []*Flow{c.start(1), c.start(1), c.start(1)}
+			for _, f := range all {
+				testkit.Check(t, f.Refresh(t.Context()))
+			}
+			testkit.Check(t, tt.spoil(t.Context(), s, all[1].UID()))
+			saved, errs := saveTogether(t, c, all)
+			for i, f := range all {
+				entry := s.Redis.HGet(t.Context(), s.Keys.Flow(f.UID(), "entries"), "0").Val()
+				due := s.Redis.ZScore(t.Context(), s.Keys.Flow("", "due"), f.UID()).Val()
+				isHealthy := i != 1
+				if saved[i] != isHealthy || (entry == "c\n"+f.ID) != isHealthy || (due == 1) != isHealthy {
+					t.Errorf("flow %d: saved %v, with the entry %q and the next pass at %v", i, saved[i], entry, due)
+				}
+				if wantError := tt.wantError && !isHealthy; (errs[i] != nil) != wantError {
+					t.Errorf("flow %d: %v", i, errs[i])
+				}
+			}
+		})
+	}
+}
+
+func TestAStepOfASmallFlowCostsFewCommands(t *testing.T) {
+	const count, steps = 500, 3
+	c := newChains(t)
+	rdb, runner := c.server.Client(t), NewRunner(c.client, func(err error) { testkit.Check(t, err) })
+	runner.calls.patience = time.Hour // a busy machine must not separate the passes
+	for range count {
+		c.start(steps)
+	}
+	var commands int64
+	for range steps + 1 {
+		before := stat(rdb, "total_commands_processed")
+		testkit.Must(runner.Settle(t.Context()))
+		commands += stat(rdb, "total_commands_processed") - before
+		var results []*store.Result
+		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: count})).Claims {
+			results = append(results, job.Settle("n", nil))
+		}
+		testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: results}))
+	}
+	completed := rdb.ZCard(t.Context(), c.client.Store().Keys.Flow("", "completed")).Val()
+	if each := float64(commands) / (count * steps); each > 21 || completed != count {
+		t.Errorf("%d flows have completed, and the sweeper has needed %.1f commands for a step", completed, each)
 	}
 }

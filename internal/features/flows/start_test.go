@@ -2,6 +2,7 @@ package flows
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,38 @@ func TestAStepOfAChainNeedsOnePassAndFourCalls(t *testing.T) {
 		}
 	}
 	q.completeNext("b")
+}
+
+func TestAPassReadsItsJobsAgainIfAnotherHasChangedTheFlow(t *testing.T) {
+	t.Parallel()
+	q := newQuiet(t, delayedStep("s0", 1, 0), delayedStep("s1", 1, 0, "s0"), delayedStep("s2", 1, 0, "s1"))
+	q.onePass()
+	hint, first := q.completeNext("a"), q.runner
+	q.runner = NewRunner(q.client, nil)
+	q.onePass(hint)
+	q.runner = first // it still has the first job as unfinished in its memory
+	q.onePass(hint)
+	must(0, q.flow.Refresh(background))
+	q.want("running, completed 1+0/1, running 0+0/1, blocked 0+0/1")
+}
+
+func TestTheMemoryForJobsIsBounded(t *testing.T) {
+	t.Parallel()
+	var r recall
+	for i := range 2 * maxRecalledBytes / maxSharedBytes {
+		r.put(fmt.Sprint(i), "A", knownJobs{0: {Data: strings.Repeat("x", maxSharedBytes)}})
+		if len(r.byUID)*maxSharedBytes > maxRecalledBytes {
+			t.Fatalf("the jobs of %d flows are kept", len(r.byUID))
+		}
+	}
+	for uid := range r.byUID {
+		if len(r.take(uid, "A")) != 1 {
+			t.Errorf("the job of flow %s is gone", uid)
+		}
+	}
+	if r.bytes != 0 {
+		t.Errorf("%d bytes are counted without any flow", r.bytes)
+	}
 }
 
 func TestAStepWhoseStartWasLostGoesOnWithoutAScan(t *testing.T) {

@@ -27,6 +27,12 @@ const (
 	watchEvery = 55 * time.Second // between the starts of two walks, so that a flow goes on within a minute
 	watchGap   = 3 * time.Second  // the least time between the starts of two walks, however often Redis fails
 	watchTick  = time.Second      // between two checks for a failover
+
+	// smallPayloads is up to how many bytes of payloads in a flow it is cheaper to read its watched jobs together
+	// with other jobs than to ask for each job whether it exists.
+	smallPayloads = 4 << 10
+	// membersForACommand is how many members of a sorted set Redis returns for the cost of one command.
+	membersForACommand = 10
 )
 
 // Rescan makes the Runner check all running flows within a few seconds, whatever times their records have planned. Call
@@ -102,6 +108,7 @@ func (r *Runner) Walk(ctx context.Context, inDoubt bool, needsScan func(uid stri
 type watchedIn struct {
 	queue   string
 	delayed bool // the jobs must still be delayed, and not only unfinished
+	small   bool // the jobs have small payloads
 }
 
 // checkFlows does the work of Walk for one page of flows. If a record is damaged or a queue cannot be asked, it
@@ -125,7 +132,7 @@ func (r *Runner) checkFlows(ctx context.Context, page []redis.Z, inDoubt bool, n
 			needsScan(uid)
 		case f.Sleep.Asleep:
 			for _, j := range f.Sleep.Watched {
-				in := watchedIn{j.Queue, f.Sleep.Delayed > 0}
+				in := watchedIn{j.Queue, f.Sleep.Delayed > 0, f.Bytes <= smallPayloads}
 				watched[in] = append(watched[in], store.FlowJobPrefix+uid+":"+j.Name)
 			}
 		}
@@ -152,7 +159,7 @@ func (r *Runner) changedJobs(ctx context.Context, in watchedIn, ids []string) (c
 		return changed
 	}
 	err := r.onQueue(ctx, in.queue, func(ctx context.Context) (err error) {
-		changed, err = r.endedOrMissing(ctx, in.queue, ids)
+		changed, err = r.endedOrMissing(ctx, in, ids)
 		return store.Wrap("look at the jobs of a flow", in.queue, "", err)
 	})
 	if err != nil {
@@ -162,32 +169,33 @@ func (r *Runner) changedJobs(ctx context.Context, in watchedIn, ids []string) (c
 }
 
 // endedOrMissing returns the jobs that have ended, or that their queue does not have. Ended jobs are in three sorted
-// sets. If a set has no more members than there are ids, which is usual for dead and cancelled jobs, one command
-// reads the whole set. Otherwise each id needs a command.
-func (r *Runner) endedOrMissing(ctx context.Context, queue string, ids []string) ([]string, error) {
+// sets. One command reads a whole set if the set is small. Otherwise each job that may be in the set needs a command.
+// A job may be dead only if it has a record of its attempts, so many dead jobs do not make the watch more costly.
+func (r *Runner) endedOrMissing(ctx context.Context, in watchedIn, ids []string) ([]string, error) {
+	key := func(name string) string { return r.store.Keys.Of(in.queue, name) }
 	pipe, sizes := r.store.Pipeline(), map[string]*redis.IntCmd{}
 	for _, state := range []string{"completed", "dead", "cancelled"} {
-		key := r.store.Keys.Of(queue, state)
-		sizes[key] = pipe.ZCard(ctx, key)
+		sizes[state] = pipe.ZCard(ctx, key(state))
 	}
+	wasTried := askForFields(ctx, pipe, key("tries"), ids, true)
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, err
 	}
 	pipe = r.store.Pipeline()
 	var wholeSets []*redis.StringSliceCmd
-	scores, stored := map[string][]*redis.FloatCmd{}, map[string]*redis.BoolCmd{}
-	for key, size := range sizes {
-		if size.Val() <= int64(len(ids)) {
-			wholeSets = append(wholeSets, pipe.ZRangeArgs(ctx, redis.ZRangeArgs{Key: key, Start: 0, Stop: -1}))
+	scores := map[string][]*redis.FloatCmd{}
+	for state, size := range sizes {
+		if size.Val() <= membersForACommand*int64(len(ids)) {
+			wholeSets = append(wholeSets, pipe.ZRangeArgs(ctx, redis.ZRangeArgs{Key: key(state), Start: 0, Stop: -1}))
 			continue
 		}
-		for _, id := range ids {
-			scores[id] = append(scores[id], pipe.ZScore(ctx, key, id))
+		for i, id := range ids {
+			if state != "dead" || wasTried(i) {
+				scores[id] = append(scores[id], pipe.ZScore(ctx, key(state), id))
+			}
 		}
 	}
-	for _, id := range ids {
-		stored[id] = pipe.HExists(ctx, r.store.Keys.Of(queue, "jobs"), id)
-	}
+	isStored := askForFields(ctx, pipe, key("jobs"), ids, in.small)
 	err := store.PipelineError(pipe.Exec(ctx))
 	ended := map[string]bool{}
 	for _, set := range wholeSets {
@@ -195,8 +203,30 @@ func (r *Runner) endedOrMissing(ctx context.Context, queue string, ids []string)
 			ended[id] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+	var changed []string
+	for i, id := range ids {
 		hasScore := slices.ContainsFunc(scores[id], func(score *redis.FloatCmd) bool { return score.Err() == nil })
-		return stored[id].Val() && !ended[id] && !hasScore
-	}), err
+		if !isStored(i) || ended[id] || hasScore {
+			changed = append(changed, id)
+		}
+	}
+	return changed, err
+}
+
+// askForFields adds commands to a pipeline that find out which of the ids are fields of a hash. After the pipeline
+// has run, exists answers for ids[i]. If the values are small, one command reads the values of many ids.
+func askForFields(ctx context.Context, pipe store.Pipe, hash string, ids []string, areSmall bool) (exists func(i int) bool) {
+	if !areSmall {
+		answers := make([]*redis.BoolCmd, len(ids))
+		for i, id := range ids {
+			answers[i] = pipe.HExists(ctx, hash, id)
+		}
+		return func(i int) bool { return answers[i].Val() }
+	}
+	const idsAtOnce = 250
+	var pages []*redis.SliceCmd
+	for page := range slices.Chunk(ids, idsAtOnce) {
+		pages = append(pages, pipe.HMGet(ctx, hash, page...))
+	}
+	return func(i int) bool { return store.Reply(pages[i/idsAtOnce].Val()).Str(i%idsAtOnce) != "" }
 }

@@ -3,6 +3,7 @@ package flows
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -22,26 +23,90 @@ func stat(rdb *redis.Client, name string) int64 {
 	return store.ParseInt(rdb.InfoMap(background, "stats").Item("Stats", name))
 }
 
+// startSideBySide starts a flow whose steps all run at once in the queue q, with one job each.
+func (c *chains) startSideBySide(steps, payloadBytes int) *Flow {
+	d := testkit.Must(NewDraft(c.client, "", 0))
+	for i := range steps {
+		name := fmt.Sprint("s", i)
+		testkit.Check(c, d.Step(c.Context(), Definition{Name: name, Request: queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "q"}}}))
+		testkit.Check(c, d.Job(c.Context(), name, []byte(strings.Repeat("1", payloadBytes))))
+	}
+	return testkit.Must(d.Start(c.Context()))
+}
+
+// crowdSets gives the queue q so many ended jobs in each of the given states that the watch cannot read them all.
+func (c *chains) crowdSets(members int, states ...string) {
+	others := make([]redis.Z, members)
+	for i := range others {
+		others[i].Member = i
+	}
+	for _, state := range states {
+		testkit.Check(c, c.client.Store().Redis.ZAdd(c.Context(), c.client.Store().Keys.Of("q", state), others...).Err())
+	}
+}
+
 func TestWaitingFlowsCostFewCommands(t *testing.T) {
 	const count = 300
-	c := newChains(t)
-	for range count {
-		c.start(2)
+	for name, tt := range map[string]struct {
+		steps, payloadBytes int
+		crowded             []string
+	}{
+		"one step beside many ended jobs":   {1, 10, []string{"completed", "dead", "cancelled"}},
+		"one step with a large payload":     {1, 2 * smallPayloads, []string{"completed", "dead", "cancelled"}},
+		"two steps beside many dead jobs":   {2, 10, []string{"completed", "dead"}},
+		"three steps beside many dead jobs": {3, 10, []string{"completed", "dead"}},
+		"ten steps and few jobs have ended": {10, 10, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newChains(t)
+			for range count {
+				c.startSideBySide(tt.steps, tt.payloadBytes)
+			}
+			rdb, runner := c.server.Client(t), NewRunner(c.client, nil)
+			testkit.Must(runner.Settle(t.Context()))
+			first := rdb.ZRangeWithScores(t.Context(), c.client.Store().Keys.Flow("", "due"), 0, 0).Val()[0]
+			if pause := time.Until(time.UnixMilli(int64(first.Score))); pause < time.Hour {
+				t.Errorf("a flow gets its next pass in %v", pause)
+			}
+			c.crowdSets(membersForACommand*count*tt.steps+1, tt.crowded...)
+			before := stat(rdb, "total_commands_processed")
+			testkit.Check(t, runner.Walk(t.Context(), true, func(uid string) { t.Errorf("flow %s needs a scan", uid) }))
+			each := float64(stat(rdb, "total_commands_processed")-before) / count
+			if eachMinute := each * float64(time.Minute) / float64(watchEvery); eachMinute > 5 {
+				t.Errorf("a flow costs %.1f commands a minute, want at most 5", eachMinute)
+			}
+		})
 	}
-	rdb, runner := c.server.Client(t), NewRunner(c.client, nil)
-	testkit.Must(runner.Settle(t.Context()))
-	first := rdb.ZRangeWithScores(t.Context(), c.client.Store().Keys.Flow("", "due"), 0, 0).Val()[0]
-	if pause := time.Until(time.UnixMilli(int64(first.Score))); pause < time.Hour {
-		t.Errorf("a flow gets its next pass in %v", pause)
-	}
-	for i := range 2 * count { // the usual queue has more completed jobs than the watch has jobs to check
-		rdb.ZAdd(t.Context(), c.client.Store().Keys.Of("q", "completed"), redis.Z{Member: i})
-	}
-	before := stat(rdb, "total_commands_processed")
-	testkit.Check(t, runner.Walk(t.Context(), true, func(uid string) { t.Errorf("flow %s needs a scan", uid) }))
-	each := float64(stat(rdb, "total_commands_processed")-before) / count
-	if eachMinute := each * float64(time.Minute) / float64(watchEvery); eachMinute > 5 {
-		t.Errorf("a flow costs %.1f commands a minute, want at most 5", eachMinute)
+}
+
+func TestTheWatchFindsEachUnannouncedEndAmongManyEndedJobs(t *testing.T) {
+	for _, payloadBytes := range []int{10, 2 * smallPayloads} {
+		t.Run(fmt.Sprint(payloadBytes), func(t *testing.T) {
+			c := newChains(t)
+			for range 300 {
+				c.startSideBySide(1, payloadBytes)
+			}
+			runner := NewRunner(c.client, nil)
+			testkit.Must(runner.Settle(t.Context()))
+			c.crowdSets(membersForACommand*300+1, "completed", "dead", "cancelled")
+			jobs := testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: 5})).Claims // the last one stays active
+			results := []*store.Result{jobs[0].Settle("n", nil), jobs[1].Settle("n", store.Discard(errors.New("no"))), jobs[2].Settle("n", nil)}
+			testkit.Must(c.client.Cancel(t.Context(), "q", jobs[2].ID))
+			testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: results}))
+			testkit.Check(t, c.client.Store().Redis.HDel(t.Context(), c.client.Store().Keys.Of("q", "jobs"), jobs[3].ID).Err())
+
+			var got, want []string
+			for _, job := range jobs[:4] {
+				uid, _, _ := store.FlowOfJob(job.ID)
+				want = append(want, uid)
+			}
+			testkit.Check(t, runner.Walk(t.Context(), false, func(uid string) { got = append(got, uid) }))
+			slices.Sort(got)
+			slices.Sort(want)
+			if !slices.Equal(got, want) {
+				t.Errorf("the watch asks for scans of %v, want %v", got, want)
+			}
+		})
 	}
 }
 

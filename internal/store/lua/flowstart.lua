@@ -2,29 +2,34 @@
 -- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 ids HASH  5 due ZSET  6 poke LIST  7 all ZSET  8 running ZSET
 --       9 queues SET  10 meta HASH
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 id  4 total (jobs of the flow; '' unless this is the last call)  5 plan  6 status
---       7 queues (with spaces between them)  then 2 per job: number entry
+--       7 queues (with spaces between them)  8 from_ms  9 until_ms (both '', unless the client has guessed Redis's
+--       time for plan and status: the guess is right if the time is in this range)  then 2 per job: number entry
 -- REPLY OK ms | TAKEN ms (another flow has the id) | SHORT ms (Redis has lost jobs of earlier calls) | OLD ms
+--       | ASK ms (the guess is wrong, or Redis has been emptied: nothing is stored, and the client must prepare the start)
 -- AGAIN OK, and a flow that has started does not change
 -- WHY   Nothing runs before the last call, so a start is all or nothing. The first write enters the uid in due: the
 --       sweeper deletes the jobs of a client that has died. If Redis is full it refuses this write.
 local uid, id, total = ARGV[2], ARGV[3], tonumber(ARGV[4])
-if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 local started = call('HEXISTS', record, 'revision') == 1
+local is_first = call('HLEN', meta) == 0
+local has_guessed = ARGV[8] ~= '' and not started
+if has_guessed and (is_first or ms < ARGV[8] + 0 or ms > ARGV[9] + 0) then return {'ASK', int(ms)} end
+if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 if not started and call('HEXISTS', ids, id) == 1 then return {'TAKEN', int(ms)} end
-check_keys('HLEN', entries, meta)
+local stored = call('HLEN', entries)
 check_keys('ZCARD', open, due, all, running)
-check_keys('SCARD', queues)
+call('SCARD', queues)
 local poked = call('LLEN', poke) > 0
 
 local values, ranks = {}, {}
-for i = 8, #ARGV, 2 do
-  values[i - 7] = ARGV[i]
-  values[i - 6] = ARGV[i + 1]
-  ranks[i - 7] = ARGV[i]
-  ranks[i - 6] = ARGV[i]
+for i = 10, #ARGV, 2 do
+  values[i - 9] = ARGV[i]
+  values[i - 8] = ARGV[i + 1]
+  ranks[i - 9] = ARGV[i]
+  ranks[i - 8] = ARGV[i]
 end
-local repeated = #values > 0 and call('HEXISTS', entries, values[1]) == 1
-local stored = call('HLEN', entries) + (repeated and 0 or #values / 2)
+local repeated = stored > 0 and #values > 0 and call('HEXISTS', entries, values[1]) == 1
+if not repeated then stored = stored + #values / 2 end
 if not started and total and stored ~= total then return {'SHORT', int(ms)} end
 
 if not started then
