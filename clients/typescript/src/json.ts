@@ -3,7 +3,11 @@
 
 import { TooLarge } from "./errors.js";
 
-const longDigits = /(?<![\d."])(?:\d{17}|9\d{15})/;
+/**
+ * Finds a number that may be above 2^53. The digits must stand where a number can begin, because one answer in
+ * five to a worker's poll has a random id with 17 digits in a row, and each match makes parseJson much slower.
+ */
+const longDigits = /(?:^|[\s,:[])-?(?:\d{17}|9\d{15})/;
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const encoder = new TextEncoder();
 

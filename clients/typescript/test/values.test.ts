@@ -269,3 +269,20 @@ test("a large integer arrives as a bigint, also 9,000 levels deep", async () => 
   for (let level = 0; level < depth; level++) [value] = value as unknown[];
   assert.equal(value, 2n ** 63n);
 });
+
+test("a large integer arrives as a bigint at each place where JSON allows a number", async () => {
+  const big = 2n ** 53n + 1n;
+  const cases: [string, unknown][] = [
+    [`${big}`, big],
+    [`-${big}`, -big],
+    [`[${big}]`, [big]],
+    [`[1,-${big}]`, [1, -big]],
+    [`{"a":${big}}`, { a: big }],
+    [`{"a":\r\n\t${big}}`, { a: big }],
+    [`{"a":"b: ${big}"}`, { a: `b: ${big}` }],
+  ];
+  for (const [text, want] of cases) {
+    const fetch = async () => new Response(text, { headers: { "content-type": "application/json" } });
+    assert.deepEqual(await new Kelpie({ url: "http://kelpie.invalid", fetch }).request("GET", "/v1/jobs"), want, text);
+  }
+});

@@ -299,7 +299,7 @@ export class Memory {
   /** Returns the attempts that start together. Only the last one counts. */
   #newAttempts(entry: Entry, handlers: Handlers, callSaved: CallSaved, { overlap }: DrainOptions): Attempt[] {
     const { job } = entry;
-    const report = (_: string, { progress, log }: Report): void => {
+    const report = (_: Attempt, { progress, log }: Report): void => {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
     };

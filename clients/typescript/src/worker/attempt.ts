@@ -23,7 +23,7 @@ import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js"
  * each supply them.
  */
 export interface JobIo {
-  report(lease: string, report: Report): void;
+  report(job: Attempt, report: Report): void;
   /** `finish` resolves when the rest of the text has arrived, or is given up. */
   output: { write(job: Attempt, text: string): void; finish(job: Attempt): Promise<void> | undefined };
   readInputs: ReadInputs;
@@ -61,7 +61,7 @@ export class Attempt implements WritingJob {
   readonly traceparent: string | undefined;
   /** Where the handler was when it had to stop, as frames of a stack. */
   place: string | undefined;
-  /** Identifies the attempt in the memory that the threads share. */
+  /** Identifies the attempt between the threads of a worker: see Cell. */
   serial = 0;
   /** True once the attempt has sent progress or a log line. */
   hasReported = false;
@@ -223,7 +223,7 @@ export class Attempt implements WritingJob {
 
   report(report: Report): void {
     this.hasReported = true;
-    this.#io.report(this.lease, report);
+    this.#io.report(this, report);
   }
 
   readInputs(request: Parameters<ReadInputs>[0]): ReturnType<ReadInputs> {

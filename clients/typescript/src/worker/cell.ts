@@ -27,14 +27,17 @@ let serials = 0;
 
 export function newCells(count: number): Cells {
   const firstSerial = serials + 1;
-  serials = (serials + count) % 2 ** 30;
+  serials += count;
   return { states: new Int32Array(new SharedArrayBuffer(4 * count)), firstSerial, arrival: Date.now() };
 }
 
 export class Cell {
   readonly #cells: Int32Array;
   readonly #index: number;
-  /** Tells its job from all others of the process. It is never 0. */
+  /**
+   * Tells its job from all others of the process, and is never 0. Maps and the messages between the threads name a
+   * job by this number and not by its lease, because V8 needs far more time for a new string as a key.
+   */
   readonly serial: number;
   /** Of its job, by Date.now(). */
   readonly arrival: number;

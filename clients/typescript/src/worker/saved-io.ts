@@ -14,16 +14,16 @@ import type { CallSaved, Stored, Write } from "./saved.js";
 import type { Logger } from "./settings.js";
 
 /**
- * @internal Tells the rest of the worker what the reply to a read or save has revealed. `lease` identifies the
+ * @internal Tells the rest of the worker what the reply to a read or save has revealed. `serial` identifies the
  * attempt.
  */
 export interface SavedEvents {
   /** A node has said that the handler must stop. */
-  stop(lease: string, reason: StopReason): void;
+  stop(serial: number, reason: StopReason): void;
   /** The job has saved a new value. */
-  advance(lease: string): void;
+  advance(serial: number): void;
   /** The job's timeout was restarted `ago` milliseconds ago. */
-  renew(lease: string, ago: number): void;
+  renew(serial: number, ago: number): void;
 }
 
 interface Reply extends Stored {
@@ -84,17 +84,17 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
       warn(job, message);
     }
     if (reply !== failed && reply.status !== "ok") {
-      events.stop(job.lease, reply.status);
+      events.stop(job.serial, reply.status);
       return { stop: reply.status };
     }
     if (job.stopped) return { stop: job.stopped.reason };
     if (reply === failed) return { suspend: postponed };
-    if (reply.new) events.advance(job.lease);
+    if (reply.new) events.advance(job.serial);
     if (!write) return { stored: reply };
     const answer = { isNew: reply.new, isNodeLeaving: reply.move };
     // The timeout restarts here only if the node has restarted it, and half of it is over by this worker's clock.
     if (!reply.deadline || !isHalfOver(job.times)) return answer;
-    events.renew(job.lease, Date.now() - reply.sentAt);
+    events.renew(job.serial, Date.now() - reply.sentAt);
     return { ...answer, renewedAt: reply.sentAt };
   };
 }

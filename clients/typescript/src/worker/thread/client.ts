@@ -90,22 +90,22 @@ export class Client {
         this.#watch.check();
         break;
       case "settle": {
-        const lease = this.leases.held.get(message.lease);
+        const lease = this.leases.held.get(message.serial);
         if (lease) this.#settler.add(lease, message.outcome);
         this.#settler.send();
         break;
       }
       case "call":
-        for (const text of message.leases) {
-          const lease = this.leases.held.get(text);
+        for (const serial of message.serials) {
+          const lease = this.leases.held.get(serial);
           if (lease) lease.call = message.id;
         }
         break;
       case "report":
-        this.#heartbeats.report(message.lease, message.report);
+        this.#heartbeats.report(message.serial, message.report);
         break;
       case "renew":
-        this.#watch.renew(message.lease, message.ago);
+        this.#watch.renew(message.serial, message.ago);
         break;
       case "pause":
         this.vitals.paused = message.paused;

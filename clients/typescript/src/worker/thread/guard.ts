@@ -57,7 +57,7 @@ export class Guard {
       return;
     }
     const { stuckTimeout, manageProcess, currentSerial } = this.#leases.data;
-    if (!isOverdue && this.#process.isHealthy(Atomics.load(currentSerial, 0))) {
+    if (!isOverdue && this.#process.isHealthy(currentSerial[0] as number)) {
       this.#pingedAt = now; // a job may block for as long as its timeout allows
       return;
     }

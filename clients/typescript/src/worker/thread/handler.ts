@@ -29,7 +29,7 @@ function ask<T>(message: FromHandler & { call: number }): Promise<T> {
 }
 
 const io: JobIo = {
-  report: (lease, report) => send({ type: "report", lease, report }),
+  report: ({ lease }, report) => send({ type: "report", lease, report }),
   output: { write: ({ lease }, text) => send({ type: "output", lease, text }), finish: () => undefined },
   readInputs: (request) => ask({ type: "inputs", call: ++calls, request }),
   // The main thread would take a late call for one of the next job.

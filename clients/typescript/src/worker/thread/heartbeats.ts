@@ -29,8 +29,8 @@ export class Heartbeats {
     this.#stop = stop;
   }
 
-  report(text: string, { progress, log }: Report): void {
-    const lease = this.#leases.held.get(text);
+  report(serial: number, { progress, log }: Report): void {
+    const lease = this.#leases.held.get(serial);
     if (!lease) return;
     if (progress) lease.progress = progress;
     if (log !== undefined) lease.log = [...(lease.log ?? []), log].slice(-keptLines);
@@ -109,7 +109,7 @@ export class Heartbeats {
       lease.confirmedAt = began;
       if (lease.progress === progress) lease.progress = undefined;
       if (status === "cancelled" || status === "lost") this.#stop(lease, status);
-      if (status === "lost") held.delete(lease.text);
+      if (status === "lost") held.delete(lease.cell.serial);
     }
   }
 }

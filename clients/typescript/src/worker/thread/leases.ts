@@ -40,7 +40,8 @@ const warnEvery = 30_000;
 
 /** The leases of a worker, and what polls, heartbeats and results share. */
 export class Leases {
-  readonly held = new Map<string, Lease>();
+  /** By the serial numbers of their cells. */
+  readonly held = new Map<number, Lease>();
   /** A node has answered a call. */
   hasAnswer = false;
   /** Why the last call got no answer. */

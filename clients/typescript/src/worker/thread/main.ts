@@ -15,8 +15,7 @@ let notifier: Notifier | undefined;
 let ending = false;
 
 function isHealthy(serial: number): boolean {
-  const all = [...clients].flatMap(({ leases }) => [...leases.held.values()]);
-  return all.some(({ cell, stopped }) => cell.serial === serial && !stopped);
+  return [...clients].some(({ leases }) => leases.held.get(serial)?.stopped === false);
 }
 
 async function end(interrupts: string): Promise<void> {

@@ -43,7 +43,7 @@ export class Settler {
 
   /** Only the first outcome of a lease counts. `send` must follow. */
   add(lease: Lease, outcome: Outcome): void {
-    if (lease.ended || !this.#leases.held.has(lease.text)) return;
+    if (lease.ended || !this.#leases.held.has(lease.cell.serial)) return;
     lease.ended = true;
     this.#unsettled++;
     this.#queue.push(entry(lease, outcome));
@@ -127,7 +127,7 @@ export class Settler {
   }
 
   #forget(batch: Entry[]): void {
-    for (const { lease } of batch) this.#leases.held.delete(lease.text);
+    for (const { lease } of batch) this.#leases.held.delete(lease.cell.serial);
     this.#unsettled -= batch.length;
     for (const wake of this.#waiters.splice(0)) wake();
   }

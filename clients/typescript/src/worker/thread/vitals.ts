@@ -55,7 +55,7 @@ export class Vitals {
   }
 
   #runsJob(): boolean {
-    return this.#process.isHealthy(Atomics.load(this.leases.data.currentSerial, 0));
+    return this.#process.isHealthy(this.leases.data.currentSerial[0] as number);
   }
 }
 

@@ -33,7 +33,7 @@ export class Watch {
     const now = performance.now();
     for (const [i, job] of jobs.entries()) {
       const lease = leaseOf(job, new Cell(cells, i), now, i < slots ? waitForStart : waitAhead);
-      this.#leases.held.set(lease.text, lease);
+      this.#leases.held.set(lease.cell.serial, lease);
       this.open.push(lease);
     }
     this.#timer ??= setInterval(() => this.#tick(), tick);
@@ -51,11 +51,11 @@ export class Watch {
     if (lease.stopped || lease.ended) return;
     lease.stopped = true;
     if (lease.cell.take(State.givenBack)) this.#giveBack([[lease, released]]);
-    else this.#leases.send({ type: "stop", lease: lease.text, reason });
+    else this.#leases.send({ type: "stop", serial: lease.cell.serial, reason });
   }
 
-  renew(text: string, ago: number): void {
-    const lease = this.#leases.held.get(text);
+  renew(serial: number, ago: number): void {
+    const lease = this.#leases.held.get(serial);
     if (lease && !lease.stopped) lease.startedAt = performance.now() - ago;
   }
 
@@ -100,7 +100,7 @@ export class Watch {
     const over = now - lease.startedAt - lease.timeout;
     if (over >= 0 && !lease.stopped && lease.cell.move(State.running, State.timedOut)) {
       lease.stopped = true;
-      this.#leases.send({ type: "stop", lease: lease.text, reason: "timeout" });
+      this.#leases.send({ type: "stop", serial: lease.cell.serial, reason: "timeout" });
     } else if (over >= waitForMain && !lease.ended && lease.cell.state === State.timedOut) {
       this.#settler.add(lease, thrown(new TimedOut(lease.place)));
     }
