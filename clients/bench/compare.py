@@ -262,13 +262,14 @@ def parse_arguments() -> tuple[argparse.Namespace, list[System]]:
     mode.add_argument("--flow", type=int, metavar="N", help="time N jobs with one callback")
     mode.add_argument("--chains", type=int, metavar="N", help="time N flows of three jobs in a row")
     parser.add_argument(
-        "systems", nargs="*", help="only those whose names contain one of these words"
+        "systems", nargs="*", help="only these: whole names, or parts of names such as enqueue"
     )
     args = parser.parse_args()
     words = args.systems or (["python-100", "typescript-100"] if args.memory else [""])
     flow_size = args.flow if args.chains is None else args.chains
     known = [system for system in SYSTEMS if system.flow or not flow_size]
-    systems = [system for system in known if any(word in system.name for word in words)]
+    parts = set(words) - {system.name for system in known}  # bullmq-10 must not select bullmq-100
+    systems = [s for s in known if s.name in words or any(part in s.name for part in parts)]
     if flow_size is not None and flow_size < 1:
         parser.error("--flow and --chains need a number of at least 1")
     if not systems or args.rounds < 1:
