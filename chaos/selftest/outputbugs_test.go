@@ -10,6 +10,6 @@ func outputBugs() []Bug {
 	}, {
 		Name: "output-repeat-stored", Says: "a repeated write is stored twice",
 		Scenario: "output", Invariants: []string{"output"},
-		Edits: []Edit{{write, "  local start, size = ", "  offset = math.max(offset, old.size)\n  local start, size = "}},
+		Edits: []Edit{{write, "  local start, size = ", "  offset = math.max(offset, text.size)\n  local start, size = "}},
 	}}
 }

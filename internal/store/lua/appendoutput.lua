@@ -26,7 +26,7 @@ local function has_block(text, n)
   return start < text.cut_from or text.size > text.cut_to and start + BLOCK_SIZE > text.cut_to and start < text.size
 end
 
--- grown returns the size and the cut of a text after the bytes from start up to size were added.
+-- grown returns where the cut of a text begins and ends after the bytes from start up to size were added.
 local function grown(old, start, size)
   local head, tail = HEAD_SIZE, TAIL_SIZE
   if old.size == old.cut_to or not has_block(old, floor((size - 1) / BLOCK_SIZE)) then head, tail = allowed_sizes() end
@@ -38,9 +38,9 @@ local function grown(old, start, size)
   elseif size > head + tail then
     cut_from = head
   else
-    return {size = size, cut_from = 0, cut_to = 0}
+    return 0, 0
   end
-  return {size = size, cut_from = math.min(cut_from, head), cut_to = math.max(old.cut_to, has_gap and start or 0, size - tail)}
+  return math.min(cut_from, head), math.max(old.cut_to, has_gap and start or 0, size - tail)
 end
 
 -- add_blocks adds blocks to a list (field value ...). Spaces fill the part of a block that belongs to the cut.
@@ -70,11 +70,11 @@ local function write_texts()
   old_fields, new_fields, new_texts, is_unwritten = {}, {}, {}, {}
 end
 
--- text_of_attempt returns the text to which a token writes, and the fields of an earlier text that it replaces. After
--- a wait or a yield that is the text of the earlier attempt: see exchange/main.lua.
+-- text_of_attempt returns the text to which a token writes, and an earlier text if it replaces one. After
+-- a wait or a yield it writes to the text of the earlier attempt: see exchange/main.lua.
 local function text_of_attempt(id, token, writer, enqueued)
   local old = has_text[id] and text_of(id)
-  if old and old.token == token then return old, {} end
+  if old and old.token == token then return old end
   if enqueued == '' then -- a pull worker sends only the token of its job
     local body = call('HGET', jobs, id) or ''
     bytes = bytes + #body
@@ -82,33 +82,39 @@ local function text_of_attempt(id, token, writer, enqueued)
   end
   if old and old.goes_on and old.enqueued == enqueued then
     old.base = old.size
-    return old, {}
+    return old
   end
-  local empty = {enqueued = enqueued, writer = writer, base = 0, size = 0, cut_from = 0, cut_to = 0}
-  return empty, old and fields_of(id, old) or {}
+  return {enqueued = enqueued, token = false, writer = writer, base = 0, size = 0, cut_from = 0, cut_to = 0}, old
 end
 
-local function add(id, token, writer, enqueued, offset, text)
+local function drop_field(field)
+  append(old_fields, field)
+  bytes = bytes + BLOCK_SIZE
+end
+
+local function add(id, token, writer, enqueued, offset, added)
   if is_unwritten[id] then write_texts() end -- the next piece of a job builds on the piece before it
-  local old, unused = text_of_attempt(id, token, writer, enqueued)
-  offset = old.base + offset
-  local start, size = math.max(offset, old.size), offset + #text
+  local text, replaced = text_of_attempt(id, token, writer, enqueued)
+  offset = text.base + offset
+  local start, size = math.max(offset, text.size), offset + #added
   if size <= start then return end
-  local new = grown(old, start, size)
-  if new.cut_to > 0 then
-    for _, n in ipairs(blocks_of(old)) do
-      if not has_block(new, n) then unused[#unused + 1] = id .. ' ' .. int(n) end
-    end
+  if replaced then
+    for _, field in ipairs(fields_of(id, replaced)) do drop_field(field) end
   end
-  if writer == 'h' then writer = old.writer end
-  for i = 1, #unused do append(old_fields, unused[i]) end
-  add_blocks(new_fields, id, new, start, string.sub(text, start - offset + 1))
-  if old.token ~= token then append(new_texts, look_at, id) end -- the first write of this attempt
-  old.token, old.writer, old.size, old.cut_from, old.cut_to = token, writer, new.size, new.cut_from, new.cut_to
-  old.is_deleted, old.goes_on = nil, nil
-  append(new_fields, id, value_of_text(old))
+  local cut_from, cut_to = grown(text, start, size)
+  local old_blocks = cut_to > 0 and blocks_of(text)
+  text.size, text.cut_from, text.cut_to = size, cut_from, cut_to
+  for n = 1, old_blocks and #old_blocks or 0 do
+    if not has_block(text, old_blocks[n]) then drop_field(id .. ' ' .. int(old_blocks[n])) end
+  end
+  add_blocks(new_fields, id, text, start, start > offset and string.sub(added, start - offset + 1) or added)
+  if text.token ~= token then append(new_texts, look_at, id) end -- the first write of this attempt
+  if writer == 'p' then text.writer = writer end
+  if text.is_deleted or text.goes_on then text.is_deleted, text.goes_on = nil, nil end
+  text.token = token
+  append(new_fields, id, value_of_text(text))
   has_text[id], is_unwritten[id] = true, true
-  bytes = bytes + #text + #unused * BLOCK_SIZE
+  bytes = bytes + #added
 end
 
 for i = 1, #ARGV, 5 do

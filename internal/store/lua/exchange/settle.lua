@@ -24,18 +24,33 @@ local function read_act(text)
   return unique_field, output, hold_ms
 end
 
--- finish_for_followers ends a job that has output, and that would be deleted before its followers could read
+-- body_of returns the body of result j. The following results will need their bodies too if they have the same act, or
+-- if their jobs have output, so it reads some of them in the same command.
+local BODIES_AT_ONCE = 16
+local result_bodies, bodies_from, bodies_to = nil, 0, 0
+local has_text -- for each result, once finish_for_followers has asked
+local function body_of(j)
+  if j > bodies_to then
+    local act, last = ARGV[RESULT_SIZE * j + RESULT_ACT], math.min(j + BODIES_AT_ONCE - 1, #ids)
+    bodies_from, bodies_to = j, j
+    for k = j + 1, last do
+      local needs_body = has_text and has_text[k] or ARGV[RESULT_SIZE * k + RESULT_ACT] == act
+      if not needs_body then break end
+      bodies_to = k
+    end
+    result_bodies = call('HMGET', jobs, unpack(ids, j, bodies_to))
+  end
+  return result_bodies[j - bodies_from + 1]
+end
+
+-- finish_for_followers ends the job of result j if it has output, and would be deleted before its followers could read
 -- the last lines. It returns until when the job is kept. For any other job it does nothing and returns nothing.
 -- Only a call for a queue with output creates this function.
-local has_text -- by id, for all results of this call
-local finish_for_followers = queue.has_texts and function(id, state, announced)
-  if not has_text then
-    has_text = {}
-    for j, value in ipairs(call('HMGET', output, unpack(ids))) do has_text[ids[j]] = value end
-  end
-  local body = has_text[id] and call('HGET', jobs, id)
+local finish_for_followers = queue.has_texts and function(j, state, announced)
+  has_text = has_text or call('HMGET', output, unpack(ids))
+  local body = has_text[j] and body_of(j)
   -- Define here: with_mark_for_followers, finish_followed
-  return body and finish_followed(id, state, body, announced)
+  return body and finish_followed(ids[j], state, body, announced)
 end
 
 -- The next three functions move a job. Each returns its new state; when it is due, or until when it
@@ -43,21 +58,13 @@ end
 --
 -- complete ends the job of result j as the node says, so it mostly reads no body. A job that was removed
 -- meanwhile does not come back.
-local BODIES_AT_ONCE = 16
-local result_bodies, bodies_from, bodies_to = nil, 0, 0
 local function complete(queue, j, announced, may_have_text)
   local id, keep_ms, header = ids[j], outcome.delay_ms, nil
   counts.completed = counts.completed + 1
-  local kept_until = may_have_text and keep_ms < FOLLOWERS_MS and finish_for_followers(id, 'completed', announced)
+  local kept_until = may_have_text and keep_ms < FOLLOWERS_MS and finish_for_followers(j, 'completed', announced)
   if kept_until then return 'completed', kept_until end
   if keep_ms > 0 and outcome.class_ == CLASS_HEADER_ONLY then
-    if j > bodies_to then -- the following results with the same act need their bodies too
-      local act = ARGV[RESULT_SIZE * j + RESULT_ACT]
-      bodies_from, bodies_to = j, j
-      while bodies_to < j + BODIES_AT_ONCE - 1 and ARGV[RESULT_SIZE * (bodies_to + 1) + RESULT_ACT] == act do bodies_to = bodies_to + 1 end
-      result_bodies = call('HMGET', jobs, unpack(ids, j, bodies_to))
-    end
-    local body = result_bodies[j - bodies_from + 1]
+    local body = body_of(j)
     header = body and string.sub(body, 1, (string.find(body, '\n', 1, true)))
     if not body then keep_ms = 0 end
   elseif keep_ms > 0 and not queue.sound and call('HEXISTS', jobs, id) == 0 then
@@ -67,9 +74,10 @@ local function complete(queue, j, announced, may_have_text)
 end
 
 -- cancel ends a job that an operator has cancelled while it ran.
-local function cancel(id, announced, may_have_text)
+local function cancel(j, announced, may_have_text)
+  local id = ids[j]
   counts.cancelled = counts.cancelled + 1
-  local kept_until = may_have_text and finish_for_followers(id, 'cancelled', announced)
+  local kept_until = may_have_text and finish_for_followers(j, 'cancelled', announced)
   return 'cancelled', kept_until or finish(id, 'cancelled', call('HGET', jobs, id) or '', announced), true
 end
 
@@ -198,7 +206,7 @@ local function settle(queue)
       local state, time, is_cancelled = 'completed', nil, false
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
         append(marked, id)
-        state, time, is_cancelled = cancel(id, announced, may_have_text)
+        state, time, is_cancelled = cancel(j, announced, may_have_text)
       elseif outcome.text == VERB_COMPLETE and not announced and not may_have_text then -- most results
         plain[#plain + 1] = id
       elseif outcome.verb == VERB_COMPLETE then
