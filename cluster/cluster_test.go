@@ -183,7 +183,7 @@ func TestAPartitionThatOutlastsTheDeadTimeHeals(t *testing.T) {
 	t.Parallel()
 	quick := func(c *Cluster) {
 		tune := &c.cfg.tune
-		tune.probe, tune.probeTimeout, tune.gossip = 100*time.Millisecond, 40*time.Millisecond, 20*time.Millisecond
+		tune.probe, tune.probeTimeout, tune.localGossip = 100*time.Millisecond, 40*time.Millisecond, 20*time.Millisecond
 		tune.forget, tune.rejoin = 300*time.Millisecond, 400*time.Millisecond
 	}
 	n := newNetwork()

@@ -168,3 +168,36 @@ func crowded(tb testing.TB, size int) (*Cluster, []string) {
 	}
 	return c, addrs
 }
+
+// When all members have news at once, as in an outage of Redis, they gossip at their full rate. Members that share
+// one machine must stay far below the rate of the others, or they starve each other and Redis.
+func TestMembersOnOneMachineGossipLessOften(t *testing.T) {
+	t.Parallel()
+	const size = 20
+	packets := map[string]int{}
+	for _, network := range []string{"10.0.0.", "127.0.0."} {
+		bubble(t, func(t *testing.T, e *virtualNet) {
+			var nodes []*peer
+			for i := range size {
+				nodes = append(nodes, e.start(fmt.Sprint(network, i+1), Config{Name: fmt.Sprint("node-", i), Seeds: []string{network + "1"}}))
+			}
+			within(t, time.Minute, "all see all", func() bool { return allSee(nodes, size) })
+			before := e.datagrams()
+			for round := range 10 {
+				for _, p := range nodes {
+					p.Update(Meta{RedisOK: round%2 == 1})
+				}
+				time.Sleep(200 * time.Millisecond) // of the bubble
+			}
+			packets[network] = e.datagrams() - before
+			within(t, 10*time.Second, "all know the latest news", func() bool {
+				return !slices.ContainsFunc(nodes, func(p *peer) bool {
+					return slices.ContainsFunc(p.Members(), func(m Member) bool { return !m.Meta.RedisOK })
+				})
+			})
+		})
+	}
+	if most := 2 * size * 25; packets["127.0.0."] > most || packets["10.0.0."] <= most {
+		t.Errorf("datagrams in 2 s: %v; want at most %d on one machine, and more otherwise", packets, most)
+	}
+}

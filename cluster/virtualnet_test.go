@@ -22,14 +22,15 @@ import (
 // clock, so that an hour of gossip costs seconds. Its rules are changed while
 // everything stands.
 type virtualNet struct {
-	t     *testing.T
-	mu    sync.Mutex
-	hosts map[string]*port
-	udp   func(from, to string) bool // does a packet get through
-	tcp   func(from, to string) bool // do streams get through, there and back
-	loss  float64                    // part of the packets lost on all ways
-	draw  *rand.Rand
-	sent  int // bytes, packets and streams together
+	t       *testing.T
+	mu      sync.Mutex
+	hosts   map[string]*port
+	udp     func(from, to string) bool // does a packet get through
+	tcp     func(from, to string) bool // do streams get through, there and back
+	loss    float64                    // part of the packets lost on all ways
+	draw    *rand.Rand
+	sent    int // bytes, packets and streams together
+	packets int // datagrams
 }
 
 const travel = time.Millisecond // of a packet
@@ -180,6 +181,7 @@ func (p *port) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 	e := p.e
 	e.mu.Lock()
 	e.sent += len(b)
+	e.packets++
 	to := e.hosts[a.Addr]
 	lost := !e.udp(hostOf(p.addr), hostOf(a.Addr)) || e.loss > 0 && e.draw.Float64() < e.loss
 	e.mu.Unlock()
@@ -230,6 +232,13 @@ func (e *virtualNet) bytes() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.sent
+}
+
+// datagrams counts those sent so far, by all.
+func (e *virtualNet) datagrams() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.packets
 }
 
 // within waits for cond on the bubble's clock and returns how long that took.
