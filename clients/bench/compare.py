@@ -237,10 +237,10 @@ def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     program, *arguments = system.command
     jobs = MEMORY_JOBS
     if program == "node":
-        # Two habits of V8 would look like a leak. V8 enlarges its young generation once, so the
-        # first flag starts that generation at its full size. V8 also leaves garbage in its old
-        # generation for millions of jobs, so the second flag lets tally.mjs collect the garbage.
-        flags = ("--min-semi-space-size=16", "--expose-gc")
+        # Two habits of V8 would look like a leak. V8 enlarges its young generation, so the first
+        # two flags give that generation a fixed size. V8 also leaves garbage in its old
+        # generation for millions of jobs, so the last flag lets tally.mjs collect the garbage.
+        flags = ("--min-semi-space-size=16", "--max-semi-space-size=16", "--expose-gc")
         system = replace(system, command=(program, *flags, *arguments))
         jobs *= 3  # the worker needs about 300,000 jobs to reach its size
     memory = run(system, jobs).memory
