@@ -161,16 +161,26 @@ func runProcess(setting string) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-var chainCount = flag.Int("chains", 2000, "how many flows BenchmarkSmallFlows starts")
+var (
+	chainCount = flag.Int("chains", 2000, "how many flows BenchmarkSmallFlows starts")
+	chainSteps = flag.Int("chain.steps", 3, "how many steps each of these flows has")
+)
 
-// BenchmarkSmallFlows reports what a job costs Redis in chains of three steps, beside a plain job on the same
+// BenchmarkSmallFlows reports what a job costs Redis in short chains, beside a plain job on the same
 // node of 100 workers. Both figures include the enqueue. The flows are started one after the other.
 func BenchmarkSmallFlows(b *testing.B) {
 	const plainJobs = 60_000
 	s := spaceOn(b, redistest.Dedicated(b).URL())
 	s.process("worker")
-	chain := []flow.Step{flow.Job("a", work, 0), flow.Job("b", work, 0).After("a"), flow.Job("c", work, 0).After("b")}
-	s.ends(s.start(chain...), "completed, a completed 1+0/1, b completed 1+0/1, c completed 1+0/1")
+	chain, completed := make([]flow.Step, *chainSteps), "completed"
+	for i := range chain {
+		chain[i] = flow.Job(fmt.Sprint("s", i), work, 0)
+		if i > 0 {
+			chain[i] = chain[i].After(fmt.Sprint("s", i-1))
+		}
+		completed += fmt.Sprintf(", s%d completed 1+0/1", i)
+	}
+	s.ends(s.start(chain...), completed)
 	var plain, chained redisCost
 	for b.Loop() {
 		plain.add(s, plainJobs, func() {
@@ -181,7 +191,7 @@ func BenchmarkSmallFlows(b *testing.B) {
 				q, _ = s.c.Queue(s.ctx, queue.DefaultQueue)
 			}
 		})
-		chained.add(s, 3**chainCount, func() {
+		chained.add(s, len(chain)**chainCount, func() {
 			for range *chainCount {
 				s.start(chain...)
 			}

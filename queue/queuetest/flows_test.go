@@ -182,3 +182,16 @@ func TestAFlowStartsAtTheTimeOfTheSpace(t *testing.T) {
 		}
 	}
 }
+
+// So many flows fill the calls that their passes share, which the Lua interpreter of a Space must be able to run.
+func TestDrainRunsManySmallFlows(t *testing.T) {
+	testkit.Slow(t)
+	const count = 300
+	s := New(t)
+	for range count {
+		testkit.Must(flow.Start(t.Context(), s.Client(), flow.Flow{Steps: []flow.Step{flow.Job("a", square, 1), flow.Job("b", square, 2).After("a")}}))
+	}
+	if all := Drain(t, s, On(square, squareIt)); len(all) != 2*count {
+		t.Errorf("%d jobs have run, want %d", len(all), 2*count)
+	}
+}

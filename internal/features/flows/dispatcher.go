@@ -173,19 +173,23 @@ func (d *dispatcher) readDue(ctx context.Context) (found bool, err error) {
 	// They are mixed with at most d.room other flows, whose passes ran beside them. Skip the rest of that range.
 	first, last := max(len(d.failed)-d.room, 0), len(d.failed)+2*d.room
 	// Redis is slow at printing scores, so leave out the flows that are not due before the next read anyway.
+	var page *redis.ZSliceCmd
+	var size *redis.IntCmd
+	var now *redis.TimeCmd
 	key, horizon := d.store.Keys.Flow("", "due"), d.dueSeenAt.Add(dueHorizon)
-	pipe := d.store.Pipeline()
-	page := pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{
-		Min: "-inf", Max: strconv.FormatInt(horizon.UnixMilli(), 10), Offset: int64(first), Count: int64(last - first + 1),
-	})
-	size, now := pipe.ZCard(ctx, key), pipe.Time(ctx)
-	if _, err := pipe.Exec(ctx); err != nil {
-		return false, store.WrapError("look for due flows", err)
+	for _, until := range []string{strconv.FormatInt(horizon.UnixMilli(), 10), "+inf"} {
+		pipe := d.store.Pipeline()
+		page = pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: until, Offset: int64(first), Count: int64(last - first + 1)})
+		size, now = pipe.ZCard(ctx, key), pipe.Time(ctx)
+		if _, err := pipe.Exec(ctx); err != nil {
+			return false, store.WrapError("look for due flows", err)
+		}
+		// The horizon is too near at the first read, and after a long pause or a jump of the clock.
+		if size.Val() == 0 || now.Val().Add(retryEvery).Before(horizon) {
+			break
+		}
 	}
 	d.dueSeenAt = now.Val()
-	if size.Val() > 0 && now.Val().Add(retryEvery).After(horizon) { // this is the first read, or time has jumped
-		return d.readDue(ctx)
-	}
 	d.troubled = false
 	d.due = nil
 	d.readAt = time.Now().Add(retryEvery)

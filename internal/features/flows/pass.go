@@ -369,7 +369,7 @@ func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, 
 	own := &enqueuePart{record: r, jobs: jobs, age: age}
 	send := func(parts []*enqueuePart) { p.sender.enqueue(ctx, script, queue, parts) }
 	if p.mayShare(jobs) && !p.full && r.Bytes <= maxSharedBytes {
-		share(&p.runner.calls, callKind{stage: enqueuing, queue: queue}, load{4 * len(jobs), r.Bytes}, own, send) // each job may bring its own options
+		share(&p.runner.calls, callKind{stage: enqueuing, queue: queue}, load{argsPerJob * len(jobs), r.Bytes}, own, send)
 	} else {
 		send([]*enqueuePart{own})
 	}

@@ -30,6 +30,8 @@ const (
 
 	// maxSharedArgs keeps a shared call within the 3,999 arguments that some Redis services allow.
 	maxSharedArgs = 3900
+	// argsPerJob is the most arguments that a job adds to a call to a queue. So such a call has under 1,000 jobs.
+	argsPerJob = 4
 )
 
 // load is about how much a pass adds to a call. A call is full at maxSharedArgs or 1 MiB, so that it keeps Redis busy
