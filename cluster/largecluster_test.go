@@ -201,3 +201,26 @@ func TestMembersOnOneMachineGossipLessOften(t *testing.T) {
 		t.Errorf("datagrams in 2 s: %v; want at most %d on one machine, and more otherwise", packets, most)
 	}
 }
+
+// With the slowest preset, a member of a cluster of 20 needs over updateLimit to pass its news on. That must not make
+// it repeat the news again and again.
+func TestGossipCalmsDownAfterAllHadNews(t *testing.T) {
+	t.Parallel()
+	const size = 20
+	bubble(t, func(t *testing.T, e *virtualNet) {
+		var nodes []*peer
+		for i := range size {
+			nodes = append(nodes, e.start(fmt.Sprint("10.0.0.", i+1), Config{Name: fmt.Sprint("node-", i), Preset: WAN, Seeds: []string{"10.0.0.1"}}))
+		}
+		within(t, time.Minute, "all see all", func() bool { return allSee(nodes, size) })
+		for _, p := range nodes {
+			p.Update(Meta{Draining: true})
+		}
+		time.Sleep(30 * time.Second) // of the bubble
+		before := e.datagrams()
+		time.Sleep(5 * time.Second)
+		if sent := (e.datagrams() - before) / size; sent > 2 {
+			t.Errorf("a member sends %d datagrams in 5 s, want only a probe and an answer", sent)
+		}
+	})
+}
