@@ -108,8 +108,8 @@ func TestEachIDOfAFileHasItsOwnOutcome(t *testing.T) {
 	f.kill("b")
 	ids := slices.Concat(large[:2], []string{"unknown", dead[0], large[1]}, large[2:])
 	printed, stderr, _ := f.run("jobs reschedule --delay 1h", ids)
-	want := fmt.Sprintf("(?s)unknown.*job %s is dead, not waiting or delayed.*8 jobs rescheduled, 2 not", dead[0])
-	if !slices.Equal(printed, slices.Concat(large[:2], large[1:])) || !regexp.MustCompile(want).MatchString(stderr) {
+	want := fmt.Sprintf("(?s)unknown.*job %s is dead, not waiting or delayed.*7 jobs rescheduled, 2 not", dead[0]) // the repeated id counts once
+	if !slices.Equal(printed, large) || !regexp.MustCompile(want).MatchString(stderr) {
 		t.Errorf("stdout %q, stderr %q", printed, stderr)
 	}
 	if printed, stderr, _ := f.run("jobs edit --set-queue c", large[2:]); !slices.Equal(printed, large[2:]) {

@@ -113,7 +113,7 @@ func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery)
 	case o.Header.MovedTo != "":
 		err = &MovedError{Queue: o.Header.MovedTo}
 	case r.Status() == "NONE", o.Header.Removed:
-		err = fmt.Errorf("%w: it has completed, was cancelled or removed, or never existed", ErrNoJob)
+		err = fmt.Errorf("%w: it has completed, was removed or cancelled, or never existed", ErrNoJob)
 	case o.State == Completed && o.Header.Retention == 0 && r.Int(11) == noText:
 		err = ErrOnlyID
 	}

@@ -146,7 +146,7 @@ func (c *call) readJob(name, id string) (queue.Record, error) {
 }
 
 func noJob(id string) error {
-	return notFound.errorf(`no such job: %s has completed, was cancelled or removed, or never existed; "await": true or a retention keeps a completed job`, id)
+	return notFound.errorf(`no such job: %s has completed, was removed or cancelled, or never existed; "await": true or a retention keeps a completed job`, id)
 }
 
 func getJob(c *call) error {

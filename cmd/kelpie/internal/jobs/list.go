@@ -303,6 +303,6 @@ func unknownJob(name, id string) error {
 	if name != "" {
 		where = "in queue " + name
 	}
-	return cli.NotFoundf("it has completed, was cancelled or removed, or never existed; with --retention a completed job is kept for that long",
+	return cli.NotFoundf("it has completed, was removed or cancelled, or never existed; with --retention a completed job is kept for that long",
 		"no such job %s: %s", where, id)
 }
