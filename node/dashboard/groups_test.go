@@ -89,12 +89,12 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	c.until("/queues/default?q=G07", "50 of 100 groups.", "g0777 ready 3").without("g1099")
 	c.until("/find?q=077", "g0777 Group in default, with 3 waiting jobs", "More groups of default")
 	c.as("mail").get("/find?q=077").without("g0777", "of default")
-	var last string
+	var last, row string // the order is random, so the last group can be one of the two larger ones
 	for g, err := range c.jobs.Groups("default").All(ctx) {
 		check(t, err)
-		last = g.Name
+		last, row = g.Name, fmt.Sprint(g.Name, " ready ", g.Waiting)
 	}
-	c.until("/queues/default?q="+last, last+" ready 1")
+	c.until("/queues/default?q="+last, row)
 	c.until("/queues/default?q=g9999", "No group matches.")
 	check(t, c.jobs.Groups("default").Pause(ctx, "without-jobs"))
 	check(t, c.jobs.Store().Redis.HDel(ctx, c.jobs.Store().Key("default", "meta"), "check").Err()) // the next fetch counts the paused groups
