@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -175,7 +176,7 @@ func TestRow48TurnsKeepOrderAndRateAndSurviveAStop(t *testing.T) {
 		s.eventually("a record says that its job waits for a turn", func() bool {
 			return slices.ContainsFunc(ids, func(id string) bool {
 				r := s.job(id)
-				return r.SnoozedForTurn && testkit.Must(s.cluster.client.WaitsFor(s.Context(), &r)) == queue.WaitsForTurn
+				return r.SnoozedForTurn && testkit.Must(stuck.Why(s.Context(), s.cluster.client, r)).Word == "turn"
 			})
 		})
 		stop()

@@ -162,19 +162,11 @@ func getJob(c *call) error {
 		o := view.OutputOf(r)
 		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, endReason(r), o.Result, o.ResultBase64, o.ResultNotKept})
 	}
-	waits, err := c.client.WaitsFor(c.ctx, &r)
-	job := view.JobOf(r, waits)
-	if err == nil {
-		job.HeldBack, err = view.ReadHeldBack(c.ctx, c.client, r)
-	}
-	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
-		return err
-	}
-	wait, err := stuck.OfJob(c.ctx, c.client, r)
+	why, err := stuck.Why(c.ctx, c.client, r)
 	if err != nil {
 		return err
 	}
-	job.Wait = wait.View()
+	job := stuck.JobView(r, why)
 	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
 		job.Payload, job.PayloadBase64, job.Values, job.Signals = nil, nil, nil, nil
 	}

@@ -52,7 +52,6 @@ func (r *request) jobOfPath() (name, id string) {
 
 func jobPage(r *request) error {
 	name, id := r.jobOfPath()
-	q := r.snapshot().Queue(name)
 	v, err := overview.Cached(r.ctx, r.monitor, jobURL(name, id), func(ctx context.Context, c *queue.Client) (jobView, error) {
 		j, err := c.Job(ctx, name, id)
 		v := jobView{Input: contentOf(j.Payload), Output: contentOf(j.Result)}
@@ -63,11 +62,11 @@ func jobPage(r *request) error {
 		for i := range j.Errors {
 			j.Errors[i].Error = excerpt(j.Errors[i].Error, maxError)
 		}
-		if v.Record = j; err == nil && (q == nil || q.Counting || q.Grouped) {
-			v.HeldBack, err = view.ReadHeldBack(ctx, c, j)
-		}
+		v.Record = j
 		if err == nil {
-			v.Wait, err = stuck.OfJob(ctx, c, j)
+			var why stuck.Answer
+			why, err = stuck.OfJob(ctx, c, j)
+			v.Wait, v.HeldBack = why.Wait, why.HeldBack
 		}
 		if err == nil {
 			v.Stopping, err = view.IsStopping(ctx, c.Store(), j)

@@ -303,7 +303,7 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 
 const noHandler = "no node has a handler for its kind"
 
-// obstacle says why a job cannot start when it is due. Unlike Client.WaitsFor, it does not call Redis.
+// obstacle says why a job cannot start when it is due. Unlike stuck.OfJob, it does not call Redis.
 func obstacle(s *overview.Snapshot, j *queue.Record) string {
 	switch q := s.Queue(j.Queue); {
 	case q == nil || s.Counting.Nodes:

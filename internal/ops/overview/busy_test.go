@@ -15,7 +15,7 @@ import (
 // waitOf explains a job as "kelpie jobs show" does.
 func (w *world) waitOf(id string) stuck.Wait {
 	w.problems() // sends the heartbeat
-	return must(stuck.OfJob(w.ctx, w.Client, must(w.Job(w.ctx, "mail", id))))
+	return must(stuck.OfJob(w.ctx, w.Client, must(w.Job(w.ctx, "mail", id)))).Wait
 }
 
 func TestJobsWaitForBusyWorkers(t *testing.T) {
@@ -78,7 +78,7 @@ func TestAJobThatIsLeftToOthersSaysWhoLeavesIt(t *testing.T) {
 	if got := w.waitOf("risky"); got.Cause != stuck.Breaker || !strings.HasSuffix(got.For, "one attempt left, and is passed over by pull worker web:7") {
 		t.Errorf("got %+v", got)
 	}
-	if got := must(w.WaitsFor(w.ctx, new(must(w.Job(w.ctx, "mail", "risky"))))); got != queue.WaitsForBreaker {
+	if got := must(stuck.Why(w.ctx, w.Client, must(w.Job(w.ctx, "mail", "risky")))).Word; got != "breaker" {
 		t.Errorf("it waits for %s", got)
 	}
 }

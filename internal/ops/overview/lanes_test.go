@@ -7,7 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/ops/view"
+	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -45,7 +45,7 @@ func TestAJobWithoutRoomInItsLaneIsAProblem(t *testing.T) {
 		if got := s.snapshot(); !has(got.Problems, "lanes:mail:full") {
 			t.Errorf("got %+v", got.Problems)
 		}
-		if held := must(view.ReadHeldBack(s.ctx, s.Client, left)); !strings.Contains(held, "The lane of group a is full") {
+		if held := must(stuck.Why(s.ctx, s.Client, left)).HeldBack; !strings.Contains(held, "The lane of group a is full") {
 			t.Errorf("the job is held back by %q", held)
 		}
 	})

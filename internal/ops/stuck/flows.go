@@ -82,22 +82,3 @@ func FlowView(f flows.Info, waits map[string]Wait) view.FlowInfo {
 	}
 	return v
 }
-
-// OfJob says what a job waits for. The Cause is "" if it has ended, or runs within its timeout.
-func OfJob(ctx context.Context, c *queue.Client, r queue.Record) (Wait, error) {
-	if !r.FinishedAt.IsZero() {
-		return Wait{}, nil
-	}
-	nodes, err := c.Nodes(ctx)
-	var waits []Wait
-	if err == nil {
-		waits, err = Explain(ctx, c.Store(), ServedBy(nodes), r.Queue, r.ID)
-	}
-	switch {
-	case err != nil && !isUnreadable(c.Store(), err):
-		return Wait{}, err
-	case err != nil || waits[0].Cause == Attempt:
-		return Wait{}, nil
-	}
-	return waits[0], nil
-}

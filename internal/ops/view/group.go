@@ -1,8 +1,6 @@
 package view
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -48,7 +46,7 @@ func NewRankedGroup(g store.RankedGroup) Group {
 }
 
 // HeldBack says how its group or the rate of its queue holds a waiting job back, or returns "".
-// queue.Wait has the other reasons.
+// Package stuck finds the other reasons.
 func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 	group := "Group " + g.Name
 	if g.Name == queue.NoGroup {
@@ -84,20 +82,4 @@ func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 // AdviceLanes says what to do about a queue that is at its limit of groups, or near it.
 func AdviceLanes(name string) string {
 	return "add workers, raise the limits of groups, or spread the groups over more queues; to see what holds their jobs: kelpie groups list " + name
-}
-
-// ReadHeldBack reads queue and group of a job for HeldBack. It returns "" unless the job is waiting.
-func ReadHeldBack(ctx context.Context, c *queue.Client, r queue.Record) (string, error) {
-	if r.State != queue.Waiting {
-		return "", nil
-	}
-	queues, err := c.Store().Describe(ctx, r.Queue)
-	if err != nil || !queues[0].Grouped {
-		return "", err
-	}
-	groups, err := c.Store().Groups(ctx, r.Queue, cmp.Or(r.Group, queue.NoGroup))
-	if err != nil {
-		return "", err
-	}
-	return HeldBack(queues[0], groups[0], r.ID), nil
 }

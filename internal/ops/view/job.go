@@ -112,7 +112,7 @@ func failuresOf(all []queue.Failure) []Failure {
 // Job is a complete job.
 type Job struct {
 	JobHead
-	WaitsFor      queue.Wait        `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect, turn or worker."`
+	WaitsFor      string            `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect, turn or worker."`
 	HeldBack      string            `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
 	Wait          *Wait             `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
 	ErrorCount    int               `json:"error_count"`
@@ -154,9 +154,9 @@ func OutputOf(r queue.Record) Output {
 	return o
 }
 
-// JobOf returns a complete job.
-func JobOf(r queue.Record, waits queue.Wait) Job {
-	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r.Errors), Output: OutputOf(r)}
+// JobOf returns a complete job, except for the fields that say why it waits. stuck.JobView adds these.
+func JobOf(r queue.Record) Job {
+	j := Job{JobHead: headOf(r), ErrorCount: r.ErrorCount, Errors: failuresOf(r.Errors), Output: OutputOf(r)}
 	j.Interruptions, j.Saved, j.Meta = failuresOf(r.Interruptions), SavedOf(r), r.Meta.Map()
 	if r.Broken == "" && utf8.Valid(r.Payload) && json.Valid(r.Payload) {
 		j.Payload = r.Payload

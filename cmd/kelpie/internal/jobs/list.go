@@ -246,21 +246,13 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 	if err != nil {
 		return j.Explain(err)
 	}
-	waits, err := c.WaitsFor(cmd.Context(), &r)
-	held := ""
-	if err == nil {
-		held, err = view.ReadHeldBack(cmd.Context(), c, r)
-	}
-	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
-		return j.Explain(err)
-	}
-	wait, err := stuck.OfJob(cmd.Context(), c, r)
+	why, err := stuck.Why(cmd.Context(), c, r)
 	if err != nil {
 		return j.Explain(err)
 	}
 	out := cli.NewOutput(cmd, j.json)
 	if j.json {
-		b, err := jobJSON(r, waits, held, wait)
+		b, err := jobJSON(r, why)
 		if err != nil {
 			return err
 		}
@@ -270,7 +262,7 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 	if err != nil {
 		return j.Explain(err)
 	}
-	jobText(out.W, r, held, isStopping, wait)
+	jobText(out.W, r, why.HeldBack, isStopping, why.Wait)
 	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 { // it is only a hint
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
 		if r.State == queue.Dead && cronqueue.Is(r.Queue) { // the error of a crontab entry does not say why it has failed

@@ -17,10 +17,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func jobJSON(r queue.Record, waits queue.Wait, held string, wait stuck.Wait) (json.RawMessage, error) {
-	v := view.JobOf(r, waits)
-	v.HeldBack, v.Wait = held, wait.View()
-	return v.JSON(cli.EncodeJSON)
+func jobJSON(r queue.Record, why stuck.Answer) (json.RawMessage, error) {
+	return stuck.JobView(r, why).JSON(cli.EncodeJSON)
 }
 
 var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR", "PAYLOAD"}

@@ -29,7 +29,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 	active := someRecord
 	active.State, active.Holder, active.Fence, active.FinishedAt = queue.Active, "n1-abc", 1800000005000000, time.Time{}
 	for _, r := range []queue.Record{someRecord, active} {
-		b, err := jobJSON(r, queue.WaitsForWorker, "", wait)
+		b, err := jobJSON(r, stuck.Answer{Wait: wait, Word: "worker"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 func TestAPayloadDoesNotControlATerminal(t *testing.T) {
 	const hostile, escapes = "a\u202eb\u2028c\u009bd\x7fe\u2066ü", `"a\u202eb\u2028c\u009bd\u007fe\u2066ü"`
 	r := queue.Record{Payload: []byte(`"` + hostile + `"`)}
-	b, err := jobJSON(r, "", "", stuck.Wait{})
+	b, err := jobJSON(r, stuck.Answer{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestJobViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	job, err := jobJSON(someRecord, "", "", stuck.Wait{})
+	job, err := jobJSON(someRecord, stuck.Answer{})
 	if err != nil {
 		t.Fatal(err)
 	}
