@@ -63,7 +63,7 @@ lint-vet:
 
 # The packages that applications import compile for Windows. Their tests and the command do not.
 lint-windows:
-	@GOOS=windows go build ./queue/... ./node ./node/api ./node/command ./node/dashboard ./node/webhook ./cluster/... ./lock ./sweeper
+	@GOOS=windows go build ./queue/... ./node ./node/command ./node/dashboard ./node/webhook ./cluster/... ./lock ./sweeper
 
 # ST1005 is off: Redis is a name, and keeps its capital in errors.
 CHECKS = inherit,-ST1005

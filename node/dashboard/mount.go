@@ -15,7 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/node/api"
+	"github.com/kelpiehq/kelpie/node/internal/api"
 	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )

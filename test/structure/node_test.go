@@ -15,6 +15,7 @@ import (
 const (
 	parts      = "node/internal"
 	sessionPkg = parts + "/session"
+	apiPkg     = parts + "/api"
 
 	maxNodeLines    = 1950 // of code
 	maxEnvFunctions = 5
@@ -23,8 +24,8 @@ const (
 // partLayers lists the parts of a node from the bottom to the top. A part imports only those of
 // lower layers. The package node is above all of them.
 var partLayers = []string{
-	"loglimit waits web fleet lifecycle putoff",
-	"conns handlers",
+	"loglimit waits web fleet lifecycle putoff faulty",
+	"conns handlers api",
 	"breaker dataloss errorhook gossip metrics pacing releases slots statedir supervisor",
 	"session alerts",
 }
@@ -42,6 +43,7 @@ func brokenPartImport(e edge) string {
 	case !e.ours || e.from == e.to:
 	case e.to == sessionPkg && e.from != "node":
 		return fmt.Sprintf("%s: only node may import the session", e.at)
+	case e.from == apiPkg && e.test && e.to == "node": // the calls of pull workers need a whole node to answer them
 	case below(e.from, parts) && e.to == "node":
 		return fmt.Sprintf("%s: a part gets values and functions, never Config or Node", e.at)
 	case below(e.from, parts) && below(e.to, parts) && !e.test && partLayer(e.to) >= partLayer(e.from):
@@ -207,7 +209,9 @@ func TestTheRulesOfNodeCanBreak(t *testing.T) {
 		"the test of a part imports node":   {parts + "/slots/a_test.go", imports("node"), "never Config or Node"},
 		"a part imports one of its layer":   {parts + "/slots/a.go", imports(parts + "/pacing"), "lower layers"},
 		"a part imports one that is below":  {parts + "/slots/a.go", imports(parts + "/waits"), ""},
-		"the API may not reach the session": {"node/api/a.go", imports(sessionPkg), "only node"},
+		"the API may not reach the session": {apiPkg + "/a.go", imports(sessionPkg), "only node"},
+		"the tests of the API start a node": {apiPkg + "/a_test.go", imports("node"), ""},
+		"the API itself does not know it":   {apiPkg + "/a.go", imports("node"), "never Config or Node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,7 +10,7 @@
 //
 // Nodes started with --chaos DIR read DIR/links.json, and apply it to what they send to
 // each other by gossip and to the connections of the second failure detector (package
-// cluster/faulty). Each ordered pair of nodes has a link of its own, on which packets are
+// node/internal/faulty). Each ordered pair of nodes has a link of its own, on which packets are
 // lost, delayed and repeated. Packets have only addresses, so each node gossips from its
 // own address: 127.0.66.1, .2, ... on Linux, one loopback address with fixed ports
 // elsewhere. A change takes effect within 20 ms. It does not affect a connection that is

@@ -121,7 +121,7 @@ type Links struct {
 
 type way struct{ from, to string }
 
-// linksJSON is the file. cluster/faulty reads it.
+// linksJSON is the file. node/internal/faulty reads it.
 type linksJSON struct {
 	Seed  uint64            `json:"seed"`
 	Peers map[string]string `json:"peers"`

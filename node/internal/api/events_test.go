@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/testkit"
-	"github.com/kelpiehq/kelpie/node/api"
+	"github.com/kelpiehq/kelpie/node/internal/api"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,7 +101,7 @@ func TestEventsGoOnAfterAnOutageAndEndWithTheirToken(t *testing.T) {
 	redistest.Eventually(t, "the stream ends", e.ended.Load)
 }
 
-func goroutinesIn(function string) int { return goroutinesAt("node/api." + function) }
+func goroutinesIn(function string) int { return goroutinesAt("node/internal/api." + function) }
 
 func goroutinesAt(function string) int {
 	stacks := make([]byte, 8<<20)
