@@ -135,8 +135,8 @@ type Handler struct {
 	childrenWait time.Duration // for processes that outlive the program
 
 	logger    *slog.Logger // behind log; may be nil
-	logOutput atomic.Bool
-	jobLog    atomic.Bool
+	logOutput bool
+	jobLog    bool
 	jobOutput bool
 	noFiles   atomic.Bool // the last program got no report files
 }
@@ -149,11 +149,10 @@ func New(o Options) (*Handler, error) {
 		return nil, err
 	}
 	h := &Handler{
-		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: cmp.Or(o.Grace, defaultGrace), log: logbridge.Choose(o.Log, o.Logger),
-		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger, jobOutput: o.JobOutput, childrenWait: defaultChildrenWait,
+		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: cmp.Or(o.Grace, defaultGrace), log: logbridge.For(o.Logger),
+		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger, childrenWait: defaultChildrenWait,
+		logOutput: o.LogOutput, jobLog: o.JobLog, jobOutput: o.JobOutput,
 	}
-	h.LogOutput(o.LogOutput)
-	h.JobLog(o.JobLog)
 	return h, nil
 }
 
@@ -233,16 +232,10 @@ func (f *reportFiles) prepare(ctx context.Context, job *queue.Info, saves *saver
 	return namespaceEnv, append(flowEnv, savedEnv...), err
 }
 
-// LogOutput changes Options.LogOutput. The change also applies to programs that are already running.
-func (h *Handler) LogOutput(on bool) { h.logOutput.Store(on) }
-
-// JobLog changes Options.JobLog for the programs that start later.
-func (h *Handler) JobLog(on bool) { h.jobLog.Store(on) }
-
 // logSuccess logs the output of a program that exited with 0. After a failure the job's record has it.
 func (h *Handler) logSuccess(job *queue.Info, written *excerpt) {
 	level, asSlog := zerolog.DebugLevel, slog.LevelDebug
-	if h.logOutput.Load() {
+	if h.logOutput {
 		level, asSlog = zerolog.InfoLevel, slog.LevelInfo
 	}
 	line := h.log.WithLevel(level)
@@ -303,19 +296,16 @@ type Options struct {
 	// Grace, a node stops waiting for the result after 1 s. The default is 0.5 s.
 	Grace time.Duration
 
-	// Logger receives the handler's log. Use a logger with slog.DiscardHandler to make the handler silent. If
-	// neither Logger nor Log is set, warnings and errors go to stderr.
+	// Logger receives the handler's log. Use a logger with slog.DiscardHandler to make the handler silent. By
+	// default, warnings and errors go to stderr.
 	Logger *slog.Logger
 
-	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
-	Log zerolog.Logger
-
 	// LogOutput logs the output of successful programs at level info. By default that output is logged at
-	// level debug. Handler.LogOutput changes the option later.
+	// level debug.
 	LogOutput bool
 
 	// JobLog adds each line of the program's output to the job's log, which keeps the last 20 lines. It is off
-	// by default. Handler.JobLog changes the option later.
+	// by default.
 	JobLog bool
 
 	// JobOutput stores the program's stdout and stderr as the job's output, which keeps the first 64,000 and

@@ -97,7 +97,7 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 		handler: h, in: in, out: out,
 		outputDone: make(chan struct{}), graceOver: make(chan struct{}), ended: make(chan struct{}),
 	}
-	if h.jobLog.Load() {
+	if h.jobLog {
 		p.lines.log = job.Log
 	}
 	p.redraws.To = io.MultiWriter(&p.output, &p.lines)

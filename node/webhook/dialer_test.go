@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"reflect"
 	"slices"
 	"sync"
 	"syscall"
@@ -66,7 +65,7 @@ func (r *recorder) take() []string {
 // handler returns a Handler that dials through r. The record must be empty when the test ends.
 func (r *recorder) handler(t testing.TB, o Options) *Handler {
 	t.Helper()
-	if o.Logger == nil && reflect.ValueOf(o.Log).IsZero() {
+	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	h, err := New(o)

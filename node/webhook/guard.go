@@ -245,18 +245,3 @@ func postponeDelay(backlog, limit int) time.Duration {
 	wait := min(shortestWait*time.Duration(1+backlog/limit), longestWait)
 	return wait/2 + rand.N(wait/2+1)
 }
-
-// IgnoredProxies returns the names of the environment variables that set a proxy.
-// Webhooks ignore them, because a proxy would bypass the address checks.
-func IgnoredProxies(environ []string) (names []string) {
-	for _, variable := range environ {
-		name, value, _ := strings.Cut(variable, "=")
-		switch strings.ToUpper(name) {
-		case "HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY":
-			if value != "" {
-				names = append(names, name)
-			}
-		}
-	}
-	return names
-}

@@ -239,7 +239,7 @@ func TestOddSpellingsOfForbiddenAddresses(t *testing.T) {
 func TestRefusalIsLogged(t *testing.T) {
 	t.Parallel()
 	log := &strings.Builder{}
-	h := strict(t, Options{Log: logTo(log)})
+	h := strict(t, Options{Logger: logTo(log)})
 	port := listen(t, "127.0.0.1:0").port()
 	try(t, h, Request{URL: "http://127.0.0.1:" + port + "/"})
 	for _, want := range []string{`"job":"job-1"`, `"host":"127.0.0.1:` + port + `"`, `"address":"127.0.0.1"`} {

@@ -111,6 +111,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
@@ -151,8 +152,8 @@ func New(o Options) (*Handler, error) {
 	if err := errors.Join(o.check(), err); err != nil {
 		return nil, err
 	}
-	log := logbridge.Choose(o.Log, o.Logger)
-	if names := IgnoredProxies(os.Environ()); len(names) > 0 {
+	log := logbridge.For(o.Logger)
+	if names := netio.ProxyVariables(os.Environ()); len(names) > 0 {
 		log.Warn().Strs("variables", names).Msg("webhooks do not go through a proxy: this machine must reach the receivers itself")
 	}
 	g := &guard{
@@ -351,12 +352,9 @@ type Options struct {
 	// Version is sent in the header User-Agent, as kelpie/<version>. The default is "devel".
 	Version string
 
-	// Logger receives the handler's warnings, for example about refused addresses. If neither Logger nor Log
-	// is set, they go to stderr.
+	// Logger receives the handler's warnings, for example about refused addresses. By default they go to
+	// stderr.
 	Logger *slog.Logger
-
-	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
-	Log zerolog.Logger
 
 	// ConnectTimeout limits the DNS lookup and the TCP connect together. The default is 10 s.
 	ConnectTimeout time.Duration

@@ -10,6 +10,7 @@ import (
 	"crypto/x509/pkix"
 	"io"
 	"log"
+	"log/slog"
 	"math/big"
 	"net"
 	"net/http/httptest"
@@ -17,10 +18,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/rs/zerolog"
 )
 
-func logTo(w io.Writer) zerolog.Logger { return zerolog.New(w) }
+func logTo(w io.Writer) *slog.Logger { return logbridge.Wrap(zerolog.New(w)) }
 
 func roots(certs ...*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()

@@ -44,11 +44,8 @@ type RelayOptions struct {
 	// With the default, 0, the relay does not wait for replicas.
 	Replicas int
 
-	// Logger receives the relay's log. If neither Logger nor Log is set, warnings and errors go to stderr.
+	// Logger receives the relay's log. By default, warnings and errors go to stderr.
 	Logger *slog.Logger
-
-	// Log is an alternative to Logger for programs that use zerolog. It is ignored if Logger is set.
-	Log zerolog.Logger
 }
 
 // Relay turns the committed rows of an outbox table into jobs in Redis, and deletes the rows. Call Run, or
@@ -101,7 +98,7 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 	o.Name, o.Poll = cmp.Or(o.Name, v.Name), cmp.Or(o.Poll, defaultPoll)
 	s := &session{db: db}
 	return &Relay{
-		db: s, table: v, client: client, opts: o, log: logbridge.Choose(o.Log, o.Logger).With().Str("outbox", o.Name).Logger(),
+		db: s, table: v, client: client, opts: o, log: logbridge.For(o.Logger).With().Str("outbox", o.Name).Logger(),
 		wake: make(chan struct{}, 1), queues: map[string]*queueState{}, written: map[int64]string{}, info: queue.OutboxInfo{Name: o.Name},
 		reader: reader{table: v, db: s, limit: maxReadRows, reserved: map[string]time.Time{}},
 	}, nil
@@ -113,7 +110,7 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 // Run also publishes the relay's Info for the dashboard and "kelpie top". They report a problem if no relay
 // with this name has run for 2 minutes.
 func (r *Relay) Run(ctx context.Context) error {
-	defer logbridge.Flush(r.opts.Log, r.opts.Logger)
+	defer logbridge.Flush(zerolog.Logger{}, r.opts.Logger)
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
 	running, stop := context.WithCancel(ctx)

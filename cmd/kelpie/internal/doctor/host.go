@@ -26,8 +26,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/basics/child"
+	"github.com/kelpiehq/kelpie/internal/basics/netio"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
-	"github.com/kelpiehq/kelpie/node/webhook"
 )
 
 // properties runs a program of systemd that prints lines of NAME=VALUE; nil: there is no
@@ -252,7 +252,7 @@ func (d *doctor) environ() []string {
 }
 
 func judgeProxies(environ []string) []finding {
-	names := webhook.IgnoredProxies(environ)
+	names := netio.ProxyVariables(environ)
 	if len(names) == 0 {
 		return nil
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/devnode"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -148,7 +149,7 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.St
 	if err != nil {
 		return err
 	}
-	hooks, err := webhook.New(webhook.Options{Version: f.config.Version, Log: log, Allow: thisMachine})
+	hooks, err := webhook.New(webhook.Options{Version: f.config.Version, Logger: logbridge.Wrap(log), Allow: thisMachine})
 	if err != nil {
 		return err
 	}

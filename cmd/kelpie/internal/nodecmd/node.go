@@ -22,6 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/internal/basics/systemd"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
@@ -262,7 +263,7 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 		conflicts = append(conflicts, conflictsOf(err)...)
 		p.node, _ = node.New(node.Config{Redis: connect.DefaultURL, KindMax: c.KindMax}) // to check its kinds
 	}
-	f.webhook.Version, f.webhook.Log = c.Version, log
+	f.webhook.Version, f.webhook.Logger = c.Version, logbridge.Wrap(log)
 	hooks, err := webhook.New(f.webhook)
 	if err != nil {
 		conflicts = append(conflicts, config.NewConflict(cli.WithCode(cli.ExitConfig, err), "webhook-secret"))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -23,7 +24,7 @@ func AddRelays(n *node.Node, s *outboxcmd.Settings, log zerolog.Logger) (closeAl
 		client, err := n.Client()
 		if err == nil {
 			r, err = outbox.NewRelay(o.DB, o.Table, client, outbox.RelayOptions{
-				Name: o.Name, Poll: s.Poll, Replicas: *cmp.Or(s.Replicas, new(0)), Log: log,
+				Name: o.Name, Poll: s.Poll, Replicas: *cmp.Or(s.Replicas, new(0)), Logger: logbridge.Wrap(log),
 			})
 		}
 		if err != nil {

@@ -3,6 +3,7 @@ package nodecmd
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -201,7 +202,7 @@ func CutHookHost(s string) (host, secret string, found bool) {
 }
 
 func parseHoldHost(s string) (string, error) {
-	_, err := webhook.New(webhook.Options{Hold: []string{s}, Log: zerolog.Nop()})
+	_, err := webhook.New(webhook.Options{Hold: []string{s}, Logger: slog.New(slog.DiscardHandler)})
 	return s, cli.Rule(err)
 }
 
