@@ -42,22 +42,22 @@ var lossyServers = map[string]lossyRedis{
 	},
 }
 
-// wantRefusal checks that both Probe and Start refuse the Redis of c, with these words.
+// wantRefusal checks that both probe and Start refuse the Redis of c, with these words.
 func wantRefusal(t *testing.T, c Config, words string) {
 	t.Helper()
 	started := testkit.Must(New(c))
 	defer func() { _ = started.Stop(t.Context()) }()
-	for _, err := range []error{errors.Join(testkit.Must(New(c)).Probe(t.Context())...), started.Start(t.Context())} {
+	for _, err := range []error{errors.Join(testkit.Must(New(c)).probe(t.Context())...), started.Start(t.Context())} {
 		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), words) || !strings.Contains(err.Error(), "allow_job_loss") {
 			t.Fatalf("got %v, want ErrConfig with %q and the setting", err, words)
 		}
 	}
 }
 
-// wantStart checks that Probe accepts the Redis of c, and that the node runs a job. It stops the node again.
+// wantStart checks that probe accepts the Redis of c, and that the node runs a job. It stops the node again.
 func (h *testCluster) wantStart(t *testing.T, c Config) {
 	t.Helper()
-	testkit.Check(t, errors.Join(testkit.Must(New(c)).Probe(t.Context())...))
+	testkit.Check(t, errors.Join(testkit.Must(New(c)).probe(t.Context())...))
 	n, id := h.startWorking(c), h.do(work{})
 	eventually(t, patience, "the job runs", func() bool { return len(h.ledger.starts(id)) == 1 })
 	testkit.Check(t, n.stop())

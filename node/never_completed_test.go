@@ -82,7 +82,7 @@ func TestNeverCompletedShowsABadHandlerAfterAReload(t *testing.T) {
 		a, _ := start("a"), start("b")
 		reload := func(result error) {
 			handler := func(context.Context, *store.Claim) error { return result }
-			testkit.Check(f.t, a.ReloadWithHandlers(a.cfg.Settings(), map[string]queue.Handler{raw.Name(): handler}))
+			testkit.Check(f.t, a.reload(a.cfg.Settings(), map[string]queue.Handler{raw.Name(): handler}))
 		}
 		m.trickle("any")
 		reload(errDiskFull)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 )
 
 // NewConfig returns "kelpie config".
@@ -131,7 +132,7 @@ func okText(flags *pflag.FlagSet, file *config.File) string {
 
 // probe tries Redis and the ports. The exit code is that of the first fault.
 func (f *Flags) probe(ctx context.Context, p Parts) error {
-	faults := cli.Map(p.node.Probe(ctx), f.Explain)
+	faults := cli.Map(nodecontrol.Of(p.node).Probe(ctx), f.Explain)
 	if len(faults) == 0 {
 		return nil
 	}

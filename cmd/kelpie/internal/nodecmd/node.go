@@ -24,6 +24,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/internal/basics/systemd"
+	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -105,7 +106,7 @@ func nodeCommand() (*cobra.Command, *Flags) {
 	f.AddClusterFlags(cmd)
 	f.AddGossipFlags(cmd)
 	cmd.Flags().StringVar(&f.chaos, "chaos", "", "`FOLDER` of a chaos run: serve its kind, write its records, apply its link faults")
-	cmd.Flags().StringVar(&f.Config.Stuck, "chaos-stuck", "", "`LOOP` of the node that hangs once it has joined")
+	cmd.Flags().StringVar(&f.planted.StuckLoop, "chaos-stuck", "", "`LOOP` of the node that hangs once it has joined")
 	_, _ = cmd.Flags().MarkHidden("chaos"), cmd.Flags().MarkHidden("chaos-stuck") // exist
 	return cmd, f
 }
@@ -255,7 +256,7 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 		c.HTTP = ""
 	}
 	if f.chaos != "" {
-		c.Links = filepath.Join(f.chaos, chaosLinks)
+		f.planted.LinksFile = filepath.Join(f.chaos, chaosLinks)
 	}
 	conflicts = f.applyLimits()
 	var err error
@@ -263,6 +264,7 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 		conflicts = append(conflicts, conflictsOf(err)...)
 		p.node, _ = node.New(node.Config{Redis: connect.DefaultURL, KindMax: c.KindMax}) // to check its kinds
 	}
+	conflicts = append(conflicts, conflictsOf(nodecontrol.Of(p.node).PlantFaults(f.planted))...)
 	f.webhook.Version, f.webhook.Logger = c.Version, logbridge.Wrap(log)
 	hooks, err := webhook.New(f.webhook)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -34,6 +35,7 @@ type Flags struct {
 	breakers []breakerSetting
 	level    zerolog.Level
 	chaos    string
+	planted  nodecontrol.Faults
 	root     *cobra.Command // has all commands; nil: the command of these flags is below it
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -220,7 +221,7 @@ func (r *reloader) reload() error {
 func (r *reloader) reloadNode(s node.Settings, next *programs) error {
 	changes, made, err := next.changesSince(r.programs, r.log)
 	if err == nil {
-		err = r.node.ReloadWithHandlers(s, changes)
+		err = nodecontrol.Of(r.node).Reload(s, changes)
 	}
 	if err == nil {
 		r.programs = next
