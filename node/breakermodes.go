@@ -10,8 +10,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// BreakerMode sets when a node or pull worker may pause a kind whose jobs keep failing there. See "Circuit
-// breakers" in the package comment.
+// BreakerMode sets when a node or pull worker may pause a kind whose jobs keep failing there. See
+// docs/reference/breaker.md.
 type BreakerMode string
 
 // The values of Config.Breaker.

@@ -3,6 +3,7 @@ package manual
 import (
 	"fmt"
 	"go/ast"
+	"go/doc/comment"
 	"go/importer"
 	"go/parser"
 	"go/token"
@@ -50,6 +51,19 @@ func TestGoSamplesCompile(t *testing.T) {
 			c.check(t, false, parts...)
 		})
 	}
+}
+
+func TestThePackageCommentOfNodeBeginsWithAProgram(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	file := testkit.Must(parser.ParseFile(token.NewFileSet(), "", Read(t, "node/doc.go").Text, parser.ParseComments))
+	for _, block := range new(comment.Parser).Parse(file.Doc.Text()).Content {
+		if code, isCode := block.(*comment.Code); isCode {
+			newCompiler(t).check(t, true, code.Text)
+			return
+		}
+	}
+	t.Error("the comment has no code")
 }
 
 type compiler struct {
