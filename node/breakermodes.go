@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/notifier"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +38,7 @@ func (m breakerModes) of(kind string) BreakerMode {
 	if kind == webhookKind {
 		return BreakerOff
 	}
-	return cmp.Or(m[kind], m[store.AnyKind], BreakerHalf)
+	return cmp.Or(m[kind], m[jobdata.AnyKind], BreakerHalf)
 }
 
 func (m breakerModes) texts() map[string]string {
@@ -51,7 +51,7 @@ func (m breakerModes) texts() map[string]string {
 
 func (c Config) checkBreaker(e *ConfigError) {
 	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
-		if kind != store.AnyKind {
+		if kind != jobdata.AnyKind {
 			e.check("Breaker", queue.CheckName("breaker of kind", kind))
 		}
 		switch mode := c.Breaker[kind]; {
@@ -71,7 +71,7 @@ func (c Config) unservedBreakers(e *ConfigError, handlers map[string]queue.Handl
 		return
 	}
 	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
-		if kind != store.AnyKind && handlers[kind] == nil {
+		if kind != jobdata.AnyKind && handlers[kind] == nil {
 			e.add("Breaker", "kind %s: has a breaker setting but no handler here, and this node serves no pull workers", kind)
 		}
 	}

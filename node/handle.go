@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -100,16 +100,16 @@ func (n *Node) handle(kind string, h queue.Handler) {
 // has got from its kind's definition, and gives the job access to the clock of Redis. Afterwards it lets an
 // unreadable job wait for another release.
 func (n *Node) wrap(h queue.Handler) queue.Handler {
-	h = store.Chain(h, n.cfg.Middleware)
+	h = jobrun.Chain(h, n.cfg.Middleware)
 	return func(ctx context.Context, c *queue.Claim) error {
-		if store.NeedsDefinition(c) {
+		if jobrun.NeedsDefinition(c) {
 			if err := n.storeDefinition(ctx, c); err != nil {
 				return err
 			}
 		}
 		c.SetClock(n.redis.Data.Store())
 		err := h(ctx, c)
-		if err != nil && store.IsUnreadable(err) {
+		if err != nil && jobrun.IsUnreadable(err) {
 			return n.releases.PutOff(ctx, c, err)
 		}
 		return err

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -81,7 +81,7 @@ func TestNeverCompletedShowsABadHandlerAfterAReload(t *testing.T) {
 		}
 		a, _ := start("a"), start("b")
 		reload := func(result error) {
-			handler := func(context.Context, *store.Claim) error { return result }
+			handler := func(context.Context, *jobrun.Claim) error { return result }
 			testkit.Check(f.t, a.reload(a.cfg.Settings(), map[string]queue.Handler{raw.Name(): handler}))
 		}
 		m.trickle("any")

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -239,9 +240,9 @@ type leasedAttempt struct {
 	renew    chan struct{}
 }
 
-func (a *leasedAttempt) Timing() store.Timing {
+func (a *leasedAttempt) Timing() jobrun.Timing {
 	age := time.Since(a.began)
-	return store.Timing{Age: age, Left: time.Duration(a.deadline.Load()) - age}
+	return jobrun.Timing{Age: age, Left: time.Duration(a.deadline.Load()) - age}
 }
 
 func (a *leasedAttempt) Renew()      { waits.Notify(a.renew) }
@@ -250,11 +251,11 @@ func (a *leasedAttempt) Warn(string) {}
 func (r *harmRun) runLeased(p *takerProcess, service pull.Service, leased *queue.Claim) {
 	ctx, cancel := context.WithCancelCause(p.life)
 	defer cancel(nil)
-	c, lease := store.Resumed(leased), pull.LeaseOf(leased)
+	c, lease := jobrun.Resumed(leased), pull.LeaseOf(leased)
 	a := &leasedAttempt{Context: ctx, began: time.Now(), renew: make(chan struct{}, 1)}
 	a.deadline.Store(int64(c.Timeout))
 	c.Payload = leased.Payload
-	store.SetRunner(c, a)
+	jobrun.SetRunner(c, a)
 	ended, beat := make(chan error, 1), time.Tick(workerLease*3/4)
 	go c.Run(ctx, stepsKind.Handler(r.handlerOf(p)), func(err error) { ended <- err })
 	for timeout := time.NewTimer(c.Timeout); ; {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
@@ -151,7 +152,7 @@ func TestPullWorkersAreShownWithTheirJobs(t *testing.T) {
 		id := h.enqueue("thumb", "1")
 		c := a.Lease(t, testpull.PollOf(name, "default", time.Hour))[0]
 		eventually(t, patience, "the job names its worker", func() bool { return h.job(id).Worker == name })
-		if _, err := b.sessions.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(c), Progress: &store.Progress{Percent: 40, Text: "page 4"}}}); err != nil {
+		if _, err := b.sessions.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(c), Progress: &jobdata.Progress{Percent: 40, Text: "page 4"}}}); err != nil {
 			t.Fatal(err)
 		}
 		b.Beat(t, c)

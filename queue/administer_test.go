@@ -1,15 +1,16 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func TestRescheduleMovesAJobAndKeepsAllElse(t *testing.T) {
@@ -70,7 +71,7 @@ func TestRescheduleSaysWhyNot(t *testing.T) {
 				t.Errorf("%q: %v, want %v", id, err, want)
 			}
 		}
-		for _, d := range []time.Duration{store.MaxDelay + 1, 2 * store.MaxDelay} {
+		for _, d := range []time.Duration{jobdata.MaxDelay + 1, 2 * jobdata.MaxDelay} {
 			if _, err := s.c.Reschedule(s.ctx, q, "active", d, time.Time{}); !errors.Is(err, ErrBadInput) {
 				t.Errorf("delay %v: %v", d, err)
 			}
@@ -187,9 +188,9 @@ func TestHoldersAreAllThatMayClaimOrStillHold(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.adds("a")
 		s.claim(s.session("holds"), 1)
-		s.exchange(s.session("idle"), store.Fetch{})
-		s.exchange(s.session("left"), store.Fetch{Bye: true})
-		s.exchange(s.session("holds-1"), store.Fetch{})
+		s.exchange(s.session("idle"), jobrun.Fetch{})
+		s.exchange(s.session("left"), jobrun.Fetch{Bye: true})
+		s.exchange(s.session("holds-1"), jobrun.Fetch{})
 		s.ok(s.rdb.HSet(s.ctx, s.key("holders"), "holds", "gone 1").Err())
 		s.ok(s.rdb.Set(s.ctx, s.c.store.Keys.Of("odd", "active"), "", 0).Err())
 		got := sweepstore.Of(s.c.store).Holders(s.ctx, []string{q, "odd", "nobody"})

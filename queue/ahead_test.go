@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
@@ -50,8 +51,8 @@ func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 				s.stores("a1 a2")
 				tt.prepare(s)
 				s.stores("a3 a4 a5 a6 a7 a8")
-				kinds := map[string]int{store.AnyKind: 0, "a": 49, "k": 49, "once": 49}
-				x := s.exchange(s.session("n-1"), store.Fetch{Want: 1, Ahead: 48, NotAhead: []string{"b", "once"}, Kinds: kinds})
+				kinds := map[string]int{jobdata.AnyKind: 0, "a": 49, "k": 49, "once": 49}
+				x := s.exchange(s.session("n-1"), jobrun.Fetch{Want: 1, Ahead: 48, NotAhead: []string{"b", "once"}, Kinds: kinds})
 				if got := ids(x.Claims); got != tt.claims || len(x.Passed) > 0 {
 					t.Errorf("claimed %q and passed %v, want %q", got, x.Passed, tt.claims)
 				}
@@ -67,7 +68,7 @@ func TestJobsLeaveTheListOnlyIfOtherKindsAreInTheWay(t *testing.T) {
 	s.stores("a1 a2 b1 b2 a3 a4")
 	n := s.session("n-1")
 	for _, want := range []string{"a1 a2: 0", "a3 a4: 2"} {
-		x := s.exchange(n, store.Fetch{Want: 2, Kinds: map[string]int{store.AnyKind: 0, "a": 2}})
+		x := s.exchange(n, jobrun.Fetch{Want: 2, Kinds: map[string]int{jobdata.AnyKind: 0, "a": 2}})
 		if got := fmt.Sprint(ids(x.Claims), ": ", s.rdb.ZCard(s.ctx, s.key("waiting")).Val()); got != want {
 			t.Errorf("claimed and moved %q, want %q", got, want)
 		}
@@ -100,7 +101,7 @@ func TestAnIdempotencyKeyNeedsNoFurtherRights(t *testing.T) {
 			t.Fatal(err)
 		}
 		for n, id := range []string{"a", "b", "c", "c"} {
-			got := c.EnqueueMany(t.Context(), []Request{{Kind: "k", keyed: &store.Keyed{ID: name + id}}})[0].Err
+			got := c.EnqueueMany(t.Context(), []Request{{Kind: "k", keyed: &jobdata.Keyed{ID: name + id}}})[0].Err
 			if n < 3 && got != nil || n == 3 && !errors.Is(got, ErrExists) {
 				t.Errorf("%v, job %d: %v", tt, n, got)
 			}

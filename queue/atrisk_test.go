@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 func randomRecord(random *rand.Rand) string {
@@ -23,13 +23,13 @@ func randomRecord(random *rand.Rand) string {
 
 // If the two differed, a node would claim a job and hand it back without end.
 func TestRedisAndGoAgreeOnWhichJobsATakerLeaves(t *testing.T) {
-	for seed, owner := range []blame.Taker{"", "vm1", blame.Worker("web:1"), blame.Worker("web:*"), store.AnyOwner} {
+	for seed, owner := range []blame.Taker{"", "vm1", blame.Worker("web:1"), blame.Worker("web:*"), jobrun.AnyOwner} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {
 				random, records, leave := rand.New(rand.NewPCG(uint64(seed), 0)), map[string]string{}, blame.LeavesOwn
 				if owner == "" {
 					leave = blame.LeavesAll
-				} else if owner == store.AnyOwner {
+				} else if owner == jobrun.AnyOwner {
 					leave = blame.LeavesAny
 				}
 				all := s.addEach(150, func(i int) Request {
@@ -39,17 +39,17 @@ func TestRedisAndGoAgreeOnWhichJobsATakerLeaves(t *testing.T) {
 					records[id] = randomRecord(random)
 				}
 				s.ok(s.rdb.HSet(s.ctx, s.key("tries"), records).Err())
-				claims, err := s.c.Store().Resume(s.ctx, q, all, all)
+				claims, err := jobrun.Resume(s.ctx, s.c.Store(), q, all, all)
 				s.ok(err)
 				left := map[bool][]string{}
 				for _, c := range claims {
-					isLeft := leave.Covers(store.RiskOf(c), owner)
+					isLeft := leave.Covers(jobrun.RiskOf(c), owner)
 					left[isLeft] = append(left[isLeft], c.ID)
 				}
-				if got := s.claimAll(s.session("first"), map[string]int{store.AtRisk("k", owner): 0}); !slices.Equal(got, left[false]) {
+				if got := s.claimAll(s.session("first"), map[string]int{jobrun.AtRisk("k", owner): 0}); !slices.Equal(got, left[false]) {
 					t.Errorf("%q got %d jobs, want %d", owner, len(got), len(left[false]))
 				}
-				if got := s.claimAll(s.session("second"), map[string]int{store.AtRisk("k", "vm9"): 0}); !slices.Equal(got, left[true]) || len(got) == 0 {
+				if got := s.claimAll(s.session("second"), map[string]int{jobrun.AtRisk("k", "vm9"): 0}); !slices.Equal(got, left[true]) || len(got) == 0 {
 					t.Errorf("another taker got %d jobs, want %d", len(got), len(left[true]))
 				}
 			})

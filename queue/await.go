@@ -8,11 +8,12 @@ import (
 	"iter"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // MaxResult is the largest result that a handler can pass to [Job.Result], in bytes: 64 KiB.
-const MaxResult = store.MaxResult
+const MaxResult = jobdata.MaxResult
 
 // AwaitRetention is how long the state and the result of a job are kept after its end, if the job has
 // JobOptions.Await and no Retention.
@@ -25,15 +26,15 @@ type (
 	//
 	//	Percent float64 // how much of the work is done, from 0 to 100
 	//	Text    string  // the handler's status message
-	JobProgress = store.Progress
+	JobProgress = jobdata.Progress
 
 	// End is the notification that a job has ended. [Client.Ends] yields these notifications.
 	//
 	// It has:
 	//
-	//	Queue, ID string    // the job's queue and id
-	//	State     State     // the final state: completed, dead or cancelled
-	//	At        time.Time // when the job ended, by Redis's clock
+	//	Queue, ID string        // the job's queue and id
+	//	State     jobdata.State // the final state: completed, dead or cancelled
+	//	At        time.Time     // when the job ended, by Redis's clock
 	End = store.End
 )
 
@@ -59,10 +60,10 @@ func Await[Out any](ctx context.Context, c *Client, id string) (out Out, err err
 	case err != nil:
 	case len(r.Result) > 0:
 		if err = decode(r.Result, &out); err != nil {
-			err = fmt.Errorf("result cannot be decoded: %w%w", err, store.BadInput)
+			err = fmt.Errorf("result cannot be decoded: %w%w", err, jobdata.BadInput)
 		}
-	case store.WhyNotKept(r.Log) != "":
-		err = fmt.Errorf("the job has completed, but its result was not kept: %s%w", store.WhyNotKept(r.Log), store.BadInput)
+	case jobdata.WhyNotKept(r.Log) != "":
+		err = fmt.Errorf("the job has completed, but its result was not kept: %s%w", jobdata.WhyNotKept(r.Log), jobdata.BadInput)
 	}
 	return out, store.Wrap("await", r.Queue, id, err)
 }

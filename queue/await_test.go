@@ -14,6 +14,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -65,13 +67,13 @@ func TestAwaitMissesNoEnd(t *testing.T) {
 	for name, tt := range map[string]struct {
 		state State
 		err   error
-		end   func(*space, *store.Session, string)
+		end   func(*space, *jobrun.Session, string)
 	}{
-		"completed": {Completed, nil, func(s *space, n *store.Session, _ string) { s.settle(n, s.speak(s.one(n), "42").Settle("n", nil)) }},
-		"failed":    {Dead, ErrDead, func(s *space, n *store.Session, _ string) { s.settle(n, s.one(n).Settle("n", errBroke)) }},
-		"killed":    {Dead, ErrDead, func(s *space, n *store.Session, _ string) { s.one(n); s.reclaim(s.epoch("s-1"), n.ID()) }},
-		"cancelled": {Cancelled, ErrCancelled, func(s *space, _ *store.Session, id string) { _, _ = s.c.Cancel(s.ctx, q, id) }},
-		"no attempt left at the claim": {Dead, ErrDead, func(s *space, n *store.Session, id string) {
+		"completed": {Completed, nil, func(s *space, n *jobrun.Session, _ string) { s.settle(n, s.speak(s.one(n), "42").Settle("n", nil)) }},
+		"failed":    {Dead, ErrDead, func(s *space, n *jobrun.Session, _ string) { s.settle(n, s.one(n).Settle("n", errBroke)) }},
+		"killed":    {Dead, ErrDead, func(s *space, n *jobrun.Session, _ string) { s.one(n); s.reclaim(s.epoch("s-1"), n.ID()) }},
+		"cancelled": {Cancelled, ErrCancelled, func(s *space, _ *jobrun.Session, id string) { _, _ = s.c.Cancel(s.ctx, q, id) }},
+		"no attempt left at the claim": {Dead, ErrDead, func(s *space, n *jobrun.Session, id string) {
 			s.ok(s.rdb.HSet(s.ctx, s.key("tries"), id, "1 0 0 0").Err())
 			s.claim(n, 1)
 		}},
@@ -177,15 +179,15 @@ func TestAwaitOfAThousandCallersOutlastsARestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if info := s.rdb.InfoMap(s.ctx, "clients"); store.ParseInt(info.Item("Clients", "blocked_clients")) > 2 { // one may have timed out
+		if info := s.rdb.InfoMap(s.ctx, "clients"); jobdata.ParseInt(info.Item("Clients", "blocked_clients")) > 2 { // one may have timed out
 			t.Errorf("the callers do not share a connection: %v", info)
 		}
 		server.Kill()
 		server.Restart()
-		n, err := store.New(server.Client(t), s.c.store.Prefix()).Session("n-1")
+		n, err := jobrun.NewSession(store.New(server.Client(t), s.c.store.Prefix()), "n-1")
 		s.ok(err)
-		for claims := range slices.Chunk(s.claim(n, callers), store.MaxSettle) {
-			var results []*store.Result
+		for claims := range slices.Chunk(s.claim(n, callers), jobrun.MaxSettle) {
+			var results []*jobrun.Result
 			for _, c := range claims {
 				results = append(results, c.Settle("n", c.Result([]byte(c.ID))))
 			}

@@ -1,15 +1,16 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func (s *space) beat(b store.Heartbeat) store.HeartbeatReply {
@@ -271,7 +272,7 @@ func TestTheGossipKeyIsOneForAll(t *testing.T) {
 func TestNodeNames(t *testing.T) {
 	t.Parallel()
 	for session, want := range map[string]string{"web-1-abcd": "web-1", "web": "web", "-x": "-x", "a-": "a", "": ""} {
-		if got := store.NodeName(session); got != want {
+		if got := jobdata.NodeName(session); got != want {
 			t.Errorf("NodeName(%q) = %q, want %q", session, got, want)
 		}
 	}

@@ -1,10 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"fmt"
 	"iter"
 	"maps"
@@ -16,6 +12,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // heaps is how much there is in each place of a space.
@@ -101,7 +101,7 @@ type bigSpace struct {
 
 type holder struct {
 	name    string
-	session *store.Session
+	session *jobrun.Session
 	claims  []*Claim
 }
 
@@ -190,11 +190,11 @@ func (b *bigSpace) node() *holder {
 // renew settles what a node has, and lets it claim as much.
 func (b *bigSpace) renew(h *holder) {
 	b.t.Helper()
-	var settle []*store.Result
+	var settle []*jobrun.Result
 	for _, c := range h.claims {
 		settle = append(settle, c.Settle("n", nil))
 	}
-	h.claims = b.exchange(h.session, store.Fetch{Settle: settle, Want: atOnce}).Claims
+	h.claims = b.exchange(h.session, jobrun.Fetch{Settle: settle, Want: atOnce}).Claims
 }
 
 // run makes every call so many times, and returns the durations by script.

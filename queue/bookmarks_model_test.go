@@ -13,7 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -94,7 +95,7 @@ type lineJob struct {
 type bookmarkModel struct {
 	*space
 	random        *rand.Rand
-	old, current  *store.Session
+	old, current  *jobrun.Session
 	line, running []*lineJob
 }
 
@@ -196,7 +197,7 @@ func (m *bookmarkModel) requeue() {
 
 // end completes all active jobs, or releases them.
 func (m *bookmarkModel) end() {
-	var results []*store.Result
+	var results []*jobrun.Result
 	releases := m.random.IntN(2) == 0
 	for _, j := range m.running {
 		if releases {
@@ -211,9 +212,9 @@ func (m *bookmarkModel) end() {
 }
 
 func (m *bookmarkModel) limits(withAtRisk bool) map[string]int {
-	limits := []map[string]int{{}, {m.anyKind(): 0}, {"a": 0, "b": 1}, {m.anyKind(): 20, store.AnyKind: 0}, {"c": 2, store.AnyKind: 0}}[m.random.IntN(5)]
+	limits := []map[string]int{{}, {m.anyKind(): 0}, {"a": 0, "b": 1}, {m.anyKind(): 20, jobdata.AnyKind: 0}, {"c": 2, jobdata.AnyKind: 0}}[m.random.IntN(5)]
 	if withAtRisk {
-		limits[store.AtRisk(m.anyKind(), "")] = 0
+		limits[jobrun.AtRisk(m.anyKind(), "")] = 0
 	}
 	return limits
 }
@@ -229,7 +230,7 @@ func (m *bookmarkModel) claimSome() {
 	for calls := 0; want > 0; calls++ {
 		reply := m.fetch(m.current, want, limits)
 		obey(calls <= len(m.line)+20, "there is always more to read")
-		if want -= len(reply.Claims); want > 0 && len(reply.Claims) == 0 && !store.MoreToRead(reply) {
+		if want -= len(reply.Claims); want > 0 && len(reply.Claims) == 0 && !jobrun.MoreToRead(reply) {
 			obey(m.first(limits) < 0, "job %d of %d is hidden from %v", m.first(limits), len(m.line), limits)
 			for _, j := range m.line {
 				obey(slices.Contains(reply.Passed, j.kind), "%s waits, and the reply names only %v", j.kind, reply.Passed)
@@ -242,14 +243,14 @@ func (m *bookmarkModel) claimSome() {
 // first returns the place of the first job that a claim may take, or -1.
 func (m *bookmarkModel) first(limits map[string]int) int {
 	return slices.IndexFunc(m.line, func(j *lineJob) bool {
-		_, leavesRisks := limits[store.AtRisk(j.kind, "")]
+		_, leavesRisks := limits[jobrun.AtRisk(j.kind, "")]
 		return kindsLeft(limits, j.kind) != 0 && !(j.isAtRisk && leavesRisks)
 	})
 }
 
 // fetch judges one claim, and lowers the limits by what it got.
-func (m *bookmarkModel) fetch(n *store.Session, want int, limits map[string]int) *store.FetchReply {
-	reply := m.exchange(n, store.Fetch{Want: want, Kinds: maps.Clone(limits)})
+func (m *bookmarkModel) fetch(n *jobrun.Session, want int, limits map[string]int) *jobrun.FetchReply {
+	reply := m.exchange(n, jobrun.Fetch{Want: want, Kinds: maps.Clone(limits)})
 	for _, c := range reply.Claims {
 		at := m.first(limits)
 		obey(at >= 0 && m.line[at].id == c.ID, "%s with %v did not get job %d", n.ID(), limits, at)

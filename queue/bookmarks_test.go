@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -42,11 +43,11 @@ func (s *space) addEach(count int, job func(i int) Request) (all []string) {
 func ofKind(kind string) func(int) Request { return func(int) Request { return Request{Kind: kind} } }
 
 // claimAll repeats a claim as long as Redis gives jobs or asks for a call at once.
-func (s *space) claimAll(n *store.Session, kinds map[string]int) (claimed []string) {
+func (s *space) claimAll(n *jobrun.Session, kinds map[string]int) (claimed []string) {
 	for range 1000 {
-		x := s.exchange(n, store.Fetch{Want: 100, Kinds: kinds})
+		x := s.exchange(n, jobrun.Fetch{Want: 100, Kinds: kinds})
 		claimed = append(claimed, strings.Fields(ids(x.Claims))...)
-		if len(x.Claims) == 0 && !store.MoreToRead(x) && (x.Again == 0 || x.Again > time.Millisecond) {
+		if len(x.Claims) == 0 && !jobrun.MoreToRead(x) && (x.Again == 0 || x.Again > time.Millisecond) {
 			return claimed
 		}
 	}
@@ -54,7 +55,7 @@ func (s *space) claimAll(n *store.Session, kinds map[string]int) (claimed []stri
 	return nil
 }
 
-var onlyGood = map[string]int{"good": 100, store.AnyKind: 0}
+var onlyGood = map[string]int{"good": 100, jobdata.AnyKind: 0}
 
 func TestJobsThatWerePassedOverAreReadOnce(t *testing.T) {
 	t.Parallel()
@@ -85,11 +86,11 @@ func TestJobsThatWerePassedOverAreReadOnce(t *testing.T) {
 				t.Fatal("the jobs behind the others are not claimed in their order")
 			}
 			s.bodiesRead()
-			x := s.exchange(n, store.Fetch{Want: 10, Kinds: onlyGood})
+			x := s.exchange(n, jobrun.Fetch{Want: 10, Kinds: onlyGood})
 			if read := s.bodiesRead(); read > 0 || len(x.Passed) == 0 {
 				t.Errorf("an empty call reads %d bodies, and names the kinds %v", read, x.Passed)
 			}
-			if want := s.addEach(1, good)[0]; ids(s.exchange(n, store.Fetch{Want: 10, Kinds: onlyGood}).Claims) != want {
+			if want := s.addEach(1, good)[0]; ids(s.exchange(n, jobrun.Fetch{Want: 10, Kinds: onlyGood}).Claims) != want {
 				t.Error("a later job is not claimed at once")
 			}
 			s.conserved()
@@ -102,9 +103,9 @@ func TestOneCallReadsOnlySomeJobsInVain(t *testing.T) {
 	for _, tt := range []struct{ count, size, most int }{{2000, 0, 600}, {20, 300 << 10, 8}} {
 		s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{countsBodies}))
 		s.addEach(tt.count, func(int) Request { return Request{Kind: "other", Payload: make([]byte, tt.size)} })
-		x := s.exchange(s.session("n-1"), store.Fetch{Want: 5, Kinds: onlyGood})
-		if read := s.bodiesRead(); read > tt.most || !store.MoreToRead(x) {
-			t.Errorf("%+v: it reads %d bodies; more to read: %v", tt, read, store.MoreToRead(x))
+		x := s.exchange(s.session("n-1"), jobrun.Fetch{Want: 5, Kinds: onlyGood})
+		if read := s.bodiesRead(); read > tt.most || !jobrun.MoreToRead(x) {
+			t.Errorf("%+v: it reads %d bodies; more to read: %v", tt, read, jobrun.MoreToRead(x))
 		}
 	}
 }
@@ -120,10 +121,10 @@ func TestJobsAtRiskThatOneTakerLeavesBlockNothing(t *testing.T) {
 			records[id] = []string{"2 0 0 0", "0 1 0 0"}[i%2]
 		}
 		s.ok(s.rdb.HSet(s.ctx, s.key("tries"), records).Err())
-		if got := s.claimAll(s.session("sick"), map[string]int{store.AtRisk("k", ""): 0}); !slices.Equal(got, others) {
+		if got := s.claimAll(s.session("sick"), map[string]int{jobrun.AtRisk("k", ""): 0}); !slices.Equal(got, others) {
 			t.Errorf("group %q: the first taker got %d jobs, want the last ten", group, len(got))
 		}
-		if got := s.claimAll(s.session("healthy"), map[string]int{"k": 100, store.AnyKind: 0}); !slices.Equal(got, atRisk) {
+		if got := s.claimAll(s.session("healthy"), map[string]int{"k": 100, jobdata.AnyKind: 0}); !slices.Equal(got, atRisk) {
 			t.Errorf("group %q: the second taker got %d jobs, want the others in their order", group, len(got))
 		}
 	}
@@ -137,7 +138,7 @@ func TestARangeHasBoundedBookmarksHoweverManyKindsWait(t *testing.T) {
 		if count := strings.Count(s.rdb.HGet(s.ctx, s.key("meta"), "passed 19").Val(), "="); count != 1001 {
 			t.Errorf("%d bookmarks, want 1,000 and one for the rest", count)
 		}
-		if got := s.claimAll(n, map[string]int{"k3": 1, "k1300": 1, store.AnyKind: 0}); !slices.Equal(got, []string{all[3], all[1300]}) {
+		if got := s.claimAll(n, map[string]int{"k3": 1, "k1300": 1, jobdata.AnyKind: 0}); !slices.Equal(got, []string{all[3], all[1300]}) {
 			t.Errorf("claimed %v, want a kind with a bookmark and one without", got)
 		}
 	})
@@ -148,7 +149,7 @@ func TestNoJobIsHiddenAfterALossOfMeta(t *testing.T) {
 		n := s.session("n-1")
 		addEverywhere := func(kind string, count int) { // released jobs, a priority, and fifo
 			s.addEach(count, ofKind(kind))
-			for _, c := range s.exchange(n, store.Fetch{Want: count, Kinds: map[string]int{kind: count, store.AnyKind: 0}}).Claims {
+			for _, c := range s.exchange(n, jobrun.Fetch{Want: count, Kinds: map[string]int{kind: count, jobdata.AnyKind: 0}}).Claims {
 				s.settle(n, c.Released())
 			}
 			s.addEach(count, func(int) Request { return Request{Kind: kind, JobOptions: JobOptions{Priority: Priority(2)}} })
@@ -178,7 +179,7 @@ func TestAGroupKeepsItsTurnWhileItsFirstJobsArePassedOver(t *testing.T) {
 		s.addEach(10, in("plain", "good"))
 		n, starts := s.session("n-1"), map[string]int{}
 		for range 10 {
-			c := s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood}).Claims[0]
+			c := s.exchange(n, jobrun.Fetch{Want: 1, Kinds: onlyGood}).Claims[0]
 			s.settle(n, c.Settle("n", nil))
 			starts[c.Group]++
 		}
@@ -195,7 +196,7 @@ func TestOperatorsReachJobsThatAClaimPassesOverMeanwhile(t *testing.T) {
 		for r, err := range s.c.Jobs(s.ctx, q, Waiting) {
 			s.ok(err)
 			if listed = append(listed, r.ID); len(listed) <= 3 {
-				s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood})
+				s.exchange(n, jobrun.Fetch{Want: 1, Kinds: onlyGood})
 			}
 		}
 		if !slices.Equal(listed, all) {
@@ -223,8 +224,8 @@ func TestANodeOfTheLastReleaseUsesTheBookmarksOfLanes(t *testing.T) {
 		t.Fatal("the first jobs are hidden")
 	}
 	want := s.addEach(1, ofKind("good"))
-	s.exchange(n, store.Fetch{})
-	if x := s.exchange(s.session("old"), store.Fetch{Want: 1, Kinds: onlyGood}); len(x.Claims) != 1 || x.Claims[0].ID != want[0] {
+	s.exchange(n, jobrun.Fetch{})
+	if x := s.exchange(s.session("old"), jobrun.Fetch{Want: 1, Kinds: onlyGood}); len(x.Claims) != 1 || x.Claims[0].ID != want[0] {
 		t.Errorf("the old node has got %d jobs with its first call, want the one behind the backlog", len(x.Claims))
 	}
 }
@@ -243,8 +244,8 @@ func TestBothReleasesShareTheBookmarksOfManyKinds(t *testing.T) {
 		if want := s.addEach(3, good); !slices.Equal(s.claimAll(old, onlyGood), want) {
 			t.Errorf("group %q: the old node does not use the bookmarks", group)
 		}
-		for n, kind := range map[*store.Session]int{old: 150, current: 199} {
-			got := s.claimAll(n, map[string]int{fmt.Sprint("k", kind): 100, store.AnyKind: 0})
+		for n, kind := range map[*jobrun.Session]int{old: 150, current: 199} {
+			got := s.claimAll(n, map[string]int{fmt.Sprint("k", kind): 100, jobdata.AnyKind: 0})
 			if len(got) != 10 || got[0] != others[kind] {
 				t.Errorf("group %q: %s has got %d jobs of a late kind, want all ten in their order", group, n.ID(), len(got))
 			}
@@ -262,7 +263,7 @@ func TestOneCallReadsOnlySomeBookmarksOfLanes(t *testing.T) {
 		return Request{Kind: fmt.Sprint(long, i/40), JobOptions: JobOptions{Group: fmt.Sprint("g", i%40)}}
 	})
 	s.claimAll(n, onlyGood)
-	if x := s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood}); !store.OutOfSight(x) {
+	if x := s.exchange(n, jobrun.Fetch{Want: 1, Kinds: onlyGood}); !jobrun.OutOfSight(x) {
 		t.Error("one call reads over 1 MiB of bookmarks")
 	}
 }

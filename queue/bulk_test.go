@@ -1,11 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +9,12 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // deadJobs makes dead jobs with generated ids.
@@ -28,7 +29,7 @@ func (s *space) deadJobs(count int) {
 		for _, r := range s.c.EnqueueMany(s.ctx, many) {
 			s.ok(r.Err)
 		}
-		x := store.Fetch{}
+		x := jobrun.Fetch{}
 		for _, c := range s.claim(n, len(many)) {
 			x.Settle = append(x.Settle, c.Settle("n", Discard(errBroke)))
 		}
@@ -150,11 +151,11 @@ func TestBulkActsTakeEachJobOfTheirState(t *testing.T) {
 			t.Errorf("cancelled %+v, want 100", p)
 		}
 		n := s.session("n-1")
-		x := s.exchange(n, store.Fetch{Want: 120})
+		x := s.exchange(n, jobrun.Fetch{Want: 120})
 		if p, _ := finish(t, s.c.CancelAll(s.ctx, q, Active, Filter{})); p.Done != 120 {
 			t.Errorf("marked %+v, want 120", p)
 		}
-		var ends []*store.Result
+		var ends []*jobrun.Result
 		for _, c := range x.Claims {
 			ends = append(ends, c.Settle("n", errBroke))
 		}
@@ -212,7 +213,7 @@ func TestPurgeTakesWhatWasThereAndRemembersChosenIDs(t *testing.T) {
 		for _, state := range []State{Dead, Cancelled, Completed} {
 			s.wantReserved(all[state], state, noon)
 		}
-		s.pass(store.KeepIDFor)
+		s.pass(jobdata.KeepIDFor)
 		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		if left := s.conserved(); left != 4 {
@@ -300,7 +301,7 @@ func TestAJobThatDiesAgainIsRevivedOnce(t *testing.T) {
 		for _, err := range s.c.RetryAll(s.ctx, q, Filter{}) {
 			s.ok(err)
 			s.pass(time.Second)
-			var ends []*store.Result
+			var ends []*jobrun.Result
 			for _, c := range s.claim(n, 1000) {
 				ends = append(ends, c.Settle("n", Discard(errBroke)))
 			}

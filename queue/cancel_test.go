@@ -1,13 +1,14 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // TestC042: a job is cancelled wherever it is, and never comes back as a retry.
@@ -39,7 +40,7 @@ func TestACancelledJobIsNotTriedAgain(t *testing.T) {
 					t.Errorf("an active job: %s, %v", got, err)
 				}
 			}
-			if told := s.exchange(n, store.Fetch{}).Cancel; fmt.Sprint(told) != fmt.Sprint([]string{name}) {
+			if told := s.exchange(n, jobrun.Fetch{}).Cancel; fmt.Sprint(told) != fmt.Sprint([]string{name}) {
 				t.Errorf("the holder is told to end %v, want %s", told, name)
 			}
 			if v := s.settle(n, c.Settle("n", err)); v != "X" {
@@ -99,7 +100,7 @@ func TestAChosenIDIsRememberedAfterACancel(t *testing.T) {
 		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "j"}}); !errors.Is(err, ErrReserved) {
 			t.Errorf("enqueued again at once: %v", err)
 		}
-		s.pass(store.KeepIDFor)
+		s.pass(jobdata.KeepIDFor)
 		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		s.adds("j")

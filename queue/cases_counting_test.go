@@ -1,9 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"strings"
@@ -11,6 +8,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // TestC008: the job is removed while it runs; what its handler says after brings
@@ -72,7 +73,7 @@ func TestWhatCannotBeReadDoesNotStopItsNeighbours(t *testing.T) {
 			if len(claims) == 0 {
 				break
 			}
-			x := store.Fetch{}
+			x := jobrun.Fetch{}
 			for _, c := range claims {
 				if strings.HasPrefix(c.ID, "good") {
 					good++
@@ -129,8 +130,8 @@ func TestAZombieChangesNothing(t *testing.T) {
 		s.reclaim(epoch, "n-1")
 		mine := s.one(heir)
 		before := s.rdb.HGet(s.ctx, s.key("active"), "j").Val()
-		for _, late := range []*store.Result{old.Settle("n", nil), old.Settle("n", errBroke), old.Released()} {
-			if x := s.exchange(zombie, store.Fetch{Settle: []*store.Result{late}, Want: 3}); x.Verdicts[0] != store.AckStale || !x.Gone || len(x.Claims) != 0 {
+		for _, late := range []*jobrun.Result{old.Settle("n", nil), old.Settle("n", errBroke), old.Released()} {
+			if x := s.exchange(zombie, jobrun.Fetch{Settle: []*jobrun.Result{late}, Want: 3}); x.Verdicts[0] != store.AckStale || !x.Gone || len(x.Claims) != 0 {
 				t.Errorf("%v: %+v", late.Verb, x)
 			}
 		}
@@ -221,7 +222,7 @@ func TestNothingIsReclaimedBetweenClaimAndLease(t *testing.T) {
 				ids[i] = Request{Kind: "k", JobOptions: JobOptions{Queue: q}}
 			}
 			s.c.EnqueueMany(s.ctx, ids)
-			x := store.Fetch{}
+			x := jobrun.Fetch{}
 			for _, c := range s.claim(n, 5) {
 				x.Settle = append(x.Settle, c.Settle("n", nil))
 			}
@@ -304,8 +305,8 @@ func TestAPoisonJobTakesNobodyAlong(t *testing.T) {
 			}
 			name := fmt.Sprint("n-", round)
 			n := s.session(name)
-			x := s.exchange(n, store.Fetch{Want: 50, Suspects: store.Room{Free: 1, All: 1}})
-			var ends []*store.Result
+			x := s.exchange(n, jobrun.Fetch{Want: 50, Suspects: jobrun.Room{Free: 1, All: 1}})
+			var ends []*jobrun.Result
 			for _, c := range x.Claims {
 				if c.ID == "poison" {
 					ends = nil
@@ -343,7 +344,7 @@ func TestARevivedJobHasAllItsAttempts(t *testing.T) {
 		fail()
 		s.wantState("j", Dead)
 		s.pass(24 * time.Hour)
-		s.exchange(n, store.Fetch{}) // tells the client the time
+		s.exchange(n, jobrun.Fetch{}) // tells the client the time
 		s.ok(s.c.Retry(s.ctx, q, []string{"j"})[0].Err)
 		fail()
 		s.wantState("j", Waiting)

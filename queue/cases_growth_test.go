@@ -1,12 +1,13 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestC114, TestC116: nodes and producers restart each day under new names, and jobs
@@ -59,7 +60,7 @@ func (s *space) liveADay(session string) {
 	_, err = s.c.Remove(s.ctx, q, got[3].ID, false)
 	s.ok(err)
 	finish(s.t, s.c.Purge(s.ctx, q, Dead))
-	s.exchange(n, store.Fetch{Bye: true})
+	s.exchange(n, jobrun.Fetch{Bye: true})
 	s.beat(store.Heartbeat{Session: session, Bye: true})
 	s.c = old
 	s.ok(producer.Close())

@@ -1,14 +1,15 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // TestC001: the promoter stops at any point of a large promotion, and another
@@ -62,11 +63,11 @@ func TestTheNodeDiesBetweenClaimAndStart(t *testing.T) {
 		epoch := s.epoch("n-9")
 		s.claim(s.session("warm-1"), 0)
 		c, p := s.through(Options{}, nil, on("evalsha", holdReply, 1))
-		n, err := c.store.Session("n-1")
+		n, err := jobrun.NewSession(c.store, "n-1")
 		s.ok(err)
 		died := make(chan error, 1)
 		go func() {
-			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: count})
+			_, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: count})
 			died <- err
 		}()
 		within(t, "the claim", p.executed)
@@ -79,7 +80,7 @@ func TestTheNodeDiesBetweenClaimAndStart(t *testing.T) {
 		p.letGo()
 		within(t, "the reply", died)
 		young := s.session("n-2")
-		x := store.Fetch{}
+		x := jobrun.Fetch{}
 		for _, claim := range s.claim(young, count) {
 			if r := s.record(claim.ID).Errors; claim.Attempt != 1 || r[0].Reason != ReasonStalled {
 				t.Errorf("%s: attempt %d, %v", claim.ID, claim.Attempt, r)
@@ -128,12 +129,12 @@ func TestHouseKeepingTakesNoLateArrival(t *testing.T) {
 						t.Error(err)
 						return
 					}
-					x, err := n.Fetch(s.ctx, name, store.Fetch{Want: 1})
+					x, err := n.Fetch(s.ctx, name, jobrun.Fetch{Want: 1})
 					if err != nil || ids(x.Claims) != id {
 						t.Errorf("%s: claimed %v, %v", name, x, err)
 						return
 					}
-					if _, err := n.Fetch(s.ctx, name, store.Fetch{Settle: []*store.Result{x.Claims[0].Settle("n", nil)}}); err != nil {
+					if _, err := n.Fetch(s.ctx, name, jobrun.Fetch{Settle: []*jobrun.Result{x.Claims[0].Settle("n", nil)}}); err != nil {
 						t.Error(err)
 					}
 				}
@@ -152,7 +153,7 @@ func TestABulkRevivalIsInterruptedAndMadeAgain(t *testing.T) {
 		const count = 250
 		n := s.session("n-1")
 		var all []string
-		x := store.Fetch{}
+		x := jobrun.Fetch{}
 		for i := range count {
 			all = append(all, fmt.Sprintf("j%03d", i))
 		}

@@ -1,14 +1,15 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func TestATurnThatIsNotHigherDoesNothing(t *testing.T) {
@@ -26,7 +27,7 @@ func TestATurnThatIsNotHigherDoesNothing(t *testing.T) {
 			}
 		}
 		twin := s.session("n-1") // counts from one again
-		if _, err := twin.Fetch(s.ctx, q, store.Fetch{Want: 5}); !errors.Is(err, ErrStale) {
+		if _, err := twin.Fetch(s.ctx, q, jobrun.Fetch{Want: 5}); !errors.Is(err, ErrStale) {
 			t.Errorf("a lower turn got %v", err)
 		}
 		s.unchanged(before)
@@ -40,9 +41,9 @@ func TestATurnThatWasLeftBehindIsKnownNotToCount(t *testing.T) {
 		s.adds("a", "b", "c")
 		c := s.one(n)
 		turns := n.Sequence(q)
-		at := func(turn int64) (*store.FetchReply, error) {
+		at := func(turn int64) (*jobrun.FetchReply, error) {
 			turns.N = turn - 1
-			return n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{c.Settle("n", nil)}})
+			return n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1, Settle: []*jobrun.Result{c.Settle("n", nil)}})
 		}
 		first := turns.N
 		if _, err := at(first + 2); err != nil {
@@ -103,7 +104,7 @@ func TestAGoneSessionSettlesAndNeverClaims(t *testing.T) {
 		if r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, "n-1", "n", nil); err != nil || r.Jobs() != 0 {
 			t.Fatalf("the mark alone: %+v, %v", r, err)
 		}
-		x := s.exchange(n, store.Fetch{Settle: []*store.Result{got[0].Settle("n", nil)}, Want: 5})
+		x := s.exchange(n, jobrun.Fetch{Settle: []*jobrun.Result{got[0].Settle("n", nil)}, Want: 5})
 		if !x.Gone || len(x.Claims) != 0 || x.Verdicts[0] != store.AckSettled {
 			t.Errorf("after the mark: %+v", x)
 		}
@@ -122,11 +123,11 @@ func TestByeIsTheLastTurn(t *testing.T) {
 		n := s.session("n-1")
 		s.adds("a", "b")
 		c := s.one(n)
-		x := s.exchange(n, store.Fetch{Settle: []*store.Result{c.Released()}, Want: 5, Bye: true})
+		x := s.exchange(n, jobrun.Fetch{Settle: []*jobrun.Result{c.Released()}, Want: 5, Bye: true})
 		if len(x.Claims) != 0 || x.Gone || x.Verdicts[0] != store.AckSettled {
 			t.Errorf("bye: %+v", x)
 		}
-		if x := s.exchange(n, store.Fetch{Want: 5}); !x.Gone || len(x.Claims) != 0 {
+		if x := s.exchange(n, jobrun.Fetch{Want: 5}); !x.Gone || len(x.Claims) != 0 {
 			t.Errorf("after bye: %+v", x)
 		}
 		s.wantWaiting("a b")
@@ -143,17 +144,17 @@ func TestPausedQueuesAndLimitsHoldClaimsBack(t *testing.T) {
 			t.Errorf("claimed %q with a limit of 3", ids(got))
 		}
 		s.rdb.Del(s.ctx, s.key("wake"))
-		if x := s.exchange(n, store.Fetch{Want: 10}); len(x.Claims) != 0 || s.rdb.LLen(s.ctx, s.key("wake")).Val() != 0 {
+		if x := s.exchange(n, jobrun.Fetch{Want: 10}); len(x.Claims) != 0 || s.rdb.LLen(s.ctx, s.key("wake")).Val() != 0 {
 			t.Errorf("at the limit: %d claims, and a token that helps nobody", len(x.Claims))
 		}
-		x := s.exchange(n, store.Fetch{Settle: []*store.Result{got[0].Settle("n", nil)}, Want: 10})
+		x := s.exchange(n, jobrun.Fetch{Settle: []*jobrun.Result{got[0].Settle("n", nil)}, Want: 10})
 		if ids(x.Claims) != "d" {
 			t.Errorf("after one ended: %q", ids(x.Claims))
 		}
 		s.ok(s.rdb.HSet(s.ctx, s.key("meta"), "paused", "1").Err())
 		s.ok(s.rdb.HDel(s.ctx, s.key("meta"), "limit").Err())
 		s.adds("e")
-		if x := s.exchange(n, store.Fetch{Want: 10}); !x.Paused || len(x.Claims) != 0 || x.Backlog != 1 || s.rdb.LLen(s.ctx, s.key("wake")).Val() != 0 {
+		if x := s.exchange(n, jobrun.Fetch{Want: 10}); !x.Paused || len(x.Claims) != 0 || x.Backlog != 1 || s.rdb.LLen(s.ctx, s.key("wake")).Val() != 0 {
 			t.Errorf("paused: %+v", x)
 		}
 	})
@@ -215,7 +216,7 @@ func TestTheExchangeIsANetUnderTheSweeper(t *testing.T) {
 		s.add(JobOptions{ID: "first", Delay: time.Second})
 		s.adds("plain")
 		s.pass(1099 * time.Millisecond)
-		if x := s.exchange(n, store.Fetch{}); x.Backlog != 1 || x.Next != 0 {
+		if x := s.exchange(n, jobrun.Fetch{}); x.Backlog != 1 || x.Next != 0 {
 			t.Errorf("99 ms late is the sweeper's: backlog %d, next %v", x.Backlog, x.Next)
 		}
 		s.pass(3 * time.Millisecond)
@@ -251,7 +252,7 @@ func TestRollCall(t *testing.T) {
 		run, lost := s.claim(n, 1), s.claim(n, 2) // the reply of the second never came
 		foreign := s.claim(other, 1)
 		low := s.claim(n, 1)
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		held, err := n.Held(s.ctx, q)
 		s.ok(err)
 		if len(held) != 4 || held["a"] != run[0].Token() || held[foreign[0].ID] != "" {
@@ -278,15 +279,15 @@ func TestAnExchangeCarriesABoundedNumberOfSettlements(t *testing.T) {
 		n := s.session("n-1")
 		s.adds("j")
 		c := s.one(n)
-		x := store.Fetch{Settle: []*store.Result{c.Settle("n", nil)}}
-		for range store.MaxSettle {
+		x := jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n", nil)}}
+		for range jobrun.MaxSettle {
 			x.Settle = append(x.Settle, c.Released())
 		}
 		if _, err := n.Fetch(s.ctx, q, x); !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), "500") {
 			t.Errorf("501 settlements: %v, want a refusal that names the limit", err)
 		}
 		s.wantState("j", Active)
-		x.Settle = x.Settle[:store.MaxSettle]
+		x.Settle = x.Settle[:jobrun.MaxSettle]
 		if out := s.exchange(n, x); out.Verdicts[0] != store.AckSettled || out.Verdicts[1] != store.AckStale {
 			t.Errorf("500 settlements: %v", out.Verdicts[:2])
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 )
@@ -75,11 +76,11 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	switch {
 	case rdb == nil, rdb == redis.UniversalClient((*redis.Client)(nil)):
-		return nil, fmt.Errorf("client of Redis: must not be nil%w", store.BadInput)
+		return nil, fmt.Errorf("client of Redis: must not be nil%w", jobdata.BadInput)
 	case o.MaxPayload < 0:
-		return nil, fmt.Errorf("max payload %d: must not be negative%w", o.MaxPayload, store.BadInput)
+		return nil, fmt.Errorf("max payload %d: must not be negative%w", o.MaxPayload, jobdata.BadInput)
 	case o.Patience < 0:
-		return nil, fmt.Errorf("patience %v: must not be negative%w", o.Patience, store.BadInput)
+		return nil, fmt.Errorf("patience %v: must not be negative%w", o.Patience, jobdata.BadInput)
 	}
 	s := store.New(rdb, o.Prefix)
 	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience

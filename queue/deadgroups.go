@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
@@ -143,14 +144,14 @@ func causeOf(r *Record) string {
 	if len(r.Errors) == 0 && r.State != Dead {
 		return ""
 	}
-	return store.CauseCode(r.Kind, errorcause.Text(lastError(r)))
+	return jobdata.CauseCode(r.Kind, errorcause.Text(lastError(r)))
 }
 
 // CauseOf returns the values that DeadGroup.Cause and DeadGroup.Error have for a job with this kind and this last
 // error.
 func CauseOf(kind, lastError string) (code, text string) {
 	text = errorcause.Text(lastError)
-	return store.CauseCode(kind, text), text
+	return jobdata.CauseCode(kind, text), text
 }
 
 var causeForm = regexp.MustCompile(`^[a-z2-7]{8}$`)
@@ -159,7 +160,7 @@ var causeForm = regexp.MustCompile(`^[a-z2-7]{8}$`)
 // digits.
 func CheckCause(s string) error {
 	if !causeForm.MatchString(s) {
-		return fmt.Errorf("cause %q: must be a code of 8 letters and digits, as DeadGroups returns them%w", store.Shorten(s, 40), store.BadInput)
+		return fmt.Errorf("cause %q: must be a code of 8 letters and digits, as DeadGroups returns them%w", jobdata.Shorten(s, 40), jobdata.BadInput)
 	}
 	return nil
 }

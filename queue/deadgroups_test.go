@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // TestCausesStayTheSame holds what an error is without its numbers, and the code
@@ -34,11 +35,11 @@ func TestCausesStayTheSame(t *testing.T) {
 		{"\n first\tline \nsecond line", "first line", "scro3noh"},
 	} {
 		text := errorcause.Text(tt.error)
-		if code := store.CauseCode("mail.send", text); text != tt.text || code != tt.code {
+		if code := jobdata.CauseCode("mail.send", text); text != tt.text || code != tt.code {
 			t.Errorf("%q:\n%q, code %s\nwant %q, code %s", tt.error, text, code, tt.text, tt.code)
 		}
 	}
-	if store.CauseCode("a", "x") == store.CauseCode("b", "x") {
+	if jobdata.CauseCode("a", "x") == jobdata.CauseCode("b", "x") {
 		t.Error("two kinds have one cause")
 	}
 }
@@ -52,8 +53,8 @@ func TestALongErrorKeepsItsCause(t *testing.T) {
 		"it causes another one":           start + strings.Repeat(frame, 100) + "KeyError: city\n\n" + start + strings.Repeat(frame, 100) + "ValueError: no address",
 		"Go names it first":               "panic: no address\n" + strings.Repeat("main.size()\n\t/srv/shop/orders.go:17\n", 200),
 	} {
-		stored := store.CutError(text, store.MaxErrorText)
-		if got, want := errorcause.Text(stored), errorcause.Text(text); got != want || len(stored) > store.MaxErrorText || !strings.HasSuffix(stored, text[len(text)-500:]) {
+		stored := jobdata.CutError(text, jobdata.MaxErrorText)
+		if got, want := errorcause.Text(stored), errorcause.Text(text); got != want || len(stored) > jobdata.MaxErrorText || !strings.HasSuffix(stored, text[len(text)-500:]) {
 			t.Errorf("%s: %d bytes with the cause %q, want %q and the end of the text", name, len(stored), got, want)
 		}
 	}
@@ -110,7 +111,7 @@ func TestOnlyTheLargestGroupsAreListed(t *testing.T) {
 		for i := range listedGroups + 6 {
 			s.add(JobOptions{ID: fmt.Sprint("d", i), MaxAttempts: 1})
 		}
-		x := store.Fetch{}
+		x := jobrun.Fetch{}
 		for i, c := range s.claim(n, listedGroups+6) {
 			i = max(i, 1) // two of them have one cause
 			x.Settle = append(x.Settle, c.Settle("n", errors.New(strings.Repeat("x", i%20)+" "+strings.Repeat("y", i/20))))

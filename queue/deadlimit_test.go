@@ -9,6 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -20,10 +22,10 @@ const week = 7 * 24 * time.Hour
 func (s *space) limitDead(n int) { s.ok(s.c.LimitDead(s.ctx, q, n)) }
 
 // failAll lets all jobs die that can start now, and returns their ids.
-func (s *space) failAll(n *store.Session) (dead []string) {
+func (s *space) failAll(n *jobrun.Session) (dead []string) {
 	s.t.Helper()
 	for claims := s.claim(n, 100); len(claims) > 0; claims = s.claim(n, 100) {
-		var results []*store.Result
+		var results []*jobrun.Result
 		for _, c := range claims {
 			results, dead = append(results, c.Settle("n", Discard(errBroke))), append(dead, c.ID)
 		}
@@ -148,7 +150,7 @@ func TestDeadJobsAddNoCommandToATrim(t *testing.T) {
 		s.trimDead(epoch) // the first call also loads the script and stores the epoch
 		s.ok(rdb.ConfigResetStat(s.ctx).Err())
 		s.trimDead(epoch)
-		return store.ParseInt(rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed"))
+		return jobdata.ParseInt(rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed"))
 	}
 	s.addMany(300, JobOptions{})
 	before := commandsOfTrim()
@@ -195,7 +197,7 @@ func TestAQueueOfCrontabLinesKeepsAThousandDeadRuns(t *testing.T) {
 		for _, r := range s.c.EnqueueMany(s.ctx, slices.Repeat([]Request{{Kind: "k", JobOptions: JobOptions{Queue: lines}}}, cronqueue.DeadLimit+3)) {
 			s.ok(r.Err)
 		}
-		for next := (store.Fetch{Want: 100}); ; {
+		for next := (jobrun.Fetch{Want: 100}); ; {
 			reply, err := n.Fetch(s.ctx, lines, next)
 			s.ok(err)
 			if len(reply.Claims) == 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -35,7 +36,7 @@ type Edit struct {
 // check returns an error for the first invalid field.
 func (e Edit) check(maxPayload int) error {
 	if e.Payload == nil && e.Kind == "" && e.Priority == nil && e.Queue == "" {
-		return fmt.Errorf("the edit is empty: give a payload, a kind, a priority or a queue%w", store.BadInput)
+		return fmt.Errorf("the edit is empty: give a payload, a kind, a priority or a queue%w", jobdata.BadInput)
 	}
 	r := Request{Kind: cmp.Or(e.Kind, "unchanged"), Payload: e.Payload, JobOptions: JobOptions{Queue: e.Queue, Priority: e.Priority}}
 	return r.validate(maxPayload)
@@ -43,7 +44,7 @@ func (e Edit) check(maxPayload int) error {
 
 // editRefusals are the outcomes of edit.lua and of a transfer that leave a job as it is.
 var editRefusals = map[byte]error{
-	'V': store.ErrChanged,
+	'V': jobdata.ErrChanged,
 	'B': fmt.Errorf("%w: the stored job cannot be read", ErrWrongState),
 	'F': fmt.Errorf("%w: the job belongs to a flow, which would enqueue it again as it was; only its priority can change", ErrWrongState),
 	'U': fmt.Errorf("%w: another job holds its unique key under the new kind or in the new queue", ErrWrongState),
@@ -150,7 +151,7 @@ func (c *Client) EditAll(ctx context.Context, queue string, s State, f Filter, e
 		allowed := []State{Waiting, Delayed, Dead}
 		err := cmp.Or(e.check(c.opts.MaxPayload), c.checkBulk(ctx, queue, s, f, allowed))
 		if e.Payload != nil {
-			err = fmt.Errorf("a payload is set for one job only%w", store.BadInput)
+			err = fmt.Errorf("a payload is set for one job only%w", jobdata.BadInput)
 		}
 		var run *editor
 		var finished bulkstore.Ended
@@ -235,7 +236,7 @@ func (r *editor) derive(ctx context.Context, ids []string) ([]string, error) {
 		if h.Unique != "" && kind != h.Kind {
 			jobs[i] += fmt.Sprintf(" u%s u%s", h.Unique, h.Unique.ForKind(kind))
 		}
-		if kind != weburl.Kind || !strings.HasPrefix(h.Group, store.HostGroup) || h.Order != "" {
+		if kind != weburl.Kind || !strings.HasPrefix(h.Group, jobdata.HostGroup) || h.Order != "" {
 			continue
 		}
 		old, err := r.client.read(ctx, r.queue, ids[i])
@@ -249,9 +250,9 @@ func (r *editor) derive(ctx context.Context, ids []string) ([]string, error) {
 	return jobs, err
 }
 
-func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]store.Header, error) {
+func (r *editor) headers(ctx context.Context, queue string, ids []string) ([]jobdata.Header, error) {
 	s := r.client.store
-	return store.RepeatRead(ctx, s, func() ([]store.Header, error) { return s.Headers(ctx, queue, anys(ids)) })
+	return store.RepeatRead(ctx, s, func() ([]jobdata.Header, error) { return s.Headers(ctx, queue, anys(ids)) })
 }
 
 // command returns the call of edit.lua. token identifies the transfer if the jobs move to another queue, and is

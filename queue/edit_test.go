@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -205,9 +205,9 @@ func TestAnEditRefusesAnotherVersion(t *testing.T) {
 		s.inEachState()
 		for _, id := range []string{"dead", "waiting"} {
 			r := s.record(id)
-			h := store.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
-			c := s.c.WithCallOptions(callopts.Options{EditVersion: store.EditVersion(h, r.State, r.Payload)})
-			for i, want := range []error{nil, store.ErrChanged} {
+			h := jobdata.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
+			c := s.c.WithCallOptions(callopts.Options{EditVersion: jobdata.EditVersion(h, r.State, r.Payload)})
+			for i, want := range []error{nil, jobdata.ErrChanged} {
 				if _, err := c.Edit(s.ctx, q, id, Edit{Payload: fmt.Append(nil, i)}); !errors.Is(err, want) {
 					t.Errorf("edit %d of the %s job: %v, want %v", i+1, id, err, want)
 				}

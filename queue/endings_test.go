@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -135,7 +136,7 @@ type endingJob struct {
 	*space
 	id      string
 	from    State
-	node    *store.Session
+	node    *jobrun.Session
 	attempt *Claim
 }
 
@@ -219,7 +220,7 @@ func (j *endingJob) expire()   { j.settle(j.node, j.attempt.Expired("n")) }
 
 // completeAndLeave sends the result with the last call of the session, which never takes the short path.
 func (j *endingJob) completeAndLeave() {
-	j.exchange(j.node, store.Fetch{Settle: []*store.Result{j.attempt.Settle("n", nil)}, Bye: true})
+	j.exchange(j.node, jobrun.Fetch{Settle: []*jobrun.Result{j.attempt.Settle("n", nil)}, Bye: true})
 }
 
 func (j *endingJob) killNode() { j.reclaim(1, j.node.ID()) }

@@ -1,125 +1,129 @@
 package queue
 
-import "github.com/kelpiehq/kelpie/internal/store"
+import (
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
 
 // The errors that calls of this package return. Test for them with errors.Is, because they are wrapped in a
 // message that names the job, the queue or the field.
 var (
 	// ErrBadInput means that an argument or an option is invalid. Nothing was sent to Redis.
-	ErrBadInput = store.ErrBadInput
+	ErrBadInput = jobdata.ErrBadInput
 
 	// ErrTooLarge means that the payload is larger than Options.MaxPayload. Nothing was sent to Redis.
-	ErrTooLarge = store.ErrTooLarge
+	ErrTooLarge = jobdata.ErrTooLarge
 
 	// ErrExists means that the queue already has a job with this JobOptions.ID. Nothing was stored.
-	ErrExists = store.ErrExists
+	ErrExists = jobdata.ErrExists
 
 	// ErrDuplicate means that another job owns the key in JobOptions.Unique. Nothing was changed.
-	ErrDuplicate = store.ErrDuplicate
+	ErrDuplicate = jobdata.ErrDuplicate
 
 	// ErrReserved means that a job with this JobOptions.ID was cancelled or removed, and that the id is still
 	// reserved. The reservation lasts 10 minutes. Nothing was stored.
-	ErrReserved = store.ErrReserved
+	ErrReserved = jobdata.ErrReserved
 
 	// ErrNotKept comes together with ErrDuplicate. It means that you cannot await the job that owns the unique
 	// key, because that job has started without JobOptions.Await, so its result is not kept.
-	ErrNotKept = store.ErrNotKept
+	ErrNotKept = jobdata.ErrNotKept
 
 	// ErrQueueFull means that the queue has reached its capacity. Nothing was stored.
-	ErrQueueFull = store.ErrQueueFull
+	ErrQueueFull = jobdata.ErrQueueFull
 
 	// ErrUnknown means that no reply came from Redis, so the command may or may not have been applied.
-	ErrUnknown = store.ErrUnknown
+	ErrUnknown = jobdata.ErrUnknown
 
 	// ErrUnconfirmed means that the job is stored, but that fewer replicas have confirmed it than
 	// JobOptions.WaitReplicas asks for.
-	ErrUnconfirmed = store.ErrUnconfirmed
+	ErrUnconfirmed = jobdata.ErrUnconfirmed
 
 	// ErrNoJob means that the job was not found: it never existed, was removed, or has completed and is not kept.
-	ErrNoJob = store.ErrNoJob
+	ErrNoJob = jobdata.ErrNoJob
 
 	// ErrDead is returned by [Await] if the job has failed for good.
-	ErrDead = store.ErrDead
+	ErrDead = jobdata.ErrDead
 
 	// ErrNoQueue means that no queue with this name was ever used.
-	ErrNoQueue = store.ErrNoQueue
+	ErrNoQueue = jobdata.ErrNoQueue
 
 	// ErrWrongState means that the operation is not possible in the job's current state. Nothing was changed.
-	ErrWrongState = store.ErrWrongState
+	ErrWrongState = jobdata.ErrWrongState
 
 	// ErrClosed means that [Client.Close] was called. Nothing was sent to Redis.
-	ErrClosed = store.ErrClosed
+	ErrClosed = jobdata.ErrClosed
 
 	// ErrUnreachable means that Redis cannot be reached. Nothing was sent, unless [IsUnknown] reports true for
 	// the error.
-	ErrUnreachable = store.ErrUnreachable
+	ErrUnreachable = jobdata.ErrUnreachable
 
 	// ErrRefused means that Redis rejected the login or a command. Nothing was done.
-	ErrRefused = store.ErrRefused
+	ErrRefused = jobdata.ErrRefused
 
 	// ErrFull means that Redis is out of memory. Nothing was written.
-	ErrFull = store.ErrFull
+	ErrFull = jobdata.ErrFull
 
 	// ErrReadOnly means that Redis accepts no writes, for example because it is a replica or its disk is full.
-	ErrReadOnly = store.ErrReadOnly
+	ErrReadOnly = jobdata.ErrReadOnly
 
 	// ErrBusy means that Redis is busy or is still loading its data. Nothing was done.
-	ErrBusy = store.ErrBusy
+	ErrBusy = jobdata.ErrBusy
 
 	// ErrWrongType means that one of Kelpie's Redis keys has the wrong type, because another program uses that
 	// key. Nothing was written.
-	ErrWrongType = store.ErrWrongType
+	ErrWrongType = jobdata.ErrWrongType
 
 	// ErrFormat means that the data in Redis was written by another major version of Kelpie.
-	ErrFormat = store.ErrFormat
+	ErrFormat = jobdata.ErrFormat
 
 	// ErrNoTLS comes together with ErrUnreachable. It means that the address asks for TLS, but the server does
 	// not answer in TLS. A server with TLS that has no free connection can cause it too, but only until this
 	// process has connected to that server once.
-	ErrNoTLS = store.ErrNoTLS
+	ErrNoTLS = jobdata.ErrNoTLS
 
 	// ErrWantsTLS comes together with ErrUnreachable. It means that the address does not ask for TLS, but the
 	// server seems to expect it.
-	ErrWantsTLS = store.ErrWantsTLS
+	ErrWantsTLS = jobdata.ErrWantsTLS
 
 	// ErrCluster means that Redis runs in cluster mode. Pass a redis+cluster:// address to [Open].
-	ErrCluster = store.ErrCluster
+	ErrCluster = jobdata.ErrCluster
 )
 
 // Errors that only nodes receive.
 var (
 	// ErrGone means that the node was declared dead, so its session has ended. A session is the identity under
 	// which a node owns its jobs.
-	ErrGone = store.ErrGone
+	ErrGone = jobdata.ErrGone
 
 	// ErrStale means that Redis ignored the command, because a newer command of the same sender had arrived
 	// before it. An earlier copy of the ignored command may have been applied.
-	ErrStale = store.ErrStale
+	ErrStale = jobdata.ErrStale
 
 	// ErrOvertaken means that a newer command of the same sender arrived first, and that this command will never
 	// be applied.
-	ErrOvertaken = store.ErrOvertaken
+	ErrOvertaken = jobdata.ErrOvertaken
 
 	// ErrLockLost means that the caller does not own the lock of the sweeper, which is the elected leader of the
 	// nodes.
-	ErrLockLost = store.ErrLockLost
+	ErrLockLost = jobdata.ErrLockLost
 )
 
 // The reasons why a handler's context ends. Call context.Cause(ctx) in the handler to get the reason.
 var (
 	// ErrShutdown means that the node is stopping. The job goes back to its queue, or is dead if its MaxAttempts
 	// is 1.
-	ErrShutdown = store.ErrShutdown
+	ErrShutdown = jobdata.ErrShutdown
 
 	// ErrSessionLost means that this node has lost its claim on the job, so another node may be running the job.
-	ErrSessionLost = store.ErrSessionLost
+	ErrSessionLost = jobdata.ErrSessionLost
 
 	// ErrTimeout means that the attempt has run for longer than JobOptions.Timeout.
-	ErrTimeout = store.ErrTimeout
+	ErrTimeout = jobdata.ErrTimeout
 
 	// ErrCancelled means that the job was cancelled, for example with [Client.Cancel]. [Await] also returns it
 	// for a cancelled job.
-	ErrCancelled = store.ErrCancelled
+	ErrCancelled = jobdata.ErrCancelled
 )
 
 type (
@@ -132,7 +136,7 @@ type (
 	//
 	//	func Error() string
 	//	func Unwrap() error
-	OpError = store.OpError
+	OpError = jobdata.OpError
 
 	// PanicError is the failure of a handler that panicked or called runtime.Goexit.
 	//
@@ -142,7 +146,7 @@ type (
 	//	Stack []byte // the stack trace of the panic; nil after runtime.Goexit
 	//
 	//	func Error() (s string)
-	PanicError = store.PanicError
+	PanicError = jobrun.PanicError
 )
 
 // IsUnknown reports whether the call that returned err may have taken effect in Redis despite the error, for

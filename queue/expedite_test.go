@@ -4,14 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestExpediteEndsOnlyTheDelayOfJobsThatHadNoHandler(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		postpone := func() {
-			var results []*store.Result
+			var results []*jobrun.Result
 			for _, c := range s.claim(n, 500) {
 				results = append(results, c.Unserved())
 			}
@@ -22,7 +23,7 @@ func TestExpediteEndsOnlyTheDelayOfJobsThatHadNoHandler(t *testing.T) {
 		s.pass(time.Second)
 		s.promote(1)
 		for _, c := range s.claim(n, 3) {
-			s.settle(n, map[string]*store.Result{
+			s.settle(n, map[string]*jobrun.Result{
 				"snoozed": c.Settle("n", Snooze(time.Second)), "failed": c.Settle("n", errBroke), "rescheduled": c.Unserved(),
 			}[c.ID])
 		}
@@ -39,7 +40,7 @@ func TestExpediteEndsOnlyTheDelayOfJobsThatHadNoHandler(t *testing.T) {
 		for _, step := range []struct {
 			kind    string
 			delayed int
-		}{{"k", 4 + 225}, {store.AnyKind, 4}} {
+		}{{"k", 4 + 225}, {jobdata.AnyKind, 4}} {
 			s.ok(s.c.store.Expedite(s.ctx, q, []string{step.kind}))
 			if got := len(s.members("delayed")); got != step.delayed {
 				t.Errorf("%d jobs are delayed after %s, want %d", got, step.kind, step.delayed)

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
@@ -102,11 +102,11 @@ func (f *Filter) check() error {
 	}
 	for _, reason := range f.Reasons {
 		if !slices.Contains(Reasons, reason) {
-			return fmt.Errorf("reason %q: must be one of %s%w", store.Shorten(reason, 40), strings.Join(Reasons, ", "), store.BadInput)
+			return fmt.Errorf("reason %q: must be one of %s%w", jobdata.Shorten(reason, 40), strings.Join(Reasons, ", "), jobdata.BadInput)
 		}
 	}
 	if f.Group != "" {
-		if err := store.CheckGroup(f.Group); err != nil {
+		if err := jobdata.CheckGroup(f.Group); err != nil {
 			return err
 		}
 	}
@@ -117,9 +117,9 @@ func (f *Filter) check() error {
 	}
 	switch {
 	case !f.Since.IsZero() && !f.Until.IsZero() && !f.Since.Before(f.Until):
-		return fmt.Errorf("since %v: must be before until %v%w", f.Since.UTC().Format(time.RFC3339), f.Until.UTC().Format(time.RFC3339), store.BadInput)
+		return fmt.Errorf("since %v: must be before until %v%w", f.Since.UTC().Format(time.RFC3339), f.Until.UTC().Format(time.RFC3339), jobdata.BadInput)
 	case f.Limit < 0:
-		return fmt.Errorf("limit %d: must not be negative%w", f.Limit, store.BadInput)
+		return fmt.Errorf("limit %d: must not be negative%w", f.Limit, jobdata.BadInput)
 	}
 	return f.checkSearch()
 }
@@ -143,7 +143,7 @@ func (f *Filter) fitsSearched(m *match) bool {
 		len(f.Kinds) > 0 && !slices.Contains(f.Kinds, r.Kind),
 		f.Group != "" && f.Group != cmp.Or(r.Group, NoGroup),
 		len(f.Reasons) > 0 && !slices.Contains(f.Reasons, last.Reason),
-		f.Error != "" && !containsFold(last.Error, f.Error) && !containsFold(store.Unescape(last.Error), f.Error),
+		f.Error != "" && !containsFold(last.Error, f.Error) && !containsFold(jobdata.Unescape(last.Error), f.Error),
 		f.HasFailed != nil && *f.HasFailed != hasFailed,
 		!hasPairs(r.Meta, f.Meta),
 		f.Cause != "" && f.Cause != causeOf(r),

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -36,7 +37,7 @@ var callsByID = map[string]func(ctx context.Context, c *Client, queue, id string
 // forget lets the reserved ids of a queue expire.
 func (s *space) forget(queue string) {
 	s.t.Helper()
-	s.pass(store.KeepIDFor + time.Second)
+	s.pass(jobdata.KeepIDFor + time.Second)
 	_, err := sweepstore.Of(s.c.store).Trim(s.ctx, queue, 1, sweepstore.TrimCursor{})
 	s.ok(err)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -45,9 +46,9 @@ func checkSavedJobs(t *testing.T, c *queue.Client) {
 		order                    queue.Order
 		flow, step               string
 	}{
-		{"ledger", "head-1", "bad", "1", queue.Dead, "account:9", store.OrderStrict, "", ""},
-		{"ledger", "next-2", "ok", "2", queue.Waiting, "account:9", store.OrderStrict, "", ""},
-		{"ledger", "next-3", "ok", "3", queue.Waiting, "account:9", store.OrderStrict, "", ""},
+		{"ledger", "head-1", "bad", "1", queue.Dead, "account:9", jobdata.OrderStrict, "", ""},
+		{"ledger", "next-2", "ok", "2", queue.Waiting, "account:9", jobdata.OrderStrict, "", ""},
+		{"ledger", "next-3", "ok", "3", queue.Waiting, "account:9", jobdata.OrderStrict, "", ""},
 		{"ledger", "paused-1", "ok", "1", queue.Waiting, "tenant-1", "", "", ""},
 		{"default", runningFlow + "0:0", "ok", "", queue.Completed, "", "", "running-1", "first"},
 		{"later", runningFlow + "1:0", "ok", "1", queue.Waiting, "", "", "running-1", "many"},

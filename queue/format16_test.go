@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -51,8 +52,8 @@ func checkSavedMixedJobs(t *testing.T, c *queue.Client) {
 }
 
 // claimMixed sends one claim, and returns the ids of its jobs.
-func claimMixed(t *testing.T, s *store.Session, kinds map[string]int) (ids []string) {
-	reply, err := s.Fetch(t.Context(), "mixed", store.Fetch{Want: 100, Kinds: kinds})
+func claimMixed(t *testing.T, s *jobrun.Session, kinds map[string]int) (ids []string) {
+	reply, err := s.Fetch(t.Context(), "mixed", jobrun.Fetch{Want: 100, Kinds: kinds})
 	testkit.Check(t, err)
 	for _, claim := range reply.Claims {
 		ids = append(ids, claim.ID)
@@ -61,7 +62,7 @@ func claimMixed(t *testing.T, s *store.Session, kinds map[string]int) (ids []str
 }
 
 func checkSavedOrder(t *testing.T, c *queue.Client) {
-	s := testkit.Must(c.Store().Session("new-1"))
+	s := testkit.Must(jobrun.NewSession(c.Store(), "new-1"))
 	var got, want []string
 	for range 7 {
 		got = append(got, claimMixed(t, s, nil)...)
@@ -74,8 +75,8 @@ func checkSavedOrder(t *testing.T, c *queue.Client) {
 
 // One claim reads only 500 jobs in vain, so it needs the bookmark to reach the job behind 600.
 func checkSavedBookmark(t *testing.T, c *queue.Client) {
-	s := testkit.Must(c.Store().Session("new-1"))
-	wantLines(t, claimMixed(t, s, map[string]int{"new": 100, store.AnyKind: 0}), "behind-1")
+	s := testkit.Must(jobrun.NewSession(c.Store(), "new-1"))
+	wantLines(t, claimMixed(t, s, map[string]int{"new": 100, jobdata.AnyKind: 0}), "behind-1")
 }
 
 // Redis expires the run times on 9 January 2027. From then on the test writes the file's value back.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -66,7 +66,7 @@ func finishSavedMove(t *testing.T, c *queue.Client) {
 	}
 	wantLines(t, unfinishedMoves(t, c))
 
-	reply, err := testkit.Must(c.Store().Session("new-1")).Fetch(t.Context(), "mail", store.Fetch{Want: 10})
+	reply, err := testkit.Must(jobrun.NewSession(c.Store(), "new-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 10})
 	testkit.Check(t, err)
 	var got []string
 	for _, claim := range reply.Claims {

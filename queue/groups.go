@@ -6,6 +6,7 @@ import (
 	"iter"
 	"strconv"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -14,7 +15,7 @@ type (
 	// when no job of its group is active. It then becomes the head of the group, and no other job of the group
 	// starts until the head has ended. That also holds while the head waits for a retry, and after its node has
 	// crashed.
-	Order = store.Order
+	Order = jobdata.Order
 
 	// Rate is a rate limit: Jobs attempts may start in each period Per. The rate can be from 1 a day to 100,000 a
 	// second. The zero value means no limit.
@@ -28,7 +29,7 @@ type (
 	//	Burst int
 	//
 	//	func String() string
-	Rate = store.Rate
+	Rate = jobdata.Rate
 
 	// GroupLimit contains new settings for a group: its concurrency limit, its rate limit and its weight. A nil
 	// field leaves that setting unchanged.
@@ -38,7 +39,7 @@ type (
 	//	Active *int  // how many of the group's jobs may run at once, across all nodes; 0 means no limit
 	//	Rate   *Rate // how fast the group's attempts may start; the zero Rate means no limit
 	//	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
-	GroupLimit = store.GroupLimit
+	GroupLimit = jobdata.GroupLimit
 
 	// GroupInfo describes a group at one moment. A new job is "unsorted" until a node puts it into the lane of
 	// its group, which is the part of the queue that stores the group's waiting jobs. Limit and Rate are the
@@ -69,51 +70,51 @@ type (
 	//	// NoRoom means that new jobs cannot be sorted into the group, and must wait. Each group keeps its waiting jobs
 	//	// in a part of the queue called a lane. Either no lane is free, or this group's lane is full.
 	//	NoRoom bool
-	GroupInfo = store.GroupInfo
+	GroupInfo = jobdata.GroupInfo
 
 	// GroupState tells whether a group can start a job, and if not, why.
-	GroupState = store.GroupState
+	GroupState = jobdata.GroupState
 )
 
 // The values of JobOptions.Order. They differ in what happens when a job of the group has failed for good.
 const (
 	// OrderStrict blocks the group behind the dead job, until you retry or remove that job.
-	OrderStrict = store.OrderStrict
+	OrderStrict = jobdata.OrderStrict
 
 	// OrderSkipDead lets the next job of the group start.
-	OrderSkipDead = store.OrderSkipDead
+	OrderSkipDead = jobdata.OrderSkipDead
 )
 
 // NoGroup is the group name, "-", that stands for all jobs without a group. The defaults from [Groups.SetDefault]
 // and [Job.HoldGroup] do not apply to these jobs.
-const NoGroup = store.NoGroup
+const NoGroup = jobdata.NoGroup
 
 // The states of a group. If several apply, the group has the state that comes first in this list.
 const (
 	// GroupBlocked means that the group waits behind a dead job with OrderStrict.
-	GroupBlocked = store.GroupBlocked
+	GroupBlocked = jobdata.GroupBlocked
 
 	// GroupPaused means that the group was paused with [Groups.Pause].
-	GroupPaused = store.GroupPaused
+	GroupPaused = jobdata.GroupPaused
 
 	// GroupInOrder means that the group waits for an ordered job to end, or that its next job is ordered and
 	// waits for the group's active jobs to end.
-	GroupInOrder = store.GroupInOrder
+	GroupInOrder = jobdata.GroupInOrder
 
 	// GroupAtLimit means that the group has as many active jobs as its limit allows.
-	GroupAtLimit = store.GroupAtLimit
+	GroupAtLimit = jobdata.GroupAtLimit
 
 	// GroupHeld means that a handler has paused the group for a time with [Job.HoldGroup].
-	GroupHeld = store.GroupHeld
+	GroupHeld = jobdata.GroupHeld
 
 	// GroupAtRate means that the group's rate limit allows no further start at the moment.
-	GroupAtRate = store.GroupAtRate
+	GroupAtRate = jobdata.GroupAtRate
 
 	// GroupReady means that the group has a job that can start.
-	GroupReady = store.GroupReady
+	GroupReady = jobdata.GroupReady
 
 	// GroupIdle means that the group has no waiting job.
-	GroupIdle = store.GroupIdle
+	GroupIdle = jobdata.GroupIdle
 )
 
 func (o *JobOptions) checkGroup() error {
@@ -121,12 +122,12 @@ func (o *JobOptions) checkGroup() error {
 		o.Group = ""
 	}
 	switch {
-	case o.Order != "" && store.OrderLetters[o.Order] == "":
-		return fmt.Errorf("order %q: must be strict or skip-dead%w", store.Shorten(string(o.Order), 20), store.BadInput)
+	case o.Order != "" && jobdata.OrderLetters[o.Order] == "":
+		return fmt.Errorf("order %q: must be strict or skip-dead%w", jobdata.Shorten(string(o.Order), 20), jobdata.BadInput)
 	case o.Order != "" && o.Group == "":
-		return fmt.Errorf("order %s: the job needs a group%w", o.Order, store.BadInput)
+		return fmt.Errorf("order %s: the job needs a group%w", o.Order, jobdata.BadInput)
 	case o.Group != "":
-		return store.CheckGroup(o.Group)
+		return jobdata.CheckGroup(o.Group)
 	}
 	return nil
 }
@@ -135,7 +136,7 @@ func (o *JobOptions) checkGroup() error {
 func (o *JobOptions) appendGroup(b []byte) []byte {
 	b = append(append(b, " g"...), o.Group...)
 	if o.Order != "" {
-		b = append(append(b, " q"...), store.OrderLetters[o.Order]...)
+		b = append(append(b, " q"...), jobdata.OrderLetters[o.Order]...)
 	}
 	return b
 }
@@ -169,9 +170,9 @@ func (c *Client) Groups(queue string) Groups { return Groups{c, queue} }
 // defaults in node.Config.Limits.
 func (g Groups) SetDefault(ctx context.Context, l GroupLimit) error {
 	if l.Weight != nil {
-		return fmt.Errorf("weight: only a single group can have one%w", store.BadInput)
+		return fmt.Errorf("weight: only a single group can have one%w", jobdata.BadInput)
 	}
-	if err := store.CheckGroupLimit(l); err != nil {
+	if err := jobdata.CheckGroupLimit(l); err != nil {
 		return err
 	}
 	return g.c.SetLimits(ctx, g.queue, Limits{GroupActive: l.Active, GroupRate: l.Rate})
@@ -180,10 +181,10 @@ func (g Groups) SetDefault(ctx context.Context, l GroupLimit) error {
 // Limit sets the concurrency limit, the rate limit or the weight of one group. These settings take precedence
 // over the defaults from SetDefault. Jobs that are already active keep running.
 func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
-	if err := store.CheckGroup(group); err != nil {
+	if err := jobdata.CheckGroup(group); err != nil {
 		return err
 	}
-	if err := store.CheckGroupLimit(l); err != nil {
+	if err := jobdata.CheckGroupLimit(l); err != nil {
 		return err
 	}
 	var active, rate, weight string
@@ -191,7 +192,7 @@ func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 		active = strconv.Itoa(*l.Active)
 	}
 	if l.Rate != nil {
-		rate = store.EncodeRate(*l.Rate)
+		rate = jobdata.EncodeRate(*l.Rate)
 	}
 	if l.Weight != nil {
 		weight = strconv.Itoa(*l.Weight)
@@ -221,7 +222,7 @@ func (g Groups) Resume(ctx context.Context, group string) error {
 }
 
 func (g Groups) set(ctx context.Context, op, group, values, paused string) error {
-	if err := store.CheckGroup(group); err != nil {
+	if err := jobdata.CheckGroup(group); err != nil {
 		return err
 	}
 	return g.configure(ctx, op, group, values, values, values, paused)
@@ -230,7 +231,7 @@ func (g Groups) set(ctx context.Context, op, group, values, paused string) error
 // Get returns the state, the job counts and the settings of a group. An unknown group is not an error: a group
 // without jobs and settings has the state GroupIdle.
 func (g Groups) Get(ctx context.Context, group string) (GroupInfo, error) {
-	if err := store.CheckGroup(group); err != nil {
+	if err := jobdata.CheckGroup(group); err != nil {
 		return GroupInfo{}, err
 	}
 	if err := g.check(ctx); err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
@@ -61,7 +63,7 @@ func (m *groupModel) enqueue() {
 // sortInbox comes before a call that moves a waiting job, which only the next check may notice. A job
 // that is not sorted would leave a gap in fifo, and then come back before the others there.
 func (m *groupModel) sortInbox() {
-	m.fetch(m.nodes[1], store.Fetch{})
+	m.fetch(m.nodes[1], jobrun.Fetch{})
 	m.needCheck = true
 }
 
@@ -95,9 +97,9 @@ func (m *groupModel) fire() {
 // work has a node end some of its jobs and ask for more.
 func (m *groupModel) work() {
 	n := oneOf(m, m.nodes...)
-	x := store.Fetch{Want: oneOf(m, 0, 1, 2, 8), Suspects: oneOf(m, store.Room{Free: 1 << 20, All: 1}, store.Room{All: 1})}
+	x := jobrun.Fetch{Want: oneOf(m, 0, 1, 2, 8), Suspects: oneOf(m, jobrun.Room{Free: 1 << 20, All: 1}, jobrun.Room{All: 1})}
 	if m.chance(30) {
-		x.Kinds = oneOf(m, map[string]int{"a": 0}, map[string]int{"b": 1, store.AnyKind: 0})
+		x.Kinds = oneOf(m, map[string]int{"a": 0}, map[string]int{"b": 1, jobdata.AnyKind: 0})
 	}
 	n.claims = slices.DeleteFunc(n.claims, func(c *Claim) bool {
 		ends := m.chance(60)
@@ -114,12 +116,12 @@ func (m *groupModel) work() {
 	m.fetch(n, x)
 }
 
-func (m *groupModel) outcome(c *Claim) *store.Result {
+func (m *groupModel) outcome(c *Claim) *jobrun.Result {
 	if expired := c.Expired("n"); expired != nil {
 		return expired
 	}
 	if m.unstarted[c] = m.chance(15); m.unstarted[c] {
-		return oneOf(m, c.Unserved(), store.Unstarted(c))
+		return oneOf(m, c.Unserved(), jobrun.Unstarted(c))
 	}
 	if m.chance(6) {
 		c.HoldGroup(oneOf(m, 200*time.Millisecond, 700*time.Millisecond))
@@ -154,7 +156,7 @@ func (m *groupModel) kill() {
 }
 
 func (m *groupModel) revive() {
-	m.fetch(m.nodes[1], store.Fetch{}) // a head stays one until an exchange has seen it dead
+	m.fetch(m.nodes[1], jobrun.Fetch{}) // a head stays one until an exchange has seen it dead
 	spread := map[time.Duration]*bulkstore.Spread{time.Second: bulkstore.NewSpread(time.Second, 2)}
 	for _, j := range m.in(nil, Dead) {
 		o := RetryOptions{Over: oneOf(m, 0, time.Second), Priority: oneOf(m, nil, nil, Priority(1), Priority(8))}
@@ -249,7 +251,7 @@ func (m *groupModel) clean() {
 		m.purge(oneOf(m, Waiting, Delayed, Dead))
 		return
 	}
-	m.fetch(m.nodes[1], store.Fetch{}) // a head stays one until an exchange has seen it dead
+	m.fetch(m.nodes[1], jobrun.Fetch{}) // a head stays one until an exchange has seen it dead
 	m.dropDead(m.term, 0)
 	m.needCheck = true
 	m.follow(func(j *groupedJob, _ store.LogMove) {

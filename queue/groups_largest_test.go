@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -28,7 +29,7 @@ func (s *space) addTenants(count int, size func(tenant int) int) {
 
 func (s *space) sortIntoGroups() {
 	for n := s.session("sorter"); testkit.Must(s.c.store.Unsorted(s.ctx, q)) > 0; {
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -85,7 +87,7 @@ type groupModel struct {
 }
 
 type modelNode struct {
-	*store.Session
+	*jobrun.Session
 	claims []*Claim
 }
 
@@ -165,7 +167,7 @@ func (m *groupModel) beginPlain() {
 	m.wait(0)
 	m.enqueue()
 	m.enqueue()
-	m.fetch(m.nodes[1], store.Fetch{Want: 8, Suspects: store.Room{Free: 1 << 20, All: 1}})
+	m.fetch(m.nodes[1], jobrun.Fetch{Want: 8, Suspects: jobrun.Room{Free: 1 << 20, All: 1}})
 	m.groups = all
 }
 
@@ -195,7 +197,7 @@ func (m *groupModel) isCurrent(c *Claim) bool {
 }
 
 // fetch sends an exchange, and judges its reply.
-func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
+func (m *groupModel) fetch(n *modelNode, x jobrun.Fetch) *jobrun.FetchReply {
 	if m.needCheck {
 		m.ok(m.rdb.HDel(m.ctx, m.key("meta"), "check").Err()) // as if a second had passed
 		m.needCheck, m.thinned = false, false
@@ -205,7 +207,7 @@ func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
 	for i, result := range x.Settle {
 		c := result.Claim()
 		obey(m.isCurrent(c) == (reply.Verdicts[i] != store.AckStale), "once: the result of %s is answered with %c", c.ID, reply.Verdicts[i])
-		if until := m.now.Add(store.HoldOf(c)); m.isCurrent(c) && until.After(m.job(c.ID).group.hold) {
+		if until := m.now.Add(jobrun.HoldOf(c)); m.isCurrent(c) && until.After(m.job(c.ID).group.hold) {
 			m.job(c.ID).group.hold = until
 		}
 		if m.isCurrent(c) && m.unstarted[c] {
@@ -251,7 +253,7 @@ func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
 
 // kindsLeft returns how many jobs of a kind a fetch still wants, or -1 for any number.
 func kindsLeft(left map[string]int, kind string) int {
-	for _, name := range []string{kind, store.AnyKind} {
+	for _, name := range []string{kind, jobdata.AnyKind} {
 		if n, bounded := left[name]; bounded {
 			return n
 		}
@@ -268,7 +270,7 @@ func (m *groupModel) start(j *groupedJob, c *Claim) {
 }
 
 // checkRest judges what an exchange leaves behind.
-func (m *groupModel) checkRest(x store.Fetch, reply *store.FetchReply) {
+func (m *groupModel) checkRest(x jobrun.Fetch, reply *jobrun.FetchReply) {
 	ready, woken := m.ready(), m.rdb.LLen(m.ctx, m.key("wake")).Val() > 0
 	if len(ready) > 0 && m.queueIsOpen() {
 		obey(len(reply.Claims) == x.Want || x.Kinds != nil, "idle: %v could start", m.next(ready[0]))
@@ -293,7 +295,7 @@ func (m *groupModel) checkNoneIsHidden(left map[string]int) {
 // compare reads what operators see.
 func (m *groupModel) compare() {
 	m.sortInbox() // the check counts only jobs that were sorted before
-	if m.fetch(m.nodes[1], store.Fetch{}).Again == 0 || m.mode == modeMixed || m.mode == modeBeside {
+	if m.fetch(m.nodes[1], jobrun.Fetch{}).Again == 0 || m.mode == modeMixed || m.mode == modeBeside {
 		return
 	}
 	if m.mode == modeTight {
@@ -321,7 +323,7 @@ func (m *groupModel) compare() {
 // compareLanes checks that a lack of lanes holds back only the groups that have none, and that it shows.
 func (m *groupModel) compareLanes() {
 	for range 2 { // a pass may have ended, and the next one begins in another call
-		m.fetch(m.nodes[1], store.Fetch{})
+		m.fetch(m.nodes[1], jobrun.Fetch{})
 	}
 	var unsorted int64
 	for _, g := range m.groups {
@@ -334,7 +336,7 @@ func (m *groupModel) compareLanes() {
 		unsorted += left
 	}
 	m.needCheck = true
-	if m.fetch(m.nodes[1], store.Fetch{}).Again == time.Second {
+	if m.fetch(m.nodes[1], jobrun.Fetch{}).Again == time.Second {
 		info, err := m.c.Queue(m.ctx, q)
 		m.ok(err)
 		obey(info.Unsorted == unsorted && (info.NoFreeLane || unsorted == 0), "lanes: %+v, want %d unsorted jobs", info, unsorted)
@@ -359,7 +361,7 @@ func (m *groupModel) drain() {
 			if i == 0 && len(n.claims) == 0 {
 				continue // the others must cope with what the old node has left
 			}
-			x := store.Fetch{Want: min(i, 1) * 20, Suspects: store.Room{Free: 1 << 20, All: 1}}
+			x := jobrun.Fetch{Want: min(i, 1) * 20, Suspects: jobrun.Room{Free: 1 << 20, All: 1}}
 			for _, c := range n.claims {
 				x.Settle = append(x.Settle, c.Settle("n", nil))
 			}
@@ -372,7 +374,7 @@ func (m *groupModel) drain() {
 	}
 	obey(len(m.jobs) == 0, "left over: %v", m.jobs)
 	m.wait(2 * time.Second)
-	m.fetch(m.nodes[1], store.Fetch{})
+	m.fetch(m.nodes[1], jobrun.Fetch{})
 	m.wait(30 * 24 * time.Hour) // the jobs of the schedule are kept
 	m.trim(m.term)
 	for _, name := range strings.Fields("jobs waiting fifo gaps delayed active groups turns timers slots unsorted") {

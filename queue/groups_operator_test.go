@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestBadValuesOfGroupsStoreNothing(t *testing.T) {
@@ -77,7 +77,7 @@ func TestAGroupCanHaveAnyValidName(t *testing.T) {
 }
 
 // groupsInEachState makes a group with the name of each state. All but the idle one have a waiting job.
-func (s *space) groupsInEachState(n *store.Session) {
+func (s *space) groupsInEachState(n *jobrun.Session) {
 	s.t.Helper()
 	groups := s.c.Groups(q)
 	for _, name := range []string{"blocked", "order"} {
@@ -144,7 +144,7 @@ func TestManyGroupsAreListedOnceEach(t *testing.T) {
 	for _, name := range want[:10] {
 		s.ok(s.c.Groups(q).Pause(s.ctx, name))
 	}
-	s.exchange(s.session("n-1"), store.Fetch{})
+	s.exchange(s.session("n-1"), jobrun.Fetch{})
 	for g, err := range s.c.Groups(q).All(s.ctx) {
 		s.ok(err)
 		got = append(got, g.Name)
@@ -175,7 +175,7 @@ func TestThrottledJobsAreCountedAndAreNotOld(t *testing.T) {
 			t.Errorf("the oldest throttled job has waited for %v, want a minute", got)
 		}
 		s.ok(s.c.Groups(q).Resume(s.ctx, "held"))
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		s.pass(5 * time.Second)
 		wantOldest("after the end of a hold", 5*time.Second)
 
@@ -184,7 +184,7 @@ func TestThrottledJobsAreCountedAndAreNotOld(t *testing.T) {
 		s.claim(n, 1)
 		s.pass(50 * time.Second)
 		wantOldest("while the queue has no token", 0)
-		if s.exchange(n, store.Fetch{}); s.queueInfo().Throttled != 6 {
+		if s.exchange(n, jobrun.Fetch{}); s.queueInfo().Throttled != 6 {
 			t.Errorf("%+v, want all jobs throttled", s.queueInfo())
 		}
 		s.pass(13 * time.Second)
@@ -202,7 +202,7 @@ func TestAFilterFindsTheJobsOfAGroup(t *testing.T) {
 				}
 			}
 			if sorted {
-				s.exchange(s.session("n-1"), store.Fetch{})
+				s.exchange(s.session("n-1"), jobrun.Fetch{})
 			}
 		}
 		later := s.add(JobOptions{Group: "a", Delay: time.Hour})
@@ -250,7 +250,7 @@ func TestBulkCallsKeepLaterJobsOfGroups(t *testing.T) {
 			onRedis(t, func(t *testing.T, s *space) {
 				n := s.session("n-1")
 				s.addMany(150, JobOptions{Group: "a"})
-				s.exchange(n, store.Fetch{})
+				s.exchange(n, jobrun.Fetch{})
 				s.addMany(150, JobOptions{Group: "b"}) // these move to their lane meanwhile
 				act := s.c.Purge(s.ctx, q)
 				if name == "cancel" {
@@ -261,7 +261,7 @@ func TestBulkCallsKeepLaterJobsOfGroups(t *testing.T) {
 					if s.ok(err); later == nil {
 						s.pass(time.Millisecond)
 						later = []string{s.add(JobOptions{Group: "a"}), s.add(JobOptions{Group: "c"})}
-						s.exchange(n, store.Fetch{})
+						s.exchange(n, jobrun.Fetch{})
 					}
 				}
 				s.wantWaiting(strings.Join(later, " "))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -47,7 +48,7 @@ func (s *space) queueInfo() QueueInfo {
 }
 
 // wantGroups claims up to count jobs, and compares their groups.
-func (s *space) wantGroups(n *store.Session, count int, want string) []*Claim {
+func (s *space) wantGroups(n *jobrun.Session, count int, want string) []*Claim {
 	s.t.Helper()
 	claims, got := s.claim(n, count), ""
 	for _, c := range claims {
@@ -85,7 +86,7 @@ func TestAChangedRateAppliesAtOnce(t *testing.T) {
 				s.ok(set(s, Rate{Jobs: 1, Per: time.Hour, Burst: 2}))
 				s.wantGroups(n, 9, "aa")
 				s.ok(set(s, Rate{Jobs: 5}))
-				if again := s.exchange(n, store.Fetch{}).Again; again != 200*time.Millisecond {
+				if again := s.exchange(n, jobrun.Fetch{}).Again; again != 200*time.Millisecond {
 					t.Errorf("the next token of the higher rate comes in %v", again)
 				}
 				s.pass(200 * time.Millisecond)
@@ -103,20 +104,20 @@ func TestOneSessionCallsForTheNextTimer(t *testing.T) {
 		first, second := s.session("n-1"), s.session("n-2")
 		c := s.one(first)
 		c.HoldGroup(300 * time.Millisecond)
-		wantAgain := func(n *store.Session, x store.Fetch, want time.Duration) {
+		wantAgain := func(n *jobrun.Session, x jobrun.Fetch, want time.Duration) {
 			t.Helper()
 			if got := s.exchange(n, x).Again; got != want {
 				t.Errorf("%s is to call in %v, want %v", n.ID(), got, want)
 			}
 		}
-		wantAgain(first, store.Fetch{Settle: []*store.Result{c.Settle("n", nil)}}, 300*time.Millisecond)
-		wantAgain(second, store.Fetch{}, time.Second)
+		wantAgain(first, jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n", nil)}}, 300*time.Millisecond)
+		wantAgain(second, jobrun.Fetch{}, time.Second)
 		s.ok(s.rdb.Del(s.ctx, s.key("wake")).Err())
-		s.exchange(first, store.Fetch{Bye: true})
+		s.exchange(first, jobrun.Fetch{Bye: true})
 		if s.rdb.LLen(s.ctx, s.key("wake")).Val() != 1 {
 			t.Error("a session that leaves wakes no other for its timer")
 		}
-		wantAgain(second, store.Fetch{}, 300*time.Millisecond)
+		wantAgain(second, jobrun.Fetch{}, 300*time.Millisecond)
 	})
 }
 
@@ -126,7 +127,7 @@ func TestALargeInboxIsSortedInSteps(t *testing.T) {
 	all, n := s.addMany(1200, JobOptions{Group: "a"}), s.session("n-1")
 	s.add(JobOptions{Group: "b"})
 	for _, want := range []int64{701, 201, 0} {
-		again := s.exchange(n, store.Fetch{}).Again
+		again := s.exchange(n, jobrun.Fetch{}).Again
 		if left, err := s.c.store.Unsorted(s.ctx, q); err != nil || left != want || (again < time.Millisecond) != (want > 0) {
 			t.Fatalf("%d jobs are not sorted, %v, and the next call is due in %v; want %d", left, err, again, want)
 		}
@@ -138,7 +139,7 @@ func TestALargeInboxIsSortedInSteps(t *testing.T) {
 	s.reclaim(s.epoch("n-2"), "n-1")
 	n = s.session("n-2")
 	for range 10 {
-		if s.exchange(n, store.Fetch{}).Again == time.Second {
+		if s.exchange(n, jobrun.Fetch{}).Again == time.Second {
 			break
 		}
 	}
@@ -182,18 +183,18 @@ func TestASingleEnqueueWakesANodeBesideThrottledJobs(t *testing.T) {
 // A client sends the keys of groups only after Redis has asked for them.
 func TestEachCallRepeatsItselfWithTheKeysOfGroups(t *testing.T) {
 	t.Parallel()
-	for name, call := range map[string]func(*space, *store.Session, *Claim) (*store.FetchReply, error){
-		"fetch": func(s *space, n *store.Session, c *Claim) (*store.FetchReply, error) {
-			return n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{s.speak(c, "output").Settle("n", nil)}})
+	for name, call := range map[string]func(*space, *jobrun.Session, *Claim) (*jobrun.FetchReply, error){
+		"fetch": func(s *space, n *jobrun.Session, c *Claim) (*jobrun.FetchReply, error) {
+			return n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1, Settle: []*jobrun.Result{s.speak(c, "output").Settle("n", nil)}})
 		},
-		"poll": func(s *space, n *store.Session, _ *Claim) (*store.FetchReply, error) {
-			return n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second)
+		"poll": func(s *space, n *jobrun.Session, _ *Claim) (*jobrun.FetchReply, error) {
+			return n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second)
 		},
-		"result of a pull worker": func(s *space, n *store.Session, c *Claim) (*store.FetchReply, error) {
-			if acks, err := s.c.store.SettleResumed(s.ctx, q, []*store.Result{c.Settle("n", nil)}); err != nil || string(acks) != "O" {
+		"result of a pull worker": func(s *space, n *jobrun.Session, c *Claim) (*jobrun.FetchReply, error) {
+			if acks, err := jobrun.SettleResumed(s.ctx, s.c.store, q, []*jobrun.Result{c.Settle("n", nil)}); err != nil || string(acks) != "O" {
 				return nil, fmt.Errorf("answers %q: %w", acks, err)
 			}
-			return n.Fetch(s.ctx, q, store.Fetch{Want: 1})
+			return n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -236,10 +237,10 @@ func TestAQueueWithoutGroupsBecomesPlainAgain(t *testing.T) {
 			s.settle(n, s.one(n).Settle("n", Discard(errBroke)))
 		}
 		s.pass(time.Second)
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		s.tap.keep = true
 		for _, keys := range []int{len(store.ExchangeScript.Optional) - 1, 0} {
-			reply := s.exchange(n, store.Fetch{})
+			reply := s.exchange(n, jobrun.Fetch{})
 			if sent := len(s.tap.last(t, "exchange").keys) - len(store.ExchangeScript.Keys); reply.Limited || reply.Again != 0 || sent != keys {
 				t.Errorf("%+v with %d optional keys, want a plain reply and %d", reply, sent, keys)
 			}
@@ -311,7 +312,7 @@ func TestReleasedJobsOfAGroupKeepTheirOrder(t *testing.T) {
 func TestThousandsOfGroupsAreReadInOneCall(t *testing.T) {
 	onRedis(t, func(t *testing.T, s *space) {
 		s.add(JobOptions{Group: "g4099"})
-		s.exchange(s.session("n-1"), store.Fetch{})
+		s.exchange(s.session("n-1"), jobrun.Fetch{})
 		names := make([]any, 4100)
 		for i := range names {
 			names[i] = fmt.Sprint("g", i)

@@ -5,36 +5,37 @@ import (
 	"maps"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // State is the stage that a job has reached, such as Waiting or Completed.
-type State = store.State
+type State = jobdata.State
 
 // The states of a job. A job that is waiting, delayed or active is unfinished. In the other states it has ended.
 const (
 	// Waiting means that the job is due, and waits for a worker.
-	Waiting = store.Waiting
+	Waiting = jobdata.Waiting
 
 	// Delayed means that the job is due later, for example because of JobOptions.Delay or a retry's backoff.
-	Delayed = store.Delayed
+	Delayed = jobdata.Delayed
 
 	// Active means that a node or worker has claimed the job to run it.
-	Active = store.Active
+	Active = jobdata.Active
 
 	// Completed means that the job's handler has succeeded.
-	Completed = store.Completed
+	Completed = jobdata.Completed
 
 	// Dead means that the job has failed for good. It is kept, so that you can run it again with [Client.Retry].
-	Dead = store.Dead
+	Dead = jobdata.Dead
 
 	// Cancelled means that the job was cancelled, has expired, or was replaced by a newer job with its unique
 	// key.
-	Cancelled = store.Cancelled
+	Cancelled = jobdata.Cancelled
 )
 
 // States lists all states in the order of a job's life.
-var States = store.States
+var States = jobdata.States
 
 type (
 	// Handler is a function that runs one attempt of a job of any kind, and gets the payload undecoded:
@@ -42,10 +43,10 @@ type (
 	//	func(ctx context.Context, c *Claim) error
 	//
 	// [Kind.Handler] makes a Handler from a function that takes the decoded input.
-	Handler = store.Handler
+	Handler = jobrun.Handler
 
 	// Claim is one attempt of a job, as a Handler receives it. It embeds [Info].
-	Claim = store.Claim
+	Claim = jobrun.Claim
 
 	// Info describes a job and its current attempt. Its methods are documented at [Job], which embeds Info.
 	//
@@ -66,13 +67,13 @@ type (
 	//	Timeout    time.Duration // how long this attempt may run
 	//	Payload    []byte        // the job's input, exactly as it was enqueued
 	//	Group      string        // the job's group key, such as a tenant, or ""
-	//	Order      Order         // how the job is ordered within its group, or "" if it is not ordered
-	//	Meta       Meta          // the key-value metadata that the job was enqueued with
+	//	Order      jobdata.Order // how the job is ordered within its group, or "" if it is not ordered
+	//	Meta       jobdata.Meta  // the key-value metadata that the job was enqueued with
 	//	Flow, Step string        // the id of the job's flow and the name of its step, or "" outside a flow
 	//
 	//	func HoldGroup(d time.Duration)
 	//	func Now() time.Time
-	//	func Backoff() Backoff
+	//	func Backoff() jobdata.Backoff
 	//	func Progress(fraction float64, text string)
 	//	func Log(line string)
 	//	func Result(v any) (err error)
@@ -81,7 +82,7 @@ type (
 	//	func Load(ctx context.Context, name string, v any) (found bool, err error)
 	//	func Save(ctx context.Context, name string, v any) error
 	//	func WaitFor(ctx context.Context, name string, timeout time.Duration, v any) (came bool, err error)
-	Info = store.Info
+	Info = jobrun.Info
 
 	// Failure describes one failed or interrupted attempt of a job: when it ended, on which node, and why.
 	// Record.Errors and Record.Interruptions list them.
@@ -94,7 +95,7 @@ type (
 	//	Reason  string    // failed, timeout, panic, refused, undecodable, stalled, expired, replaced or interrupted
 	//	Error   string    // the error message, shortened to at most 4 KiB
 	//	Worker  string    // the pull worker (a worker that fetches jobs over HTTP) that ran the attempt, if known
-	Failure = store.Failure
+	Failure = jobdata.Failure
 
 	// Backoff is the wait before each retry of a job. The zero value waits 1, 4, 9, ... seconds. Up to 10 % of
 	// random jitter is added, so that jobs which failed together do not all retry at the same moment.
@@ -107,10 +108,10 @@ type (
 	//
 	//	func Delay(spent int) time.Duration
 	//	func String() string
-	Backoff = store.Backoff
+	Backoff = jobdata.Backoff
 
 	// Growth selects how a Backoff grows from one retry to the next: Quadratic, Exponential or Constant.
-	Growth = store.Growth
+	Growth = jobdata.Growth
 )
 
 // Middleware is a function that wraps each attempt of a job, for example to log it. Calling next decodes the
@@ -125,65 +126,65 @@ type Middleware = func(ctx context.Context, job *Info, next func(context.Context
 // The values of Backoff.Growth. In the formulas, n is the number of attempts that the job has used.
 const (
 	// Quadratic waits Base·n², such as 1, 4 and 9 seconds. It is the default.
-	Quadratic = store.Quadratic
+	Quadratic = jobdata.Quadratic
 
 	// Exponential waits Base·2^(n-1), such as 1, 2 and 4 seconds.
-	Exponential = store.Exponential
+	Exponential = jobdata.Exponential
 
 	// Constant waits for Base before every retry.
-	Constant = store.Constant
+	Constant = jobdata.Constant
 )
 
 // The values of Failure.Reason.
 const (
 	// ReasonFailed means that the handler returned an error.
-	ReasonFailed = store.ReasonFailed
+	ReasonFailed = jobdata.ReasonFailed
 
 	// ReasonTimeout means that the attempt ran for longer than JobOptions.Timeout.
-	ReasonTimeout = store.ReasonTimeout
+	ReasonTimeout = jobdata.ReasonTimeout
 
 	// ReasonPanic means that the handler panicked.
-	ReasonPanic = store.ReasonPanic
+	ReasonPanic = jobdata.ReasonPanic
 
 	// ReasonRefused means that the handler returned [Discard].
-	ReasonRefused = store.ReasonRefused
+	ReasonRefused = jobdata.ReasonRefused
 
 	// ReasonUndecodable means that the payload could not be decoded.
-	ReasonUndecodable = store.ReasonUndecodable
+	ReasonUndecodable = jobdata.ReasonUndecodable
 
 	// ReasonStalled means that the node crashed during the attempt, or that the node interrupted a job that has
 	// only one attempt.
-	ReasonStalled = store.ReasonStalled
+	ReasonStalled = jobdata.ReasonStalled
 
 	// ReasonExpired means that the job was cancelled because JobOptions.Expires had passed.
-	ReasonExpired = store.ReasonExpired
+	ReasonExpired = jobdata.ReasonExpired
 
 	// ReasonReplaced means that the job was cancelled because a newer job took its unique key.
-	ReasonReplaced = store.ReasonReplaced
+	ReasonReplaced = jobdata.ReasonReplaced
 )
 
 // ReasonInterrupted is the reason of each entry of Record.Interruptions.
-const ReasonInterrupted = store.ReasonInterrupted
+const ReasonInterrupted = jobdata.ReasonInterrupted
 
 // Reasons lists the reasons that an entry of Record.Errors can have. Filter.Reasons accepts these values.
-var Reasons = store.Reasons
+var Reasons = jobdata.Reasons
 
 // Snooze returns an error with which a handler postpones its job. The job runs again after d. A snooze is not a
 // failure, and does not use up an attempt.
-func Snooze(d time.Duration) error { return store.Snooze(d) }
+func Snooze(d time.Duration) error { return jobrun.Snooze(d) }
 
 // RetryIn returns an error with which a handler fails the attempt and chooses the time of the retry. err is
 // recorded as the cause, and the job runs again after exactly d instead of after its backoff. If this was the
 // last attempt, the job is dead.
-func RetryIn(d time.Duration, err error) error { return store.RetryIn(d, err) }
+func RetryIn(d time.Duration, err error) error { return jobrun.RetryIn(d, err) }
 
 // RetryAfter is like [RetryIn], but d is only a minimum: the job waits for d or for its own backoff, whichever is
 // longer. Use it for the Retry-After header of an HTTP response.
-func RetryAfter(d time.Duration, err error) error { return store.RetryAfter(d, err) }
+func RetryAfter(d time.Duration, err error) error { return jobrun.RetryAfter(d, err) }
 
 // Discard returns an error with which a handler fails its job for good. err is recorded as the cause, and the job
 // is dead at once, even if it has attempts left. Use it when a retry cannot succeed. The job is not deleted.
-func Discard(err error) error { return store.Discard(err) }
+func Discard(err error) error { return jobrun.Discard(err) }
 
 // Each returns an error with which a handler of node.HandleMany fails only some of its jobs. errs maps the index
 // of a job in the call to the job's error. The other jobs complete. Each returns nil if errs contains no error
@@ -194,7 +195,7 @@ func Each(errs map[int]error) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return store.JobErrors(errs)
+	return jobrun.JobErrors(errs)
 }
 
 // Outcome is what a handler's return value asks Kelpie to do with the job. See [OutcomeOf].
@@ -203,24 +204,24 @@ func Each(errs map[int]error) error {
 //
 //	func String() string
 //	func State() State
-type Outcome = store.Outcome
+type Outcome = jobdata.Outcome
 
 // The results of OutcomeOf.
 const (
 	// OutcomeComplete means that the handler returned nil, so the job is completed.
-	OutcomeComplete = store.OutcomeComplete
+	OutcomeComplete = jobdata.OutcomeComplete
 
 	// OutcomeSnooze means that the job runs again, and that the attempt is not a failure. The handler returned
 	// Snooze, ErrMove, or the error with which Job.WaitFor waits for a signal.
-	OutcomeSnooze = store.OutcomeSnooze
+	OutcomeSnooze = jobdata.OutcomeSnooze
 
 	// OutcomeRetry means that the attempt has failed, and that the job is retried if it has attempts left. The
 	// handler returned RetryIn, RetryAfter or an ordinary error.
-	OutcomeRetry = store.OutcomeRetry
+	OutcomeRetry = jobdata.OutcomeRetry
 
 	// OutcomeDead means that the job has failed for good. The handler returned Discard or Undecodable. After
 	// Undecodable, a node may let the job wait for another release instead.
-	OutcomeDead = store.OutcomeDead
+	OutcomeDead = jobdata.OutcomeDead
 )
 
 // OutcomeOf classifies the error that a handler returned, even if the error is wrapped. A [Middleware] can use it
@@ -229,10 +230,10 @@ const (
 //
 // OutcomeOf sees only the error, not the job. So it also returns OutcomeRetry for a job's last attempt, although
 // the job is then dead.
-func OutcomeOf(err error) (outcome Outcome, delay time.Duration) { return store.OutcomeOf(err) }
+func OutcomeOf(err error) (outcome Outcome, delay time.Duration) { return jobrun.OutcomeOf(err) }
 
 // Undecodable returns an error with which a handler reports that it cannot decode the payload. err is recorded as
 // the cause. A retry would get the same bytes, so the job is dead at once, unless another release of your program
 // serves its kind or has done so within the last hour. The job then waits for that release, and spends no attempt.
 // See docs/guides/changing-jobs.md.
-func Undecodable(err error) error { return store.Undecodable(err) }
+func Undecodable(err error) error { return jobrun.Undecodable(err) }

@@ -1,12 +1,12 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // Case C100.
@@ -29,7 +29,7 @@ func TestNothingLeavesAPausedQueueWhateverArrives(t *testing.T) {
 		s.reclaim(epoch, "n-2")
 		s.settle(n, runs.Settle("n", RetryIn(0, errBroke)))
 		s.pass(time.Second)
-		x := s.exchange(n, store.Fetch{Want: 9})
+		x := s.exchange(n, jobrun.Fetch{Want: 9})
 		if len(x.Claims) != 0 || !x.Paused {
 			t.Errorf("a paused queue handed out %s (paused: %v)", ids(x.Claims), x.Paused)
 		}
@@ -65,9 +65,9 @@ func TestTheClaimInFlightIsTheLastOne(t *testing.T) {
 		go func() {
 			defer close(done)
 			n := s.session("n-1")
-			var ends []*store.Result
+			var ends []*jobrun.Result
 			for {
-				x, err := n.Fetch(s.ctx, q, store.Fetch{Want: 3, Settle: ends})
+				x, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: 3, Settle: ends})
 				if err != nil {
 					t.Error(err)
 					return

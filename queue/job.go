@@ -7,22 +7,23 @@ import (
 	"math"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // The values that a job gets for the JobOptions that are not set.
 const (
 	// DefaultQueue is the queue named "default".
-	DefaultQueue = store.DefaultQueue
+	DefaultQueue = jobdata.DefaultQueue
 
 	// DefaultPriority is 5, on a scale from 0 (runs last) to 9 (runs first).
-	DefaultPriority = store.DefaultPriority
+	DefaultPriority = jobdata.DefaultPriority
 
 	// DefaultMaxAttempts is 3: the first attempt and two retries.
-	DefaultMaxAttempts = store.DefaultMaxAttempts
+	DefaultMaxAttempts = jobdata.DefaultMaxAttempts
 
 	// DefaultTimeout is 30 minutes for each attempt.
-	DefaultTimeout = store.DefaultTimeout
+	DefaultTimeout = jobdata.DefaultTimeout
 )
 
 // MaxMaxAttempts is the upper limit of JobOptions.MaxAttempts.
@@ -158,7 +159,7 @@ func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.Expires, over.Expires)
 	override(&o.Group, over.Group)
 	override(&o.Order, over.Order)
-	o.Meta = store.MergeMeta(o.Meta, over.Meta)
+	o.Meta = jobdata.MergeMeta(o.Meta, over.Meta)
 	override(&o.Unique, over.Unique)
 	override(&o.UniqueFor, over.UniqueFor)
 	override(&o.UniqueWhile, over.UniqueWhile)
@@ -200,28 +201,28 @@ func (o *JobOptions) check() error {
 	}
 	switch {
 	case o.Delay != 0 && !o.At.IsZero():
-		return fmt.Errorf("delay %v and at %v: give one of them%w", o.Delay, o.At, store.BadInput)
-	case o.Delay > store.MaxDelay:
-		return fmt.Errorf("delay %v: must be at most 100 years%w", o.Delay, store.BadInput)
+		return fmt.Errorf("delay %v and at %v: give one of them%w", o.Delay, o.At, jobdata.BadInput)
+	case o.Delay > jobdata.MaxDelay:
+		return fmt.Errorf("delay %v: must be at most 100 years%w", o.Delay, jobdata.BadInput)
 	case !o.At.IsZero() && o.At.Before(time.UnixMilli(0)):
-		return fmt.Errorf("at %v: must not be before 1970%w", o.At.UTC().Format(time.RFC3339), store.BadInput)
+		return fmt.Errorf("at %v: must not be before 1970%w", o.At.UTC().Format(time.RFC3339), jobdata.BadInput)
 	case o.At.After(MaxDue):
-		return fmt.Errorf("at %v: must not be after %v%w", o.At, MaxDue.Format(time.RFC3339), store.BadInput)
+		return fmt.Errorf("at %v: must not be after %v%w", o.At, MaxDue.Format(time.RFC3339), jobdata.BadInput)
 	case *o.Priority < 0 || *o.Priority > 9:
-		return fmt.Errorf("priority %d: must be 0 to 9%w", *o.Priority, store.BadInput)
+		return fmt.Errorf("priority %d: must be 0 to 9%w", *o.Priority, jobdata.BadInput)
 	case o.MaxAttempts < 1 || o.MaxAttempts > MaxMaxAttempts:
-		return fmt.Errorf("max attempts %d: must be 1 to %d%w", o.MaxAttempts, MaxMaxAttempts, store.BadInput)
-	case o.Timeout < time.Millisecond || o.Timeout > store.MaxDelay:
-		return fmt.Errorf("timeout %v: must be 1ms to 100 years%w", o.Timeout, store.BadInput)
-	case o.Retention < 0 || o.Retention > store.MaxDelay:
-		return fmt.Errorf("retention %v: must be 0 to 100 years%w", o.Retention, store.BadInput)
-	case o.Expires < 0 || o.Expires > store.MaxDelay:
-		return fmt.Errorf("expires %v: must be 0 to 100 years%w", o.Expires, store.BadInput)
+		return fmt.Errorf("max attempts %d: must be 1 to %d%w", o.MaxAttempts, MaxMaxAttempts, jobdata.BadInput)
+	case o.Timeout < time.Millisecond || o.Timeout > jobdata.MaxDelay:
+		return fmt.Errorf("timeout %v: must be 1ms to 100 years%w", o.Timeout, jobdata.BadInput)
+	case o.Retention < 0 || o.Retention > jobdata.MaxDelay:
+		return fmt.Errorf("retention %v: must be 0 to 100 years%w", o.Retention, jobdata.BadInput)
+	case o.Expires < 0 || o.Expires > jobdata.MaxDelay:
+		return fmt.Errorf("expires %v: must be 0 to 100 years%w", o.Expires, jobdata.BadInput)
 	case o.WaitReplicas < 0 || o.WaitReplicas > math.MaxInt16:
-		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, store.BadInput)
+		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, jobdata.BadInput)
 	}
 	o.Delay, o.Priority = max(o.Delay, 0), &priorities[*o.Priority]
-	return cmp.Or(o.checkUnique(), o.checkGroup(), store.CheckBackoff(o.Backoff), store.CheckMeta(o.Meta))
+	return cmp.Or(o.checkUnique(), o.checkGroup(), jobdata.CheckBackoff(o.Backoff), jobdata.CheckMeta(o.Meta))
 }
 
 // Record describes a stored job at the moment when it was read. [Client.Job], [Client.Find] and [Client.Wait]
@@ -386,8 +387,8 @@ func (c *Client) Job(ctx context.Context, queue, id string) (Record, error) {
 
 // newRecord builds a Record from a job's stored body (header and payload) and from tried, the stored history of
 // its attempts. The caller must then set the state with place.
-func newRecord(queue, id string, body []byte, tried string) (Record, store.Header) {
-	h, payload, err := store.ParseBody(body)
+func newRecord(queue, id string, body []byte, tried string) (Record, jobdata.Header) {
+	h, payload, err := jobdata.ParseBody(body)
 	r := Record{
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
@@ -406,7 +407,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 		r.ExpiresAt = r.DueAt.Add(h.Expires)
 	}
 	if tried != "" {
-		t := store.ParseHistory(tried)
+		t := jobdata.ParseHistory(tried)
 		r.Attempts, r.Stalls, r.Failures = t.Spent, t.Stalls, max(t.Spent-t.Stalls+t.FreeStalls(), 0)
 		r.SnoozedForTurn = t.ForTurn
 		r.Errors, r.ErrorCount, r.Interruptions = t.Failures(), t.Errors, t.Interruptions()
@@ -415,7 +416,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 }
 
 // place sets the state and the fields that depend on it.
-func (r *Record) place(s State, score float64, token string, h store.Header) {
+func (r *Record) place(s State, score float64, token string, h jobdata.Header) {
 	r.State = s
 	switch s {
 	case Delayed:
@@ -426,14 +427,14 @@ func (r *Record) place(s State, score float64, token string, h store.Header) {
 		kept, headerOnly := h.KeepFor()
 		r.FinishedAt, r.Forgotten = time.UnixMilli(int64(score)-kept).UTC(), headerOnly
 	case Active:
-		fence, session := store.SplitToken(token)
-		r.Fence, r.Holder = store.ParseInt(fence), session
+		fence, session := jobdata.SplitToken(token)
+		r.Fence, r.Holder = jobdata.ParseInt(fence), session
 	}
 }
 
 // setLastAttempt sets LastNode and LastStart from the job's entry in the Redis hash "lines". Call place first,
 // because only a job that has ended gets these fields.
-func (r *Record) setLastAttempt(lines string, h store.Header) {
+func (r *Record) setLastAttempt(lines string, h jobdata.Header) {
 	if !r.FinishedAt.IsZero() && !r.onlyID() {
 		r.LastNode, r.LastStart = h.ParseLastAttempt(lines)
 	}
@@ -474,7 +475,7 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 		}
 		r.place(where.State, where.Score, where.Token, h)
 		r.setLastAttempt(log.Val(), h)
-		r.Progress, r.Worker, _ = store.ParseProgress(progress.Val(), where.Token)
+		r.Progress, r.Worker, _ = jobdata.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {
 			r.Result = h.ParseResult(result.Val())
 			r.Log, r.LogStarts = h.ParseLog(log.Val())
@@ -489,7 +490,7 @@ func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) 
 
 // Node returns the name of the node that runs an active job. For a job that has ended, it returns the node that
 // ran the last attempt. Otherwise it returns "".
-func (r *Record) Node() string { return cmp.Or(store.NodeName(r.Holder), r.LastNode) }
+func (r *Record) Node() string { return cmp.Or(jobdata.NodeName(r.Holder), r.LastNode) }
 
 // StartedAt returns when the current attempt of an active job started, by Redis's clock. For a job that has
 // ended, it returns when the last attempt started. Otherwise it returns the zero time.
@@ -506,7 +507,7 @@ func (r *Record) StartedAt() time.Time {
 // CheckName returns ErrBadInput if name is not a valid name for a queue, kind or node. A valid name consists of 1
 // to 100 of the characters A-Z a-z 0-9 . _ -, and is neither "." nor ".." nor a name that Kelpie reserves. The
 // argument what labels the name in the error message, for example "queue".
-func CheckName(what, name string) error { return store.CheckName(what, name) }
+func CheckName(what, name string) error { return jobdata.CheckName(what, name) }
 
 // CheckID returns ErrBadInput unless id is a valid job id: 1 to 100 printable ASCII characters without a space.
-func CheckID(id string) error { return store.CheckID(id) }
+func CheckID(id string) error { return jobdata.CheckID(id) }

@@ -9,6 +9,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/lossy"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -97,13 +99,13 @@ func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	payload, err := encode(k.name, in)
 	if err != nil {
-		err = fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, store.BadInput)
+		err = fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, jobdata.BadInput)
 	}
 	r := Request{Kind: k.name, Payload: payload, JobOptions: k.defaults, typeMark: jsonshape.Of[In]().Mark}
 	for i := range o {
 		r.apply(&o[i])
 	}
-	if r.Group == store.HostGroup {
+	if r.Group == jobdata.HostGroup {
 		if webhook, ok := any(in).(interface{ HostGroup() string }); ok {
 			r.Group = webhook.HostGroup()
 		}
@@ -149,7 +151,7 @@ type Job[In any] struct {
 func (k Kind[In]) Handler(h func(context.Context, *Job[In]) error) Handler {
 	return func(ctx context.Context, c *Claim) error {
 		job := &Job[In]{Info: c.Info}
-		if err := cmp.Or(decode(c.Payload, &job.In), store.CheckFields[In](c)); err != nil {
+		if err := cmp.Or(decode(c.Payload, &job.In), jobrun.CheckFields[In](c)); err != nil {
 			return Undecodable(err)
 		}
 		return h(ctx, job)

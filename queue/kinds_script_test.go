@@ -1,13 +1,12 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // stores enqueues jobs in this order, named by their kind and a number: "a1 b1
@@ -46,7 +45,7 @@ func TestClaimsStayWithinTheBoundsOfKinds(t *testing.T) {
 			both(t, func(t *testing.T, s *space) {
 				s.stores(tt.waiting)
 				before := strings.Fields(s.waiting())
-				x := s.exchange(s.session("n-1"), store.Fetch{Want: tt.want, Kinds: tt.bounds})
+				x := s.exchange(s.session("n-1"), jobrun.Fetch{Want: tt.want, Kinds: tt.bounds})
 				if got := ids(x.Claims); got != tt.claims || strings.Join(x.Passed, " ") != tt.passed {
 					t.Errorf("claimed %q, passed %q; want %q and %q", got, x.Passed, tt.claims, tt.passed)
 				}
@@ -65,7 +64,7 @@ func TestAClaimMendsBehindAFullKindToo(t *testing.T) {
 		s.stores("a1 b1 b2 b3 b4")
 		s.ok(s.rdb.HDel(s.ctx, s.key("jobs"), "b1").Err())
 		s.ok(s.rdb.HSet(s.ctx, s.key("tries"), "b2", "3 0 0 0\n", "b3", "2 2 0 0\n", "a1", "2 2 0 0\n").Err())
-		x := s.exchange(s.session("n-1"), store.Fetch{Want: 5, Kinds: map[string]int{"a": 0}})
+		x := s.exchange(s.session("n-1"), jobrun.Fetch{Want: 5, Kinds: map[string]int{"a": 0}})
 		if ids(x.Claims) != "b4" {
 			t.Errorf("claimed %q, want b4", ids(x.Claims))
 		}
@@ -96,7 +95,7 @@ func BenchmarkExchangePastAFullKind(b *testing.B) {
 			n := s.session("n-1")
 			b.ResetTimer()
 			for range b.N {
-				if got := s.exchange(n, store.Fetch{Want: 1, Kinds: bounds}).Claims; len(got) != 1 {
+				if got := s.exchange(n, jobrun.Fetch{Want: 1, Kinds: bounds}).Claims; len(got) != 1 {
 					b.Fatal("nothing was claimed")
 				}
 			}

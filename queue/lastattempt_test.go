@@ -7,26 +7,28 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 func TestKeptJobKeepsNodeAndStartOfItsLastAttempt(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch, kept, nodes := s.epoch("s-1"), JobOptions{Retention: time.Hour}, 0
-		complete := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
+		complete := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
 		cancel := func(c *Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
 		for name, tt := range map[string]struct {
 			options JobOptions
-			end     func(*store.Session, *Claim)
+			end     func(*jobrun.Session, *Claim)
 			state   State
 		}{
 			"completed":         {kept, complete, Completed},
 			"awaited":           {JobOptions{Await: true}, complete, Completed},
 			"unique":            {JobOptions{Retention: time.Hour, Unique: "u"}, complete, Completed},
-			"dead":              {JobOptions{}, func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }, Dead},
-			"dead of a crash":   {JobOptions{MaxAttempts: 1}, func(n *store.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, Dead},
-			"cancelled":         {kept, func(n *store.Session, c *Claim) { cancel(c); s.settle(n, c.Released()) }, Cancelled},
-			"cancelled, killed": {kept, func(n *store.Session, c *Claim) { cancel(c); s.reclaim(epoch, n.ID()) }, Cancelled},
+			"dead":              {JobOptions{}, func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }, Dead},
+			"dead of a crash":   {JobOptions{MaxAttempts: 1}, func(n *jobrun.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, Dead},
+			"cancelled":         {kept, func(n *jobrun.Session, c *Claim) { cancel(c); s.settle(n, c.Released()) }, Cancelled},
+			"cancelled, killed": {kept, func(n *jobrun.Session, c *Claim) { cancel(c); s.reclaim(epoch, n.ID()) }, Cancelled},
 		} {
 			for _, log := range [][]string{nil, {"one line"}} {
 				nodes++
@@ -62,25 +64,25 @@ func TestKeptJobKeepsNodeAndStartOfItsLastAttempt(t *testing.T) {
 func TestTheLastAttemptKeepsItsWorkerAndADeadJobItsProgress(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const worker = "web-1; ü"
-		epoch, nodes, progress := s.epoch("s-1"), 0, store.Progress{Percent: 62.5, Text: "row 5-8;\n+ 100%\u00a0ü"}
+		epoch, nodes, progress := s.epoch("s-1"), 0, jobdata.Progress{Percent: 62.5, Text: "row 5-8;\n+ 100%\u00a0ü"}
 		report := func(c *Claim) {
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: c.ID, Token: c.Token(), Progress: &progress}})
 			s.ok(err)
 		}
-		pulled := func(c *Claim) { c.MarkReported(); store.SetWorker(c, worker); report(c) }
-		complete := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
-		die := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)) }
+		pulled := func(c *Claim) { c.MarkReported(); jobrun.SetWorker(c, worker); report(c) }
+		complete := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
+		die := func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)) }
 		for name, tt := range map[string]struct {
 			run  func(*Claim)
-			end  func(*store.Session, *Claim)
-			want store.LastAttempt
+			end  func(*jobrun.Session, *Claim)
+			want jobdata.LastAttempt
 		}{
-			"a handler completes":     {func(c *Claim) { c.Progress(1, "done") }, complete, store.LastAttempt{}},
-			"a handler fails":         {func(c *Claim) { c.Progress(0.625, progress.Text) }, die, store.LastAttempt{Progress: &progress}},
-			"its node crashes":        {report, func(n *store.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, store.LastAttempt{Progress: &progress}},
-			"a worker completes":      {pulled, complete, store.LastAttempt{IsPulled: true, Worker: worker}},
-			"a worker fails":          {pulled, die, store.LastAttempt{IsPulled: true, Worker: worker, Progress: &progress}},
-			"a worker without a name": {(*Claim).MarkReported, complete, store.LastAttempt{IsPulled: true}},
+			"a handler completes":     {func(c *Claim) { c.Progress(1, "done") }, complete, jobdata.LastAttempt{}},
+			"a handler fails":         {func(c *Claim) { c.Progress(0.625, progress.Text) }, die, jobdata.LastAttempt{Progress: &progress}},
+			"its node crashes":        {report, func(n *jobrun.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, jobdata.LastAttempt{Progress: &progress}},
+			"a worker completes":      {pulled, complete, jobdata.LastAttempt{IsPulled: true, Worker: worker}},
+			"a worker fails":          {pulled, die, jobdata.LastAttempt{IsPulled: true, Worker: worker, Progress: &progress}},
+			"a worker without a name": {(*Claim).MarkReported, complete, jobdata.LastAttempt{IsPulled: true}},
 		} {
 			for _, log := range [][]string{nil, {"one; line"}} {
 				nodes++
@@ -91,7 +93,7 @@ func TestTheLastAttemptKeepsItsWorkerAndADeadJobItsProgress(t *testing.T) {
 				s.ok(err)
 				tt.run(c)
 				tt.end(n, c)
-				got, r := store.ParseLastAttemptNote(s.rdb.HGet(s.ctx, s.key("lines"), id).Val()), s.record(id)
+				got, r := jobdata.ParseLastAttemptNote(s.rdb.HGet(s.ctx, s.key("lines"), id).Val()), s.record(id)
 				if !reflect.DeepEqual(got, tt.want) || r.LastNode != node || !slices.Equal(r.Log, log) {
 					t.Errorf("%s: the note is %+v with %+v, on node %q with the log %q", name, got, got.Progress, r.LastNode, r.Log)
 				}
@@ -105,7 +107,7 @@ func TestARetryMarksTheFailureOfWhichTheJobHasDied(t *testing.T) {
 		n, id := s.session("n-1"), s.add(JobOptions{MaxAttempts: 2})
 		fail := func(err error) {
 			c := s.one(n)
-			store.SetWorker(c, "web:1")
+			jobrun.SetWorker(c, "web:1")
 			s.settle(n, c.Settle("n", err))
 		}
 		fail(Discard(errBroke))
@@ -113,7 +115,7 @@ func TestARetryMarksTheFailureOfWhichTheJobHasDied(t *testing.T) {
 		fail(Discard(errBroke))
 		s.ok(s.c.Retry(s.ctx, q, []string{id})[0].Err)
 		fail(errBroke)
-		history := store.ParseHistory(s.rdb.HGet(s.ctx, s.key("tries"), id).Val())
+		history := jobdata.ParseHistory(s.rdb.HGet(s.ctx, s.key("tries"), id).Val())
 		if got := history.Retries(); !slices.Equal(got, []bool{false, true, true}) {
 			t.Errorf("the marks are %v in %s", got, history)
 		}
@@ -129,7 +131,7 @@ func TestJobThatIsNotKeptLeavesNoLastAttempt(t *testing.T) {
 		kept := s.add(JobOptions{Retention: time.Hour})
 		s.add(JobOptions{})
 		s.add(JobOptions{ID: "chosen"})
-		var results []*store.Result
+		var results []*jobrun.Result
 		for _, c := range s.claim(n, 3) {
 			results = append(results, c.Settle("n", nil))
 		}

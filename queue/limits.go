@@ -14,12 +14,12 @@ type (
 	//
 	// It has:
 	//
-	//	Active      *int  // how many jobs of the queue may run at once
-	//	Rate        *Rate // how fast the queue's attempts may start
-	//	GroupActive *int  // the default for how many jobs of each group may run at once
-	//	GroupRate   *Rate // the default rate limit of each group
-	//	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
-	//	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means all
+	//	Active      *int          // how many jobs of the queue may run at once
+	//	Rate        *jobdata.Rate // how fast the queue's attempts may start
+	//	GroupActive *int          // the default for how many jobs of each group may run at once
+	//	GroupRate   *jobdata.Rate // the default rate limit of each group
+	//	Capacity    *int          // how many waiting, delayed and active jobs the queue may contain in total
+	//	DeadLimit   *int          // how many dead jobs the queue keeps; 0 means all
 	//	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
 	//	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
 	//	Retention *time.Duration

@@ -1,14 +1,14 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"errors"
 	"fmt"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // TestJobsWalksEveryState has 350 jobs in each state, most of them with the same
@@ -30,7 +30,7 @@ func TestJobsWalksEveryState(t *testing.T) {
 		}
 		settle := func(claims []*Claim, err error) {
 			t.Helper()
-			x := store.Fetch{}
+			x := jobrun.Fetch{}
 			for _, c := range claims {
 				x.Settle = append(x.Settle, c.Settle("n", err))
 			}

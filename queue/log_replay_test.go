@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"context"
 	"fmt"
 	"maps"
@@ -10,6 +8,9 @@ import (
 	"strings"
 
 	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // replay knows of a queue only what its log says, from where it began to read.
@@ -27,7 +28,7 @@ type replay struct {
 // log switches the log on, in whatever state the queue is, or off.
 func (a *machine) log(t *rapid.T) {
 	on := a.replay == nil
-	for _, queue := range []string{q, store.SharedName} {
+	for _, queue := range []string{q, jobdata.SharedName} {
 		a.s.ok(a.s.c.store.KeepLog(a.s.ctx, queue, on))
 	}
 	if a.replay = nil; on {
@@ -39,7 +40,7 @@ func (a *machine) log(t *rapid.T) {
 func newReplay(t *rapid.T, s *space) *replay {
 	r := readPlaces(t, s)
 	r.turns, r.next = map[string]int64{}, map[string]int64{}
-	for _, queue := range []string{q, store.SharedName} {
+	for _, queue := range []string{q, jobdata.SharedName} {
 		r.next[queue] = s.rdb.LLen(s.ctx, s.c.store.Keys.Of(queue, "log")).Val()
 	}
 	return r
@@ -68,7 +69,7 @@ func readPlaces(t *rapid.T, s *space) *replay {
 		r.place[id] = Active
 	}
 	for id, v := range tried.Val() {
-		r.spent[id] = store.ParseHistory(v).Spent
+		r.spent[id] = jobdata.ParseHistory(v).Spent
 	}
 	for session, v := range holders.Val() {
 		if strings.HasPrefix(v, "gone") {

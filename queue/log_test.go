@@ -1,15 +1,17 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 var instants = regexp.MustCompile(`\b17\d{11,14}\b`)
@@ -30,10 +32,10 @@ func (s *space) told(queue string) string {
 		text := strings.Replace(e.Raw, fmt.Sprint(" ", s.now.UnixMicro()), "", 1)
 		text = strings.ReplaceAll(text, s.c.id, "client")
 		out = append(out, instants.ReplaceAllStringFunc(text, func(n string) string {
-			if since := store.ParseInt(n) - noon.UnixMicro(); len(n) == 16 {
+			if since := jobdata.ParseInt(n) - noon.UnixMicro(); len(n) == 16 {
 				return fmt.Sprintf("%+dus", since)
 			}
-			return fmt.Sprintf("%+d", store.ParseInt(n)-noon.UnixMilli())
+			return fmt.Sprintf("%+d", jobdata.ParseInt(n)-noon.UnixMilli())
 		}))
 	}
 	return strings.ReplaceAll(strings.Join(out, " || "), "\n", " | ")
@@ -105,8 +107,8 @@ func TestTheLogSaysHowAttemptsEnd(t *testing.T) {
 		s.wantTold(q, "late ones",
 			"exchange n-1 3 | stale a +0us n-1 C | stale b +1us n-1 U || exchange n-1 4 | stale b +1us n-1 u")
 		s.pass(1200 * time.Millisecond)
-		s.exchange(n, store.Fetch{Bye: true})
-		s.exchange(n, store.Fetch{Bye: true})
+		s.exchange(n, jobrun.Fetch{Bye: true})
+		s.exchange(n, jobrun.Fetch{Bye: true})
 		s.wantTold(q, "the net under the sweeper, and bye", "exchange n-1 5 | promote b +1000 | bye n-1")
 	})
 }
@@ -145,7 +147,7 @@ func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 		_, err = s.c.store.RunAsSweeper(s.ctx, store.TrimScript, q, []any{epoch, 0, "0", "0", "0"})
 		s.ok(err)
 		s.wantTold(q, "dead is full", "trim - +0us | drop old - - | drop last cancelled +600000")
-		s.pass(store.KeepIDFor)
+		s.pass(jobdata.KeepIDFor)
 		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 		s.ok(err)
 		s.wantTold(q, "trim", "trim - +0us | forget last cancelled | forget marked cancelled")
@@ -159,7 +161,7 @@ func TestTheLogSaysWhatAClaimDidNotTake(t *testing.T) {
 		s.ok(s.rdb.HSet(s.ctx, s.key("tries"), "spent", "25 1 0 25", "risky", "2 2 0 2", "riskier", "2 2 0 2").Err())
 		s.ok(s.rdb.HDel(s.ctx, s.key("jobs"), "lost").Err())
 		s.told(q)
-		s.exchange(s.session("n-1"), store.Fetch{Want: 9, Suspects: store.Room{Free: 1, All: 1}})
+		s.exchange(s.session("n-1"), jobrun.Fetch{Want: 9, Suspects: jobrun.Room{Free: 1, All: 1}})
 		s.wantTold(q, "claim",
 			"exchange n-1 1 | join n-1 | orphan lost waiting | spentout spent 25 | claim risky +0us n-1 2 | later riskier +25")
 	})
@@ -167,17 +169,17 @@ func TestTheLogSaysWhatAClaimDidNotTake(t *testing.T) {
 
 func TestTheLogOfTheSpaceSaysWhoDied(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.ok(s.c.store.KeepLog(s.ctx, store.SharedName, true))
+		s.ok(s.c.store.KeepLog(s.ctx, jobdata.SharedName, true))
 		s.beat(store.Heartbeat{Session: "n-1"})
 		s.beat(store.Heartbeat{Session: "n-2"})
-		s.wantTold(store.SharedName, "a beat", "")
+		s.wantTold(jobdata.SharedName, "a beat", "")
 		s.epoch("n-1")
 		s.beat(store.Heartbeat{Session: "n-1", Bye: true})
 		for _, beat := range []int64{1, noon.UnixMilli(), noon.UnixMilli()} { // alive, done, absent
 			_, err := s.c.store.MarkDead(s.ctx, "n-2", beat)
 			s.ok(err)
 		}
-		s.wantTold(store.SharedName, "raise, bye and condemn",
+		s.wantTold(jobdata.SharedName, "raise, bye and condemn",
 			"raise - +0us | raise n-1 || beat n-1 0 | bye n-1 || condemn - 0 | condemn n-2")
 		s.wantTold(q, "the queue", "")
 	})

@@ -1,9 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"context"
 	"fmt"
 	"maps"
@@ -14,13 +11,18 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // machine runs random actions on Redis and on the model.
 type machine struct {
 	s      *space
 	m      *model
-	nodes  map[string]*store.Session
+	nodes  map[string]*jobrun.Session
 	names  []string
 	claims []*Claim // every one ever handed out, whoever has the job now
 	epochs []int64
@@ -42,7 +44,7 @@ func newMachine(s *space) *machine {
 	s.reset()
 	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(otherQueue, queueKeys)...).Err())
 	s.tap.keep, s.tap.copies = true, nil
-	a := &machine{s: s, m: newModel(noon.UnixMicro()), other: newModel(noon.UnixMicro()), nodes: map[string]*store.Session{}}
+	a := &machine{s: s, m: newModel(noon.UnixMicro()), other: newModel(noon.UnixMicro()), nodes: map[string]*jobrun.Session{}}
 	for _, name := range []string{"a-1", "b-1", "c-1", "a-2"} {
 		a.nodes[name], a.names = s.session(name), append(a.names, name)
 	}
@@ -238,7 +240,7 @@ func (a *machine) overtaken(t *rapid.T) {
 
 // exchangeOf settles what was ever claimed, by whom it may be.
 func (a *machine) exchangeOf(t *rapid.T, name string) {
-	x := store.Fetch{Want: rapid.IntRange(0, 4).Draw(t, "want"), Ahead: pick(t, "ahead", 0, 0, 1, 5), Suspects: room(t),
+	x := jobrun.Fetch{Want: rapid.IntRange(0, 4).Draw(t, "want"), Ahead: pick(t, "ahead", 0, 0, 1, 5), Suspects: room(t),
 		Bye: rapid.IntRange(0, 19).Draw(t, "bye") == 19}
 	var ends []modelEnd
 	for range min(len(a.claims), rapid.IntRange(0, 3).Draw(t, "settles")) {
@@ -248,9 +250,9 @@ func (a *machine) exchangeOf(t *rapid.T, name string) {
 		if again {
 			one.Again()
 		}
-		e := modelEnd{id: c.ID, token: c.Token(), verb: one.Verb, delay: store.Millis(one.Delay), again: again}
-		if tries := store.TriesAfter(one); tries != "" {
-			parsed := store.ParseHistory(tries)
+		e := modelEnd{id: c.ID, token: c.Token(), verb: one.Verb, delay: jobdata.Millis(one.Delay), again: again}
+		if tries := jobrun.TriesAfter(one); tries != "" {
+			parsed := jobdata.ParseHistory(tries)
 			e.tries = &parsed
 		}
 		x.Settle, ends = append(x.Settle, one), append(ends, e)
@@ -284,16 +286,16 @@ func said(word, verdicts string, claims []string) string {
 	return word + " " + verdicts
 }
 
-func end(t *rapid.T, c *Claim) *store.Result {
+func end(t *rapid.T, c *Claim) *jobrun.Result {
 	if r := c.Expired("n"); r != nil && pick(t, "expire", true, true, false) { // a node that stops releases it instead
 		return r
 	}
-	return map[string]func() *store.Result{
-		"complete": func() *store.Result { return c.Settle("n", nil) },
-		"fail":     func() *store.Result { return c.Settle("n", errBroke) },
-		"at once":  func() *store.Result { return c.Settle("n", RetryIn(0, errBroke)) },
-		"discard":  func() *store.Result { return c.Settle("n", Discard(errBroke)) },
-		"snooze":   func() *store.Result { return c.Settle("n", Snooze(time.Second)) },
+	return map[string]func() *jobrun.Result{
+		"complete": func() *jobrun.Result { return c.Settle("n", nil) },
+		"fail":     func() *jobrun.Result { return c.Settle("n", errBroke) },
+		"at once":  func() *jobrun.Result { return c.Settle("n", RetryIn(0, errBroke)) },
+		"discard":  func() *jobrun.Result { return c.Settle("n", Discard(errBroke)) },
+		"snooze":   func() *jobrun.Result { return c.Settle("n", Snooze(time.Second)) },
 		"release":  c.Released,
 		"unserved": c.Unserved,
 	}[pick(t, "end", "complete", "complete", "fail", "at once", "discard", "snooze", "release", "unserved")]()
@@ -334,14 +336,14 @@ func (a *machine) promote(t *rapid.T) {
 func (a *machine) reclaim(t *rapid.T) {
 	e, name, ids := a.epoch(t), a.name(t), a.ids(t, Active)
 	culprit := pick(t, "culprit", append([]string{""}, ids...)...)
-	_, _ = sweepstore.Of(a.s.c.store).ReclaimBlaming(a.s.ctx, store.JobRef{Queue: q, ID: culprit}, q, e, name, store.NodeName(name), ids)
+	_, _ = sweepstore.Of(a.s.c.store).ReclaimBlaming(a.s.ctx, jobdata.JobRef{Queue: q, ID: culprit}, q, e, name, jobdata.NodeName(name), ids)
 	a.did(t, "reclaim", func() string { return a.fencedOr(e, a.m.reclaim(e, name, culprit, ids)) })
 }
 
 // room draws how many suspects a node may take.
-func room(t *rapid.T) store.Room {
+func room(t *rapid.T) jobrun.Room {
 	all := rapid.IntRange(0, 4).Draw(t, "places")
-	return store.Room{Free: rapid.IntRange(0, all).Draw(t, "free"), All: all}
+	return jobrun.Room{Free: rapid.IntRange(0, all).Draw(t, "free"), All: all}
 }
 
 func (a *machine) trim(t *rapid.T) {

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -214,7 +215,7 @@ func (p *Progress) purged(outcome string) (from, skip string, err error) {
 	var removed, looked int64
 	var more string
 	if _, err := fmt.Sscan(outcome, &removed, &looked, &skip, &more, &from); err != nil {
-		return "", "", fmt.Errorf("script purge: outcome %q not understood", store.Shorten(outcome, 80))
+		return "", "", fmt.Errorf("script purge: outcome %q not understood", jobdata.Shorten(outcome, 80))
 	}
 	p.Looked, p.Done, p.Skipped = p.Looked+looked, p.Done+removed, p.Skipped+looked-removed
 	if more == "0" {

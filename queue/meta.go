@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -25,11 +26,11 @@ import (
 //	func UnmarshalJSON(text []byte) error
 //	func GobEncode() ([]byte, error)
 //	func GobDecode(text []byte) error
-type Meta = store.Meta
+type Meta = jobdata.Meta
 
 // MetaOf returns metadata that contains the given pairs. It does not check the limits of Meta: enqueuing the
 // job does that.
-func MetaOf(pairs map[string]string) Meta { return store.MetaOf(pairs) }
+func MetaOf(pairs map[string]string) Meta { return jobdata.MetaOf(pairs) }
 
 // EnqueueHook returns metadata to add to a job that is about to be enqueued, or nil to add none. ctx is the
 // context of the enqueue call, so a hook can copy a request id from it, for example.

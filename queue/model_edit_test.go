@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // forEver is the score of an id that stays reserved until its job has arrived in the other queue.
@@ -126,7 +126,7 @@ func (m *model) sendOff(id string, e Edit, token string) {
 	}
 	hasKey := m.holder(j.field()) == id
 	if hasKey {
-		m.heldUntil[j.field()] = m.ms() + store.KeepIDFor.Milliseconds()
+		m.heldUntil[j.field()] = m.ms() + jobdata.KeepIDFor.Milliseconds()
 	} else if m.owners[j.field()] == id {
 		m.free(j.field())
 	}
@@ -194,7 +194,7 @@ func (m *model) depart(sender string, turn, age int64, token, outcomes string, i
 				m.take(id)
 			}
 		case job.old.chosen || job.old.await:
-			m.jobs[id].score = m.ms() + store.KeepIDFor.Milliseconds()
+			m.jobs[id].score = m.ms() + jobdata.KeepIDFor.Milliseconds()
 		default:
 			delete(m.jobs, id)
 		}

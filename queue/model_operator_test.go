@@ -3,7 +3,7 @@ package queue
 import (
 	"fmt"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // allowed is how many of the wanted jobs the queue may hand out.
@@ -89,11 +89,11 @@ func (m *model) remove(id string) string {
 	case Completed, Cancelled:
 		ended = j.score - j.retention
 		if j.chosen {
-			ended = j.score - max(j.retention, store.KeepIDFor.Milliseconds())
+			ended = j.score - max(j.retention, jobdata.KeepIDFor.Milliseconds())
 		}
 	}
 	m.count["removed"]++
-	if left := ended + store.KeepIDFor.Milliseconds(); j.chosen && left > m.ms() {
+	if left := ended + jobdata.KeepIDFor.Milliseconds(); j.chosen && left > m.ms() {
 		home := map[bool]State{true: Completed, false: Cancelled}[j.place == Completed]
 		*j = modelJob{class: j.class, max: j.max, chosen: true, header: true, isRemoved: true}
 		j.to(home, left)
@@ -131,7 +131,7 @@ func (m *model) hold(sender string, turn, age int64, paused, most string) (strin
 		m.paused = paused == "1"
 	}
 	if most != "" {
-		m.limit = int(store.ParseInt(most))
+		m.limit = int(jobdata.ParseInt(most))
 	}
 	m.senders[sender] = modelSender{turn, m.ms(), "O"}
 	return word, "O"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // due lists what is due at ms, at most 100. The class is part of the score: the
@@ -125,7 +125,7 @@ func (m *model) dropDead() (n int) {
 		if m.ms()-j.score < week.Milliseconds() && len(dead)-n <= 10*limit {
 			break
 		}
-		if until := j.score + store.KeepIDFor.Milliseconds(); j.chosen && until > m.ms() {
+		if until := j.score + jobdata.KeepIDFor.Milliseconds(); j.chosen && until > m.ms() {
 			j.to(Cancelled, until)
 			j.header, j.tried, j.retention = true, false, 0
 			j.isRemoved = true

@@ -1,12 +1,13 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // model is what a queue should be, without Redis: the state machine test runs
@@ -74,7 +75,7 @@ type modelJob struct {
 const lineError, lineStall, lineFree = 'e', 's', 'f'
 
 func (m *model) erred(j *modelJob, kind byte) {
-	j.lines = append([]byte{kind}, j.lines[:min(len(j.lines), store.MaxErrors-1)]...)
+	j.lines = append([]byte{kind}, j.lines[:min(len(j.lines), jobdata.MaxErrors-1)]...)
 	j.erredAt = m.ms()
 }
 
@@ -140,7 +141,7 @@ func (m *model) end(id string, place State) {
 	j := m.jobs[id]
 	switch {
 	case j.chosen:
-		j.to(place, m.ms()+max(j.retention, store.KeepIDFor.Milliseconds()))
+		j.to(place, m.ms()+max(j.retention, jobdata.KeepIDFor.Milliseconds()))
 	case j.retention > 0:
 		j.to(place, m.ms()+j.retention)
 	default:
@@ -347,10 +348,10 @@ func (m *model) revive(sender string, turn, age int64, ids []string, o RetryOpti
 // modelEnd is a settlement.
 type modelEnd struct {
 	id, token string
-	verb      store.Outcome
+	verb      jobdata.Outcome
 	delay     int64
 	again     bool
-	tries     *store.AttemptHistory // the new value, nil leaves it
+	tries     *jobdata.AttemptHistory // the new value, nil leaves it
 }
 
 // took notes a turn, and whether the one before it did not come.
@@ -363,7 +364,7 @@ func (m *model) took(session string, turn int64) {
 }
 
 // exchange returns the word, the verdicts and "id token" of each claim.
-func (m *model) exchange(session string, turn int64, want int, bye bool, room store.Room, ends []modelEnd) (word, verdicts string, claims []string) {
+func (m *model) exchange(session string, turn int64, want int, bye bool, room jobrun.Room, ends []modelEnd) (word, verdicts string, claims []string) {
 	last := m.holders[session]
 	if last >= 0 && turn <= last {
 		if turn == m.missed[session] {
@@ -407,7 +408,7 @@ func (m *model) exchange(session string, turn int64, want int, bye bool, room st
 }
 
 // poll is an exchange whose turn is not kept, and which no session joins by.
-func (m *model) poll(session string, turn int64, want int, room store.Room) (word, verdicts string, claims []string) {
+func (m *model) poll(session string, turn int64, want int, room jobrun.Room) (word, verdicts string, claims []string) {
 	last, joined := m.holders[session]
 	if !joined {
 		return "STALE", "1", nil
@@ -444,22 +445,22 @@ func (m *model) settle(e modelEnd, j *modelJob) {
 		return
 	}
 	switch e.verb {
-	case store.OutcomeComplete:
+	case jobdata.OutcomeComplete:
 		m.count["completed"]++
 		m.end(e.id, Completed)
-	case store.OutcomeRetry:
+	case jobdata.OutcomeRetry:
 		m.count["failed"]++
 		m.count["retried"]++
 		j.to(Delayed, m.ms()+e.delay)
-	case store.OutcomeDead:
+	case jobdata.OutcomeDead:
 		m.count["failed"]++
 		m.die(e.id)
-	case store.OutcomeExpire:
+	case jobdata.OutcomeExpire:
 		m.count["expired"]++
 		m.end(e.id, Cancelled)
-	case store.OutcomeSnooze, store.OutcomeNoHandler:
+	case jobdata.OutcomeSnooze, jobdata.OutcomeNoHandler:
 		j.to(Delayed, m.ms()+e.delay)
-	case store.OutcomeRelease:
+	case jobdata.OutcomeRelease:
 		m.toHead(j)
 	}
 }
@@ -472,7 +473,7 @@ func (m *model) withAhead(forSlots int) int {
 	return forSlots + max(min(m.ahead, (len(m.waits())-forSlots)/2), 0)
 }
 
-func (m *model) claim(session string, want int, room store.Room) (claims []string) {
+func (m *model) claim(session string, want int, room jobrun.Room) (claims []string) {
 	forSlots := want
 	if want = m.allowed(m.withAhead(forSlots)); want <= 0 {
 		return nil

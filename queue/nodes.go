@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -228,12 +229,12 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 	session := z.Member.(string)
 	n := NodeInfo{}
 	_ = json.Unmarshal([]byte(infos[session]), &n) // unreadable fields stay empty
-	n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
+	n.Session, n.Name = session, cmp.Or(n.Name, jobdata.NodeName(session))
 	n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
 	n.HeartbeatAge = now.Sub(n.Heartbeat).Abs()
 	n.Sweeper = store.LockHolder(lock) == session
 	if n.Sweeper {
-		n.Epoch = store.ParseInt(epoch)
+		n.Epoch = jobdata.ParseInt(epoch)
 	}
 	return n
 }
@@ -296,7 +297,7 @@ func (s Served) Queue(name string) bool { return s.unknown || s.nodesOf[name] > 
 // Kind reports whether a node of the queue has a handler or a pull worker for the kind. It is also true
 // while a new node has not reported its kinds yet.
 func (s Served) Kind(queue, kind string) bool {
-	return s.unknown || s.kinds[queueKind{queue, kind}] || s.kinds[queueKind{queue, store.AnyKind}]
+	return s.unknown || s.kinds[queueKind{queue, kind}] || s.kinds[queueKind{queue, jobdata.AnyKind}]
 }
 
 // Breaker returns an open circuit breaker that pauses a kind in a queue, provided that no other node or pull
@@ -342,10 +343,10 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	endedAt := map[string]float64{}
 	for _, z := range ended.Val() { // in the order of their end
 		endedAt[z.Member.(string)] = z.Score
-		last[store.NodeName(z.Member.(string))] = z.Member.(string)
+		last[jobdata.NodeName(z.Member.(string))] = z.Member.(string)
 	}
 	for _, session := range live.Val() {
-		last[store.NodeName(session)] = session
+		last[jobdata.NodeName(session)] = session
 	}
 	var out []LostNode
 	for _, z := range lost.Val() {
@@ -353,7 +354,7 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 			z.Score = min(z.Score, at) // the clock may have been set back after its last heartbeat
 		}
 		n := LostNode{Session: z.Member.(string), Heartbeat: time.UnixMilli(int64(z.Score)).UTC()}
-		n.Name, n.HeartbeatAge = store.NodeName(n.Session), max(now.Val().Sub(n.Heartbeat), 0)
+		n.Name, n.HeartbeatAge = jobdata.NodeName(n.Session), max(now.Val().Sub(n.Heartbeat), 0)
 		if last[n.Name] == n.Session && n.HeartbeatAge <= 24*time.Hour {
 			out = append(out, n)
 		}

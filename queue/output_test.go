@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -20,7 +22,7 @@ func (s *space) speak(c *Claim, text string) *Claim {
 	c.Progress(0.4, text)
 	c.Log(text)
 	s.ok(c.Result([]byte(text)))
-	s.ok(s.c.store.ReportClaims(s.ctx, q, []*Claim{c}))
+	s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
 	return c
 }
 
@@ -79,15 +81,15 @@ func TestOutputKeepsItsBytesAndItsLimits(t *testing.T) {
 		for i := range 33 {
 			want = append(want, fmt.Sprint("a\n\t\"%1 ", i))
 			if c.Log(want[i]); i%15 == 0 {
-				s.ok(s.c.store.ReportClaims(s.ctx, q, []*Claim{c}))
+				s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
 				s.tap.again(t, s.rdb, s.tap.last(t, "report"))
 			}
 		}
-		if p := s.record(id).Progress; p.Percent != 0 || len(p.Text) > store.MaxLogLine {
+		if p := s.record(id).Progress; p.Percent != 0 || len(p.Text) > jobdata.MaxLogLine {
 			t.Errorf("progress %v", p)
 		}
 		for _, bad := range []any{make([]byte, MaxResult+1), math.Inf(1)} {
-			if got := c.Settle("n", c.Result(bad)); got.Verb != store.OutcomeDead {
+			if got := c.Settle("n", c.Result(bad)); got.Verb != jobdata.OutcomeDead {
 				t.Errorf("a bad %T: %v", bad, got.Verb)
 			}
 		}
@@ -105,13 +107,13 @@ func TestOutputGoesWithItsJob(t *testing.T) {
 		epoch := s.epoch("s-1")
 		remove := func(id string) { _, _ = s.c.Remove(s.ctx, q, id, true) } // the job may be gone
 		cancel := func(id string) { _, err := s.c.Cancel(s.ctx, q, id); s.ok(err) }
-		for name, end := range map[string]func(*store.Session, *Claim){
-			"completed": func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) },
-			"removed": func(n *store.Session, c *Claim) {
+		for name, end := range map[string]func(*jobrun.Session, *Claim){
+			"completed": func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) },
+			"removed": func(n *jobrun.Session, c *Claim) {
 				s.settle(n, c.Settle("n", nil))
 				remove(c.ID)
 			},
-			"purged": func(n *store.Session, c *Claim) {
+			"purged": func(n *jobrun.Session, c *Claim) {
 				s.settle(n, c.Settle("n", Discard(errBroke)))
 				s.wantOutput(c.ID, "|<nil>|text")
 				for _, err := range s.c.Purge(s.ctx, q, Dead) {
@@ -119,11 +121,11 @@ func TestOutputGoesWithItsJob(t *testing.T) {
 				}
 				s.wantNoKeys("after the purge", "lines")
 			},
-			"forced":    func(_ *store.Session, c *Claim) { remove(c.ID) },
-			"cancelled": func(n *store.Session, c *Claim) { cancel(c.ID); s.settle(n, c.Settle("n", nil)) },
-			"retried":   func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)); cancel(c.ID) },
-			"killed":    func(n *store.Session, c *Claim) { cancel(c.ID); s.reclaim(epoch, n.ID()) },
-			"old":       func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)); s.deleteAsOldNode(c.ID) },
+			"forced":    func(_ *jobrun.Session, c *Claim) { remove(c.ID) },
+			"cancelled": func(n *jobrun.Session, c *Claim) { cancel(c.ID); s.settle(n, c.Settle("n", nil)) },
+			"retried":   func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", errBroke)); cancel(c.ID) },
+			"killed":    func(n *jobrun.Session, c *Claim) { cancel(c.ID); s.reclaim(epoch, n.ID()) },
+			"old":       func(n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", nil)); s.deleteAsOldNode(c.ID) },
 		} {
 			for i, o := range []JobOptions{{}, {Await: true}, {ID: name, Retention: time.Minute}} {
 				n := s.session(fmt.Sprint(name, "-", i))
@@ -219,11 +221,11 @@ func TestALogSaysWhenTheAttemptOfEachLineStarted(t *testing.T) {
 				log, starts = append(log, fmt.Sprint(i, " ", j)), append(starts, s.now)
 				c.Log(log[len(log)-1])
 				if j == 0 { // the others come with the result
-					s.ok(s.c.store.ReportClaims(s.ctx, q, []*Claim{c}))
+					s.ok(jobrun.ReportClaims(s.ctx, s.c.store, q, []*Claim{c}))
 				}
 			}
 			s.settle(n, c.Settle("n", errors.New("again")))
-			first := max(len(log)-store.MaxLogLines, 0)
+			first := max(len(log)-jobdata.MaxLogLines, 0)
 			if r := s.record(id); !slices.Equal(r.Log, log[first:]) || !slices.EqualFunc(r.LogStarts, starts[first:], time.Time.Equal) {
 				t.Fatalf("after attempt %d: %q with %v, want %q with %v", i+1, r.Log, r.LogStarts, log[first:], starts[first:])
 			}

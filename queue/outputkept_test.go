@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // writing returns a handler that writes a text and succeeds.
@@ -47,7 +48,7 @@ func TestAJobThatEndsWithOutputStaysForAMinute(t *testing.T) {
 					s.ok(err)
 				}
 				s.settle(n, run(c, writing("17 rows")))
-				s.pass(store.KeepOutputFor - time.Millisecond)
+				s.pass(jobdata.KeepOutputFor - time.Millisecond)
 				s.trim(epoch)
 				s.trimOutput()
 				if text, err := s.follow(id); text != "17 rows" || !errors.Is(err, tt.wantErr) {
@@ -104,7 +105,7 @@ func TestTheTextOfAFailedAttemptIsNotTakenForTheLastOne(t *testing.T) {
 type roomSpace struct {
 	*space
 	memory *memory
-	n      *store.Session
+	n      *jobrun.Session
 }
 
 func newRoomSpace(t *testing.T) roomSpace {
@@ -154,7 +155,7 @@ func TestTheOutputThatExpiresFirstMakesRoom(t *testing.T) {
 	for hours := 40; hours > 0; hours-- {
 		latestFirst = append(latestFirst, s.end(JobOptions{Retention: time.Duration(hours) * time.Hour}, nil))
 	}
-	s.pass(store.KeepOutputFor)
+	s.pass(jobdata.KeepOutputFor)
 	s.trimOutput()
 	s.fill(0.47)
 	if n := s.makeRoom(); n > 0 {
@@ -195,12 +196,12 @@ func TestAFullRedisKeepsTheOutputThatSomebodyNeeds(t *testing.T) {
 	listedRun, err := s.c.RunSchedule(s.ctx, "nightly")
 	s.ok(err)
 	s.finishNext(nil)
-	s.pass(2 * store.KeepOutputFor)
+	s.pass(2 * jobdata.KeepOutputFor)
 	young := s.end(week, nil)
 	s.add(week)
 	running := s.one(s.n)
 	s.write(running, 0, "so far")
-	s.pass(store.KeepOutputFor - time.Millisecond)
+	s.pass(jobdata.KeepOutputFor - time.Millisecond)
 
 	s.fill(1.5)
 	s.makeRoom()
@@ -214,7 +215,7 @@ func TestAFullRedisKeepsTheOutputThatSomebodyNeeds(t *testing.T) {
 func TestNoOutputIsDeletedIfTheMemoryIsUnknown(t *testing.T) {
 	s := newRoomSpace(t)
 	s.end(JobOptions{Retention: time.Hour}, nil)
-	s.pass(2 * store.KeepOutputFor)
+	s.pass(2 * jobdata.KeepOutputFor)
 	s.fill(0.9)
 	s.ok(s.rdb.Do(s.ctx, "ACL", "SETUSER", "default", "-info").Err())
 	if n := s.makeRoom(); n > 0 {

@@ -9,7 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -20,9 +21,9 @@ func followsStreams(t *testing.T, c, all *Client, jobs, words int) time.Duration
 	for range jobs {
 		testkit.Must(all.Enqueue(t.Context(), Request{Kind: "k", JobOptions: JobOptions{Queue: "words", Await: true}}))
 	}
-	session := testkit.Must(all.store.Session(fmt.Sprint("n-", jobs)))
-	claims := testkit.Must(session.Fetch(t.Context(), "words", store.Fetch{Want: jobs})).Claims
-	results, delays := make([]*store.Result, jobs), make([][]time.Duration, jobs)
+	session := testkit.Must(jobrun.NewSession(all.store, fmt.Sprint("n-", jobs)))
+	claims := testkit.Must(session.Fetch(t.Context(), "words", jobrun.Fetch{Want: jobs})).Claims
+	results, delays := make([]*jobrun.Result, jobs), make([][]time.Duration, jobs)
 	var writers, followers sync.WaitGroup
 	for i, claim := range claims {
 		followers.Go(func() { delays[i] = delaysOfWords(t, c, claim.ID) })
@@ -37,7 +38,7 @@ func followsStreams(t *testing.T, c, all *Client, jobs, words int) time.Duration
 		})
 	}
 	writers.Wait()
-	testkit.Must(session.Fetch(t.Context(), "words", store.Fetch{Settle: results}))
+	testkit.Must(session.Fetch(t.Context(), "words", jobrun.Fetch{Settle: results}))
 	followers.Wait()
 	sorted := slices.Sorted(slices.Values(slices.Concat(delays...)))
 	if len(sorted) != jobs*words {
@@ -54,7 +55,7 @@ func delaysOfWords(t *testing.T, c *Client, id string) (delays []time.Duration) 
 			t.Error(err)
 		}
 		for word := range strings.FieldsSeq(part.Text) {
-			delays = append(delays, time.Since(time.UnixMicro(store.ParseInt(word))))
+			delays = append(delays, time.Since(time.UnixMicro(jobdata.ParseInt(word))))
 		}
 	}
 	return delays

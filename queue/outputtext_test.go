@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -49,7 +51,7 @@ func (s *space) trimOutput() {
 }
 
 // run runs a handler as a node does, and returns its result.
-func run(c *Claim, h Handler) (result *store.Result) {
+func run(c *Claim, h Handler) (result *jobrun.Result) {
 	c.Run(context.Background(), h, func(err error) { result = c.Settle("n", err) })
 	return result
 }
@@ -84,7 +86,7 @@ func TestOutputSurvivesFloodsAndLostRepeatedAndLateCalls(t *testing.T) {
 				s.wantEnds(id, all[:size], firstLoss, lastLoss)
 			}
 			s.settle(n, run(c, func(_ context.Context, c *Claim) error { c.Output(); return nil }))
-			s.pass(store.KeepOutputFor)
+			s.pass(jobdata.KeepOutputFor)
 			s.trimOutput()
 			s.wantNoKeys(fmt.Sprint("seed ", seed), "output")
 		}
@@ -140,42 +142,42 @@ func TestReadersSeeOnlyTheNewestAttempt(t *testing.T) {
 }
 
 func TestNoBlockOutlivesItsJob(t *testing.T) {
-	fail := func(s *space, n *store.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }
-	complete := func(s *space, n *store.Session, c *Claim) {
+	fail := func(s *space, n *jobrun.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }
+	complete := func(s *space, n *jobrun.Session, c *Claim) {
 		c.MarkReported() // as for each job of a pull worker
 		s.settle(n, c.Settle("n", nil))
 	}
-	completeAndWait := func(s *space, n *store.Session, c *Claim) {
+	completeAndWait := func(s *space, n *jobrun.Session, c *Claim) {
 		complete(s, n, c)
-		s.pass(store.KeepOutputFor)
+		s.pass(jobdata.KeepOutputFor)
 		s.trimOutput()
 	}
 	for name, tt := range map[string]struct {
 		o   JobOptions
-		end func(*space, *store.Session, *Claim)
+		end func(*space, *jobrun.Session, *Claim)
 	}{
 		"it has no retention": {end: completeAndWait},
 		"only its id stays":   {JobOptions{ID: "chosen"}, completeAndWait},
-		"its retention ends": {JobOptions{Retention: time.Hour}, func(s *space, n *store.Session, c *Claim) {
+		"its retention ends": {JobOptions{Retention: time.Hour}, func(s *space, n *jobrun.Session, c *Claim) {
 			complete(s, n, c)
 			s.wantText(c.ID, strings.Repeat("x", 2500)+"\n")
 			s.pass(2 * time.Hour)
 			s.trim(s.epoch("n-1"))
 		}},
-		"it is removed": {end: func(s *space, n *store.Session, c *Claim) {
+		"it is removed": {end: func(s *space, n *jobrun.Session, c *Claim) {
 			fail(s, n, c)
 			_, err := s.c.Remove(s.ctx, q, c.ID, false)
 			s.ok(err)
 		}},
-		"it is purged": {end: func(s *space, n *store.Session, c *Claim) {
+		"it is purged": {end: func(s *space, n *jobrun.Session, c *Claim) {
 			fail(s, n, c)
 			s.finalProgress(s.c.RemoveAll(s.ctx, q, Dead, Filter{}, false))
 		}},
-		"it moves to another queue": {end: func(s *space, n *store.Session, c *Claim) {
+		"it moves to another queue": {end: func(s *space, n *jobrun.Session, c *Claim) {
 			fail(s, n, c)
 			s.edit(c.ID, Edit{Queue: otherQueue})
 		}},
-		"an older release removes it": {end: func(s *space, _ *store.Session, c *Claim) {
+		"an older release removes it": {end: func(s *space, _ *jobrun.Session, c *Claim) {
 			s.deleteAsOldNode(c.ID)
 			s.trim(s.epoch("n-1"))
 		}},
@@ -264,7 +266,7 @@ func TestAFloodLeavesBothEndsAndTheRightCount(t *testing.T) {
 func TestOutputNeverTakesTheRoomOfJobs(t *testing.T) {
 	m := newMemory(t)
 	ctx, rdb := t.Context(), m.s.Client(t)
-	n, err := m.c.store.Session("n-1")
+	n, err := jobrun.NewSession(m.c.store, "n-1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +276,7 @@ func TestOutputNeverTakesTheRoomOfJobs(t *testing.T) {
 	}{{0.1, "64000+0 192000+44000 "}, {0.45, "4000+0 4000+292000 "}, {0.65, "0+300000 "}, {1.5, "0+300000 "}} {
 		rdb.ConfigSet(ctx, "maxmemory", "0")
 		id, _ := m.c.Enqueue(ctx, Request{Kind: "k", JobOptions: JobOptions{Await: true}})
-		got, err := n.Fetch(ctx, DefaultQueue, store.Fetch{Want: 1})
+		got, err := n.Fetch(ctx, DefaultQueue, jobrun.Fetch{Want: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -283,7 +285,7 @@ func TestOutputNeverTakesTheRoomOfJobs(t *testing.T) {
 			fmt.Fprint(c.Output(), strings.Repeat("x", 300_000))
 			return c.Result([]byte("done"))
 		})
-		if _, err := n.Fetch(ctx, DefaultQueue, store.Fetch{Settle: []*store.Result{result}}); err != nil {
+		if _, err := n.Fetch(ctx, DefaultQueue, jobrun.Fetch{Settle: []*jobrun.Result{result}}); err != nil {
 			t.Fatal(err)
 		}
 		sizes := ""
@@ -307,8 +309,8 @@ func TestALostEndOfTheOutputIsInTheLog(t *testing.T) {
 	}
 	defer c.Close()
 	_, _ = c.Enqueue(t.Context(), Request{Kind: "k"})
-	n, _ := c.store.Session("n-1")
-	got, err := n.Fetch(t.Context(), DefaultQueue, store.Fetch{Want: 1})
+	n, _ := jobrun.NewSession(c.store, "n-1")
+	got, err := n.Fetch(t.Context(), DefaultQueue, jobrun.Fetch{Want: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +321,7 @@ func TestALostEndOfTheOutputIsInTheLog(t *testing.T) {
 		_, err := fmt.Fprint(c.Output(), "text")
 		return err
 	}, func(err error) {
-		if _, _, log := store.OutputOf(got.Claims[0]); err != nil || len(log) != 1 || !strings.Contains(log[0], "could not be stored") {
+		if _, _, log := jobrun.OutputOf(got.Claims[0]); err != nil || len(log) != 1 || !strings.Contains(log[0], "could not be stored") {
 			t.Errorf("%v, log %q", err, log)
 		}
 	})

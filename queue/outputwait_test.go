@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // printing runs an attempt whose handler writes text, and then returns what end returns.
-func (s *space) printing(n *store.Session, text string, end func(*Claim) error) {
+func (s *space) printing(n *jobrun.Session, text string, end func(*Claim) error) {
 	s.t.Helper()
 	s.settle(n, run(s.one(n), func(_ context.Context, c *Claim) error {
 		if text != "" {
@@ -55,7 +57,7 @@ func TestOutputGoesOnOnlyIfTheJobResumes(t *testing.T) {
 			next, want string
 		}{
 			"a wait":                    {s.waitsFor("go"), goesOn, "one two\n"},
-			"a yield":                   {s.savesAndReturns(store.ErrMove), goesOn, "one two\n"},
+			"a yield":                   {s.savesAndReturns(jobrun.ErrMove), goesOn, "one two\n"},
 			"a snooze after a save":     {s.savesAndReturns(Snooze(time.Minute)), goesOn, "one two\n"},
 			"a snooze without any save": {returns(Snooze(time.Minute)), startsOver, "two\n"},
 			"a failure after a save":    {s.savesAndReturns(errBroke), startsOver, "two\n"},
@@ -84,13 +86,13 @@ func TestOutputOutlastsSilentAttemptsAndRepeatedWrites(t *testing.T) {
 		s.write(c, 0, "tw")
 		s.write(c, 0, "two")
 		s.write(c, 0, "tw")
-		s.settle(n, run(c, func(_ context.Context, c *Claim) error { return s.savesAndReturns(store.ErrMove)(c) }))
+		s.settle(n, run(c, func(_ context.Context, c *Claim) error { return s.savesAndReturns(jobrun.ErrMove)(c) }))
 		s.settle(n, s.one(n).Settle("n", nil))
 		if got := s.newParts(id, &at); got != "[{two 0 false false}]" {
 			t.Errorf("after the end the follower gets %s", got)
 		}
 		s.wantText(id, "one two\n")
-		s.pass(store.KeepIDFor)
+		s.pass(jobdata.KeepIDFor)
 		s.trim(s.epoch("n-1"))
 		s.trimOutput()
 		s.wantNoKeys("after the minute for followers", "output", "texts")
@@ -113,7 +115,7 @@ func TestAllAttemptsOfAResumedJobShareOneLimitOfOutput(t *testing.T) {
 		id, n, all := s.add(JobOptions{Retention: week}), s.session("n-1"), ""
 		for i, size := range []int{1500, 100_000, 300_000, 70_001} {
 			text := strings.Repeat(fmt.Sprint(i), size)
-			s.printing(n, text, s.savesAndReturns(store.ErrMove))
+			s.printing(n, text, s.savesAndReturns(jobrun.ErrMove))
 			all += text
 			s.wantEnds(id, all, len(all), 0)
 		}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -47,7 +48,7 @@ func parseCursor(cursor string) (p position, err error) {
 		_, err = fmt.Sscan(string(text), &p.state, &p.span, &p.score, &p.id)
 	}
 	if err != nil || math.IsNaN(p.score) {
-		return p, fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, store.BadInput)
+		return p, fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, jobdata.BadInput)
 	}
 	return p, nil
 }

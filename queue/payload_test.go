@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"bytes"
 	"errors"
 	"fmt"
@@ -10,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // TestC079 and its kin: what goes in comes out to the bit, wherever the job goes
@@ -175,7 +175,7 @@ func TestANegativeDelayCountsAsNone(t *testing.T) {
 func TestDelaysAndDueTimes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		day := 24 * time.Hour
-		for _, d := range []time.Duration{store.MaxDelay + 1, math.MaxInt64} {
+		for _, d := range []time.Duration{jobdata.MaxDelay + 1, math.MaxInt64} {
 			_, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, Delay: d}})
 			if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), "delay") {
 				t.Errorf("delay %v: %v", d, err)
@@ -194,7 +194,7 @@ func TestDelaysAndDueTimes(t *testing.T) {
 			t.Error("something was stored")
 		}
 		epoch := s.epoch("n-9")
-		for _, d := range []time.Duration{time.Nanosecond, 24 * day, 25 * day, 30 * day, 50 * day, 1<<31*time.Millisecond + 1, store.MaxDelay} {
+		for _, d := range []time.Duration{time.Nanosecond, 24 * day, 25 * day, 30 * day, 50 * day, 1<<31*time.Millisecond + 1, jobdata.MaxDelay} {
 			id := s.add(JobOptions{Delay: d})
 			want := noon.Add((d + time.Millisecond - 1).Truncate(time.Millisecond))
 			if r := s.record(id); !r.DueAt.Equal(want) || r.State != Delayed {

@@ -1,27 +1,27 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"errors"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestALongPollHasTheNextJobAsSoonAsItIsThere(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		type answer struct {
-			out *store.FetchReply
+			out *jobrun.FetchReply
 			err error
 		}
 		polled := make(chan answer, 1)
 		go func() {
-			out, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, 20*time.Second)
+			out, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, 20*time.Second)
 			polled <- answer{out, err}
 		}()
 		began := time.Now()
@@ -42,9 +42,9 @@ func TestALongPollHasTheNextJobAsSoonAsItIsThere(t *testing.T) {
 func TestALongPollWithoutAJobEndsAfterItsWait(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		before := s.snapshot()
-		out, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Millisecond)
+		out, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Millisecond)
 		if err != nil || len(out.Claims) != 0 {
 			t.Errorf("%+v, %v: want an answer without a job", out, err)
 		}
@@ -58,10 +58,10 @@ func TestALongPollThatWasGivenUpIsRefusedLater(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.tap.keep = true
 		n := s.session("n-1")
-		poll := func() (*store.FetchReply, error) {
-			return n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second)
+		poll := func() (*jobrun.FetchReply, error) {
+			return n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second)
 		}
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		s.adds("a", "b", "c")
 		if out, err := poll(); err != nil || len(out.Claims) != 1 {
 			t.Fatalf("%+v, %v", out, err)
@@ -77,7 +77,7 @@ func TestALongPollThatWasGivenUpIsRefusedLater(t *testing.T) {
 		}
 		s.ok(s.rdb.Del(s.ctx, s.key("wake")).Err())
 		s.adds("d")
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		if r := s.tap.again(t, s.rdb, copied); r.Status() != "STALE" {
 			t.Errorf("after an exchange that knew of its failure the poll got %v", r)
 		}
@@ -91,7 +91,7 @@ func TestALongPollDoesNotJoin(t *testing.T) {
 		s.adds("a")
 		before := s.snapshot()
 		s.wake()
-		if _, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); !errors.Is(err, ErrOvertaken) {
+		if _, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); !errors.Is(err, ErrOvertaken) {
 			t.Errorf("%v, want ErrOvertaken: whose claims would the sweeper look for?", err)
 		}
 		delete(before, "wake") // the token is taken: who is told so exchanges
@@ -105,7 +105,7 @@ func TestALongPollDoesNotJoin(t *testing.T) {
 		}
 		s.claim(n, 0)
 		s.wake()
-		if out, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); err != nil || len(out.Claims) != 1 {
+		if out, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); err != nil || len(out.Claims) != 1 {
 			t.Errorf("once it has joined: %+v, %v", out, err)
 		}
 	})
@@ -115,10 +115,10 @@ func TestALongPollDoesNotJoin(t *testing.T) {
 func TestALongPollBringsItsScriptAlong(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		s.adds("a")
 		s.tap.forgetScripts()
-		if out, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); err != nil || len(out.Claims) != 1 {
+		if out, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); err != nil || len(out.Claims) != 1 {
 			t.Errorf("%+v, %v: want the job", out, err)
 		}
 	})
@@ -128,11 +128,11 @@ func TestALongPollBringsItsScriptAlong(t *testing.T) {
 func (a *machine) poll(t *rapid.T) {
 	name, want, room := a.name(t), rapid.IntRange(0, 2).Draw(t, "want"), room(t)
 	a.s.wake()
-	out, err := a.nodes[name].Poll(a.s.ctx, a.s.c.store, q, store.Fetch{Want: want, Suspects: room}, time.Second)
+	out, err := a.nodes[name].Poll(a.s.ctx, a.s.c.store, q, jobrun.Fetch{Want: want, Suspects: room}, time.Second)
 	if err == nil {
 		a.claims = append(a.claims, out.Claims...)
 	}
-	turn := a.nodes[name].Sequence(q).N + store.PollAhead + 1
+	turn := a.nodes[name].Sequence(q).N + jobrun.PollAhead + 1
 	a.did(t, "exchange", func() string { return said(a.m.poll(name, turn, want, room)) })
 	if errors.Is(err, ErrOvertaken) { // it has the token
 		a.exchangeOf(t, name)

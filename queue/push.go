@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -60,9 +61,9 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 	var schedule []any
 	switch class := 9 - *r.Priority; {
 	case !r.At.IsZero():
-		schedule = []any{class, 0, store.UnixMillis(r.At)}
+		schedule = []any{class, 0, jobdata.UnixMillis(r.At)}
 	case r.Delay != 0:
-		schedule = []any{class, store.Millis(r.Delay), ""}
+		schedule = []any{class, jobdata.Millis(r.Delay), ""}
 	case *r.Priority != DefaultPriority, r.Group != "":
 		schedule = []any{class}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -55,7 +56,7 @@ func (c *Client) Resume(ctx context.Context, queue string) error {
 }
 
 // MaxLimit is the largest value that Client.Limit, Client.LimitCapacity and Client.LimitDead accept.
-const MaxLimit = store.MaxActive
+const MaxLimit = jobdata.MaxActive
 
 // Limit sets the concurrency limit of a queue: how many of its jobs may be active at the same time, on all
 // nodes together. 0 removes the limit, which is the default. Jobs that are already active keep running. Redis
@@ -65,7 +66,7 @@ const MaxLimit = store.MaxActive
 // It returns ErrBadInput if most is negative or above MaxLimit, and otherwise the same errors as Pause.
 func (c *Client) Limit(ctx context.Context, queue string, most int) error {
 	if most < 0 || most > MaxLimit {
-		return fmt.Errorf("limit %d: must be 0 to %d%w", most, MaxLimit, store.BadInput)
+		return fmt.Errorf("limit %d: must be 0 to %d%w", most, MaxLimit, jobdata.BadInput)
 	}
 	return c.setPause(ctx, "limit", queue, "", fmt.Sprint(most))
 }
@@ -126,7 +127,7 @@ func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 		}
 	}
 	if len(names) > 0 {
-		return fmt.Errorf("%w: served by %s", ErrWrongState, store.Shorten(strings.Join(names, ", "), 200))
+		return fmt.Errorf("%w: served by %s", ErrWrongState, jobdata.Shorten(strings.Join(names, ", "), 200))
 	}
 	return err
 }
@@ -309,11 +310,11 @@ type (
 	//	// PausedBy names the user who paused the queue, as the audit log does. It is "" if a Go program or an older
 	//	// release paused the queue.
 	//	PausedBy    string
-	//	RefusedAt   time.Time // when the queue last rejected a job because it was full; zero if it never has
-	//	Grouped     bool      // the queue has jobs with a group key, settings for groups, or a rate limit
-	//	Rate        Rate      // the rate limit for all attempts in the queue
-	//	GroupActive int64     // the default for how many jobs of each group may run at once; 0 means no limit
-	//	GroupRate   Rate      // the default rate limit of each group
+	//	RefusedAt   time.Time    // when the queue last rejected a job because it was full; zero if it never has
+	//	Grouped     bool         // the queue has jobs with a group key, settings for groups, or a rate limit
+	//	Rate        jobdata.Rate // the rate limit for all attempts in the queue
+	//	GroupActive int64        // the default for how many jobs of each group may run at once; 0 means no limit
+	//	GroupRate   jobdata.Rate // the default rate limit of each group
 	//	// Throttled is the number of waiting jobs that cannot start because of their group or a rate limit. The number
 	//	// can lag, because nodes count the jobs of 100 groups a second.
 	//	Throttled       int64

@@ -1,15 +1,16 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"errors"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // everywhere puts a job into each state, called by it, with this retention and
@@ -73,7 +74,7 @@ func TestAJobIsRemovedInEachState(t *testing.T) {
 				t.Errorf("%s, when only the id is left: %v", state, err)
 			}
 		}
-		s.pass(store.KeepIDFor)
+		s.pass(jobdata.KeepIDFor)
 		_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		if left := s.conserved(); left != 0 {
@@ -107,7 +108,7 @@ func TestAForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
 						t.Errorf("%s: the late end changed %s to %s", id, k, after[k])
 					}
 				}
-				s.pass(store.KeepIDFor)
+				s.pass(jobdata.KeepIDFor)
 				_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, epoch, sweepstore.TrimCursor{})
 				s.ok(err)
 				s.add(JobOptions{ID: id})
@@ -137,16 +138,16 @@ func TestRemovalsRaceWithClaims(t *testing.T) {
 		ran := 0
 		wg.Go(func() {
 			for ran < count {
-				x, err := n.Fetch(s.ctx, q, store.Fetch{Want: 7})
+				x, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: 7})
 				if err != nil || len(x.Claims) == 0 {
 					return
 				}
-				var ends []*store.Result
+				var ends []*jobrun.Result
 				for _, c := range x.Claims {
 					ends = append(ends, c.Settle("n", nil))
 				}
 				ran += len(ends)
-				if _, err := n.Fetch(s.ctx, q, store.Fetch{Settle: ends}); err != nil {
+				if _, err := n.Fetch(s.ctx, q, jobrun.Fetch{Settle: ends}); err != nil {
 					t.Error(err)
 				}
 			}

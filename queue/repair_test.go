@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -65,8 +66,8 @@ func TestOnlyAPostponementShiftsTheExpiryOfARetry(t *testing.T) {
 func TestAUniqueJobTakesItsKeyAlong(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		holder := func(queue, kind string) string {
-			key := store.UniqueKey(store.AppendUniqueKey(nil, kind, "booking"))
-			return testkit.Must(s.c.store.Keyholders(s.ctx, queue, []store.UniqueKey{key}))[0]
+			key := jobdata.UniqueKey(jobdata.AppendUniqueKey(nil, kind, "booking"))
+			return testkit.Must(s.c.store.Keyholders(s.ctx, queue, []jobdata.UniqueKey{key}))[0]
 		}
 		for _, e := range []Edit{{Kind: "new", Queue: q}, {Kind: "k", Queue: otherQueue}, {Kind: "new", Queue: otherQueue}} {
 			s.reset()
@@ -138,7 +139,7 @@ func TestAMovedJobGetsTheRetentionOfItsNewQueue(t *testing.T) {
 
 func usedMemory(s *space) int64 {
 	_, used, _ := strings.Cut(s.rdb.Info(s.ctx, "memory").Val(), "used_memory:")
-	return store.ParseInt(strings.Fields(used)[0])
+	return jobdata.ParseInt(strings.Fields(used)[0])
 }
 
 // luaGarbage returns the bytes by which any scripts can raise used_memory for a while. Redis 8 counts

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -79,11 +80,11 @@ func (c *Client) rescheduleHere(ctx context.Context, queue string, ids []string,
 func (c *Client) reschedule(ctx context.Context, o JobOptions, spread *bulkstore.Spread, from State, ids []string) (string, time.Time, error) {
 	at := ""
 	if !o.At.IsZero() {
-		at = fmt.Sprint(store.UnixMillis(o.At))
+		at = fmt.Sprint(jobdata.UnixMillis(o.At))
 	}
-	args := slices.Concat([]any{string(from), store.Millis(o.Delay), at}, spread.Args(o.Queue), anys(ids))
+	args := slices.Concat([]any{string(from), jobdata.Millis(o.Delay), at}, spread.Args(o.Queue), anys(ids))
 	outcomes, err := c.sender(o.Queue).do(ctx, &command{script: store.RescheduleScript, args: args})
-	due := store.ParseInt(outcomes[strings.LastIndexByte(outcomes, ' ')+1:])
+	due := jobdata.ParseInt(outcomes[strings.LastIndexByte(outcomes, ' ')+1:])
 	return spread.Advance(o.Queue, outcomes), time.UnixMilli(due).UTC(), err
 }
 

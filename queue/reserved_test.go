@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -16,7 +16,7 @@ func (s *space) wantReserved(id string, was State, ended time.Time) {
 	s.t.Helper()
 	place := map[bool]string{true: "completed", false: "cancelled"}[was == Completed]
 	until, body := s.rdb.ZScore(s.ctx, s.key(place), id).Val(), s.rdb.HGet(s.ctx, s.key("jobs"), id).Val()
-	if int64(until) != ended.Add(store.KeepIDFor).UnixMilli() || !strings.HasSuffix(body, " z\n") || s.rdb.HExists(s.ctx, s.key("tries"), id).Val() {
+	if int64(until) != ended.Add(jobdata.KeepIDFor).UnixMilli() || !strings.HasSuffix(body, " z\n") || s.rdb.HExists(s.ctx, s.key("tries"), id).Val() {
 		s.t.Errorf("job %s, which was %s, is in %s until %v with the body %q", id, was, place, until, body)
 	}
 	s.wantState(id, "")
@@ -39,7 +39,7 @@ func TestARemovedJobIsNoJobAndAnEnqueueUnderItsIDFails(t *testing.T) {
 				if _, err := Await[int](s.ctx, s.c, o.ID); !errors.Is(err, ErrNoJob) {
 					t.Errorf("Await: %v", err)
 				}
-				for _, state := range store.States {
+				for _, state := range jobdata.States {
 					for r, err := range s.c.Jobs(s.ctx, q, state) {
 						t.Errorf("it is listed as %q, %v", r.State, err)
 					}
@@ -51,7 +51,7 @@ func TestARemovedJobIsNoJobAndAnEnqueueUnderItsIDFails(t *testing.T) {
 				if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: o}); !errors.Is(err, ErrReserved) || errors.Is(err, ErrExists) || IsUnknown(err) {
 					t.Errorf("an enqueue under its id: %v, want ErrReserved alone", err)
 				}
-				s.pass(store.KeepIDFor)
+				s.pass(jobdata.KeepIDFor)
 				_, err := sweepstore.Of(s.c.store).Trim(s.ctx, q, 1, sweepstore.TrimCursor{})
 				s.ok(err)
 				s.wantState(s.add(o), Waiting)

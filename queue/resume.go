@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -12,7 +14,7 @@ import (
 // the handler. The job then continues in a new attempt, and the early end does not count against MaxAttempts.
 //
 // Despite its name, ErrMove has nothing to do with moving a job to another queue.
-var ErrMove = store.ErrMove
+var ErrMove = jobrun.ErrMove
 
 // Saved contains what a job keeps between its attempts, by name: the values that it has saved and the signals
 // that it has received, both as JSON, and the deadlines of its unfinished waits for a signal. If a wait has
@@ -25,7 +27,7 @@ var ErrMove = store.ErrMove
 //	Waits   map[string]time.Time       // the deadlines
 //
 //	func All() map[string]json.RawMessage
-type Saved = store.Saved
+type Saved = jobdata.Saved
 
 // Once calls f and saves the result with the job, under a name. In a later attempt of the job, Once returns the
 // saved result and does not call f, so that a retry skips work that is already done. Pass the handler's *Job,
@@ -43,8 +45,8 @@ type Saved = store.Saved
 // If the result is too large or cannot be encoded as JSON, Once still returns it, and writes a warning to the
 // job's log. If a later attempt reaches this Once, the job fails for good, because the result is missing. So
 // let f return nothing, or a key to data that is stored elsewhere.
-func Once[T any](ctx context.Context, job store.Attempt, name string, f func(context.Context) (T, error)) (T, error) {
-	return store.Once(ctx, job, name, f)
+func Once[T any](ctx context.Context, job jobrun.Attempt, name string, f func(context.Context) (T, error)) (T, error) {
+	return jobrun.Once(ctx, job, name, f)
 }
 
 // Signal sends v, encoded as JSON, to a job. The job's handler receives the value when it calls WaitFor with
@@ -70,9 +72,9 @@ func (c *Client) readSaved(ctx context.Context, r *Record) error {
 		return nil
 	}
 	text, err := c.store.Redis.HGet(ctx, c.store.Keys.Of(r.Queue, "saved"), r.ID).Result()
-	r.Saved = store.ParseSaved(text)
+	r.Saved = jobdata.ParseSaved(text)
 	if r.State == Delayed {
-		r.WaitsFor = store.WaitUntil(r.Saved, r.DueAt)
+		r.WaitsFor = jobdata.WaitUntil(r.Saved, r.DueAt)
 	}
 	if store.IsNil(err) {
 		return nil

@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // wantKept completes a job, which must be the next one, and checks that it is kept with its payload.
-func (s *space) wantKept(n *store.Session, id string, want time.Duration) {
+func (s *space) wantKept(n *jobrun.Session, id string, want time.Duration) {
 	s.t.Helper()
 	c := s.one(n)
 	s.settle(n, c.Settle("n", nil))
@@ -34,13 +36,13 @@ func TestJobsGetTheRetentionOfTheirQueue(t *testing.T) {
 			{JobOptions{Retention: time.Second, Await: true}, week, time.Second},
 			{JobOptions{Await: true}, week, week},
 			{JobOptions{Await: true}, time.Second, AwaitRetention},
-			{JobOptions{}, store.MaxDelay, store.MaxDelay},
+			{JobOptions{}, jobdata.MaxDelay, jobdata.MaxDelay},
 		} {
 			s.ok(s.c.SetRetention(s.ctx, q, tt.queue))
 			tt.job.Queue = q
 			plain := Request{Kind: "k", Payload: payload, JobOptions: tt.job}
 			chosen, keyed := plain, plain
-			chosen.ID, keyed.keyed = fmt.Sprint("id", i), &store.Keyed{ID: fmt.Sprint("key", i), Digest: "d"}
+			chosen.ID, keyed.keyed = fmt.Sprint("id", i), &jobdata.Keyed{ID: fmt.Sprint("key", i), Digest: "d"}
 			batches := [][]Request{{plain}, {plain}, {keyed}} // the second one can take the short path
 			if tt.job.Unique == "" {
 				batches = append(batches, []Request{plain, chosen, plain})
@@ -81,7 +83,7 @@ func TestTheRetentionOfAQueueOutlastsOtherSettingsAndEndsWithZero(t *testing.T) 
 		if s.ok(s.c.LimitCapacity(s.ctx, q, 0)); s.rdb.HExists(s.ctx, s.key("meta"), "log").Val() {
 			t.Error("each enqueue still looks for the settings")
 		}
-		for _, d := range []time.Duration{-1, store.MaxDelay + 1} {
+		for _, d := range []time.Duration{-1, jobdata.MaxDelay + 1} {
 			if err := s.c.SetRetention(s.ctx, q, d); !errors.Is(err, ErrBadInput) {
 				t.Errorf("%v: %v, want ErrBadInput", d, err)
 			}
@@ -153,7 +155,7 @@ func TestTheRetentionOfAQueueKeepsNoIDTaken(t *testing.T) {
 			job   JobOptions
 			taken time.Duration
 		}{
-			{JobOptions{}, store.KeepIDFor},
+			{JobOptions{}, jobdata.KeepIDFor},
 			{JobOptions{Await: true}, AwaitRetention},
 			{JobOptions{Retention: 2 * time.Hour}, 0}, // until the sweeper deletes the job
 		} {
@@ -207,7 +209,7 @@ func TestUnderDevANewQueueKeepsItsFirstJob(t *testing.T) {
 			}
 		}
 		for range 4 { // in steps, since the client must not miss more than 5 minutes
-			s.pass(store.KeepIDFor / 4)
+			s.pass(jobdata.KeepIDFor / 4)
 			s.add(JobOptions{})
 		}
 		s.add(JobOptions{ID: first})

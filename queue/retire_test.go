@@ -1,11 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +11,12 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestAQueueIsRemovedOnlyWhenItIsEmptyAndUnserved(t *testing.T) {
@@ -199,34 +200,34 @@ func (h *housekeeping) produce(seed int) {
 	}
 }
 
-func (h *housekeeping) drain(n *store.Session) {
+func (h *housekeeping) drain(n *jobrun.Session) {
 	for h.goesOn() {
 		h.pass(n)
 	}
 }
 
 // drainAll takes what is left.
-func (h *housekeeping) drainAll(n *store.Session) {
+func (h *housekeeping) drainAll(n *jobrun.Session) {
 	for h.pass(n) > 0 {
 	}
 }
 
 // pass runs what waits in the registered queues, and returns how many that was.
-func (h *housekeeping) pass(n *store.Session) (ran int) {
+func (h *housekeeping) pass(n *jobrun.Session) (ran int) {
 	names, err := h.s.c.QueueNames(h.s.ctx)
 	h.s.ok(err)
 	for _, name := range names {
-		x, err := n.Fetch(h.s.ctx, name, store.Fetch{Want: 100})
+		x, err := n.Fetch(h.s.ctx, name, jobrun.Fetch{Want: 100})
 		if err != nil {
 			h.s.t.Error(err)
 			return 0
 		}
-		var ends []*store.Result
+		var ends []*jobrun.Result
 		for _, c := range x.Claims {
 			ends = append(ends, c.Settle("n", nil))
 		}
 		if len(ends) > 0 {
-			if _, err := n.Fetch(h.s.ctx, name, store.Fetch{Settle: ends}); err != nil {
+			if _, err := n.Fetch(h.s.ctx, name, jobrun.Fetch{Settle: ends}); err != nil {
 				h.s.t.Error(err)
 			}
 		}

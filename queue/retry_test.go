@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func (s *space) retryWith(o RetryOptions, ids ...string) {
@@ -146,7 +146,7 @@ func TestABacklogUnderARateShowsItsAge(t *testing.T) {
 		want := func(age time.Duration) {
 			t.Helper()
 			s.pass(time.Minute)
-			s.exchange(n, store.Fetch{})
+			s.exchange(n, jobrun.Fetch{})
 			if i := s.queueInfo(); i.OldestThrottled != age || i.OldestWaiting != 0 {
 				t.Errorf("%+v, want only throttled jobs, the oldest for %v", i, age)
 			}

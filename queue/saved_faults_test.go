@@ -9,7 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestAFullRedisSavesAndRefusesSignals(t *testing.T) {
@@ -59,8 +60,8 @@ func TestSaveRepeatsAndSpendsNoAttempt(t *testing.T) {
 	c := s.one(s.session("n-1"))
 	lost = 2
 	s.ok(c.Save(s.ctx, "page", 7))
-	if lost != 0 || !store.HasAdvanced(c) {
-		t.Errorf("%d losses are left; advanced: %v", lost, store.HasAdvanced(c))
+	if lost != 0 || !jobrun.HasAdvanced(c) {
+		t.Errorf("%d losses are left; advanced: %v", lost, jobrun.HasAdvanced(c))
 	}
 
 	over, cancel := context.WithCancelCause(s.ctx)
@@ -69,7 +70,7 @@ func TestSaveRepeatsAndSpendsNoAttempt(t *testing.T) {
 	s.wantPage(c, 8)
 	lost = 2
 	result := c.Judge("n", ErrTimeout, c.Save(over, "page", 9))
-	if result.Verb != store.OutcomeRelease || lost != 1 {
+	if result.Verb != jobdata.OutcomeRelease || lost != 1 {
 		t.Errorf("%v, with %d losses left", result.Verb, lost)
 	}
 }

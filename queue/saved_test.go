@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -22,7 +24,7 @@ func (s *space) wantPage(c *Claim, want int) {
 }
 
 // wait ends an attempt as a handler does that waits an hour for the signal "go".
-func (s *space) wait(n *store.Session, c *Claim) {
+func (s *space) wait(n *jobrun.Session, c *Claim) {
 	s.t.Helper()
 	_, err := c.WaitFor(s.ctx, "go", time.Hour, nil)
 	if outcome, _ := OutcomeOf(err); outcome != OutcomeSnooze {
@@ -157,7 +159,7 @@ func TestAWaitKeepsItsDeadlineAndItsOutcome(t *testing.T) {
 
 func TestBadValuesMakeTheJobDead(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		half, n := strings.Repeat("x", store.MaxSaved/2), s.session("n-1")
+		half, n := strings.Repeat("x", jobdata.MaxSaved/2), s.session("n-1")
 		wait := func(c *Claim, name string) error { _, err := c.WaitFor(s.ctx, name, time.Hour, nil); return err }
 		once := func(c *Claim) error {
 			_, err := Once(s.ctx, c, "a", func(context.Context) (int, error) { return 1, nil })
@@ -165,7 +167,7 @@ func TestBadValuesMakeTheJobDead(t *testing.T) {
 		}
 		fill := func(c *Claim) error {
 			text := "0 0 -"
-			for i := range store.MaxNames - 1 {
+			for i := range jobdata.MaxNames - 1 {
 				text += fmt.Sprintf("\nn%d =1.1 1", i)
 			}
 			s.ok(c.Save(s.ctx, "n0", 1))
@@ -205,7 +207,7 @@ func TestBadValuesMakeTheJobDead(t *testing.T) {
 
 func TestBadSignalsStoreNothing(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		id, half := s.add(JobOptions{}), strings.Repeat("x", store.MaxSaved/2)
+		id, half := s.add(JobOptions{}), strings.Repeat("x", jobdata.MaxSaved/2)
 		s.ok(s.c.Signal(s.ctx, q, id, "first", half))
 		s.ok(s.one(s.session("n-1")).Save(s.ctx, "page", half))
 		before := s.snapshot()
@@ -235,7 +237,7 @@ func TestADeadJobGoesOnUnlessItIsRetriedFromTheStart(t *testing.T) {
 			c = s.one(n)
 			s.wantPage(c, 7*(1-want))
 		}
-		if store.HasSaved(c) || c.Priority != 9 || string(c.Payload) != "payload of " {
+		if jobrun.HasSaved(c) || c.Priority != 9 || string(c.Payload) != "payload of " {
 			t.Errorf("from the start: %+v", c.Info)
 		}
 		s.wantNoKeys("from the start", "saved")

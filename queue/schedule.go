@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 )
 
@@ -52,10 +52,10 @@ type Schedule struct {
 // The special values of Schedule.Expect.
 const (
 	// ExpectAuto requires each run to start within an hour of its tick, and to complete within a day.
-	ExpectAuto = lateness.Auto
+	ExpectAuto = jobdata.ExpectAuto
 
 	// ExpectOff means that the schedule is never late.
-	ExpectOff = lateness.Off
+	ExpectOff = jobdata.ExpectOff
 )
 
 // MissedPolicy says what a schedule does about missed ticks. A tick is missed if Kelpie gets to it more than
@@ -120,7 +120,7 @@ func (k Kind[In]) Must(in In, o ...JobOptions) Request {
 func (s Schedule) Next(after time.Time, n int) ([]time.Time, error) {
 	e, err := cron.Parse(s.Cron, s.Zone, after)
 	if err != nil {
-		return nil, fmt.Errorf("%w%w", err, store.BadInput)
+		return nil, fmt.Errorf("%w%w", err, jobdata.BadInput)
 	}
 	return e.Ticks(after, n), nil
 }
@@ -140,10 +140,10 @@ func (s Schedule) Definition() (schedulestore.ScheduleDefinition, error) {
 	}
 	given := s.Job.Retention
 	if err := s.prepare(); err != nil {
-		return schedulestore.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, store.BadInput)
+		return schedulestore.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, jobdata.BadInput)
 	}
 	header := strings.SplitN(s.Job.terms(), " ", 4)[3] // without class, delay and due time
-	if ms := store.Millis(given); ms == scheduleRetention.Milliseconds() {
+	if ms := jobdata.Millis(given); ms == scheduleRetention.Milliseconds() {
 		header += fmt.Sprint(" l", ms) // records that the caller has set this retention, although it equals the default
 	}
 	return schedulestore.ScheduleDefinition{

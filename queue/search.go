@@ -7,6 +7,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -29,9 +30,9 @@ func (f *Filter) searches() bool { return f.Payload != "" || !f.Meta.IsZero() }
 
 func (f *Filter) checkSearch() error {
 	if len(f.Payload) > store.MaxSearchText {
-		return fmt.Errorf("payload text of %d bytes: must have at most %d%w", len(f.Payload), store.MaxSearchText, store.BadInput)
+		return fmt.Errorf("payload text of %d bytes: must have at most %d%w", len(f.Payload), store.MaxSearchText, jobdata.BadInput)
 	}
-	return store.CheckMeta(f.Meta)
+	return jobdata.CheckMeta(f.Meta)
 }
 
 // pageSize is how many ids a listing with this filter reads at a time.
@@ -46,11 +47,11 @@ func (f *Filter) pageSize() int {
 // does not contain the payload, so it never matches a filter that sets Payload. Use Client.Search to filter a
 // listing by payload.
 func (f *Filter) Fits(r *Record) bool {
-	return store.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(&match{record: *r})
+	return jobdata.ContainsText(string(r.Payload), f.Payload) && f.fitsSearched(&match{record: *r})
 }
 
 // hasPairs reports whether m has each pair of want.
-func hasPairs(m, want Meta) bool { return want.IsZero() || store.MergeMeta(m, want) == m }
+func hasPairs(m, want Meta) bool { return want.IsZero() || jobdata.MergeMeta(m, want) == m }
 
 // search passes on only the jobs of pages whose payload and metadata match the filter. It yields after each
 // step, even without a hit, so that the caller can stop. The constant page limits the number of hits in each

@@ -1,15 +1,15 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // refusal is a hook that sends no pipeline, and tells it to none of its commands: so
@@ -43,10 +43,10 @@ const badLogin = redisError("WRONGPASS invalid username-password pair")
 func TestWhatWasNotSentIsNoEmptyAnswer(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
-		s.exchange(n, store.Fetch{})
+		s.exchange(n, jobrun.Fetch{})
 		s.rdb.AddHook(refusal{why: badLogin})
 		for name, call := range map[string]func() error{
-			"a long poll": func() error { _, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); return err },
+			"a long poll": func() error { _, err := n.Poll(s.ctx, s.c.store, q, jobrun.Fetch{Want: 1}, time.Second); return err },
 			"due times":   func() error { return sweepstore.Of(s.c.store).NextDue(s.ctx, []string{q})[0].Err },
 			"holders":     func() error { return sweepstore.Of(s.c.store).Holders(s.ctx, []string{q})[0].Err },
 			"counts":      func() error { return sweepstore.Of(s.c.store).CheckCounts(s.ctx, []string{q})[0].Err },
@@ -82,7 +82,7 @@ func TestABacklogThatIsFoundButNotCountedIsNoEmptyOne(t *testing.T) {
 
 func TestKnowing(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		s.exchange(s.session("n-1"), store.Fetch{})
+		s.exchange(s.session("n-1"), jobrun.Fetch{})
 		s.ok(s.rdb.Set(s.ctx, s.c.store.Keys.Of("broken", "holders"), "x", 0).Err())
 		for session, want := range map[string]int{"n-1": 2, "n-2": 1} {
 			if known := sweepstore.Of(s.c.store).QueuesJoined(s.ctx, session, []string{"broken", q, "other"}); len(known) != want {

@@ -1,14 +1,15 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 var errBroke = errors.New("it broke")
@@ -70,7 +71,7 @@ func TestOnlyTheLastTenErrorsAreKeptAndEachIsBounded(t *testing.T) {
 			if want := fmt.Sprintf("error %d\n\x00", 13-i); !strings.HasPrefix(f.Error, want) || f.Attempt != 13-i {
 				t.Errorf("error %d begins %q, want %q", i, f.Error[:12], want)
 			}
-			if len(f.Error) > store.MaxErrorText || !utf8.ValidString(f.Error) || !strings.Contains(f.Error, "é [cut] é") {
+			if len(f.Error) > jobdata.MaxErrorText || !utf8.ValidString(f.Error) || !strings.Contains(f.Error, "é [cut] é") {
 				t.Errorf("error %d has %d bytes, valid %v, end %q", i, len(f.Error), utf8.ValidString(f.Error), f.Error[len(f.Error)-9:])
 			}
 		}
@@ -95,8 +96,8 @@ func TestOutcomesOfAHandler(t *testing.T) {
 			"what cannot be decoded is dead at once":     {Undecodable(errBroke), Dead, 0, 1, ReasonUndecodable},
 			"an overrun":                                 {RetryIn(time.Second, ErrTimeout), Delayed, time.Second, 1, ReasonTimeout},
 			"a panic":                                    {RetryIn(time.Second, &PanicError{Value: "x"}), Delayed, time.Second, 1, ReasonPanic},
-			"a wait over the limit is cut to 100 years":  {RetryIn(1<<63-1, errBroke), Delayed, store.MaxDelay, 1, ReasonFailed},
-			"a snooze over the limit is cut as well":     {Snooze(1<<63 - 1), Delayed, store.MaxDelay, 0, ""},
+			"a wait over the limit is cut to 100 years":  {RetryIn(1<<63-1, errBroke), Delayed, jobdata.MaxDelay, 1, ReasonFailed},
+			"a snooze over the limit is cut as well":     {Snooze(1<<63 - 1), Delayed, jobdata.MaxDelay, 0, ""},
 			"an error whose text panics is a plain one":  {RetryIn(time.Second, badError{}), Delayed, time.Second, 1, ReasonFailed},
 			"a discard without an error has a text, too": {Discard(nil), Dead, 0, 1, ReasonRefused},
 		} {
@@ -173,7 +174,7 @@ func TestOnlyTheCurrentTokenSettles(t *testing.T) {
 		s.reclaim(epoch, "n-1")
 		won := s.one(young)
 		before := s.snapshot()
-		for _, late := range []*store.Result{lost.Settle("n", nil), lost.Settle("n", errBroke), lost.Released(), lost.Unserved(),
+		for _, late := range []*jobrun.Result{lost.Settle("n", nil), lost.Settle("n", errBroke), lost.Released(), lost.Unserved(),
 			lost.Settle("n", Snooze(1)), lost.Settle("n", Discard(errBroke))} {
 			if got := s.settle(old, late); got != "S" {
 				t.Errorf("%v of the lost attempt: verdict %s", late.Verb, got)
@@ -224,12 +225,12 @@ func TestStaleIsNotCountedForWhatIsSentAgainOrTwice(t *testing.T) {
 func TestACancelMarkEndsTheAttemptWhateverItsOutcome(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-2")
-		ends := map[string]func(c *Claim) *store.Result{
-			"ok":    func(c *Claim) *store.Result { return c.Settle("n", nil) },
-			"fails": func(c *Claim) *store.Result { return c.Settle("n", errBroke) },
-			"back":  func(c *Claim) *store.Result { return c.Released() },
+		ends := map[string]func(c *Claim) *jobrun.Result{
+			"ok":    func(c *Claim) *jobrun.Result { return c.Settle("n", nil) },
+			"fails": func(c *Claim) *jobrun.Result { return c.Settle("n", errBroke) },
+			"back":  func(c *Claim) *jobrun.Result { return c.Released() },
 			"dies":  nil,
-			"kept":  func(c *Claim) *store.Result { return c.Settle("n", ErrCancelled) },
+			"kept":  func(c *Claim) *jobrun.Result { return c.Settle("n", ErrCancelled) },
 		}
 		for id := range ends {
 			o := JobOptions{ID: id}
@@ -242,10 +243,10 @@ func TestACancelMarkEndsTheAttemptWhateverItsOutcome(t *testing.T) {
 		for id := range ends {
 			s.ok(s.rdb.SAdd(s.ctx, s.key("cancels"), id).Err())
 		}
-		if x := s.exchange(n, store.Fetch{}); len(x.Cancel) != len(ends) {
+		if x := s.exchange(n, jobrun.Fetch{}); len(x.Cancel) != len(ends) {
 			t.Errorf("told to cancel %v, want all", x.Cancel)
 		}
-		if x := s.exchange(s.session("n-2"), store.Fetch{}); len(x.Cancel) != 0 {
+		if x := s.exchange(s.session("n-2"), jobrun.Fetch{}); len(x.Cancel) != 0 {
 			t.Errorf("a node that runs none was told to cancel %v", x.Cancel)
 		}
 		for _, c := range claims {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -13,14 +14,14 @@ import (
 func TestAlikeResultsOfAPullWorkerAreSettledLikeAllOthers(t *testing.T) {
 	t.Parallel()
 	const jobs = 40
-	for name, change := range map[string]func(*twin, []*store.Result){
-		"nothing special": func(*twin, []*store.Result) {},
-		"a retry":         func(w *twin, _ []*store.Result) { w.ok(w.rdb.HSet(w.ctx, w.key("tries"), "k7", "1 0 0 1").Err()) },
-		"a lost body":     func(w *twin, _ []*store.Result) { w.ok(w.rdb.HDel(w.ctx, w.key("jobs"), "k33").Err()) },
-		"a stale result":  func(w *twin, _ []*store.Result) { w.ok(w.rdb.HSet(w.ctx, w.key("active"), "k9", "1 n-2").Err()) },
-		"a cancelled job": func(w *twin, _ []*store.Result) { w.ok(w.rdb.SAdd(w.ctx, w.key("cancels"), "k9").Err()) },
-		"a result twice":  func(_ *twin, all []*store.Result) { all[5] = all[4] },
-		"a failure":       func(w *twin, all []*store.Result) { all[5] = w.held[5].Settle("n", RetryIn(time.Hour, errBroke)) },
+	for name, change := range map[string]func(*twin, []*jobrun.Result){
+		"nothing special": func(*twin, []*jobrun.Result) {},
+		"a retry":         func(w *twin, _ []*jobrun.Result) { w.ok(w.rdb.HSet(w.ctx, w.key("tries"), "k7", "1 0 0 1").Err()) },
+		"a lost body":     func(w *twin, _ []*jobrun.Result) { w.ok(w.rdb.HDel(w.ctx, w.key("jobs"), "k33").Err()) },
+		"a stale result":  func(w *twin, _ []*jobrun.Result) { w.ok(w.rdb.HSet(w.ctx, w.key("active"), "k9", "1 n-2").Err()) },
+		"a cancelled job": func(w *twin, _ []*jobrun.Result) { w.ok(w.rdb.SAdd(w.ctx, w.key("cancels"), "k9").Err()) },
+		"a result twice":  func(_ *twin, all []*jobrun.Result) { all[5] = all[4] },
+		"a failure":       func(w *twin, all []*jobrun.Result) { all[5] = w.held[5].Settle("n", RetryIn(time.Hour, errBroke)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var ends []string
@@ -32,14 +33,14 @@ func TestAlikeResultsOfAPullWorkerAreSettledLikeAllOthers(t *testing.T) {
 				for i := range jobs {
 					w.enqueueKeyed(fmt.Sprint("k", i), JobOptions{Queue: q})
 				}
-				w.fetch(store.Fetch{Want: jobs, Terms: &store.ClaimTerms{Lessees: []store.Lessee{{Worker: "w", Silence: time.Minute}}, Order: make([]int, jobs)}}, nil, false, false)
-				var results []*store.Result
+				w.fetch(jobrun.Fetch{Want: jobs, Terms: &store.ClaimTerms{Lessees: []store.Lessee{{Worker: "w", Silence: time.Minute}}, Order: make([]int, jobs)}}, nil, false, false)
+				var results []*jobrun.Result
 				for _, c := range w.held {
 					c.MarkReported()
 					results = append(results, c.Settle("n", nil))
 				}
 				change(w, results)
-				acks := testkit.Must(w.c.store.SettleResumed(w.ctx, q, results))
+				acks := testkit.Must(jobrun.SettleResumed(w.ctx, w.c.store, q, results))
 				if settled := strings.Count(string(acks), string(store.AckSettled)); settled < jobs-1 {
 					t.Errorf("%d of %d results have counted", settled, jobs)
 				}

@@ -14,6 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -22,7 +24,7 @@ import (
 type twin struct {
 	*space
 	short bool // its scripts may take their short paths
-	node  *store.Session
+	node  *jobrun.Session
 	jobs  int
 	held  []*Claim
 }
@@ -52,21 +54,21 @@ func (w *twin) enqueue(kind string, o JobOptions) any {
 // enqueueKeyed stores a job under an idempotency key, which may have been used before.
 func (w *twin) enqueueKeyed(id string, o JobOptions) any {
 	w.c.sender(q).keysChecked = w.short
-	return w.c.EnqueueMany(w.ctx, []Request{{Kind: "a", JobOptions: o, keyed: &store.Keyed{ID: id, Digest: "d"}}})[0]
+	return w.c.EnqueueMany(w.ctx, []Request{{Kind: "a", JobOptions: o, keyed: &jobdata.Keyed{ID: id, Digest: "d"}}})[0]
 }
 
 // fetch ends the oldest attempts with these errors. With twice it will report the last again.
-func (w *twin) fetch(x store.Fetch, ends []error, twice, poll bool) any {
+func (w *twin) fetch(x jobrun.Fetch, ends []error, twice, poll bool) any {
 	for i, c := range w.held[:min(len(ends), len(w.held))] {
 		x.Settle = append(x.Settle, cmp.Or(c.Expired("n"), c.Settle("n", ends[i])))
 	}
 	if !twice {
 		w.held = w.held[len(x.Settle):]
 	}
-	fetch := func() (*store.FetchReply, error) { return w.node.Fetch(w.ctx, q, x) }
+	fetch := func() (*jobrun.FetchReply, error) { return w.node.Fetch(w.ctx, q, x) }
 	if poll && len(x.Settle) == 0 {
 		w.wake()
-		fetch = func() (*store.FetchReply, error) { return w.node.Poll(w.ctx, w.c.store, q, x, time.Second) }
+		fetch = func() (*jobrun.FetchReply, error) { return w.node.Poll(w.ctx, w.c.store, q, x, time.Second) }
 	}
 	r, err := fetch()
 	if err != nil {
@@ -104,11 +106,11 @@ func drawCall(t *rapid.T) func(*twin) any {
 		}
 		return func(w *twin) any { return w.enqueue(kind, o) }
 	case "fetch":
-		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0, 2, 17)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
+		x, ends := jobrun.Fetch{Want: pick(t, "want", 1, 5, 0, 2, 17)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
 		if rarely("limits") {
 			x.Kinds = map[string]int{"a": pick(t, "of a", 0, 1)}
 		} else if rarely("names its kinds") {
-			x.Kinds = map[string]int{store.AnyKind: 0, "a": x.Want, "b": pick(t, "of b", x.Want, 0)}
+			x.Kinds = map[string]int{jobdata.AnyKind: 0, "a": x.Want, "b": pick(t, "of b", x.Want, 0)}
 		}
 		if rarely("ahead") {
 			x.Ahead = 3
@@ -173,33 +175,33 @@ func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
 // shortCalls prepare a call that takes a short path, and say how many commands it needs.
 var shortCalls = map[string]struct {
 	commands int
-	prepare  func(s *space, n *store.Session) func() error
+	prepare  func(s *space, n *jobrun.Session) func() error
 }{
 	"enqueue":            {13, enqueueWith(JobOptions{Queue: q})},
 	"enqueue, priority":  {13, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
 	"enqueue with delay": {12, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
-	"enqueue, capacity": {17, func(s *space, n *store.Session) func() error {
+	"enqueue, capacity": {17, func(s *space, n *jobrun.Session) func() error {
 		s.ok(s.c.LimitCapacity(s.ctx, q, 10))
 		s.add(JobOptions{}) // the client learns that the queue needs all keys
 		s.one(n)
 		return enqueueWith(JobOptions{Queue: q})(s, n)
 	}},
-	"enqueue with an idempotency key": {18, func(s *space, _ *store.Session) func() error {
+	"enqueue with an idempotency key": {18, func(s *space, _ *jobrun.Session) func() error {
 		return func() error {
-			return s.c.EnqueueMany(s.ctx, []Request{{Kind: "k", JobOptions: JobOptions{Queue: q}, keyed: &store.Keyed{ID: "k1"}}})[0].Err
+			return s.c.EnqueueMany(s.ctx, []Request{{Kind: "k", JobOptions: JobOptions{Queue: q}, keyed: &jobdata.Keyed{ID: "k1"}}})[0].Err
 		}
 	}},
-	"claim named kinds": {13, func(s *space, n *store.Session) func() error {
+	"claim named kinds": {13, func(s *space, n *jobrun.Session) func() error {
 		s.add(JobOptions{})
-		x := store.Fetch{Want: 5, Ahead: 20, Kinds: map[string]int{store.AnyKind: 0, "k": 25}}
+		x := jobrun.Fetch{Want: 5, Ahead: 20, Kinds: map[string]int{jobdata.AnyKind: 0, "k": 25}}
 		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
 	}},
-	"claim": {13, func(s *space, n *store.Session) func() error {
+	"claim": {13, func(s *space, n *jobrun.Session) func() error {
 		s.add(JobOptions{})
-		return func() error { _, err := n.Fetch(s.ctx, q, store.Fetch{Want: 5}); return err }
+		return func() error { _, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: 5}); return err }
 	}},
-	"complete and claim ten": {20, func(s *space, n *store.Session) func() error {
-		x := store.Fetch{Want: 10}
+	"complete and claim ten": {20, func(s *space, n *jobrun.Session) func() error {
+		x := jobrun.Fetch{Want: 10}
 		for range 21 {
 			s.add(JobOptions{})
 		}
@@ -208,21 +210,21 @@ var shortCalls = map[string]struct {
 		}
 		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
 	}},
-	"complete": {14, func(s *space, n *store.Session) func() error {
+	"complete": {14, func(s *space, n *jobrun.Session) func() error {
 		s.add(JobOptions{})
-		x := store.Fetch{Want: 5, Settle: []*store.Result{s.one(n).Settle("n", nil)}}
+		x := jobrun.Fetch{Want: 5, Settle: []*jobrun.Result{s.one(n).Settle("n", nil)}}
 		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
 	}},
 }
 
-func enqueueWith(o JobOptions) func(*space, *store.Session) func() error {
-	return func(s *space, _ *store.Session) func() error {
+func enqueueWith(o JobOptions) func(*space, *jobrun.Session) func() error {
+	return func(s *space, _ *jobrun.Session) func() error {
 		return func() error { _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: o}); return err }
 	}
 }
 
 // afterOneJob returns a session that has claimed a job. The first calls check all keys.
-func (s *space) afterOneJob() *store.Session {
+func (s *space) afterOneJob() *jobrun.Session {
 	n := s.session("n-1")
 	s.add(JobOptions{})
 	s.one(n)
@@ -238,7 +240,7 @@ func TestASingleJobNeedsFewCommands(t *testing.T) {
 		s.ok(s.rdb.ScriptLoad(s.ctx, store.PushScript.Text()).Err())
 		call := tt.prepare(s, s.afterOneJob())
 		count := func() int {
-			return int(store.ParseInt(s.rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed")))
+			return int(jobdata.ParseInt(s.rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed")))
 		}
 		before := count()
 		s.ok(call())

@@ -1,9 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"cmp"
 	"context"
 	"fmt"
@@ -18,6 +15,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // space is one namespace under test, whose clock stands still.
@@ -94,7 +95,7 @@ func (s *space) reset() {
 	for _, queue := range []string{q, otherQueue, "third"} {
 		s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(queue, queueKeys)...).Err()) // one hash slot at a time
 	}
-	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(store.SharedName, clusterKeys)...).Err())
+	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(jobdata.SharedName, clusterKeys)...).Err())
 	s.setTime(noon)
 	c, err := New(s.rdb, Options{Prefix: s.c.store.Prefix()})
 	s.ok(err)
@@ -137,14 +138,14 @@ func (s *space) adds(ids ...string) {
 	}
 }
 
-func (s *space) session(id string) *store.Session {
+func (s *space) session(id string) *jobrun.Session {
 	s.t.Helper()
-	n, err := s.c.store.Session(id)
+	n, err := jobrun.NewSession(s.c.store, id)
 	s.ok(err)
 	return n
 }
 
-func (s *space) exchange(n *store.Session, x store.Fetch) *store.FetchReply {
+func (s *space) exchange(n *jobrun.Session, x jobrun.Fetch) *jobrun.FetchReply {
 	s.t.Helper()
 	out, err := n.Fetch(s.ctx, q, x)
 	s.ok(err)
@@ -152,14 +153,14 @@ func (s *space) exchange(n *store.Session, x store.Fetch) *store.FetchReply {
 }
 
 // claim takes up to want jobs; one claims exactly one.
-func (s *space) claim(n *store.Session, want int) []*Claim {
+func (s *space) claim(n *jobrun.Session, want int) []*Claim {
 	s.t.Helper()
-	return s.exchange(n, store.Fetch{Want: want}).Claims
+	return s.exchange(n, jobrun.Fetch{Want: want}).Claims
 }
 
-func (s *space) one(n *store.Session) *Claim {
+func (s *space) one(n *jobrun.Session) *Claim {
 	s.t.Helper()
-	got := s.exchange(n, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}}).Claims
+	got := s.exchange(n, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: 1, All: 1}}).Claims
 	if len(got) != 1 {
 		s.t.Fatalf("claimed %d jobs, want 1", len(got))
 	}
@@ -175,10 +176,10 @@ func (s *space) wake() {
 }
 
 // settle sends settlements and returns the verdicts as text.
-func (s *space) settle(n *store.Session, settlements ...*store.Result) string {
+func (s *space) settle(n *jobrun.Session, settlements ...*jobrun.Result) string {
 	s.t.Helper()
 	var b strings.Builder
-	for _, v := range s.exchange(n, store.Fetch{Settle: settlements}).Verdicts {
+	for _, v := range s.exchange(n, jobrun.Fetch{Settle: settlements}).Verdicts {
 		b.WriteByte(byte(v))
 	}
 	return b.String()
@@ -228,14 +229,14 @@ func (s *space) epoch(session string) int64 {
 // reclaim does what a sweeper does about a dead session.
 func (s *space) reclaim(epoch int64, session string) sweepstore.Reclaimed {
 	s.t.Helper()
-	_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
+	_, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, jobdata.NodeName(session), nil)
 	s.ok(err)
 	var ids []string
 	for id, err := range sweepstore.Of(s.c.store).HeldBy(s.ctx, q, session) {
 		s.ok(err)
 		ids = append(ids, id)
 	}
-	r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), ids)
+	r, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, jobdata.NodeName(session), ids)
 	s.ok(err)
 	return r
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -31,7 +32,7 @@ func (s *space) strictJobs(count int, o JobOptions) (ids []string) {
 }
 
 // runJobs completes up to most jobs, one after the other, and returns their ids.
-func (s *space) runJobs(n *store.Session, most int) (ran []string) {
+func (s *space) runJobs(n *jobrun.Session, most int) (ran []string) {
 	s.t.Helper()
 	for ; most > 0; most-- {
 		claims := s.claim(n, 1)

@@ -1,31 +1,32 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 // die does what a sweeper does about a session that held some jobs.
 func (s *space) die(epoch int64, session string) {
 	s.t.Helper()
-	marked, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, store.NodeName(session), nil)
+	marked, err := sweepstore.Of(s.c.store).Reclaim(s.ctx, q, epoch, session, jobdata.NodeName(session), nil)
 	s.ok(err)
 	var ids []string
 	for id, err := range sweepstore.Of(s.c.store).HeldBy(s.ctx, q, session) {
 		s.ok(err)
 		ids = append(ids, id)
 	}
-	var culprit store.JobRef
+	var culprit jobdata.JobRef
 	if !marked.Known {
 		culprit = s.c.store.Culprit(s.ctx, map[string][]string{q: ids})
 	}
-	_, err = sweepstore.Of(s.c.store).ReclaimBlaming(s.ctx, culprit, q, epoch, session, store.NodeName(session), ids)
+	_, err = sweepstore.Of(s.c.store).ReclaimBlaming(s.ctx, culprit, q, epoch, session, jobdata.NodeName(session), ids)
 	s.ok(err)
 }
 
@@ -66,7 +67,7 @@ func TestACrashCostsTheJobThatCausedItAndNoOther(t *testing.T) {
 		s.wantCrashes("late", Waiting, 0, 0, 1, innocent)
 
 		n := s.session("n-3")
-		claims := s.exchange(n, store.Fetch{Want: 3, Suspects: store.Room{Free: 2, All: 2}}).Claims
+		claims := s.exchange(n, jobrun.Fetch{Want: 3, Suspects: jobrun.Room{Free: 2, All: 2}}).Claims
 		for _, c := range claims {
 			if c.Attempt != 1 {
 				t.Errorf("%s runs as attempt %d after crashes that were not its own", c.ID, c.Attempt)
@@ -136,7 +137,7 @@ func TestAJobIsDeadAfterFiveCrashesMoreThanItHasAttempts(t *testing.T) {
 		}
 		for crash := range 7 {
 			name := fmt.Sprint("n-", crash)
-			if got := s.exchange(s.session(name), store.Fetch{Want: 2, Suspects: store.Room{Free: 2, All: 1}}).Claims; len(got) != 2 {
+			if got := s.exchange(s.session(name), jobrun.Fetch{Want: 2, Suspects: jobrun.Room{Free: 2, All: 1}}).Claims; len(got) != 2 {
 				t.Fatalf("%d jobs for the node of death %d", len(got), crash+1)
 			}
 			s.die(epoch, name)
@@ -190,12 +191,12 @@ func TestANodeTakesAsManySuspectsAsItHasPlaces(t *testing.T) {
 			s.ok(s.rdb.HSet(s.ctx, s.key("tries"), id, fmt.Sprintf("0 %d 0 0", stalls)).Err())
 		}
 		for _, tt := range []struct {
-			room store.Room
+			room jobrun.Room
 			want string
-		}{{store.Room{}, "good"}, {store.Room{Free: 0, All: 4}, "good"}, {store.Room{Free: 3, All: 4}, "a b good"}, {store.Room{Free: 4, All: 4}, "a b good"}, {store.Room{Free: 1, All: 1}, "a good"}, {store.Room{Free: 2, All: 4}, "a good"}} {
+		}{{jobrun.Room{}, "good"}, {jobrun.Room{Free: 0, All: 4}, "good"}, {jobrun.Room{Free: 3, All: 4}, "a b good"}, {jobrun.Room{Free: 4, All: 4}, "a b good"}, {jobrun.Room{Free: 1, All: 1}, "a good"}, {jobrun.Room{Free: 2, All: 4}, "a good"}} {
 			n := s.session("n-1")
 			n.Sequence(q).N = s.now.UnixMilli()
-			x := s.exchange(n, store.Fetch{Want: 10, Suspects: tt.room})
+			x := s.exchange(n, jobrun.Fetch{Want: 10, Suspects: tt.room})
 			if got := ids(x.Claims); got != tt.want {
 				t.Errorf("with %+v: claimed %q, want %q", tt.room, got, tt.want)
 			}
@@ -223,7 +224,7 @@ func TestNodeAndRedisCountThePlacesOfASuspectAlike(t *testing.T) {
 					id := fmt.Sprint(all, "-", further, "-", free)
 					s.add(JobOptions{ID: id})
 					s.ok(s.rdb.HSet(s.ctx, s.key("tries"), id, fmt.Sprintf("0 %d 0 0", 2+further)).Err())
-					got := s.exchange(n, store.Fetch{Want: 1, Suspects: store.Room{Free: free, All: all}}).Claims
+					got := s.exchange(n, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: free, All: all}}).Claims
 					if fits := free == places; fits != (len(got) == 1) || fits && got[0].Places(all) != places {
 						t.Errorf("%d crashes, %d of %d places free: %d jobs, want it to take %d places", 2+further, free, all, len(got), places)
 					}

@@ -1,14 +1,15 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
 func TestAReclaimedJobGoesToTheHeadOfItsClassAndCountsAStall(t *testing.T) {
@@ -261,8 +262,8 @@ func TestTrimForgetsOldMarksAndMinutes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		s.adds("j")
-		s.exchange(s.session("n-gone"), store.Fetch{Bye: true})
-		s.exchange(s.session("n-lives"), store.Fetch{})
+		s.exchange(s.session("n-gone"), jobrun.Fetch{Bye: true})
+		s.exchange(s.session("n-lives"), jobrun.Fetch{})
 		s.pass(time.Hour)
 		s.trim(epoch)
 		if got := s.rdb.HLen(s.ctx, s.key("holders")).Val(); got != 2 {

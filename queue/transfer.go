@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -107,7 +108,7 @@ func (r *editor) taken(ctx context.Context, ids []string) (map[string]byte, erro
 		return nil, err
 	}
 	taken := map[string]byte{}
-	var oldKeys, newKeys []store.UniqueKey
+	var oldKeys, newKeys []jobdata.UniqueKey
 	var owners []string
 	for i, h := range here {
 		switch {

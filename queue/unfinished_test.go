@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
@@ -113,7 +113,7 @@ func TestANewJobWithACountedIDStays(t *testing.T) {
 		_, err = s.c.Count(s.ctx, q, Unfinished, Filter{scope: bulkstore.Scope{Start: start, Record: counted}})
 		s.ok(err)
 		s.runJobs(s.session("n-1"), 1)
-		s.pass(store.KeepIDFor + time.Second)
+		s.pass(jobdata.KeepIDFor + time.Second)
 		_, err = sweepstore.Of(s.c.store).Trim(s.ctx, q, s.epoch("n-9"), sweepstore.TrimCursor{})
 		s.ok(err)
 		s.add(JobOptions{ID: "a"})

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Duplicate says what happens when a job is enqueued while another job has the same JobOptions.Unique key. Set
@@ -49,29 +49,29 @@ func (o *JobOptions) checkUnique() error {
 	switch {
 	case o.Unique == "" && o.UniqueFor == 0 && o.UniqueWhile == "" && o.OnDuplicate == "":
 	case o.Unique == "":
-		return fmt.Errorf("the job has options for unique jobs, but no unique key%w", store.BadInput)
+		return fmt.Errorf("the job has options for unique jobs, but no unique key%w", jobdata.BadInput)
 	case o.ID != "":
-		return fmt.Errorf("id and unique key: give one of them%w", store.BadInput)
+		return fmt.Errorf("id and unique key: give one of them%w", jobdata.BadInput)
 	case len(o.Unique) > MaxUniqueKey:
-		return fmt.Errorf("unique key of %d bytes: must be at most %d%w", len(o.Unique), MaxUniqueKey, store.BadInput)
+		return fmt.Errorf("unique key of %d bytes: must be at most %d%w", len(o.Unique), MaxUniqueKey, jobdata.BadInput)
 	case o.UniqueFor < 0 || o.UniqueFor > MaxUniqueFor:
-		return fmt.Errorf("unique for %v: must be 0 to 1 year%w", o.UniqueFor, store.BadInput)
+		return fmt.Errorf("unique for %v: must be 0 to 1 year%w", o.UniqueFor, jobdata.BadInput)
 	case o.UniqueWhile != "" && o.UniqueWhile != Waiting:
-		return fmt.Errorf("unique while %q: must be waiting%w", store.Shorten(string(o.UniqueWhile), 20), store.BadInput)
+		return fmt.Errorf("unique while %q: must be waiting%w", jobdata.Shorten(string(o.UniqueWhile), 20), jobdata.BadInput)
 	case duplicateLetters[o.OnDuplicate] == "":
-		return fmt.Errorf("on duplicate %q: must be refuse, replace or update%w", store.Shorten(string(o.OnDuplicate), 20), store.BadInput)
+		return fmt.Errorf("on duplicate %q: must be refuse, replace or update%w", jobdata.Shorten(string(o.OnDuplicate), 20), jobdata.BadInput)
 	}
 	return nil
 }
 
-// appendPolicy appends the header option o of a unique job; see store.UniqueKey.
+// appendPolicy appends the header option o of a unique job; see jobdata.UniqueKey.
 func (o *JobOptions) appendPolicy(b []byte) []byte {
 	b = append(append(b, " o"...), duplicateLetters[o.OnDuplicate]...)
 	if o.UniqueWhile == Waiting {
 		b = append(b, 'w')
 	}
 	if o.UniqueFor > 0 {
-		b = strconv.AppendInt(b, store.Millis(o.UniqueFor), 10)
+		b = strconv.AppendInt(b, jobdata.Millis(o.UniqueFor), 10)
 	}
 	return b
 }

@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -18,7 +18,7 @@ import (
 type keyModel struct {
 	*space
 	plain    bool // all jobs refuse duplicates until their end
-	node     *store.Session
+	node     *jobrun.Session
 	epoch    int64
 	capacity int
 	jobs     []*keyedJob
@@ -102,7 +102,7 @@ func (m *keyModel) enqueue(t *rapid.T) {
 }
 
 func (m *keyModel) fetch(t *rapid.T) {
-	for _, c := range m.exchange(m.node, store.Fetch{Want: pick(t, "want", 3, 1), Suspects: store.Room{Free: 1 << 20, All: 1}}).Claims {
+	for _, c := range m.exchange(m.node, jobrun.Fetch{Want: pick(t, "want", 3, 1), Suspects: jobrun.Room{Free: 1 << 20, All: 1}}).Claims {
 		j := m.jobs[slices.IndexFunc(m.jobs, func(j *keyedJob) bool { return j.ID == c.ID })]
 		if j.state != Waiting || j.due.After(m.now) {
 			t.Fatalf("claimed %+v at %v", j, m.now)

@@ -5,17 +5,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 func TestAReplacedJobStartsNoFurtherAttempt(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(c *Claim) *store.Result{
-		"failed":   func(c *Claim) *store.Result { return c.Settle("n", errBroke) },
-		"snoozed":  func(c *Claim) *store.Result { return c.Settle("n", Snooze(0)) },
+	for name, end := range map[string]func(c *Claim) *jobrun.Result{
+		"failed":   func(c *Claim) *jobrun.Result { return c.Settle("n", errBroke) },
+		"snoozed":  func(c *Claim) *jobrun.Result { return c.Settle("n", Snooze(0)) },
 		"released": (*Claim).Released,
 		"unserved": (*Claim).Unserved,
-		"stalled":  func(c *Claim) *store.Result { return c.Stalled("n", errBroke) },
+		"stalled":  func(c *Claim) *jobrun.Result { return c.Stalled("n", errBroke) },
 		"killed":   nil,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,7 +75,7 @@ func TestAJobWithAnIdempotencyKeyDoesNotTakeTheIDOfAnExpiredOne(t *testing.T) {
 		s.add(JobOptions{Unique: "K", Expires: time.Second})
 		s.pass(2 * time.Second)
 		r := keyed("K")
-		r.SetKeyed(&store.Keyed{ID: "k-1", Digest: "d"})
+		r.SetKeyed(&jobdata.Keyed{ID: "k-1", Digest: "d"})
 		if id, err := s.c.Enqueue(s.ctx, r); id != "k-1" || err != nil {
 			t.Errorf("stored as %s, %v", id, err)
 		}

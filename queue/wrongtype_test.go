@@ -1,17 +1,19 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
-	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
-	"github.com/kelpiehq/kelpie/internal/testkit"
-
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
+	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
+	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // calls has one call of each script that would write, into the space that
@@ -25,7 +27,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			return err
 		},
 		"exchange": func() error {
-			x := store.Fetch{Want: 3, Settle: []*store.Result{got[0].Settle("n", nil), got[1].Settle("n", errBroke), got[2].Settle("n", Discard(errBroke))}}
+			x := jobrun.Fetch{Want: 3, Settle: []*jobrun.Result{got[0].Settle("n", nil), got[1].Settle("n", errBroke), got[2].Settle("n", Discard(errBroke))}}
 			_, err := n.Fetch(s.ctx, q, x)
 			return err
 		},
@@ -138,7 +140,7 @@ func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
 	s.t.Helper()
 	n := s.session("n-1")
 	s.ok(s.c.store.KeepLog(s.ctx, q, true))
-	s.ok(s.c.store.KeepLog(s.ctx, store.SharedName, true))
+	s.ok(s.c.store.KeepLog(s.ctx, jobdata.SharedName, true))
 	epoch = s.epoch("n-1")
 	lock = s.rdb.Get(s.ctx, s.c.store.SweeperKey()).Val()
 	s.beat(store.Heartbeat{Session: "n-1", Info: []byte("{}")})
@@ -214,7 +216,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	n := s.session("n-4")
 	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9), Group: "b"})
 	result := s.speak(s.one(n), "output").Settle("n", nil)
-	mark := store.FlowMark{Flow: "f", Step: "s", Inputs: true}
+	mark := jobdata.FlowMark{Flow: "f", Step: "s", Inputs: true}
 	_, err := s.c.store.Run(s.ctx, store.EnqueueScript, q, "flows", 1, s.now.UnixMilli(), "", "0 0  1 k 3 9\n c"+mark.Options(), "flow:f:0:0", "")
 	s.ok(err)
 	ofFlow := s.one(n).Settle("n", nil)
@@ -225,7 +227,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 			return s.c.EnqueueRows(s.ctx, requests, []store.OutboxRow{{UUID: "row"}}, s.now.UnixMilli())
 		},
 		"exchange": func() error {
-			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result, ofFlow}})
+			_, err := n.Fetch(s.ctx, q, jobrun.Fetch{Want: 1, Settle: []*jobrun.Result{result, ofFlow}})
 			return err
 		},
 	}
@@ -305,7 +307,7 @@ func TestReadsOfAWrongTypeSaySo(t *testing.T) {
 func TestReadsOfGroupsWithAWrongTypeSaySo(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.add(JobOptions{Group: "a"})
-		s.exchange(s.session("n-1"), store.Fetch{})
+		s.exchange(s.session("n-1"), jobrun.Fetch{})
 		for _, name := range []string{"jobs", "waiting", "meta", "groups", "slots"} {
 			s.broken("groups", name, s.key(name), func() error { _, err := s.c.Groups(q).Get(s.ctx, "a"); return err })
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -138,15 +138,15 @@ func TestTrimContinuesUntilNothingIsLeft(t *testing.T) {
 	w := onRedis(t)
 	const ended = 1050
 	w.enqueue("q", ended, queue.JobOptions{Retention: ms})
-	var settled []*store.Result
+	var settled []*jobrun.Result
 	for _, c := range w.claim("n2-b", "q", ended) {
 		settled = append(settled, c.Settle("n2", nil))
 	}
-	s, err := w.client.Store().Session("n3-c")
+	s, err := jobrun.NewSession(w.client.Store(), "n3-c")
 	w.must(err)
 	for len(settled) > 0 { // any session may settle a job if it has the token
-		k := min(len(settled), store.MaxSettle)
-		_, err := s.Fetch(w.ctx, "q", store.Fetch{Settle: settled[:k]})
+		k := min(len(settled), jobrun.MaxSettle)
+		_, err := s.Fetch(w.ctx, "q", jobrun.Fetch{Settle: settled[:k]})
 		w.must(err)
 		settled = settled[k:]
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
@@ -113,8 +114,8 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 	}
 	if result == store.Done {
 		s.count.condemned.Add(1)
-		s.o.Log.Warn().Str("of", store.NodeName(session)).Str("session", session).
-			Str("reason", why).Dur("silent_ms", silent).Msgf("marked node %s dead", store.NodeName(session))
+		s.o.Log.Warn().Str("of", jobdata.NodeName(session)).Str("session", session).
+			Str("reason", why).Dur("silent_ms", silent).Msgf("marked node %s dead", jobdata.NodeName(session))
 		if t := s.term.Load(); t != nil {
 			t.dead.add(session)
 		}
@@ -123,7 +124,7 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 		s.o.Lock.Nudge()
 	}
 	if result == store.Done {
-		s.logHistoryError(ctx, s.store.NoteDeath(ctx, session, beat, why, store.NodeName(s.o.Session)))
+		s.logHistoryError(ctx, s.store.NoteDeath(ctx, session, beat, why, jobdata.NodeName(s.o.Session)))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -254,21 +255,21 @@ func TestAStaleListReclaimsNothing(t *testing.T) {
 	w := onRedis(t)
 	ids := w.enqueue("q", 10, queue.JobOptions{})
 	claims := w.claim("n2-b", "q", 10)
-	s, err := w.client.Store().Session("n3-c")
+	s, err := jobrun.NewSession(w.client.Store(), "n3-c")
 	w.must(err)
-	var settled []*store.Result
+	var settled []*jobrun.Result
 	for _, c := range claims {
 		settled = append(settled, c.Settle("n2", nil))
 	}
-	n2, err := w.client.Store().Session("n2-b")
+	n2, err := jobrun.NewSession(w.client.Store(), "n2-b")
 	w.must(err)
 	for range 2 { // turn 1 was the claim's
-		_, err = n2.Fetch(w.ctx, "q", store.Fetch{Settle: settled})
+		_, err = n2.Fetch(w.ctx, "q", jobrun.Fetch{Settle: settled})
 	}
 	w.must(err)
 	got, err := sweepstore.Of(w.client.Store()).Reclaim(w.ctx, "q", 1, "n2-b", "n2", ids)
 	w.must(err)
-	x, err := s.Fetch(w.ctx, "q", store.Fetch{Want: 10})
+	x, err := s.Fetch(w.ctx, "q", jobrun.Fetch{Want: 10})
 	w.must(err)
 	if got.Jobs() != 0 || len(x.Claims) != 0 {
 		t.Errorf("%d were reclaimed, %d ran again", got.Jobs(), len(x.Claims))
@@ -325,21 +326,21 @@ func (w *world) liveShort(name string, rounds int) {
 			w.t.Error(err)
 			return
 		}
-		s, err := c.Store().Session(session)
+		s, err := jobrun.NewSession(c.Store(), session)
 		if err != nil {
 			w.t.Error(err)
 			return
 		}
-		x, err := s.Fetch(w.ctx, "q", store.Fetch{Want: 5})
+		x, err := s.Fetch(w.ctx, "q", jobrun.Fetch{Want: 5})
 		if err != nil {
 			w.t.Error(err)
 			return
 		}
-		var settled []*store.Result
+		var settled []*jobrun.Result
 		for _, claim := range x.Claims {
 			settled = append(settled, claim.Settle(name, nil))
 		}
-		if _, err := s.Fetch(w.ctx, "q", store.Fetch{Settle: settled, Bye: true}); err != nil {
+		if _, err := s.Fetch(w.ctx, "q", jobrun.Fetch{Settle: settled, Bye: true}); err != nil {
 			w.t.Error(err)
 			return
 		}

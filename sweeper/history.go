@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
@@ -36,7 +36,7 @@ func (t *term) fold(ctx context.Context) {
 // noteRecovery stores a recovery for the dashboard. The next recovery does not wait for that.
 func (t *term) noteRecovery(ctx context.Context, session string, sum sweepstore.Reclaimed) {
 	t.s.waiters.Go(func() {
-		t.s.logHistoryError(ctx, t.s.store.NoteRecovery(ctx, session, sum, store.NodeName(t.s.o.Session)))
+		t.s.logHistoryError(ctx, t.s.store.NoteRecovery(ctx, session, sum, jobdata.NodeName(t.s.o.Session)))
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -47,7 +48,7 @@ func TestHistoryCountsOnceAfterAFoldThatFailed(t *testing.T) {
 	w, l := onRedis(t), &line{}
 	failing, _ := w.space(l)
 	for calls, err := 0, net.ErrClosed; err != nil; calls++ {
-		for _, name := range []string{"a", "b", store.SharedName} {
+		for _, name := range []string{"a", "b", jobdata.SharedName} {
 			w.must(w.rdb.Del(w.ctx, w.key(name, "rates")).Err())
 		}
 		w.counted("a", foldTime, 200, 1, "enqueued")
@@ -64,7 +65,7 @@ func TestHistoryCountsOnceAfterAFoldThatFailed(t *testing.T) {
 		}
 		w.foldAt(foldTime.Add(time.Minute), "a", "b")
 		w.wantEnqueued("a", 59, 200, 200)
-		w.wantEnqueued(store.SharedName, 177, 600, 600)
+		w.wantEnqueued(jobdata.SharedName, 177, 600, 600)
 		if n := w.rdb.HLen(w.ctx, w.key("b", "minutes")).Val(); n != 59 {
 			t.Fatalf("%d counters are left, want those of the last hour", n)
 		}
@@ -86,12 +87,12 @@ func TestHistoryTakesLateCountsAndAges(t *testing.T) {
 		want := []int64{6, 6, 6}
 		clear(want[:i])
 		w.foldAt(later.Add(after), "a")
-		w.wantEnqueued(store.SharedName, want[0], want[1], want[2])
+		w.wantEnqueued(jobdata.SharedName, want[0], want[1], want[2])
 		if i < 3 { // then the key expires
 			w.wantEnqueued("a", want[0], want[1], want[2])
 		}
 	}
-	if w.rdb.Exists(w.ctx, w.key("a", "minutes"), w.key(store.SharedName, "rates")).Val() > 0 || w.rdb.TTL(w.ctx, w.key("a", "rates")).Val() <= 0 {
+	if w.rdb.Exists(w.ctx, w.key("a", "minutes"), w.key(jobdata.SharedName, "rates")).Val() > 0 || w.rdb.TTL(w.ctx, w.key("a", "rates")).Val() <= 0 {
 		t.Error("an idle queue keeps a key for ever")
 	}
 }
@@ -103,7 +104,7 @@ func TestHistorySkipsIdleAndBrokenQueues(t *testing.T) {
 	if err := historystore.Of(w.client.Store()).Fold(w.ctx, []string{"broken", "idle", "a"}, foldTime); !errors.Is(err, queue.ErrWrongType) {
 		t.Errorf("got %v, want a wrong type", err)
 	}
-	w.wantEnqueued(store.SharedName, 3, 3, 3)
+	w.wantEnqueued(jobdata.SharedName, 3, 3, 3)
 	if keys := w.rdb.Keys(w.ctx, w.key("idle", "*")).Val(); len(keys) > 0 {
 		t.Errorf("an idle queue has %v", keys)
 	}
@@ -150,7 +151,7 @@ func TestHistoryAndDeathsOutliveTheSweeper(t *testing.T) {
 		_, err := w.client.Store().Heartbeat(w.ctx, store.Heartbeat{Session: "n3-a", Bye: true})
 		w.must(err)
 		w.pass(50 * time.Second)
-		w.wantEnqueued(store.SharedName, 4, 4, 4)
+		w.wantEnqueued(jobdata.SharedName, 4, 4, 4)
 		deaths, err := sweepstore.Of(w.client.Store()).Deaths(w.ctx)
 		if err != nil || len(deaths) != 1 {
 			t.Fatalf("deaths %+v, %v", deaths, err)

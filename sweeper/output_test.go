@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -18,7 +19,7 @@ import (
 // completeWithOutput completes n jobs that have written 50 kB each, and dates their end two minutes back.
 func (w *world) completeWithOutput(q string, n int, retention time.Duration) (ids []string) {
 	ids = w.enqueue(q, n, queue.JobOptions{Retention: retention})
-	var results []*store.Result
+	var results []*jobrun.Result
 	for _, c := range w.claim("worker-"+q, q, n) {
 		piece := joboutput.Piece{Text: []byte(strings.Repeat("x", 50_000))}
 		_, err := w.client.Store().WriteOutput(w.ctx, q, []store.OutputWrite{{ID: c.ID, Token: c.Token(), Piece: piece}})
@@ -26,9 +27,9 @@ func (w *world) completeWithOutput(q string, n int, retention time.Duration) (id
 		c.Output()
 		results = append(results, c.Settle("n2", nil))
 	}
-	s, err := w.client.Store().Session("settler-" + q)
+	s, err := jobrun.NewSession(w.client.Store(), "settler-"+q)
 	w.must(err)
-	_, err = s.Fetch(w.ctx, q, store.Fetch{Settle: results})
+	_, err = s.Fetch(w.ctx, q, jobrun.Fetch{Settle: results})
 	w.must(err)
 	for _, id := range ids {
 		for _, key := range []string{"completed", "texts"} {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
@@ -112,7 +112,7 @@ func (b *recoveryBacklog) take(now time.Time) (one backlogItem, ok bool) {
 func (t *term) recoverSession(ctx context.Context, session string, queues []string, backlog *recoveryBacklog) {
 	known := t.s.store.QueuesJoined(ctx, session, queues)
 	held, untouched, failed := t.markAndList(ctx, session, known)
-	var culprit store.JobRef
+	var culprit jobdata.JobRef
 	if untouched { // otherwise some of its jobs may be gone, and the wrong one would be blamed
 		culprit = t.s.store.Culprit(ctx, held)
 		defer t.countCrash(ctx, session, held)()
@@ -134,7 +134,7 @@ func (t *term) countCrash(ctx context.Context, session string, held map[string][
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		t.s.record(ctx, "count a crash", breakerstore.Of(t.s.o.Space.Store()).CountCrash(ctx, store.NodeName(session), held))
+		t.s.record(ctx, "count a crash", breakerstore.Of(t.s.o.Space.Store()).CountCrash(ctx, jobdata.NodeName(session), held))
 	}()
 	pause(ctx, 50*time.Millisecond, done)
 	return func() { <-done }
@@ -149,7 +149,7 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 			return
 		}
 		held, _, failed := t.markAndList(ctx, one.session, one.queues)
-		sum, more := t.moveJobs(ctx, one.session, held, store.JobRef{})
+		sum, more := t.moveJobs(ctx, one.session, held, jobdata.JobRef{})
 		if sum.Jobs() > 0 {
 			t.logRecovered(one.session, sum)
 			t.noteRecovery(ctx, one.session, sum)
@@ -198,7 +198,7 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 	var mu sync.Mutex
 	held, untouched = map[string][]string{}, true
 	failed = forEachQueue(queues, func(q string) error {
-		marked, err := t.reclaim(ctx, q, session, nil, store.JobRef{})
+		marked, err := t.reclaim(ctx, q, session, nil, jobdata.JobRef{})
 		var ids []string
 		if err == nil {
 			ids, err = t.heldBy(ctx, q, session)
@@ -240,7 +240,7 @@ func (t *term) takeOver(ctx context.Context, q, session string, ids []string) ([
 
 // moveJobs moves the jobs that markAndList found, and returns the queues where
 // that failed.
-func (t *term) moveJobs(ctx context.Context, session string, held map[string][]string, culprit store.JobRef) (sum sweepstore.Reclaimed, failed []string) {
+func (t *term) moveJobs(ctx context.Context, session string, held map[string][]string, culprit jobdata.JobRef) (sum sweepstore.Reclaimed, failed []string) {
 	var mu sync.Mutex
 	failed = forEachQueue(slices.Sorted(maps.Keys(held)), func(q string) error {
 		for ids := range slices.Chunk(held[q], sweepstore.ReclaimBatch) {
@@ -282,12 +282,12 @@ func forEachQueue(queues []string, do func(q string) error) (failed []string) {
 }
 
 // reclaim moves one batch of jobs.
-func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit store.JobRef) (got sweepstore.Reclaimed, err error) {
+func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit jobdata.JobRef) (got sweepstore.Reclaimed, err error) {
 	if !t.isCurrent(ctx, recovering) {
 		return got, context.Cause(ctx)
 	}
 	err = t.callWithEpoch(ctx, "reclaim", q, func(epoch int64) (err error) {
-		got, err = t.s.store.ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
+		got, err = t.s.store.ReclaimBlaming(ctx, culprit, q, epoch, session, jobdata.NodeName(session), ids)
 		return err
 	})
 	if err != nil {
@@ -295,14 +295,14 @@ func (t *term) reclaim(ctx context.Context, q, session string, ids []string, cul
 	}
 	t.s.count.reclaimed.Add(int64(got.Jobs()))
 	for _, id := range got.DeadIDs {
-		t.s.o.Log.Warn().Str("job", id).Str("queue", q).Str("of", store.NodeName(session)).
+		t.s.o.Log.Warn().Str("job", id).Str("queue", q).Str("of", jobdata.NodeName(session)).
 			Str("reason", "stalled").Msg("job dead: its node died in its last attempt")
 	}
 	return got, nil
 }
 
 func (t *term) logRecovered(session string, sum sweepstore.Reclaimed) {
-	node, n := store.NodeName(session), sum.Jobs()
+	node, n := jobdata.NodeName(session), sum.Jobs()
 	if n == 0 {
 		t.s.o.Log.Debug().Str("of", node).Str("session", session).Msgf("node %s had no jobs to recover", node)
 		return

@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/lock"
@@ -159,11 +160,11 @@ func (w *world) key(q, what string) string { return w.prefix + ":{" + q + "}:" +
 // claim lets a session take jobs of a queue until it has n.
 func (w *world) claim(session, q string, n int) []*queue.Claim {
 	w.t.Helper()
-	s, err := w.client.Store().Session(session)
+	s, err := jobrun.NewSession(w.client.Store(), session)
 	w.must(err)
 	var claims []*queue.Claim
 	for len(claims) < n {
-		x, err := s.Fetch(w.ctx, q, store.Fetch{Want: n - len(claims)})
+		x, err := s.Fetch(w.ctx, q, jobrun.Fetch{Want: n - len(claims)})
 		w.must(err)
 		if len(x.Claims) == 0 {
 			w.t.Fatalf("%s got %d of %d jobs", session, len(claims), n)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -35,7 +35,7 @@ func TestOnlyTheVerbOfAResultSaysThatItCompletes(t *testing.T) {
 		"C": true, "c 0 4 ": true, "C 600000 h ": true, unique + "C": true, "!500 +3 R D" + unique + "C": true,
 		"R 1000 4 C": false, unique + "L 0 4 ": false, "+3 CCCD 0 4 ": false, "!-17 L 0 4 ": false, "+99 C": false, "#C": false, "": false,
 	} {
-		if got := verbOf(act) == store.OutcomeComplete; got != want {
+		if got := verbOf(act) == jobdata.OutcomeComplete; got != want {
 			t.Errorf("%q completes: %v", act, got)
 		}
 	}
@@ -46,7 +46,7 @@ func TestRepeatTakesTheFirstJobsOfEachKindAndThenOneInTen(t *testing.T) {
 	r, q, chosen := bareRun(), &queueLog{}, map[string]int{}
 	for _, b := range []*body{{kind: "a", maxAttempts: 3}, {kind: "b", maxAttempts: 2}, {kind: "once", maxAttempts: 1}} {
 		for i := range 1000 { // each job completes twice
-			if r.chooseRepeat(q, b, result{id: fmt.Sprint(b.kind, i/2), token: fmt.Sprint(i+1, " session"), verb: store.OutcomeComplete}) {
+			if r.chooseRepeat(q, b, result{id: fmt.Sprint(b.kind, i/2), token: fmt.Sprint(i+1, " session"), verb: jobdata.OutcomeComplete}) {
 				chosen[b.kind]++
 			}
 		}
@@ -60,9 +60,9 @@ func TestRepeatTakesTheFirstSaveOfTenNamesAndTheCompletion(t *testing.T) {
 	t.Parallel()
 	r, q, chosen := bareRun(), &queueLog{}, ""
 	for _, name := range append(strings.Fields("a a b a c d e f g h i j k l"), "", "") {
-		var verb store.Outcome
+		var verb jobdata.Outcome
 		if name == "" {
-			verb = store.OutcomeComplete
+			verb = jobdata.OutcomeComplete
 		}
 		if r.chooseRepeat(q, &body{kind: "k", maxAttempts: 2}, result{id: "id", token: "1 s", name: name, verb: verb}) {
 			chosen += name + ","

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -339,7 +340,7 @@ func outcome(child *process.Child) string {
 		text = "ended with " + child.Err().Error()
 	}
 	if last := child.LogTail(1); last != "" {
-		text += ": " + store.Shorten(last, 400)
+		text += ": " + jobdata.Shorten(last, 400)
 	}
 	return text
 }

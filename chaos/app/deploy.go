@@ -10,6 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -176,7 +177,7 @@ func (r *run) endUnreadable(ctx context.Context) error {
 	for q, ids := range byQueue(delayed) {
 		records, err := r.rdb.HMGet(ctx, q.store.Key(q.name, "tries"), ids...).Result()
 		for i := 0; i < len(records) && err == nil; i++ {
-			if t := store.ParseHistory(store.Reply(records).Str(i)); t.Deferral == store.DeferredUnreadable {
+			if t := jobdata.ParseHistory(store.Reply(records).Str(i)); t.Deferral == jobdata.DeferredUnreadable {
 				err = r.giveUp(ctx, jobKey{q, ids[i]}, t.Failures()[0].Error)
 			}
 		}

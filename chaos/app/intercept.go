@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -45,7 +46,7 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	switch {
 	case meta < 0 || key == nil:
 		return nil
-	case key[2] == store.SharedName:
+	case key[2] == jobdata.SharedName:
 		if name == "beat" && r.Worker == "" {
 			r.join(c, key[1])
 		}
@@ -139,8 +140,8 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 // result is the end of an attempt, or a value that it saves.
 type result struct {
 	id, token string
-	name      string        // of the value
-	verb      store.Outcome // of the end
+	name      string          // of the value
+	verb      jobdata.Outcome // of the end
 }
 
 // seeResults reads the jobs, since Redis deletes those that end, and repeats some.
@@ -151,7 +152,7 @@ func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) err
 	var ids []string
 	for _, res := range results {
 		ids = append(ids, res.id)
-		returned := res.verb == store.OutcomeRelease || res.verb == store.OutcomeNoHandler
+		returned := res.verb == jobdata.OutcomeRelease || res.verb == jobdata.OutcomeNoHandler
 		r.log.pairs.End(jobKey{q, res.id}.forOverlap(), res.token, returned)
 	}
 	bodies, err := r.readBodies(ctx, q, ids)
@@ -173,13 +174,13 @@ func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) err
 
 // verbOf returns the verb in the act of a result, or 0. read_act in
 // lua/exchange/settle.lua has the parts that may come before the verb.
-func verbOf(act string) store.Outcome {
+func verbOf(act string) jobdata.Outcome {
 	if strings.HasPrefix(act, "!") {
 		_, act, _ = strings.Cut(act, " ")
 	}
 	if rest, ok := strings.CutPrefix(act, "+"); ok {
 		size, rest, _ := strings.Cut(rest, " ")
-		act = rest[min(max(store.ParseInt(size), 0), int64(len(rest))):]
+		act = rest[min(max(jobdata.ParseInt(size), 0), int64(len(rest))):]
 	}
 	if strings.HasPrefix(act, "#") {
 		act = act[min(1+uniqueFieldSize, len(act)):]
@@ -187,7 +188,7 @@ func verbOf(act string) store.Outcome {
 	if act == "" {
 		return 0
 	}
-	return store.Outcome(strings.ToUpper(act[:1])[0])
+	return jobdata.Outcome(strings.ToUpper(act[:1])[0])
 }
 
 const uniqueFieldSize = 22
@@ -211,12 +212,12 @@ func (r *run) readBodies(ctx context.Context, q *queueLog, ids []string) (bodies
 		}
 		for i, value := range values {
 			text, _ := value.(string)
-			h, payload, err := store.ParseBody([]byte(text))
+			h, payload, err := jobdata.ParseBody([]byte(text))
 			if err != nil {
 				bodies = append(bodies, nil)
 				continue
 			}
-			b := &body{kind: h.Kind, maxAttempts: h.MaxAttempts, payload: store.Shorten(string(payload), mostPayload)}
+			b := &body{kind: h.Kind, maxAttempts: h.MaxAttempts, payload: jobdata.Shorten(string(payload), mostPayload)}
 			bodies = append(bodies, b)
 			r.mu.Lock()
 			if key := (jobKey{q, some[i]}); len(payload) > 0 || r.log.bodies[key] == nil { // a job that has ended may keep only its header

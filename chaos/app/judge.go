@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/life"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
@@ -121,9 +121,9 @@ func (r *run) cause(a attempt) string {
 		return a.refused
 	case a.verb == crashed:
 		return cmp.Or(r.faultOf(a), byCrash)
-	case a.verb == string(store.OutcomeRelease) && r.faultOf(a) != Kill: // a killed worker has not got that job
+	case a.verb == string(jobdata.OutcomeRelease) && r.faultOf(a) != Kill: // a killed worker has not got that job
 		return r.faultOf(a)
-	case a.verb == string(store.OutcomeRetry):
+	case a.verb == string(jobdata.OutcomeRetry):
 		return byError
 	}
 	return ""
@@ -142,7 +142,7 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 		t.kinds[b.kind] = &Kind{Kind: printable(b.kind)}
 	}
 	if b.maxAttempts == 1 { // such a job returns to its queue only if it has not started
-		j.attempts = slices.DeleteFunc(j.attempts, func(a attempt) bool { return a.verb == string(store.OutcomeRelease) })
+		j.attempts = slices.DeleteFunc(j.attempts, func(a attempt) bool { return a.verb == string(jobdata.OutcomeRelease) })
 	}
 	k, listed := t.kinds[b.kind], Job{ID: printable(j.id), Queue: j.queue.name, Kind: printable(b.kind), Runs: len(j.attempts), Payload: printable(b.payload), Causes: []string{}}
 	hit, crashes := map[string]int{}, 0
@@ -174,7 +174,7 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 		t.crashedTwice++
 	}
 	if j.died {
-		listed.Error = printable(store.Shorten(j.lastError, mostPayload))
+		listed.Error = printable(jobdata.Shorten(j.lastError, mostPayload))
 		k.Dead, report.Dead = k.Dead+1, append(report.Dead, listed)
 		r.judgeDeath(j, b, listed, t)
 	}
@@ -222,7 +222,7 @@ func (r *run) judgeDeath(j job, b *body, listed Job, t *tally) {
 		d.again++
 	}
 	if again || d.again == 0 {
-		d.lastError, _, _ = strings.Cut(store.Shorten(j.lastError, mostPayload), "\n\n") // a stack trace may follow
+		d.lastError, _, _ = strings.Cut(jobdata.Shorten(j.lastError, mostPayload), "\n\n") // a stack trace may follow
 	}
 	t.died[b.kind] = d
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -118,20 +119,20 @@ func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
 }
 
 func (l *jobLog) move(j *job, m store.LogMove, at time.Time) {
-	j.died = m.To == store.Dead || j.died && m.What != history.Revive && m.What != history.Redo
+	j.died = m.To == jobdata.Dead || j.died && m.What != history.Revive && m.What != history.Redo
 	switch {
 	case m.What == history.Claim:
 		j.attempts = append(j.attempts, attempt{fence: m.Fence, session: m.Session, began: at})
 	case m.What == history.Wait && len(j.attempts) > 0:
 		j.last().waits = true
-	case m.From != store.Active || len(j.attempts) == 0:
-	case m.Verb == string(store.OutcomeNoHandler), m.Verb == string(store.OutcomeExpire), l.pairs.Withheld(j.forOverlap(), m.Fence): // no handler has run
+	case m.From != jobdata.Active || len(j.attempts) == 0:
+	case m.Verb == string(jobdata.OutcomeNoHandler), m.Verb == string(jobdata.OutcomeExpire), l.pairs.Withheld(j.forOverlap(), m.Fence): // no handler has run
 		j.attempts = j.attempts[:len(j.attempts)-1]
-	case m.What == history.Reclaim, m.Verb == string(store.OutcomeStall), m.Verb == string(store.OutcomeLastStall):
+	case m.What == history.Reclaim, m.Verb == string(jobdata.OutcomeStall), m.Verb == string(jobdata.OutcomeLastStall):
 		j.last().ended, j.last().verb = at, crashed
 	default:
 		j.last().ended, j.last().verb = at, m.Verb
-		isRefusal := m.Verb == string(store.OutcomeRelease) || m.Verb == string(store.OutcomeSnooze)
+		isRefusal := m.Verb == string(jobdata.OutcomeRelease) || m.Verb == string(jobdata.OutcomeSnooze)
 		if done := l.repeats[j.jobKey]; done != nil && isRefusal {
 			j.last().refused = done.refused[m.Fence]
 		}
@@ -233,7 +234,7 @@ func (r *run) describe(ctx context.Context, jobs []jobKey) string {
 		}
 		parts = append(parts, fmt.Sprintf("%d %s (%s)", len(found[what]), what, example))
 	}
-	return store.Shorten(strings.Join(parts, ", "), 400)
+	return jobdata.Shorten(strings.Join(parts, ", "), 400)
 }
 
 func byQueue(jobs []jobKey) map[*queueLog][]string {
@@ -263,7 +264,7 @@ func (r *run) inspect(ctx context.Context) ([]job, error) {
 		}
 		tries, untried := r.rdb.HGetAll(ctx, q.store.Key(q.name, "tries")).Result()
 		for id, text := range tries {
-			if all := store.ParseHistory(text).Failures(); len(all) > 0 {
+			if all := jobdata.ParseHistory(text).Failures(); len(all) > 0 {
 				lastErrors[jobKey{q, id}] = all[len(all)-1].Error
 			}
 		}

@@ -7,7 +7,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 	"github.com/kelpiehq/kelpie/chaos/life"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -45,7 +46,7 @@ func (r *run) overlaps() bool { return r.Count > 1 && slices.Contains(r.Faults, 
 
 func (r *run) newPairer() *overlap.Pairer {
 	return overlap.New(overlap.Options{
-		Chooses: func(q overlap.Queue, c *store.Claim) bool {
+		Chooses: func(q overlap.Queue, c *jobrun.Claim) bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return r.aim(jobKey{r.queues[queueName{q.Store.Keys.Prefix, q.Name}], c.ID}, c.Kind, c.MaxAttempts) != nil
@@ -71,11 +72,11 @@ func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	key := jobKey{q, res.id}
-	digits, _ := store.SplitToken(res.token)
-	fence := store.ParseInt(digits)
+	digits, _ := jobdata.SplitToken(res.token)
+	fence := jobdata.ParseInt(digits)
 	besideStale := r.log.pairs.RanAfter(key.forOverlap(), time.UnixMicro(fence)) // a fence is the time of its claim
-	completes := res.verb == store.OutcomeComplete
-	fails := res.verb == store.OutcomeRetry || res.verb == store.OutcomeDead
+	completes := res.verb == jobdata.OutcomeComplete
+	fails := res.verb == jobdata.OutcomeRetry || res.verb == jobdata.OutcomeDead
 	switch done := r.aim(key, b.kind, b.maxAttempts); {
 	case done == nil:
 		return false
@@ -96,11 +97,11 @@ func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
 // release returns active jobs to their queue. Redis then refuses their results and saves as stale.
 // A job whose stale attempt still runs is delayed until that has ended.
 func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) error {
-	claims, err := q.store.Resume(ctx, q.name, ids, tokens)
+	claims, err := jobrun.Resume(ctx, q.store, q.name, ids, tokens)
 	if err != nil {
 		return err
 	}
-	var results []*store.Result
+	var results []*jobrun.Result
 	for _, c := range slices.Backward(claims) { // each goes before the one that was released last
 		if r.log.runsStale(jobKey{q, c.ID}) {
 			results = append(results, c.Settle(Repeat, queue.Snooze(overlap.Longest)))
@@ -108,7 +109,7 @@ func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) er
 			results = append(results, c.Released())
 		}
 	}
-	_, err = q.store.SettleResumed(ctx, q.name, results) // a stale result leaves its job alone
+	_, err = jobrun.SettleResumed(ctx, q.store, q.name, results) // a stale result leaves its job alone
 	return err
 }
 
@@ -118,7 +119,7 @@ func (l *jobLog) runsStale(key jobKey) bool { return l.pairs.RanAfter(key.forOve
 // waitsForStale reports whether release has delayed the job.
 func (j *job) waitsForStale() bool {
 	return j.state.Place == life.Delayed && !j.state.Unserved && len(j.attempts) > 0 &&
-		j.last().refused != "" && j.last().verb == string(store.OutcomeSnooze)
+		j.last().refused != "" && j.last().verb == string(jobdata.OutcomeSnooze)
 }
 
 // wakeOverlapped makes those jobs due whose stale attempt has ended.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -94,9 +94,9 @@ func (j *job) waitsFor() string {
 		return forDelay
 	case j.last().waits:
 		return forSignal
-	case j.last().verb == string(store.OutcomeSnooze):
+	case j.last().verb == string(jobdata.OutcomeSnooze):
 		return forSnooze
-	case j.last().verb == string(store.OutcomeRetry), j.last().verb == crashed:
+	case j.last().verb == string(jobdata.OutcomeRetry), j.last().verb == crashed:
 		return forRetry
 	}
 	return forDelay

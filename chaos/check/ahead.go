@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // heldJob is an attempt that waited in a pull worker for a slot.
@@ -60,7 +60,7 @@ func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 				limits[s.Queue] = m.Max
 			case history.Rates:
 				text, _, _ := strings.Cut(m.Key, ",")
-				rates[s.Queue] = store.DecodeRate(text).Jobs
+				rates[s.Queue] = jobdata.DecodeRate(text).Jobs
 			case history.Claim:
 				if a := j.log.byToken[token{key{s.Queue, m.ID}, m.Fence, m.Session}]; held[a] != nil {
 					j.checkMayWait(a, held[a].Worker, before > 0)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // groupQueue replays the log of one queue by the rules of groups. Its times are µs of Redis.
@@ -46,7 +46,7 @@ type group struct {
 type member struct {
 	id       string
 	group    *group
-	order    store.Order
+	order    jobdata.Order
 	priority int
 	arrival  int  // when it became waiting, counted from 1; 0: its place in the group is not judged
 	unplaced bool // the same for all later arrivals: its priority is unknown, or it was moved
@@ -62,7 +62,7 @@ type bucket struct {
 
 func (b *bucket) setRate(text string) {
 	var every, span int64
-	if r := store.DecodeRate(text); r.Jobs > 0 {
+	if r := jobdata.DecodeRate(text); r.Jobs > 0 {
 		every = (r.Per.Microseconds() + int64(r.Jobs) - 1) / int64(r.Jobs)
 		span = every * int64(r.Burst)
 	}
@@ -142,10 +142,10 @@ func (q *groupQueue) group(name string) *group {
 // call did, identify takes group and order from the log.
 func (q *groupQueue) job(id string) *member {
 	if q.jobs[id] == nil {
-		x := &member{id: id, group: q.group(store.NoGroup), unplaced: true}
+		x := &member{id: id, group: q.group(jobdata.NoGroup), unplaced: true}
 		if made := q.calls.made[key{q.name, id}]; len(made) == 1 {
 			c := made[0]
-			x = &member{id: id, group: q.group(cmp.Or(c.Group, store.NoGroup)), order: store.Order(c.Order), priority: c.Priority}
+			x = &member{id: id, group: q.group(cmp.Or(c.Group, jobdata.NoGroup)), order: jobdata.Order(c.Order), priority: c.Priority}
 		}
 		q.jobs[id] = x
 	}
@@ -154,8 +154,8 @@ func (q *groupQueue) job(id string) *member {
 
 // identify compares the group and order that the log has for a job with those of its call.
 func (q *groupQueue) identify(m history.Move) {
-	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, store.NoGroup))
-	order := map[string]store.Order{"S": store.OrderStrict, "K": store.OrderSkipDead}[m.Verb]
+	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, jobdata.NoGroup))
+	order := map[string]jobdata.Order{"S": jobdata.OrderStrict, "K": jobdata.OrderSkipDead}[m.Verb]
 	if !x.unplaced && (x.group != g || x.order != order) {
 		q.violated(Groups, "%s/%s was enqueued in group %s with order %q, and claimed in group %s with order %q",
 			q.name, m.ID, x.group.name, x.order, g.name, order)
@@ -165,7 +165,7 @@ func (q *groupQueue) identify(m history.Move) {
 
 // setting returns a group's own value, or the default.
 func (g *group) setting(own, byDefault string) string {
-	if own != "-" || g.name == store.NoGroup {
+	if own != "-" || g.name == jobdata.NoGroup {
 		return own
 	}
 	return byDefault
@@ -217,7 +217,7 @@ func (q *groupQueue) endAttempt(x *member, m history.Move) {
 	switch {
 	case m.What == history.Reclaim:
 		g.killed = cmp.Or(g.killed, q.killed[m.Session])
-	case r != nil && r.Hold > 0 && g.name != store.NoGroup && strings.Contains("CRDS", m.Verb):
+	case r != nil && r.Hold > 0 && g.name != jobdata.NoGroup && strings.Contains("CRDS", m.Verb):
 		g.hold = max(g.hold, (q.us/1000+r.Hold.Milliseconds())*1000)
 	}
 }
@@ -244,7 +244,7 @@ func (q *groupQueue) move(x *member, m history.Move) {
 			x.arrival = q.arrivals
 		}
 	case m.To == life.Delayed, g.head != x:
-	case m.To == life.Dead && x.order == store.OrderStrict:
+	case m.To == life.Dead && x.order == jobdata.OrderStrict:
 		q.events[GroupsBlocked]++
 	default:
 		g.head = nil

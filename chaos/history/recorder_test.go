@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -123,11 +124,11 @@ func enqueue(t *testing.T, space *queue.Client, q string, n int) (ids []string) 
 // claim lets a session take jobs of a queue.
 func claim(t *testing.T, space *queue.Client, session, q string, n int) {
 	t.Helper()
-	s, err := space.Store().Session(session)
+	s, err := jobrun.NewSession(space.Store(), session)
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, err := s.Fetch(t.Context(), q, store.Fetch{Want: n})
+	x, err := s.Fetch(t.Context(), q, jobrun.Fetch{Want: n})
 	if err != nil || len(x.Claims) != n {
 		t.Fatalf("claimed %d of %d: %v", len(x.Claims), n, err)
 	}

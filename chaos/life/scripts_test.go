@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -24,7 +25,7 @@ type driver struct {
 	rand     *rand.Rand
 	rdb      *redis.Client
 	space    *queue.Client
-	sessions []*store.Session
+	sessions []*jobrun.Session
 	claims   map[string][]*queue.Claim // by session, also of jobs that it has lost
 	ids      []string
 	epoch    int64
@@ -40,7 +41,7 @@ func (d *driver) must(err error) {
 
 func (d *driver) join(i int) {
 	d.n++
-	s, err := d.space.Store().Session(fmt.Sprintf("n%d-%d", i, d.n))
+	s, err := jobrun.NewSession(d.space.Store(), fmt.Sprintf("n%d-%d", i, d.n))
 	d.must(err)
 	_, err = d.space.Store().Heartbeat(d.t.Context(), store.Heartbeat{Session: s.ID()})
 	d.must(err)
@@ -132,7 +133,7 @@ func (d *driver) operate() {
 // exchange settles some of what a session ever claimed, some of it twice.
 func (d *driver) exchange(i int) {
 	s := d.sessions[i]
-	x := store.Fetch{Want: d.rand.IntN(4), Suspects: store.Room{Free: d.rand.IntN(3), All: 2}}
+	x := jobrun.Fetch{Want: d.rand.IntN(4), Suspects: jobrun.Room{Free: d.rand.IntN(3), All: 2}}
 	for _, c := range d.claims[s.ID()] {
 		if d.rand.IntN(3) == 0 {
 			continue
@@ -153,7 +154,7 @@ func (d *driver) exchange(i int) {
 	}
 }
 
-func (d *driver) end(c *queue.Claim) *store.Result {
+func (d *driver) end(c *queue.Claim) *jobrun.Result {
 	switch d.rand.IntN(8) {
 	case 0, 1:
 		return c.Settle("n", errors.New("failed"))
@@ -173,7 +174,7 @@ func (d *driver) end(c *queue.Claim) *store.Result {
 func (d *driver) die(i int) {
 	ctx, s := d.t.Context(), d.sessions[i]
 	if d.rand.IntN(3) == 0 {
-		_, err := s.Fetch(ctx, "q", store.Fetch{Bye: true})
+		_, err := s.Fetch(ctx, "q", jobrun.Fetch{Bye: true})
 		d.must(err)
 		_, err = d.space.Store().Heartbeat(ctx, store.Heartbeat{Session: s.ID(), Bye: true})
 		d.must(err)
@@ -209,7 +210,7 @@ func TestWhatTheScriptsDoIsALife(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = space.Close() })
 			d := &driver{t: t, rand: rand.New(rand.NewPCG(seed, 2)), rdb: rdb, space: space,
-				sessions: make([]*store.Session, 3), claims: map[string][]*queue.Claim{}}
+				sessions: make([]*jobrun.Session, 3), claims: map[string][]*queue.Claim{}}
 			for _, q := range []string{"q", Cluster} {
 				d.must(space.Store().KeepLog(t.Context(), q, true))
 			}

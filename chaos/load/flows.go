@@ -11,7 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -108,7 +108,7 @@ func (p *planner) drawTasks(s history.FlowStep) []Task {
 // performInFlow does an attempt of a job of a flow, and notes in run what it read and added. It
 // also adds jobs in attempts that fail: those must not count.
 func (w *Worker) performInFlow(ctx context.Context, t Task, job *queue.Job[[]byte], run *history.FlowRun) (string, error) {
-	mark := store.MarkOf(job)
+	mark := jobrun.MarkOf(job)
 	if mark.Inputs {
 		run.Inputs = map[string][]string{}
 		for input, err := range flows.AllInputs(ctx, job, "") {
@@ -125,7 +125,7 @@ func (w *Worker) performInFlow(ctx context.Context, t Task, job *queue.Job[[]byt
 		if step == t.Flow.Step { // it adds jobs too, but not to this step
 			added.Adds = slices.Delete(slices.Clone(t.Adds), i, i+1)
 		}
-		if err := store.AddJob(job, step, added.Seal()); err != nil {
+		if err := jobrun.AddJob(job, step, added.Seal()); err != nil {
 			return string(Discard), err
 		}
 		run.Added = append(run.Added, added.Flow)

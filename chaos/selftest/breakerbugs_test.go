@@ -31,7 +31,7 @@ func breakerBugs() []Bug {
 	}, {
 		Name: "breaker-ignores-crashes", Says: "the death of a node does not count against it",
 		Scenario: "crash-loop", Invariants: []string{"breaker"},
-		Edits: []Edit{{"sweeper/recover.go", "CountCrash(ctx, store.NodeName(session), held)", "CountCrash(ctx, store.NodeName(session), nil)"}},
+		Edits: []Edit{{"sweeper/recover.go", "CountCrash(ctx, jobdata.NodeName(session), held)", "CountCrash(ctx, jobdata.NodeName(session), nil)"}},
 	}, {
 		Name: "breaker-leaves-no-job", Says: "a node that keeps crashing takes jobs at risk",
 		Scenario: "crash-loop", Invariants: []string{"breaker"},

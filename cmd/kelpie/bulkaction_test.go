@@ -15,7 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -56,18 +56,18 @@ func newGraveyard(t *testing.T, n int) *graveyard {
 // bury fails all waiting jobs for good, as a node does.
 func (g *graveyard) bury() {
 	g.t.Helper()
-	s, err := g.c.Store().Session("n1-test")
+	s, err := jobrun.NewSession(g.c.Store(), "n1-test")
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	var e store.Fetch
+	var e jobrun.Fetch
 	for {
 		e.Want = 500
 		a, err := s.Fetch(g.t.Context(), "mail", e)
 		if err != nil {
 			g.t.Fatal(err)
 		}
-		if e = (store.Fetch{}); len(a.Claims) == 0 {
+		if e = (jobrun.Fetch{}); len(a.Claims) == 0 {
 			return
 		}
 		for _, claim := range a.Claims {

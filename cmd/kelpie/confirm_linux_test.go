@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/dashboard"
@@ -111,7 +112,7 @@ func TestAnUncountedJobDoesNotReplaceACountedOne(t *testing.T) {
 				case queue.Waiting:
 					testkit.Check(t, s.c.Retry(ctx, "mail", older)[0].Err)
 				case queue.Active:
-					testkit.Must(s.session.Fetch(ctx, "mail", store.Fetch{Want: 1}))
+					testkit.Must(s.session.Fetch(ctx, "mail", jobrun.Fetch{Want: 1}))
 				}
 				confirm()
 				if got, other := s.changed(counted[1:], c.state), s.changed(older, c.state); got != 2 || other != 0 {
@@ -153,14 +154,14 @@ func TestIDsThatAFileGainsAfterTheQuestionAreLeftOut(t *testing.T) {
 // mailQueue is the queue mail in a namespace of its own.
 type mailQueue struct {
 	graveyard
-	session *store.Session
+	session *jobrun.Session
 }
 
 func newMailQueue(t *testing.T, server *redistest.Server) *mailQueue {
 	prefix := redistest.Prefix(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{Prefix: prefix}))
 	t.Cleanup(func() { _ = c.Close() })
-	return &mailQueue{graveyard{t: t, c: c, space: []string{"--redis", server.URL(), "--prefix", prefix}}, testkit.Must(c.Store().Session("n1-test"))}
+	return &mailQueue{graveyard{t: t, c: c, space: []string{"--redis", server.URL(), "--prefix", prefix}}, testkit.Must(jobrun.NewSession(c.Store(), "n1-test"))}
 }
 
 // add returns the ids of n new jobs in a state. Their times are later than all before the call.
@@ -179,8 +180,8 @@ func (s *mailQueue) add(state queue.State, n, priority int) (ids []string) {
 		}
 	}
 	if state == queue.Active || state == queue.Dead {
-		var results store.Fetch
-		for _, claim := range testkit.Must(s.session.Fetch(ctx, "mail", store.Fetch{Want: n})).Claims {
+		var results jobrun.Fetch
+		for _, claim := range testkit.Must(s.session.Fetch(ctx, "mail", jobrun.Fetch{Want: n})).Claims {
 			results.Settle = append(results.Settle, claim.Settle("n1", queue.Discard(io.EOF)))
 		}
 		if state == queue.Dead {

@@ -16,7 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,13 +52,13 @@ func (f idFiles) enqueue(n int, payload []byte, queues ...string) (ids []string)
 
 // kill makes the waiting jobs of some queues dead.
 func (f idFiles) kill(queues ...string) {
-	session := testkit.Must(f.jobs.Store().Session("n-1"))
+	session := testkit.Must(jobrun.NewSession(f.jobs.Store(), "n-1"))
 	for _, q := range queues {
-		var results []*store.Result
-		for _, c := range testkit.Must(session.Fetch(f.t.Context(), q, store.Fetch{Want: store.MaxSettle})).Claims {
+		var results []*jobrun.Result
+		for _, c := range testkit.Must(session.Fetch(f.t.Context(), q, jobrun.Fetch{Want: jobrun.MaxSettle})).Claims {
 			results = append(results, c.Settle("n", queue.Discard(io.EOF)))
 		}
-		testkit.Must(session.Fetch(f.t.Context(), q, store.Fetch{Settle: results}))
+		testkit.Must(session.Fetch(f.t.Context(), q, jobrun.Fetch{Settle: results}))
 	}
 }
 

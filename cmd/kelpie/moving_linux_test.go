@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -31,7 +31,7 @@ func (s *mailQueue) keepFailing(n int) (stop func()) {
 	var stopped atomic.Bool
 	var failures atomic.Int64
 	worker.Go(func() {
-		for next := (store.Fetch{Want: 50}); next.Want+len(next.Settle) > 0; {
+		for next := (jobrun.Fetch{Want: 50}); next.Want+len(next.Settle) > 0; {
 			claims := testkit.Must(s.session.Fetch(context.Background(), "mail", next)).Claims
 			next.Settle = nil
 			for _, claim := range claims {
@@ -165,7 +165,7 @@ func TestARemovalNamesTheJobThatItHadToLeave(t *testing.T) {
 		s := newMailQueue(t, server)
 		ids := s.add(queue.Waiting, 3, 5)
 		confirm := ask(s)
-		testkit.Must(s.session.Fetch(t.Context(), "mail", store.Fetch{Want: 1}))
+		testkit.Must(s.session.Fetch(t.Context(), "mail", jobrun.Fetch{Want: 1}))
 		testkit.Must(s.c.Reschedule(t.Context(), "mail", ids[1], time.Hour, time.Time{}))
 		if said := confirm(); strings.Count(said, ids[0]) != 1 || !slices.Equal(s.unfinished(), ids[:1]) {
 			t.Errorf("%s: of %v it left %v, and said %q", way, ids, s.unfinished(), said)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
@@ -67,7 +68,7 @@ var rights = []right{
 	{"sadd", []any{stringKey, "m"}},
 	{"scard", []any{stringKey}},
 	{"set", []any{missingKey, "v", "xx"}},
-	{"setnx", []any{stringKey, FormatVersion}},
+	{"setnx", []any{stringKey, jobdata.FormatVersion}},
 	{"sismember", []any{stringKey, "m"}},
 	{"smembers", []any{stringKey}},
 	{"smismember", []any{stringKey, "m"}},
@@ -95,7 +96,7 @@ func Probes(prefix string) [][]any {
 	keys := Keys{prefix}
 	all := [][]any{{"publish", "kelpie", ""}, {"wait", 0, 1}}
 	for _, r := range rights {
-		all = append(all, r.words(keys.Shared("format"), keys.Of(DefaultQueue, "absent")))
+		all = append(all, r.words(keys.Shared("format"), keys.Of(jobdata.DefaultQueue, "absent")))
 	}
 	return all
 }
@@ -143,7 +144,7 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 	var needs, lacks []string
 	for _, f := range features {
 		for _, r := range f.rights {
-			switch err := c.Redis.Do(checking(ctx), r.words("", c.Keys.Of(DefaultQueue, "absent"))...).Err(); {
+			switch err := c.Redis.Do(checking(ctx), r.words("", c.Keys.Of(jobdata.DefaultQueue, "absent"))...).Err(); {
 			case err == nil || IsNil(err):
 			case !isAnswer(err):
 				return Wrap("check rights", "", "", err)
@@ -156,7 +157,7 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 		return nil
 	}
 	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks optional rights, which %s: ACL SETUSER %s %s",
-		ErrRefused, strings.Join(slices.Compact(needs), ", and which "), c.user(), strings.Join(lacks, " ")))
+		jobdata.ErrRefused, strings.Join(slices.Compact(needs), ", and which "), c.user(), strings.Join(lacks, " ")))
 }
 
 // CheckRights checks in one round trip that the Redis user may run every command that nodes
@@ -169,9 +170,9 @@ func (c *Store) CheckRights(ctx context.Context) error {
 		return c.checkMasters(ctx, (*Store).CheckRights)
 	}
 	ctx = sentinel.Unconfirmed(checking(ctx))
-	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
+	text, absent := c.Keys.Shared("format"), c.Keys.Of(jobdata.DefaultQueue, "absent")
 	pipe := c.Pipeline()
-	pipe.SetNX(ctx, text, FormatVersion, 0)
+	pipe.SetNX(ctx, text, jobdata.FormatVersion, 0)
 	commands := make([]*redis.Cmd, len(rights))
 	for i, r := range rights {
 		commands[i] = pipe.Do(ctx, r.words(text, absent)...)
@@ -197,7 +198,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 			lacks = append(lacks, "+"+rights[i].command)
 		case strings.Contains(err.Error(), "NOPERM"): // the command is allowed, but the key is not
 			keys = true
-		case kind == ErrRefused, kind == ErrBusy:
+		case kind == jobdata.ErrRefused, kind == jobdata.ErrBusy:
 			return Wrap("check rights", "", "", err)
 		}
 	}
@@ -205,7 +206,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 		lacks = append(lacks, "~"+c.Keys.Prefix+":*")
 	}
 	if len(lacks) > 0 {
-		return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
+		return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", jobdata.ErrRefused, c.user(), strings.Join(lacks, " ")))
 	}
 	if acrossSlots != nil {
 		if kind, _ := Explain(acrossSlots.Err()); kind == ErrShards {
@@ -223,9 +224,9 @@ func explainScripts(plain, clock error) error {
 	switch {
 	case !isAnswer(err):
 		return err
-	case kind == ErrCluster, redis.HasErrorPrefix(err, "ASK "): // the master that has the key judges the scripts
+	case kind == jobdata.ErrCluster, redis.HasErrorPrefix(err, "ASK "): // the master that has the key judges the scripts
 		return nil
-	case plain != nil, kind != nil && kind != ErrRefused:
+	case plain != nil, kind != nil && kind != jobdata.ErrRefused:
 		return err
 	}
 	return fmt.Errorf("%w: %v", ErrScriptTime, err)
@@ -278,7 +279,7 @@ func Commands() []string {
 // it.
 func (c *Store) ExplainRefusal(err error, command string) error {
 	if isAnswer(err) && lacksCommand(err) {
-		return fmt.Errorf("%w: its user lacks an optional right: ACL SETUSER %s +%s", ErrRefused, c.user(), command)
+		return fmt.Errorf("%w: its user lacks an optional right: ACL SETUSER %s +%s", jobdata.ErrRefused, c.user(), command)
 	}
 	return err
 }

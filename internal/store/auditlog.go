@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // AuditEntry is an entry of the audit log.
@@ -103,7 +105,7 @@ func WithActor(ctx context.Context, who string) context.Context {
 // Actor returns the name that WithActor has set, or "".
 func Actor(ctx context.Context) string {
 	who, _ := ctx.Value(actorKey{}).(string)
-	return Shorten(who, 1000) // a user's name has up to 800 bytes, and its token follows
+	return jobdata.Shorten(who, 1000) // a user's name has up to 800 bytes, and its token follows
 }
 
 // Record adds an action that has happened to the audit log, also if ctx has ended. Who
@@ -111,10 +113,10 @@ func Actor(ctx context.Context) string {
 func (c *Store) Record(ctx context.Context, a AuditEntry) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
-	now, err := c.AskTime(ctx, SharedName)
+	now, err := c.AskTime(ctx, jobdata.SharedName)
 	if err == nil {
 		a.At, a.Who = now.Truncate(time.Millisecond), cmp.Or(a.Who, Actor(ctx))
-		a.Target, a.Detail = Shorten(a.Target, 250), Shorten(a.Detail, 300)
+		a.Target, a.Detail = jobdata.Shorten(a.Target, 250), jobdata.Shorten(a.Detail, 300)
 		list := "acts"
 		if a.IsRoutine {
 			list = "routine"
@@ -168,7 +170,7 @@ func DecodeEach[T any](list []string) []T {
 // ParsePause reads the field paused of meta: "<ms> <who>", or "1" from an older release.
 func ParsePause(value string) (at time.Time, who string) {
 	if ms, who, ok := strings.Cut(value, " "); ok {
-		return time.UnixMilli(ParseInt(ms)).UTC(), who
+		return time.UnixMilli(jobdata.ParseInt(ms)).UTC(), who
 	}
 	return time.Time{}, ""
 }

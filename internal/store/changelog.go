@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // LogEntry records the changes of one script call to a queue, or to the sessions and the
@@ -25,29 +27,29 @@ type LogEntry struct {
 // LogMove is one change to a job or session. logForms lists the fields that each kind of move
 // sets; the others are zero.
 type LogMove struct {
-	What    string // store, exists, join, settle, ...: a key of logForms
-	ID      string // of the job; of the session in join, bye, gone, condemn and raise
-	From    State  // "" if there is none
-	To      State  // "" if there is none; set for a finished job even if it was deleted at once
-	Fence   int64  // claim: the new fence; settle, reclaim: the job's fence; stale: the fence that was sent
-	Session string // from the same token as Fence
-	Shown   int64  // settle: the fence that was sent, if it differs from the job's
-	Verb    string // settle, stale: a letter as in lua/exchange, or X: it ended as cancelled
-	Again   bool   // settle, stale: it was sent again after an unknown result, or came twice in one call; not counted as stale
-	Due     int64  // Redis ms; set if To is delayed, and by store, promote and reschedule
-	Until   int64  // Redis ms until which a finished job is kept; 0: deleted at once
-	Spent   int    // attempts spent after the move: claim, settle, spentout, reclaim, revive
-	Key     string // key, duplicate, release: the hash of a unique key; tick: the name of the schedule; else see logForms
-	Number  int64  // save: rises within an attempt
-	Sum     string // save: the first 12 digits of the value's SHA-1
-	Max     int    // store: attempts allowed; limit: active jobs allowed
+	What    string        // store, exists, join, settle, ...: a key of logForms
+	ID      string        // of the job; of the session in join, bye, gone, condemn and raise
+	From    jobdata.State // "" if there is none
+	To      jobdata.State // "" if there is none; set for a finished job even if it was deleted at once
+	Fence   int64         // claim: the new fence; settle, reclaim: the job's fence; stale: the fence that was sent
+	Session string        // from the same token as Fence
+	Shown   int64         // settle: the fence that was sent, if it differs from the job's
+	Verb    string        // settle, stale: a letter as in lua/exchange, or X: it ended as cancelled
+	Again   bool          // settle, stale: it was sent again after an unknown result, or came twice in one call; not counted as stale
+	Due     int64         // Redis ms; set if To is delayed, and by store, promote and reschedule
+	Until   int64         // Redis ms until which a finished job is kept; 0: deleted at once
+	Spent   int           // attempts spent after the move: claim, settle, spentout, reclaim, revive
+	Key     string        // key, duplicate, release: the hash of a unique key; tick: the name of the schedule; else see logForms
+	Number  int64         // save: rises within an attempt
+	Sum     string        // save: the first 12 digits of the value's SHA-1
+	Max     int           // store: attempts allowed; limit: active jobs allowed
 }
 
 // logForm is the line format of a kind of move: its name, then these fields, with "-" for an
 // empty one. from and to are defaults that a field can override.
 type logForm struct {
 	fields   string
-	from, to State
+	from, to jobdata.State
 }
 
 var logForms = map[string]logForm{
@@ -60,49 +62,49 @@ var logForms = map[string]logForm{
 	"release":    {fields: "id key"},             // the result of the job deleted its key
 	"tick":       {fields: "id key due"},         // a schedule fired; id is "-" if it stored no job
 	"join":       {fields: "id"},                 // a session's first fetch from this queue
-	"settle":     {"id to fence session verb spent due until shown", Active, ""},
+	"settle":     {"id to fence session verb spent due until shown", jobdata.Active, ""},
 	"stale":      {fields: "id fence session verb"}, // a result was refused
-	"promote":    {"id due", Delayed, Waiting},
-	"claim":      {"id fence session spent", Waiting, Active},
-	"spentout":   {"id spent", Waiting, Dead},  // found at a claim: no attempt is left
-	"later":      {"id due", Waiting, Delayed}, // a suspect was postponed until a slot is free
-	"expedite":   {"id", Delayed, Waiting},     // it was postponed for lack of a handler, and one has come
-	"orphan":     {fields: "id from"},          // an id without a body was removed
-	"stray":      {fields: "id", to: Waiting},  // a body without a state was requeued
-	"bye":        {fields: "id"},               // the session left cleanly
-	"gone":       {fields: "id"},               // the session may no longer claim from this queue
-	"reclaim":    {"id to fence session spent due until", Active, ""},
+	"promote":    {"id due", jobdata.Delayed, jobdata.Waiting},
+	"claim":      {"id fence session spent", jobdata.Waiting, jobdata.Active},
+	"spentout":   {"id spent", jobdata.Waiting, jobdata.Dead},  // found at a claim: no attempt is left
+	"later":      {"id due", jobdata.Waiting, jobdata.Delayed}, // a suspect was postponed until a slot is free
+	"expedite":   {"id", jobdata.Delayed, jobdata.Waiting},     // it was postponed for lack of a handler, and one has come
+	"orphan":     {fields: "id from"},                          // an id without a body was removed
+	"stray":      {fields: "id", to: jobdata.Waiting},          // a body without a state was requeued
+	"bye":        {fields: "id"},                               // the session left cleanly
+	"gone":       {fields: "id"},                               // the session may no longer claim from this queue
+	"reclaim":    {"id to fence session spent due until", jobdata.Active, ""},
 	"forget":     {fields: "id from"},                              // the retention expired
-	"drop":       {"id to until", Dead, ""},                        // dead was full; a chosen id stays reserved in "to"
+	"drop":       {"id to until", jobdata.Dead, ""},                // dead was full; a chosen id stays reserved in "to"
 	"redo":       {fields: "id from"},                              // a failed job of a flow was deleted, to be enqueued again
-	"reserve":    {"id until", "", Cancelled},                      // a cancelled flow has reserved the id of a missing job
+	"reserve":    {"id until", "", jobdata.Cancelled},              // a cancelled flow has reserved the id of a missing job
 	"save":       {fields: "id fence session key number sum verb"}, // key is the name; verb NEW or SAME
 	"wait":       {fields: "id key due"},                           // before each snooze whose signal has not come
 	"signal":     {fields: "id key verb"},                          // verb CAME, or NULL after the deadline
-	"wake":       {"id", Delayed, Waiting},                         // its signal has come
-	"revive":     {"id spent", Dead, Waiting},
+	"wake":       {"id", jobdata.Delayed, jobdata.Waiting},         // its signal has come
+	"revive":     {"id spent", jobdata.Dead, jobdata.Waiting},
 	"reschedule": {fields: "id from to due"},
-	"edit":       {fields: "id from to"},               // by an operator; a job that had no handler may wait at once
-	"leave":      {"id from until", "", Cancelled},     // for another queue; its id stays reserved
-	"arrive":     {fields: "id from to due max spent"}, // from another queue, or back; from is set if its id was reserved
-	"depart":     {"id to until", Cancelled, ""},       // it has arrived in the other queue; a chosen id stays reserved in "to"
-	"cancel":     {"id from until", "", Cancelled},
-	"expire":     {"id from until", "", Cancelled}, // a flow has found that its job is too late to start
-	"defer":      {"id from until", "", Cancelled}, // a job of an undo step waits until its work has run again
-	"mark":       {fields: "id"},                   // an active job will end as cancelled
-	"remove":     {fields: "id from to until"},     // by an operator; a chosen id stays reserved in "to"
-	"pause":      {},                               // the queue was paused
-	"resume":     {},                               // the queue was resumed
-	"limit":      {fields: "max"},                  // the maximum of active jobs; 0: no limit
-	"capacity":   {fields: "max"},                  // the maximum of open jobs; 0: none
-	"group":      {fields: "id key verb"},          // the job of the last move has left this group's lane; verb S or K: as its head
-	"hold":       {fields: "id key until"},         // the result of the job holds this group
-	"rates":      {fields: "key"},                  // rate of the queue, and default limit and rate of its groups, with commas
-	"settings":   {fields: "id key verb"},          // limit, rate, weight and pause of the group id, with commas; verb R: its hold ends
-	"retire":     {},                               // the queue was removed, with its pause and its limit
-	"restore":    {},                               // an enqueue recreated the queue
-	"condemn":    {fields: "id"},                   // the session was declared dead
-	"raise":      {fields: "id"},                   // the holder of the lock got a new epoch
+	"edit":       {fields: "id from to"},                   // by an operator; a job that had no handler may wait at once
+	"leave":      {"id from until", "", jobdata.Cancelled}, // for another queue; its id stays reserved
+	"arrive":     {fields: "id from to due max spent"},     // from another queue, or back; from is set if its id was reserved
+	"depart":     {"id to until", jobdata.Cancelled, ""},   // it has arrived in the other queue; a chosen id stays reserved in "to"
+	"cancel":     {"id from until", "", jobdata.Cancelled},
+	"expire":     {"id from until", "", jobdata.Cancelled}, // a flow has found that its job is too late to start
+	"defer":      {"id from until", "", jobdata.Cancelled}, // a job of an undo step waits until its work has run again
+	"mark":       {fields: "id"},                           // an active job will end as cancelled
+	"remove":     {fields: "id from to until"},             // by an operator; a chosen id stays reserved in "to"
+	"pause":      {},                                       // the queue was paused
+	"resume":     {},                                       // the queue was resumed
+	"limit":      {fields: "max"},                          // the maximum of active jobs; 0: no limit
+	"capacity":   {fields: "max"},                          // the maximum of open jobs; 0: none
+	"group":      {fields: "id key verb"},                  // the job of the last move has left this group's lane; verb S or K: as its head
+	"hold":       {fields: "id key until"},                 // the result of the job holds this group
+	"rates":      {fields: "key"},                          // rate of the queue, and default limit and rate of its groups, with commas
+	"settings":   {fields: "id key verb"},                  // limit, rate, weight and pause of the group id, with commas; verb R: its hold ends
+	"retire":     {},                                       // the queue was removed, with its pause and its limit
+	"restore":    {},                                       // an enqueue recreated the queue
+	"condemn":    {fields: "id"},                           // the session was declared dead
+	"raise":      {fields: "id"},                           // the holder of the lock got a new epoch
 }
 
 // KeepLog turns the log of a queue on or off, starting with the next script call. The name
@@ -125,10 +127,10 @@ func (c *Store) KeepLog(ctx context.Context, queue string, on bool) error {
 }
 
 func checkLog(queue string) error {
-	if queue == SharedName {
+	if queue == jobdata.SharedName {
 		return nil
 	}
-	return CheckName("queue", queue)
+	return jobdata.CheckName("queue", queue)
 }
 
 // ReadLog returns up to most entries, starting at index from. queue is as for KeepLog. At an
@@ -138,7 +140,7 @@ func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int)
 		return nil, err
 	}
 	if from < 0 || most < 1 {
-		return nil, fmt.Errorf("%d log entries from %d on: must be at least 1, from 0 or later%w", most, from, BadInput)
+		return nil, fmt.Errorf("%d log entries from %d on: must be at least 1, from 0 or later%w", most, from, jobdata.BadInput)
 	}
 	texts, err := c.Redis.LRange(ctx, c.Keys.Of(queue, "log"), from, from+int64(most)-1).Result()
 	if err != nil {
@@ -164,7 +166,7 @@ func parseEntry(raw string) (LogEntry, error) {
 	lines := strings.Split(raw, "\n")
 	head := strings.Split(lines[0], " ")
 	if len(head) != 4 {
-		return LogEntry{}, fmt.Errorf("line %q: must be a script, a time, a sender and a number", Shorten(lines[0], 200))
+		return LogEntry{}, fmt.Errorf("line %q: must be a script, a time, a sender and a number", jobdata.Shorten(lines[0], 200))
 	}
 	e := LogEntry{Script: head[0], Raw: raw}
 	if head[2] != "-" {
@@ -173,9 +175,10 @@ func parseEntry(raw string) (LogEntry, error) {
 	us, err := strconv.ParseInt(head[1], 10, 64)
 	n, err2 := strconv.ParseInt(head[3], 10, 64)
 	if err := errors.Join(err, err2); err != nil {
-		return LogEntry{}, fmt.Errorf("line %q: %w", Shorten(lines[0], 200), err)
+		return LogEntry{}, fmt.Errorf("line %q: %w", jobdata.Shorten(lines[0], 200), err)
 	}
-	if e.At = time.UnixMicro(us).UTC(); sweeping[e.Script] {
+	e.At = time.UnixMicro(us).UTC()
+	if sweeping[e.Script] {
 		e.Epoch = n
 	} else {
 		e.Turn = n
@@ -183,7 +186,7 @@ func parseEntry(raw string) (LogEntry, error) {
 	for _, line := range lines[1:] {
 		m, err := parseMove(line)
 		if err != nil {
-			return LogEntry{}, fmt.Errorf("line %q: %w", Shorten(line, 200), err)
+			return LogEntry{}, fmt.Errorf("line %q: %w", jobdata.Shorten(line, 200), err)
 		}
 		e.Moves = append(e.Moves, m)
 	}
@@ -215,9 +218,9 @@ func (m *LogMove) set(field, value string) (err error) {
 	case "id":
 		m.ID = value
 	case "from":
-		m.From = State(value)
+		m.From = jobdata.State(value)
 	case "to":
-		m.To = State(value)
+		m.To = jobdata.State(value)
 	case "key":
 		m.Key = value
 	case "session":

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Obstacle describes waiting jobs that stopped a claim. The caller had a free worker, but could not take
@@ -22,7 +24,7 @@ const obstacleKept = 30 * time.Second
 // Redis's clock.
 func ObstacleOf(q QueueInfo, now time.Time) (o Obstacle, found bool) {
 	parts := strings.Fields(q.obstacle)
-	if len(parts) < 3 || now.Sub(time.UnixMilli(ParseInt(parts[0]))) > obstacleKept {
+	if len(parts) < 3 || now.Sub(time.UnixMilli(jobdata.ParseInt(parts[0]))) > obstacleKept {
 		return o, false
 	}
 	return Obstacle{cause: parts[1], Kind: parts[2], Group: strings.Join(parts[3:], "")}, true

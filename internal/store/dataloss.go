@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Marker is a rising number that a node keeps on a master, to notice a loss of data. The node
@@ -33,7 +35,7 @@ type MarkerReply struct {
 // heartbeats. A marker moves with the slot of its tag.
 func (c *Store) MarkerTags(ctx context.Context) ([]string, error) {
 	tags, err := c.oneQueuePerMaster(ctx)
-	return slices.DeleteFunc(tags, func(tag string) bool { return c.MasterOf(tag) == c.MasterOf(SharedName) }), err
+	return slices.DeleteFunc(tags, func(tag string) bool { return c.MasterOf(tag) == c.MasterOf(jobdata.SharedName) }), err
 }
 
 // MasterOf returns the address of the master that has a hash tag, or "" without a cluster.
@@ -73,7 +75,7 @@ func isLossKey(key string) bool { return key == LossRule || strings.HasPrefix(ke
 // RecordLoss stores a loss, unless another node has stored it already. since is when the caller sent its
 // last confirmed marker to l.Master, by the clock of the master that has the shared keys.
 func (c *Store) RecordLoss(ctx context.Context, l Loss, since time.Time) error {
-	_, err := c.Run(ctx, LossScript, SharedName, l.Master, l.Back.Milliseconds(), since.UnixMilli())
+	_, err := c.Run(ctx, LossScript, jobdata.SharedName, l.Master, l.Back.Milliseconds(), since.UnixMilli())
 	return Wrap("record a loss of data", "", "", err)
 }
 
@@ -88,7 +90,7 @@ func ParseLosses(members []redis.Z) (all []Loss) {
 	for _, z := range members {
 		member, _ := z.Member.(string)
 		if f := strings.SplitN(member, " ", 3); len(f) == 3 {
-			all = append(all, Loss{time.UnixMilli(ParseInt(f[0])).UTC(), f[2], time.Duration(ParseInt(f[1])) * time.Millisecond, z.Score > 0, member})
+			all = append(all, Loss{time.UnixMilli(jobdata.ParseInt(f[0])).UTC(), f[2], time.Duration(jobdata.ParseInt(f[1])) * time.Millisecond, z.Score > 0, member})
 		}
 	}
 	slices.SortFunc(all, func(a, b Loss) int { return b.At.Compare(a.At) })
@@ -103,7 +105,7 @@ func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) 
 		return err
 	}
 	if key != LossRule && !slices.ContainsFunc(all, func(l Loss) bool { return l.Key() == key }) {
-		return fmt.Errorf("problem %q: must be %s, or the key of a recorded loss%w", Shorten(key, 120), LossRule, BadInput)
+		return fmt.Errorf("problem %q: must be %s, or the key of a recorded loss%w", jobdata.Shorten(key, 120), LossRule, jobdata.BadInput)
 	}
 	score, changes := 1.0, func(l Loss) bool { return !l.Silenced }
 	if d <= 0 {

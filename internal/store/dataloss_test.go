@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -16,7 +17,7 @@ func TestAMarkerShowsOnlyLostWrites(t *testing.T) {
 		c, ctx := New(rdb, redistest.Prefix(t)), t.Context()
 		for tag, send := range map[string]func(Marker) MarkerReply{
 			"0": func(m Marker) MarkerReply { return testkit.Must(c.Mark(ctx, "0", m)) },
-			SharedName: func(m Marker) MarkerReply {
+			jobdata.SharedName: func(m Marker) MarkerReply {
 				return testkit.Must(c.Heartbeat(ctx, Heartbeat{Session: "a-1", Marker: m})).Marker
 			},
 		} {
@@ -71,7 +72,8 @@ func TestEachLossIsRecordedOnce(t *testing.T) {
 	for range 110 {
 		testkit.Check(t, c.RecordLoss(ctx, Loss{Master: "a:1"}, before.Add(time.Hour)))
 	}
-	if all = testkit.Must(c.Losses(ctx)); len(all) != 100 || all[99].Back != 0 {
+	all = testkit.Must(c.Losses(ctx))
+	if len(all) != 100 || all[99].Back != 0 {
 		t.Errorf("%d losses, want the newest 100", len(all))
 	}
 }
@@ -94,7 +96,7 @@ func TestASilenceCoversNoLaterLoss(t *testing.T) {
 	check("silenced by its key", true, true)
 	testkit.Check(t, c.Silence(ctx, LossRule, 0))
 	check("after the silences were lifted", false, true)
-	if err := c.Silence(ctx, LossRule+":1", time.Hour); !errors.Is(err, ErrBadInput) {
+	if err := c.Silence(ctx, LossRule+":1", time.Hour); !errors.Is(err, jobdata.ErrBadInput) {
 		t.Errorf("an unknown loss: %v", err)
 	}
 }

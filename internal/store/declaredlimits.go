@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // See package limits for how nodes declare limits.
@@ -84,7 +86,7 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 		SendPipeline(ctx, pipe)
 		for i, reply := range replies {
 			if err := Wrap("read declared limits", some[i], "", reply.Err()); err != nil {
-				if failed == nil && !errors.Is(err, ErrWrongType) {
+				if failed == nil && !errors.Is(err, jobdata.ErrWrongType) {
 					failed = err
 				}
 				continue

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // devRetention is a field of the shared meta and of a queue's meta. Only "kelpie dev" sets it. It
@@ -16,14 +18,14 @@ const devRetention = "dev_retention"
 // SetDevRetention makes all queues keep their finished jobs for d, including queues that are created later.
 // It works like a default retention for queues that have none. Only "kelpie dev" uses it.
 func (c *Store) SetDevRetention(ctx context.Context, d time.Duration) error {
-	err := c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, Millis(d)) })
+	err := c.Force(ctx, func(pipe Pipe) { pipe.HSet(ctx, c.Keys.Shared("meta"), devRetention, jobdata.Millis(d)) })
 	if err != nil {
 		return WrapError("keep finished jobs", err)
 	}
 	names, err := c.QueueNames(ctx)
 	for _, queue := range names {
 		if err == nil {
-			err = c.copyDevRetention(ctx, queue, Millis(d))
+			err = c.copyDevRetention(ctx, queue, jobdata.Millis(d))
 		}
 	}
 	return err

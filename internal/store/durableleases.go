@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // LeaseTerms make the lease of a pull worker durable: it outlives the session that claimed the job. They hold
@@ -34,12 +36,12 @@ type Lessee struct {
 // idle. The exchange script identifies each lessee by a letter.
 const MaxLessees = 26
 
-// encode returns the end of the mode in lua/exchange/start.lua. t may be nil.
-func (t *ClaimTerms) encode() string {
+// Encode returns the end of the mode in lua/exchange/start.lua. t may be nil.
+func (t *ClaimTerms) Encode() string {
 	if t == nil {
 		return ""
 	}
-	text := fmt.Appendf(nil, "\n%d %d ", Millis(DefaultTimeout), Millis(t.Late))
+	text := fmt.Appendf(nil, "\n%d %d ", jobdata.Millis(jobdata.DefaultTimeout), jobdata.Millis(t.Late))
 	for _, i := range t.Order {
 		text = append(text, 'A'+byte(i))
 	}
@@ -50,7 +52,7 @@ func (t *ClaimTerms) encode() string {
 }
 
 func (l Lessee) encode() string {
-	return fmt.Sprintf(";%s;%d", url.QueryEscape(l.Worker), Millis(l.Silence))
+	return fmt.Sprintf(";%s;%d", url.QueryEscape(l.Worker), jobdata.Millis(l.Silence))
 }
 
 // holder encodes the worker and the terms of a report, or returns "".
@@ -74,7 +76,7 @@ func parseTerms(value string) *LeaseTerms {
 	if len(fields) < 4 {
 		return nil
 	}
-	return &LeaseTerms{time.Duration(ParseInt(fields[2])) * time.Millisecond, time.UnixMilli(ParseInt(fields[3]))}
+	return &LeaseTerms{time.Duration(jobdata.ParseInt(fields[2])) * time.Millisecond, time.UnixMilli(jobdata.ParseInt(fields[3]))}
 }
 
 // Reported is the last Report of an active job.
@@ -101,7 +103,8 @@ func (c *Store) LastReports(ctx context.Context, queue string, ids []string) (al
 			if r.Token == "" {
 				continue
 			}
-			if _, r.Worker, r.At = ParseProgress(value, r.Token); !r.At.IsZero() {
+			_, r.Worker, r.At = jobdata.ParseProgress(value, r.Token)
+			if !r.At.IsZero() {
 				r.Terms = parseTerms(value)
 			}
 			all[id] = r

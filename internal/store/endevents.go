@@ -8,18 +8,20 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // End is the event that a job has reached a final state. Redis stores it as an entry of the queue's stream "ends":
 // see announce in lua/transitions.lua.
 type End struct {
-	Queue, ID string    // the job's queue and id
-	State     State     // the final state: completed, dead or cancelled
-	At        time.Time // when the job ended, by Redis's clock
+	Queue, ID string        // the job's queue and id
+	State     jobdata.State // the final state: completed, dead or cancelled
+	At        time.Time     // when the job ended, by Redis's clock
 }
 
 // Removed is the value of End.State if an operator has removed a job that a caller waits for.
-const Removed State = "removed"
+const Removed jobdata.State = "removed"
 
 // EndsFrom returns the stream position from which ReadEnds reads the jobs that ended at t or later.
 func EndsFrom(t time.Time) string {
@@ -45,7 +47,7 @@ func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait 
 			ms, _, _ := strings.Cut(m.ID, "-")
 			id, _ := m.Values["id"].(string)
 			state, _ := m.Values["state"].(string)
-			ends = append(ends, End{queues[s.Stream], id, State(state), time.UnixMilli(ParseInt(ms)).UTC()})
+			ends = append(ends, End{queues[s.Stream], id, jobdata.State(state), time.UnixMilli(jobdata.ParseInt(ms)).UTC()})
 			positions[queues[s.Stream]] = m.ID
 		}
 	}
@@ -64,7 +66,8 @@ func (c *Store) readStreams(ctx context.Context, keys, after []string, wait time
 	}
 	_, err = pipe.Exec(ctx)
 	for _, r := range reads {
-		if streams = append(streams, r.Val()...); r.Err() == nil || IsNil(r.Err()) {
+		streams = append(streams, r.Val()...)
+		if r.Err() == nil || IsNil(r.Err()) {
 			err = nil
 		}
 	}

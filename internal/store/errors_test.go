@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // answerError is an error reply of Redis.
@@ -26,46 +28,46 @@ func TestFaultsHaveAKindAndACertainty(t *testing.T) {
 		kind    error // nil: none is added
 		unknown bool
 	}{
-		"out of memory":                          {answerError("OOM command not allowed when used memory > 'maxmemory'."), ErrFull, false},
-		"out of memory in a script":              {answerError("ERR Error running script (call to f_1): @user_script:9: OOM command not allowed"), ErrFull, false},
-		"a replica":                              {answerError("READONLY You can't write against a read only replica."), ErrReadOnly, false},
-		"the disk is full":                       {answerError("MISCONF Errors writing to the AOF file: No space left on device"), ErrReadOnly, false},
-		"too few replicas":                       {answerError("NOREPLICAS Not enough good replicas to write."), ErrReadOnly, false},
-		"no login":                               {answerError("NOAUTH Authentication required."), ErrRefused, false},
-		"a wrong password":                       {answerError("WRONGPASS invalid username-password pair or user is disabled."), ErrRefused, false},
-		"a missing right":                        {answerError("NOPERM this user has no permissions to run the 'evalsha' command"), ErrRefused, false},
-		"a right missing in a script, up to 7.0": {answerError("ERR The user executing the script can't run this command or subcommand script: f00, on @user_script:1."), ErrRefused, true},
-		"a right missing in a script, from 7.2":  {answerError("ERR ACL failure in script: User u has no permissions to run the 'zadd' command script: f00"), ErrRefused, true},
-		"protected mode":                         {answerError("DENIED Redis is running in protected mode because protected mode is enabled"), ErrRefused, false},
-		"a password where none is set":           {answerError("ERR AUTH <password> called without any password configured for the default user."), ErrRefused, false},
-		"a command that is not there":            {answerError("ERR unknown command 'EVALSHA', with args beginning with:"), ErrRefused, false},
-		"still loading":                          {answerError("LOADING Redis is loading the dataset in memory"), ErrBusy, false},
-		"a long script":                          {answerError("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."), ErrBusy, false},
-		"too many clients":                       {answerError("ERR max number of clients reached"), ErrBusy, false},
-		"a wrong type":                           {answerError("WRONGTYPE Operation against a key holding the wrong kind of value"), ErrWrongType, false},
-		"a wrong type as miniredis says it":      {answerError("ERR Error compiling script (new function): :15: WRONGTYPE Operation against"), ErrWrongType, false},
-		"cluster mode":                           {answerError("MOVED 1234 10.0.0.1:6379"), ErrCluster, false},
+		"out of memory":                          {answerError("OOM command not allowed when used memory > 'maxmemory'."), jobdata.ErrFull, false},
+		"out of memory in a script":              {answerError("ERR Error running script (call to f_1): @user_script:9: OOM command not allowed"), jobdata.ErrFull, false},
+		"a replica":                              {answerError("READONLY You can't write against a read only replica."), jobdata.ErrReadOnly, false},
+		"the disk is full":                       {answerError("MISCONF Errors writing to the AOF file: No space left on device"), jobdata.ErrReadOnly, false},
+		"too few replicas":                       {answerError("NOREPLICAS Not enough good replicas to write."), jobdata.ErrReadOnly, false},
+		"no login":                               {answerError("NOAUTH Authentication required."), jobdata.ErrRefused, false},
+		"a wrong password":                       {answerError("WRONGPASS invalid username-password pair or user is disabled."), jobdata.ErrRefused, false},
+		"a missing right":                        {answerError("NOPERM this user has no permissions to run the 'evalsha' command"), jobdata.ErrRefused, false},
+		"a right missing in a script, up to 7.0": {answerError("ERR The user executing the script can't run this command or subcommand script: f00, on @user_script:1."), jobdata.ErrRefused, true},
+		"a right missing in a script, from 7.2":  {answerError("ERR ACL failure in script: User u has no permissions to run the 'zadd' command script: f00"), jobdata.ErrRefused, true},
+		"protected mode":                         {answerError("DENIED Redis is running in protected mode because protected mode is enabled"), jobdata.ErrRefused, false},
+		"a password where none is set":           {answerError("ERR AUTH <password> called without any password configured for the default user."), jobdata.ErrRefused, false},
+		"a command that is not there":            {answerError("ERR unknown command 'EVALSHA', with args beginning with:"), jobdata.ErrRefused, false},
+		"still loading":                          {answerError("LOADING Redis is loading the dataset in memory"), jobdata.ErrBusy, false},
+		"a long script":                          {answerError("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."), jobdata.ErrBusy, false},
+		"too many clients":                       {answerError("ERR max number of clients reached"), jobdata.ErrBusy, false},
+		"a wrong type":                           {answerError("WRONGTYPE Operation against a key holding the wrong kind of value"), jobdata.ErrWrongType, false},
+		"a wrong type as miniredis says it":      {answerError("ERR Error compiling script (new function): :15: WRONGTYPE Operation against"), jobdata.ErrWrongType, false},
+		"cluster mode":                           {answerError("MOVED 1234 10.0.0.1:6379"), jobdata.ErrCluster, false},
 		"an answer that nobody knows":            {answerError("ERR something new"), nil, false},
-		"a refused connection":                   {dial, ErrUnreachable, false},
-		"a missing socket":                       {&net.OpError{Op: "dial", Net: "unix", Err: syscall.ENOENT}, ErrUnreachable, false},
-		"no free connection":                     {redis.ErrPoolTimeout, ErrUnreachable, false},
-		"a connection that broke after sending":  {io.EOF, ErrUnreachable, true},
-		"a reset connection":                     {&net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}, ErrUnreachable, true},
-		"an answer that cannot be read":          {errors.New("redis: can't parse reply"), ErrUnreachable, true},
-		"a time-out after sending":               {&net.OpError{Op: "read", Net: "tcp", Err: context.DeadlineExceeded}, ErrUnreachable, true},
+		"a refused connection":                   {dial, jobdata.ErrUnreachable, false},
+		"a missing socket":                       {&net.OpError{Op: "dial", Net: "unix", Err: syscall.ENOENT}, jobdata.ErrUnreachable, false},
+		"no free connection":                     {redis.ErrPoolTimeout, jobdata.ErrUnreachable, false},
+		"a connection that broke after sending":  {io.EOF, jobdata.ErrUnreachable, true},
+		"a reset connection":                     {&net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}, jobdata.ErrUnreachable, true},
+		"an answer that cannot be read":          {errors.New("redis: can't parse reply"), jobdata.ErrUnreachable, true},
+		"a time-out after sending":               {&net.OpError{Op: "read", Net: "tcp", Err: context.DeadlineExceeded}, jobdata.ErrUnreachable, true},
 		"a context that ended while it waited":   {context.Canceled, nil, true},
-		"a closed client of go-redis":            {redis.ErrClosed, ErrClosed, false},
-		"a known id":                             {ErrExists, nil, false},
-		"an older turn":                          {ErrStale, nil, false},
-		"a turn that was left behind":            {ErrOvertaken, nil, false},
+		"a closed client of go-redis":            {redis.ErrClosed, jobdata.ErrClosed, false},
+		"a known id":                             {jobdata.ErrExists, nil, false},
+		"an older turn":                          {jobdata.ErrStale, nil, false},
+		"a turn that was left behind":            {jobdata.ErrOvertaken, nil, false},
 		"an older epoch":                         {&FencedError{Seen: 7}, nil, false},
-		"no such job":                            {ErrNoJob, nil, false},
-		"a session that was condemned":           {ErrGone, nil, false},
+		"no such job":                            {jobdata.ErrNoJob, nil, false},
+		"a session that was condemned":           {jobdata.ErrGone, nil, false},
 		"a question before the command, no sent": {NotSent(io.EOF), nil, false},
-		"an unknown result":                      {fmt.Errorf("%w: %w", ErrUnknown, io.EOF), ErrUnreachable, true},
-		"a command that was too old":             {fmt.Errorf("%w: the command was old", ErrUnknown), nil, true},
-		"a turn that was overtaken":              {fmt.Errorf("%w: %w", ErrUnknown, ErrStale), nil, true},
-		"too large a payload":                    {fmt.Errorf("%w%w", ErrTooLarge, BadInput), nil, false},
+		"an unknown result":                      {fmt.Errorf("%w: %w", jobdata.ErrUnknown, io.EOF), jobdata.ErrUnreachable, true},
+		"a command that was too old":             {fmt.Errorf("%w: the command was old", jobdata.ErrUnknown), nil, true},
+		"a turn that was overtaken":              {fmt.Errorf("%w: %w", jobdata.ErrUnknown, jobdata.ErrStale), nil, true},
+		"too large a payload":                    {fmt.Errorf("%w%w", jobdata.ErrTooLarge, jobdata.BadInput), nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := Wrap("enqueue", q, "j1", tt.err)
@@ -81,7 +83,7 @@ func TestFaultsHaveAKindAndACertainty(t *testing.T) {
 			if kind, _ := Explain(tt.err); kind != tt.kind {
 				t.Errorf("the kind is %v, want %v", kind, tt.kind)
 			}
-			op := (*OpError)(nil)
+			op := (*jobdata.OpError)(nil)
 			if !errors.As(err, &op) || op.Op != "enqueue" || op.Queue != q || op.Job != "j1" {
 				t.Errorf("%v does not say which move, queue and job", err)
 			}
@@ -98,10 +100,10 @@ func TestFaultsHaveAKindAndACertainty(t *testing.T) {
 func TestAnErrorReadsAsASentence(t *testing.T) {
 	t.Parallel()
 	for want, err := range map[string]error{
-		"retry in queue mail, job j1: no such job":                                             Wrap("retry", q, "j1", ErrNoJob),
-		"enqueue in queue mail, job j1: a job with this id exists":                             Wrap("enqueue", q, "j1", ErrExists),
+		"retry in queue mail, job j1: no such job":                                             Wrap("retry", q, "j1", jobdata.ErrNoJob),
+		"enqueue in queue mail, job j1: a job with this id exists":                             Wrap("enqueue", q, "j1", jobdata.ErrExists),
 		"promote in queue mail: fenced: epoch 9 was seen here":                                 Wrap("promote", q, "", &FencedError{9}),
-		"beat: the session was declared dead":                                                  Wrap("beat", "", "", ErrGone),
+		"beat: the session was declared dead":                                                  Wrap("beat", "", "", jobdata.ErrGone),
 		"beat: Redis does not accept writes: READONLY You can't write":                         Wrap("beat", "", "", answerError("READONLY You can't write")),
 		"describe in queue mail: a key of the namespace has the wrong type: WRONGTYPE for key": Wrap("describe", q, "", answerError("WRONGTYPE for key")),
 	} {
@@ -113,16 +115,16 @@ func TestAnErrorReadsAsASentence(t *testing.T) {
 
 func TestAPersonReadsNoNameOfAnOperation(t *testing.T) {
 	t.Parallel()
-	holds := Wrap("remove queue", q, "", fmt.Errorf("%w: it holds 1 cancelled", ErrWrongState))
+	holds := Wrap("remove queue", q, "", fmt.Errorf("%w: it holds 1 cancelled", jobdata.ErrWrongState))
 	for want, err := range map[string]error{
-		"no such queue: nope":                                Wrap("describe", "nope", "", ErrNoQueue),
+		"no such queue: nope":                                Wrap("describe", "nope", "", jobdata.ErrNoQueue),
 		"queue mail: it holds 1 cancelled":                   holds,
-		"line 7: job j1 in queue mail: no such job":          fmt.Errorf("line 7: %w", Wrap("expedite", q, "j1", ErrNoJob)),
-		"queue mail: it holds 1 cancelled\nno such queue: b": errors.Join(holds, Wrap("count", "b", "", ErrNoQueue)),
-		"list nodes: the client is closed":                   WrapError("list nodes", ErrClosed),
-		"weight 0":                                           fmt.Errorf("weight 0%w", BadInput),
+		"line 7: job j1 in queue mail: no such job":          fmt.Errorf("line 7: %w", Wrap("expedite", q, "j1", jobdata.ErrNoJob)),
+		"queue mail: it holds 1 cancelled\nno such queue: b": errors.Join(holds, Wrap("count", "b", "", jobdata.ErrNoQueue)),
+		"list nodes: the client is closed":                   WrapError("list nodes", jobdata.ErrClosed),
+		"weight 0":                                           fmt.Errorf("weight 0%w", jobdata.BadInput),
 	} {
-		if got := PlainText(err); got != want {
+		if got := jobdata.PlainText(err); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
@@ -158,7 +160,7 @@ func TestCauseIsOneWordOfFew(t *testing.T) {
 		"the caller gave up":                {context.Canceled, "no_answer"},
 		"another program's error":           {errors.New("anything"), "no_answer"},
 		"the client is closed":              {redis.ErrClosed, "closed"},
-		"data of another version":           {ErrFormat, "format"},
+		"data of another version":           {jobdata.ErrFormat, "format"},
 		"nothing was sent, whatever became": {NotSent(io.EOF), "unreachable"},
 	} {
 		t.Run(name, func(t *testing.T) {

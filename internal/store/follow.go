@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // An operator can move a job to another queue, while other programs still know the job by its old queue. For
@@ -25,12 +27,12 @@ type MovedError struct {
 
 func (m *MovedError) Error() string {
 	if m.Queue == "" {
-		return ErrNoJob.Error() + ": it was moved to another queue"
+		return jobdata.ErrNoJob.Error() + ": it was moved to another queue"
 	}
-	return ErrNoJob.Error() + ": it was moved to queue " + m.Queue
+	return jobdata.ErrNoJob.Error() + ": it was moved to queue " + m.Queue
 }
 
-func (m *MovedError) Unwrap() error { return ErrNoJob }
+func (m *MovedError) Unwrap() error { return jobdata.ErrNoJob }
 
 const (
 	maxFollows  = 10 // how often one call follows a job that keeps being moved
@@ -100,7 +102,7 @@ func (c *Store) FollowAfter(ctx context.Context, reach Reach, err error, queue, 
 	// there in between. That is worth one repeat. If the repeat fails too, its error is the true answer.
 	isRepeat := false
 	for range maxFollows {
-		if !errors.Is(err, ErrNoJob) && !errors.Is(err, ErrWrongState) {
+		if !errors.Is(err, jobdata.ErrNoJob) && !errors.Is(err, jobdata.ErrWrongState) {
 			return err
 		}
 		home, failure := c.homeOf(ctx, queue, id)
@@ -128,7 +130,7 @@ func (c *Store) homeOf(ctx context.Context, start, id string) (string, error) {
 	if err == nil && len(targets)+len(sources) == 0 {
 		return "", nil
 	}
-	var left Header // what the queue start still stores under this id
+	var left jobdata.Header // what the queue start still stores under this id
 	if err == nil {
 		left, err = c.header(ctx, start, id)
 	}
@@ -144,9 +146,9 @@ func (c *Store) homeOf(ctx context.Context, start, id string) (string, error) {
 	// The ACL of the caller's Redis user may allow only the queue start. A refusal in another queue is then no
 	// failure of the call: the job is out of the caller's reach, or it does not exist.
 	switch kind, _ := Explain(err); {
-	case kind == ErrRefused && left.MovedTo != "":
+	case kind == jobdata.ErrRefused && left.MovedTo != "":
 		return "", &MovedError{}
-	case kind == ErrRefused:
+	case kind == jobdata.ErrRefused:
 		return "", nil
 	}
 	return home, err
@@ -155,7 +157,7 @@ func (c *Store) homeOf(ctx context.Context, start, id string) (string, error) {
 // search returns the queue that contains a job, or "" if it finds none. A job can be moved several times, so the
 // search is breadth-first: it looks in the queue start, then in the queues to which jobs were moved from start,
 // then in their targets, and so on. left is the header that the move left behind in start, if there is one.
-func (c *Store) search(ctx context.Context, start, id string, left Header) (string, error) {
+func (c *Store) search(ctx context.Context, start, id string, left jobdata.Header) (string, error) {
 	queues := []string{start}
 	for i := 0; i < min(len(queues), maxSearched); i++ {
 		q := queues[i]
@@ -192,10 +194,10 @@ func (c *Store) search(ctx context.Context, start, id string, left Header) (stri
 }
 
 // header reads the header of one job. Its Kind is "" if the queue stores nothing under this id.
-func (c *Store) header(ctx context.Context, queue, id string) (Header, error) {
-	headers, err := RepeatRead(ctx, c, func() ([]Header, error) { return c.Headers(ctx, queue, []any{id}) })
+func (c *Store) header(ctx context.Context, queue, id string) (jobdata.Header, error) {
+	headers, err := RepeatRead(ctx, c, func() ([]jobdata.Header, error) { return c.Headers(ctx, queue, []any{id}) })
 	if err != nil {
-		return Header{}, err
+		return jobdata.Header{}, err
 	}
 	return headers[0], nil
 }

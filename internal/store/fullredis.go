@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -60,7 +61,7 @@ func (c *Store) force(ctx context.Context, pipe Pipe, add func(Pipe)) error {
 		}
 	}
 	err = c.sendOpened(ctx, refused)
-	if kind, _ := Explain(err); kind == ErrRefused { // a user who only enqueues has no right to the opener
+	if kind, _ := Explain(err); kind == jobdata.ErrRefused { // a user who only enqueues has no right to the opener
 		return cmds[first].Err()
 	}
 	return err
@@ -88,7 +89,7 @@ func (c *Store) sendOpened(ctx context.Context, cmds []redis.Cmder) error {
 // IsFullError reports whether err is the reply with which Redis refuses a write at maxmemory.
 func IsFullError(err error) bool {
 	kind, _ := Explain(err)
-	return kind == ErrFull
+	return kind == jobdata.ErrFull
 }
 
 // withOpener returns a copy of a script of a queue that also works on a full Redis.

@@ -11,118 +11,16 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
-
-// lua/lanes.lua describes the data of groups.
-
-// NoGroup is the name of the group that contains all jobs which were enqueued without a group.
-const NoGroup = "-"
-
-// HostGroup is a placeholder for the group of a webhook job. The enqueue replaces it with the group of the
-// receiver, whose name is this prefix followed by the host of the URL.
-const HostGroup = "host:"
-
-// The upper limits of a hold (see Info.HoldGroup), of a group's weight, and of a numeric setting such as a
-// concurrency limit.
-const (
-	MaxHold   = 24 * time.Hour
-	MaxWeight = 1000
-	MaxActive = 1_000_000_000
-)
-
-// Order makes the jobs of a group run one after the other, and selects what happens when one of them fails for
-// good. With the zero value, the jobs can run concurrently.
-type Order string
-
-// Both orders run the jobs of a group one at a time. If a job becomes dead, OrderStrict blocks the group
-// until that job is retried or removed, and OrderSkipDead starts the next job.
-const (
-	OrderStrict   Order = "strict"
-	OrderSkipDead Order = "skip-dead"
-)
-
-// OrderLetters maps each order to the letter that stands for it in a job's header.
-var OrderLetters = map[Order]string{OrderStrict: "s", OrderSkipDead: "k"}
-
-// CheckGroup validates the name of a group.
-func CheckGroup(name string) error {
-	if !consists(name, ofID) {
-		return fmt.Errorf("group %q: must be 1 to 100 printable ASCII characters without space%w", Shorten(name, 120), BadInput)
-	}
-	return nil
-}
-
-// GroupLimit contains new settings for a group, which is the set of a queue's jobs that share a group key. A nil
-// field leaves that setting unchanged.
-type GroupLimit struct {
-	Active *int  // how many of the group's jobs may run at once, across all nodes; 0 means no limit
-	Rate   *Rate // how fast the group's attempts may start; the zero Rate means no limit
-	Weight *int  // the group's share of the workers, relative to other groups: 1 to 1000, default 1
-}
-
-// CheckGroupLimit names the first invalid field.
-func CheckGroupLimit(l GroupLimit) error {
-	switch {
-	case l.Active != nil && (*l.Active < 0 || *l.Active > MaxActive):
-		return fmt.Errorf("limit of active jobs %d: must be 0 to %d%w", *l.Active, MaxActive, BadInput)
-	case l.Weight != nil && (*l.Weight < 1 || *l.Weight > MaxWeight):
-		return fmt.Errorf("weight %d: must be 1 to %d%w", *l.Weight, MaxWeight, BadInput)
-	case l.Rate != nil:
-		return CheckRate("rate", *l.Rate)
-	}
-	return nil
-}
-
-// GroupState tells whether a group can start a job, and if it cannot, why not.
-type GroupState string
-
-// The states of a group. If several apply, the first in this list is reported. The head of a group is the ordered
-// job that must end before any other job of the group can start.
-const (
-	GroupBlocked GroupState = "blocked" // the head has failed for good, and must be retried or removed
-	GroupPaused  GroupState = "paused"  // a user has paused the group
-	GroupInOrder GroupState = "order"   // the jobs wait for the head, or an ordered job waits for the active jobs
-	GroupAtLimit GroupState = "limit"   // the group has reached its concurrency limit
-	GroupHeld    GroupState = "held"    // a handler has paused the group for a time with Info.HoldGroup
-	GroupAtRate  GroupState = "rate"    // the group has reached its rate limit
-	GroupReady   GroupState = "ready"   // a job of the group can start
-	GroupIdle    GroupState = "idle"    // the group has no waiting job
-)
-
-// GroupInfo is a snapshot of a group, which is the set of a queue's jobs that share a group key.
-type GroupInfo struct {
-	Name  string     // the group key
-	State GroupState // whether the group can start a job, and if it cannot, why not
-	// Waiting and Active count the group's jobs in these states. A new job is counted only once a node has sorted
-	// it into its group.
-	Waiting, Active int64
-	// OldestWaiting is how long the oldest waiting job has waited since it was enqueued, became due or was resumed.
-	OldestWaiting time.Duration
-	// Until is the earliest time at which a job can start, if Info.HoldGroup or the rate limit delays the group.
-	// Otherwise Until is zero.
-	Until time.Time
-	// Head is the id of the ordered job that the other jobs of the group wait for, or "".
-	Head string
-	// NoRetry explains why a dead head cannot be retried, such as "it has expired". Otherwise NoRetry is "".
-	NoRetry string
-	// Limit is how many of the group's jobs may run at once: the group's own setting, or else the queue's default
-	// for groups. 0 means no limit.
-	Limit    int
-	Rate     Rate      // the group's own rate limit, or else the queue's default for groups
-	Weight   int       // the group's share of the workers, relative to other groups; default 1
-	PausedAt time.Time // when the group was paused; zero if it is not paused
-	// NoRoom means that new jobs cannot be sorted into the group, and must wait. Each group keeps its waiting jobs
-	// in a part of the queue called a lane. Either no lane is free, or this group's lane is full.
-	NoRoom bool
-}
 
 // groupsAtOnce is how many groups one call reads.
 const groupsAtOnce = 100
 
 // Groups describes the named groups of a queue, in the order of names. An unknown group is idle.
-func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]GroupInfo, error) {
-	all := make([]GroupInfo, 0, len(names))
+func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]jobdata.GroupInfo, error) {
+	all := make([]jobdata.GroupInfo, 0, len(names))
 	for len(all) < len(names) {
 		var args []any
 		for _, name := range names[len(all):min(len(all)+groupsAtOnce, len(names))] {
@@ -143,32 +41,32 @@ func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]Gr
 }
 
 // parseGroup reads one group of a reply of groups.lua.
-func parseGroup(name string, one, r Reply) GroupInfo {
+func parseGroup(name string, one, r Reply) jobdata.GroupInfo {
 	now := time.UnixMilli(r.Int(1)).UTC()
-	g := GroupInfo{Name: name, State: GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1, NoRoom: one.Int(7) == 1}
+	g := jobdata.GroupInfo{Name: name, State: jobdata.GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1, NoRoom: one.Int(7) == 1}
 	if since := one.Int(3); since > 0 {
 		g.OldestWaiting = max(now.Sub(time.UnixMilli(since)), 0)
 	}
-	if until := time.UnixMilli(UnixMillis(time.UnixMicro(one.Int(4)))).UTC(); until.After(now) {
+	if until := time.UnixMilli(jobdata.UnixMillis(time.UnixMicro(one.Int(4)))).UTC(); until.After(now) {
 		g.Until = until
 	}
 	g.NoRetry = map[string]string{
 		"X": "it has expired", "S": "a newer job has replaced it", "D": "job " + one.Str(9) + " has its unique key",
 	}[one.Str(8)]
-	if name != NoGroup {
-		g.Limit, g.Rate = int(r.Int(3)), DecodeRate(r.Str(4))
+	if name != jobdata.NoGroup {
+		g.Limit, g.Rate = int(r.Int(3)), jobdata.DecodeRate(r.Str(4))
 	}
 	for i, value := range strings.Fields(one.Str(6)) {
 		switch {
 		case value == "-":
 		case i == 0:
-			g.Limit = int(ParseInt(value))
+			g.Limit = int(jobdata.ParseInt(value))
 		case i == 1:
-			g.Rate = DecodeRate(value)
+			g.Rate = jobdata.DecodeRate(value)
 		case i == 2:
-			g.Weight = int(ParseInt(value))
+			g.Weight = int(jobdata.ParseInt(value))
 		case i == 3:
-			g.PausedAt = time.UnixMilli(ParseInt(value)).UTC()
+			g.PausedAt = time.UnixMilli(jobdata.ParseInt(value)).UTC()
 		}
 	}
 	return g
@@ -177,10 +75,10 @@ func parseGroup(name string, one, r Reply) GroupInfo {
 // GroupPage returns about 100 of the groups that have jobs or settings, sorted by name, and the
 // cursor of the next page. The first cursor and the one after the last page are "". Pages have no
 // order among each other, one may be empty before the end, and a group may be in two.
-func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []GroupInfo, next string, err error) {
+func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []jobdata.GroupInfo, next string, err error) {
 	at, err := strconv.ParseUint(cmp.Or(cursor, "0"), 10, 64)
 	if err != nil {
-		return nil, "", fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, BadInput)
+		return nil, "", fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, jobdata.BadInput)
 	}
 	key := c.Keys.Of(queue, "groups")
 	fields, at, err := rediscluster.Whole(c.Redis).HScan(ctx, key, at, "", 2*groupsAtOnce).Result()
@@ -214,14 +112,14 @@ func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []Gro
 
 // StoppedGroups returns the groups in state s, which must be GroupBlocked or GroupPaused. most limits their
 // number.
-func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, most int) ([]GroupInfo, error) {
-	score := fmt.Sprint(map[GroupState]int64{GroupPaused: 1 << 51, GroupBlocked: 1 << 52}[s])
+func (c *Store) StoppedGroups(ctx context.Context, queue string, s jobdata.GroupState, most int) ([]jobdata.GroupInfo, error) {
+	score := fmt.Sprint(map[jobdata.GroupState]int64{jobdata.GroupPaused: 1 << 51, jobdata.GroupBlocked: 1 << 52}[s])
 	names, err := c.Redis.ZRangeByScore(ctx, c.Keys.Of(queue, "timers"), &redis.ZRangeBy{Min: score, Max: score, Count: int64(most)}).Result()
 	if err != nil {
 		return nil, Wrap("list groups", queue, "", err)
 	}
 	all, err := c.Groups(ctx, queue, names...)
-	return slices.DeleteFunc(all, func(g GroupInfo) bool { return g.State != s }), err
+	return slices.DeleteFunc(all, func(g jobdata.GroupInfo) bool { return g.State != s }), err
 }
 
 // BusiestGroup samples the active jobs of a queue and returns the group that is most frequent among them.
@@ -232,7 +130,8 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 	seen := map[string]int{}
 	for slot := range slices.Chunk(sample, 2) {
 		if id, group := slot[0], slot[1]; !strings.Contains(id, " ") {
-			if seen[group]++; seen[group] > seen[name] {
+			seen[group]++
+			if seen[group] > seen[name] {
 				name = group
 			}
 		}
@@ -243,7 +142,7 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 			return "", 0, nil
 		}
 		count, _, _ := strings.Cut(counter, " ")
-		active = ParseInt(count)
+		active = jobdata.ParseInt(count)
 	}
 	return name, active, Wrap("read groups", queue, "", err)
 }
@@ -272,26 +171,22 @@ func (c *Store) Lane(ctx context.Context, queue, group string) ([]Span, error) {
 	if IsNil(err) || lane == noLane {
 		return nil, nil
 	}
-	low := LanesStart + ParseInt(lane)*laneSize
+	low := LanesStart + jobdata.ParseInt(lane)*laneSize
 	return []Span{{"waiting", fmt.Sprint(low), fmt.Sprint(low + laneSize - 1)}}, err
 }
 
-// HoldGroup pauses this job's group: once this attempt has ended, no job of the group starts for the duration d,
-// which is capped at 24 hours. Use it when an external service answers "too many requests". If a group is held
-// several times, the hold that ends last applies.
-//
-// HoldGroup does not affect the outcome of this attempt, which still depends on what the handler returns. It does
-// nothing if the job has no group.
-func (i *Info) HoldGroup(d time.Duration) {
-	if d > 0 && i.claim != nil && i.claim.header.Group != "" {
-		i.change(func(o *output) { o.hold = max(o.hold, min(d, MaxHold)) })
-	}
+// IsGrouped reports whether the last exchange has shown that a queue has groups. The exchanges of such a queue need
+// more keys, which a plain queue leaves out to save time.
+func (c *Store) IsGrouped(queue string) bool {
+	_, isGrouped := c.grouped.Load(queue)
+	return isGrouped
 }
 
-// HoldOf returns the longest pause that the handler of c has requested with HoldGroup, or 0.
-func HoldOf(c *Claim) (d time.Duration) {
-	if c.output.Load() != nil {
-		c.change(func(o *output) { d = o.hold })
+// SetGrouped notes what IsGrouped returns for a queue.
+func (c *Store) SetGrouped(queue string, isGrouped bool) {
+	if isGrouped {
+		c.grouped.Store(queue, true)
+	} else {
+		c.grouped.Delete(queue)
 	}
-	return d
 }

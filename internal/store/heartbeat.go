@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Heartbeat is the request with which a node shows that it is alive.
@@ -50,7 +52,7 @@ type HeartbeatReply struct {
 // Heartbeat records a heartbeat for a session. ErrGone: the session was declared dead, which
 // is final. ErrFormat: the data belongs to another major version; nothing was done.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
-	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained)}
+	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), jobdata.FormatVersion, Flag(b.Drained)}
 	q, silent := b.Silent, int64(0)
 	if q.For > 0 {
 		silent = max(q.For.Milliseconds(), 1)
@@ -59,14 +61,14 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 	for _, session := range q.Also {
 		args = append(args, session)
 	}
-	r, err := c.Run(c.Cluster.Insist(ctx), BeatScript, SharedName, args...)
+	r, err := c.Run(c.Cluster.Insist(ctx), BeatScript, jobdata.SharedName, args...)
 	if err != nil {
 		return HeartbeatReply{}, Wrap("beat", "", "", err)
 	}
-	c.ClockOf(SharedName).Saw(r.Int(1))
+	c.ClockOf(jobdata.SharedName).Saw(r.Int(1))
 	switch r.Status() {
 	case "LOST":
-		return HeartbeatReply{}, Wrap("beat", "", "", ErrGone)
+		return HeartbeatReply{}, Wrap("beat", "", "", jobdata.ErrGone)
 	case "FORMAT":
 		return HeartbeatReply{}, Wrap("beat", "", "", foreign(r.Str(2)))
 	}
@@ -112,7 +114,7 @@ const (
 
 // MarkDead declares a session dead, if its heartbeat is still the one given.
 func (c *Store) MarkDead(ctx context.Context, session string, beat int64) (MarkDeadResult, error) {
-	r, err := c.Run(ctx, CondemnScript, SharedName, session, beat)
+	r, err := c.Run(ctx, CondemnScript, jobdata.SharedName, session, beat)
 	if err != nil {
 		return "", Wrap("condemn", "", "", err)
 	}
@@ -143,14 +145,6 @@ func DefaultNodeName(instance string) string {
 		return host
 	}
 	return host + "-" + instance
-}
-
-// NodeName returns the node's name in a session id, "<name>-<boot suffix>".
-func NodeName(session string) string {
-	if i := strings.LastIndexByte(session, '-'); i > 0 {
-		return session[:i]
-	}
-	return session
 }
 
 func IsWrongType(err error) bool { return err != nil && strings.Contains(err.Error(), "WRONGTYPE") }

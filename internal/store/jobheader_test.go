@@ -56,7 +56,7 @@ func TestOnlyOneLuaFileSpellsTheJobHeader(t *testing.T) {
 
 func TestTheGrammarHasEachOptionThatGoReads(t *testing.T) {
 	t.Parallel()
-	source, err := os.ReadFile("job.go")
+	source, err := os.ReadFile("../jobdata/header.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -33,7 +34,7 @@ type GroupSearch struct {
 
 // RankedGroup is a group together with its jobs that no node has sorted yet.
 type RankedGroup struct {
-	GroupInfo
+	jobdata.GroupInfo
 	// Unsorted estimates how many further jobs of the group wait in the queue's inbox. It is 0 for a group with
 	// too small a share of the inbox for an estimate.
 	Unsorted int64
@@ -62,7 +63,7 @@ func (c *Store) LargestGroups(ctx context.Context, queue, part string, most int)
 // the largest ones, as many as most says, and the group whose whole name is part. With 100,000 groups the search
 // makes 50 to 200 calls of a few milliseconds each.
 func (c *Store) SearchGroups(ctx context.Context, queue, part string, most int) (GroupSearch, error) {
-	if part != "" && CheckGroup(part) != nil { // no name can contain it
+	if part != "" && jobdata.CheckGroup(part) != nil { // no name can contain it
 		return GroupSearch{}, nil
 	}
 	names, err := c.matchingGroups(ctx, queue, part)
@@ -123,16 +124,16 @@ func patternContaining(part string) string {
 
 // largestLanes returns the names of the groups with the most sorted jobs, among those whose name contains part.
 func (c *Store) largestLanes(ctx context.Context, queue, part string, most int) ([]string, error) {
-	var largest []GroupInfo
+	var largest []jobdata.GroupInfo
 	for lane, floor := int64(0), int64(0); ; {
 		r, err := c.Run(ctx, LargestLanesScript, queue, lane, floor, strings.ToLower(part))
 		if err != nil {
 			return nil, err
 		}
 		for pair := range slices.Chunk(r.List(3), 2) {
-			largest = append(largest, GroupInfo{Name: pair.Str(0), Waiting: pair.Int(1)})
+			largest = append(largest, jobdata.GroupInfo{Name: pair.Str(0), Waiting: pair.Int(1)})
 		}
-		slices.SortStableFunc(largest, func(a, b GroupInfo) int { return cmp.Compare(b.Waiting, a.Waiting) })
+		slices.SortStableFunc(largest, func(a, b jobdata.GroupInfo) int { return cmp.Compare(b.Waiting, a.Waiting) })
 		if len(largest) >= most {
 			largest, floor = largest[:most], largest[most-1].Waiting
 		}

@@ -8,10 +8,10 @@ import (
 	"iter"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -22,7 +22,7 @@ var SortedSets = []string{"waiting", "delayed", "dead", "completed", "cancelled"
 // Place says where a job is: its state, and its score or token there. The state is empty
 // if the job is nowhere.
 type Place struct {
-	State State
+	State jobdata.State
 	Score float64
 	Token string
 }
@@ -51,15 +51,15 @@ func (c *Store) Lookup(ctx context.Context, pipe Pipe, queue, id string) (a JobL
 // Place evaluates the replies. A job that has a body and is nowhere else is in fifo.
 func (a JobLookup) Place() Place {
 	if a.token.Err() == nil {
-		return Place{Active, 0, a.token.Val()}
+		return Place{jobdata.Active, 0, a.token.Val()}
 	}
 	for i, z := range a.scores {
 		if z.Err() == nil {
-			return Place{State(SortedSets[i]), z.Val(), ""}
+			return Place{jobdata.State(SortedSets[i]), z.Val(), ""}
 		}
 	}
 	if a.body.Val() && a.line.Val() > 0 && !a.gap.Val() {
-		return Place{State: Waiting}
+		return Place{State: jobdata.Waiting}
 	}
 	return Place{}
 }
@@ -84,7 +84,8 @@ func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place
 		}
 		var moved []int
 		for n, i := range left {
-			if out[i] = asked[n].Place(); out[i].State == "" && asked[n].body.Val() {
+			out[i] = asked[n].Place()
+			if out[i].State == "" && asked[n].body.Val() {
 				moved = append(moved, i)
 			}
 		}
@@ -129,7 +130,7 @@ func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err err
 		return b, err
 	}
 	text := func(i int) string { s, _ := meta.Val()[i].(string); return s }
-	return Snapshot{now.Val().UnixMilli(), false, text(3) != "", ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
+	return Snapshot{now.Val().UnixMilli(), false, text(3) != "", jobdata.ParseInt(text(0)), jobdata.ParseInt(text(1)), jobdata.ParseInt(text(2))}, nil
 }
 
 // WithReturned returns a snapshot that also covers older jobs that return to the front of their priority
@@ -145,11 +146,11 @@ type Span struct{ Place, From, To string }
 
 // defaultClass is the priority class of the jobs in fifo; see lua/prelude.lua. They run after
 // the jobs of this class in the sorted set waiting, and before those of later classes.
-const defaultClass = 9 - DefaultPriority
+const defaultClass = 9 - jobdata.DefaultPriority
 
 // WholeState returns the spans that cover a state, in listing order.
-func WholeState(s State) []Span {
-	if s != Waiting {
+func WholeState(s jobdata.State) []Span {
+	if s != jobdata.Waiting {
 		return []Span{{string(s), "-inf", "+inf"}}
 	}
 	behind := int64(defaultClass+1) << 49
@@ -166,8 +167,8 @@ const fromFIFO int64 = defaultClass<<49 + 1<<48 + 1<<47
 
 // PurgeSpans is like Spans, but for purge.lua. It adds the span of the jobs that have moved from fifo to
 // the sorted set waiting (see fromFIFO). page.lua finds those jobs through fifo, but purge.lua does not.
-func (b Snapshot) PurgeSpans(s State) []Span {
-	if s != Waiting {
+func (b Snapshot) PurgeSpans(s jobdata.State) []Span {
+	if s != jobdata.Waiting {
 		return b.Spans(s)
 	}
 	spans := b.Spans(s)
@@ -176,9 +177,9 @@ func (b Snapshot) PurgeSpans(s State) []Span {
 
 // Spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
 // that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
-func (b Snapshot) Spans(s State) []Span {
+func (b Snapshot) Spans(s jobdata.State) []Span {
 	switch s {
-	case Waiting:
+	case jobdata.Waiting:
 		var out []Span
 		for class := range int64(10) {
 			middle := class<<49 + 1<<48
@@ -188,7 +189,7 @@ func (b Snapshot) Spans(s State) []Span {
 			}
 		}
 		return append(out, AllLanes)
-	case Dead:
+	case jobdata.Dead:
 		return []Span{{"dead", "-inf", strconv.FormatInt(b.Millis, 10)}}
 	}
 	return WholeState(s)
@@ -202,7 +203,7 @@ const lookupBatch = 10_000
 // and queue. If the error is an AwayError, the result still covers the other queues.
 func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, error) {
 	for _, id := range ids {
-		if err := CheckID(id); err != nil {
+		if err := jobdata.CheckID(id); err != nil {
 			return nil, err
 		}
 	}
@@ -257,14 +258,6 @@ func (c *Store) reservedLast(ctx context.Context, queues []string, id string) []
 // ActiveJob is one id in active.
 type ActiveJob struct{ ID, Token, Session string }
 
-// SplitToken splits "<fence> <session>". It returns empty texts for anything else.
-func SplitToken(token string) (fence, session string) {
-	if fence, session, ok := strings.Cut(token, " "); ok {
-		return fence, session
-	}
-	return "", ""
-}
-
 // ActiveJobs walks the active jobs of a queue. An id that moves meanwhile may be
 // seen twice or not at all; one that stays is seen.
 func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJob, error] {
@@ -276,12 +269,13 @@ func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJo
 				return
 			}
 			for i := 0; i+1 < len(page); i += 2 {
-				_, session := SplitToken(page[i+1])
+				_, session := jobdata.SplitToken(page[i+1])
 				if !yield(ActiveJob{page[i], page[i+1], session}, nil) {
 					return
 				}
 			}
-			if cursor = next; cursor == 0 {
+			cursor = next
+			if cursor == 0 {
 				return
 			}
 		}
@@ -289,3 +283,13 @@ func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJo
 }
 
 func IsNil(err error) bool { return errors.Is(err, redis.Nil) }
+
+// Keyholders returns the id of the job that holds each key in a queue, or "".
+func (c *Store) Keyholders(ctx context.Context, queue string, keys []jobdata.UniqueKey) ([]string, error) {
+	hashes := make([]any, len(keys))
+	for i, key := range keys {
+		hashes[i] = key.Hash()
+	}
+	r, err := RepeatRead(ctx, c, func() (Reply, error) { return c.Run(ctx, KeyholdersScript, queue, hashes...) })
+	return r.List(2).Strings(), err
+}

@@ -35,9 +35,9 @@ type outputShares struct {
 	newest map[string]*sharedOutput
 }
 
-// writeShared is WriteOutput for the pieces of one attempt, and returns the answer to the first piece. It returns
+// WriteSharedOutput is WriteOutput for the pieces of one attempt, and returns the answer to the first piece. It returns
 // within joboutput.LastSendWait.
-func (c *Store) writeShared(queue string, writes []OutputWrite) (Ack, error) {
+func (c *Store) WriteSharedOutput(queue string, writes []OutputWrite) (Ack, error) {
 	bytes := 0
 	for _, w := range writes {
 		bytes += len(w.Text)

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 )
 
@@ -27,17 +27,13 @@ import (
 // know the text, and the offset at which the current attempt began. If attempt 95 fails, the text has no w, so
 // the next attempt begins a new text.
 
-// KeepOutputFor is how long a job that ends with output is kept at least, so that its followers can read
-// the last lines. lua/prelude.lua has the same time.
-const KeepOutputFor = time.Minute
-
 // OutputWrite is a piece of the output of an attempt.
 type OutputWrite struct {
 	ID, Token string
 	IsProgram bool // a caller that may only enqueue cannot read such an output
 	joboutput.Piece
 
-	enqueued int64 // of the job, in ms. With 0 Redis must read the job's whole body to find it.
+	Enqueued int64 // when the job was enqueued, in ms. With 0 Redis must read the job's whole body to find it.
 }
 
 // outputCalls is how many calls of WriteOutput a Store makes at a time. Fetches need the other connections.
@@ -50,15 +46,15 @@ func (c *Store) WriteOutput(ctx context.Context, queue string, writes []OutputWr
 	case c.outputCalls <- struct{}{}:
 		defer func() { <-c.outputCalls }()
 	case <-ctx.Done():
-		return nil, Wrap("write output", queue, "", fmt.Errorf("%w: earlier calls have no answer yet", ErrUnreachable))
+		return nil, Wrap("write output", queue, "", fmt.Errorf("%w: earlier calls have no answer yet", jobdata.ErrUnreachable))
 	}
 	return c.runForAcks(ctx, AppendOutputScript, "write output", queue, len(writes), func(args []any, i int) []any {
 		w, writer := writes[i], "h"
 		if w.IsProgram {
 			writer = "p"
 		}
-		if w.enqueued > 0 {
-			writer += strconv.FormatInt(w.enqueued, 10)
+		if w.Enqueued > 0 {
+			writer += strconv.FormatInt(w.Enqueued, 10)
 		}
 		return append(args, w.ID, w.Token, writer, w.Offset, w.Text)
 	})
@@ -73,8 +69,8 @@ type OutputQuery struct {
 
 // OutputText is the state of a job, and its output.
 type OutputText struct {
-	State  State
-	Header Header
+	State  jobdata.State
+	Header jobdata.Header
 	Fence  int64 // of the attempt that began the text; 0 if no attempt is known
 	From   int64 // that of the query, or 0 if that has another fence
 
@@ -88,7 +84,7 @@ type OutputText struct {
 
 // HasEnded reports whether the job has ended, so that the output is complete.
 func (o OutputText) HasEnded() bool {
-	return o.State == Completed || o.State == Dead || o.State == Cancelled
+	return o.State == jobdata.Completed || o.State == jobdata.Dead || o.State == jobdata.Cancelled
 }
 
 // IsNews reports whether o tells the reader of q anything new.
@@ -97,24 +93,24 @@ func (o OutputText) IsNews(q OutputQuery) bool {
 }
 
 // ErrOnlyID is ErrNoJob for a job that has ended, and of which only the id is left.
-var ErrOnlyID = fmt.Errorf("%w: it has ended, and only its id is left", ErrNoJob)
+var ErrOnlyID = fmt.Errorf("%w: it has ended, and only its id is left", jobdata.ErrNoJob)
 
 // ReadOutput returns ErrNoJob if the queue lacks the job. It splits no character.
 func (c *Store) ReadOutput(ctx context.Context, queue, id string, q OutputQuery) (OutputText, error) {
 	r, err := RepeatRead(ctx, c, func() (Reply, error) {
 		return c.Run(ctx, ReadOutputScript, queue, id, q.Fence, q.From, Flag(!q.NoPrograms))
 	})
-	o := OutputText{State: State(r.Str(2)), Fence: r.Int(4), version: r.Str(5), From: r.Int(7)}
+	o := OutputText{State: jobdata.State(r.Str(2)), Fence: r.Int(4), version: r.Str(5), From: r.Int(7)}
 	const noText, deletedText = 0, 2
 	o.IsDeleted = r.Int(11) == deletedText
-	o.Header, _ = ParseHeaderLine(r.Str(3)) // a job with a damaged header has no output
+	o.Header, _ = jobdata.ParseHeaderLine(r.Str(3)) // a job with a damaged header has no output
 	switch {
 	case err != nil:
 	case o.Header.MovedTo != "":
 		err = &MovedError{Queue: o.Header.MovedTo}
 	case r.Status() == "NONE", o.Header.Removed:
-		err = fmt.Errorf("%w: it has completed, was removed or cancelled, or never existed", ErrNoJob)
-	case o.State == Completed && o.Header.Retention == 0 && r.Int(11) == noText:
+		err = fmt.Errorf("%w: it has completed, was removed or cancelled, or never existed", jobdata.ErrNoJob)
+	case o.State == jobdata.Completed && o.Header.Retention == 0 && r.Int(11) == noText:
 		err = ErrOnlyID
 	}
 	if err != nil {

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Peeked is what a list shows of a job. It has at most the start of the payload.
@@ -43,11 +45,11 @@ func (c *Store) Peek(ctx context.Context, queue string, ids []any, startBytes in
 
 // Headers returns the header of each job. Kind is "" in the header of a job that is gone or cannot be
 // parsed.
-func (c *Store) Headers(ctx context.Context, queue string, ids []any) ([]Header, error) {
+func (c *Store) Headers(ctx context.Context, queue string, ids []any) ([]jobdata.Header, error) {
 	jobs, err := c.Peek(ctx, queue, ids, 0)
-	headers := make([]Header, len(ids))
+	headers := make([]jobdata.Header, len(ids))
 	for i, job := range jobs {
-		if h, err := ParseHeaderLine(job.Header); err == nil {
+		if h, err := jobdata.ParseHeaderLine(job.Header); err == nil {
 			headers[i] = h
 		}
 	}

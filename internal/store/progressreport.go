@@ -3,19 +3,22 @@ package store
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Report is an update from a running attempt: its progress, new log lines and the worker that holds it.
 type Report struct {
 	ID, Token string
-	Progress  *Progress   // nil keeps the last one
-	Log       []string    // lines to add
-	Worker    string      // the pull worker that holds the job; "" keeps the last one
-	Terms     *LeaseTerms // only with Worker; they let another node take over the lease
+	Progress  *jobdata.Progress // nil keeps the last one
+	Log       []string          // lines to add
+	Worker    string            // the pull worker that holds the job; "" keeps the last one
+	Terms     *LeaseTerms       // only with Worker; they let another node take over the lease
 
-	logged, changes int // as in output; 0 for a report that does not come from a Claim
+	// Logged counts all lines that the attempt has logged, so that Redis adds no line twice when a report is
+	// repeated. It is 0 if the sender does not count.
+	Logged int
 }
 
 // reportBatch is how many reports one call of the script takes.
@@ -28,9 +31,9 @@ func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]A
 	return c.runForAcks(ctx, ReportScript, "report", queue, len(reports), func(args []any, i int) []any {
 		r, progress := reports[i], ""
 		if p := r.Progress; p != nil {
-			progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
+			progress = fmt.Sprintf("%g %s", jobdata.RoundPercent(p.Percent), jobdata.CutText(p.Text, jobdata.MaxLogLine))
 		}
-		return append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), r.holder())
+		return append(args, r.ID, r.Token, progress, r.Logged, jobdata.EncodeLog(r.Log), r.holder())
 	})
 }
 
@@ -43,7 +46,7 @@ func (c *Store) runForAcks(ctx context.Context, s *Script, op, queue string, n i
 		}
 		reply, err := c.Run(ctx, s, queue, args...)
 		if got := len(reply.Str(2)); err == nil && (got == 0 || got > n-len(acks)) {
-			err = fmt.Errorf("%w: reply not understood", ErrUnknown)
+			err = fmt.Errorf("%w: reply not understood", jobdata.ErrUnknown)
 		}
 		if err != nil {
 			return nil, Wrap(op, queue, "", err)
@@ -51,31 +54,6 @@ func (c *Store) runForAcks(ctx context.Context, s *Script, op, queue string, n i
 		acks = append(acks, []Ack(reply.Str(2))...)
 	}
 	return acks, nil
-}
-
-// ReportClaims sends the new progress and log lines of these attempts, if there are any. After
-// an error the next call sends them again, and Redis adds no line twice.
-func (c *Store) ReportClaims(ctx context.Context, queue string, claims []*Claim) error {
-	var reports []Report
-	var from []*Claim
-	for _, claim := range claims {
-		if claim.output.Load() == nil {
-			continue
-		}
-		claim.change(func(o *output) {
-			if o.changes != o.sent.changes {
-				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), "", nil, o.logged, o.changes})
-				from = append(from, claim)
-			}
-		})
-	}
-	if _, err := c.Report(ctx, queue, reports); err != nil {
-		return err
-	}
-	for i, claim := range from {
-		claim.change(func(o *output) { o.sent = reports[i] })
-	}
-	return nil
 }
 
 // SinceReport returns the age of the last Report with this token, by Redis's clock. ok is false
@@ -86,8 +64,20 @@ func (c *Store) SinceReport(ctx context.Context, queue, id, token string) (age t
 	if err := PipelineError(pipe.Exec(ctx)); err != nil {
 		return 0, false, Wrap("read progress", queue, id, err)
 	}
-	if _, _, at := ParseProgress(value.Val(), token); !at.IsZero() {
+	if _, _, at := jobdata.ParseProgress(value.Val(), token); !at.IsZero() {
 		return max(now.Val().Sub(at), 0), true, nil
 	}
 	return 0, false, nil
 }
+
+// Ack is the answer of Redis to one result.
+type Ack byte
+
+// AckSettled: the result was applied. AckCancelled: it was accepted, but the job ended as
+// cancelled, whatever the outcome. AckStale: another attempt has the job, or the job has
+// ended.
+const (
+	AckSettled   Ack = 'O'
+	AckCancelled Ack = 'X'
+	AckStale     Ack = 'S'
+)

@@ -6,17 +6,19 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Limits contains values for the settings of a queue. Each limit applies to all nodes together. A nil field gives
 // no value for that setting. A pointer to zero means no limit, except where a field says otherwise.
 type Limits struct {
-	Active      *int  // how many jobs of the queue may run at once
-	Rate        *Rate // how fast the queue's attempts may start
-	GroupActive *int  // the default for how many jobs of each group may run at once
-	GroupRate   *Rate // the default rate limit of each group
-	Capacity    *int  // how many waiting, delayed and active jobs the queue may contain in total
-	DeadLimit   *int  // how many dead jobs the queue keeps; 0 means all
+	Active      *int          // how many jobs of the queue may run at once
+	Rate        *jobdata.Rate // how fast the queue's attempts may start
+	GroupActive *int          // the default for how many jobs of each group may run at once
+	GroupRate   *jobdata.Rate // the default rate limit of each group
+	Capacity    *int          // how many waiting, delayed and active jobs the queue may contain in total
+	DeadLimit   *int          // how many dead jobs the queue keeps; 0 means all
 
 	// Retention is how long the queue keeps a completed or cancelled job that sets no retention of its own. A new
 	// value applies only to jobs that are enqueued afterwards. 0 means that the queue has no default retention.
@@ -80,7 +82,7 @@ func SettingNamed(name string) (Setting, error) {
 	if i := slices.Index(SettingNames(), name); i >= 0 {
 		return Settings[i], nil
 	}
-	return Setting{}, fmt.Errorf("setting %q: must be one of %s%w", Shorten(name, 40), strings.Join(SettingNames(), ", "), BadInput)
+	return Setting{}, fmt.Errorf("setting %q: must be one of %s%w", jobdata.Shorten(name, 40), strings.Join(SettingNames(), ", "), jobdata.BadInput)
 }
 
 // The types of values, as the help names them.
@@ -93,7 +95,7 @@ const (
 // Type returns the type of the value.
 func (s Setting) Type() string {
 	switch _, effective := s.fields(&Limits{}, &QueueInfo{}); effective.(type) {
-	case *Rate:
+	case *jobdata.Rate:
 		return TypeRate
 	case *time.Duration:
 		return TypeDuration
@@ -115,18 +117,20 @@ func (s Setting) Hint() string {
 // Parse reads a text that a user wrote, and sets this setting in l.
 func (s Setting) Parse(l *Limits, text string) (err error) {
 	switch wanted, _ := s.fields(l, &QueueInfo{}); field := wanted.(type) {
-	case **Rate:
-		*field = new(Rate)
-		**field, err = ParseRate(s.Label, text)
+	case **jobdata.Rate:
+		*field = new(jobdata.Rate)
+		**field, err = jobdata.ParseRate(s.Label, text)
 	case **time.Duration:
-		d, bad := ParseDuration(text)
-		if *field = &d; bad != nil {
-			err = fmt.Errorf("%s %q: %v%w", s.Label, Shorten(text, 40), bad, BadInput)
+		d, bad := jobdata.ParseDuration(text)
+		*field = &d
+		if bad != nil {
+			err = fmt.Errorf("%s %q: %v%w", s.Label, jobdata.Shorten(text, 40), bad, jobdata.BadInput)
 		}
 	case **int:
 		n, bad := strconv.Atoi(text)
-		if *field = &n; bad != nil || n < 0 || n > MaxActive {
-			err = fmt.Errorf("%s %q: must be a number from 0 to %d%w", s.Label, Shorten(text, 40), MaxActive, BadInput)
+		*field = &n
+		if bad != nil || n < 0 || n > jobdata.MaxActive {
+			err = fmt.Errorf("%s %q: must be a number from 0 to %d%w", s.Label, jobdata.Shorten(text, 40), jobdata.MaxActive, jobdata.BadInput)
 		}
 	}
 	return err
@@ -136,21 +140,21 @@ func (s Setting) Parse(l *Limits, text string) (err error) {
 // has none.
 func (s Setting) Encode(l Limits) (string, error) {
 	switch wanted, _ := s.fields(&l, &QueueInfo{}); field := wanted.(type) {
-	case **Rate:
+	case **jobdata.Rate:
 		if *field != nil {
-			return EncodeRate(**field), CheckRate(s.Label, **field)
+			return jobdata.EncodeRate(**field), jobdata.CheckRate(s.Label, **field)
 		}
 	case **time.Duration:
-		if d := *field; d != nil && (*d < 0 || *d > MaxDelay) {
-			return "", fmt.Errorf("%s %v: must be 0 to 100 years%w", s.Label, *d, BadInput)
+		if d := *field; d != nil && (*d < 0 || *d > jobdata.MaxDelay) {
+			return "", fmt.Errorf("%s %v: must be 0 to 100 years%w", s.Label, *d, jobdata.BadInput)
 		} else if d != nil {
-			return strconv.FormatInt(Millis(*d), 10), nil
+			return strconv.FormatInt(jobdata.Millis(*d), 10), nil
 		}
 	case **int:
 		switch n := *field; {
 		case n == nil:
-		case *n < 0 || *n > MaxActive:
-			return "", fmt.Errorf("%s %d: must be 0 to %d%w", s.Label, *n, MaxActive, BadInput)
+		case *n < 0 || *n > jobdata.MaxActive:
+			return "", fmt.Errorf("%s %d: must be 0 to %d%w", s.Label, *n, jobdata.MaxActive, jobdata.BadInput)
 		default:
 			return strconv.Itoa(*n), nil
 		}
@@ -162,10 +166,10 @@ func (s Setting) Encode(l Limits) (string, error) {
 func (s Setting) Format(stored string) string {
 	switch {
 	case s.Type() == TypeRate:
-		return DecodeRate(stored).String()
+		return jobdata.DecodeRate(stored).String()
 	case s.Type() == TypeDuration:
-		return FormatDuration(time.Duration(ParseInt(stored)) * time.Millisecond)
-	case ParseInt(stored) == 0:
+		return jobdata.FormatDuration(time.Duration(jobdata.ParseInt(stored)) * time.Millisecond)
+	case jobdata.ParseInt(stored) == 0:
 		return "0"
 	}
 	return stored
@@ -186,21 +190,21 @@ func (s Setting) Of(q QueueInfo) string {
 	case *int64:
 		return s.Format(strconv.FormatInt(*field, 10))
 	case *time.Duration:
-		return FormatDuration(*field)
+		return jobdata.FormatDuration(*field)
 	}
-	return effective.(*Rate).String()
+	return effective.(*jobdata.Rate).String()
 }
 
 // readSettings sets the effective and the declared values of q from the fields of its meta.
 func (q *QueueInfo) readSettings(meta map[string]string) {
 	for _, s := range Settings {
 		switch _, effective := s.fields(&Limits{}, q); field := effective.(type) {
-		case *Rate:
-			*field = DecodeRate(meta[s.Name])
+		case *jobdata.Rate:
+			*field = jobdata.DecodeRate(meta[s.Name])
 		case *time.Duration:
-			*field = time.Duration(ParseInt(meta[s.Name])) * time.Millisecond
+			*field = time.Duration(jobdata.ParseInt(meta[s.Name])) * time.Millisecond
 		case *int64:
-			*field = ParseInt(meta[s.Name])
+			*field = jobdata.ParseInt(meta[s.Name])
 		}
 		if record := meta[s.DeclaredField()]; record != "" {
 			q.declared += s.Name + " " + record + "\n"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -41,7 +42,7 @@ func (c *Store) PipelineOf(ctx context.Context, queue string) (Pipe, error) {
 
 // IsMasterAway reports an error of a cluster that may affect only the queues of one master.
 func (c *Store) IsMasterAway(err error) bool {
-	return c.Cluster != nil && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrBusy))
+	return c.Cluster != nil && (errors.Is(err, jobdata.ErrUnreachable) || errors.Is(err, jobdata.ErrBusy))
 }
 
 // Ahead returns how far the clock of a queue's master is ahead of the clock of the master that has the
@@ -103,7 +104,8 @@ func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)
 	all := make([]OnMaster[T], len(masters))
 	var calls sync.WaitGroup
 	for i, m := range masters {
-		if all[i] = (OnMaster[T]{Addr: m.Addr, Slots: m.Slots, Err: WrapError("ask Redis", m.Away)}); m.Away == nil {
+		all[i] = (OnMaster[T]{Addr: m.Addr, Slots: m.Slots, Err: WrapError("ask Redis", m.Away)})
+		if m.Away == nil {
 			calls.Go(func() {
 				all[i].Value, all[i].Err = ask(&Store{Redis: m.Client, Keys: c.Keys, Sentinel: c.Sentinel, isMaster: true})
 			})
@@ -124,7 +126,7 @@ func worstOfMasters[T any](ctx context.Context, c *Store, ask func(*Store, conte
 	answered := false
 	for _, m := range all {
 		switch {
-		case errors.Is(m.Err, ErrUnreachable), errors.Is(m.Err, ErrBusy), errors.Is(m.Err, ErrReadOnly):
+		case errors.Is(m.Err, jobdata.ErrUnreachable), errors.Is(m.Err, jobdata.ErrBusy), errors.Is(m.Err, jobdata.ErrReadOnly):
 			c.Cluster.Suspect(m.Addr)
 			err = m.Err
 		case m.Err != nil:
@@ -150,7 +152,7 @@ func (c *Store) checkMasters(ctx context.Context, check func(*Store, context.Con
 // oneQueuePerMaster makes up names of queues, so that each master has one.
 func (c *Store) oneQueuePerMaster(ctx context.Context) (names []string, err error) {
 	if c.Cluster == nil {
-		return []string{DefaultQueue}, nil
+		return []string{jobdata.DefaultQueue}, nil
 	}
 	masters, err := c.Cluster.Masters(ctx)
 	has := map[string]bool{"": true}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 )
 
@@ -33,7 +34,7 @@ func (c *Store) Repeat(ctx context.Context, call func() error) error {
 		return unknown || c.IsMoving(err) || IsLate(err)
 	})
 	if err != nil && unknown {
-		return fmt.Errorf("%w: %w", ErrUnknown, err)
+		return fmt.Errorf("%w: %w", jobdata.ErrUnknown, err)
 	}
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Limits of a search. Redis serves nobody else during a step.
@@ -17,16 +19,16 @@ const (
 // Search is one step of a search. It reads jobs from the start of ids, at least one, and returns their
 // number in read. hits are the indices in ids of the jobs whose payload contains text, and whose header
 // contains the MetaMark of each pair of meta. The caller must still compare the metadata of these jobs.
-func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids []string) (read int, hits []int, err error) {
+func (c *Store) Search(ctx context.Context, queue, text string, meta jobdata.Meta, ids []string) (read int, hits []int, err error) {
 	var marks []string
-	for key, value := range meta.pairs() {
-		marks = append(marks, MetaMark(key, value))
+	for key, value := range jobdata.MetaPairs(meta) {
+		marks = append(marks, jobdata.MetaMark(key, value))
 	}
 	ids = ids[:min(len(ids), SearchJobs)]
-	texts := spellings(text)
+	texts := jobdata.Spellings(text)
 	budget := SearchBytes / len(texts) // each spelling reads the payloads again
 	texts = append(texts, "", "")
-	args := append(make([]any, 0, 6+len(ids)), text, strings.Join(marks, " "), budget, escapeFor(text), texts[1], texts[2])
+	args := append(make([]any, 0, 6+len(ids)), text, strings.Join(marks, " "), budget, jobdata.EscapeFor(text), texts[1], texts[2])
 	for _, id := range ids {
 		args = append(args, id)
 	}
@@ -34,14 +36,15 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 	if err != nil {
 		return 0, nil, err
 	}
-	if read = int(r.Int(2)); read < 1 || read > len(ids) {
+	read = int(r.Int(2))
+	if read < 1 || read > len(ids) {
 		return 0, nil, fmt.Errorf("script search: it has read %d of %d jobs", read, len(ids))
 	}
 	for i := range r.List(3) {
 		hits = append(hits, int(r.List(3).Int(i)))
 	}
 	for i, undecided := 0, r.List(4); i < len(undecided); i += 2 {
-		if _, payload, _ := strings.Cut(undecided.Str(i+1), "\n"); ContainsText(payload, text) {
+		if _, payload, _ := strings.Cut(undecided.Str(i+1), "\n"); jobdata.ContainsText(payload, text) {
 			hits = append(hits, int(undecided.Int(i)))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
@@ -152,13 +153,13 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 		s.NoConfig = true
 	}
 	if s.AOF {
-		s.Replay, _ = c.Redis.Do(ctx, "acl", "dryrun", "default", "hset", c.Keys.Of(DefaultQueue, "jobs"), "field", "value").Text()
+		s.Replay, _ = c.Redis.Do(ctx, "acl", "dryrun", "default", "hset", c.Keys.Of(jobdata.DefaultQueue, "jobs"), "field", "value").Text()
 	}
 	switch {
 	case s.Cluster && !c.isMaster:
-		return s, Wrap("ask Redis", "", "", ErrCluster)
+		return s, Wrap("ask Redis", "", "", jobdata.ErrCluster)
 	case s.Role != "master":
-		return s, Wrap("ask Redis", "", "", fmt.Errorf("%w: it is a replica", ErrReadOnly))
+		return s, Wrap("ask Redis", "", "", fmt.Errorf("%w: it is a replica", jobdata.ErrReadOnly))
 	}
 	return s, nil
 }
@@ -166,7 +167,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 // HasAnyNodeRun reports whether a node has ever run under this prefix. It looks for keys that producers never
 // write: sessions exists while a node runs, and epoch and markers stay after the last node has stopped.
 func (c *Store) HasAnyNodeRun(ctx context.Context) (bool, error) {
-	found, err := c.Redis.Exists(ctx, c.Keys.List(SharedName, []string{"sessions", "epoch", "markers"})...).Result()
+	found, err := c.Redis.Exists(ctx, c.Keys.List(jobdata.SharedName, []string{"sessions", "epoch", "markers"})...).Result()
 	return found > 0, Wrap("ask Redis", "", "", err)
 }
 
@@ -209,8 +210,8 @@ func parseInfo(text string) map[string]string {
 func ServerOf(f map[string]string) Server {
 	s := Server{
 		Engine: "redis", Version: f["redis_version"], Role: f["role"], Cluster: f["cluster_enabled"] == "1",
-		AOF: f["aof_enabled"] == "1", Eviction: f["maxmemory_policy"], MaxBytes: ParseInt(f["maxmemory"]),
-		Bytes: ParseInt(f["used_memory"]), Replicas: int(ParseInt(f["connected_slaves"])), RDB: true,
+		AOF: f["aof_enabled"] == "1", Eviction: f["maxmemory_policy"], MaxBytes: jobdata.ParseInt(f["maxmemory"]),
+		Bytes: jobdata.ParseInt(f["used_memory"]), Replicas: int(jobdata.ParseInt(f["connected_slaves"])), RDB: true,
 	}
 	if v := f["valkey_version"]; v != "" {
 		s.Engine, s.Version = "valkey", v

@@ -72,3 +72,16 @@ func TestWarningsNameWhatEndangersJobs(t *testing.T) {
 		}
 	}
 }
+
+func FuzzServer(f *testing.F) {
+	for s := range serverSamples {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, info string) {
+		s := ServerOf(parseInfo(info))
+		_, _, _ = s.String(), s.Warnings(), s.TooOld()
+		if s.Engine == "" || s.Embedded() != (s.Version == "") {
+			t.Errorf("server %+v", s)
+		}
+	})
+}

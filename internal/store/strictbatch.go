@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Stops keeps a batch of enqueues from leaving a gap in a strict group. After a job was not stored, Stops
@@ -19,7 +21,7 @@ type Stops struct {
 type BatchJob struct {
 	At           int // its position in the batch
 	Queue, Group string
-	Order        Order
+	Order        jobdata.Order
 }
 
 // UnknownGroup is the Group of a job that cannot be read.
@@ -42,25 +44,26 @@ const maxStops = 200_000
 
 // LeavesGap reports whether the error of an enqueue means that the job may be missing in its group.
 func LeavesGap(err error) bool {
-	return err != nil && !errors.Is(err, ErrExists) && !errors.Is(err, ErrReserved) && !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrUnconfirmed)
+	return err != nil && !errors.Is(err, jobdata.ErrExists) && !errors.Is(err, jobdata.ErrReserved) && !errors.Is(err, jobdata.ErrDuplicate) && !errors.Is(err, jobdata.ErrUnconfirmed)
 }
 
 // Fail notes that a job was not stored. It reports whether that can stop later jobs.
 func (s *Stops) Fail(j BatchJob, cause error) bool {
-	ungrouped := j.Group == "" || j.Group == NoGroup
+	ungrouped := j.Group == "" || j.Group == jobdata.NoGroup
 	if ungrouped && j.Order == "" {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := stopKey{queue: cmp.Or(j.Queue, DefaultQueue), group: j.Group}
-	if ungrouped || CheckGroup(j.Group) != nil || CheckName("queue", key.queue) != nil || len(s.first) >= maxStops {
-		s.note(stopKey{}, j.At, fmt.Errorf("the order is strict, and an earlier job that may be of this group was not stored%w", BadInput))
+	key := stopKey{queue: cmp.Or(j.Queue, jobdata.DefaultQueue), group: j.Group}
+	if ungrouped || jobdata.CheckGroup(j.Group) != nil || jobdata.CheckName("queue", key.queue) != nil || len(s.first) >= maxStops {
+		s.note(stopKey{}, j.At, fmt.Errorf("the order is strict, and an earlier job that may be of this group was not stored%w", jobdata.BadInput))
 		return true
 	}
 	err := stopError(j.Group, cause)
 	s.note(key, j.At, err)
-	if key.strict = j.Order != "" && j.Order != OrderSkipDead; key.strict { // also a misspelt order
+	key.strict = j.Order != "" && j.Order != jobdata.OrderSkipDead
+	if key.strict { // also a misspelt order
 		s.note(key, j.At, err)
 	}
 	return true
@@ -82,10 +85,10 @@ func stopError(group string, cause error) error {
 	switch {
 	case IsUnknown(cause):
 		return errors.New(text + " may not be stored")
-	case errors.Is(cause, ErrBadInput):
-		return fmt.Errorf("%s was not stored%w", text, BadInput)
-	case errors.Is(cause, ErrQueueFull):
-		cause = ErrQueueFull // without the id of the earlier job
+	case errors.Is(cause, jobdata.ErrBadInput):
+		return fmt.Errorf("%s was not stored%w", text, jobdata.BadInput)
+	case errors.Is(cause, jobdata.ErrQueueFull):
+		cause = jobdata.ErrQueueFull // without the id of the earlier job
 	}
 	return fmt.Errorf("%s was not stored: %w", text, cause)
 }
@@ -97,8 +100,8 @@ func (s *Stops) Check(j BatchJob) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	strict := j.Order == OrderStrict
-	if first, ok := s.first[stopKey{cmp.Or(j.Queue, DefaultQueue), j.Group, !strict}]; ok && first.at < j.At {
+	strict := j.Order == jobdata.OrderStrict
+	if first, ok := s.first[stopKey{cmp.Or(j.Queue, jobdata.DefaultQueue), j.Group, !strict}]; ok && first.at < j.At {
 		return first.err
 	}
 	if first, ok := s.first[stopKey{}]; ok && strict && first.at < j.At {

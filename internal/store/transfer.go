@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // This file contains the store's part of a transfer, which is what users call moving jobs to another queue.
@@ -50,7 +52,7 @@ type Transfer struct {
 // TransferJob is one job of a transfer.
 type TransferJob struct {
 	ID       string
-	State    State
+	State    jobdata.State
 	time     string // when the job is due or has died, in ms
 	held     string // the part of the field <id> that describes the job's unique key, or ""
 	position int64  // within the transfer, so that the jobs keep their order
@@ -83,9 +85,9 @@ func parseTransfers(queue string, ids []string, heads Reply) (all []Transfer) {
 		at := slices.IndexFunc(all, func(t Transfer) bool { return t.Token == f[0] })
 		if at < 0 {
 			at = len(all)
-			all = append(all, Transfer{Token: f[0], Source: queue, Target: f[2], Began: time.UnixMilli(ParseInt(f[3])).UTC(), fence: f[6]})
+			all = append(all, Transfer{Token: f[0], Source: queue, Target: f[2], Began: time.UnixMilli(jobdata.ParseInt(f[3])).UTC(), fence: f[6]})
 		}
-		job := TransferJob{ID: id, State: State(f[4]), time: f[5], held: append(f, "")[7], position: ParseInt(f[1])}
+		job := TransferJob{ID: id, State: jobdata.State(f[4]), time: f[5], held: append(f, "")[7], position: jobdata.ParseInt(f[1])}
 		all[at].Jobs = append(all[at].Jobs, job)
 	}
 	for _, t := range all {
@@ -124,7 +126,7 @@ func (c *Store) ArriveArgs(ctx context.Context, t Transfer) (args []any, ids []s
 	for i, job := range t.Jobs {
 		if at := i * len(parts); strings.HasPrefix(values.Str(at), t.Token+" ") {
 			ids = append(ids, job.ID)
-			args = append(args, job.ID, string(job.State), job.time, job.held, withOwnRetention(values.Str(at+1)))
+			args = append(args, job.ID, string(job.State), job.time, job.held, jobdata.WithOwnRetention(values.Str(at+1)))
 			args = append(args, values[at+2:at+len(parts)]...)
 		}
 	}
@@ -244,5 +246,5 @@ func (c *Store) HasReplica(ctx context.Context, queue string) bool {
 	pipe.HLen(ctx, c.Keys.Of(queue, "meta")) // INFO has no key, so this command routes the pipeline to the queue's master
 	info := pipe.Info(ctx, "replication")
 	SendPipeline(ctx, pipe)
-	return ParseInt(parseInfo(info.Val())["connected_slaves"]) > 0
+	return jobdata.ParseInt(parseInfo(info.Val())["connected_slaves"]) > 0
 }

@@ -7,18 +7,20 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// maxUnservedDelay is the longest time for which a node postpones a job without a handler.
-const maxUnservedDelay = time.Minute
+// MaxUnservedDelay is the longest time for which a node postpones a job without a handler.
+const MaxUnservedDelay = time.Minute
 
 func (c *Store) unservedKey(queue, kind string) string { return c.Keys.Of(queue, "unserved:"+kind) }
 
 // MarkUnserved notes that jobs of a kind are postponed for lack of a handler.
 func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
 	return Wrap("mark unserved", queue, "", c.Force(ctx, func(pipe Pipe) {
-		for _, k := range []string{kind, AnyKind} {
-			pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*maxUnservedDelay)
+		for _, k := range []string{kind, jobdata.AnyKind} {
+			pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*MaxUnservedDelay)
 		}
 	}))
 }
@@ -26,7 +28,7 @@ func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
 // Unserved returns the queues in which jobs of these kinds may be postponed for lack of a handler.
 // It leaves out a queue that it cannot read.
 func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
-	for _, some := range [][]string{{AnyKind}, kinds} { // mostly the first round leaves no queue
+	for _, some := range [][]string{{jobdata.AnyKind}, kinds} { // mostly the first round leaves no queue
 		pipe, found := c.Pipeline(), map[string]*redis.IntCmd{}
 		for _, q := range queues {
 			keys := make([]string, len(some))
@@ -44,7 +46,7 @@ func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
 // Expedite moves jobs of these kinds from delayed to waiting, if they were postponed for lack of a handler.
 func (c *Store) Expedite(ctx context.Context, queue string, kinds []string) error {
 	now, err := c.NowOf(ctx, queue)
-	names, to := " "+strings.Join(kinds, " ")+" ", now.Add(maxUnservedDelay).UnixMilli()+1
+	names, to := " "+strings.Join(kinds, " ")+" ", now.Add(MaxUnservedDelay).UnixMilli()+1
 	for r := (Reply{"OK", "", "1", "-inf", "0"}); err == nil && r.Int(2) == 1; {
 		r, err = c.Run(ctx, ExpediteScript, queue, names, r.Str(3), to, r.Str(4))
 	}

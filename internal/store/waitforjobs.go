@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // WaitForJobs blocks until a queue has a job for a node with free slots, or until wait is over. It returns
@@ -14,52 +16,11 @@ import (
 //
 // It takes the queue's wake token, a list entry that wakes one idle node. The caller must then send a Fetch,
 // even if it wants no job, so that the next token is pushed. WaitForJobs holds a connection; to cancel it,
-// close the Redis client. queues must not be empty. wait is in whole seconds, at least one.
-func (c *Store) WaitForJobs(ctx context.Context, queues []string, wait time.Duration) (string, error) {
-	return c.waitFor(ctx, "wake", queues, wait)
+// close the Redis client. queues must not be empty. wait is in whole seconds, at least one. Outside a
+// cluster, an entry in one of the lists endKeys also ends the wait.
+func (c *Store) WaitForJobs(ctx context.Context, queues []string, wait time.Duration, endKeys ...string) (string, error) {
+	return c.waitFor(ctx, "wake", queues, wait, endKeys...)
 }
-
-// WaitForJobs is like Store.WaitForJobs, and blocks a connection of the Store passed as on. To end it early,
-// call EndWait. On a cluster, cancel ctx instead.
-func (s *Session) WaitForJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (string, error) {
-	return on.waitFor(ctx, "wake", queues, wait, s.waitKey())
-}
-
-// WaitForAllJobs is like WaitForJobs, but when the wait ends it also takes the wake tokens of the other
-// queues. It returns all queues whose token it took. Do not use it on a cluster. wait must be shorter than
-// the read timeout of on.Redis.
-func (s *Session) WaitForAllJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (woken []string, _ error) {
-	keys := make([]string, len(queues), len(queues)+1)
-	for i, q := range queues {
-		keys[i] = on.Keys.Of(q, "wake")
-	}
-	pipe, others := on.Pipeline(), make([]*redis.IntCmd, len(keys))
-	first := pipe.BLPop(ctx, max(wait, time.Second), append(keys, s.waitKey())...)
-	for i, key := range keys {
-		others[i] = pipe.Del(ctx, key)
-	}
-	SendPipeline(ctx, pipe)
-	for i, key := range keys {
-		if others[i].Val() > 0 || len(first.Val()) > 0 && first.Val()[0] == key {
-			woken = append(woken, queues[i])
-		}
-	}
-	if IsNil(first.Err()) {
-		return woken, nil
-	}
-	return woken, Wrap("wait for wake", "", "", first.Err())
-}
-
-// EndWait ends the running WaitForJobs of the session, or else one that starts within a second. Closing the
-// connection would end the wait too, but could lose a wake token.
-func (s *Session) EndWait(ctx context.Context) error {
-	return Wrap("end a wait", "", "", s.c.Force(ctx, func(pipe Pipe) {
-		pipe.LPush(ctx, s.waitKey(), "1")
-		pipe.Expire(ctx, s.waitKey(), time.Second)
-	}))
-}
-
-func (s *Session) waitKey() string { return s.c.Keys.Shared("wait:" + s.id) }
 
 // WaitForDue blocks until a queue has a new earliest due time, or until wait is over. It
 // returns that queue, or "". queues and wait are as for WaitForJobs.
@@ -107,7 +68,8 @@ func (c *Store) Backlogs(ctx context.Context, queues []string) ([]int64, error) 
 	SendPipeline(ctx, pipe)
 	read := false
 	for i, b := range all {
-		if sizes[at[i]] = b.Size(); b.Err() != nil {
+		sizes[at[i]] = b.Size()
+		if b.Err() != nil {
 			sizes[at[i]] = -1
 			continue
 		}
@@ -189,7 +151,7 @@ func (c *Store) waitOnCluster(ctx context.Context, what string, queues []string,
 		case <-ctx.Done():
 			return "", WrapError("wait for "+what, &EndedError{Why: ctx.Err()})
 		case <-c.Cluster.Closed():
-			return "", WrapError("wait for "+what, ErrClosed)
+			return "", WrapError("wait for "+what, jobdata.ErrClosed)
 		}
 	}
 }

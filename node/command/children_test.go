@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
@@ -79,7 +79,7 @@ func TestTheChildrenOfAFailedProgramDoNotMakeItsJobDead(t *testing.T) {
 		if code == 1 {
 			h.childrenWait = 2 * limit // run fails if the node waits
 		}
-		if err := run(t, h, ""); verb(err) != store.OutcomeRetry || err.Error() != fmt.Sprint("exit ", code) {
+		if err := run(t, h, ""); verb(err) != jobdata.OutcomeRetry || err.Error() != fmt.Sprint("exit ", code) {
 			t.Errorf("%v, want an ordinary failure with exit %d", err, code)
 		}
 		eventually(t, "the child is gone", func() bool { return gone(number(t, dir, "pid")) })
@@ -98,7 +98,7 @@ func TestAnAttemptEndsWhileTheNodeWaitsForChildren(t *testing.T) {
 		} else {
 			stop(cause)
 		}
-		if err := <-done; !errors.Is(err, cause) || verb(err) != store.OutcomeRetry {
+		if err := <-done; !errors.Is(err, cause) || verb(err) != jobdata.OutcomeRetry {
 			t.Errorf("%v, want %v", err, cause)
 		}
 		eventually(t, "the child is gone", func() bool { return gone(pid) })
@@ -117,7 +117,7 @@ func TestATimeoutDuringTheWaitForChildrenMakesTheJobDead(t *testing.T) {
 		pid := number(t, dir, "pid")
 		stop(queue.ErrTimeout)
 		err := <-done
-		return verb(err) == store.OutcomeDead && strings.Contains(err.Error(), fmt.Sprintf("(pid %d)", pid))
+		return verb(err) == jobdata.OutcomeDead && strings.Contains(err.Error(), fmt.Sprintf("(pid %d)", pid))
 	})
 }
 

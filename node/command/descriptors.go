@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // A process may have only so many files open. This file keeps programs from using up the node's file descriptors,
@@ -63,10 +63,10 @@ func isOutOfFiles(err error) bool {
 func returnIfOutOfFiles(err error) error {
 	switch {
 	case errors.Is(err, syscall.EMFILE):
-		return store.NoRoom(fmt.Errorf("too few file descriptors to start a program, under a limit of %d open files: "+
+		return jobrun.NoRoom(fmt.Errorf("too few file descriptors to start a program, under a limit of %d open files: "+
 			"raise that limit (LimitNOFILE in the unit, or ulimit -n), or lower the number of workers", child.FileLimit()))
 	case errors.Is(err, syscall.ENFILE):
-		return store.NoRoom(errors.New("too few file descriptors to start a program, because the whole system has too many open files: " +
+		return jobrun.NoRoom(errors.New("too few file descriptors to start a program, because the whole system has too many open files: " +
 			"raise its limit (sysctl fs.file-max on Linux), or lower the number of workers"))
 	}
 	return err

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -19,7 +19,7 @@ func TestOnlyALackOfDescriptorsReturnsTheJob(t *testing.T) {
 		// A job with one attempt has not started, so it also survives a stop or a timeout at that moment.
 		for _, cause := range []error{nil, queue.ErrShutdown, queue.ErrSessionLost, queue.ErrTimeout} {
 			result := (&queue.Claim{Info: queue.Info{Attempt: 1, MaxAttempts: 1}}).Judge("n1", cause, err)
-			if isReturned := result.Verb == store.OutcomeRelease; isReturned != (remedy != "") {
+			if isReturned := result.Verb == jobdata.OutcomeRelease; isReturned != (remedy != "") {
 				t.Errorf("%v, with the cause %v: the job is %v", errno, cause, result.Verb)
 			}
 		}

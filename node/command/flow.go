@@ -9,9 +9,9 @@ import (
 	"os"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -23,11 +23,11 @@ func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []s
 		return nil, nil
 	}
 	env = []string{"KELPIE_FLOW=" + job.Flow, "KELPIE_STEP=" + job.Step}
-	mark := store.MarkOf(job)
+	mark := jobrun.MarkOf(job)
 	if f == noReportFiles && (mark.Inputs || len(mark.AddsTo) > 0) {
 		return nil, errors.New("$KELPIE_INPUTS and $KELPIE_ADD cannot be made: set TMPDIR of the node to a writable folder")
 	}
-	if f == noReportFiles && store.IsInput(job) {
+	if f == noReportFiles && jobrun.IsInput(job) {
 		return nil, errors.New("a step reads the result, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
 	}
 	if mark.Inputs {

@@ -118,7 +118,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -170,7 +170,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	saved, err := store.SavedOf(ctx, &job.Info)
+	saved, err := jobrun.SavedOf(ctx, &job.Info)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (f *reportFiles) prepare(ctx context.Context, job *queue.Info, saves *saver
 	if err != nil {
 		return nil, nil, err
 	}
-	if f == noReportFiles && store.IsAwaited(job) {
+	if f == noReportFiles && jobrun.IsAwaited(job) {
 		return nil, nil, errors.New("the job is awaited, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
 	}
 	namespaceEnv, err = f.prepareNamespace(ctx)

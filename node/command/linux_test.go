@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -42,9 +42,9 @@ func TestManyProgramsLeaveNothingBehind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, _ := shell(t, script)
 			h.childrenWait = 0
-			want := store.OutcomeComplete
+			want := jobdata.OutcomeComplete
 			if strings.Contains(script, "sleep") {
-				want = store.OutcomeDead
+				want = jobdata.OutcomeDead
 			}
 			if err := run(t, h, "x"); verb(err) != want {
 				t.Fatal(err)
@@ -166,7 +166,7 @@ func TestAChildInAnotherProcessGroupBelongsToTheJob(t *testing.T) {
 		t.Parallel()
 		h, dir := shell(t, sleeper+" & until [ -s pid ]; do sleep 0.01; done")
 		h.childrenWait = 0
-		if err := run(t, h, ""); verb(err) != store.OutcomeDead || !strings.Contains(err.Error(), "timeout (pid ") {
+		if err := run(t, h, ""); verb(err) != jobdata.OutcomeDead || !strings.Contains(err.Error(), "timeout (pid ") {
 			t.Errorf("%v, want a dead job that names the child", err)
 		}
 		eventually(t, "the child is gone", func() bool { return gone(number(t, dir, "pid")) })

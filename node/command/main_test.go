@@ -19,7 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -115,7 +115,7 @@ func run(t testing.TB, h *Handler, payload string) error {
 }
 
 // verb is what becomes of a job with attempts left.
-func verb(err error) store.Outcome {
+func verb(err error) jobdata.Outcome {
 	return (&queue.Claim{Info: queue.Info{Attempt: 1, MaxAttempts: 3}}).Settle("n1", err).Verb
 }
 

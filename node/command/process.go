@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -102,7 +102,7 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	}
 	p.redraws.To = io.MultiWriter(&p.output, &p.lines)
 	if h.jobOutput {
-		p.jobOutput = joboutput.NewProgramWriter(store.ProgramOutput(&job.Info))
+		p.jobOutput = joboutput.NewProgramWriter(jobrun.ProgramOutput(&job.Info))
 	}
 	started := make(chan error, 1)
 	go p.run(started)

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -112,7 +112,7 @@ func TestGrandchildrenHoldNothingUp(t *testing.T) {
 			}
 			select {
 			case err := <-done:
-				isDead := verb(err) == store.OutcomeDead
+				isDead := verb(err) == jobdata.OutcomeDead
 				if tt.cut != errors.Is(err, queue.ErrTimeout) || leavesChild != isDead || tt.escape != (err == nil) {
 					t.Errorf("it ended with %v", err)
 				}
@@ -204,26 +204,26 @@ func TestHowAProgramEnded(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		script string
-		want   store.Outcome
+		want   jobdata.Outcome
 		text   string // of the failure
 	}{
-		"exit 0 completes the job":                        {"exit 0", store.OutcomeComplete, ""},
-		"and nobody is told what it wrote":                {"echo warning >&2", store.OutcomeComplete, ""},
-		"exit 1 is tried again":                           {"exit 1", store.OutcomeRetry, "exit 1"},
-		"so is exit 2":                                    {"exit 2", store.OutcomeRetry, "exit 2"},
-		"and EX_TEMPFAIL":                                 {"exit 75", store.OutcomeRetry, "exit 75"},
-		"and what a shell calls not executable":           {"exit 126", store.OutcomeRetry, "exit 126"},
-		"and what a shell calls not found":                {"nowhere-to-be-found", store.OutcomeRetry, "exit 127: "},
-		"and exit 255":                                    {"exit 255", store.OutcomeRetry, "exit 255"},
-		"EX_DATAERR is dead at once":                      {"echo 'no such column'; exit 65", store.OutcomeDead, "exit 65: no such column"},
-		"a program that kills itself is no success":       {"kill -9 $$", store.OutcomeRetry, "signal 9 (killed)"},
-		"nor is one that crashes":                         {"ulimit -c 0; kill -SEGV $$", store.OutcomeRetry, "signal 11 (segmentation fault)"},
-		"nor one that is terminated":                      {"kill -TERM $$", store.OutcomeRetry, "signal 15 (terminated)"},
-		"a shell that says 137 is not a signal":           {"exit 137", store.OutcomeRetry, "exit 137"},
-		"both streams are kept in order":                  {"echo one; echo two >&2; echo three; exit 3", store.OutcomeRetry, "exit 3: one\ntwo\nthree"},
-		"what it wrote is kept though it is killed":       {"echo here; kill -9 $$", store.OutcomeRetry, "signal 9 (killed): here"},
-		"a program may close its streams and go on":       {"exec <&- >&- 2>&-; exit 4", store.OutcomeRetry, "exit 4"},
-		"a program that ends beside its child is counted": {"sleep 1000 & exit 5", store.OutcomeRetry, "exit 5"},
+		"exit 0 completes the job":                        {"exit 0", jobdata.OutcomeComplete, ""},
+		"and nobody is told what it wrote":                {"echo warning >&2", jobdata.OutcomeComplete, ""},
+		"exit 1 is tried again":                           {"exit 1", jobdata.OutcomeRetry, "exit 1"},
+		"so is exit 2":                                    {"exit 2", jobdata.OutcomeRetry, "exit 2"},
+		"and EX_TEMPFAIL":                                 {"exit 75", jobdata.OutcomeRetry, "exit 75"},
+		"and what a shell calls not executable":           {"exit 126", jobdata.OutcomeRetry, "exit 126"},
+		"and what a shell calls not found":                {"nowhere-to-be-found", jobdata.OutcomeRetry, "exit 127: "},
+		"and exit 255":                                    {"exit 255", jobdata.OutcomeRetry, "exit 255"},
+		"EX_DATAERR is dead at once":                      {"echo 'no such column'; exit 65", jobdata.OutcomeDead, "exit 65: no such column"},
+		"a program that kills itself is no success":       {"kill -9 $$", jobdata.OutcomeRetry, "signal 9 (killed)"},
+		"nor is one that crashes":                         {"ulimit -c 0; kill -SEGV $$", jobdata.OutcomeRetry, "signal 11 (segmentation fault)"},
+		"nor one that is terminated":                      {"kill -TERM $$", jobdata.OutcomeRetry, "signal 15 (terminated)"},
+		"a shell that says 137 is not a signal":           {"exit 137", jobdata.OutcomeRetry, "exit 137"},
+		"both streams are kept in order":                  {"echo one; echo two >&2; echo three; exit 3", jobdata.OutcomeRetry, "exit 3: one\ntwo\nthree"},
+		"what it wrote is kept though it is killed":       {"echo here; kill -9 $$", jobdata.OutcomeRetry, "signal 9 (killed): here"},
+		"a program may close its streams and go on":       {"exec <&- >&- 2>&-; exit 4", jobdata.OutcomeRetry, "exit 4"},
+		"a program that ends beside its child is counted": {"sleep 1000 & exit 5", jobdata.OutcomeRetry, "exit 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -232,7 +232,7 @@ func TestHowAProgramEnded(t *testing.T) {
 			if got := verb(err); got != tt.want {
 				t.Errorf("%v: the job is %v, want %v", err, got, tt.want)
 			}
-			if tt.want == store.OutcomeComplete {
+			if tt.want == jobdata.OutcomeComplete {
 				return
 			}
 			if text := err.Error(); text != tt.text && !(strings.HasSuffix(tt.text, ": ") && strings.HasPrefix(text, tt.text)) {
@@ -277,7 +277,7 @@ func TestAProgramThatCannotBeStarted(t *testing.T) {
 				want = "text file busy"
 			}
 			err := run(t, h, "x")
-			if verb(err) != store.OutcomeRetry || !strings.HasPrefix(err.Error(), "cannot start program: ") || !strings.Contains(err.Error(), want) {
+			if verb(err) != jobdata.OutcomeRetry || !strings.HasPrefix(err.Error(), "cannot start program: ") || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want a failure that is tried again, with %q", err, want)
 			}
 		})

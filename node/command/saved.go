@@ -10,8 +10,9 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -24,7 +25,7 @@ type saver struct {
 	job  *queue.Info
 	stop func(cause error) // sends SIGTERM to the program
 
-	saved  store.Saved     // at the start of the program
+	saved  jobdata.Saved   // at the start of the program
 	name   string          // of value
 	value  json.RawMessage // read but not yet saved, or nil
 	wait   *waitLine       // the last one
@@ -82,7 +83,7 @@ func (s *saver) take(line savedFields) (taken bool) {
 }
 
 func parseWait(name string, timeout json.RawMessage) *waitLine {
-	if err := store.CheckName("name", name); err != nil {
+	if err := jobdata.CheckName("name", name); err != nil {
 		return &waitLine{fault: badLine("wait: %w", err)}
 	}
 	var text string
@@ -108,9 +109,9 @@ func (s *saver) flush() {
 	if s.value = nil; value == nil || s.err != nil {
 		return
 	}
-	store.RenewAtSave(s.job)
+	jobrun.RenewAtSave(s.job)
 	if err := s.job.Save(s.ctx, s.name, value); err != nil {
-		if s.stop(err); !errors.Is(err, store.ErrMove) { // a program may still save while it stops
+		if s.stop(err); !errors.Is(err, jobrun.ErrMove) { // a program may still save while it stops
 			s.err = err
 		}
 	}
@@ -157,5 +158,5 @@ func (s *saver) beginWait(w waitLine) error {
 	if _, err := s.job.WaitFor(s.ctx, w.name, w.timeout, nil); err != nil {
 		return err
 	}
-	return store.Wait(w.name, w.timeout) // the outcome came while the program ran, so the job runs again at once
+	return jobrun.Wait(w.name, w.timeout) // the outcome came while the program ran, so the job runs again at once
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/basics/child"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -45,7 +45,7 @@ func TestTheErrorSaysWhyAScriptCannotStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			err := run(t, handler(t, Options{Program: writeProgram(t, tt.text)}), "")
-			if verb(err) != store.OutcomeRetry || !strings.Contains(err.Error(), tt.want) {
+			if verb(err) != jobdata.OutcomeRetry || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("%v, want a failure that is tried again, with %q", err, tt.want)
 			}
 		})

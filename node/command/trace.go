@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // startSpan starts the span of a program. The span is nil if traces are off.
@@ -29,7 +29,7 @@ func endSpan(span trace.Span, p *process, err error) {
 		span.SetAttributes(attribute.Int("process.pid", p.cmd.ProcessState.Pid()), attribute.Int("process.exit.code", p.cmd.ProcessState.ExitCode()))
 	}
 	if err != nil {
-		tracing.Fail(span, "_OTHER", store.CutError(err.Error(), tracing.MaxText))
+		tracing.Fail(span, "_OTHER", jobdata.CutError(err.Error(), tracing.MaxText))
 	}
 	span.End()
 }

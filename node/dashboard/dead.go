@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -86,7 +86,7 @@ func deadPage(r *request) error {
 	if v.Causes = len(groups); !v.Searches {
 		v.Jobs = all
 	}
-	page := min(max(int(store.ParseInt(r.value("page"))), 1), (len(groups)-1)/causesPerPage+1)
+	page := min(max(int(jobdata.ParseInt(r.value("page"))), 1), (len(groups)-1)/causesPerPage+1)
 	if groups = groups[(page-1)*causesPerPage:]; len(groups) > causesPerPage {
 		groups, v.Next = groups[:causesPerPage], page+1
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -64,7 +65,7 @@ func (e reworded) Unwrap() error { return e.cause }
 // withoutContext drops the operation, the queue and the job from the text of an error, for a page that shows them.
 func withoutContext(err error) error {
 	text := err.Error()
-	if op, ok := errors.AsType[*store.OpError](err); ok && op.Error() == text {
+	if op, ok := errors.AsType[*jobdata.OpError](err); ok && op.Error() == text {
 		text = op.Err.Error()
 	}
 	return reworded{err, strings.TrimPrefix(text, queue.ErrWrongState.Error()+": ")}
@@ -76,7 +77,7 @@ func (r *request) explain(err error) (status int, title, text string) {
 		err = &store.MovedError{}
 	}
 	status, title = classify(err)
-	text = sentence(store.PlainText(err))
+	text = sentence(jobdata.PlainText(err))
 	if status >= http.StatusInternalServerError && r.ctx.Err() == nil {
 		r.source.Failed(r.Pattern, err)
 		text += ` If the problem stays, run "kelpie doctor".`

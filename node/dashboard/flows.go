@@ -13,10 +13,10 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -143,7 +143,7 @@ func flowsPage(r *request) (err error) {
 	var l flowList
 	if r.awaitSnapshot(); r.snapshot().Flows.Used {
 		l, err = overview.Cached(r.ctx, r.monitor, fmt.Sprint("flows ", states[start:], before), func(ctx context.Context, c *queue.Client) (flowList, error) {
-			return listFlows(ctx, c, states[start:], store.ParseInt(before))
+			return listFlows(ctx, c, states[start:], jobdata.ParseInt(before))
 		})
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func (r *request) flow(id string) (f *flows.Flow, err error) {
 		f, err = overview.Cached(r.ctx, r.monitor, flowURL(id), read)
 	}
 	if err == nil && !r.mayUseFlow(f) {
-		return nil, store.ErrNoFlow
+		return nil, jobdata.ErrNoFlow
 	}
 	return f, err
 }
@@ -188,7 +188,7 @@ func withFlow(serve func(*request, *flows.Flow) error) func(*request) error {
 	return func(r *request) error {
 		id := strings.TrimSpace(r.PathValue("id")) // see pathPart
 		f, err := r.flow(id)
-		if errors.Is(err, store.ErrNoFlow) {
+		if errors.Is(err, jobdata.ErrNoFlow) {
 			return fail(http.StatusNotFound, "There is no flow %.200s. A flow is deleted when its retention ends.", id)
 		} else if err != nil {
 			return err
@@ -255,7 +255,7 @@ func flowPage(r *request, f *flows.Flow) (err error) {
 }
 
 func stepPage(r *request, f *flows.Flow) error {
-	name, onlyFailed, from := r.PathValue("step"), r.value("failed") != "", int(max(store.ParseInt(r.value("from")), 0))
+	name, onlyFailed, from := r.PathValue("step"), r.value("failed") != "", int(max(jobdata.ParseInt(r.value("from")), 0))
 	i := slices.IndexFunc(f.Steps, func(s flows.StepInfo) bool { return s.Name == name })
 	if i < 0 {
 		return fail(http.StatusNotFound, "Flow %s has no step %.100s.", f.ID, name)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -123,7 +123,7 @@ func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
 func TestTheDeadJobOfACancelledFlowIsNotRetried(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	const id = store.FlowJobPrefix + "u:0:0"
+	const id = jobdata.FlowJobPrefix + "u:0:0"
 	s := c.jobs.Store()
 	// Only what a retry reads of a cancelled flow, so that no sweeper removes the job first.
 	check(t, s.Redis.HSet(t.Context(), s.Keys.Flow("u", "record"), "id", "order", "state", "running", "cancel", "token").Err())

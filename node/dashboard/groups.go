@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -110,7 +111,7 @@ func readGroups(ctx context.Context, s *store.Store, q queue.QueueInfo, part str
 // findGroups returns the largest groups whose name contains text, in the queues that the caller may see. It gives up
 // after findGroupsFor. A queue that it could not search gets a result that leads to the search on that queue's page.
 func (r *request) findGroups(text string) ([]searchResult, error) {
-	if store.CheckGroup(text) != nil {
+	if jobdata.CheckGroup(text) != nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, findGroupsFor)

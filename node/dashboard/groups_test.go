@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -79,8 +79,8 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	for _, r := range c.jobs.EnqueueMany(ctx, append(requests, requests[777], requests[777], requests[1099])) {
 		check(t, r.Err)
 	}
-	for session := must(c.jobs.Store().Session("n1-a")); must(c.jobs.Store().Unsorted(ctx, "default")) > 0; {
-		must(session.Fetch(ctx, "default", store.Fetch{}))
+	for session := must(jobrun.NewSession(c.jobs.Store(), "n1-a")); must(c.jobs.Store().Unsorted(ctx, "default")) > 0; {
+		must(session.Fetch(ctx, "default", jobrun.Fetch{}))
 	}
 	p := c.until("/queues/default", "50 of over 1,000 groups.", "g0777 ready 3", "g1099 ready 2")
 	if strings.Count(p.body, "/groups/pause") != 50 || !strings.Contains(p.target("/jobs?group="), "g0777") {
@@ -98,6 +98,6 @@ func TestTheListOfManyGroupsIsShortAndFindsEach(t *testing.T) {
 	c.until("/queues/default?q=g9999", "No group matches.")
 	check(t, c.jobs.Groups("default").Pause(ctx, "without-jobs"))
 	check(t, c.jobs.Store().Redis.HDel(ctx, c.jobs.Store().Key("default", "meta"), "check").Err()) // the next fetch counts the paused groups
-	must(must(c.jobs.Store().Session("n1-b")).Fetch(ctx, "default", store.Fetch{}))
+	must(must(jobrun.NewSession(c.jobs.Store(), "n1-b")).Fetch(ctx, "default", jobrun.Fetch{}))
 	c.until("/queues/default", "without-jobs paused since", "51 of over 1,000 groups.")
 }

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -34,7 +34,7 @@ type jobView struct {
 	Wait            stuck.Wait
 	nodes           []queue.NodeInfo
 	starts          map[int64]time.Time // of the failed attempts
-	retries         []bool              // see store.AttemptHistory.Retries
+	retries         []bool              // see jobdata.AttemptHistory.Retries
 	Input, Output   content
 	Written         string              // its output
 	Of              *queue.ScheduleInfo // that has started it, if that still exists
@@ -117,11 +117,11 @@ func jobPage(r *request) error {
 func (v *jobView) readPast(ctx context.Context, c *queue.Client) {
 	read := func(key string) string { return c.Store().Redis.HGet(ctx, c.Store().Keys.Of(v.Queue, key), v.ID).Val() }
 	if len(v.Errors) > 0 {
-		history := store.ParseHistory(read("tries"))
+		history := jobdata.ParseHistory(read("tries"))
 		v.starts, v.retries = history.Starts(), history.Retries()
 	}
 	if v.LastNode != "" {
-		last := store.ParseLastAttemptNote(read("lines"))
+		last := jobdata.ParseLastAttemptNote(read("lines"))
 		if last.IsPulled {
 			v.Worker = cmp.Or(last.Worker, "a pull worker")
 		}
@@ -303,7 +303,7 @@ func timeline(j *queue.Record, starts map[int64]time.Time, retries []bool, now t
 	}
 	switch j.State {
 	case queue.Waiting:
-		if at := store.ResumedAt(j.Saved, now); at.After(last) {
+		if at := jobdata.ResumedAt(j.Saved, now); at.After(last) {
 			add("wait", "ran or waited", "", at)
 		}
 		add("wait", "waiting", "", now)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -69,7 +70,7 @@ func (a jobAction) serve(r *request) error {
 		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: f.words(r.snapshot(), false), Brief: true, Counted: bulkstore.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
-	hasGrown := r.confirmed() && plan.Exceeds(store.ParseInt(r.value("expect")))
+	hasGrown := r.confirmed() && plan.Exceeds(jobdata.ParseInt(r.value("expect")))
 	asks, warning := !r.confirmed() || hasGrown || wrongOption != nil, ""
 	for i := 0; asks && a.Name == store.ActionRetry && i < len(plan.Parts) && warning == ""; i++ {
 		f.IDs = ids[plan.Parts[i].Queue]
@@ -133,13 +134,13 @@ const jobsInForm = 5000
 // jobsInForm it knows only the number, and the time of the question. limit is the field "At most", or nil.
 func (r *request) keepToAnswer(plan *admin.Plan, limit *int) (total int, err error) {
 	plan.KeepTo(r.value("counted"))
-	total = cmp.Or(int(max(store.ParseInt(r.value("expect")), 0)), int(plan.Total()))
+	total = cmp.Or(int(max(jobdata.ParseInt(r.value("expect")), 0)), int(plan.Total()))
 	if limit != nil {
 		total = min(total, *limit)
 	}
 	plan.Filter.Limit = total
 	retriesChosenJobs := plan.Action.Name == store.ActionRetry && !r.selectsAll()
-	if asked := store.ParseInt(r.value("asked")); asked > 0 && !retriesChosenJobs {
+	if asked := jobdata.ParseInt(r.value("asked")); asked > 0 && !retriesChosenJobs {
 		err = r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
 	return total, err
@@ -180,7 +181,7 @@ func (r *request) selectedIDs(f selection) (ids map[string][]string, skipped []s
 				if err != nil {
 					return nil, nil, err
 				}
-				if store.NodeName(j.Session) == f.node {
+				if jobdata.NodeName(j.Session) == f.node {
 					ids[name] = append(ids[name], j.ID)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -176,7 +177,7 @@ func (r *request) refuseJobForm(f jobForm, err error) error {
 		if readErr != nil { // the next submit says why
 			break
 		}
-		if errors.Is(err, store.ErrChanged) {
+		if errors.Is(err, jobdata.ErrChanged) {
 			f.startFrom(j)
 			f.Error += " The form now has its new values, apart from those that you have changed. Check them, and send it again."
 		}

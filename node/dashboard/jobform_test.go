@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -62,12 +62,12 @@ func (s *site) job(name, id string) queue.Record { return must(s.jobs.Job(s.t.Co
 
 // failAll lets the waiting jobs of a queue fail once.
 func (s *site) failAll(name string, why error) {
-	session := must(s.jobs.Store().Session(fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
-	var results []*store.Result
-	for _, c := range must(session.Fetch(s.t.Context(), name, store.Fetch{Want: 100})).Claims {
+	session := must(jobrun.NewSession(s.jobs.Store(), fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
+	var results []*jobrun.Result
+	for _, c := range must(session.Fetch(s.t.Context(), name, jobrun.Fetch{Want: 100})).Claims {
 		results = append(results, c.Settle("vm2", why))
 	}
-	must(session.Fetch(s.t.Context(), name, store.Fetch{Settle: results}))
+	must(session.Fetch(s.t.Context(), name, jobrun.Fetch{Settle: results}))
 }
 
 func TestAPayloadComesThroughTheFormUnchanged(t *testing.T) {

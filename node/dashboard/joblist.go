@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -37,7 +38,7 @@ func (c jobCursor) String() string { return fmt.Sprintf("%d~%s~%s", c.state, c.q
 
 func parseJobCursor(text string) (jobCursor, error) {
 	parts := strings.SplitN(cmp.Or(text, "0~~"), "~", 3)
-	state := int(store.ParseInt(parts[0]))
+	state := int(jobdata.ParseInt(parts[0]))
 	if len(parts) < 3 || state < 0 || state >= len(listedStates) {
 		return jobCursor{}, fail(http.StatusBadRequest, "Cursor %.40q must come from the previous page.", text)
 	}
@@ -50,8 +51,8 @@ type jobList struct {
 	next   string // "" at the end
 	readAt time.Time
 
-	stopping map[store.JobRef]bool   // active jobs that were cancelled
-	matches  map[store.JobRef]*match // of a search in the payloads
+	stopping map[jobdata.JobRef]bool   // active jobs that were cancelled
+	matches  map[jobdata.JobRef]*match // of a search in the payloads
 }
 
 // merges reports whether the jobs of several queues are sorted together.
@@ -138,7 +139,7 @@ func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error
 		}
 		for i, j := range some {
 			value, _ := values[i].(string)
-			j.Progress, _, _ = store.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
+			j.Progress, _, _ = jobdata.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
 		}
 	}
 	return nil
@@ -146,7 +147,7 @@ func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error
 
 // readStopping finds the active jobs of the list that were cancelled.
 func (l *jobList) readStopping(ctx context.Context, s *store.Store) error {
-	l.stopping = map[store.JobRef]bool{}
+	l.stopping = map[jobdata.JobRef]bool{}
 	isRead := map[string]bool{}
 	for _, j := range l.jobs {
 		if j.State != queue.Active || isRead[j.Queue] {
@@ -158,7 +159,7 @@ func (l *jobList) readStopping(ctx context.Context, s *store.Store) error {
 		}
 		isRead[j.Queue] = true
 		for id := range ids {
-			l.stopping[store.JobRef{Queue: j.Queue, ID: id}] = true
+			l.stopping[jobdata.JobRef{Queue: j.Queue, ID: id}] = true
 		}
 	}
 	return nil

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -121,7 +121,7 @@ func jobsPage(r *request) error {
 		Reached: list.reached(), IsLive: !ready || !r.search().Searches(), Actions: r.jobButtons(f),
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow {
-		ref := store.JobRef{Queue: j.Queue, ID: j.ID}
+		ref := jobdata.JobRef{Queue: j.Queue, ID: j.ID}
 		row := r.jobRow(j, list.stopping[ref], list.readAt.Add(s.Ahead(j.Queue)))
 		row.InPayload, row.InError = list.matches[ref], f.errorMatch(j)
 		return row
@@ -234,7 +234,7 @@ func suggestKinds(s *overview.Snapshot) (kinds []string) {
 		kinds = append(kinds, n.Kinds...)
 	}
 	for _, w := range s.Workers { // the snapshot hides the kinds of a worker that also serves a hidden queue
-		kinds = append(kinds, where(w.Kinds, func(kind string) bool { return kind != store.AnyKind })...)
+		kinds = append(kinds, where(w.Kinds, func(kind string) bool { return kind != jobdata.AnyKind })...)
 	}
 	slices.Sort(kinds)
 	kinds = slices.Compact(kinds)
@@ -281,7 +281,7 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 		if len(j.Errors) > 0 {
 			since = j.Errors[0].At
 		}
-		if at := store.ResumedAt(j.Saved, now); at.After(since) {
+		if at := jobdata.ResumedAt(j.Saved, now); at.After(since) {
 			since = at
 		}
 		return strings.TrimSuffix("since "+r.zone.clock(since)+", "+obstacle(r.snapshot(), j), ", ")

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -140,7 +140,7 @@ func (f *jobForm) copy(ctx context.Context, r *request, e queue.Edit) error {
 	if err != nil {
 		return err
 	} else if admin.Version(j) != f.Version { // the copy would get values that the user has not seen
-		return store.ErrChanged
+		return jobdata.ErrChanged
 	}
 	key := r.idempotencyKey(f.content())
 	job, err := r.operator().CopyJobOnce(ctx, f.Home, f.ID, e, key)
@@ -158,7 +158,7 @@ func (f *jobForm) enqueue(ctx context.Context, r *request, e queue.Edit) (err er
 // content returns all that the user has typed.
 func (f *jobForm) content() string { return fmt.Sprintf("%q %s", f.Typed, f.Payload.bytes()) }
 
-func (r *request) finishEnqueue(job queue.Request, key *store.Keyed, err error) error {
+func (r *request) finishEnqueue(job queue.Request, key *jobdata.Keyed, err error) error {
 	address := jobURL(job.Queue, key.ID)
 	switch {
 	case err == nil:

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -23,7 +24,7 @@ func queueLimits(q queue.QueueInfo) string {
 		parts = append(parts, "Dead limit: "+number(q.DeadLimit)+".")
 	}
 	if q.Retention > 0 {
-		parts = append(parts, "Default retention: "+store.FormatDuration(q.Retention)+".")
+		parts = append(parts, "Default retention: "+jobdata.FormatDuration(q.Retention)+".")
 	}
 	if q.Rate.Jobs > 0 {
 		parts = append(parts, "Rate: "+q.Rate.String()+".")
@@ -84,14 +85,14 @@ func limitGroup(r *request, name string, g queue.GroupInfo) error {
 		var l queue.GroupLimit
 		var wrongLimit, wrongRate, wrongWeight error
 		if r.hasChanged("limit") {
-			l.Active, wrongLimit = r.number("limit", 0, store.MaxActive)
+			l.Active, wrongLimit = r.number("limit", 0, jobdata.MaxActive)
 		}
 		if r.hasChanged("rate") {
 			l.Rate = new(queue.Rate)
-			*l.Rate, wrongRate = store.ParseRate("rate", r.ungrouped("rate"))
+			*l.Rate, wrongRate = jobdata.ParseRate("rate", r.ungrouped("rate"))
 		}
 		if r.hasChanged("weight") {
-			l.Weight, wrongWeight = r.number("weight", 1, store.MaxWeight)
+			l.Weight, wrongWeight = r.number("weight", 1, jobdata.MaxWeight)
 		}
 		if err := cmp.Or(wrongLimit, inField("rate", wrongRate), wrongWeight); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,12 +20,12 @@ func TestOneRowStandsForALineOnAllHosts(t *testing.T) {
 		check(t, s.jobs.SetSchedule(t.Context(), line))
 	}
 	const name = "kelpie.cron.h9"
-	id, session := must(s.jobs.RunSchedule(t.Context(), "backup.h9")), must(s.jobs.Store().Session("agent-1"))
-	claim := must(session.Fetch(t.Context(), name, store.Fetch{Want: 1})).Claims[0]
+	id, session := must(s.jobs.RunSchedule(t.Context(), "backup.h9")), must(jobrun.NewSession(s.jobs.Store(), "agent-1"))
+	claim := must(session.Fetch(t.Context(), name, jobrun.Fetch{Want: 1})).Claims[0]
 	write := store.OutputWrite{ID: id, Token: claim.Token()}
 	write.Text = []byte("the password")
 	must(s.jobs.Store().WriteOutput(t.Context(), name, []store.OutputWrite{write}))
-	must(session.Fetch(t.Context(), name, store.Fetch{Settle: []*store.Result{claim.Settle("a", errors.New("exit 1"))}}))
+	must(session.Fetch(t.Context(), name, jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("a", errors.New("exit 1"))}}))
 
 	c := s.start("a")
 	c.until("/schedules", "1 of 1 needs you", "backup failed on h9", "On 22 hosts, of which 1 needs you", "All 22 hosts").without("Run now")

@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -87,7 +88,7 @@ func (l *load) within(what string, took, limit time.Duration) {
 }
 
 func (l *load) fill() {
-	ctx, session := l.t.Context(), must(l.jobs.Store().Session("idle0-a"))
+	ctx, session := l.t.Context(), must(jobrun.NewSession(l.jobs.Store(), "idle0-a"))
 	var names []string
 	for i := range loadQueues {
 		name, n := fmt.Sprint("q", i), loadJobs/2/loadQueues
@@ -107,8 +108,8 @@ func (l *load) fill() {
 		enqueue(n, time.Hour)
 		enqueue(4*n, 0)
 		for left := 3 * n; left > 0; {
-			var results []*store.Result
-			for _, claim := range must(session.Fetch(ctx, name, store.Fetch{Want: min(left, 300)})).Claims {
+			var results []*jobrun.Result
+			for _, claim := range must(session.Fetch(ctx, name, jobrun.Fetch{Want: min(left, 300)})).Claims {
 				switch left--; left % 3 {
 				case 0:
 					results = append(results, claim.Settle("idle0", nil))
@@ -116,7 +117,7 @@ func (l *load) fill() {
 					results = append(results, claim.Settle("idle0", queue.Discard(fmt.Errorf("order %d: status %d", left, 500+left%4))))
 				}
 			}
-			must(session.Fetch(ctx, name, store.Fetch{Settle: results}))
+			must(session.Fetch(ctx, name, jobrun.Fetch{Settle: results}))
 		}
 	}
 	must(l.jobs.Enqueue(ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "q0", ID: "one"}}))

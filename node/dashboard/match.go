@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -54,7 +55,7 @@ func (l *jobList) readMatches(ctx context.Context, s *store.Store, text string) 
 	if text == "" {
 		return nil
 	}
-	l.matches = map[store.JobRef]*match{}
+	l.matches = map[jobdata.JobRef]*match{}
 	ids := map[string][]any{}
 	for _, j := range l.jobs {
 		ids[j.Queue] = append(ids[j.Queue], j.ID)
@@ -65,8 +66,8 @@ func (l *jobList) readMatches(ctx context.Context, s *store.Store, text string) 
 			return store.Wrap("search", name, "", err)
 		}
 		for i, j := range jobs {
-			if payload, from, to := store.FindText(j.PayloadStart, text); from >= 0 {
-				l.matches[store.JobRef{Queue: name, ID: some[i].(string)}] = matchAt(payload, from, to)
+			if payload, from, to := jobdata.FindText(j.PayloadStart, text); from >= 0 {
+				l.matches[jobdata.JobRef{Queue: name, ID: some[i].(string)}] = matchAt(payload, from, to)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -54,9 +55,9 @@ func readMinutes(ctx context.Context, s *store.Store, name string, now time.Time
 	for i, value := range values {
 		text, _ := value.(string)
 		if minute := &minutes[i/len(counters)]; i%len(counters) == 0 {
-			minute.In = store.ParseInt(text)
+			minute.In = jobdata.ParseInt(text)
 		} else {
-			minute.Out += store.ParseInt(text)
+			minute.Out += jobdata.ParseInt(text)
 		}
 	}
 	return recentMinutes{now.Truncate(time.Minute), minutes[0], minutes[1]}, err

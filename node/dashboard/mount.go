@@ -13,8 +13,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/api"
 	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
@@ -108,7 +108,7 @@ func Mount(client *queue.Client, opts MountOptions) (*Handler, error) {
 func (o MountOptions) caller(r *http.Request) access.Caller {
 	u := o.Authorize(r.Context().Value(requestKey{}).(*http.Request))
 	return access.Caller{
-		Name:  store.Shorten(cmp.Or(u.Name, "unknown"), 200),
+		Name:  jobdata.Shorten(cmp.Or(u.Name, "unknown"), 200),
 		Roles: view.Map(u.Roles, func(r Role) access.Role { return access.Role(r) }),
 	}
 }

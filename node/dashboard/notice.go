@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // An action ends by opening a page, which shows once what has happened: "Retried 7 jobs." with a tick, or
@@ -40,7 +40,7 @@ func (r *request) warn(address, format string, args ...any) error {
 }
 
 func (r *request) end(o outcome) error {
-	o.Text = store.Shorten(o.Text, maxNotice)
+	o.Text = jobdata.Shorten(o.Text, maxNotice)
 	r.outcome = &o
 	r.refresh()
 	value := url.QueryEscape(o.Text)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/webstore"
 )
 
@@ -35,12 +35,12 @@ func onceField() template.HTML {
 // idempotencyKey gives a new job an id that depends on the form and on the content of the job. An action that enqueues
 // needs it beside the record of the form: if the answer of Redis is lost, the form is released although the job exists.
 // It returns nil for a request that no form has sent.
-func (r *request) idempotencyKey(content string) *store.Keyed {
+func (r *request) idempotencyKey(content string) *jobdata.Keyed {
 	if r.value("once") == "" {
 		return nil
 	}
-	sum := store.DigestOf(r.URL.Path, []byte(content))
-	return &store.Keyed{ID: "k-" + digest(r.value("once")+" "+sum), Digest: sum}
+	sum := jobdata.DigestOf(r.URL.Path, []byte(content))
+	return &jobdata.Keyed{ID: "k-" + digest(r.value("once")+" "+sum), Digest: sum}
 }
 
 // sentForms are the forms that act on this node now, and those whose outcome Redis has not taken.

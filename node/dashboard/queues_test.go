@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
@@ -178,7 +179,7 @@ func TestAJobThatCrashedNodesIsShownAndItsRetryWarns(t *testing.T) {
 	id := must(c.jobs.Enqueue(ctx, queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "mail", MaxAttempts: 2}}))
 	for _, name := range []string{"vm8", "vm10"} {
 		s, held := c.jobs.Store(), map[string][]string{"mail": {id}}
-		must(must(s.Session(name+"-a")).Fetch(ctx, "mail", store.Fetch{Want: 1}))
+		must(must(jobrun.NewSession(s, name+"-a")).Fetch(ctx, "mail", jobrun.Fetch{Want: 1}))
 		must(sweepstore.Of(s).ReclaimBlaming(ctx, s.Culprit(ctx, held), "mail", 1<<52, name+"-a", name, []string{id}))
 	}
 	const crashed = " probably crashed vm8 and vm10."

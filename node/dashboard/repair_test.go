@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -41,7 +41,7 @@ func TestProblemsLeadToTheirRepair(t *testing.T) {
 	c.until("/audit", "edited 2 jobs in defualt", "new queue default", "new kind echo, of kind ehco")
 	testkit.Eventually(t, "the page counts 3 ended jobs", func() bool { // a new minute may have begun between them
 		ended := c.get("/queues/default").matches(`enqueued and (\d+) ended`)
-		return len(ended) == 2 && store.ParseInt(ended[0])+store.ParseInt(ended[1]) == 3
+		return len(ended) == 2 && jobdata.ParseInt(ended[0])+jobdata.ParseInt(ended[1]) == 3
 	})
 
 	c.put(10, "default", "fail", "DecodeError: the payload does not fit task send: to")
@@ -78,7 +78,7 @@ func TestAnUnfinishedMoveIsFinishedFromItsCard(t *testing.T) {
 	check(t, s.Redis.Del(ctx, s.Keys.Of("mail", "saved")).Err())
 	for _, id := range ids { // it began a minute ago
 		f := strings.Fields(s.Redis.HGet(ctx, s.Keys.Of("mial", "transfers"), id).Val())
-		f[3] = strconv.FormatInt(store.ParseInt(f[3])-60_000, 10)
+		f[3] = strconv.FormatInt(jobdata.ParseInt(f[3])-60_000, 10)
 		check(t, s.Redis.HSet(ctx, s.Keys.Of("mial", "transfers"), id, strings.Join(f, " ")).Err())
 	}
 	finish := c.until("/", "Finish the move").button("Finish the move")

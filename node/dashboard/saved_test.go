@@ -6,27 +6,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // addSaver adds a job to the queue orders. It has the signal paid, was interrupted once, has saved
 // a value, and has ended its last attempt with a result.
 func (s *site) addSaver(id string, value any, result error) {
-	ctx, session := s.t.Context(), must(s.jobs.Store().Session("vm2-"+id))
+	ctx, session := s.t.Context(), must(jobrun.NewSession(s.jobs.Store(), "vm2-"+id))
 	must(s.jobs.Enqueue(ctx, queue.Request{Kind: "ship", JobOptions: queue.JobOptions{Queue: "orders", ID: id}}))
 	check(s.t, s.jobs.Signal(ctx, "orders", id, "paid", value))
-	c := must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{store.Stopped(c, "vm2")}}))
-	c = must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
+	c := must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{jobrun.Stopped(c, "vm2")}}))
+	c = must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
 	check(s.t, c.Save(ctx, "cursor", value))
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{c.Settle("vm2", result)}, Bye: true}))
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("vm2", result)}, Bye: true}))
 }
 
 func TestSavedValuesAreTextAndNeedTheRolePayload(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.addSaver("a", "<img src=x>secret\x1b[2J\u202e\u009b", store.Wait("approved", 72*time.Hour))
+	s.addSaver("a", "<img src=x>secret\x1b[2J\u202e\u009b", jobrun.Wait("approved", 72*time.Hour))
 	c := s.start("n1")
 	const job, command = "/queues/orders/jobs/a", "kelpie jobs signal -q orders a approved"
 	p := c.get(job).want(200, "for the signal approved, at most until", "Open wait approved", "1: interrupted on vm2", command,

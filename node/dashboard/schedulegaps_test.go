@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -32,10 +32,10 @@ func TestMissedTicksAndTheNewestFailureShow(t *testing.T) {
 	s.setDaily("report", 8)
 
 	// The last two runs of backup die, and a repeat of the older one completes.
-	last, session := s.setDaily("backup", 2), must(s.jobs.Store().Session("db1-1"))
+	last, session := s.setDaily("backup", 2), must(jobrun.NewSession(s.jobs.Store(), "db1-1"))
 	finish := func(err error) {
-		c := must(session.Fetch(ctx, "backup", store.Fetch{Want: 1})).Claims[0]
-		must(session.Fetch(ctx, "backup", store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}}))
+		c := must(session.Fetch(ctx, "backup", jobrun.Fetch{Want: 1})).Claims[0]
+		must(session.Fetch(ctx, "backup", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}}))
 	}
 	schedules, before := schedulestore.Of(s.jobs.Store()), last.AddDate(0, 0, -1)
 	tick := schedulestore.Tick{ScheduleDefinition: must(schedules.Schedule(ctx, "backup")).ScheduleDefinition}

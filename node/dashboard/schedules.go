@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -117,7 +118,7 @@ func runSchedule(r *request, s queue.ScheduleInfo) error {
 	q := question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"}
 	var tick time.Time
 	if text := r.value("tick"); text != "" {
-		tick = time.UnixMilli(store.ParseInt(text))
+		tick = time.UnixMilli(jobdata.ParseInt(text))
 		q.Title, q.Button = "Run "+s.Name+" again?", "Run again"
 		q.Text += " The job is due at " + r.zone.dated(tick) + ", as the first one was."
 		if at := slices.IndexFunc(s.Runs, func(run queue.ScheduleRun) bool { return run.Tick.Equal(tick) }); at >= 0 && s.Runs[at].State != queue.Dead {
@@ -149,7 +150,7 @@ func missedURL(name string, gap queue.ScheduleGap) string {
 // runMissedTicks runs the missed ticks from the field first to the field last (ms). The range keeps the action to
 // the ticks that the page has shown.
 func runMissedTicks(r *request, s queue.ScheduleInfo) error {
-	within := scheduler.TickRange{First: time.UnixMilli(store.ParseInt(r.value("first"))), Last: time.UnixMilli(store.ParseInt(r.value("last")))}
+	within := scheduler.TickRange{First: time.UnixMilli(jobdata.ParseInt(r.value("first"))), Last: time.UnixMilli(jobdata.ParseInt(r.value("last")))}
 	if r.value("only_last") != "" {
 		within.First = within.Last
 	}

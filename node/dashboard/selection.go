@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -51,7 +51,7 @@ func (r *request) selection() (selection, error) {
 	s.state, s.queue, s.node = queue.State(s.params.Get("state")), s.params.Get("queue"), s.params.Get("node")
 	s.given = admin.Select(s.params.Get)
 	s.given.Payload, s.given.Meta = search.Payload, search.Meta
-	if asked := store.ParseInt(r.PostForm.Get("now")); asked > 0 { // an answer means the minutes that its question meant
+	if asked := jobdata.ParseInt(r.PostForm.Get("now")); asked > 0 { // an answer means the minutes that its question meant
 		s.now = time.UnixMilli(asked)
 	}
 	if err := s.check(r); err != nil {

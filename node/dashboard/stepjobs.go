@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -67,4 +67,4 @@ func stepJobOf(step flows.StepInfo, j flows.Job) stepJob {
 
 // causeLine shortens an error for a row of a list. Of a long line it keeps both ends, because a wrapped error of
 // Go names its cause last.
-func causeLine(text string) string { return excerpt(store.CutError(queue.ErrorLine(text), 300), 450) }
+func causeLine(text string) string { return excerpt(jobdata.CutError(queue.ErrorLine(text), 300), 450) }

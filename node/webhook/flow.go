@@ -13,8 +13,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -28,13 +29,13 @@ import (
 // Limits for the steps of a flow, in bytes.
 const (
 	maxBodyWithInputs = 1 << 20
-	maxAnswerWithAdd  = 4 * store.MaxAddedBytes // room for base64, names and indentation
+	maxAnswerWithAdd  = 4 * jobdata.MaxAddedBytes // room for base64, names and indentation
 )
 
 // addInputs changes the body of the request to {"body":...,"inputs":[...]}, if the job's step has inputs. The
 // handler can return its error unchanged: the error already says whether the job runs again later or is dead.
 func (p *plan) addInputs(ctx context.Context, job *queue.Info, r Request) error {
-	if !store.MarkOf(job).Inputs {
+	if !jobrun.MarkOf(job).Inputs {
 		return nil
 	}
 	var b bytes.Buffer
@@ -86,12 +87,12 @@ func writeJSON(b *bytes.Buffer, v any) {
 // needsAnswer reports whether something depends on the body of a 2xx answer. If so, the attempt fails when the
 // body does not arrive completely. For other jobs the status alone decides.
 func needsAnswer(job *queue.Info, resp *http.Response) bool {
-	mark := store.MarkOf(job)
-	if len(mark.AddsTo) > 0 || store.IsInput(job) { // the body may add jobs, or a later step reads it
+	mark := jobrun.MarkOf(job)
+	if len(mark.AddsTo) > 0 || jobrun.IsInput(job) { // the body may add jobs, or a later step reads it
 		return true
 	}
 	// A flow or a waiting caller gets the result, but here only a JSON body becomes a result.
-	resultIsRead := mark.Flow != "" || store.IsAwaited(job)
+	resultIsRead := mark.Flow != "" || jobrun.IsAwaited(job)
 	return resultIsRead && isJSON(resp.Header)
 }
 
@@ -115,7 +116,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerWithAdd+1))
 	// Without a length or chunks, a broken connection looks like the end of the body.
 	endIsCertain := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
-	if len(store.MarkOf(job).AddsTo) == 0 {
+	if len(jobrun.MarkOf(job).AddsTo) == 0 {
 		text := plaintext.Decode(body)
 		// HTTP/2 marks the end of a body itself. In HTTP/1, invalid JSON is the only sign of a break. A body
 		// that is too large for a result is left to takeResult.
@@ -163,7 +164,7 @@ func addJobs(job *queue.Info, array json.RawMessage) error {
 	for i, text := range all {
 		step, payload, err := flows.ParseAdded(text)
 		if err == nil {
-			err = store.AddJob(job, step, payload)
+			err = jobrun.AddJob(job, step, payload)
 		}
 		if err != nil {
 			return fmt.Errorf("add[%d] of the answer: %w", i, err)

@@ -23,7 +23,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -207,7 +207,7 @@ func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 	result, err := io.ReadAll(io.LimitReader(body, queue.MaxResult+1))
 	text, large := plaintext.Decode(result), len(result) > queue.MaxResult
 	switch {
-	case large && (store.IsInput(job) || store.IsAwaited(job) && meantAsJSON(h, text)):
+	case large && (jobrun.IsInput(job) || jobrun.IsAwaited(job) && meantAsJSON(h, text)):
 		return fmt.Errorf("the webhook was delivered, but its answer is over the limit of %d KiB for a result: let the receiver store the data and answer with its key", queue.MaxResult>>10)
 	case large:
 		job.Log("no result: the body of the answer is over 64 KiB")
@@ -215,7 +215,7 @@ func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 		job.Log("no result: the body of the answer did not arrive completely")
 	case json.Valid(text):
 		return job.Result(text)
-	case store.IsInput(job):
+	case jobrun.IsInput(job):
 		return job.Result(result)
 	}
 	return nil

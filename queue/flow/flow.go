@@ -28,7 +28,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -80,7 +80,7 @@ func Batch[In any](name string, kind queue.Kind[In], ins []In, o ...queue.JobOpt
 		for _, in := range ins {
 			one, err := kind.Request(in, o...)
 			if err == nil && one.Group != r.Group {
-				err = fmt.Errorf("groups %s and %s: the jobs of a batch must have the same group%w", r.Group, one.Group, store.BadInput)
+				err = fmt.Errorf("groups %s and %s: the jobs of a batch must have the same group%w", r.Group, one.Group, jobdata.BadInput)
 			}
 			if !yield(one.Payload, err) {
 				return
@@ -123,8 +123,8 @@ func (s Step) When(w State) Step {
 
 // Errors about flows. The functions of this package also return the errors of package queue.
 var (
-	ErrExists = store.ErrFlowExists // another flow has this id; nothing has started
-	ErrNoFlow = store.ErrNoFlow     // the flow was deleted or removed, or never existed
+	ErrExists = jobdata.ErrFlowExists // another flow has this id; nothing has started
+	ErrNoFlow = jobdata.ErrNoFlow     // the flow was deleted or removed, or never existed
 )
 
 // Start stores a flow in Redis and returns its id, without waiting for any job. The flow starts completely or

@@ -6,12 +6,13 @@ import (
 	"iter"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Attempt is the job that a handler has received: a *queue.Job, *queue.Claim or *queue.Info.
-type Attempt = store.Attempt
+type Attempt = jobrun.Attempt
 
 // Add adds a job with the input in to a step of the flow. Call it from a handler, with the handler's job as j.
 // The step of j must name the target step in Step.AddsTo. in is encoded as JSON, except that a []byte is sent
@@ -27,7 +28,7 @@ func Add[In any](j Attempt, step string, in In) error {
 	if err != nil {
 		return queue.Discard(err)
 	}
-	return store.AddJob(j, step, r.Payload)
+	return jobrun.AddJob(j, step, r.Payload)
 }
 
 // Input is a job of an earlier step, with its result, as Results returns it.
@@ -52,14 +53,14 @@ type Input[Out any] struct {
 func Results[Out any](ctx context.Context, j Attempt, step string) iter.Seq2[Input[Out], error] {
 	return func(yield func(Input[Out], error) bool) {
 		if step == "" { // for package flows that means all steps
-			yield(Input[Out]{}, queue.Discard(fmt.Errorf("read inputs: the step has no name%w", store.BadInput)))
+			yield(Input[Out]{}, queue.Discard(fmt.Errorf("read inputs: the step has no name%w", jobdata.BadInput)))
 			return
 		}
 		for job, err := range flows.AllInputs(ctx, j, step) {
 			in := Input[Out]{Index: job.Index, ID: job.ID, State: job.State, Error: job.Error, Skipped: job.Skipped}
 			if len(job.Result) > 0 {
 				if in.Result, err = queue.Define[Out](step).Decode(job.Result); err != nil {
-					err = queue.Discard(fmt.Errorf("result %d of step %s cannot be decoded: %w%w", job.Index, step, err, store.BadInput))
+					err = queue.Discard(fmt.Errorf("result %d of step %s cannot be decoded: %w%w", job.Index, step, err, jobdata.BadInput))
 				}
 			}
 			if !yield(in, err) || err != nil {
@@ -85,7 +86,7 @@ func Result[Out any](ctx context.Context, j Attempt, step string) (out Out, err 
 	}
 	switch {
 	case len(all) != 1:
-		return out, queue.Discard(fmt.Errorf("step %s does not have exactly one job: use Results%w", step, store.BadInput))
+		return out, queue.Discard(fmt.Errorf("step %s does not have exactly one job: use Results%w", step, jobdata.BadInput))
 	case all[0].State != Completed:
 		return out, queue.Discard(fmt.Errorf("%w: the job of step %s has not completed: use Results", queue.ErrWrongState, step))
 	}

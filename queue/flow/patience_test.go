@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
@@ -78,9 +79,9 @@ func spaceWithJobs(t *testing.T) *space {
 	for _, id := range []string{"dead", "waits"} {
 		testkit.Must(work.Enqueue(s.ctx, s.c, 1, queue.JobOptions{ID: id, MaxAttempts: 1}))
 	}
-	session := testkit.Must(s.c.Store().Session("n1-a"))
-	claim := testkit.Must(session.Fetch(s.ctx, "default", store.Fetch{Want: 1})).Claims[0]
-	testkit.Must(session.Fetch(s.ctx, "default", store.Fetch{Settle: []*store.Result{claim.Settle("n1", os.ErrInvalid)}}))
+	session := testkit.Must(jobrun.NewSession(s.c.Store(), "n1-a"))
+	claim := testkit.Must(session.Fetch(s.ctx, "default", jobrun.Fetch{Want: 1})).Claims[0]
+	testkit.Must(session.Fetch(s.ctx, "default", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", os.ErrInvalid)}}))
 	testkit.Must(flow.Start(s.ctx, s.c, flow.Flow{ID: "runs", Steps: []flow.Step{flow.Job("a", work, 1)}}))
 	s.ok(s.c.CreateQueue(s.ctx, "removed"))
 	s.ok(s.c.RemoveQueue(s.ctx, "removed"))

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -102,12 +102,12 @@ func (r *row) readGroup() {
 	take := func(name string, value []byte) {
 		switch {
 		case value[0] != '"':
-		case name == "group" && store.CheckGroup(input.Unquote(value)) == nil:
+		case name == "group" && jobdata.CheckGroup(input.Unquote(value)) == nil:
 			r.request.Group = input.Unquote(value)
 		case name == "order" && !slices.Contains([]queue.Order{"", queue.OrderSkipDead}, queue.Order(input.Unquote(value))),
 			name != "id" && name != "unique" && input.Unquote(value) == "strict": // the value or the name may be misspelt
 			r.request.Order = queue.OrderStrict
-		case misspelt == "" && resemblesGroup(name) && store.CheckGroup(input.Unquote(value)) == nil:
+		case misspelt == "" && resemblesGroup(name) && jobdata.CheckGroup(input.Unquote(value)) == nil:
 			misspelt = input.Unquote(value)
 		}
 	}
@@ -125,7 +125,7 @@ func (r *row) readGroup() {
 	if r.request.Group == "" && r.request.Order == queue.OrderStrict {
 		r.request.Group = misspelt
 	}
-	if r.request.Group == store.HostGroup {
+	if r.request.Group == jobdata.HostGroup {
 		_ = input.PrepareWebhook(&r.request)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -75,7 +76,7 @@ func (t Table) Insert(requests ...queue.Request) (Statement, error) {
 // InsertContext is like Insert, but the jobs join the trace of ctx, and the hooks of OnEnqueue receive ctx.
 func (t Table) InsertContext(ctx context.Context, requests ...queue.Request) (Statement, error) {
 	if len(requests) > maxInsertRows {
-		return Statement{}, fmt.Errorf("%d jobs in one statement: must be at most %d%w", len(requests), maxInsertRows, store.BadInput)
+		return Statement{}, fmt.Errorf("%d jobs in one statement: must be at most %d%w", len(requests), maxInsertRows, jobdata.BadInput)
 	}
 	v, rows, err := t.encodeAll(ctx, requests)
 	if err != nil {
@@ -132,9 +133,9 @@ func (t table) encode(r queue.Request, traceparent string) (newRow, error) {
 	case err != nil:
 		return newRow{}, err
 	case r.WaitReplicas != 0:
-		return newRow{}, fmt.Errorf("wait replicas %d: %w%w", r.WaitReplicas, errWaitReplicas, store.BadInput)
+		return newRow{}, fmt.Errorf("wait replicas %d: %w%w", r.WaitReplicas, errWaitReplicas, jobdata.BadInput)
 	case !utf8.ValidString(r.Unique):
-		return newRow{}, fmt.Errorf("unique key %q: must be UTF-8 in an outbox%w", store.Shorten(r.Unique, 120), store.BadInput)
+		return newRow{}, fmt.Errorf("unique key %q: must be UTF-8 in an outbox%w", jobdata.Shorten(r.Unique, 120), jobdata.BadInput)
 	}
 	id, err := uuid.NewV7()
 	if err != nil {

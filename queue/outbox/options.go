@@ -8,8 +8,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,7 +84,7 @@ const typeKey = "kelpie.type"
 // putTypeMark moves the mark of a request into its metadata, unless the metadata is too full for it.
 func putTypeMark(r *queue.Request) {
 	if mark := *r.TypeMark(); mark != "" {
-		if meta := r.Meta.With(typeKey, string(mark)); store.CheckMeta(meta) == nil {
+		if meta := r.Meta.With(typeKey, string(mark)); jobdata.CheckMeta(meta) == nil {
 			r.Meta = meta
 		}
 	}
@@ -95,6 +95,6 @@ func takeTypeMark(r *queue.Request) {
 	if mark := jsonshape.Mark(r.Meta.Get(typeKey)); mark.IsValid() {
 		pairs := r.Meta.Map()
 		delete(pairs, typeKey)
-		*r.TypeMark(), r.Meta = mark, store.MetaOf(pairs)
+		*r.TypeMark(), r.Meta = mark, jobdata.MetaOf(pairs)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -323,7 +324,7 @@ func (r *Relay) markBad(ctx context.Context, result *passResult) error {
 		r.written[row.key.seq], r.reader.lastBad = row.key.text(), max(r.reader.lastBad, row.key.seq)
 	}
 	first := result.toMark[0]
-	if result.bad = fmt.Errorf("row %d of %s: %s%w", first.key.seq, r.table.Name, first.why, store.BadInput); result.stuck == nil {
+	if result.bad = fmt.Errorf("row %d of %s: %s%w", first.key.seq, r.table.Name, first.why, jobdata.BadInput); result.stuck == nil {
 		r.log.Warn().Err(result.bad).Int("rows", len(result.toMark)).Msg("bad rows stay in the outbox until they are corrected")
 		r.update(func(info *queue.OutboxInfo) { info.Bad += int64(len(result.toMark)) })
 		r.recount = true

@@ -15,7 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -89,11 +89,11 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 	case err != nil:
 		return nil, err
 	case db == nil || client == nil:
-		return nil, fmt.Errorf("database and client: must not be nil%w", store.BadInput)
+		return nil, fmt.Errorf("database and client: must not be nil%w", jobdata.BadInput)
 	case o.Poll != 0 && (o.Poll < time.Millisecond || o.Poll > time.Minute):
-		return nil, fmt.Errorf("poll %v: must be 1ms to 1m%w", o.Poll, store.BadInput)
+		return nil, fmt.Errorf("poll %v: must be 1ms to 1m%w", o.Poll, jobdata.BadInput)
 	case o.Replicas < 0 || o.Replicas > math.MaxInt16:
-		return nil, fmt.Errorf("replicas %d: must be 0 to %d%w", o.Replicas, math.MaxInt16, store.BadInput)
+		return nil, fmt.Errorf("replicas %d: must be 0 to %d%w", o.Replicas, math.MaxInt16, jobdata.BadInput)
 	}
 	o.Name, o.Poll = cmp.Or(o.Name, v.Name), cmp.Or(o.Poll, defaultPoll)
 	s := &session{db: db}
@@ -219,7 +219,7 @@ func (r *Relay) report(result passResult, err error) {
 		r.log.Warn().Err(result.waiting).Msg("a row waits in the outbox until its id is free")
 	}
 	if lasting != nil {
-		text = store.Shorten(lasting.Error(), 300)
+		text = jobdata.Shorten(lasting.Error(), 300)
 	}
 	recovered := false
 	r.update(func(info *queue.OutboxInfo) {

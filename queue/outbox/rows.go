@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -58,7 +59,7 @@ func (t table) selected(payload, age string) string {
 // The values for the payload in selected. Only the group of a webhook can depend on its payload.
 var (
 	wholePayload = cut("payload", maxColumn)
-	groupPayload = "CASE WHEN kind = 'webhook' AND options LIKE '%" + store.HostGroup + "%' THEN " + wholePayload + " END"
+	groupPayload = "CASE WHEN kind = 'webhook' AND options LIKE '%" + jobdata.HostGroup + "%' THEN " + wholePayload + " END"
 )
 
 // isPending means "error IS NULL". Until PostgreSQL has statistics of a backlog, it expects few rows
@@ -110,7 +111,7 @@ func (t table) read(ctx context.Context, db *session, s selection, visit func(*r
 // parse completes the request of a row, and returns why the row is bad.
 func (r *row) parse() (err error) {
 	if err := queue.CheckID(r.outcome.UUID); err != nil {
-		return fmt.Errorf("uuid %q: %w", store.Shorten(r.outcome.UUID, 120), input.Rule(err))
+		return fmt.Errorf("uuid %q: %w", jobdata.Shorten(r.outcome.UUID, 120), input.Rule(err))
 	}
 	if err := queue.CheckName("kind", r.request.Kind); err != nil {
 		return err

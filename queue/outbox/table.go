@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -130,12 +130,12 @@ func (t Table) resolve() (table, error) {
 	d, name := dialects[t.Dialect], cmp.Or(t.Name, DefaultTable)
 	switch {
 	case d == nil:
-		return table{}, fmt.Errorf("dialect %q: must be postgres, mysql or sqlite%w", store.Shorten(string(t.Dialect), 20), store.BadInput)
+		return table{}, fmt.Errorf("dialect %q: must be postgres, mysql or sqlite%w", jobdata.Shorten(string(t.Dialect), 20), jobdata.BadInput)
 	case !tableName.MatchString(name):
 		return table{}, fmt.Errorf("table %q: must be NAME or SCHEMA.NAME, each 1 to 63 of A-Z a-z 0-9 _ without a digit first%w",
-			store.Shorten(name, 130), store.BadInput)
+			jobdata.Shorten(name, 130), jobdata.BadInput)
 	case t.MaxPayload < 0:
-		return table{}, fmt.Errorf("max payload %d: must not be negative%w", t.MaxPayload, store.BadInput)
+		return table{}, fmt.Errorf("max payload %d: must not be negative%w", t.MaxPayload, jobdata.BadInput)
 	}
 	t.Name = name
 	return table{t, d, d.quote + strings.ReplaceAll(name, ".", d.quote+"."+d.quote) + d.quote}, nil

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -28,7 +28,7 @@ type attempt struct {
 // begin registers a running attempt, and creates the context for its handler.
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
 	a := &attempt{space: s, claim: c, began: s.Now(), deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
-	store.SetRunner(c, a)
+	jobrun.SetRunner(c, a)
 	ctx, a.cancel = context.WithCancelCause(ctx)
 	a.Context, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
 	s.mu.Lock()
@@ -37,19 +37,19 @@ func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
 	return a
 }
 
-// Timing implements store.Runner, by the Space's clock.
-func (a *attempt) Timing() store.Timing {
+// Timing implements jobrun.Runner, by the Space's clock.
+func (a *attempt) Timing() jobrun.Timing {
 	now := a.space.Now()
-	return store.Timing{Age: now.Sub(a.began), Left: a.deadline.Sub(now)}
+	return jobrun.Timing{Age: now.Sub(a.began), Left: a.deadline.Sub(now)}
 }
 
-// Renew implements store.Runner.
+// Renew implements jobrun.Runner.
 func (a *attempt) Renew() { a.deadline = a.space.Now().Add(a.claim.Timeout) }
 
-// Warn implements store.Runner.
+// Warn implements jobrun.Runner.
 func (a *attempt) Warn(text string) { slog.Warn("kelpie: "+text, "kind", a.claim.Kind) }
 
-// MovesAtSave implements store.TestRunner.
+// MovesAtSave implements jobrun.TestRunner.
 func (a *attempt) MovesAtSave() bool { return a.space.moveAtSave }
 
 func (s *Space) free(a *attempt) {
@@ -78,14 +78,14 @@ func (s *Space) sendReports() {
 	running := slices.Collect(maps.Keys(s.attempts))
 	s.mu.Unlock()
 	for _, a := range running {
-		_ = s.jobs.Store().ReportClaims(context.Background(), a.claim.Queue, []*queue.Claim{a.claim}) // fails only after close
+		_ = jobrun.ReportClaims(context.Background(), s.jobs.Store(), a.claim.Queue, []*queue.Claim{a.claim}) // fails only after close
 	}
 }
 
 // handlerEnd contains the error that a handler returned, and the result that is recorded for the job.
 type handlerEnd struct {
 	attempt  *attempt
-	result   *store.Result
+	result   *jobrun.Result
 	returned error
 }
 
@@ -105,7 +105,7 @@ func (s *Space) handle(ctx context.Context, c *queue.Claim, h queue.Handler, sta
 
 // await waits for the handler and passes a cancellation on to it. If the handler ignores the
 // end of its context, await decides the result without it.
-func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *store.Result, returned, err error) {
+func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *jobrun.Result, returned, err error) {
 	over := a.Context.Done()
 	var late <-chan time.Time
 	for {
@@ -114,14 +114,14 @@ func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *s
 			return a.claim.Judge(nodeName, context.Cause(a.Context), returned), returned, nil
 		case <-over:
 			over = nil
-			late = time.After(store.Overrun)
+			late = time.After(jobrun.Overrun)
 		case <-late:
 			late = nil
 			if left := a.claim.JudgeOverrun(nodeName, context.Cause(a.Context)); left != nil {
 				return left, left.Err, nil
 			}
 		case <-a.wake:
-			x, err := s.fetch(ctx, a.claim.Queue, store.Fetch{})
+			x, err := s.fetch(ctx, a.claim.Queue, jobrun.Fetch{})
 			if err != nil {
 				return nil, nil, err
 			}

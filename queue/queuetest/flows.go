@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // AddedJob is a job that a handler has added to its flow.
@@ -14,7 +14,7 @@ import (
 //
 //	Step    string // the name of the step to which the job was added
 //	Payload []byte // the encoded input of the job
-type AddedJob = store.AddedJob
+type AddedJob = jobdata.AddedJob
 
 // settle calls runFlows, and fails the test if that returns an error.
 func (s *Space) settle(t testing.TB) (changed bool) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/features/many"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -59,7 +59,7 @@ func (s *Space) runMany(t testing.TB, ctx context.Context, first *queue.Claim, k
 		ended := make(chan struct{})
 		running.Go(func() {
 			defer close(ended)
-			outcomes[i], errs[i] = s.run(t, ctx, c, nil, store.Chain(h, s.middleware), false)
+			outcomes[i], errs[i] = s.run(t, ctx, c, nil, jobrun.Chain(h, s.middleware), false)
 		})
 		select {
 		case <-joined:

@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/embedded"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -55,7 +55,7 @@ type Space struct {
 	own     *redis.Client // for the Space itself
 	jobs    *queue.Client // uses own
 	client  *queue.Client
-	session *store.Session
+	session *jobrun.Session
 	picking sync.Mutex // held while searching for a job to claim
 	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
 
@@ -129,7 +129,7 @@ func (s *Space) open() error {
 	if s.jobs, err = queue.New(s.own, queue.Options{}); err != nil {
 		return err
 	}
-	s.session, err = s.jobs.Store().Session(sessionID)
+	s.session, err = jobrun.NewSession(s.jobs.Store(), sessionID)
 	return err
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -94,12 +96,12 @@ func (s *Space) nextRun(ctx context.Context, c *queue.Claim) (*queue.Claim, erro
 	if err != nil || token == "" {
 		return nil, err
 	}
-	claims, err := jobs.Resume(ctx, c.Queue, []string{c.ID}, []string{token})
+	claims, err := jobrun.Resume(ctx, jobs, c.Queue, []string{c.ID}, []string{token})
 	if err != nil {
 		return nil, err
 	}
 	claims[0].MarkReported() // so that its end deletes the progress of the first run
 	// The first run may have changed the bytes of its payload.
-	_, claims[0].Payload, err = store.ParseBody([]byte(s.store.HGet(jobs.Keys.Of(c.Queue, "jobs"), c.ID)))
+	_, claims[0].Payload, err = jobdata.ParseBody([]byte(s.store.HGet(jobs.Keys.Of(c.Queue, "jobs"), c.ID)))
 	return claims[0], err
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/many"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,7 +21,7 @@ type Outcome struct {
 
 	// Ended is how the attempt ended: completed, retried, dead, snoozed, released or expired. Compare it with
 	// a constant such as queue.OutcomeRetry, or convert it to a state: o.Ended.State() == queue.Dead.
-	Ended store.Outcome
+	Ended jobdata.Outcome
 
 	// State is the job's new state. A completed or cancelled job is deleted at once unless it has a retention.
 	// State is empty if the job was removed while it ran, so that its result was rejected.
@@ -92,7 +94,7 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 type Handled struct {
 	kind    string
 	handler queue.Handler
-	defined store.Definition
+	defined jobrun.Definition
 
 	// Only from OnMany.
 	size       int
@@ -104,8 +106,8 @@ func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) err
 	return Handled{kind: kind.Name(), handler: kind.Handler(h), defined: definitionOf(kind.Options())}
 }
 
-func definitionOf(o queue.JobOptions) store.Definition {
-	return store.Definition{MaxAttempts: o.MaxAttempts, Timeout: o.Timeout, Backoff: o.Backoff}
+func definitionOf(o queue.JobOptions) jobrun.Definition {
+	return jobrun.Definition{MaxAttempts: o.MaxAttempts, Timeout: o.Timeout, Backoff: o.Backoff}
 }
 
 // maxDrain is the maximum number of jobs that one Drain runs.
@@ -170,7 +172,7 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 		if err != nil {
 			return nil, err
 		}
-		o, err := s.run(t, ctx, valid, stale, store.Chain(k.handler, s.middleware), false)
+		o, err := s.run(t, ctx, valid, stale, jobrun.Chain(k.handler, s.middleware), false)
 		if err != nil {
 			return nil, err
 		}
@@ -196,11 +198,11 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]Hand
 	if err := s.sort(ctx, name); err != nil {
 		return nil, err
 	}
-	kinds := map[string]int{store.AnyKind: 0}
+	kinds := map[string]int{jobdata.AnyKind: 0}
 	for kind := range handlers {
 		kinds[kind] = 1
 	}
-	x, err := s.fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}, Kinds: kinds})
+	x, err := s.fetch(ctx, name, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: 1, All: 1}, Kinds: kinds})
 	switch {
 	case err != nil:
 		return nil, err
@@ -220,7 +222,7 @@ func (s *Space) sort(ctx context.Context, name string) error {
 		if err != nil || left == 0 || left == before {
 			return err
 		}
-		if _, err := s.fetch(ctx, name, store.Fetch{}); err != nil {
+		if _, err := s.fetch(ctx, name, jobrun.Fetch{}); err != nil {
 			return err
 		}
 		before = left
@@ -229,7 +231,7 @@ func (s *Space) sort(ctx context.Context, name string) error {
 
 // fetch sends one request at a time: many goroutines may use a Space, and Redis refuses
 // requests that arrive out of order.
-func (s *Space) fetch(ctx context.Context, name string, x store.Fetch) (*store.FetchReply, error) {
+func (s *Space) fetch(ctx context.Context, name string, x jobrun.Fetch) (*jobrun.FetchReply, error) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	return s.session.Fetch(ctx, name, x)
@@ -271,7 +273,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 	// Twice simulates two crashes: one before a save, and one before the first completion is recorded. After
 	// either, the job runs again. A job with one attempt is exempt, because a node never runs it twice.
 	dropped := end.attempt.dropped.Load()
-	dropsCompletion := s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1
+	dropsCompletion := s.twice && !isSecond && result.Verb == jobdata.OutcomeComplete && c.MaxAttempts != 1
 	if dropped || dropsCompletion {
 		if again, err := s.nextRun(ctx, c); err != nil {
 			return nil, err
@@ -280,12 +282,12 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 		}
 	}
 	written, _ := s.jobs.Store().ReadOutput(ctx, c.Queue, c.ID, store.OutputQuery{}) // none if the job was removed
-	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})
+	x, err := s.fetch(ctx, c.Queue, jobrun.Fetch{Settle: []*jobrun.Result{result}})
 	if err != nil {
 		return nil, err
 	}
-	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: store.HoldOf(c), Err: returned, Added: store.AddedBy(c)}
-	o.Result, o.Progress, o.Log = store.OutputOf(c)
+	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: jobrun.HoldOf(c), Err: returned, Added: jobrun.AddedBy(c)}
+	o.Result, o.Progress, o.Log = jobrun.OutputOf(c)
 	for _, piece := range written.Pieces {
 		o.Output += string(piece.Text)
 	}
@@ -304,8 +306,8 @@ func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h 
 // define gives a job the options of its kind's definition, as a node does.
 func (s *Space) define(ctx context.Context, c *queue.Claim, k Handled) (err error) {
 	k.defined.Apply(c)
-	if store.NeedsDefinition(c) {
-		_, err = s.jobs.Store().StoreDefinitions(ctx, c)
+	if jobrun.NeedsDefinition(c) {
+		_, err = jobrun.StoreDefinitions(ctx, s.jobs.Store(), c)
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -51,22 +51,22 @@ func TestWhatBecomesOfAJob(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options queue.JobOptions
 		handler func(context.Context, *queue.Job[mail]) error
-		ended   store.Outcome
+		ended   jobdata.Outcome
 		state   queue.State
 		least   time.Duration // of the delay
 		most    time.Duration
 		reason  string // of the recorded failure
 	}{
-		"no error completes it":              {queue.JobOptions{}, returns(nil), store.OutcomeComplete, queue.Completed, 0, 0, ""},
-		"an error tries it again":            {queue.JobOptions{}, returns(errMail), store.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonFailed},
-		"its backoff counts":                 {queue.JobOptions{Backoff: queue.Backoff{Growth: queue.Constant, Base: time.Minute, Max: time.Minute}}, returns(errMail), store.OutcomeRetry, queue.Delayed, time.Minute, time.Minute, queue.ReasonFailed},
-		"the last attempt ends it":           {queue.JobOptions{MaxAttempts: 1}, returns(errMail), store.OutcomeDead, queue.Dead, 0, 0, queue.ReasonFailed},
-		"discard ends it at once":            {queue.JobOptions{}, returns(queue.Discard(errMail)), store.OutcomeDead, queue.Dead, 0, 0, queue.ReasonRefused},
-		"a snooze spends nothing":            {queue.JobOptions{MaxAttempts: 1}, returns(queue.Snooze(time.Hour)), store.OutcomeSnooze, queue.Delayed, time.Hour, time.Hour, ""},
-		"RetryIn has its own wait":           {queue.JobOptions{}, returns(queue.RetryIn(1500*time.Microsecond, errMail)), store.OutcomeRetry, queue.Delayed, 2 * time.Millisecond, 2 * time.Millisecond, queue.ReasonFailed},
-		"a panic fails it":                   {queue.JobOptions{}, func(context.Context, *queue.Job[mail]) error { panic("ouch") }, store.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonPanic},
-		"an end of the goroutine fails it":   {queue.JobOptions{}, func(context.Context, *queue.Job[mail]) error { runtime.Goexit(); return nil }, store.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonPanic},
-		"its time is over by the real clock": {queue.JobOptions{Timeout: time.Millisecond}, func(ctx context.Context, _ *queue.Job[mail]) error { <-ctx.Done(); return ctx.Err() }, store.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonTimeout},
+		"no error completes it":              {queue.JobOptions{}, returns(nil), jobdata.OutcomeComplete, queue.Completed, 0, 0, ""},
+		"an error tries it again":            {queue.JobOptions{}, returns(errMail), jobdata.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonFailed},
+		"its backoff counts":                 {queue.JobOptions{Backoff: queue.Backoff{Growth: queue.Constant, Base: time.Minute, Max: time.Minute}}, returns(errMail), jobdata.OutcomeRetry, queue.Delayed, time.Minute, time.Minute, queue.ReasonFailed},
+		"the last attempt ends it":           {queue.JobOptions{MaxAttempts: 1}, returns(errMail), jobdata.OutcomeDead, queue.Dead, 0, 0, queue.ReasonFailed},
+		"discard ends it at once":            {queue.JobOptions{}, returns(queue.Discard(errMail)), jobdata.OutcomeDead, queue.Dead, 0, 0, queue.ReasonRefused},
+		"a snooze spends nothing":            {queue.JobOptions{MaxAttempts: 1}, returns(queue.Snooze(time.Hour)), jobdata.OutcomeSnooze, queue.Delayed, time.Hour, time.Hour, ""},
+		"RetryIn has its own wait":           {queue.JobOptions{}, returns(queue.RetryIn(1500*time.Microsecond, errMail)), jobdata.OutcomeRetry, queue.Delayed, 2 * time.Millisecond, 2 * time.Millisecond, queue.ReasonFailed},
+		"a panic fails it":                   {queue.JobOptions{}, func(context.Context, *queue.Job[mail]) error { panic("ouch") }, jobdata.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonPanic},
+		"an end of the goroutine fails it":   {queue.JobOptions{}, func(context.Context, *queue.Job[mail]) error { runtime.Goexit(); return nil }, jobdata.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonPanic},
+		"its time is over by the real clock": {queue.JobOptions{Timeout: time.Millisecond}, func(ctx context.Context, _ *queue.Job[mail]) error { <-ctx.Done(); return ctx.Err() }, jobdata.OutcomeRetry, queue.Delayed, time.Second, 1100 * time.Millisecond, queue.ReasonTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -106,7 +106,7 @@ func (s *Space) again(t *testing.T, o Outcome) {
 	says(t, fails(t, func(t testing.TB) { Work(t, s, send, returns(nil)) }), "no job of kind mail.send is due", "due in 1ms")
 	s.Advance(time.Millisecond)
 	next := Work(t, s, send, returns(nil))
-	if next.ID != o.ID || next.State != queue.Completed || (next.Attempt == 1) != (o.Ended == store.OutcomeSnooze) || next.Fence <= o.Fence {
+	if next.ID != o.ID || next.State != queue.Completed || (next.Attempt == 1) != (o.Ended == jobdata.OutcomeSnooze) || next.Fence <= o.Fence {
 		t.Errorf("%v with fence %d, after %v with %d", next, next.Fence, o, o.Fence)
 	}
 }
@@ -124,7 +124,7 @@ func TestAnAttemptsTimeIsOverWhenTheClockSaysSo(t *testing.T) {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	})
-	if !errors.Is(o.Err, queue.ErrTimeout) || o.Ended != store.OutcomeRetry {
+	if !errors.Is(o.Err, queue.ErrTimeout) || o.Ended != jobdata.OutcomeRetry {
 		t.Errorf("%v", o)
 	}
 	RequireEnqueued(t, s, send, DueIn(o.Delay))
@@ -140,7 +140,7 @@ func TestAHandlerThatIgnoresItsEndIsLeftBehind(t *testing.T) {
 		<-release
 		return nil
 	})
-	if o.Ended != store.OutcomeRetry || o.Err == nil || !strings.Contains(o.Err.Error(), "the handler ignores it") {
+	if o.Ended != jobdata.OutcomeRetry || o.Err == nil || !strings.Contains(o.Err.Error(), "the handler ignores it") {
 		t.Errorf("%v", o)
 	}
 	close(release)
@@ -244,11 +244,11 @@ func TestACancelledJobNeverRunsAgain(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		handler func(ctx context.Context) error
-		ended   store.Outcome
+		ended   jobdata.Outcome
 	}{
-		"where the handler heeds it":   {func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }, store.OutcomeRelease},
-		"where it fails after it":      {func(context.Context) error { return errMail }, store.OutcomeRelease},
-		"where it ends well before it": {func(context.Context) error { return nil }, store.OutcomeComplete},
+		"where the handler heeds it":   {func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }, jobdata.OutcomeRelease},
+		"where it fails after it":      {func(context.Context) error { return errMail }, jobdata.OutcomeRelease},
+		"where it ends well before it": {func(context.Context) error { return nil }, jobdata.OutcomeComplete},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -47,8 +47,8 @@ func TestFloods(t *testing.T) {
 		b.inspect("flood-unsorted")
 	})
 	b.add(t, 3, "report.build", queue.JobOptions{Queue: "tenants", Group: "Acme-EU"})
-	for session := must(b.store.Session("sorter-a")); must(b.store.Unsorted(ctx, "tenants")) > 0; {
-		must(session.Fetch(ctx, "tenants", store.Fetch{}))
+	for session := must(jobrun.NewSession(b.store, "sorter-a")); must(b.store.Unsorted(ctx, "tenants")) > 0; {
+		must(session.Fetch(ctx, "tenants", jobrun.Fetch{}))
 	}
 	b.run("largest", func(b browser) {
 		b.open("/queues/tenants")

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -34,10 +34,10 @@ var errNoRoute = errors.New("no route to host")
 
 // runNext runs the next job of a queue with a handler, as a node would.
 func (b browser) runNext(name string, h queue.Handler) {
-	ctx, session := b.t.Context(), must(b.store.Session(fmt.Sprintf("db1-%x", time.Now().UnixNano())))
-	c := must(session.Fetch(ctx, name, store.Fetch{Want: 1})).Claims[0]
+	ctx, session := b.t.Context(), must(jobrun.NewSession(b.store, fmt.Sprintf("db1-%x", time.Now().UnixNano())))
+	c := must(session.Fetch(ctx, name, jobrun.Fetch{Want: 1})).Claims[0]
 	c.Run(ctx, h, func(err error) {
-		must(session.Fetch(ctx, name, store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}, Bye: true}))
+		must(session.Fetch(ctx, name, jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}, Bye: true}))
 	})
 }
 
@@ -154,7 +154,7 @@ func watchProgress(b browser) {
 	b.runNext("watched", func(ctx context.Context, c *queue.Claim) error {
 		fmt.Fprint(c.Output(), strings.Repeat("one more row\n", 200))
 		c.Progress(0.4, "row 400")
-		check(b.t, b.store.ReportClaims(ctx, "watched", []*queue.Claim{c}))
+		check(b.t, jobrun.ReportClaims(ctx, b.store, "watched", []*queue.Claim{c}))
 		b.open("/queues/watched/jobs/import-17")
 		b.see("40 %: row 400", "one more row")
 		for _, width := range []int64{390, 1280} {

@@ -8,21 +8,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // addRuns sets a nightly schedule, and runs it once with each handler.
 func (s *shop) addRuns(t *testing.T, name string, expect time.Duration, handlers ...queue.Handler) {
-	ctx, session := t.Context(), must(s.store.Session("db1-"+strings.ReplaceAll(name, "-", "")))
+	ctx, session := t.Context(), must(jobrun.NewSession(s.store, "db1-"+strings.ReplaceAll(name, "-", "")))
 	last := time.Now().UTC().Add(-8 * time.Hour).Truncate(time.Hour)
 	job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
 	check(t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", last.Hour()), Overlap: queue.OverlapSkip, Expect: expect, Job: job}))
 	for i, h := range handlers {
 		must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, i+1-len(handlers)), nil))
-		c := must(session.Fetch(ctx, "night", store.Fetch{Want: 1})).Claims[0]
+		c := must(session.Fetch(ctx, "night", jobrun.Fetch{Want: 1})).Claims[0]
 		c.Run(ctx, h, func(err error) {
-			must(session.Fetch(ctx, "night", store.Fetch{Settle: []*store.Result{c.Settle("db1", err)}}))
+			must(session.Fetch(ctx, "night", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", err)}}))
 		})
 	}
 }
@@ -42,7 +42,7 @@ func (s *shop) addLine(t *testing.T, kind string, hour int, sick string, hosts .
 	ctx := t.Context()
 	last := time.Now().UTC().Add(-time.Duration(hour) * time.Hour).Truncate(24 * time.Hour).Add(time.Duration(hour) * time.Hour)
 	for _, host := range hosts {
-		session, name := must(s.store.Session(host+"-"+fmt.Sprint(hour))), kind+"."+host
+		session, name := must(jobrun.NewSession(s.store, host+"-"+fmt.Sprint(hour))), kind+"."+host
 		job := queue.Request{Kind: kind, JobOptions: queue.JobOptions{Queue: "kelpie.cron." + host, MaxAttempts: 1}}
 		check(t, s.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: fmt.Sprintf("0 %d * * *", hour), Expect: queue.ExpectAuto, Job: job}))
 		for day := -6; day <= 0; day++ {
@@ -51,8 +51,8 @@ func (s *shop) addLine(t *testing.T, kind string, hour int, sick string, hosts .
 				err = errors.New("exit 1: dumping shop\npg_dump: error: could not connect to the database")
 			}
 			must(s.store.RunSchedule(ctx, name, last.AddDate(0, 0, day), nil))
-			c := must(session.Fetch(ctx, job.Queue, store.Fetch{Want: 1})).Claims[0]
-			must(session.Fetch(ctx, job.Queue, store.Fetch{Settle: []*store.Result{c.Settle(host, err)}}))
+			c := must(session.Fetch(ctx, job.Queue, jobrun.Fetch{Want: 1})).Claims[0]
+			must(session.Fetch(ctx, job.Queue, jobrun.Fetch{Settle: []*jobrun.Result{c.Settle(host, err)}}))
 		}
 	}
 }

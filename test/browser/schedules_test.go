@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -173,15 +173,15 @@ func showDeclaredSchedule(b browser) {
 func showTimesInOneZone(b browser) {
 	ctx, kathmandu := b.t.Context(), must(time.LoadLocation("Asia/Kathmandu"))
 	must(chromedp.Call(b.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: kathmandu.String()}))
-	session := must(b.store.Session("db1-1"))
+	session := must(jobrun.NewSession(b.store, "db1-1"))
 	for name, zone := range map[string]string{"in-utc": "UTC", "in-new-york": "America/New_York"} {
 		job := queue.Request{Kind: "script", JobOptions: queue.JobOptions{Queue: "night", MaxAttempts: 1}}
 		check(b.t, b.jobs.SetSchedule(ctx, queue.Schedule{Name: name, Cron: "0 0 29 2 *", Zone: zone, Job: job}))
 		tick := time.Date(2024, 2, 29, 0, 0, 0, 0, must(time.LoadLocation(zone)))
 		for range 2 {
 			must(b.store.RunSchedule(ctx, name, tick, nil))
-			c := must(session.Fetch(ctx, "night", store.Fetch{Want: 1})).Claims[0]
-			must(session.Fetch(ctx, "night", store.Fetch{Settle: []*store.Result{c.Settle("db1", errors.New("disk full"))}}))
+			c := must(session.Fetch(ctx, "night", jobrun.Fetch{Want: 1})).Claims[0]
+			must(session.Fetch(ctx, "night", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("db1", errors.New("disk full"))}}))
 		}
 		local := tick.In(kathmandu).Format("2 Jan 2006 15:04")
 		b.open("/schedules") // it tells the node the zone

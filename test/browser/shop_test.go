@@ -19,6 +19,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -194,12 +195,12 @@ func (s *shop) add(t *testing.T, n int, kind string, o queue.JobOptions) (ids []
 
 // fail lets all waiting jobs of a queue fail once, as a node would.
 func (s *shop) fail(t *testing.T, name string, why error) {
-	session := must(s.store.Session(fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
-	var results []*store.Result
-	for _, c := range must(session.Fetch(t.Context(), name, store.Fetch{Want: 100})).Claims {
+	session := must(jobrun.NewSession(s.store, fmt.Sprintf("vm2-%x", time.Now().UnixNano())))
+	var results []*jobrun.Result
+	for _, c := range must(session.Fetch(t.Context(), name, jobrun.Fetch{Want: 100})).Claims {
 		results = append(results, c.Settle("vm2", why))
 	}
-	must(session.Fetch(t.Context(), name, store.Fetch{Settle: results, Bye: true}))
+	must(session.Fetch(t.Context(), name, jobrun.Fetch{Settle: results, Bye: true}))
 }
 
 // backdate moves the last failure of a job into the past. The earlier failures and the enqueue
@@ -277,15 +278,15 @@ func (s *shop) addWork(t *testing.T) {
 
 // addLongJob adds a job that a stop has interrupted, and that has values, a signal and an open wait.
 func (s *shop) addLongJob(t *testing.T) {
-	ctx, session := t.Context(), must(s.store.Session("vm2-long"))
+	ctx, session := t.Context(), must(jobrun.NewSession(s.store, "vm2-long"))
 	s.add(t, 1, "order.ship", queue.JobOptions{Queue: "orders", ID: "order-77"})
 	check(t, s.jobs.Signal(ctx, "orders", "order-77", "paid", map[string]string{"note": strings.ToValidUTF8(hostile, "?")}))
-	c := must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{store.Stopped(c, "vm2")}}))
-	c = must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
+	c := must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{jobrun.Stopped(c, "vm2")}}))
+	c = must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
 	check(t, c.Save(ctx, "item", 17))
 	check(t, c.Save(ctx, "charge", "ch_"+strings.Repeat("W", 200)))
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{c.Settle("vm2", store.Wait("approved", 72*time.Hour))}, Bye: true}))
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("vm2", jobrun.Wait("approved", 72*time.Hour))}, Bye: true}))
 }
 
 func (s *shop) addSchedules(t *testing.T) {

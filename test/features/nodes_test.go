@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -17,7 +18,7 @@ import (
 
 var errHandler = errors.New("the handler has failed")
 
-func (w *world) result(c *queue.Claim) *store.Result {
+func (w *world) result(c *queue.Claim) *jobrun.Result {
 	if expired := c.Expired("node"); expired != nil {
 		return expired
 	}
@@ -39,7 +40,7 @@ func (w *world) result(c *queue.Claim) *store.Result {
 // fetch reports most results of a queue and claims jobs. It returns how many of both.
 func (w *world) fetch(q string) int {
 	w.follow()
-	x := store.Fetch{Want: 5, Ahead: 5, Suspects: store.Room{Free: 1 << 20, All: 1}}
+	x := jobrun.Fetch{Want: 5, Ahead: 5, Suspects: jobrun.Room{Free: 1 << 20, All: 1}}
 	w.claims = slices.DeleteFunc(w.claims, func(c *queue.Claim) bool {
 		if c.Queue != q || !w.calm && w.chance(10) {
 			return false

@@ -18,6 +18,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -58,7 +60,7 @@ type world struct {
 	runner    *flows.Runner
 	watchedAt time.Time // when the runner's watch has last checked the flows
 	relay     *outbox.Relay
-	session   *store.Session
+	session   *jobrun.Session
 	sessions  int
 	claims    []*queue.Claim
 
@@ -122,7 +124,7 @@ func (w *world) pass(d time.Duration) {
 	now := w.now.Add(d.Milliseconds())
 	w.withRoom(func() { w.ok(w.redis.HSet(ctx, "clock", "s", now/1000, "us", now%1000*1000).Err()) })
 	for _, c := range []*queue.Client{w.client, w.operator.Client} { // else Redis refuses their calls as too old
-		c.Store().ClockOf(store.SharedName).Saw(now)
+		c.Store().ClockOf(jobdata.SharedName).Saw(now)
 		for _, q := range queues {
 			c.Store().ClockOf(q).Saw(now)
 		}
@@ -135,7 +137,7 @@ func (w *world) restartRelay() {
 
 func (w *world) newSession() {
 	w.sessions++
-	w.session, w.claims = testkit.Must(w.client.Store().Session(fmt.Sprint("node-", w.sessions))), nil
+	w.session, w.claims = testkit.Must(jobrun.NewSession(w.client.Store(), fmt.Sprint("node-", w.sessions))), nil
 	w.beat()
 }
 

@@ -22,7 +22,7 @@ var places = map[string]map[string][][2]string{
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},
 		"ROLLCALL": {{"node/internal/session/replies.go", "reconcile finds jobs whose claim was lost"}},
 		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
-		"ABOVE":    {{"internal/store/longpoll.go", "t.skip(n)"}},
+		"ABOVE":    {{"internal/jobrun/longpoll.go", "t.skip(n)"}},
 	},
 	"leases": {
 		"FIRST":  {{"node/internal/session/leases.go", "l.makeDurable(ctx, s, r, claims)"}},

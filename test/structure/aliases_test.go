@@ -64,10 +64,10 @@ func TestTheCommentOfAnAliasListsItsFieldsAndMethods(t *testing.T) {
 func TestAJobDeclaresEachMethodOfItsInfo(t *testing.T) {
 	t.Parallel()
 	r := readReference(t)
-	for _, m := range r.methods["store.Info"] {
+	for _, m := range r.methods["jobrun.Info"] {
 		same := func(own *ast.FuncDecl) bool { return own.Name.Name == m.Name.Name && own.Doc.Text() == m.Doc.Text() }
 		if !slices.ContainsFunc(r.methods["queue.Job[In]"], same) {
-			t.Errorf("queue/jobmethods.go needs %s, with the comment that it has in package store", m.Name)
+			t.Errorf("queue/jobmethods.go needs %s, with the comment that it has in package jobrun", m.Name)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func aliasesOf(tree *ast.File) (all []alias) {
 	return all
 }
 
-// reference has the declarations of the libraries, by names such as "store.Info".
+// reference has the declarations of the libraries, by names such as "jobrun.Info".
 type reference struct {
 	types   map[string]ast.Expr
 	methods map[string][]*ast.FuncDecl

@@ -62,11 +62,14 @@ func TestTheArchitectureShowsEachFolderOfInternal(t *testing.T) {
 // Go refuses a circle of packages, but not one of folders that share a layer.
 func TestTheFoldersOfInternalImportOnlyThoseBelowThem(t *testing.T) {
 	t.Parallel()
-	fromTheBottom := strings.Fields("basics rules redis machine store features ops lab testkit")
+	fromTheBottom := strings.Fields("basics jobdata rules redis machine store jobrun features ops lab testkit")
 	if have := subfolders("internal"); !slices.Equal(have, slices.Sorted(slices.Values(fromTheBottom))) {
 		t.Fatalf("internal has the folders %v: put a new package into one of %v", have, fromTheBottom)
 	}
 	rank := func(pkg string) int {
+		if pkg == "internal/store/breakerstore" || pkg == "internal/store/historystore" { // their calls take claims
+			pkg = "internal/jobrun"
+		}
 		return slices.IndexFunc(fromTheBottom, func(name string) bool { return below(pkg, "internal/"+name) })
 	}
 	for _, e := range edges(source(t)) {

@@ -11,9 +11,12 @@ import (
 // layer and of lower ones. An entry includes the folders below it that have no entry of their own.
 // Tests may import every layer.
 var layers = []struct{ name, packages string }{
-	{"basics, which know no jobs", "internal/basics internal/rules internal/testkit chaos/process chaos/redisserver chaos/redistest chaos/hookserver"},
+	{"basics, which know no jobs", "internal/basics internal/testkit chaos/process chaos/redisserver chaos/redistest chaos/hookserver"},
+	{"what a job is", "internal/jobdata"},
+	{"rules without I/O", "internal/rules"},
 	{"connections", "internal/redis internal/machine lock cluster"},
 	{"the protocol in Redis", "internal/store"},
+	{"one attempt", "internal/jobrun internal/store/breakerstore internal/store/historystore"},
 	{"the client", "queue"},
 	{"features", "internal/features internal/testkit/testpull queue/flow queue/queuetest sweeper"},
 	{"handlers, and what operators see and do", "internal/ops node/command node/webhook queue/outbox"},
@@ -31,7 +34,7 @@ var bans = []ban{
 	{"chaos internal/lab/machines", "node node/internal/api node/command node/webhook sweeper lock cluster", "it judges nodes from outside; code that it shared with them would share their faults"},
 	{"node/command node/webhook", "node sweeper lock cluster", "a handler knows jobs, flows and outcomes, and no node"},
 	{"sweeper", "cluster node", "it is told of deaths, so that it can be tested without a network"},
-	{"internal/store queue queue/outbox queue/queuetest", "node sweeper lock cluster", "a program that only enqueues must not depend on nodes, locks or gossip"},
+	{"internal/store internal/jobrun queue queue/outbox queue/queuetest", "node sweeper lock cluster", "a program that only enqueues must not depend on nodes, locks or gossip"},
 }
 
 // storeFeatures are the packages below internal/store. Each serves one feature, and can be read alone only as long as
@@ -172,6 +175,28 @@ func dependencies(all []edge, pkg string) map[string]bool {
 	return found
 }
 
+// Package jobdata does no I/O, and its tests need no Redis. That holds as long as it and its tests import only the
+// standard library and the basics.
+func TestJobdataImportsOnlyTheStandardLibraryAndTheBasics(t *testing.T) {
+	t.Parallel()
+	count := 0
+	for _, e := range edges(source(t)) {
+		if e.from != "internal/jobdata" {
+			continue
+		}
+		count++
+		first, _, _ := strings.Cut(e.to, "/")
+		isStandard := !e.ours && !strings.Contains(first, ".")
+		isBasic := e.ours && below(e.to, "internal/basics")
+		if !isStandard && !isBasic {
+			t.Errorf("%s: jobdata may not import %s", e.at, e.to)
+		}
+	}
+	if count == 0 {
+		t.Error("found no imports of jobdata")
+	}
+}
+
 // Even a driver that only the tests of these packages import would reach the go.sum of users.
 func TestTheLibrariesDependOnNoSQLDriver(t *testing.T) {
 	t.Parallel()
@@ -209,6 +234,7 @@ func TestTheImportRulesCanBreak(t *testing.T) {
 		"a lower layer is free":                   {ours("queue/queuetest", "queue"), ""},
 		"a feature of the store uses the store":   {ours("internal/store/sweepstore", "internal/store"), ""},
 		"but no other feature":                    {ours("internal/store/sweepstore", "internal/store/bulkstore"), "sweepstore may not import bulkstore"},
+		"the store knows no claim":                {ours("internal/store", "internal/jobrun"), `of the higher layer "one attempt"`},
 		"lock knows no jobs":                      {ours("lock", "queue"), `of the higher layer "the client"`},
 		"nor does gossip":                         {ours("cluster", "internal/store"), "higher layer"},
 		"the sweeper uses lock":                   {ours("sweeper", "lock"), ""},

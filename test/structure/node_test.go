@@ -147,7 +147,7 @@ func brokenWiring(n ast.Node) string {
 		}
 	case *ast.SelectorExpr:
 		switch name := types.ExprString(n); {
-		case name == "store.Fetch":
+		case name == "jobrun.Fetch":
 			return "requests for jobs belong in " + sessionPkg
 		case strings.HasPrefix(name, "prometheus.New"), strings.HasPrefix(name, "prometheus.MustNew"), strings.HasPrefix(name, "promauto."):
 			return "metrics are declared in " + parts + "/metrics"
@@ -198,7 +198,7 @@ func TestTheRulesOfNodeCanBreak(t *testing.T) {
 		"a type points back to the node":    {"node/a.go", "type a struct{ n *Node }", "has the Node"},
 		"a test may do that":                {"node/a_test.go", "type a struct{ n *Node }", ""},
 		"a public alias":                    {"node/a.go", "type Status = session.Status", "an alias"},
-		"node asks for jobs":                {"node/a.go", "var a = store.Fetch{}", "requests for jobs"},
+		"node asks for jobs":                {"node/a.go", "var a = jobrun.Fetch{}", "requests for jobs"},
 		"node declares a metric":            {"node/a.go", "var a = prometheus.NewGauge(o)", "metrics are declared"},
 		"a chain through the session":       {sessionPkg + "/a.go", "var a = f.session.env.Pool.Workers()", "call a method"},
 		"a method of the session":           {sessionPkg + "/a.go", "var a = f.session.mayClaim()", ""},

@@ -27,7 +27,7 @@ func TestAllFilesHaveTheNumberOfTheRelease(t *testing.T) {
 		"clients/python/pyproject.toml":        {fmt.Sprintf("\nversion = %q\n", number), "kelpie-server>=" + number + ".dev0"},
 		"clients/typescript/package.json":      {npm("  ")},
 		"clients/typescript/package-lock.json": {npm("  "), npm("      ")},
-		"internal/store/store.go":              {fmt.Sprintf("const FormatVersion = %q", m[1])},
+		"internal/jobdata/header.go":           {fmt.Sprintf("const FormatVersion = %q", m[1])},
 		"docs/operate/upgrading.md":            {"\n| " + format + " |"},
 		"docs/reference/data-format.md":        {"\n| " + format + " |"},
 	} {

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,7 +101,7 @@ func (m message) text(field protowire.Number) string {
 }
 
 func (m message) seconds(field protowire.Number) time.Duration {
-	return time.Duration(min(max(m.numbers[field], 0), int64(store.MaxDelay/time.Second))) * time.Second
+	return time.Duration(min(max(m.numbers[field], 0), int64(jobdata.MaxDelay/time.Second))) * time.Second
 }
 
 // backoff resembles asynq's default: the first retry comes after 30 s, and 25 span two weeks.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -51,7 +52,7 @@ type Job struct {
 // Options connect a Pairer to its run. It holds no lock while it calls them.
 type Options struct {
 	// Chooses reports whether a job should be overlapped. It may be asked several times.
-	Chooses func(Queue, *store.Claim) bool
+	Chooses func(Queue, *jobrun.Claim) bool
 	// Works reports whether a copy runs without a fault, and whether another one does too.
 	Works func(number int) (it, another bool)
 }
@@ -88,7 +89,7 @@ var pairing = &heldReply{}
 type exchange struct {
 	Request
 	reply  store.Reply
-	claims []*store.Claim
+	claims []*jobrun.Claim
 
 	works, bothWork bool // see Options.Works
 }
@@ -109,7 +110,7 @@ func (p *Pairer) editExchange(ctx context.Context, r Request, reply store.Reply)
 	if reply.Status() != "OK" {
 		return reply, nil
 	}
-	claims, err := store.ClaimsOf(r.Queue.Store, r.Queue.Name, r.session(), reply)
+	claims, err := jobrun.ClaimsOf(r.Queue.Store, r.Queue.Name, r.session(), reply)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +121,7 @@ func (p *Pairer) editExchange(ctx context.Context, r Request, reply store.Reply)
 		defer p.replaceHeld(pairing, nil)
 		return p.addStale(ctx, x, held.exchange)
 	}
-	switch first := slices.IndexFunc(claims, func(c *store.Claim) bool { return p.needsPair(r.Queue, c, x.bothWork) }); {
+	switch first := slices.IndexFunc(claims, func(c *jobrun.Claim) bool { return p.needsPair(r.Queue, c, x.bothWork) }); {
 	case first > 0: // that job leads a later reply
 		err = p.keep(ctx, x, first)
 	case first == 0:
@@ -130,7 +131,7 @@ func (p *Pairer) editExchange(ctx context.Context, r Request, reply store.Reply)
 }
 
 // needsPair reports whether a job must wait for a second copy.
-func (p *Pairer) needsPair(q Queue, c *store.Claim, bothWork bool) bool {
+func (p *Pairer) needsPair(q Queue, c *jobrun.Claim, bothWork bool) bool {
 	if c.MaxAttempts == 1 || c.Broken() != nil || c.IsSuspect() || c.Expired("") != nil || !p.Chooses(q, c) {
 		return false
 	}
@@ -168,9 +169,9 @@ func (p *Pairer) hold(ctx context.Context, x *exchange) error {
 	} else {
 		p.aloneHolds++
 	}
-	p.started[Job{x.Queue, c.ID}] = store.MayExpire(c)
+	p.started[Job{x.Queue, c.ID}] = jobrun.MayExpire(c)
 	p.mu.Unlock()
-	if err != nil || store.MayExpire(c) {
+	if err != nil || jobrun.MayExpire(c) {
 		return err
 	}
 	return p.keep(ctx, x, 0)
@@ -224,8 +225,8 @@ func (p *Pairer) take(x *exchange) *heldReply {
 
 // addStale returns the reply of x with a stale attempt of the held job.
 func (p *Pairer) addStale(ctx context.Context, x, held *exchange) (store.Reply, error) {
-	reply := store.WithStaleClaim(x.reply, held.reply)
-	claims, err := store.ClaimsOf(x.Queue.Store, x.Queue.Name, x.session(), reply)
+	reply := jobrun.WithStaleClaim(x.reply, held.reply)
+	claims, err := jobrun.ClaimsOf(x.Queue.Store, x.Queue.Name, x.session(), reply)
 	if err != nil {
 		return nil, err
 	}
@@ -251,15 +252,15 @@ func (p *Pairer) addStale(ctx context.Context, x, held *exchange) (store.Reply, 
 
 // keep leaves the first n claims in a reply, and returns the others to the queue.
 func (p *Pairer) keep(ctx context.Context, x *exchange, n int) error {
-	var results []*store.Result
+	var results []*jobrun.Result
 	p.mu.Lock()
 	for _, c := range slices.Backward(x.claims[n:]) { // each goes before the one that was returned last
-		results = append(results, store.Unstarted(c))
+		results = append(results, jobrun.Unstarted(c))
 		p.unstarted[claimID{Job{x.Queue, c.ID}, c.Fence}] = true
 	}
 	p.mu.Unlock()
-	x.reply, x.claims = store.WithFirstClaims(x.reply, n), x.claims[:n]
-	_, err := x.Queue.Store.SettleResumed(ctx, x.Queue.Name, results)
+	x.reply, x.claims = jobrun.WithFirstClaims(x.reply, n), x.claims[:n]
+	_, err := jobrun.SettleResumed(ctx, x.Queue.Store, x.Queue.Name, results)
 	return err
 }
 

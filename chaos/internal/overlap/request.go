@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -30,7 +31,7 @@ func (r Request) hasSlot() bool { return r.Values[argWanted] != "0" }
 // KindLimits returns which kinds an exchange asks for, as Allows takes them.
 func (r Request) KindLimits() string {
 	if !r.hasSlot() {
-		return " " + store.AnyKind + "=0"
+		return " " + jobdata.AnyKind + "=0"
 	}
 	return r.Values[argKindLimits]
 }
@@ -40,7 +41,7 @@ func Allows(limits, kind string) bool {
 	if _, count, named := strings.Cut(limits, " "+kind+"="); named {
 		return !strings.HasPrefix(count, "0")
 	}
-	return !strings.Contains(limits, " "+store.AnyKind+"=0")
+	return !strings.Contains(limits, " "+jobdata.AnyKind+"=0")
 }
 
 // Edit returns the reply that a copy gets in place of raw. Both are in RESP.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // decode reads a complete value of RESP. It knows the types that our scripts return: lists,
@@ -14,7 +14,7 @@ func decode(raw []byte) (value any, rest []byte) {
 	if len(line) == 0 {
 		return nil, rest
 	}
-	switch n := store.ParseInt(string(line[1:])); {
+	switch n := jobdata.ParseInt(string(line[1:])); {
 	case line[0] == ':':
 		return n, rest
 	case line[0] == '$' && n >= 0:

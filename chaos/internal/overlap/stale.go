@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -169,6 +170,6 @@ func (p *Pairer) Overlapped(job Job, fence int64) bool {
 	if a == nil || a.spoiled {
 		return false
 	}
-	valid, _ := store.SplitToken(a.valid)
-	return store.ParseInt(valid) == fence
+	valid, _ := jobdata.SplitToken(a.valid)
+	return jobdata.ParseInt(valid) == fence
 }

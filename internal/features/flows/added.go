@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // This file parses the jobs that a handler outside Go adds to its flow. They arrive as JSON, for example in the
@@ -24,7 +24,7 @@ func ParseAdded(text []byte) (step string, payload []byte, err error) {
 		return "", nil, err
 	}
 	if raw := fields["step"]; raw != nil && json.Unmarshal(raw, &step) != nil {
-		return "", nil, fmt.Errorf("step %s: must be a string", store.Shorten(string(raw), 120))
+		return "", nil, fmt.Errorf("step %s: must be a string", jobdata.Shorten(string(raw), 120))
 	}
 	if step == "" {
 		return "", nil, errors.New("step is missing")
@@ -41,7 +41,7 @@ func ParseAdded(text []byte) (step string, payload []byte, err error) {
 		payload, err = base64.StdEncoding.Strict().DecodeString(encoded)
 	}
 	if err != nil {
-		return "", nil, fmt.Errorf("payload_base64 %s: must be base64 with padding", store.Shorten(string(raw), 120))
+		return "", nil, fmt.Errorf("payload_base64 %s: must be base64 with padding", jobdata.Shorten(string(raw), 120))
 	}
 	return step, payload, nil
 }
@@ -63,7 +63,7 @@ func addedFields(text []byte) (map[string]json.RawMessage, error) {
 		_ = d.Decode(&raw)
 		switch name, _ := key.(string); {
 		case name != "step" && name != "payload" && name != "payload_base64":
-			return nil, fmt.Errorf("unknown field %q: must be one of step, payload, payload_base64", store.Shorten(name, 120))
+			return nil, fmt.Errorf("unknown field %q: must be one of step, payload, payload_base64", jobdata.Shorten(name, 120))
 		case fields[name] != nil:
 			return nil, fmt.Errorf("duplicate field %q", name)
 		default:

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // This file answers questions about compensations, so that a retry can be rejected and commands can warn their
@@ -83,7 +83,7 @@ func RunningCompensation(f Info) string {
 // checkRetry returns an ErrWrongState if a running undo step prevents a retry: see RunningCompensation.
 func (f *Flow) checkRetry() error {
 	if name := RunningCompensation(f.Info); name != "" {
-		return fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
+		return fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", jobdata.ErrWrongState, name)
 	}
 	return nil
 }

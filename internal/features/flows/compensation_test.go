@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -78,7 +78,7 @@ func TestAnInputSaysThatItsStepIsSkipped(t *testing.T) {
 	undo.Inputs = undo.After
 	q := newRerun(t, stepAfter("s0", 1, Completed), stepAfter("s1", 1, Completed, "s0"), undo)
 	var inputs []Job
-	q.wantRun(func(c *store.Claim) (err error) {
+	q.wantRun(func(c *jobrun.Claim) (err error) {
 		if c.Step == "s2" {
 			inputs, _, err = Inputs(background, c, "", "")
 			return err

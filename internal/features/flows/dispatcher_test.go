@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -41,14 +41,14 @@ type chains struct {
 	*testing.T
 	server *redistest.Server
 	client *queue.Client
-	worker *store.Session
+	worker *jobrun.Session
 }
 
 func newChains(t *testing.T) *chains {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	client := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	return &chains{t, server, client, testkit.Must(client.Store().Session("n-1"))}
+	return &chains{t, server, client, testkit.Must(jobrun.NewSession(client.Store(), "n-1"))}
 }
 
 func (c *chains) start(steps int) *Flow { return c.startIn("q", steps) }
@@ -79,11 +79,11 @@ func (c *chains) run(see beforeCall) {
 // complete completes all waiting jobs until a flow has completed.
 func (c *chains) complete(f *Flow) {
 	testkit.Eventually(c, "the flow completes", func() bool {
-		var results []*store.Result
-		for _, claim := range testkit.Must(c.worker.Fetch(c.Context(), "q", store.Fetch{Want: 100})).Claims {
+		var results []*jobrun.Result
+		for _, claim := range testkit.Must(c.worker.Fetch(c.Context(), "q", jobrun.Fetch{Want: 100})).Claims {
 			results = append(results, claim.Settle("n", nil))
 		}
-		testkit.Must(c.worker.Fetch(c.Context(), "q", store.Fetch{Settle: results}))
+		testkit.Must(c.worker.Fetch(c.Context(), "q", jobrun.Fetch{Settle: results}))
 		testkit.Check(c, f.Refresh(c.Context()))
 		return f.State == Completed
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -73,12 +74,12 @@ func CheckID(id string) error {
 	if id == "." || id == ".." { // they cannot be part of a URL
 		return badInput("id %q: must be neither . nor ..", id)
 	}
-	return store.CheckID(id)
+	return jobdata.CheckID(id)
 }
 
-// badInput returns an error with the formatted text, for which errors.Is reports store.ErrBadInput.
+// badInput returns an error with the formatted text, for which errors.Is reports jobdata.ErrBadInput.
 func badInput(format string, args ...any) error {
-	return fmt.Errorf("%s%w", fmt.Sprintf(format, args...), store.BadInput)
+	return fmt.Errorf("%s%w", fmt.Sprintf(format, args...), jobdata.BadInput)
 }
 
 // NewDraft returns an empty draft. It generates an id if id is "", and uses the default retention if
@@ -90,14 +91,14 @@ func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, erro
 	if err := CheckID(id); err != nil {
 		return nil, err
 	}
-	if retention < 0 || retention > store.MaxDelay {
+	if retention < 0 || retention > jobdata.MaxDelay {
 		return nil, badInput("retention %v: must be 0 to 100 years", retention)
 	}
 	var uid [12]byte
 	_, _ = rand.Read(uid[:]) // never fails
 	d := &Draft{client: c, flow: record{store: c.Store()}}
 	d.flow.UID, d.flow.ID = hex.EncodeToString(uid[:]), id
-	d.flow.Retention = store.Millis(max(cmp.Or(retention, flowrules.DefaultRetention), flowrules.MinRetention))
+	d.flow.Retention = jobdata.Millis(max(cmp.Or(retention, flowrules.DefaultRetention), flowrules.MinRetention))
 	d.flow.ChoseRetention = retention != 0
 	return d, nil
 }
@@ -139,13 +140,13 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	return nil
 }
 
-// checkStepName applies the usual rules for names to the name of a step, but also allows store.SharedName. That
+// checkStepName applies the usual rules for names to the name of a step, but also allows jobdata.SharedName. That
 // name is reserved only because of its use in Redis keys, and no key contains the name of a step.
 func checkStepName(name string) error {
-	if name == store.SharedName {
+	if name == jobdata.SharedName {
 		return nil
 	}
-	return store.CheckName("step", name)
+	return jobdata.CheckName("step", name)
 }
 
 // distinctSteps returns the names of a step's adds_to without duplicates, or an error if a name is invalid or
@@ -198,13 +199,13 @@ func (d *Draft) link(step *flowrules.Step, def Definition) error {
 			step.Inputs = appendNew(step.Inputs, before)
 		}
 		if before < 0 {
-			return badInput("%s %q: no step with this name is defined before this one", field, store.Shorten(name, 120))
+			return badInput("%s %q: no step with this name is defined before this one", field, jobdata.Shorten(name, 120))
 		}
 		step.After = appendNew(step.After, before)
 	}
 	switch {
 	case step.When != Completed && step.When != Ended && step.When != Failed:
-		return badInput("when %q: must be completed, ended or failed", store.Shorten(string(step.When), 20))
+		return badInput("when %q: must be completed, ended or failed", jobdata.Shorten(string(step.When), 20))
 	case step.When != Completed && len(step.After) == 0:
 		return badInput("when %s: needs steps in after or inputs", step.When)
 	}
@@ -225,11 +226,11 @@ func (d *Draft) Job(ctx context.Context, step string, payload []byte) error {
 	at := d.flow.Find(step)
 	switch limit := d.flow.store.MaxPayload; {
 	case at < 0:
-		return badInput("step %q: is not defined", store.Shorten(step, 120))
+		return badInput("step %q: is not defined", jobdata.Shorten(step, 120))
 	case !d.flow.Plan.Steps[at].Batch && d.flow.Status.Steps[at].Jobs > 0:
 		return badInput("step %s: has its job already; only a batch can have more", step)
 	case len(payload) > limit:
-		return fmt.Errorf("step %s: payload of %d bytes: %w of %d bytes%w", step, len(payload), store.ErrTooLarge, limit, store.BadInput)
+		return fmt.Errorf("step %s: payload of %d bytes: %w of %d bytes%w", step, len(payload), jobdata.ErrTooLarge, limit, jobdata.BadInput)
 	case d.jobs == flowrules.MaxJobs || d.flow.Bytes+len(payload) > flowrules.MaxBytes:
 		return badInput("step %s: a flow can have %d jobs and %d MiB of payloads", step, flowrules.MaxJobs, flowrules.MaxBytes>>20)
 	}
@@ -264,7 +265,7 @@ func (d *Draft) Check() error {
 			// batch cannot start before all its jobs have been added.
 			isWaitingBatch := to >= 0 && steps[to].Batch && steps[to].When == Completed && slices.Contains(steps[to].After, i)
 			if to != i && !isWaitingBatch {
-				return &StepError{steps[i].Name, badInput(`adds_to %q: must be this step, or a batch that has it in after or inputs and starts when it has completed`, store.Shorten(name, 120))}
+				return &StepError{steps[i].Name, badInput(`adds_to %q: must be this step, or a batch that has it in after or inputs and starts when it has completed`, jobdata.Shorten(name, 120))}
 			}
 			steps[i].AddsTo = appendNew(steps[i].AddsTo, to)
 		}
@@ -378,15 +379,15 @@ func (d *Draft) send(ctx context.Context, last lastCall) error {
 	switch {
 	case reply.Status() == "ASK" && time.Since(began) > flowrules.MinRetention/2:
 		// An earlier transmission of this call may have started the flow, and the flow may be deleted by now.
-		err = fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
+		err = fmt.Errorf("%w: the command was more than 5 min old when Redis got it", jobdata.ErrUnknown)
 	case reply.Status() == "ASK":
 		return errWrongGuess
 	case reply.Status() == "TAKEN":
-		err = store.ErrFlowExists
+		err = jobdata.ErrFlowExists
 	case reply.Status() == "SHORT":
 		err = store.NotSent(errors.New("it has lost jobs of the flow, so nothing has started"))
 	case err != nil && strings.Contains(err.Error(), "permissions to access"):
-		err = fmt.Errorf("%w: its user lacks the keys of flows: ACL SETUSER with ~%s", store.ErrRefused, s.Keys.Of(store.FlowsName, "*"))
+		err = fmt.Errorf("%w: its user lacks the keys of flows: ACL SETUSER with ~%s", jobdata.ErrRefused, s.Keys.Of(store.FlowsName, "*"))
 	case err != nil && last.total == "":
 		err = store.NotSent(err) // this was not the last call, so the flow has certainly not started
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -159,7 +160,7 @@ func (e *endReader) addEnds(ends []store.End) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, end := range ends {
-		uid, _, ok := store.FlowOfJob(end.ID)
+		uid, _, ok := jobdata.FlowOfJob(end.ID)
 		if !ok {
 			continue
 		}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -79,7 +79,7 @@ func TestAFailedFlowWithItsOwnRetentionIsDeleted(t *testing.T) {
 			r := failedRig(t)
 			r.setRetention(tt.retention, tt.isChosen)
 			r.sweep()
-			if _, err := Get(r.Context(), r.client, "order"); errors.Is(err, store.ErrNoFlow) != tt.isDeleted {
+			if _, err := Get(r.Context(), r.client, "order"); errors.Is(err, jobdata.ErrNoFlow) != tt.isDeleted {
 				t.Fatalf("reading the flow: %v", err)
 			}
 			if !tt.isDeleted && r.nextPass() != r.flow.record.FinishedAt+tt.retention.Milliseconds() {

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -22,7 +23,7 @@ type rig struct {
 	server *redistest.Server
 	store  *store.Store
 	runner *Runner
-	worker *store.Session
+	worker *jobrun.Session
 	flow   *Flow
 	hints  []string
 }
@@ -31,7 +32,7 @@ func newRig(t *testing.T, jobs int) *rig {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	r := &rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(c.Store().Session("n-1"))}
+	r := &rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(c.Store(), "n-1"))}
 	ctx, d := t.Context(), testkit.Must(NewDraft(c, "", 0))
 	request := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "q"}}
 	testkit.Check(t, d.Step(ctx, Definition{Name: "batch", Request: request, Batch: true}))
@@ -67,12 +68,12 @@ func (r *rig) waiting() int64 {
 
 // work ends some waiting jobs, with a result or an error.
 func (r *rig) work(jobs int, result string, err error) {
-	var ends []*store.Result
-	for _, c := range testkit.Must(r.worker.Fetch(r.Context(), "q", store.Fetch{Want: jobs})).Claims {
+	var ends []*jobrun.Result
+	for _, c := range testkit.Must(r.worker.Fetch(r.Context(), "q", jobrun.Fetch{Want: jobs})).Claims {
 		testkit.Check(r, c.SetResult([]byte(result)))
 		ends, r.hints = append(ends, c.Settle("n", err)), append(r.hints, c.ID)
 	}
-	testkit.Must(r.worker.Fetch(r.Context(), "q", store.Fetch{Settle: ends}))
+	testkit.Must(r.worker.Fetch(r.Context(), "q", jobrun.Fetch{Settle: ends}))
 }
 
 // workOffFull ends the flow on a full Redis.
@@ -100,7 +101,7 @@ func TestAFlowEndsOnAFullRedisWithFewOpenJobs(t *testing.T) { newRig(t, 700).wor
 func TestARetriedFlowEndsOnAFullRedisWithFewOpenJobs(t *testing.T) {
 	r := newRig(t, 700)
 	for r.pass(true); r.flow.State == Running; r.pass(false) {
-		r.work(100, "1", store.Discard(errors.New("broken")))
+		r.work(100, "1", jobrun.Discard(errors.New("broken")))
 	}
 	testkit.Check(t, r.flow.Retry(t.Context()))
 	r.workOffFull()

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,7 +20,7 @@ var strictRetries = flag.Int("strict.retries", 20, "how often TestARetryIsNotOve
 
 var (
 	inGroup = queue.JobOptions{Queue: "q", Group: "g", Order: queue.OrderStrict}
-	errDead = store.Discard(errors.New("declined"))
+	errDead = jobrun.Discard(errors.New("declined"))
 )
 
 // part is a step of a groupRig. The payload of a job is the name of its step and its index.
@@ -41,7 +42,7 @@ func newGroupRig(t *testing.T, parts ...part) *groupRig {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	c := testkit.Must(queue.New(server.Client(t), queue.Options{}))
-	r := &groupRig{rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(c.Store().Session("n-1"))}, c}
+	r := &groupRig{rig{T: t, server: server, store: c.Store(), runner: NewRunner(c, nil), worker: testkit.Must(jobrun.NewSession(c.Store(), "n-1"))}, c}
 	ctx, d := t.Context(), testkit.Must(NewDraft(c, "order", 0))
 	for _, p := range parts {
 		testkit.Check(t, d.Step(ctx, Definition{Name: p.name, Request: queue.Request{Kind: "k", JobOptions: p.options}, Batch: true, After: p.after, When: p.when}))
@@ -83,17 +84,17 @@ func (r *groupRig) onlyLook() {
 }
 
 // next returns the jobs that can start. A fetch sorts only so many jobs, so it may take several.
-func (r *groupRig) next() []*store.Claim {
+func (r *groupRig) next() []*jobrun.Claim {
 	for range 5 {
-		if claims := testkit.Must(r.worker.Fetch(r.Context(), "q", store.Fetch{Want: 10})).Claims; len(claims) > 0 {
+		if claims := testkit.Must(r.worker.Fetch(r.Context(), "q", jobrun.Fetch{Want: 10})).Claims; len(claims) > 0 {
 			return claims
 		}
 	}
 	return nil
 }
 
-func (r *groupRig) end(result *store.Result) {
-	testkit.Must(r.worker.Fetch(r.Context(), "q", store.Fetch{Settle: []*store.Result{result}}))
+func (r *groupRig) end(result *jobrun.Result) {
+	testkit.Must(r.worker.Fetch(r.Context(), "q", jobrun.Fetch{Settle: []*jobrun.Result{result}}))
 }
 
 // runs checks that these jobs start next, each one alone. They end with err.
@@ -115,7 +116,7 @@ func (r *groupRig) nothingRuns() {
 	}
 }
 
-func payloads(claims []*store.Claim) (all []string) {
+func payloads(claims []*jobrun.Claim) (all []string) {
 	for _, c := range claims {
 		all = append(all, string(c.Payload))
 	}
@@ -225,7 +226,7 @@ func TestARetryIsNotOvertakenByBusyWorkers(t *testing.T) {
 			_, err := r.runner.Settle(r.Context())
 			swept <- err
 		}()
-		var claims []*store.Claim
+		var claims []*jobrun.Claim
 		for began := time.Now(); claims == nil && time.Since(began) < time.Minute; {
 			claims = r.next()
 		}
@@ -422,7 +423,7 @@ func TestTheDeletionOfAFlowLeavesADeadStrictHead(t *testing.T) {
 	r.store.Redis.HDel(r.Context(), r.store.Keys.Of("q", "groups"), "flow g")
 	testkit.Must(record.save(r.Context(), nil, nil, 0))
 	r.sweep()
-	if _, err := Get(r.Context(), r.client, "order"); !errors.Is(err, store.ErrNoFlow) {
+	if _, err := Get(r.Context(), r.client, "order"); !errors.Is(err, jobdata.ErrNoFlow) {
 		t.Fatalf("the flow is not deleted: %v", err)
 	}
 	r.nothingRuns()

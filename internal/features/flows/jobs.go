@@ -10,6 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -55,7 +57,7 @@ func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int)
 	}
 	jobs, _, err := r.readJobs(ctx, numbers[:min(len(numbers), flowrules.PageJobs)])
 	if err == nil && len(jobs) == 0 && len(numbers) > 0 {
-		err = store.WrapError("read flow "+f.ID, store.ErrNoFlow)
+		err = store.WrapError("read flow "+f.ID, jobdata.ErrNoFlow)
 	}
 	if len(jobs) < len(numbers) {
 		next = numbers[len(jobs)].Index()
@@ -66,11 +68,11 @@ func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int)
 	}), next, err
 }
 
-// noStep is the error for a step name that the flow does not have. errors.Is reports it as store.ErrNoJob.
+// noStep is the error for a step name that the flow does not have. errors.Is reports it as jobdata.ErrNoJob.
 type noStep string
 
-func (s noStep) Error() string { return fmt.Sprintf("no step %q", store.Shorten(string(s), 120)) }
-func (noStep) Unwrap() error   { return store.ErrNoJob }
+func (s noStep) Error() string { return fmt.Sprintf("no step %q", jobdata.Shorten(string(s), 120)) }
+func (noStep) Unwrap() error   { return jobdata.ErrNoJob }
 
 // span returns the numbers of a step's jobs, beginning at the index from. It returns at most a page and one
 // more, so that the caller can tell whether another page follows and where it begins.
@@ -88,7 +90,7 @@ func (r *record) failures(ctx context.Context, step, from int) (numbers []flowru
 		Min: flowrules.NumberOf(step, from).String(), Max: "(" + flowrules.NumberOf(step+1, 0).String(), Count: flowrules.PageJobs + 1,
 	}).Result()
 	for _, m := range members {
-		numbers = append(numbers, flowrules.Number(store.ParseInt(m)))
+		numbers = append(numbers, flowrules.Number(jobdata.ParseInt(m)))
 	}
 	return numbers, store.WrapError("read flow "+r.ID, err)
 }
@@ -137,17 +139,17 @@ type inputCursor struct {
 // input steps if step is "". Pass "" as cursor for the first page, and then the returned next, which is "" on
 // the last page. A handler can return the error unchanged: a temporary error snoozes the job, and a permanent
 // one makes it dead.
-func Inputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
+func Inputs(ctx context.Context, a jobrun.Attempt, step, cursor string) (page []Job, next string, err error) {
 	page, next, err = readInputs(ctx, a, step, cursor)
 	switch {
 	case err == nil:
 		return page, next, nil
-	case errors.Is(err, store.ErrNoFlow), errors.Is(err, store.ErrBadInput), errors.Is(err, store.ErrFormat):
-		return nil, "", store.Discard(fmt.Errorf("read inputs: %w", err))
+	case errors.Is(err, jobdata.ErrNoFlow), errors.Is(err, jobdata.ErrBadInput), errors.Is(err, jobdata.ErrFormat):
+		return nil, "", jobrun.Discard(fmt.Errorf("read inputs: %w", err))
 	case ctx.Err() != nil:
 		return nil, "", fmt.Errorf("read inputs: %w", store.EndOf(ctx))
 	}
-	return nil, "", fmt.Errorf("%w: %v; %w", ErrInputsLater, err, store.Snooze(inputsPause))
+	return nil, "", fmt.Errorf("%w: %v; %w", ErrInputsLater, err, jobrun.Snooze(inputsPause))
 }
 
 // errLostWrites means that a job is running although the record does not have the start of its step, or has
@@ -158,8 +160,8 @@ var errLostWrites = errors.New("the flow does not have this step as started")
 // span several input steps. readInputs returns errLostWrites unless the record shows the job's own step as
 // started, at the same time as on the earlier pages, because only that start proves that all input steps have
 // ended.
-func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page []Job, next string, err error) {
-	s, uid := store.SourceOf(a)
+func readInputs(ctx context.Context, a jobrun.Attempt, step, cursor string) (page []Job, next string, err error) {
+	s, uid := jobrun.SourceOf(a)
 	if s == nil {
 		return nil, "", badInput("this job belongs to no flow")
 	}
@@ -167,20 +169,20 @@ func readInputs(ctx context.Context, a store.Attempt, step, cursor string) (page
 	_, err = fmt.Sscanf(cursor, "%d-%d-%d", &at.started, &at.input, &at.index)
 	isMalformed := err != nil || at.input < 0 || at.index < 0
 	if cursor != "" && isMalformed {
-		return nil, "", badInput("cursor %q: must be that of the page before", store.Shorten(cursor, 60))
+		return nil, "", badInput("cursor %q: must be that of the page before", jobdata.Shorten(cursor, 60))
 	}
 	r, err := readRecord(ctx, s, uid)
 	if err != nil {
 		return nil, "", err
 	}
-	own := r.Find(store.MarkOf(a).Step)
+	own := r.Find(jobrun.MarkOf(a).Step)
 	if own < 0 {
 		return nil, "", r.damaged()
 	}
 	inputs, started := r.Plan.Steps[own].Inputs, r.Status.Steps[own].StartedAt
 	if step != "" {
 		if !slices.Contains(inputs, r.Find(step)) {
-			return nil, "", badInput("step %s does not have %q in its inputs", r.Plan.Steps[own].Name, store.Shorten(step, 120))
+			return nil, "", badInput("step %s does not have %q in its inputs", r.Plan.Steps[own].Name, jobdata.Shorten(step, 120))
 		}
 		inputs = []int{r.Find(step)}
 	}
@@ -221,7 +223,7 @@ func (r *record) readStarted(ctx context.Context, step int, numbers []flowrules.
 
 // AllInputs returns an iterator over all inputs of a running job, which reads them page by page with Inputs. If
 // a read fails, its error is the iterator's last value.
-func AllInputs(ctx context.Context, a store.Attempt, step string) iter.Seq2[Job, error] {
+func AllInputs(ctx context.Context, a jobrun.Attempt, step string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		for cursor := ""; ; {
 			page, next, err := Inputs(ctx, a, step, cursor)

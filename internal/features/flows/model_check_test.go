@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -163,7 +165,7 @@ func (w *world) checkEnqueue(items []any, outcomes string) {
 	}
 }
 
-func (w *world) checkClaim(c *store.Claim) {
+func (w *world) checkClaim(c *jobrun.Claim) {
 	job, s := string(c.Payload), w.step(c.Step)
 	_, adder, added := strings.Cut(job, "<")
 	switch {
@@ -211,7 +213,7 @@ func (w *world) isDone(job, step string) bool {
 	})
 }
 
-func (w *world) complete(c *store.Claim, done completed) {
+func (w *world) complete(c *jobrun.Claim, done completed) {
 	if len(w.completions[done.job]) > 0 && !w.excused[c.ID] && !w.lost(c.Queue) && !w.mayRunAgain(c) {
 		w.fail("%s completes twice", done.job)
 	}
@@ -219,7 +221,7 @@ func (w *world) complete(c *store.Claim, done completed) {
 	w.completions[done.job], w.results[done.result] = append(w.completions[done.job], done), done
 }
 
-func (w *world) checkInputs(c *store.Claim, inputs []Job) {
+func (w *world) checkInputs(c *jobrun.Claim, inputs []Job) {
 	s := w.step(c.Step)
 	w.noteInputs(c, inputs)
 	for _, name := range s.Inputs {
@@ -261,7 +263,7 @@ func (w *world) checkResults(jobs []Job, want map[string]bool) {
 // audit compares what a user reads of the flow with what the workers have done.
 func (w *world) audit() {
 	f, err := Get(background, w.client, "model")
-	if errors.Is(err, store.ErrNoFlow) {
+	if errors.Is(err, jobdata.ErrNoFlow) {
 		return
 	}
 	if listed, _, _ := List(background, w.client, must(f, err).State, 0, 2); len(listed) != 1 {

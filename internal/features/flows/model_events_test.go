@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 )
 
@@ -49,7 +49,7 @@ func (w *world) sweep(i int) {
 		s.hints = nil
 		s.pass = w.spawn(fmt.Sprint("sweeper", i), func(ctx context.Context, t *task) {
 			out, err := runner.Pass(ctx, w.uid, hints)
-			if err != nil && !t.faulted && !errors.Is(err, store.ErrStale) {
+			if err != nil && !t.faulted && !errors.Is(err, jobdata.ErrStale) {
 				w.fail("a pass has failed: %v", err)
 			}
 			if !t.crashed && s.pass == t {
@@ -116,7 +116,7 @@ func (w *world) ask(name string, act func(*Flow, context.Context) error) {
 		w.tasks = append(w.tasks, w.spawn(name, func(ctx context.Context, t *task) {
 			if err := act(f, ctx); err == nil {
 				w.meet(name, "")
-			} else if !t.faulted && !errors.Is(err, store.ErrWrongState) && !errors.Is(err, store.ErrNoFlow) && !strings.Contains(err.Error(), "5 min old") {
+			} else if !t.faulted && !errors.Is(err, jobdata.ErrWrongState) && !errors.Is(err, jobdata.ErrNoFlow) && !strings.Contains(err.Error(), "5 min old") {
 				w.fail("%s: %v", name, err)
 			}
 		}))

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -77,15 +79,15 @@ var heldItem = regexp.MustCompile(`F(\d+) \d+ \d+ \S+  held `)
 // noteHeld reads the items of a save. It leaves out added jobs, whose ids have no index.
 func (w *world) noteHeld(by *task, items []byte) {
 	for _, item := range heldItem.FindAllSubmatch(items, -1) {
-		if job := (flowrules.Job{Number: flowrules.Number(store.ParseInt(string(item[1])))}); by.began > w.freedAt {
+		if job := (flowrules.Job{Number: flowrules.Number(jobdata.ParseInt(string(item[1])))}); by.began > w.freedAt {
 			w.meet("held job", job.Name())
-			w.held[store.FlowJobPrefix+w.uid+":"+job.Name()] = true
+			w.held[jobdata.FlowJobPrefix+w.uid+":"+job.Name()] = true
 		}
 	}
 }
 
 // checkOrder checks that a job of a strict group may start.
-func (w *world) checkOrder(c *store.Claim) {
+func (w *world) checkOrder(c *jobrun.Claim) {
 	s := w.step(c.Step)
 	if s.Request.Group == "" || w.lostWrites {
 		return
@@ -95,7 +97,7 @@ func (w *world) checkOrder(c *store.Claim) {
 	}
 	w.wasHead[c.ID] = true
 	for _, id := range must(w.redis.ZRange(background, w.store.Key(c.Queue, "dead"), 0, -1).Result()) {
-		_, name, _ := store.FlowOfJob(id)
+		_, name, _ := jobdata.FlowOfJob(id)
 		if of := w.step("s" + name); of.Request.Group != "" && (of == s || s.When == Completed) {
 			w.fail("%s overtakes the dead job %s", c.Payload, id)
 		} else if of.Request.Group != "" {
@@ -103,7 +105,7 @@ func (w *world) checkOrder(c *store.Claim) {
 		}
 	}
 	if index, err := strconv.Atoi(string(c.Payload[3:])); err == nil && index > 0 && !w.skipped && !w.operated && !w.cancelled {
-		if before := firstJob(s.Name, index-1); len(w.completions[before]) == 0 && !w.excused[store.FlowJobPrefix+w.uid+":"+s.Name[1:]+":"+strconv.Itoa(index-1)] {
+		if before := firstJob(s.Name, index-1); len(w.completions[before]) == 0 && !w.excused[jobdata.FlowJobPrefix+w.uid+":"+s.Name[1:]+":"+strconv.Itoa(index-1)] {
 			w.fail("%s overtakes %s", c.Payload, before)
 		}
 	}

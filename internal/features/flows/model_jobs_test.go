@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -16,13 +18,13 @@ import (
 
 // claim starts some jobs of a queue, and reports whether there was one.
 func (w *world) claim(name string) bool {
-	claims := must(w.session.Fetch(background, name, store.Fetch{Want: w.stride})).Claims
+	claims := must(w.session.Fetch(background, name, jobrun.Fetch{Want: w.stride})).Claims
 	for _, c := range claims {
 		w.log("claim %s %s, fence %d", c.ID, c.Payload, c.Fence)
 		w.checkClaim(c)
 		w.checkOrder(c)
 		w.checkUndo(c)
-		if !store.MarkOf(c).Inputs {
+		if !jobrun.MarkOf(c).Inputs {
 			w.attempts = append(w.attempts, c)
 			continue
 		}
@@ -31,7 +33,7 @@ func (w *world) claim(name string) bool {
 	return len(claims) > 0
 }
 
-func (w *world) readInputs(ctx context.Context, c *store.Claim) {
+func (w *world) readInputs(ctx context.Context, c *jobrun.Claim) {
 	var inputs []Job
 	for input, err := range AllInputs(ctx, c, "") {
 		if err == nil {
@@ -40,7 +42,7 @@ func (w *world) readInputs(ctx context.Context, c *store.Claim) {
 		}
 		if errors.Is(err, ErrInputsLater) {
 			w.meet("inputs later", c.ID)
-		} else if !errors.Is(err, store.ErrNoFlow) {
+		} else if !errors.Is(err, jobdata.ErrNoFlow) {
 			w.fail("inputs of %s: %v", c.ID, err)
 		}
 		w.report(c.Settle("node", err))
@@ -54,16 +56,16 @@ func (w *world) readInputs(ctx context.Context, c *store.Claim) {
 func (w *world) settle() {
 	for range min(w.stride, len(w.attempts)) {
 		c := take(w, &w.attempts)
-		if w.undoing && w.chance(25) || !w.calm && w.chance(15) || store.MarkOf(c).Round != 0 && w.chance(20) { // a retry may fail in the calm too
-			w.report(c.Settle("node", store.Discard(errors.New("no"))))
+		if w.undoing && w.chance(25) || !w.calm && w.chance(15) || jobrun.MarkOf(c).Round != 0 && w.chance(20) { // a retry may fail in the calm too
+			w.report(c.Settle("node", jobrun.Discard(errors.New("no"))))
 			continue
 		}
-		done, mark := completed{job: string(c.Payload), result: fmt.Sprint(string(c.Payload), "@", c.Fence)}, store.MarkOf(c)
+		done, mark := completed{job: string(c.Payload), result: fmt.Sprint(string(c.Payload), "@", c.Fence)}, jobrun.MarkOf(c)
 		for _, to := range mark.AddsTo {
 			for range w.random.IntN(max(3-strings.Count(done.job, "@")*2, 1)) { // an added job adds none
 				job := fmt.Sprint(to, ".", len(done.added), "<", done.result)
 				done.added = append(done.added, job)
-				must(0, store.AddJob(c, to, []byte(job)))
+				must(0, jobrun.AddJob(c, to, []byte(job)))
 			}
 		}
 		must(0, c.SetResult([]byte(done.result)))
@@ -80,16 +82,16 @@ func (w *world) settle() {
 }
 
 // report sends a result, and reports whether it has counted. Some ends give no hint.
-func (w *world) report(r *store.Result) bool {
+func (w *world) report(r *jobrun.Result) bool {
 	c := r.Claim()
-	ack := must(w.store.SettleResumed(background, c.Queue, []*store.Result{r}))[0]
+	ack := must(jobrun.SettleResumed(background, w.store, c.Queue, []*jobrun.Result{r}))[0]
 	w.log("%s is %s, fence %d: %c", c.ID, r.Verb, c.Fence, ack)
 	if ack == store.AckStale {
 		w.meet("stale attempt", "")
 		return false
 	}
-	w.failures = w.failures || r.Verb == store.OutcomeDead
-	w.undo.died[c.ID] = w.undo.died[c.ID] || r.Verb == store.OutcomeDead
+	w.failures = w.failures || r.Verb == jobdata.OutcomeDead
+	w.undo.died[c.ID] = w.undo.died[c.ID] || r.Verb == jobdata.OutcomeDead
 	for i := range w.sweepers {
 		if w.chance(70) {
 			w.sweepers[i].hints = append(w.sweepers[i].hints, c.ID)
@@ -107,7 +109,7 @@ func (w *world) release(name string) bool {
 		return false
 	}
 	id := oneOf(w, slices.Sorted(maps.Keys(active))...)
-	w.report(must(w.store.Resume(background, name, []string{id}, []string{active[id]}))[0].Released())
+	w.report(must(jobrun.Resume(background, w.store, name, []string{id}, []string{active[id]}))[0].Released())
 	return true
 }
 

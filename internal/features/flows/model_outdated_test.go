@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -38,7 +38,7 @@ func (w *world) followsFailures(s *modelStep) bool {
 }
 
 // mayRunAgain reports whether a job may complete a second time, under another id.
-func (w *world) mayRunAgain(c *store.Claim) bool {
+func (w *world) mayRunAgain(c *jobrun.Claim) bool {
 	if w.reruns.done[c.ID] || !w.reruns.asked || !w.followsFailures(w.step(c.Step)) {
 		return false
 	}
@@ -55,7 +55,7 @@ func resultsOf(jobs []Job) (text string) {
 	return text
 }
 
-func (w *world) noteInputs(c *store.Claim, inputs []Job) {
+func (w *world) noteInputs(c *jobrun.Claim, inputs []Job) {
 	w.reruns.read[fmt.Sprint(string(c.Payload), "@", c.Fence)] = resultsOf(inputs)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -115,7 +116,7 @@ func (b *bench) process(ctx context.Context, cmds []redis.Cmder) error {
 	}
 	t, _ := ctx.Value(taskKey{}).(*task)
 	key, _ := cmds[0].Args()[min(1, len(cmds[0].Args())-1)].(string)
-	if t == nil || strings.Contains(key, "{"+store.SharedName+"}") {
+	if t == nil || strings.Contains(key, "{"+jobdata.SharedName+"}") {
 		return b.execute(t, cmds)
 	}
 	t.crashed = t.crashed || !t.yield(struct{}{})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -79,7 +80,7 @@ type world struct {
 	redis     *redis.Client // without the hook
 	client    *queue.Client
 	store     *store.Store
-	session   *store.Session
+	session   *jobrun.Session
 	now       int64
 	turn      int // of the operator
 	stepBytes int // that a script reads in one call; a few make every read a page
@@ -100,7 +101,7 @@ type world struct {
 	tasks    []*task // all others
 	spawned  []*task
 	later    []func() // late calls and frozen sweepers
-	attempts []*store.Claim
+	attempts []*jobrun.Claim
 	replicas [][]any
 	rollback bool // some jobs are stored as a node without flows has completed them
 
@@ -131,7 +132,7 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	w.rerunning, w.undoing = b.withReruns, b.withUndo
 	w.client = must(queue.New(b.hooked, queue.Options{Patience: time.Nanosecond})) // the hook repeats calls
 	w.store = w.client.Store()
-	w.session = must(w.store.Session("worker"))
+	w.session = must(jobrun.NewSession(w.store, "worker"))
 	w.stepBytes, w.faults, w.stride = oneOf(w, 8, 1<<20, 1<<20), oneOf(w, 0, 1, 3), 1
 	w.victim, w.retention = oneOf(w, "", "", store.FlowsName, store.FlowsName, "a", "*"), oneOf(w, 10*time.Minute, time.Hour)
 	w.sweepers = [2]modelSweeper{{runner: NewRunner(w.client, nil)}, {runner: NewRunner(w.client, nil)}}

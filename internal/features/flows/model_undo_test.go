@@ -9,8 +9,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -71,11 +72,11 @@ var deferredItem = regexp.MustCompile(`W(\d+) \d+ \d+ (\S+)-1  deferred`)
 // noteDeferred reads the items of a save. A deferred job is enqueued again without a retry of the flow.
 func (w *world) noteDeferred(items []byte) {
 	for _, item := range deferredItem.FindAllSubmatch(items, -1) {
-		job := flowrules.Job{Number: flowrules.Number(store.ParseInt(string(item[1])))}
+		job := flowrules.Job{Number: flowrules.Number(jobdata.ParseInt(string(item[1])))}
 		if member := string(item[2]); member != job.Number.String() {
 			job.Hash = member
 		}
-		id := store.FlowJobPrefix + w.uid + ":" + job.Name()
+		id := jobdata.FlowJobPrefix + w.uid + ":" + job.Name()
 		w.meet("deferred job", id)
 		for key := range w.stored {
 			if strings.HasPrefix(key, id+"f") {
@@ -116,12 +117,12 @@ func (w *world) jobsIn(step string, keys ...string) (ids []string) {
 			ids = append(ids, must(w.redis.ZRange(background, w.store.Key(queue, key), 0, -1).Result())...)
 		}
 	}
-	prefix := fmt.Sprint(store.FlowJobPrefix, w.uid, ":", step[1:], ":")
+	prefix := fmt.Sprint(jobdata.FlowJobPrefix, w.uid, ":", step[1:], ":")
 	return slices.DeleteFunc(ids, func(id string) bool { return !strings.HasPrefix(id, prefix) })
 }
 
 // checkUndo checks the claim of a job that has died before. Lost writes can lose a retry or the note of one.
-func (w *world) checkUndo(c *store.Claim) {
+func (w *world) checkUndo(c *jobrun.Claim) {
 	if !w.undo.died[c.ID] || !w.undoing || w.lostWrites || w.cancelled {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -67,5 +68,5 @@ func (p *pass) cancelOrphans(ctx context.Context, steps []int) {
 
 // idPrefix returns the prefix that the ids of all jobs of a step share.
 func (r *record) idPrefix(step int) string {
-	return store.FlowJobPrefix + r.UID + ":" + strconv.Itoa(step) + ":"
+	return jobdata.FlowJobPrefix + r.UID + ":" + strconv.Itoa(step) + ":"
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -29,15 +30,15 @@ func loseStart(t *testing.T) *quiet {
 // attempt checks which job starts next. It completes if it has no inputs, or can read them.
 func (q *quiet) attempt(want string) {
 	q.t.Helper()
-	claims := must(q.session.Fetch(background, "a", store.Fetch{Want: 1})).Claims
+	claims := must(q.session.Fetch(background, "a", jobrun.Fetch{Want: 1})).Claims
 	if len(claims) != 1 || string(claims[0].Payload) != want {
 		q.t.Fatalf("%s start, want %s", payloads(claims), want)
 	}
 	var err error
-	if store.MarkOf(claims[0]).Inputs {
+	if jobrun.MarkOf(claims[0]).Inputs {
 		_, _, err = Inputs(background, claims[0], "", "")
 	}
-	must(q.store.SettleResumed(background, "a", []*store.Result{claims[0].Settle("node", err)}))
+	must(jobrun.SettleResumed(background, q.store, "a", []*jobrun.Result{claims[0].Settle("node", err)}))
 }
 
 func TestJobsFromALostStartGoOnIfTheStepStartsAgain(t *testing.T) {

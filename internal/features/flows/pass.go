@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -261,7 +262,7 @@ func (p *pass) decide(ctx context.Context, jobs []flowrules.Job) (decided []flow
 
 // hasFullSave reports whether the pass has collected enough writes for one save. The last job can take the save
 // past this limit, because a completion and all the jobs that it added must go into the same save.
-func (p *pass) hasFullSave() bool { return len(p.Writes) >= store.MaxAdded }
+func (p *pass) hasFullSave() bool { return len(p.Writes) >= jobdata.MaxAdded }
 
 // onQueue makes a call to a queue through Runner.onQueue, and reports whether the call has succeeded. It keeps
 // the first error in p.failure instead of returning it, so that the pass can go on with its other queues.
@@ -374,7 +375,7 @@ func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, 
 		send([]*enqueuePart{own})
 	}
 	p.existing = append(p.existing, own.existing...)
-	if errors.Is(own.err, store.ErrFull) {
+	if errors.Is(own.err, jobdata.ErrFull) {
 		p.runner.noteFull(queue)
 	}
 	return own.err

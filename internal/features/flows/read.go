@@ -5,6 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -22,7 +23,7 @@ func (p *pass) read(ctx context.Context, uid string, hints []string) (err error)
 	p.hinted = map[flowrules.Number]string{}
 	hashes := map[string]string{} // by id
 	for _, id := range hints {
-		_, name, _ := store.FlowOfJob(id)
+		_, name, _ := jobdata.FlowOfJob(id)
 		if n, hash, ok := parseName(name); ok && hash == "" {
 			p.hinted[n] = id
 		} else if ok {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -58,7 +59,7 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 // damaged returns the error for a flow whose keys contain data that cannot be parsed, or that do not match each
 // other.
 func (r *record) damaged() error {
-	return store.WrapError("read flow", fmt.Errorf("%w: the keys %s are damaged", store.ErrFormat, r.store.Keys.Of(store.FlowsName, r.UID+":*")))
+	return store.WrapError("read flow", fmt.Errorf("%w: the keys %s are damaged", jobdata.ErrFormat, r.store.Keys.Of(store.FlowsName, r.UID+":*")))
 }
 
 // exists reports whether users can see the flow: it has started, and is neither removed nor deleted.
@@ -68,7 +69,7 @@ func (r *record) exists() bool { return r.Revision != "" && r.State != flowrules
 func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error) {
 	r, err := parseRecord(s, uid, askRecord(ctx, s, s.Redis, uid))
 	if err == nil && !r.exists() {
-		return nil, store.ErrNoFlow
+		return nil, jobdata.ErrNoFlow
 	}
 	return r, err
 }
@@ -162,7 +163,7 @@ func parseFailure(value string) (round int64, text string) {
 	if text == "" {
 		return 0, ""
 	}
-	return store.ParseInt(digits), text
+	return jobdata.ParseInt(digits), text
 }
 
 // encodeEntry returns a job's value in the key "entries". parseJob describes the format.
@@ -174,13 +175,15 @@ func encodeEntry(j *flowrules.Job) string {
 }
 
 // jobID returns the id that a job has in its queue: flow:<uid>:<step>:<index or hash>.
-func (r *record) jobID(j *flowrules.Job) string { return store.FlowJobPrefix + r.UID + ":" + j.Name() }
+func (r *record) jobID(j *flowrules.Job) string {
+	return jobdata.FlowJobPrefix + r.UID + ":" + j.Name()
+}
 
 // terms returns the encoded options of a step's jobs, without the options that name their flow and step. If
 // another step takes this step as an input, terms adds the option that marks the jobs' results as inputs.
 func (r *record) terms(step int) string {
 	if slices.ContainsFunc(r.Plan.Steps, func(s flowrules.Step) bool { return slices.Contains(s.Inputs, step) }) {
-		return r.Plan.Steps[step].Terms + store.InputOption
+		return r.Plan.Steps[step].Terms + jobdata.InputOption
 	}
 	return r.Plan.Steps[step].Terms
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -72,7 +73,7 @@ func (f *Flow) RetryOutdated(ctx context.Context) error {
 		}
 	}
 	if why != "" {
-		err = fmt.Errorf("%w: %s", store.ErrWrongState, why)
+		err = fmt.Errorf("%w: %s", jobdata.ErrWrongState, why)
 	}
 	return store.WrapError("retry flow "+f.ID, err)
 }

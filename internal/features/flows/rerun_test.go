@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -20,14 +22,14 @@ func stepAfter(name string, jobs int, when When, after ...string) modelStep {
 }
 
 // run works until no job is left, and returns the payloads in the order of their starts. handle may be nil.
-func (q *quiet) run(handle func(*store.Claim) error) string {
+func (q *quiet) run(handle func(*jobrun.Claim) error) string {
 	var ran []string
 	for q.pass(2 * time.Second); ; q.pass(2 * time.Second) {
-		claims := must(q.session.Fetch(background, "a", store.Fetch{Want: 1000})).Claims
+		claims := must(q.session.Fetch(background, "a", jobrun.Fetch{Want: 1000})).Claims
 		if len(claims) == 0 {
 			return strings.Join(ran, " ")
 		}
-		var results []*store.Result
+		var results []*jobrun.Result
 		for _, c := range claims {
 			var err error
 			if ran = append(ran, string(c.Payload)); handle != nil {
@@ -36,22 +38,22 @@ func (q *quiet) run(handle func(*store.Claim) error) string {
 			results = append(results, c.Settle("node", err))
 			q.runner.ends.add(q.uid, c.ID)
 		}
-		must(q.store.SettleResumed(background, "a", results))
+		must(jobrun.SettleResumed(background, q.store, "a", results))
 	}
 }
 
-func failing(payloads ...string) func(*store.Claim) error {
-	return func(c *store.Claim) error {
+func failing(payloads ...string) func(*jobrun.Claim) error {
+	return func(c *jobrun.Claim) error {
 		for _, payload := range payloads {
 			if string(c.Payload) == payload {
-				return store.Discard(errors.New("no"))
+				return jobrun.Discard(errors.New("no"))
 			}
 		}
 		return nil
 	}
 }
 
-func (q *quiet) wantRun(handle func(*store.Claim) error, ran, outdated string) {
+func (q *quiet) wantRun(handle func(*jobrun.Claim) error, ran, outdated string) {
 	q.t.Helper()
 	if got := q.run(handle); got != ran || strings.Join(q.flow.OutdatedSteps(), " ") != outdated {
 		q.t.Fatalf("%q ran and %v are outdated, want %q and [%s]", got, q.flow.OutdatedSteps(), ran, outdated)
@@ -85,7 +87,7 @@ func TestARetryMakesStepsOutdatedAndARerunDecidesThemAgain(t *testing.T) {
 	if q.allJobs(q.flow, "s1", false)[0].ID == old || must(Survey(background, q.store)).Outdated != 0 {
 		t.Error("the job has its old id, or the flow counts as outdated")
 	}
-	if err := q.flow.RetryOutdated(background); !errors.Is(err, store.ErrWrongState) {
+	if err := q.flow.RetryOutdated(background); !errors.Is(err, jobdata.ErrWrongState) {
 		t.Errorf("with nothing to do: %v", err)
 	}
 }
@@ -113,11 +115,11 @@ func TestARerunReplacesTheJobsThatAStepHasAdded(t *testing.T) {
 	fresh, stale := stepAfter("s1", 1, Completed), stepAfter("s2", 1, Ended, "s0")
 	fresh.AddsTo, stale.AddsTo = []string{"s3"}, []string{"s2", "s3"}
 	q := newRerun(t, stepAfter("s0", 1, Completed), fresh, stale, stepAfter("s3", 1, Completed, "s1", "s2"))
-	adding := func(run string, dead ...string) func(*store.Claim) error {
-		return func(c *store.Claim) error {
-			for _, to := range store.MarkOf(c).AddsTo {
+	adding := func(run string, dead ...string) func(*jobrun.Claim) error {
+		return func(c *jobrun.Claim) error {
+			for _, to := range jobrun.MarkOf(c).AddsTo {
 				if job := string(c.Payload); len(job) == len("s0.0") {
-					must(0, store.AddJob(c, to, fmt.Append(nil, to, "<", job, run)))
+					must(0, jobrun.AddJob(c, to, fmt.Append(nil, to, "<", job, run)))
 				}
 			}
 			return failing(dead...)(c)
@@ -148,17 +150,17 @@ func TestARerunOfSeveralPagesKeepsEachPayloadAndLeavesNothing(t *testing.T) {
 
 func TestARerunWaitsForAnActiveJobOfTheOldRun(t *testing.T) {
 	q := newRerun(t, stepAfter("s0", 1, Completed), stepAfter("s1", 2, Ended, "s0"))
-	fetch := func() *store.Claim {
+	fetch := func() *jobrun.Claim {
 		q.pass(2 * time.Second)
-		return must(q.session.Fetch(background, "a", store.Fetch{Want: 1})).Claims[0]
+		return must(q.session.Fetch(background, "a", jobrun.Fetch{Want: 1})).Claims[0]
 	}
-	must(q.store.SettleResumed(background, "a", []*store.Result{fetch().Settle("node", store.Discard(errors.New("no")))}))
+	must(jobrun.SettleResumed(background, q.store, "a", []*jobrun.Result{fetch().Settle("node", jobrun.Discard(errors.New("no")))}))
 	q.walk()
 	active := fetch()
 	must(0, q.flow.RetryOutdated(background))
 	q.wantRun(nil, "s0.0", "")
 	q.want("running, completed 1+0/1, blocked 0+0/2")
-	must(q.store.SettleResumed(background, "a", []*store.Result{active.Settle("node", nil)}))
+	must(jobrun.SettleResumed(background, q.store, "a", []*jobrun.Result{active.Settle("node", nil)}))
 	q.wantRun(nil, "s1.0 s1.1", "")
 }
 
@@ -169,7 +171,7 @@ func TestARerunIsRefusedIfItCannotBeDoneRight(t *testing.T) {
 	refused := func(why string) {
 		t.Helper()
 		round := q.flow.record.Round
-		if err := q.flow.RetryOutdated(background); !errors.Is(err, store.ErrWrongState) || !strings.Contains(err.Error(), why) || q.flow.record.Round != round {
+		if err := q.flow.RetryOutdated(background); !errors.Is(err, jobdata.ErrWrongState) || !strings.Contains(err.Error(), why) || q.flow.record.Round != round {
 			t.Errorf("%v, want %s", err, why)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -226,7 +227,7 @@ func (r *Runner) onQueue(ctx context.Context, name string, call func(context.Con
 	err = call(limited)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if errors.Is(err, store.ErrUnreachable) && r.running && r.away[name] == nil {
+	if errors.Is(err, jobdata.ErrUnreachable) && r.running && r.away[name] == nil {
 		r.away[name] = err
 		r.tasks.Go(func() { r.probe(ctx, name) })
 	}

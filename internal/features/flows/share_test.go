@@ -12,6 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -67,14 +69,14 @@ func TestFlowsThatShareTheirCallsGetTheirOwnResults(t *testing.T) {
 	runner := NewRunner(testkit.Must(queue.New(rdb, queue.Options{})), func(err error) { testkit.Check(t, err) })
 	for range 2 {
 		testkit.Must(runner.Settle(t.Context()))
-		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: count})).Claims {
-			uid, _, _ := store.FlowOfJob(job.ID)
+		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Want: count})).Claims {
+			uid, _, _ := jobdata.FlowOfJob(job.ID)
 			var err error
 			testkit.Check(t, job.SetResult([]byte(resultOf[uid])))
 			if fails[uid] {
-				err = store.Discard(fmt.Errorf("failure of %s", uid))
+				err = jobrun.Discard(fmt.Errorf("failure of %s", uid))
 			}
-			testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: []*store.Result{job.Settle("n", err)}}))
+			testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Settle: []*jobrun.Result{job.Settle("n", err)}}))
 		}
 	}
 	testkit.Must(runner.Settle(t.Context()))
@@ -187,11 +189,11 @@ func TestAStepOfASmallFlowCostsFewCommands(t *testing.T) {
 		before := stat(rdb, "total_commands_processed")
 		testkit.Must(runner.Settle(t.Context()))
 		commands += stat(rdb, "total_commands_processed") - before
-		var results []*store.Result
-		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: count})).Claims {
+		var results []*jobrun.Result
+		for _, job := range testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Want: count})).Claims {
 			results = append(results, job.Settle("n", nil))
 		}
-		testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: results}))
+		testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Settle: results}))
 	}
 	completed := rdb.ZCard(t.Context(), c.client.Store().Keys.Flow("", "completed")).Val()
 	if each := float64(commands) / (count * steps); each > 21 || completed != count {

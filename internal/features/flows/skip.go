@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -33,7 +34,7 @@ func (f *Flow) Skip(ctx context.Context, step string, index *int) (skipped int, 
 		}
 	}
 	if skipped == 0 {
-		err = fmt.Errorf("%w: the jobs were retried meanwhile", store.ErrWrongState)
+		err = fmt.Errorf("%w: the jobs were retried meanwhile", jobdata.ErrWrongState)
 	}
 	return skipped, store.WrapError("skip in flow "+f.ID, err)
 }
@@ -51,9 +52,9 @@ func (f *Flow) toSkip(ctx context.Context, step string, index *int) (numbers []a
 	case at < 0:
 		return nil, noStep(step)
 	case index != nil && isOutOfRange(*index):
-		return nil, fmt.Errorf("%w: step %s has no job with the index %d", store.ErrNoJob, step, *index)
+		return nil, fmt.Errorf("%w: step %s has no job with the index %d", jobdata.ErrNoJob, step, *index)
 	case r.Cancelling:
-		return nil, fmt.Errorf("%w: the flow was cancelled", store.ErrWrongState)
+		return nil, fmt.Errorf("%w: the flow was cancelled", jobdata.ErrWrongState)
 	}
 	why := "step " + step + " has no failed job"
 	for from, more := 0, true; more; {
@@ -85,7 +86,7 @@ func (f *Flow) toSkip(ctx context.Context, step string, index *int) (numbers []a
 		more = index == nil && len(jobs) > 0
 	}
 	if len(numbers) == 0 {
-		return nil, fmt.Errorf("%w: %s", store.ErrWrongState, why)
+		return nil, fmt.Errorf("%w: %s", jobdata.ErrWrongState, why)
 	}
 	return numbers, nil
 }

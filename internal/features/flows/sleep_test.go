@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -30,7 +31,7 @@ func newQuiet(t *testing.T, steps ...modelStep) *quiet {
 	w := &world{random: rand.New(rand.NewPCG(1, 0)), redis: b.plain, now: 2e12, met: map[string]int{}, history: newHistory(), uid: "u", calm: true, stepBytes: 1 << 20, steps: steps}
 	b.world, w.client = w, must(queue.New(b.hooked, queue.Options{}))
 	w.store = w.client.Store()
-	w.session = must(w.store.Session("worker"))
+	w.session = must(jobrun.NewSession(w.store, "worker"))
 	w.start(background, nil)
 	return &quiet{w, t, NewRunner(w.client, nil), must(Get(background, w.client, "model"))}
 }
@@ -132,8 +133,8 @@ func TestASleepingFlowNoticesWhatOperatorsDo(t *testing.T) {
 	t.Parallel()
 	const id, failed, advanced = "flow:u:0:0", "failed, failed 0+1/1, skipped 0+0/1", "running, completed 1+0/1, running 0+0/1"
 	complete := func(q *quiet) {
-		job := must(q.session.Fetch(background, "a", store.Fetch{Want: 1})).Claims[0]
-		must(q.store.SettleResumed(background, "a", []*store.Result{job.Settle("node", nil)}))
+		job := must(q.session.Fetch(background, "a", jobrun.Fetch{Want: 1})).Claims[0]
+		must(jobrun.SettleResumed(background, q.store, "a", []*jobrun.Result{job.Settle("node", nil)}))
 	}
 	for name, tt := range map[string]struct {
 		act  func(*quiet)

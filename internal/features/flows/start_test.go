@@ -9,17 +9,18 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // completeNext completes the one job that waits in a queue, and returns its id.
 func (q *quiet) completeNext(queue string) string {
 	q.t.Helper()
-	claims := must(q.session.Fetch(background, queue, store.Fetch{Want: 2})).Claims
+	claims := must(q.session.Fetch(background, queue, jobrun.Fetch{Want: 2})).Claims
 	if len(claims) != 1 {
 		q.t.Fatalf("%d jobs wait in %s, want 1", len(claims), queue)
 	}
-	must(q.store.SettleResumed(background, queue, []*store.Result{claims[0].Settle("node", nil)}))
+	must(jobrun.SettleResumed(background, q.store, queue, []*jobrun.Result{claims[0].Settle("node", nil)}))
 	return claims[0].ID
 }
 

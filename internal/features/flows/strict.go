@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -39,7 +40,7 @@ func (p *pass) cancelLastFirst(ctx context.Context) bool {
 			continue
 		}
 		ids, err := bulkstore.Of(p.store).FindLastFirst(ctx, name, groups, func(id string) bool {
-			uid, _, _ := store.FlowOfJob(id)
+			uid, _, _ := jobdata.FlowOfJob(id)
 			return uid == p.UID
 		})
 		if err != nil {

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -293,8 +293,8 @@ func TestASkippedUndoIsNotOutdated(t *testing.T) {
 
 func TestADeferredStepRetriesNoOtherJob(t *testing.T) {
 	r := outageRig(t, part{"mail", 1, queue.JobOptions{Queue: "other"}, Completed, nil})
-	mail := testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Want: 1})).Claims[0]
-	testkit.Must(r.worker.Fetch(t.Context(), "other", store.Fetch{Settle: []*store.Result{mail.Settle("n", errDead)}}))
+	mail := testkit.Must(r.worker.Fetch(t.Context(), "other", jobrun.Fetch{Want: 1})).Claims[0]
+	testkit.Must(r.worker.Fetch(t.Context(), "other", jobrun.Fetch{Settle: []*jobrun.Result{mail.Settle("n", errDead)}}))
 	r.sweep()
 	retriesOfBoth["ids"](r)
 	r.sweep()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -39,7 +40,7 @@ func (f *Flow) Wait(ctx context.Context) error {
 }
 
 func isOutage(err error) bool {
-	return errors.Is(err, store.ErrUnreachable) || errors.Is(err, store.ErrBusy)
+	return errors.Is(err, jobdata.ErrUnreachable) || errors.Is(err, jobdata.ErrBusy)
 }
 
 // waiter is one caller of Wait.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -64,7 +64,7 @@ func TestAWaitEndsWithItsContextOrItsFlow(t *testing.T) {
 		t.Errorf("with an ended context: %v", err)
 	}
 	testkit.Check(t, s.Redis.Del(t.Context(), s.Keys.Flow(f.UID(), "record")).Err())
-	if err := f.Wait(t.Context()); !errors.Is(err, store.ErrNoFlow) {
+	if err := f.Wait(t.Context()); !errors.Is(err, jobdata.ErrNoFlow) {
 		t.Errorf("without the flow: %v", err)
 	}
 	pollersMu.Lock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -133,13 +134,13 @@ func (r *Runner) checkFlows(ctx context.Context, page []redis.Z, inDoubt bool, n
 		case f.Sleep.Asleep:
 			for _, j := range f.Sleep.Watched {
 				in := watchedIn{j.Queue, f.Sleep.Delayed > 0, f.Bytes <= smallPayloads}
-				watched[in] = append(watched[in], store.FlowJobPrefix+uid+":"+j.Name)
+				watched[in] = append(watched[in], jobdata.FlowJobPrefix+uid+":"+j.Name)
 			}
 		}
 	}
 	for in, ids := range watched {
 		for _, id := range r.changedJobs(ctx, in, ids) {
-			uid, _, _ := store.FlowOfJob(id)
+			uid, _, _ := jobdata.FlowOfJob(id)
 			needsScan(uid)
 		}
 	}

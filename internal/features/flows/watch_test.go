@@ -13,6 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -20,7 +22,7 @@ import (
 
 // stat returns a counter of the section "stats" of INFO.
 func stat(rdb *redis.Client, name string) int64 {
-	return store.ParseInt(rdb.InfoMap(background, "stats").Item("Stats", name))
+	return jobdata.ParseInt(rdb.InfoMap(background, "stats").Item("Stats", name))
 }
 
 // startSideBySide starts a flow whose steps all run at once in the queue q, with one job each.
@@ -89,15 +91,15 @@ func TestTheWatchFindsEachUnannouncedEndAmongManyEndedJobs(t *testing.T) {
 			runner := NewRunner(c.client, nil)
 			testkit.Must(runner.Settle(t.Context()))
 			c.crowdSets(membersForACommand*300+1, "completed", "dead", "cancelled")
-			jobs := testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Want: 5})).Claims // the last one stays active
-			results := []*store.Result{jobs[0].Settle("n", nil), jobs[1].Settle("n", store.Discard(errors.New("no"))), jobs[2].Settle("n", nil)}
+			jobs := testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Want: 5})).Claims // the last one stays active
+			results := []*jobrun.Result{jobs[0].Settle("n", nil), jobs[1].Settle("n", jobrun.Discard(errors.New("no"))), jobs[2].Settle("n", nil)}
 			testkit.Must(c.client.Cancel(t.Context(), "q", jobs[2].ID))
-			testkit.Must(c.worker.Fetch(t.Context(), "q", store.Fetch{Settle: results}))
+			testkit.Must(c.worker.Fetch(t.Context(), "q", jobrun.Fetch{Settle: results}))
 			testkit.Check(t, c.client.Store().Redis.HDel(t.Context(), c.client.Store().Keys.Of("q", "jobs"), jobs[3].ID).Err())
 
 			var got, want []string
 			for _, job := range jobs[:4] {
-				uid, _, _ := store.FlowOfJob(job.ID)
+				uid, _, _ := jobdata.FlowOfJob(job.ID)
 				want = append(want, uid)
 			}
 			testkit.Check(t, runner.Walk(t.Context(), false, func(uid string) { got = append(got, uid) }))

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +38,7 @@ func identities[In any](jobs []*queue.Job[In]) []identity {
 // inDoubt returns the jobs whose outcome is ambiguous, as indexes into before. before and after are the slice
 // before and after the call, and the indexes in each may refer to either. A job is not in doubt if both
 // readings give it the same error. isEmpty reports whether an element of the slice is nil after the call.
-func inDoubt(each store.JobErrors, before, after []identity, isEmpty func(index int) bool) (found []int) {
+func inDoubt(each jobrun.JobErrors, before, after []identity, isEmpty func(index int) bool) (found []int) {
 	if len(before) == 1 || slices.Equal(before, after) {
 		return nil
 	}

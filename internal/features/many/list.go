@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -122,7 +122,7 @@ func (h *Handler[In]) Handle(ctx context.Context, c *queue.Claim) error {
 		return err
 	}
 	h.reorderWarning.Do(func() { h.warn(errReorders.Error() + ". Some jobs run twice") })
-	store.ForgetOutcome(c)
+	jobrun.ForgetOutcome(c)
 	_, err = h.try(ctx, c, began, true)
 	return err
 }
@@ -141,7 +141,7 @@ func (h *Handler[In]) warn(text string) {
 // the call still runs 2 s after the job's timeout: see leaveAt.
 func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, isRepeat bool) (*member[In], error) {
 	in, err := h.decode(c)
-	if err = cmp.Or(err, store.CheckFields[In](c)); err != nil {
+	if err = cmp.Or(err, jobrun.CheckFields[In](c)); err != nil {
 		return nil, queue.Undecodable(err)
 	}
 	m := &member[In]{ctx: ctx, claim: c, job: &queue.Job[In]{Info: c.Info, In: in}, began: began, isRepeat: isRepeat}
@@ -149,7 +149,7 @@ func (h *Handler[In]) try(ctx context.Context, c *queue.Claim, began time.Time, 
 	select {
 	case <-l.returned:
 	case <-ctx.Done():
-		overdueAt := began.Add(c.Timeout + 2*store.Overrun) // by then the node has decided the attempt
+		overdueAt := began.Add(c.Timeout + 2*jobrun.Overrun) // by then the node has decided the attempt
 		if h.leave(l, m) {
 			return nil, context.Cause(ctx)
 		}
@@ -306,7 +306,7 @@ func (l *list[In]) await(first *queue.Claim) (isLate bool) {
 		case <-l.timer.C:
 			return true
 		case <-look:
-			if store.IsLeaving(first) {
+			if jobrun.IsLeaving(first) {
 				return false
 			}
 		}

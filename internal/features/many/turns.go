@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -41,7 +41,7 @@ func needsTurn(c *queue.Claim) bool {
 // of the job's timeout, because the wait counts toward that timeout. For a job that expires, it is also at most
 // half the time until the expiry.
 func longestWait(c *queue.Claim) time.Duration {
-	if left, expires := store.ExpiresIn(c); expires {
+	if left, expires := jobrun.ExpiresIn(c); expires {
 		return min(c.Timeout/waitShare, left/2)
 	}
 	return c.Timeout / waitShare
@@ -51,7 +51,7 @@ func longestWait(c *queue.Claim) time.Duration {
 // snooze. Nor may a job that is repeated because its outcome was in doubt: after a snooze it would join other
 // jobs again, and could get another ambiguous outcome.
 func (m *member[In]) maySnooze() bool {
-	left, expires := store.ExpiresIn(m.claim)
+	left, expires := jobrun.ExpiresIn(m.claim)
 	expiresSoon := expires && left < 2*longestSnooze
 	return !m.isRepeat && !expiresSoon
 }
@@ -84,7 +84,7 @@ func (h *Handler[In]) runInTurn(l *list[In]) {
 			// The delay is random, so that the jobs do not all return together. Its upper bound is half the
 			// time since the job was due, but at least a second and at most a minute.
 			delay := rand.N(min(max(time.Since(m.claim.DueAt)/2, turnWait), longestSnooze))
-			m.err = cmp.Or(context.Cause(m.ctx), store.SnoozeForTurn(delay))
+			m.err = cmp.Or(context.Cause(m.ctx), jobrun.SnoozeForTurn(delay))
 			h.noteShortage(delay)
 		}
 		return
@@ -101,7 +101,7 @@ func (h *Handler[In]) takeTurn(ctx context.Context, c *queue.Claim, wait time.Du
 		return true
 	default:
 	}
-	for over, look := time.After(wait), time.Tick(lookEvery); !store.IsLeaving(c); {
+	for over, look := time.After(wait), time.Tick(lookEvery); !jobrun.IsLeaving(c); {
 		h.noteShortage(0)
 		select {
 		case h.turns <- struct{}{}:

@@ -9,7 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 const (
@@ -70,8 +71,8 @@ type poll struct {
 	queues   []*Queue
 	places   map[*Queue]place // in the queues that it still asks
 	done     chan struct{}    // claims and err are final
-	claims   []*store.Claim
-	waiting  store.HeldBack // in the queues that have answered a look
+	claims   []*jobrun.Claim
+	waiting  jobrun.HeldBack // in the queues that have answered a look
 	err      error
 }
 
@@ -90,9 +91,9 @@ func (b *Board) NewQueue(name string, changed func()) *Queue {
 // Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
 // short wait it asks each queue at least once. Only a free slot waits for a job. After the wait it
 // may need lastLookTimeout more: see beginLastLook.
-func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*store.Claim, error) {
+func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*jobrun.Claim, error) {
 	if r.Kinds = slices.Compact(slices.Sorted(slices.Values(r.Kinds))); len(r.Kinds) == 0 {
-		r.Kinds = []string{store.AnyKind}
+		r.Kinds = []string{jobdata.AnyKind}
 	}
 	if r.Ahead > 0 && r.slots() == 0 {
 		if r.Wait, r.Waiting = 0, nil; len(b.filter(queues, (*Queue).needsSlot)) > 0 {
@@ -114,7 +115,7 @@ func (b *Board) filter(queues []*Queue, keep func(*Queue) bool) []*Queue {
 	return slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return !keep(q) })
 }
 
-func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.Duration) ([]*store.Claim, error) {
+func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.Duration) ([]*jobrun.Claim, error) {
 	p.began = time.Now()
 	if err := b.add(p, queues); err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.D
 	switch {
 	case p.endsWithin(ctx, limit):
 	case p.look:
-		err = store.ErrUnreachable
+		err = jobdata.ErrUnreachable
 	default:
 		b.beginLastLook(p)
 		p.endsWithin(ctx, lastLookTimeout)
@@ -279,7 +280,7 @@ func (q *Queue) remove(p *poll) {
 func (q *Queue) remember(kinds ...string) {
 	for _, kind := range kinds {
 		if _, known := q.wanted[kind]; !known && len(q.wanted) >= maxKinds {
-			kind = store.AnyKind
+			kind = jobdata.AnyKind
 		}
 		q.wanted[kind] = time.Now()
 	}

@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -39,9 +40,9 @@ func TestAPollWaitsBeyondItsTimeOnlyForAnAnswerThatIsOwed(t *testing.T) {
 		want        time.Duration
 	}{
 		"Redis has answered in time": {time.Millisecond, nil, time.Second},
-		"Redis has failed in time":   {time.Millisecond, store.ErrUnreachable, time.Second},
+		"Redis has failed in time":   {time.Millisecond, jobdata.ErrUnreachable, time.Second},
 		"the answer is late":         {1500 * time.Millisecond, nil, 1500 * time.Millisecond},
-		"the failure is late":        {1500 * time.Millisecond, store.ErrUnreachable, 1500 * time.Millisecond},
+		"the failure is late":        {1500 * time.Millisecond, jobdata.ErrUnreachable, 1500 * time.Millisecond},
 		"Redis hangs":                {time.Minute, nil, time.Second + lastLookTimeout},
 	} {
 		testkit.Bubble(t, func(t *testing.T) {
@@ -59,7 +60,7 @@ func TestAPollWaitsBeyondItsTimeOnlyForAnAnswerThatIsOwed(t *testing.T) {
 			if tt.err != nil {
 				o.Fail(tt.err)
 			} else {
-				o.Deliver(&store.FetchReply{}, nil, nil)
+				o.Deliver(&jobrun.FetchReply{}, nil, nil)
 			}
 			if got := <-took; got != tt.want {
 				t.Errorf("%s: the poll takes %v, want %v", name, got, tt.want)

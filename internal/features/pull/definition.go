@@ -3,12 +3,13 @@ package pull
 import (
 	"strings"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // Definition is what a worker defines for one kind.
 type Definition struct {
-	store.Definition
+	jobrun.Definition
 
 	// Module is the last part of the name of the Python module with the task, if the kind is only the name of
 	// the task's function. Two services can both have a function send, and must not run each other's jobs.
@@ -21,7 +22,7 @@ const taskKey = "kelpie.task"
 
 // ModuleOf returns the module of the Python task through which a job was enqueued, or "". A mark with another
 // kind does not count: an operator has changed the kind, or a handler has copied its metadata to a new job.
-func ModuleOf(kind string, meta store.Meta) string {
+func ModuleOf(kind string, meta jobdata.Meta) string {
 	module, name, _ := strings.Cut(meta.Get(taskKey), ".")
 	if name != kind {
 		return ""
@@ -30,7 +31,7 @@ func ModuleOf(kind string, meta store.Meta) string {
 }
 
 // IsOfOtherModule reports whether the job was enqueued for a function of the same name in another module.
-func (d Definition) IsOfOtherModule(c *store.Claim) bool {
+func (d Definition) IsOfOtherModule(c *jobrun.Claim) bool {
 	if d.Module == "" {
 		return false
 	}

@@ -6,21 +6,23 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Offer is one request for jobs on behalf of some polls. It must end with Deliver or Fail.
 type Offer struct {
 	Want  int            // for free slots
-	Kinds map[string]int // as store.Fetch takes them
+	Kinds map[string]int // as jobrun.Fetch takes them
 
 	Ahead    int      // further jobs, which will wait in the workers
 	NotAhead []string // kinds that must not wait
 
 	Terms *store.ClaimTerms // nil unless all polls want durable leases
 
-	Suspects store.Room // one at most
-	Taker    string     // the worker that gets it
+	Suspects jobrun.Room // one at most
+	Taker    string      // the worker that gets it
 
 	// Rest returns the pause after a reply that has only other kinds, given that of a single node.
 	// The caller may replace it before Deliver. It must not call the board.
@@ -52,8 +54,8 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 	o.askAhead(most)
 	o.chooseTaker()
 	o.planTerms()
-	if o.Kinds = o.group.kindMax; o.group.kinds[0] != store.AnyKind {
-		o.Kinds = map[string]int{store.AnyKind: 0}
+	if o.Kinds = o.group.kindMax; o.group.kinds[0] != jobdata.AnyKind {
+		o.Kinds = map[string]int{jobdata.AnyKind: 0}
 		for _, kind := range o.group.kinds {
 			o.Kinds[kind] = o.Want + o.Ahead
 		}
@@ -97,12 +99,12 @@ func (o *Offer) askAhead(most int) {
 // calls start for each before the worker gets it, and returns those for which no poll is left.
 // A suspect goes to the poll of Taker, which gets nothing else. All free slots are filled before
 // a poll gets a job ahead.
-func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start func(*store.Claim, Grant)) (left []*store.Claim) {
+func (o *Offer) Deliver(reply *jobrun.FetchReply, claims []*jobrun.Claim, start func(*jobrun.Claim, Grant)) (left []*jobrun.Claim) {
 	b := o.queue.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	free := slices.DeleteFunc(slices.Clone(o.polls), func(p *poll) bool { return !b.polls[p] })
-	if slices.ContainsFunc(claims, (*store.Claim).IsSuspect) {
+	if slices.ContainsFunc(claims, (*jobrun.Claim).IsSuspect) {
 		free = slices.DeleteFunc(free, func(p *poll) bool { return p == o.taker })
 	}
 	ahead := slices.DeleteFunc(slices.Clone(free), func(p *poll) bool { return !slices.Contains(o.ahead, p) })
@@ -133,12 +135,12 @@ func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start fu
 }
 
 // answer ends the polls that have jobs or have seen all their queues. The caller holds mu.
-func (o *Offer) answer(reply *store.FetchReply) {
-	q, b, waiting := o.queue, o.queue.board, store.HeldBackOf(reply)
+func (o *Offer) answer(reply *jobrun.FetchReply) {
+	q, b, waiting := o.queue, o.queue.board, jobrun.HeldBackOf(reply)
 	onlyForSlots := len(reply.Claims) <= o.Want && (len(reply.Claims) > 0 || o.Want == 0)
 	q.holds, q.needSlot = waiting.Jobs > 0, o.Ahead > 0 && onlyForSlots && reply.Backlog > 0 && !reply.Paused
 	for _, p := range o.polls {
-		p.readsOn = store.MoreToRead(reply) && !p.isLate && time.Since(p.began) < readOnFor
+		p.readsOn = jobrun.MoreToRead(reply) && !p.isLate && time.Since(p.began) < readOnFor
 		if _, asks := p.places[q]; asks && p.look && len(reply.Claims) == 0 && !p.readsOn {
 			q.remove(p)
 			p.waiting.Add(waiting)
@@ -148,7 +150,7 @@ func (o *Offer) answer(reply *store.FetchReply) {
 		}
 	}
 	// Jobs of other kinds keep the wake token there, so only a pause helps.
-	if store.MoreToRead(reply) {
+	if jobrun.MoreToRead(reply) {
 		o.group.restUntil = time.Now().Add(readOnPause)
 	} else if len(reply.Passed) > 0 {
 		o.group.restUntil = time.Now().Add(o.Rest(time.Duration(len(q.groups)) * otherKindsPause))
@@ -167,7 +169,7 @@ func (o *Offer) Fail(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range o.polls {
-		if p.look && !errors.Is(err, store.ErrOvertaken) {
+		if p.look && !errors.Is(err, jobdata.ErrOvertaken) {
 			b.end(p, err)
 		}
 	}

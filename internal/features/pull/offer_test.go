@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
@@ -34,14 +35,14 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 				}()
 				synctest.Wait()
 			}
-			o, reply := q.Offer(time.Now(), 500), &store.FetchReply{}
+			o, reply := q.Offer(time.Now(), 500), &jobrun.FetchReply{}
 			for fence := range int64(tt.claims) {
-				reply.Claims = append(reply.Claims, &store.Claim{Info: store.Info{Fence: fence}})
+				reply.Claims = append(reply.Claims, &jobrun.Claim{Info: jobrun.Info{Fence: fence}})
 			}
 			if tt.secondGone {
 				<-time.After(2*time.Second + lastLookTimeout)
 			}
-			left := o.Deliver(reply, reply.Claims, func(*store.Claim, Grant) {})
+			left := o.Deliver(reply, reply.Claims, func(*jobrun.Claim, Grant) {})
 			synctest.Wait()
 			if got := fmt.Sprint(got, len(left)); got != tt.want || o.Want != 3 || o.Ahead != 3 {
 				t.Errorf("%s: %s after a request for %d and %d, want %s", name, got, o.Want, o.Ahead, tt.want)
@@ -61,14 +62,14 @@ func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
 			defer cancel()
 			go func() { _, _ = b.Poll(ctx, Request{Max: slots + 5, Ahead: 5}, []*Queue{plain, limited}) }()
 			synctest.Wait()
-			o, reply := q.Offer(time.Now(), 500), &store.FetchReply{Backlog: backlog}
+			o, reply := q.Offer(time.Now(), 500), &jobrun.FetchReply{Backlog: backlog}
 			if o == nil {
 				return 0
 			}
 			for range jobs {
-				reply.Claims = append(reply.Claims, &store.Claim{})
+				reply.Claims = append(reply.Claims, &jobrun.Claim{})
 			}
-			o.Deliver(reply, reply.Claims, func(*store.Claim, Grant) {})
+			o.Deliver(reply, reply.Claims, func(*jobrun.Claim, Grant) {})
 			return o.Ahead
 		}
 		got := []int{
@@ -106,15 +107,15 @@ func TestTermsArePlannedForThePollThatGetsTheClaim(t *testing.T) {
 				go func() { _, _ = b.Poll(t.Context(), r, []*Queue{q}) }()
 				synctest.Wait()
 			}
-			o, reply := q.Offer(time.Now(), 500), &store.FetchReply{}
+			o, reply := q.Offer(time.Now(), 500), &jobrun.FetchReply{}
 			for fence := range int64(o.Want + o.Ahead) {
-				reply.Claims = append(reply.Claims, &store.Claim{Info: store.Info{Fence: fence}})
+				reply.Claims = append(reply.Claims, &jobrun.Claim{Info: jobrun.Info{Fence: fence}})
 			}
 			claims, got := reply.Claims, 0
 			if tt.skipFirst {
 				claims = claims[1:]
 			}
-			o.Deliver(reply, claims, func(c *store.Claim, g Grant) {
+			o.Deliver(reply, claims, func(c *jobrun.Claim, g Grant) {
 				if g.HasTerms && o.Terms.Lessees[o.Terms.Order[c.Fence]].Worker == g.Worker {
 					got++
 				} else if g.HasTerms {

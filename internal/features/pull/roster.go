@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -80,7 +80,7 @@ func (w *listed) addQueue(name string, now time.Time) {
 
 // Poll notes an open poll. Call end when it is over, with true if the worker has broken it off.
 func (r *Roster) Poll(p Request) (end func(hasLeft bool)) {
-	kinds := store.AnyKind
+	kinds := jobdata.AnyKind
 	if len(p.Kinds) > 0 {
 		kinds = strings.Join(p.Kinds[:min(len(p.Kinds), maxListedKinds)], " ")
 	}
@@ -185,7 +185,7 @@ func (w *listed) interest(now time.Time) interest {
 // short keeps the first queue, and only counts the kinds.
 func (i interest) short() interest {
 	i.queues, _, _ = strings.Cut(i.queues, " ")
-	if i.kinds != store.AnyKind {
+	if i.kinds != jobdata.AnyKind {
 		i.kinds, i.moreKinds = "", i.moreKinds+len(strings.Fields(i.kinds))
 	}
 	return i

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // Bar gives the polls of a worker no suspect until lift is called.
@@ -26,7 +26,7 @@ func (b *Board) Bar(worker string) (lift func()) {
 
 // chooseTaker picks the poll that gets a suspect, if any may. The caller holds mu.
 func (o *Offer) chooseTaker() {
-	o.Suspects = store.Room{All: 1}
+	o.Suspects = jobrun.Room{All: 1}
 	at := slices.IndexFunc(o.polls, func(p *poll) bool { return !p.NoSuspects && p.slots() > 0 && o.queue.board.barred[p.Worker] == 0 })
 	if at >= 0 {
 		o.taker, o.Taker, o.Suspects.Free = o.polls[at], o.polls[at].Worker, 1

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -71,7 +72,7 @@ func (s *Scheduler) noteFiles(ctx context.Context, nodes []queue.NodeInfo) (err 
 func (known nodeFiles) split(nodes []queue.NodeInfo) (live, absent nodeFiles) {
 	newest := map[string]queue.NodeInfo{} // a killed node stays in the list for a while, beside its next session
 	for _, n := range nodes {
-		name := store.NodeName(n.Session)
+		name := jobdata.NodeName(n.Session)
 		if other, exists := newest[name]; isDescribed(n) && (!exists || n.Since.After(other.Since)) {
 			newest[name] = n
 		}
@@ -106,7 +107,7 @@ func (s *Scheduler) noteDepartures(ctx context.Context, absent nodeFiles) error 
 	maps.Copy(ended, starting) // such a node is back, but has not said yet what it declares
 	lastSeen := map[string]int64{}
 	for session, ms := range ended {
-		name := store.NodeName(session)
+		name := jobdata.NodeName(session)
 		lastSeen[name] = max(lastSeen[name], ms)
 	}
 	for name, f := range absent {

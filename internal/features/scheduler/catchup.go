@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -51,7 +52,7 @@ func (c CatchUp) Kind() string { return c.record.JobHeader().Kind }
 // there are such runs, but they must not start yet.
 func PlanMissed(ctx context.Context, client *queue.Client, name string, within TickRange) (c CatchUp, err error) {
 	if !within.Last.IsZero() && within.Last.Unix() < within.First.Unix() {
-		return c, fmt.Errorf("the range of ticks ends at %s, before its first tick %s%w", formatTick(within.Last), formatTick(within.First), store.BadInput)
+		return c, fmt.Errorf("the range of ticks ends at %s, before its first tick %s%w", formatTick(within.Last), formatTick(within.First), jobdata.BadInput)
 	}
 	s, err := client.Schedule(ctx, name)
 	if err != nil || len(s.Gaps) == 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -18,8 +19,8 @@ const hour, day = 60.0, 24 * 60.0 // minutes
 // night is a world with the schedule "backup", which fires each day an hour after noon, and a node.
 type night struct {
 	*world
-	node    *store.Session
-	running []*store.Claim
+	node    *jobrun.Session
+	running []*jobrun.Claim
 }
 
 func newNight(t *testing.T, change func(*queue.Schedule)) *night {
@@ -30,12 +31,12 @@ func newNight(t *testing.T, change func(*queue.Schedule)) *night {
 	}
 	n.set(s)
 	var err error
-	n.node, err = n.store.Session("db1-1")
+	n.node, err = jobrun.NewSession(n.store.Store, "db1-1")
 	n.must(err)
 	return n
 }
 
-func (n *night) fetch(x store.Fetch) []*store.Claim {
+func (n *night) fetch(x jobrun.Fetch) []*jobrun.Claim {
 	n.t.Helper()
 	got, err := n.node.Fetch(n.t.Context(), queue.DefaultQueue, x)
 	n.must(err)
@@ -46,9 +47,9 @@ func (n *night) fetch(x store.Fetch) []*store.Claim {
 func (n *night) start(minute float64) {
 	n.t.Helper()
 	n.at(minute)
-	for _, c := range n.fetch(store.Fetch{Want: 10}) {
+	for _, c := range n.fetch(jobrun.Fetch{Want: 10}) {
 		if result := c.Expired("db1"); result != nil {
-			n.fetch(store.Fetch{Settle: []*store.Result{result}})
+			n.fetch(jobrun.Fetch{Settle: []*jobrun.Result{result}})
 		} else {
 			n.running = append(n.running, c)
 		}
@@ -62,7 +63,7 @@ func (n *night) end(minute float64, err error) {
 	if err != nil {
 		err = queue.Discard(err)
 	}
-	n.fetch(store.Fetch{Settle: []*store.Result{n.running[0].Settle("db1", err)}})
+	n.fetch(jobrun.Fetch{Settle: []*jobrun.Result{n.running[0].Settle("db1", err)}})
 	n.running = n.running[1:]
 }
 
@@ -133,7 +134,7 @@ func TestHealthySchedulesAreNeverLate(t *testing.T) {
 		n := newNight(t, nil)
 		n.start(hour + 10)
 		n.wantAt(4*hour, "")
-		n.fetch(store.Fetch{Settle: []*store.Result{store.Stopped(n.running[0], "db1")}})
+		n.fetch(jobrun.Fetch{Settle: []*jobrun.Result{jobrun.Stopped(n.running[0], "db1")}})
 		n.running = nil
 		n.start(4*hour + 1)
 		n.wantAt(6*hour, "")

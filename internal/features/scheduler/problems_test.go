@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,17 +31,17 @@ func (w *world) wantProblem(when, text string) {
 }
 
 // finish runs the next job with this result.
-func (w *world) finish(session *store.Session, result error) {
+func (w *world) finish(session *jobrun.Session, result error) {
 	w.t.Helper()
-	reply, err := session.Fetch(w.t.Context(), queue.DefaultQueue, store.Fetch{Want: 1})
+	reply, err := session.Fetch(w.t.Context(), queue.DefaultQueue, jobrun.Fetch{Want: 1})
 	w.must(err)
-	_, err = session.Fetch(w.t.Context(), queue.DefaultQueue, store.Fetch{Settle: []*store.Result{reply.Claims[0].Settle("n", result)}})
+	_, err = session.Fetch(w.t.Context(), queue.DefaultQueue, jobrun.Fetch{Settle: []*jobrun.Result{reply.Claims[0].Settle("n", result)}})
 	w.must(err)
 }
 
 func TestADeadRunIsAProblemUntilOneCompletes(t *testing.T) {
 	w := newWorld(t)
-	session, err := w.store.Session("n-1")
+	session, err := jobrun.NewSession(w.store.Store, "n-1")
 	w.must(err)
 	w.set(minutely("backup"))
 	w.at(1)
@@ -61,7 +61,7 @@ func TestADeadRunIsAProblemUntilOneCompletes(t *testing.T) {
 func TestARunThatHangsIsAProblem(t *testing.T) {
 	for overlap, text := range map[queue.OverlapPolicy]string{queue.OverlapSkip: "skips its ticks", queue.OverlapReplace: "were all cancelled"} {
 		w, s := newWorld(t), minutely("s")
-		session, err := w.store.Session("n-1")
+		session, err := jobrun.NewSession(w.store.Store, "n-1")
 		w.must(err)
 		s.Overlap = overlap
 		w.set(s)

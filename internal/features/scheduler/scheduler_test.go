@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -127,12 +128,12 @@ func TestOverlap(t *testing.T) {
 		s.Overlap = policy
 		w.set(s)
 		w.at(1)
-		session, err := w.store.Session("n-1")
+		session, err := jobrun.NewSession(w.store.Store, "n-1")
 		w.must(err)
-		got, err := session.Fetch(t.Context(), queue.DefaultQueue, store.Fetch{Want: 1})
+		got, err := session.Fetch(t.Context(), queue.DefaultQueue, jobrun.Fetch{Want: 1})
 		w.must(err)
 		w.at(2)
-		_, err = session.Fetch(t.Context(), queue.DefaultQueue, store.Fetch{Settle: []*store.Result{got.Claims[0].Settle("n", queue.Discard(errors.New("failed")))}})
+		_, err = session.Fetch(t.Context(), queue.DefaultQueue, jobrun.Fetch{Settle: []*jobrun.Result{got.Claims[0].Settle("n", queue.Discard(errors.New("failed")))}})
 		w.must(err)
 		w.at(4) // two ticks in one call
 		var runs strings.Builder

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -116,7 +117,7 @@ func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err erro
 func (s Sync) setID() string {
 	all := slices.Clone(s.Schedules)
 	for i := range all {
-		all[i].Header = store.AsRelease19Writes(all[i].Header)
+		all[i].Header = jobdata.AsRelease19Writes(all[i].Header)
 	}
 	return schedulestore.NewScheduleSet(s.App, all).ID
 }
@@ -188,7 +189,7 @@ func (s Sync) checkNames(all map[string]schedulestore.ScheduleRecord) error {
 func (s Sync) checkExpressions(all map[string]schedulestore.ScheduleRecord) error {
 	for _, d := range s.Schedules {
 		if err := cron.CheckNew(d.Cron, all[d.Name].Cron); err != nil {
-			return fmt.Errorf("schedule %s: %w%w", d.Name, err, store.BadInput)
+			return fmt.Errorf("schedule %s: %w%w", d.Name, err, jobdata.BadInput)
 		}
 	}
 	return nil

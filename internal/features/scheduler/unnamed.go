@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -115,11 +116,11 @@ func lastDeparture(ctx context.Context, s *store.Store, nodes []queue.NodeInfo) 
 	back := map[string]bool{}
 	for _, n := range nodes {
 		if isDescribed(n) {
-			back[store.NodeName(n.Session)] = true
+			back[jobdata.NodeName(n.Session)] = true
 		}
 	}
 	for session, ms := range ended {
-		if at := time.UnixMilli(ms); !back[store.NodeName(session)] && at.After(last) {
+		if at := time.UnixMilli(ms); !back[jobdata.NodeName(session)] && at.After(last) {
 			last = at
 		}
 	}

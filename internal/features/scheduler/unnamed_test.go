@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -82,7 +83,7 @@ func TestAScheduleGoesOnWhileItsNodeIsDown(t *testing.T) {
 func TestTheScheduleOfAnAbsentNodeStillReportsADeadRun(t *testing.T) {
 	w, stopA, _ := twoHosts(t)
 	stopA()
-	n := &night{world: w, node: testkit.Must(w.store.Session("db1-1"))}
+	n := &night{world: w, node: testkit.Must(jobrun.NewSession(w.store.Store, "db1-1"))}
 	n.start(1)
 	n.end(1.5, errDiskFull)
 	n.end(1.5, errDiskFull)

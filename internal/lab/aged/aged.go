@@ -17,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -99,12 +100,12 @@ func produce(ctx context.Context, rdb redis.UniversalClient, prefix, q string) e
 
 // startJobs claims the jobs one by one, as a node does that keeps up with its queue.
 func startJobs(ctx context.Context, s *store.Store, session, q string) error {
-	node, err := s.Session(session)
+	node, err := jobrun.NewSession(s, session)
 	if err != nil {
 		return err
 	}
 	for range Running {
-		reply, err := node.Fetch(ctx, q, store.Fetch{Want: 1})
+		reply, err := node.Fetch(ctx, q, jobrun.Fetch{Want: 1})
 		if err != nil {
 			return err
 		}

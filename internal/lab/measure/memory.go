@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -58,12 +58,12 @@ type memoryRun struct {
 	*round
 	l       *ledger
 	empty   float64 // memory before
-	session *store.Session
+	session *jobrun.Session
 	claims  []*queue.Claim
 }
 
 func (r *round) fillMemory(ctx context.Context, o queue.JobOptions) (*memoryRun, error) {
-	session, err := r.ops.Store().Session("memory-" + nonce())
+	session, err := jobrun.NewSession(r.ops.Store(), "memory-"+nonce())
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (m *memoryRun) jobsIn(ctx context.Context, state queue.State) (int, error) 
 func (m *memoryRun) claim(ctx context.Context) error {
 	defer m.progress.step("claim", m.o.Jobs, func() int { return int(m.l.handled.Load()) })()
 	for {
-		x, err := m.session.Fetch(ctx, "q0", store.Fetch{Want: 500})
+		x, err := m.session.Fetch(ctx, "q0", jobrun.Fetch{Want: 500})
 		if err != nil {
 			return fmt.Errorf("claim: %w", err)
 		}
@@ -157,8 +157,8 @@ func (m *memoryRun) discard(ctx context.Context) error {
 // settle ends every attempt with a result.
 func (m *memoryRun) settle(ctx context.Context, result error) error {
 	for left := m.claims; len(left) > 0; {
-		n := min(len(left), store.MaxSettle)
-		x := store.Fetch{Settle: make([]*store.Result, n)}
+		n := min(len(left), jobrun.MaxSettle)
+		x := jobrun.Fetch{Settle: make([]*jobrun.Result, n)}
 		for i, c := range left[:n] {
 			x.Settle[i] = c.Settle("memory", result)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/limits"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -186,7 +187,7 @@ func (o Operator) RemoveSchedule(ctx context.Context, s queue.Schedule) error {
 
 // RunSchedule starts the job of a schedule now: for a past tick unless that is zero, and under an idempotency
 // key unless k is nil.
-func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *store.Keyed) (id string, err error) {
+func (o Operator) RunSchedule(ctx context.Context, s queue.Schedule, tick time.Time, k *jobdata.Keyed) (id string, err error) {
 	id, err = o.Client.Store().RunSchedule(ctx, s.Name, tick, k)
 	entry := scheduleEntry(store.ActionRunSchedule, s)
 	entry.Job = id

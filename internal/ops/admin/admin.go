@@ -30,6 +30,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -85,5 +86,5 @@ func (o Operator) kindsOf(ctx context.Context, q string, ids []string) []string 
 		return make([]string, len(ids))
 	}
 	headers, _ := o.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id })) // the action meets an error too
-	return view.Map(headers, func(h store.Header) string { return h.Kind })
+	return view.Map(headers, func(h jobdata.Header) string { return h.Kind })
 }

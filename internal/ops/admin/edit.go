@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/weburl"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -65,11 +66,11 @@ func editWords(e queue.Edit) string {
 
 // Version returns a text that a form keeps for EditJob. r must have its payload.
 func Version(r queue.Record) string {
-	h := store.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
-	return store.EditVersion(h, r.State, r.Payload)
+	h := jobdata.Header{Kind: r.Kind, MaxAttempts: r.MaxAttempts, Priority: r.Priority, Enqueued: r.EnqueuedAt.UnixMilli()}
+	return jobdata.EditVersion(h, r.State, r.Payload)
 }
 
-// EditJob edits one job, and returns the state that it had. store.ErrChanged: the job no longer has this Version.
+// EditJob edits one job, and returns the state that it had. jobdata.ErrChanged: the job no longer has this Version.
 func (o Operator) EditJob(ctx context.Context, q, id string, e queue.Edit, version string) (queue.State, error) {
 	o.Client = o.Client.WithCallOptions(callopts.Options{EditVersion: version})
 	return o.ChangeJob(ctx, EditWith(e), q, id)
@@ -110,7 +111,7 @@ func (o Operator) CopyJob(ctx context.Context, q, id string, e queue.Edit) (queu
 }
 
 // CopyJobOnce is CopyJob under an idempotency key, which may be nil. A repeat gets queue.ErrExists or queue.ErrReserved.
-func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *store.Keyed) (queue.Request, error) {
+func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, key *jobdata.Keyed) (queue.Request, error) {
 	old, err := ReadJob(ctx, o.Client, q, id)
 	if err != nil {
 		return queue.Request{}, err
@@ -131,12 +132,12 @@ func (o Operator) CopyJobOnce(ctx context.Context, q, id string, e queue.Edit, k
 		return r, store.Wrap("copy", q, id, err)
 	}
 	r.SetKeyed(key)
-	r.ID, err = o.Client.WithCallOptions(callopts.Options{Copied: store.CopyOf(stored[0].Header)}).Enqueue(ctx, r)
+	r.ID, err = o.Client.WithCallOptions(callopts.Options{Copied: jobdata.CopyOf(stored[0].Header)}).Enqueue(ctx, r)
 	detail := strings.TrimSuffix("as "+r.ID+", "+editWords(e), ", ")
 	return r, o.finish(ctx, err, store.AuditEntry{What: store.ActionCopy, Queue: q, Target: id, Job: id, Kind: r.Kind, Count: 1, Detail: detail})
 }
 
-// copyOf returns the request for a copy. store.CopyOf adds the other options.
+// copyOf returns the request for a copy. jobdata.CopyOf adds the other options.
 func copyOf(old queue.Record, e queue.Edit) (queue.Request, error) {
 	r := queue.Request{Kind: cmp.Or(e.Kind, old.Kind), Payload: old.Payload, JobOptions: queue.JobOptions{
 		Queue: cmp.Or(e.Queue, old.Queue), Priority: cmp.Or(e.Priority, &old.Priority),

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -46,7 +47,7 @@ var (
 func RetryWith(o queue.RetryOptions) JobAction {
 	var words []string
 	if o.Over > 0 {
-		words = append(words, "over "+store.FormatDuration(o.Over))
+		words = append(words, "over "+jobdata.FormatDuration(o.Over))
 	}
 	if o.Priority != nil {
 		words = append(words, "priority "+strconv.Itoa(*o.Priority))
@@ -160,10 +161,10 @@ func RescheduleWith(delay time.Duration, at time.Time, over time.Duration) JobAc
 	if !at.IsZero() {
 		words = "due " + view.Time(at).String()
 	} else if delay > 0 {
-		words = "due in " + store.FormatDuration(delay)
+		words = "due in " + jobdata.FormatDuration(delay)
 	}
 	if over > 0 {
-		words += ", over " + store.FormatDuration(over)
+		words += ", over " + jobdata.FormatDuration(over)
 	}
 	return JobAction{
 		Name: store.ActionReschedule, States: []queue.State{queue.Waiting, queue.Delayed}, Words: words, Over: over,

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -32,9 +33,9 @@ func TestAPlanFollowsItsJobsAsFarAsItsStatesAllow(t *testing.T) {
 		}
 		f := queue.Filter{Until: time.Now().Add(time.Hour)} // the delayed job will no longer match
 		plan := testkit.Must(o.Count(ctx, admin.Plan{Action: tt.action, Filter: f, Parts: admin.Parts([]string{"q"}, tt.states...), Counted: bulkstore.NewIDSet(9)}))
-		session := testkit.Must(o.Client.Store().Session("n-1"))
-		first := testkit.Must(session.Fetch(ctx, "q", store.Fetch{Want: 2})).Claims[0]
-		testkit.Must(session.Fetch(ctx, "q", store.Fetch{Settle: []*store.Result{first.Settle("n", queue.Discard(io.EOF))}}))
+		session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-1"))
+		first := testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Want: 2})).Claims[0]
+		testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Settle: []*jobrun.Result{first.Settle("n", queue.Discard(io.EOF))}}))
 		testkit.Must(o.Client.Reschedule(ctx, "q", "delayed", 2*time.Hour, time.Time{}))
 		var done, left []string
 		for step, err := range o.Apply(ctx, plan) {

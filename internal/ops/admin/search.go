@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -33,7 +34,7 @@ func AddPair(m queue.Meta, pair string) (queue.Meta, error) {
 		return m, errors.New("must not repeat a key: a job must have all pairs, and has one value for each key")
 	}
 	m = m.With(key, value)
-	return m, store.MetaFault(m)
+	return m, jobdata.MetaFault(m)
 }
 
 func (s Selection) searchFaults() (all []Fault) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -47,7 +48,7 @@ var Fields = []Field{{
 }, {
 	Name: "group", Arg: "KEY", Help: "only this group; - is the jobs without a group",
 	In:    func(s *Selection) *string { return &s.Group },
-	Check: func(v string) error { return input.Rule(store.CheckGroup(v)) },
+	Check: func(v string) error { return input.Rule(jobdata.CheckGroup(v)) },
 }, {
 	Name: "reason", Arg: "REASONS", Help: "only jobs whose last error has one of these reasons: " + strings.Join(queue.Reasons, ", "), List: true,
 	In: func(s *Selection) *string { return &s.Reason },

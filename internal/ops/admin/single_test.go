@@ -7,24 +7,25 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // runAll ends the attempt of each waiting job of a queue with err.
 func runAll(t *testing.T, o admin.Operator, q string, err error) {
-	session := testkit.Must(o.Client.Store().Session("n-" + time.Now().Format("150405.000000")))
-	var results []*store.Result
-	for _, claim := range testkit.Must(session.Fetch(t.Context(), q, store.Fetch{Want: 10})).Claims {
+	session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-"+time.Now().Format("150405.000000")))
+	var results []*jobrun.Result
+	for _, claim := range testkit.Must(session.Fetch(t.Context(), q, jobrun.Fetch{Want: 10})).Claims {
 		results = append(results, claim.Settle("n", err))
 	}
 	if len(results) == 0 {
 		t.Fatalf("no job waits in %s", q)
 	}
-	testkit.Must(session.Fetch(t.Context(), q, store.Fetch{Settle: results}))
+	testkit.Must(session.Fetch(t.Context(), q, jobrun.Fetch{Settle: results}))
 }
 
 // deadJobs returns the ids of n new dead jobs in the queue mail.
@@ -127,7 +128,7 @@ func TestARepairKeepsNoIDOrKeyTaken(t *testing.T) {
 		t.Fatal("the id is free at once, want it taken for 10 minutes")
 	}
 	s := o.Client.Store()
-	testkit.Check(t, s.Redis.ZIncrBy(ctx, s.Key("mail", "completed"), -float64(store.KeepIDFor.Milliseconds()), "order-17").Err())
+	testkit.Check(t, s.Redis.ZIncrBy(ctx, s.Key("mail", "completed"), -float64(jobdata.KeepIDFor.Milliseconds()), "order-17").Err())
 	if _, err := o.Client.Enqueue(ctx, again); err != nil {
 		t.Errorf("10 minutes after the end: %v", err)
 	}

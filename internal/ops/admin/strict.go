@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -24,7 +25,7 @@ func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
 	}
 	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
 	for i, h := range headers {
-		if h.Order == store.OrderStrict {
+		if h.Order == jobdata.OrderStrict {
 			if b.aside[q] == nil {
 				b.aside[q] = map[string]string{}
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
@@ -19,8 +20,8 @@ func TestAPlanEndsAStrictGroupFromItsBackOverAllStates(t *testing.T) {
 	o, ctx := newOperator(t), t.Context()
 	strict := queue.JobOptions{Queue: "q", Group: "g", Order: queue.OrderStrict}
 	all := enqueue(t, o, 150, strict)
-	session := testkit.Must(o.Client.Store().Session("n-1"))
-	testkit.Must(session.Fetch(ctx, "q", store.Fetch{Want: 1}))
+	session := testkit.Must(jobrun.NewSession(o.Client.Store(), "n-1"))
+	testkit.Must(session.Fetch(ctx, "q", jobrun.Fetch{Want: 1}))
 	for i := range 3 {
 		strict.Delay = time.Duration(i+1) * time.Hour
 		all = append(all, enqueue(t, o, 1, strict)...)

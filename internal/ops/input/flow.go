@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -49,7 +49,7 @@ func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(
 		case err == io.EOF:
 			return f.start(ctx)
 		case errors.Is(err, ErrEndlessLine):
-			err = fmt.Errorf("%w%w", err, store.BadInput)
+			err = fmt.Errorf("%w%w", err, jobdata.BadInput)
 		case errors.Is(err, ErrLongLine), errors.Is(err, errOpenArray):
 			err = f.bad(err)
 		case err == nil:
@@ -121,7 +121,7 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 		err = prepareJob(r)
 	case r.Payload != nil && string(r.Payload) != "null":
 		err = errors.New("the line that defines a batch has no payload: write each job on a line of its own")
-	case r.Kind == webhook.Kind.Name() && r.Group == store.HostGroup:
+	case r.Kind == webhook.Kind.Name() && r.Group == jobdata.HostGroup:
 		err = fmt.Errorf("group %q: the jobs of a batch share one group, so write its name", r.Group)
 	default:
 		_ = PrepareWebhook(r) // for the attempts; there is no payload to check
@@ -166,7 +166,7 @@ func (s definedStep) checkJob(name string, fields fieldValues) error {
 
 func (f *flowReader) start(ctx context.Context) (*flows.Flow, error) {
 	if len(f.steps) == 0 {
-		return nil, fmt.Errorf("the input is empty: a flow needs a step%w", store.BadInput)
+		return nil, fmt.Errorf("the input is empty: a flow needs a step%w", jobdata.BadInput)
 	}
 	flow, err := f.draft.Start(ctx)
 	if bad, ok := errors.AsType[*flows.StepError](err); ok {

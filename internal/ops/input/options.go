@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -76,7 +76,7 @@ var Options = []Option{
 	{Name: "await", In: InSchedule, Value: toggle(func(j *job) *bool { return &j.Await }),
 		Help: "announce the end of each job to those who wait for it",
 		Doc:  "Announce the end of each job, for ?wait=."},
-	{Name: "backoff", In: everywhere, Value: choice("GROWTH", store.GrowthNames, asGrowth, func(j *job) *queue.Growth { return &j.Backoff.Growth }),
+	{Name: "backoff", In: everywhere, Value: choice("GROWTH", jobdata.GrowthNames, asGrowth, func(j *job) *queue.Growth { return &j.Backoff.Growth }),
 		Help: "how the wait between attempts grows: quadratic, exponential or constant (default quadratic: 1s, 4s, 9s)"},
 	{Name: "backoff_base", In: everywhere, Value: duration(backoffDelay, func(j *job) *time.Duration { return &j.Backoff.Base }),
 		Help: "first wait between attempts (default 1s)"},

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,7 +68,7 @@ func duration(parse func(string) (time.Duration, error), field func(*job) *time.
 		if d < 0 {
 			return nil
 		}
-		return (time.Duration(store.Millis(d)) * time.Millisecond).String()
+		return (time.Duration(jobdata.Millis(d)) * time.Millisecond).String()
 	})
 }
 
@@ -145,8 +145,8 @@ func boolean(raw []byte) (bool, error) {
 // metadata adds pairs to those that the job has, so that a flag can be repeated.
 func metadata() Value {
 	add := func(j *job, pairs map[string]string) error {
-		j.Meta = store.MergeMeta(j.Meta, queue.MetaOf(pairs))
-		return store.MetaFault(j.Meta)
+		j.Meta = jobdata.MergeMeta(j.Meta, queue.MetaOf(pairs))
+		return jobdata.MetaFault(j.Meta)
 	}
 	return Value{
 		Word: "KEY=VALUE", Schema: `{"type":"object","additionalProperties":{"type":"string"}}`,
@@ -183,12 +183,12 @@ func stringPairs(raw []byte) (map[string]string, error) {
 		_, twice := pairs[key]
 		switch {
 		case twice:
-			return nil, fmt.Errorf("key %q is given twice", store.Shorten(key, 80))
+			return nil, fmt.Errorf("key %q is given twice", jobdata.Shorten(key, 80))
 		case string(value) == "null":
 		case value[0] != '"':
-			return nil, fmt.Errorf("the value of %q must be a string", store.Shorten(key, 80))
-		case len(pairs) == store.MaxMetaPairs:
-			return nil, fmt.Errorf("must have at most %d pairs", store.MaxMetaPairs)
+			return nil, fmt.Errorf("the value of %q must be a string", jobdata.Shorten(key, 80))
+		case len(pairs) == jobdata.MaxMetaPairs:
+			return nil, fmt.Errorf("must have at most %d pairs", jobdata.MaxMetaPairs)
 		default:
 			pairs[key] = Unquote(value)
 		}

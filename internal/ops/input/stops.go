@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -23,7 +24,7 @@ func (s *Stops) Admit(it *Item) {
 		return
 	}
 	if it.Err != nil {
-		it.StopsGroup = s.stops.Fail(it.inBatch(), store.ErrBadInput)
+		it.StopsGroup = s.stops.Fail(it.inBatch(), jobdata.ErrBadInput)
 	} else if it.Err = s.stops.Check(it.inBatch()); it.Err != nil {
 		it.StopsGroup = true
 	}
@@ -42,7 +43,7 @@ func (it *Item) forgetGroup(base *queue.Request) {
 		misspelt := rankOf(e.Field, InJob) < 0
 		return e.Field == "group" || e.Field == "queue" || misspelt && (it.Request.Group == base.Group || it.Request.Queue == base.Queue)
 	}
-	if !readable || len(faults) == maxFieldErrors || slices.ContainsFunc(faults, hides) || it.Request.Group == store.HostGroup {
+	if !readable || len(faults) == maxFieldErrors || slices.ContainsFunc(faults, hides) || it.Request.Group == jobdata.HostGroup {
 		it.Request.Group = store.UnknownGroup
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -41,7 +41,7 @@ const maxReplicas = math.MaxInt16
 var CheckReplicas = Between(0, maxReplicas)
 
 // Duration reads Go durations from 0 to 100 years, which can begin with days of 24 hours.
-func Duration(s string) (time.Duration, error) { return store.ParseDuration(s) }
+func Duration(s string) (time.Duration, error) { return jobdata.ParseDuration(s) }
 
 // Positive reads a duration of at least 1 ms.
 func Positive(s string) (time.Duration, error) {
@@ -87,7 +87,7 @@ func Time(s string) (time.Time, error) {
 func backoffDelay(s string) (time.Duration, error) {
 	d, err := Positive(s)
 	if err == nil {
-		err = Rule(store.CheckBackoff(queue.Backoff{Base: d}))
+		err = Rule(jobdata.CheckBackoff(queue.Backoff{Base: d}))
 	}
 	return d, err
 }
@@ -112,17 +112,17 @@ func uniqueFor(s string) (time.Duration, error) {
 }
 
 // Group reads the name of a group. It refuses an empty one, like uniqueKey.
-func Group(s string) (string, error) { return s, Rule(store.CheckGroup(s)) }
+func Group(s string) (string, error) { return s, Rule(jobdata.CheckGroup(s)) }
 
 // Rate reads a rate such as 50/s, or 0 for none.
 func Rate(s string) (queue.Rate, error) {
-	r, err := store.ParseRate("rate", s)
+	r, err := jobdata.ParseRate("rate", s)
 	return r, Rule(err)
 }
 
 // Expect reads the expect of a schedule. "" is none.
 func Expect(s string) (time.Duration, error) {
-	if d, isWord := map[string]time.Duration{"": 0, "auto": lateness.Auto, "off": lateness.Off}[s]; isWord {
+	if d, isWord := map[string]time.Duration{"": 0, "auto": jobdata.ExpectAuto, "off": jobdata.ExpectOff}[s]; isWord {
 		return d, nil
 	}
 	d, err := Duration(s)

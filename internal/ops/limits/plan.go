@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -43,7 +44,7 @@ func (p *plan) merge(ctx context.Context, s *store.Store, merged Set) error {
 	}
 	p.since = scheduler.ClockOf(p.nodes)
 	if words := strings.Split(stored, " "); len(words) > 1 && words[0] == p.stamp {
-		p.since = time.UnixMilli(store.ParseInt(words[1]))
+		p.since = time.UnixMilli(jobdata.ParseInt(words[1]))
 	}
 	p.verdicts, err = scheduler.Judge(ctx, s, p.nodes, p.since)
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -22,7 +23,7 @@ type setClock struct {
 func (c *setClock) set(ctx context.Context, rdb redis.UniversalClient, keys store.Keys, queues []string, now time.Time) error {
 	c.now = now
 	_, err := rdb.Pipelined(ctx, func(pipe redis.Pipeliner) error {
-		for _, q := range append(queues, store.SharedName) {
+		for _, q := range append(queues, jobdata.SharedName) {
 			pipe.HSet(ctx, keys.Of(q, "clock"), "s", now.Unix(), "us", 0)
 		}
 		return nil

@@ -7,8 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/schedulestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -32,7 +33,7 @@ type host struct {
 	runs      []*hostRun
 	skipped   map[int]bool
 	byClock   bool // the last job came too early
-	early     []*store.Claim
+	early     []*jobrun.Claim
 	owesTicks bool // the nodes may not know all its ticks
 	inTouch   int  // for how many steps it has reached the nodes
 	reports   int
@@ -42,8 +43,8 @@ type hostRun struct {
 	tick, start, end int
 	listedAt         int // when a job has last begun to stand for it
 	fails            bool
-	claims           []*store.Claim // that wait for its end
-	settledBy        *store.Claim
+	claims           []*jobrun.Claim // that wait for its end
+	settledBy        *jobrun.Claim
 	wasGivenUp       bool // its lease has run out
 }
 
@@ -73,13 +74,13 @@ func (h *host) start(tick int) *hostRun {
 	return r
 }
 
-func (h *host) fetch(x store.Fetch) []*store.Claim {
+func (h *host) fetch(x jobrun.Fetch) []*jobrun.Claim {
 	got, err := h.session.Fetch(h.ctx, h.queue(), x)
 	h.check(err)
 	return got.Claims
 }
 
-func (h *host) settle(r *store.Result) { h.fetch(store.Fetch{Settle: []*store.Result{r}}) }
+func (h *host) settle(r *jobrun.Result) { h.fetch(jobrun.Fetch{Settle: []*jobrun.Result{r}}) }
 
 func (h *host) step() {
 	isTick := h.now%h.period == 0 && h.isOn()
@@ -109,7 +110,7 @@ func (h *host) talk() {
 	}
 	claims := h.early
 	if h.now >= h.limitUntil {
-		claims = append(claims, h.fetch(store.Fetch{Want: 50})...)
+		claims = append(claims, h.fetch(jobrun.Fetch{Want: 50})...)
 	}
 	h.early = nil
 	for _, c := range claims {
@@ -127,7 +128,7 @@ func (h *host) talk() {
 	}
 }
 
-func (h *host) take(c *store.Claim) {
+func (h *host) take(c *jobrun.Claim) {
 	tick := int(c.DueAt.Sub(dusk).Seconds())
 	r := h.runOf(tick)
 	switch expired := c.Expired("a"); {
@@ -159,7 +160,7 @@ func (h *host) take(c *store.Claim) {
 func (h *host) loseLeases() {
 	for _, r := range h.runs {
 		if len(r.claims) > 0 && h.now >= h.downUntil && h.now >= h.leftAt[h.name]+300 {
-			h.settle(store.Vanished(r.claims[0], "a", false, 5*time.Minute))
+			h.settle(jobrun.Vanished(r.claims[0], "a", false, 5*time.Minute))
 			r.claims, r.wasGivenUp = nil, true
 		}
 	}
@@ -205,10 +206,10 @@ func (h *host) report() {
 		switch {
 		case len(r.claims) > 0:
 		case isStillActive:
-			r.claims = []*store.Claim{r.settledBy}
+			r.claims = []*jobrun.Claim{r.settledBy}
 		case isUnknown && needsOwnJob:
 			h.reports++
-			_, err := h.client.Store().RunSchedule(h.ctx, h.schedule(), at(r.tick), &store.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
+			_, err := h.client.Store().RunSchedule(h.ctx, h.schedule(), at(r.tick), &jobdata.Keyed{ID: fmt.Sprint(cronqueue.ReportPrefix, h.reports), Digest: "0"})
 			h.check(err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -34,7 +35,7 @@ type night struct {
 	rdb     redis.UniversalClient
 	clock   *setClock
 	client  *queue.Client
-	session *store.Session
+	session *jobrun.Session
 	sweeper *scheduler.Scheduler
 	hosts   []*host
 
@@ -66,7 +67,7 @@ func newNight(t *testing.T, rdb redis.UniversalClient, bug [2]string) *night {
 	rdb.AddHook(n.clock)
 	n.client = testkit.Must(queue.New(rdb, queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = n.client.Close() })
-	n.session = testkit.Must(n.client.Store().Session("a-1"))
+	n.session = testkit.Must(jobrun.NewSession(n.client.Store(), "a-1"))
 	n.hosts = []*host{{name: "h0", kind: "tasks", period: 60}, {name: "h1", kind: "tasks", period: 60}, {name: "h2", kind: "feed", period: 600}}
 	n.setClock()
 	for _, h := range n.hosts {
@@ -185,7 +186,7 @@ func (n *night) restore(takes int) {
 	for _, h := range n.hosts { // the nodes no longer know these leases
 		h.early = nil
 		for _, r := range h.runs {
-			r.claims = slices.DeleteFunc(r.claims, func(c *store.Claim) bool {
+			r.claims = slices.DeleteFunc(r.claims, func(c *jobrun.Claim) bool {
 				return !n.rdb.HExists(n.ctx, n.client.Store().Keys.Of(h.queue(), "active"), c.ID).Val()
 			})
 		}

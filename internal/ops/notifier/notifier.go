@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/callopts"
@@ -49,7 +50,7 @@ const (
 // taken, so that a new watcher cannot enqueue that message again.
 var jobOptions = queue.JobOptions{
 	Queue: Queue, MaxAttempts: 20, Timeout: timeout, Retention: 7 * 24 * time.Hour,
-	Backoff: queue.Backoff{Growth: store.Exponential, Base: 5 * time.Second, Max: 5 * time.Minute},
+	Backoff: queue.Backoff{Growth: jobdata.Exponential, Base: 5 * time.Second, Max: 5 * time.Minute},
 }
 
 // Target is the setting notify or notify_alive: a URL, which is a secret. The setting notify may also be a kind.
@@ -193,7 +194,7 @@ func (w *watcher) exchange(ctx context.Context, next *record) (ok bool, err erro
 		revision = rand.Text()
 		text, _ = json.Marshal(next) // plain fields: cannot fail
 	}
-	r, err := w.client.Store().Run(ctx, store.NoticesScript, store.SharedName, w.id, w.lease.Milliseconds(), w.revision, revision, text)
+	r, err := w.client.Store().Run(ctx, store.NoticesScript, jobdata.SharedName, w.id, w.lease.Milliseconds(), w.revision, revision, text)
 	switch {
 	case err != nil || r.Status() == "TAKEN":
 		return false, store.WrapError("note problems", err)

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +31,7 @@ func TestJobsWaitForBusyWorkers(t *testing.T) {
 			w.node = `,"active":2,` + tt.node
 			w.add(3, queue.JobOptions{Timeout: 30 * time.Minute})
 			w.add(1, queue.JobOptions{ID: "last"})
-			w.exchange(store.Fetch{Want: 2})
+			w.exchange(jobrun.Fetch{Want: 2})
 			if got := w.waitOf("last"); !strings.Contains(got.For, tt.waitsFor) {
 				t.Errorf("it waits for %s", got.For)
 			}
@@ -67,9 +67,9 @@ func TestAJobThatIsLeftToOthersSaysWhoLeavesIt(t *testing.T) {
 	w := newWorld(t)
 	w.add(1, queue.JobOptions{ID: "risky", MaxAttempts: 2})
 	w.add(1, queue.JobOptions{})
-	c := w.exchange(store.Fetch{Want: 2})[0]
-	store.SetWorker(c, "web:7")
-	w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", errDown)}})
+	c := w.exchange(jobrun.Fetch{Want: 2})[0]
+	jobrun.SetWorker(c, "web:7")
+	w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n1", errDown)}})
 	w.pass(20 * time.Minute)
 	w.want("stuck:mail:worker", "")
 	row := blame.Streak{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, ViewedAt: w.now.UnixMilli()}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -46,7 +46,7 @@ func Cached[T any](ctx context.Context, m *Monitor, key string, read func(contex
 			defer close(e.done)
 			defer func() { // as net/http does: a page must not end the node
 				if p := recover(); p != nil {
-					e.err = &store.PanicError{Value: p, Stack: debug.Stack()}
+					e.err = &jobrun.PanicError{Value: p, Stack: debug.Stack()}
 				}
 			}()
 			ctx, cancel := context.WithTimeout(context.WithValue(m.ctx, counterKey{}, &e.commands), readTimeout)

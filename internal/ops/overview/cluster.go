@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -67,7 +68,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	if versions.Str(1) != "" && !s.Flows.Used {
 		s.Flows = Flows{Used: true, Unread: true}
 	}
-	live := WithoutReplaced(r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), store.ParseInt(epoch.Val())))
+	live := WithoutReplaced(r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), jobdata.ParseInt(epoch.Val())))
 	err := cmp.Or(
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
 		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
@@ -97,7 +98,7 @@ func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper st
 			_ = json.Unmarshal([]byte(texts[session]), &n) // unreadable fields stay empty
 		}
 		r.descriptions[texts[session]] = n
-		n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
+		n.Session, n.Name = session, cmp.Or(n.Name, jobdata.NodeName(session))
 		n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
 		n.HeartbeatAge = r.known.At.Sub(n.Heartbeat).Abs()
 		if session == sweeper {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -121,7 +122,7 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
 		meta := parseHash(reply.List(1))
 		q.oldestKind, q.isQuiet = reply.Str(10), reply.Int(14) == 1
-		q.claimedAt = time.UnixMicro(store.ParseInt(meta["fence"]))
+		q.claimedAt = time.UnixMicro(jobdata.ParseInt(meta["fence"]))
 		q.hasMoves, q.deadEdits = meta["transfers"] != "", meta["dead_edits"]
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 		if q.Waiting > 0 && q.Throttled == 0 && q.oldestKind == "" {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -93,7 +94,7 @@ func TestLongJobsThatFillALimitAreNamed(t *testing.T) {
 	w.limitQueue(queue.Limits{Active: new(2)})
 	w.add(5, queue.JobOptions{})
 	w.add(1, queue.JobOptions{ID: "last"})
-	w.exchange(store.Fetch{Want: 2})
+	w.exchange(jobrun.Fetch{Want: 2})
 	w.repeat(2, time.Minute, func() {})
 	got := fmt.Sprint(w.want("long:n1 behind:mail", "It has 2 long jobs, and the oldest has run for 2 minutes. They fill the limit"), w.waitOf("last"))
 	if strings.Count(got, "long jobs on n1 hold all of its places") != 2 || strings.Contains(got, "raise") || strings.Contains(got, "fail") {

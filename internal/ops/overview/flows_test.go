@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -49,8 +50,8 @@ func TestFlowsAreReadOnlyAfterTheFirstStart(t *testing.T) {
 	check(d.Job(s.ctx, "send", nil))
 	f := must(d.Start(s.ctx))
 	must(runner.Settle(s.ctx))
-	claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
-	must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Settle("n1", queue.Discard(queue.ErrBadInput))}}))
+	claim := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0]
+	must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", queue.Discard(queue.ErrBadInput))}}))
 	must(runner.Settle(s.ctx))
 	if got := s.snapshot(); !has(got.Problems, "flow:mail:send") || got.Flows.Counts[flows.Failed] != 1 || got.Flows.Unread {
 		t.Errorf("got %+v and %+v", got.Flows, got.Problems)
@@ -88,8 +89,8 @@ func TestTheAdviceForADeadUndoIsToRetryItsFlow(t *testing.T) {
 	must(d.Start(s.ctx))
 	must(runner.Settle(s.ctx))
 	for _, step := range steps {
-		claim := must(s.session.Fetch(s.ctx, step.Name, store.Fetch{Want: 1})).Claims[0]
-		must(s.session.Fetch(s.ctx, step.Name, store.Fetch{Settle: []*store.Result{claim.Settle("n1", queue.Discard(queue.ErrBadInput))}}))
+		claim := must(s.session.Fetch(s.ctx, step.Name, jobrun.Fetch{Want: 1})).Claims[0]
+		must(s.session.Fetch(s.ctx, step.Name, jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", queue.Discard(queue.ErrBadInput))}}))
 		must(runner.Settle(s.ctx))
 	}
 	dead := map[string]Problem{}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -107,7 +108,7 @@ func blocked(q *Queue) *Problem {
 		p.Detail += " It cannot be retried, since " + g.NoRetry + "."
 		p.Advice = "to go on without it: kelpie jobs remove " + job
 	}
-	if _, _, ofFlow := store.FlowOfJob(g.Head); ofFlow {
+	if _, _, ofFlow := jobdata.FlowOfJob(g.Head); ofFlow {
 		p.Detail += ` Its removal cancels the jobs of its flow behind it; "kelpie flows skip" lets them run.`
 	}
 	return p

@@ -10,12 +10,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // exchange calls as a node does. It has all groups counted, which otherwise happens once a second.
-func (s *space) exchange(f store.Fetch) []*store.Claim {
+func (s *space) exchange(f jobrun.Fetch) []*jobrun.Claim {
 	check(s.Store().Redis.HDel(s.ctx, s.Store().Key("mail", "meta"), "check").Err())
 	return must(s.session.Fetch(s.ctx, "mail", f)).Claims
 }
@@ -26,7 +27,7 @@ func (s *space) enqueueOld(n int, group string) {
 		id, key := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: group}})), s.Store().Key("mail", "jobs")
 		body := must(s.Store().Redis.HGet(s.ctx, key, id).Result())
 		enqueued := strings.Fields(body)[4]
-		check(s.Store().Redis.HSet(s.ctx, key, id, strings.Replace(body, enqueued, fmt.Sprint(store.ParseInt(enqueued)-3_600_000), 1)).Err())
+		check(s.Store().Redis.HSet(s.ctx, key, id, strings.Replace(body, enqueued, fmt.Sprint(jobdata.ParseInt(enqueued)-3_600_000), 1)).Err())
 	}
 }
 
@@ -35,10 +36,10 @@ func TestBlockedAndPausedGroupsNeedAnOperator(t *testing.T) {
 	redistest.Both(t, func(t *testing.T, rdb *redis.Client, _ string) {
 		s := newSpace(t, rdb)
 		s.enqueue(3, queue.JobOptions{Queue: "mail", Group: "a", Order: queue.OrderStrict})
-		head := s.exchange(store.Fetch{Want: 3})[0]
+		head := s.exchange(jobrun.Fetch{Want: 3})[0]
 		s.enqueue(2, queue.JobOptions{Queue: "mail", Group: "b"})
 		check(s.Groups("mail").Pause(s.ctx, "b"))
-		s.exchange(store.Fetch{Settle: []*store.Result{head.Settle("n1", queue.Discard(errors.New("no")))}})
+		s.exchange(jobrun.Fetch{Settle: []*jobrun.Result{head.Settle("n1", queue.Discard(errors.New("no")))}})
 		got := s.snapshot()
 		if text := fmt.Sprint(got.Problems); !strings.Contains(text, "Its job "+head.ID+" is dead, and the order is strict. It holds back 2 jobs.") || has(got.Problems, "paused:mail:groups") {
 			t.Errorf("got %s", text)
@@ -60,14 +61,14 @@ func TestOnlyJobsThatCouldRunWaitLong(t *testing.T) {
 		s := newSpace(t, rdb)
 		s.enqueueOld(5, "big")
 		check(s.Groups("mail").SetDefault(s.ctx, queue.GroupLimit{Active: new(2)}))
-		s.exchange(store.Fetch{Want: 5})
-		s.exchange(store.Fetch{}) // a check counts only what was sorted before it
-		s.enqueueOld(1, "big")    // like a retry that no node has sorted yet
+		s.exchange(jobrun.Fetch{Want: 5})
+		s.exchange(jobrun.Fetch{}) // a check counts only what was sorted before it
+		s.enqueueOld(1, "big")     // like a retry that no node has sorted yet
 		if q := s.snapshot().Queue("mail"); q.Throttled != 3 || q.OldestWaiting > behindAfter || !s.reader.queues[0].groupsAt.IsZero() {
 			t.Errorf("got %+v, and the groups were read at %v", q.QueueInfo, s.reader.queues[0].groupsAt)
 		}
 		s.enqueueOld(1, "small")
-		s.exchange(store.Fetch{})
+		s.exchange(jobrun.Fetch{})
 		if q := s.snapshot().Queue("mail"); q.OldestWaiting < time.Hour || q.groups.busiest != "big" || q.groups.busiestActive != 2 {
 			t.Errorf("got %+v and %+v", q.QueueInfo, q.groups)
 		}
@@ -84,7 +85,7 @@ func TestTheGroupWithMostOfTheBacklogIsKnown(t *testing.T) {
 				s.enqueueOld(15, "big")
 				s.enqueueOld(1, "z")
 				if isSorted {
-					s.exchange(store.Fetch{})
+					s.exchange(jobrun.Fetch{})
 				}
 				var p Problem
 				nameLargestGroup(&p, s.snapshot().Queue("mail"))

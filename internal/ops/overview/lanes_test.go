@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -37,11 +38,11 @@ func TestAJobWithoutRoomInItsLaneIsAProblem(t *testing.T) {
 		s := newSpace(t, rdb)
 		job := queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: "a"}}
 		id, waiting := must(s.Enqueue(s.ctx, job)), s.Store().Key("mail", "waiting")
-		s.exchange(store.Fetch{})
+		s.exchange(jobrun.Fetch{})
 		last := int64(rdb.ZScore(s.ctx, waiting, id).Val()) | (1<<30 - 2) // as after 535 million jobs
 		check(rdb.Do(s.ctx, "ZADD", waiting, last, id).Err())
 		left := must(s.Find(s.ctx, must(s.Enqueue(s.ctx, job))))
-		s.exchange(store.Fetch{})
+		s.exchange(jobrun.Fetch{})
 		if got := s.snapshot(); !has(got.Problems, "lanes:mail:full") {
 			t.Errorf("got %+v", got.Problems)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -21,8 +22,8 @@ func TestAJobThatIsLeftToOthersNeedsNoMoreWorkers(t *testing.T) {
 	virtual.Only(t, func(t *testing.T) {
 		s := newSpace(t, redistest.Client(t))
 		s.enqueue(1, queue.JobOptions{Queue: "mail", Backoff: queue.Backoff{Base: time.Hour}})
-		failed := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0].Settle("vm1", errors.New("no"))
-		must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{failed}}))
+		failed := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0].Settle("vm1", errors.New("no"))
+		must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{failed}}))
 		must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail"}}))
 		time.Sleep(30 * time.Second)
 		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "vm1-a", Info: []byte(`{"name":"vm1","queues":{"mail":1},"kinds":["send"],"workers":4}`)}))

@@ -12,7 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -26,14 +26,14 @@ type space struct {
 	*queue.Client
 	t       *testing.T
 	ctx     context.Context
-	session *store.Session
+	session *jobrun.Session
 	reader  *reader
 }
 
 func newSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	c := must(queue.New(rdb, queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = c.Close() })
-	return &space{c, t, t.Context(), must(c.Store().Session("n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}
+	return &space{c, t, t.Context(), must(jobrun.NewSession(c.Store(), "n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}
 }
 
 func must[T any](v T, err error) T { return testkit.Must(v, err) }
@@ -50,11 +50,11 @@ func (s *space) enqueue(n int, o queue.JobOptions) {
 func (s *space) kill(name string, n int, text string) {
 	s.enqueue(n, queue.JobOptions{Queue: name})
 	for n > 0 {
-		var results []*store.Result
-		for _, claim := range must(s.session.Fetch(s.ctx, name, store.Fetch{Want: min(n, 100)})).Claims {
+		var results []*jobrun.Result
+		for _, claim := range must(s.session.Fetch(s.ctx, name, jobrun.Fetch{Want: min(n, 100)})).Claims {
 			results, n = append(results, claim.Settle("n1", queue.Discard(errors.New(fmt.Sprint(text, " ", n))))), n-1
 		}
-		must(s.session.Fetch(s.ctx, name, store.Fetch{Settle: results}))
+		must(s.session.Fetch(s.ctx, name, jobrun.Fetch{Settle: results}))
 	}
 }
 

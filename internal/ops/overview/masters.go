@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -62,7 +63,7 @@ func (r *reader) readMasters(ctx context.Context) {
 			m.Value = Master{Away: true}
 			r.store.Cluster.Suspect(m.Addr)
 		}
-		m.Value.Addr, m.Value.Shared = m.Addr, m.Addr == r.store.Cluster.MasterOf(store.SharedName)
+		m.Value.Addr, m.Value.Shared = m.Addr, m.Addr == r.store.Cluster.MasterOf(jobdata.SharedName)
 		r.known.Masters = append(r.known.Masters, m.Value)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -39,7 +40,7 @@ func (q *Queue) stored() int64 { return q.open() + q.Completed + q.Cancelled + q
 // memoryUsed returns the percentage of its memory that Redis uses, or 0 if that is unknown.
 func memoryUsed(info map[string]string) int64 {
 	s := store.ServerOf(info)
-	if most := cmp.Or(s.MaxBytes, store.ParseInt(info["total_system_memory"])); most > 0 {
+	if most := cmp.Or(s.MaxBytes, jobdata.ParseInt(info["total_system_memory"])); most > 0 {
 		return 100 * s.Bytes / most
 	}
 	return 0

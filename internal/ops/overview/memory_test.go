@@ -9,7 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,8 +21,8 @@ func TestTheMemoryProblemRanksQueuesByMemory(t *testing.T) {
 	s.enqueue(90, queue.JobOptions{Queue: "mail", Delay: time.Hour})
 	for range 40 {
 		must(s.Enqueue(s.ctx, queue.Request{Kind: "k", Payload: make([]byte, 50_000), JobOptions: queue.JobOptions{Queue: "orders", Retention: time.Hour}}))
-		claim := must(s.session.Fetch(s.ctx, "orders", store.Fetch{Want: 1})).Claims[0]
-		must(s.session.Fetch(s.ctx, "orders", store.Fetch{Settle: []*store.Result{claim.Settle("n1", nil)}}))
+		claim := must(s.session.Fetch(s.ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
+		must(s.session.Fetch(s.ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", nil)}}))
 	}
 	if size := s.snapshot().Queue("orders").size; !size.at.IsZero() {
 		t.Errorf("a Redis with room was measured: %v", size)

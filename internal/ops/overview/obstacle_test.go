@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -39,10 +41,10 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 			s.EnqueueMany(s.ctx, jobs)
 			id := must(s.Enqueue(s.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: jobs[tt.count-1].Group, Order: jobs[0].Order}}))
 			for range 3 {
-				s.exchange(store.Fetch{}) // sorts the jobs into their groups
+				s.exchange(jobrun.Fetch{}) // sorts the jobs into their groups
 			}
 			for calls := 0; !must(s.Store().Redis.HExists(s.ctx, s.Store().Key("mail", "meta"), "obstacle").Result()) && calls < 5; calls++ {
-				s.exchange(store.Fetch{Want: 1, Kinds: map[string]int{"send": 1, store.AnyKind: 0}})
+				s.exchange(jobrun.Fetch{Want: 1, Kinds: map[string]int{"send": 1, jobdata.AnyKind: 0}})
 			}
 			got := s.snapshot()
 			if all := fmt.Sprintf("%+v", got.Problems); !strings.Contains(all, tt.problem) {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -212,7 +212,7 @@ func outboxKey(name string) string { return string(RuleOutbox) + ":" + keyPart(n
 // keyPart turns any name into a part of a problem's key.
 func keyPart(name string) string {
 	part := strings.Trim(notInKey.ReplaceAllString(name, "-"), "-")
-	if part = part[max(len(part)-100, 0):]; store.CheckName("", part) != nil {
+	if part = part[max(len(part)-100, 0):]; jobdata.CheckName("", part) != nil {
 		part += "-"
 	}
 	return part

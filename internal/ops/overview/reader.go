@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
@@ -121,7 +122,7 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 	if !due(&r.historyDue, 3*time.Second) {
 		return false, nil
 	}
-	h, err := historystore.Of(r.store).History(ctx, store.SharedName)
+	h, err := historystore.Of(r.store).History(ctx, jobdata.SharedName)
 	if err == nil {
 		if old := r.known.Total.History; h.Until.Equal(old.Until) && h.Week.Sum() != old.Week.Sum() { // the first fold ever
 			for _, q := range r.queues {

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
@@ -29,7 +30,7 @@ func TestASnapshotAgreesWithTheClient(t *testing.T) {
 		s.enqueue(2, queue.JobOptions{Queue: "mail", Priority: new(9)})
 		s.enqueue(4, queue.JobOptions{Queue: "mail"})
 		s.enqueue(2, queue.JobOptions{Queue: "mail", Delay: time.Hour})
-		id := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0].ID
+		id := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0].ID
 		check(s.Pause(store.WithActor(s.ctx, "ada"), "mail"))
 		check(s.SetSchedule(s.ctx, queue.Schedule{Name: "leap", Cron: "0 0 29 2 *", Job: queue.Request{Kind: "send"}}))
 		must(s.RunSchedule(s.ctx, "leap"))
@@ -97,14 +98,14 @@ func TestEqualErrorsOfManyKindsHaveACauseForEachKind(t *testing.T) {
 	for i := range kinds {
 		must(s.Enqueue(s.ctx, queue.Request{Kind: fmt.Sprint("k", i), JobOptions: queue.JobOptions{Queue: "mail"}}))
 	}
-	var results []*store.Result
+	var results []*jobrun.Result
 	for len(results) < kinds {
-		for _, claim := range must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 100})).Claims {
+		for _, claim := range must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 100})).Claims {
 			results = append(results, claim.Settle("n1", queue.Discard(errors.New("refused 3 times"))))
 		}
 	}
 	for page := range slices.Chunk(results, 100) {
-		must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: page}))
+		must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: page}))
 	}
 	got := s.snapshot()
 	if len(got.Dead) != maxGroups || got.Queues[0].OtherDead != kinds-maxGroups {
@@ -122,8 +123,8 @@ func TestOnlyAStalledJobWarnsThatItsWorkMayBeDone(t *testing.T) {
 	s := newSpace(t, redistest.Client(t))
 	s.kill("mail", 1, "refused")
 	s.enqueue(1, queue.JobOptions{Queue: "mail", MaxAttempts: 1})
-	claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
-	must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Interrupted("n1", queue.ErrSessionLost)}}))
+	claim := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0]
+	must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{claim.Interrupted("n1", queue.ErrSessionLost)}}))
 	dead := slices.DeleteFunc(must(Read(s.ctx, s.Client, patience)).Problems, func(p Problem) bool { return p.Rule != RuleDead })
 	if len(dead) != 2 {
 		t.Fatalf("got %+v, want two problems", dead)
@@ -141,8 +142,8 @@ func TestADeadGroupSaysThatOtherJobsHaveCompleted(t *testing.T) {
 	s.kill("mail", 1, "refused")
 	g := s.snapshot().Dead[0]
 	s.enqueue(1, queue.JobOptions{Queue: "mail"})
-	claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
-	must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Settle("n1", nil)}}))
+	claim := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0]
+	must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", nil)}}))
 	activity, at := &historystore.Activity{Queue: "mail", Kind: "send"}, g.Last.Add(time.Second)
 	activity.Completed(at)
 	check(historystore.Of(s.Store()).SendActivity(s.ctx, []*historystore.Activity{activity}))

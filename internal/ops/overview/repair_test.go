@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -120,8 +121,8 @@ func TestABadPayloadGetsTheEditAndNoPlainRetry(t *testing.T) {
 			s := newSpace(t, redistest.Client(t))
 			for i := range manyDead + 1 {
 				s.addKind(1, "send", queue.JobOptions{ID: fmt.Sprintf("j%02d", i)})
-				claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
-				must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Settle("n1", err)}}))
+				claim := must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Want: 1})).Claims[0]
+				must(s.session.Fetch(s.ctx, "mail", jobrun.Fetch{Settle: []*jobrun.Result{claim.Settle("n1", err)}}))
 			}
 			for _, newest := range []string{"j10", "j09"} {
 				got := s.snapshot()

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -16,15 +16,15 @@ const threeDays = 72 * time.Hour
 
 // awaitApproval lets the next job wait for a signal, and returns its id.
 func (w *world) awaitApproval(timeout time.Duration) string {
-	return w.run(1, store.Wait("approved", timeout))[0].ID
+	return w.run(1, jobrun.Wait("approved", timeout))[0].ID
 }
 
 // save lets the next job run for some time, save a value and end with a result.
 func (w *world) save(d time.Duration, value int, result error) {
-	c := w.exchange(store.Fetch{Want: 1})[0]
+	c := w.exchange(jobrun.Fetch{Want: 1})[0]
 	w.pass(d)
 	check(c.Save(w.ctx, "page", value))
-	w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", result)}})
+	w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n1", result)}})
 }
 
 // wantFresh checks that the job which has just become ready counts its wait from now on.
@@ -87,7 +87,7 @@ var resumeCases = map[string]func(w *world){
 	},
 	"a program saves beyond its timeout": func(w *world) {
 		w.add(1, queue.JobOptions{Timeout: time.Hour})
-		c, page := w.exchange(store.Fetch{Want: 1})[0], 0
+		c, page := w.exchange(jobrun.Fetch{Want: 1})[0], 0
 		w.repeat(4, 30*time.Minute, func() { page++; check(c.Save(w.ctx, "page", page)) })
 		w.want("", "")
 		w.pass(2 * time.Hour)
@@ -103,9 +103,9 @@ var resumeCases = map[string]func(w *world){
 	},
 	"a stop interrupts a job after an hour": func(w *world) {
 		w.add(1, queue.JobOptions{Timeout: 2 * time.Hour})
-		c := w.exchange(store.Fetch{Want: 1})[0]
+		c := w.exchange(jobrun.Fetch{Want: 1})[0]
 		w.pass(time.Hour)
-		w.exchange(store.Fetch{Settle: []*store.Result{store.Stopped(c, "n1")}})
+		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{jobrun.Stopped(c, "n1")}})
 		w.want("", "")
 		w.wantStuckLater()
 	},
@@ -153,9 +153,9 @@ func waitAsHead(w *world) {
 	w.wantFresh()
 	w.pass(6 * time.Minute)
 	w.want("", "")
-	head := w.exchange(store.Fetch{Want: 1})[0]
+	head := w.exchange(jobrun.Fetch{Want: 1})[0]
 	w.want("", "")
-	w.exchange(store.Fetch{Settle: []*store.Result{head.Settle("n1", nil)}})
+	w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{head.Settle("n1", nil)}})
 	w.want("", "")
 }
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -77,7 +77,7 @@ func (s *Snapshot) awaitsPullWorker(q *Queue, takers []Node) bool {
 
 // isNextAmong reports whether a list has the kind of the oldest waiting job. Any kind will do if that is unknown.
 func (q *Queue) isNextAmong(kinds []string) bool {
-	return slices.ContainsFunc(kinds, func(kind string) bool { return kind == store.AnyKind || kind == cmp.Or(q.oldestKind, kind) })
+	return slices.ContainsFunc(kinds, func(kind string) bool { return kind == jobdata.AnyKind || kind == cmp.Or(q.oldestKind, kind) })
 }
 
 // isRunBy reports whether a handler of a node takes the oldest waiting job.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -25,8 +27,8 @@ import (
 //
 //	w.add(1, queue.JobOptions{ID: "long"})
 //	for range 3 {
-//		c := w.exchange(store.Fetch{Want: 1})[0]
-//		w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+//		c := w.exchange(jobrun.Fetch{Want: 1})[0]
+//		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Interrupted("n1", queue.ErrShutdown)}})
 //	}
 //	w.want("stuck:mail:interrupted", "was interrupted 3 times") // the key of the problem, and a part of its text
 type world struct {
@@ -68,9 +70,9 @@ func (w *world) add(n int, o queue.JobOptions) {
 }
 
 // run starts up to n jobs, and ends them with a result.
-func (w *world) run(n int, result error) (claims []*store.Claim) {
-	claims = w.exchange(store.Fetch{Want: n})
-	w.exchange(store.Fetch{Settle: view.Map(claims, func(c *store.Claim) *store.Result { return c.Settle("n1", result) })})
+func (w *world) run(n int, result error) (claims []*jobrun.Claim) {
+	claims = w.exchange(jobrun.Fetch{Want: n})
+	w.exchange(jobrun.Fetch{Settle: view.Map(claims, func(c *jobrun.Claim) *jobrun.Result { return c.Settle("n1", result) })})
 	return claims
 }
 
@@ -119,7 +121,7 @@ var (
 func (w *world) limitGroups(rate string) {
 	w.add(1, queue.JobOptions{})
 	w.run(1, nil)
-	check(w.Groups("mail").SetDefault(w.ctx, queue.GroupLimit{Rate: new(must(store.ParseRate("rate", rate)))}))
+	check(w.Groups("mail").SetDefault(w.ctx, queue.GroupLimit{Rate: new(must(jobdata.ParseRate("rate", rate)))}))
 }
 
 func (w *world) limitQueue(l queue.Limits) {
@@ -145,24 +147,24 @@ var stuckCases = map[string]func(w *world){
 		w.add(1, queue.JobOptions{ID: "long"})
 		for range 3 {
 			w.want("", "")
-			c := w.exchange(store.Fetch{Want: 1})[0]
-			w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+			c := w.exchange(jobrun.Fetch{Want: 1})[0]
+			w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Interrupted("n1", queue.ErrShutdown)}})
 		}
 		const title = "Job long of kind send in mail was interrupted 3 times without progress."
 		w.want("stuck:mail:interrupted", title)
 		if r := must(w.Job(w.ctx, "mail", "long")); len(r.Interruptions) != 3 || r.Attempts+r.ErrorCount+len(r.Errors) != 0 {
 			w.t.Fatalf("got %+v, want three interruptions and no error", r)
 		}
-		c := w.exchange(store.Fetch{Want: 1})[0]
+		c := w.exchange(jobrun.Fetch{Want: 1})[0]
 		w.want("stuck:mail:interrupted", title)
-		w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", queue.Snooze(time.Second))}})
+		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n1", queue.Snooze(time.Second))}})
 		w.want("", "")
 	},
 	"a new value ends a row of interruptions": func(w *world) {
 		w.add(1, queue.JobOptions{ID: "long"})
-		start := func() *store.Claim { return w.exchange(store.Fetch{Want: 1})[0] }
-		stop := func(c *store.Claim) {
-			w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+		start := func() *jobrun.Claim { return w.exchange(jobrun.Fetch{Want: 1})[0] }
+		stop := func(c *jobrun.Claim) {
+			w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Interrupted("n1", queue.ErrShutdown)}})
 		}
 		for range 4 { // only the first of these values is new
 			w.want("", "")
@@ -211,15 +213,15 @@ var stuckCases = map[string]func(w *world){
 	},
 	"a head that was rescheduled": func(w *world) {
 		w.add(2, strict)
-		head := w.exchange(store.Fetch{Want: 1})[0]
-		w.exchange(store.Fetch{Settle: []*store.Result{head.Released()}})
+		head := w.exchange(jobrun.Fetch{Want: 1})[0]
+		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{head.Released()}})
 		must(w.Reschedule(w.ctx, "mail", head.ID, 72*time.Hour, time.Time{}))
 		w.pass(16 * time.Minute)
 		w.want("stuck:mail:head", "which is delayed")
 	},
 	"a head that runs, and then runs too long": func(w *world) {
 		w.add(2, queue.JobOptions{Group: "g", Order: queue.OrderStrict, Timeout: time.Hour})
-		w.exchange(store.Fetch{Want: 2})
+		w.exchange(jobrun.Fetch{Want: 2})
 		w.pass(59 * time.Minute)
 		w.want("", "")
 		w.pass(2 * time.Minute)
@@ -242,9 +244,9 @@ var stuckCases = map[string]func(w *world){
 	},
 	"a hold of a day": func(w *world) {
 		w.add(2, queue.JobOptions{Group: "g"})
-		c := w.exchange(store.Fetch{Want: 1})[0]
-		c.Run(w.ctx, func(_ context.Context, c *store.Claim) error { c.HoldGroup(24 * time.Hour); return nil }, func(error) {})
-		w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", nil)}})
+		c := w.exchange(jobrun.Fetch{Want: 1})[0]
+		c.Run(w.ctx, func(_ context.Context, c *jobrun.Claim) error { c.HoldGroup(24 * time.Hour); return nil }, func(error) {})
+		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("n1", nil)}})
 		w.pass(16 * time.Minute)
 		w.want("stuck:mail:hold", "kelpie groups resume mail g")
 	},
@@ -285,16 +287,16 @@ var stuckCases = map[string]func(w *world){
 		w.add(1, queue.JobOptions{})
 		for range 4 {
 			w.pass(5 * time.Minute)
-			w.exchange(store.Fetch{Settle: []*store.Result{w.exchange(store.Fetch{Want: 1})[0].Unserved()}})
+			w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{w.exchange(jobrun.Fetch{Want: 1})[0].Unserved()}})
 		}
 		w.want("stuck:mail:handler", "a handler for the kind send")
 	},
 	"a Python task has moved to another module": func(w *world) {
-		w.add(1, queue.JobOptions{Meta: store.MetaOf(map[string]string{"kelpie.task": "sms.send"})})
+		w.add(1, queue.JobOptions{Meta: jobdata.MetaOf(map[string]string{"kelpie.task": "sms.send"})})
 		for range 3 {
 			w.want("", "")
 			w.pass(45 * time.Second)
-			w.exchange(store.Fetch{Settle: []*store.Result{w.exchange(store.Fetch{Want: 1})[0].UnservedHere()}})
+			w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{w.exchange(jobrun.Fetch{Want: 1})[0].UnservedHere()}})
 		}
 		w.want("stuck:mail:handler", `give it its kind: @app.task("send")`)
 	},
@@ -360,18 +362,18 @@ var stuckCases = map[string]func(w *world){
 	"a backlog stays as long as it is": func(w *world) {
 		w.add(9, queue.JobOptions{})
 		w.repeat(8, 5*time.Minute, func() { w.add(1, queue.JobOptions{}); w.run(1, nil) })
-		w.exchange(store.Fetch{Want: 1})
+		w.exchange(jobrun.Fetch{Want: 1})
 		w.want("", "")
 	},
 	"a long job has the only place": func(w *world) {
 		w.limitQueue(queue.Limits{Active: new(1)})
 		w.add(2, queue.JobOptions{Timeout: time.Hour})
-		w.exchange(store.Fetch{Want: 2})
+		w.exchange(jobrun.Fetch{Want: 2})
 		w.pass(50 * time.Minute)
 		w.want("", "")
 	},
 	"the rate of a queue works a backlog off": func(w *world) {
-		w.limitQueue(queue.Limits{Rate: new(must(store.ParseRate("rate", "2/h")))})
+		w.limitQueue(queue.Limits{Rate: new(must(jobdata.ParseRate("rate", "2/h")))})
 		w.add(20, queue.JobOptions{})
 		w.add(2, queue.JobOptions{Priority: new(1)})
 		w.repeat(13, 20*time.Minute, func() { w.run(9, nil); w.want("", "") })
@@ -408,8 +410,8 @@ func TestTheSearchFindsOneStuckGroupAmongMany(t *testing.T) {
 	s := newSpace(t, redistest.Client(t))
 	s.enqueue(1, queue.JobOptions{Queue: "mail", Group: "g", Order: queue.OrderStrict})
 	s.enqueueOld(1, "g")
-	head := s.exchange(store.Fetch{Want: 1})[0]
-	s.exchange(store.Fetch{Settle: []*store.Result{head.Released()}})
+	head := s.exchange(jobrun.Fetch{Want: 1})[0]
+	s.exchange(jobrun.Fetch{Settle: []*jobrun.Result{head.Released()}})
 	must(s.Reschedule(s.ctx, "mail", head.ID, time.Hour, time.Time{}))
 	var others []any // groups that have used their rate
 	for i := range 20_000 {
@@ -425,7 +427,7 @@ func TestTheSearchFindsOneStuckGroupAmongMany(t *testing.T) {
 		t.Error("a later search takes several steps for one poll, or has forgotten the group")
 	}
 	must(s.Cancel(s.ctx, "mail", head.ID))
-	s.exchange(store.Fetch{Want: 1})
+	s.exchange(jobrun.Fetch{Want: 1})
 	s.reader.searchAgain()
 	if got := s.snapshot(); has(got.Problems, "stuck:mail:head") {
 		t.Errorf("without its head: %+v", got.Problems)

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -55,8 +55,8 @@ var flowCases = map[string]func(w *world){
 	"a job is dead while another one runs": func(w *world) {
 		f := w.startFlow("f", 2, queue.JobOptions{})
 		w.sweep(0)
-		claims := w.exchange(store.Fetch{Want: 2})
-		w.exchange(store.Fetch{Settle: []*store.Result{claims[0].Settle("n1", queue.Discard(errDown))}})
+		claims := w.exchange(jobrun.Fetch{Want: 2})
+		w.exchange(jobrun.Fetch{Settle: []*jobrun.Result{claims[0].Settle("n1", queue.Discard(errDown))}})
 		w.sweep(2 * time.Minute)
 		w.want("flow:mail:send dead:mail:"+must(w.DeadGroups(w.ctx, queue.Filter{}, "mail")).Groups[0].Cause, "That flow still runs.")
 		check(f.Refresh(w.ctx))

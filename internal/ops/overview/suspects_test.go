@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,7 +21,7 @@ func (w *world) addSuspects(n int) {
 // postponeSuspects lets time pass. Then a node without a free place asks for jobs.
 func (w *world) postponeSuspects(after time.Duration) {
 	w.pass(after)
-	w.exchange(store.Fetch{Want: 100})
+	w.exchange(jobrun.Fetch{Want: 100})
 }
 
 func TestManySuspectsThatWaitAreNamedWithoutAdviceToAddWorkers(t *testing.T) {
@@ -37,7 +37,7 @@ func TestManySuspectsThatWaitAreNamedWithoutAdviceToAddWorkers(t *testing.T) {
 		}
 	}
 	w.pass(10 * time.Second)
-	w.exchange(store.Fetch{Want: 25, Suspects: store.Room{Free: 25, All: 25}})
+	w.exchange(jobrun.Fetch{Want: 25, Suspects: jobrun.Room{Free: 25, All: 25}})
 	w.postponeSuspects(0)
 	w.want("stuck:mail:suspect", "it starts after other suspects")
 }

@@ -3,7 +3,7 @@ package stuck
 import (
 	"fmt"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // interrupted returns the open jobs that stops have interrupted too often in a row. Such a job
@@ -11,7 +11,7 @@ import (
 func (s *scene) interrupted(jobs []job) (all []Wait) {
 	for _, j := range jobs {
 		n := j.tries.InterruptionsInARow()
-		if j.state == "" || n < store.TooManyInterruptions {
+		if j.state == "" || n < jobdata.TooManyInterruptions {
 			continue
 		}
 		list := j.tries.Interruptions()

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -156,17 +157,17 @@ func (s *scene) delayed(j *job) finding {
 	case asked:
 	case j.tries.NoHandler > 0:
 		return s.noHandler(j)
-	case j.tries.Deferral == store.DeferredForOutage:
+	case j.tries.Deferral == jobdata.DeferredForOutage:
 		what := fmt.Sprintf("the end of an outage, because every attempt of its kind has failed: its retry runs at %s if a job of the kind "+
-			"has completed by then, and at %s at the latest", view.Time(j.at), view.Time(latest(j.at, millis(j.Retry(j.tries).WaitsUntil()))))
+			"has completed by then, and at %s at the latest", view.Time(j.at), view.Time(latest(j.at, millis(blame.RetryOf(&j.Header, j.tries).WaitsUntil()))))
 		return finding{cause: Time, what: what, since: j.advanced(), advice: s.runNow(j)}
-	case j.tries.Deferral == store.DeferredUnreadable:
+	case j.tries.Deferral == jobdata.DeferredUnreadable:
 		return s.unreadable(j)
 	case j.tries.Snoozes > 1, j.tries.ForTurn:
 		return s.snoozes(j)
 	case j.tries.Snoozes == 1:
 		return finding{cause: Time, what: fmt.Sprint("the end of its snooze at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j)}
-	case j.tries.Stalls >= 2 && j.at.Sub(s.now) <= reportWithin && j.lastError().Reason == queue.ReasonStalled:
+	case j.tries.IsSuspect() && j.at.Sub(s.now) <= reportWithin && j.lastError().Reason == queue.ReasonStalled:
 		return finding{Suspect, "a place among suspects, after two crashes", "it starts after other suspects; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
 	case j.tries.Spent > 0:
 		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j)}
@@ -191,7 +192,7 @@ func (s *scene) unreadable(j *job) finding {
 	return finding{cause: Time, what: what, since: failure.At, advice: advice}
 }
 
-func (j *job) lastError() store.Failure { return append(j.tries.Failures(), store.Failure{})[0] }
+func (j *job) lastError() jobdata.Failure { return append(j.tries.Failures(), jobdata.Failure{})[0] }
 
 func (s *scene) snoozes(j *job) finding {
 	if j.tries.ForTurn {
@@ -389,7 +390,7 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 	case head.tries.Snoozes > 0:
 		f.what, f.since = f.what+", which snoozes", latest(f.since, millis(head.tries.SnoozedAt))
 	case spent > 0 && len(failures) > 0:
-		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, store.Shorten(queue.ErrorLine(failures[0].Error), 200)), afterFailedHead
+		f.what, f.after = fmt.Sprintf("%s, whose attempt %d has failed with “%s”", f.what, spent, jobdata.Shorten(queue.ErrorLine(failures[0].Error), 200)), afterFailedHead
 		if spent <= len(failures) { // Redis keeps only the last ones
 			f.since = latest(f.since, failures[spent-1].At)
 		}
@@ -397,7 +398,7 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 		f.what += ", which is delayed"
 	}
 	f.advice = "to go on without it: " + s.command("cancel", head.id)
-	isPutOff := head.tries.Deferral == store.DeferredForOutage || head.tries.Deferral == store.DeferredUnreadable
+	isPutOff := head.tries.Deferral == jobdata.DeferredForOutage || head.tries.Deferral == jobdata.DeferredUnreadable
 	if head.state == queue.Delayed && isPutOff {
 		own := s.delayed(&head)
 		f.what, f.advice = f.what+"; it waits for "+own.what, own.advice+"; "+f.advice

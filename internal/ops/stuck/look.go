@@ -30,6 +30,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -44,10 +45,10 @@ var lookKeys = strings.Fields("jobs tries waiting fifo gaps delayed active dead 
 
 // job is a job as look.lua has found it.
 type job struct {
-	store.Header
+	jobdata.Header
 	id    string
 	state queue.State // "" unless it is waiting, delayed or active
-	tries store.AttemptHistory
+	tries jobdata.AttemptHistory
 	at    time.Time // when a delayed job is due, an active one has started, or another one has ended
 	node  string    // of an active job
 	freed time.Time // when its group was last throttled
@@ -63,18 +64,18 @@ func parseJobs(reply store.Reply, position int) (all []job) {
 	list := reply.List(position)
 	for i := range list {
 		r := list.List(i)
-		j := job{id: r.Str(0), state: queue.State(r.Str(1)), tries: store.ParseHistory(r.Str(4)), at: millis(r.Int(2)), freed: millis(r.Int(5))}
-		j.Header, _, _ = store.ParseBody([]byte(r.Str(3) + "\n")) // a job that cannot be read counts as old
-		if fence, session := store.SplitToken(r.Str(2)); j.state == queue.Active {
-			j.at, j.node = millis(store.ParseInt(fence)/1000), store.NodeName(session)
+		j := job{id: r.Str(0), state: queue.State(r.Str(1)), tries: jobdata.ParseHistory(r.Str(4)), at: millis(r.Int(2)), freed: millis(r.Int(5))}
+		j.Header, _, _ = jobdata.ParseBody([]byte(r.Str(3) + "\n")) // a job that cannot be read counts as old
+		if fence, session := jobdata.SplitToken(r.Str(2)); j.state == queue.Active {
+			j.at, j.node = millis(jobdata.ParseInt(fence)/1000), jobdata.NodeName(session)
 		}
 		j.nextInGroup = r.Str(7)
-		saved := store.ParseSaved(r.Str(6))
+		saved := jobdata.ParseSaved(r.Str(6))
 		if j.state == queue.Delayed {
-			j.signal = store.WaitUntil(saved, j.at)
+			j.signal = jobdata.WaitUntil(saved, j.at)
 		}
-		if !store.OnlyRepeats(saved) {
-			j.resumed = store.ResumedAt(saved, millis(reply.Int(1)))
+		if !jobdata.OnlyRepeats(saved) {
+			j.resumed = jobdata.ResumedAt(saved, millis(reply.Int(1)))
 		}
 		all = append(all, j)
 	}
@@ -143,7 +144,7 @@ func parseScene(name string, r store.Reply) *scene {
 	}
 	s := &scene{
 		QueueInfo: store.QueueInfoOf(name, meta), now: millis(r.Int(1)),
-		claimed: millis(store.ParseInt(meta["fence"]) / 1000), freed: millis(store.ParseInt(meta["freed"])),
+		claimed: millis(jobdata.ParseInt(meta["fence"]) / 1000), freed: millis(jobdata.ParseInt(meta["freed"])),
 		came: r.List(4).Int(0), went: r.List(4).Int(1), longWaits: r.List(4).Int(2), fronts: parseJobs(r, 8), peers: parseJobs(r, 9),
 		groups: map[string]queue.GroupInfo{}, heads: map[string]job{},
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -36,7 +37,7 @@ func ServedBy(nodes []queue.NodeInfo) Served { return Served{queue.ServedBy(node
 func Busy(served Served, q queue.QueueInfo, kind string) (isBusy bool, setting string) {
 	isPulled, leased := false, 0
 	for _, n := range served.Live {
-		if slices.Contains(n.Pulled[q.Name], kind) || slices.Contains(n.Pulled[q.Name], store.AnyKind) {
+		if slices.Contains(n.Pulled[q.Name], kind) || slices.Contains(n.Pulled[q.Name], jobdata.AnyKind) {
 			isPulled, leased = true, leased+n.Leased
 		}
 		if n.Draining || n.Workers == 0 || n.Queues[q.Name] == 0 || !slices.Contains(n.Kinds, kind) {

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -64,7 +64,7 @@ type Backoff struct {
 
 // BackoffOf returns the backoff of a stored job or schedule.
 func BackoffOf(b queue.Backoff) Backoff {
-	for _, name := range store.GrowthNames {
+	for _, name := range jobdata.GrowthNames {
 		if queue.Growth(name[:1]) == b.Growth {
 			return Backoff{name, b.Base.String(), b.Max.String()}
 		}
@@ -149,7 +149,7 @@ func OutputOf(r queue.Record) Output {
 		o.ResultBase64 = r.Result
 	}
 	if r.State == queue.Completed && len(r.Result) == 0 {
-		o.ResultNotKept = store.WhyNotKept(r.Log)
+		o.ResultNotKept = jobdata.WhyNotKept(r.Log)
 	}
 	return o
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
@@ -126,7 +127,7 @@ func ReadLeader(ctx context.Context, c *queue.Client) (r Leader, err error) {
 	if !ok {
 		return r, nil
 	}
-	r.Holder = queue.NodeInfo{Session: session, Name: store.NodeName(session)}
+	r.Holder = queue.NodeInfo{Session: session, Name: jobdata.NodeName(session)}
 	for _, n := range r.nodes {
 		if n.Session == session {
 			r.Holder, r.Alive = n, true

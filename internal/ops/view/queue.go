@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -126,7 +126,7 @@ type DeclaredLimit struct {
 func LimitsOf(q queue.QueueInfo) Limits {
 	retention := ""
 	if q.Retention > 0 {
-		retention = store.FormatDuration(q.Retention)
+		retention = jobdata.FormatDuration(q.Retention)
 	}
 	return Limits{q.Capacity, q.DeadLimit, retention, Map(q.DeclaredLimits(), func(d queue.DeclaredLimit) DeclaredLimit {
 		return DeclaredLimit{d.Setting, d.App, d.Declared, d.Effective, d.Overridden()}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -118,7 +118,7 @@ func (w PullWorker) QueuesText() string { return firstNames(w.Queues, 0) }
 
 // KindsText names the first kinds for a table.
 func (w PullWorker) KindsText() string {
-	if slices.Contains(w.Kinds, store.AnyKind) {
+	if slices.Contains(w.Kinds, jobdata.AnyKind) {
 		return "all"
 	}
 	return firstNames(w.Kinds, w.MoreKinds)

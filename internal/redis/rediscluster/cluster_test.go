@@ -16,6 +16,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
@@ -133,7 +135,7 @@ func TestSlots(t *testing.T) {
 			t.Errorf("slot of %q: %d, want %d", key, got, want)
 		}
 	}
-	if got := rediscluster.Slot(store.SharedName) * redisserver.Masters / rediscluster.Slots; got != home {
+	if got := rediscluster.Slot(jobdata.SharedName) * redisserver.Masters / rediscluster.Slots; got != home {
 		t.Errorf("master %d has the shared keys", got)
 	}
 }
@@ -318,7 +320,7 @@ func TestTheSweeperGoesOnWhileAMasterIsAway(t *testing.T) {
 	defer w.Servers()[1].Resume()
 	s := w.jobs.Store()
 	must(s.Heartbeat(w.ctx, store.Heartbeat{Session: "n2-1"}))
-	must(must(s.Session("n2-1")).Fetch(w.ctx, on[0], store.Fetch{Want: 1}))
+	must(must(jobrun.NewSession(s, "n2-1")).Fetch(w.ctx, on[0], jobrun.Fetch{Want: 1}))
 	must(s.Heartbeat(w.ctx, store.Heartbeat{Session: "n2-1", Bye: true}))
 	// A sweeper that waits for the other master each time would need a minute.
 	w.until("the sweeper recovers a job and promotes 100, one after the other", func() bool {

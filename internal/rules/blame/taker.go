@@ -1,25 +1,19 @@
 package blame
 
 import (
-	"net/url"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Taker is the name of a node, or "@" and the URL-encoded name of a pull worker.
 type Taker string
 
 // Worker returns the taker that a pull worker is.
-func Worker(name string) Taker { return Taker("@" + url.QueryEscape(name)) }
+func Worker(name string) Taker { return Taker(jobdata.EncodeWorker(name)) }
 
 // Worker returns the name of the pull worker, or "" for a node.
-func (t Taker) Worker() string {
-	encoded, isWorker := strings.CutPrefix(string(t), "@")
-	if !isWorker {
-		return ""
-	}
-	name, _ := url.QueryUnescape(encoded) // a damaged name is nobody's
-	return name
-}
+func (t Taker) Worker() string { return jobdata.DecodeWorker(string(t)) }
 
 // HostOf returns "HOST:*" for a pull worker with the name "HOST:PID" or "HOST:PID:NUMBER", and any
 // other name as it is.

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 const (
@@ -25,9 +27,6 @@ const (
 
 	gap = " … " // between lines of the same error
 )
-
-// Exception finds in a stack trace the line that says what happened.
-var Exception = regexp.MustCompile(`(?m)^[\w.$]*(?:Error|Exception)\b.*`)
 
 var (
 	// programEnd matches the start of an error that goes on with the output of a program, also if a Go handler has
@@ -44,7 +43,7 @@ var (
 	// traceHead matches the line with which Python and Node.js begin to report an exception.
 	traceHead = regexp.MustCompile(`^Traceback \(most recent call last\):$|^\S*[/.]\S*:[0-9]+$`)
 
-	// otherException matches the lines that do the job of Exception in Go, and for the inner errors of Node.js
+	// otherException matches the lines that do the job of jobdata.ExceptionLine in Go, and for the inner errors of Node.js
 	// and Java.
 	otherException = regexp.MustCompile(`^(?:panic|fatal error|Caused by|\s+\[cause\]): `)
 
@@ -77,7 +76,7 @@ func Line(text string) string {
 func FirstLine(text string) string {
 	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	line = strings.TrimSpace(line)
-	exception := strings.TrimSpace(Exception.FindString(rest))
+	exception := strings.TrimSpace(jobdata.ExceptionLine.FindString(rest))
 	name, _, _ := strings.Cut(exception, ":")
 	if !strings.HasPrefix(line, exception[strings.LastIndex(name, ".")+1:]) { // a pull worker begins with it, without its module
 		line += " " + exception
@@ -126,7 +125,7 @@ func exceptions(output []string) (lines []string) {
 	for i, line := range output {
 		// In Python, the name of an exception need not end in "Error". Its line is the first without indentation.
 		endsTraceback := !detail.MatchString(line) && slices.ContainsFunc(output[max(i-2, 0):i], isPythonFrame) && detail.MatchString(output[i-1])
-		if endsTraceback || Exception.MatchString(line) || otherException.MatchString(line) {
+		if endsTraceback || jobdata.ExceptionLine.MatchString(line) || otherException.MatchString(line) {
 			found = append(found, i)
 		}
 	}

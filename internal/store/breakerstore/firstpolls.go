@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -37,7 +38,7 @@ func (c Store) ShareFirstPolls(ctx context.Context, here map[string]blame.Millis
 	err = store.PipelineError(pipe.Exec(ctx))
 	stored := map[string]blame.Millis{}
 	for worker, reply := range replies {
-		if at := store.ParseInt(reply.Val()); at > 0 {
+		if at := jobdata.ParseInt(reply.Val()); at > 0 {
 			stored[worker] = at
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -17,9 +19,9 @@ import (
 // suspect, across all queues and nodes. If it already holds another, AssignSuspect returns that one and
 // false. Otherwise it returns the claim's job and true. The worker is free again when the attempt ends or
 // saves a new value, so the caller has nothing to release.
-func (c Store) AssignSuspect(ctx context.Context, worker string, claim *store.Claim) (held store.HeldJob, assigned bool, err error) {
+func (c Store) AssignSuspect(ctx context.Context, worker string, claim *jobrun.Claim) (held store.HeldJob, assigned bool, err error) {
 	keys := []string{c.Keys.Shared("suspect:" + worker), c.Keys.Shared("sessions")}
-	lease, keep := claim.Queue+" "+claim.ID+" "+claim.Token(), store.Millis(claim.Timeout+time.Minute)
+	lease, keep := claim.Queue+" "+claim.ID+" "+claim.Token(), jobdata.Millis(claim.Timeout+time.Minute)
 	for ended := ""; ; {
 		r, err := store.AssignScript.Run(ctx, c.Redis, keys, []any{ended, lease, keep})
 		if err != nil {
@@ -103,7 +105,7 @@ func (c Store) Workers(ctx context.Context, queue string) ([]Worker, error) {
 		}
 		for i, id := range ids {
 			token, _ := tokens[i].(string)
-			if _, name, at := store.ParseProgress(reports.Val()[id], token); name != "" {
+			if _, name, at := jobdata.ParseProgress(reports.Val()[id], token); name != "" {
 				if at.Before(all[name].LastCall) {
 					at = all[name].LastCall
 				}

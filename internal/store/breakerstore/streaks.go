@@ -9,6 +9,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -40,7 +42,7 @@ func (c Store) readStreaks(ctx context.Context, pipe store.Pipe) error {
 	now := pipe.Time(ctx)
 	err := store.PipelineError(pipe.Exec(ctx))
 	if err == nil {
-		c.ClockOf(store.SharedName).Saw(now.Val().UnixMilli())
+		c.ClockOf(jobdata.SharedName).Saw(now.Val().UnixMilli())
 	}
 	return store.Wrap("read failures", "", "", err)
 }
@@ -130,12 +132,12 @@ func (c Store) CountCrash(ctx context.Context, node string, held map[string][]st
 				own, tokens = append(own, id), append(tokens, r.Token)
 			}
 		}
-		claims, err := c.Resume(ctx, queue, own, tokens)
+		claims, err := jobrun.Resume(ctx, c.Store, queue, own, tokens)
 		if err != nil {
 			return err
 		}
 		for _, claim := range claims {
-			took := max(now.UnixMilli()-store.StartOf(claim), 0)
+			took := max(now.UnixMilli()-jobrun.StartOf(claim), 0)
 			known, found := misses[claim.Kind]
 			isShortest := !found || took < known.Took // a crash counts once for each kind, with its shortest attempt
 			if claim.Broken() == nil && isShortest {
@@ -167,13 +169,13 @@ func (c Store) CountCrash(ctx context.Context, node string, held map[string][]st
 // LeftBy returns the nodes and pull workers that do not run this waiting job, because it is at risk and
 // others do better with its kind: see package blame. The result is sorted.
 func (c Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Taker, _ error) {
-	claims, err := c.Resume(ctx, queue, []string{id}, []string{""})
-	if err != nil || !store.RiskOf(claims[0]).IsAtRisk() {
+	claims, err := jobrun.Resume(ctx, c.Store, queue, []string{id}, []string{""})
+	if err != nil || !jobrun.RiskOf(claims[0]).IsAtRisk() {
 		return nil, err
 	}
 	streaks, err := c.AllStreaks(ctx, claims[0].Kind)
 	for taker, streak := range streaks {
-		if streak.Leaves[queue].Covers(store.RiskOf(claims[0]), taker) {
+		if streak.Leaves[queue].Covers(jobrun.RiskOf(claims[0]), taker) {
 			takers = append(takers, taker)
 		}
 	}
@@ -184,5 +186,5 @@ func (c Store) LeftBy(ctx context.Context, queue, id string) (takers []blame.Tak
 // StreakClock returns the current time for streaks, without a call to Redis. All nodes must use one clock to
 // compare their streaks, so the time is an estimate of Redis's time.
 func (c Store) StreakClock() blame.Millis {
-	return c.ClockOf(store.SharedName).Estimate().UnixMilli()
+	return c.ClockOf(jobdata.SharedName).Estimate().UnixMilli()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -64,7 +65,7 @@ func (c Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string,
 	}
 	pipe, recent := c.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
 	named := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+kind), recent)
-	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+store.AnyKind), recent)
+	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+jobdata.AnyKind), recent)
 	leaving := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, leavingKey), 0, -1)
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, store.Wrap("list workers", queue, "", err)
@@ -88,7 +89,7 @@ func (c Store) IsBeingDeployed(ctx context.Context, queue, kind, worker string, 
 	}
 	err = store.PipelineError(pipe.Exec(ctx))
 	isNew := func(firstPoll *redis.StringCmd) bool { // a first poll reaches Redis up to a second late
-		return firstPoll.Val() == "" || now.Val().Sub(time.UnixMilli(store.ParseInt(firstPoll.Val()))) < within
+		return firstPoll.Val() == "" || now.Val().Sub(time.UnixMilli(jobdata.ParseInt(firstPoll.Val()))) < within
 	}
 	hasCompany := slices.ContainsFunc(lastTwo.Val(), func(name string) bool { return name != worker })
 	return hasCompany && slices.ContainsFunc(firstPolls, isNew), store.Wrap("list workers", queue, "", err)
@@ -135,10 +136,10 @@ func (c Store) SomeRuns(ctx context.Context, queue string) ([]Run, error) {
 	}
 	runs := make([]Run, len(ids))
 	for i, token := range tokens {
-		fence, session := store.SplitToken(token)
-		tries := store.ParseHistory(store.Reply(records.Val()).Str(i))
-		runs[i] = Run{blame.Taker(store.NodeName(session)), store.ParseInt(fence) / 1000, tries.Spent+tries.Stalls > 0}
-		if _, worker, _ := store.ParseProgress(store.Reply(reports.Val()).Str(i), token); worker != "" {
+		fence, session := jobdata.SplitToken(token)
+		tries := jobdata.ParseHistory(store.Reply(records.Val()).Str(i))
+		runs[i] = Run{blame.Taker(jobdata.NodeName(session)), jobdata.ParseInt(fence) / 1000, tries.Spent+tries.Stalls > 0}
+		if _, worker, _ := jobdata.ParseProgress(store.Reply(reports.Val()).Str(i), token); worker != "" {
 			runs[i].Taker = blame.Worker(worker)
 		}
 	}

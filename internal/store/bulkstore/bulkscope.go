@@ -3,13 +3,14 @@ package bulkstore
 import (
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Scope ties together the calls of one action of an operator. Such an action first lists or counts jobs, and
 // then changes only those jobs with bulk operations. The zero value restricts and records nothing.
 type Scope struct {
-	States []store.State   // narrows queue.Unfinished to some of UnfinishedStates
+	States []jobdata.State // narrows queue.Unfinished to some of UnfinishedStates
 	Start  *store.Snapshot // later jobs are skipped; nil: the call takes its own
 
 	// For a page of ended jobs.
@@ -17,8 +18,8 @@ type Scope struct {
 	Cursors     *[]string // receives, for each job, the cursor that continues after it
 
 	// For a count.
-	Record *IDSet                // receives the counted jobs
-	Sizes  map[store.State]int64 // receives their number in each state
+	Record *IDSet                  // receives the counted jobs
+	Sizes  map[jobdata.State]int64 // receives their number in each state
 
 	// For an operation.
 	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with

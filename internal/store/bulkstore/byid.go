@@ -1,6 +1,8 @@
 package bulkstore
 
-import "github.com/kelpiehq/kelpie/internal/store"
+import (
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+)
 
 // Change is an action on jobs that the caller names by their ids. Each action reads only its own fields.
 type Change struct {
@@ -19,7 +21,7 @@ type Change struct {
 
 // Changed is what a Change has done to one job.
 type Changed struct {
-	Queue string      // differs from the queue that the caller has named if the job had been moved from there
-	State store.State // the new state after a cancel, and otherwise the state that the job had
+	Queue string        // differs from the queue that the caller has named if the job had been moved from there
+	State jobdata.State // the new state after a cancel, and otherwise the state that the job had
 	Err   error
 }

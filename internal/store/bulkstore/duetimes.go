@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // Spread gives the jobs of a retry or a reschedule evenly spaced due times, over many calls of a script.
@@ -36,7 +36,7 @@ func (s *Spread) Args(queue string) []any {
 func (s *Spread) Advance(queue, outcomes string) string {
 	parts := strings.Split(outcomes, " ")
 	if s != nil && len(parts) >= 3 {
-		s.starts[queue], s.offset = store.ParseInt(parts[1]), store.ParseInt(parts[2])
+		s.starts[queue], s.offset = jobdata.ParseInt(parts[1]), jobdata.ParseInt(parts[2])
 	}
 	return parts[0]
 }

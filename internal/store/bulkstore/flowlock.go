@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -20,7 +21,7 @@ const (
 func (c Store) LockFlows(ctx context.Context, ids []string) (unlock func(), err error) {
 	var keys []string
 	for _, id := range ids {
-		if uid, _, ok := store.FlowOfJob(id); ok {
+		if uid, _, ok := jobdata.FlowOfJob(id); ok {
 			keys = append(keys, c.Keys.Flow(uid, "retrying"))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/flowrules"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -17,7 +18,7 @@ import (
 // This file has what a retry of dead jobs does for their flows. internal/rules/flowrules/undo.go has the rule.
 
 // ErrFlowRefuses is an ErrWrongState for the retry of a job that its flow does not allow.
-var ErrFlowRefuses = fmt.Errorf("%w", store.ErrWrongState)
+var ErrFlowRefuses = fmt.Errorf("%w", jobdata.ErrWrongState)
 
 // LoadFlow reads the values of flowrules.Fields into f. It returns false if they are damaged.
 func LoadFlow(f *flowrules.Flow, values store.Reply) bool {
@@ -37,7 +38,7 @@ type jobsFlow struct {
 func (c Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) {
 	pipe, records := c.Pipeline(), map[string]*redis.SliceCmd{}
 	for _, id := range ids {
-		if uid, _, ok := store.FlowOfJob(id); ok && records[uid] == nil {
+		if uid, _, ok := jobdata.FlowOfJob(id); ok && records[uid] == nil {
 			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), flowrules.Fields...)
 		}
 	}
@@ -60,7 +61,7 @@ func (c Store) FlowsOfJobs(ctx context.Context, ids []string) (FlowJobs, error) 
 
 // stepOfJob returns the uid of a job's flow, and the place of its step.
 func stepOfJob(id string) (uid string, step int, ok bool) {
-	uid, name, ok := store.FlowOfJob(id)
+	uid, name, ok := jobdata.FlowOfJob(id)
 	text, _, _ := strings.Cut(name, ":")
 	step, err := strconv.Atoi(text)
 	return uid, step, ok && err == nil && step >= 0
@@ -142,7 +143,7 @@ func (c Store) handTo(ctx context.Context, all FlowJobs, queue string, ids []str
 		_, step := all.find(id)
 		deferred := f.Status.Steps[step].Deferred
 		if dead[i].Err() != nil && (!deferred || cancelled[i].Err() != nil) {
-			results[id] = store.ErrNoJob
+			results[id] = jobdata.ErrNoJob
 			continue
 		}
 		results[id] = nil
@@ -213,7 +214,7 @@ func (c Store) RequestOnFlow(ctx context.Context, script *store.Script, uid stri
 		return err
 	})
 	if reply.Status() == "OLD" {
-		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
+		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", jobdata.ErrUnknown)
 	}
 	return reply, err
 }

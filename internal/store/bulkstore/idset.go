@@ -6,7 +6,7 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // IDSet records the jobs that were counted when an operator was asked to confirm a bulk operation, so that
@@ -35,22 +35,22 @@ func (s *IDSet) Exact() bool { return s != nil && s.hashes != nil }
 func (s *IDSet) Empty() bool { return s.Exact() && len(s.hashes) == 0 }
 
 // Add adds a job of a queue in a state.
-func (s *IDSet) Add(queue string, state store.State, id string) {
+func (s *IDSet) Add(queue string, state jobdata.State, id string) {
 	if s.Reserve(1) {
 		s.hashes[hashOfJob(queue, state, id)] = struct{}{}
 	}
 }
 
 // Has reports whether a job was added in one of the states.
-func (s *IDSet) Has(queue string, states []store.State, id string) bool {
-	return !s.Exact() || slices.ContainsFunc(states, func(state store.State) bool {
+func (s *IDSet) Has(queue string, states []jobdata.State, id string) bool {
+	return !s.Exact() || slices.ContainsFunc(states, func(state jobdata.State) bool {
 		_, has := s.hashes[hashOfJob(queue, state, id)]
 		return has
 	})
 }
 
 // Delete takes out a job that was added in one of the states.
-func (s *IDSet) Delete(queue string, states []store.State, id string) {
+func (s *IDSet) Delete(queue string, states []jobdata.State, id string) {
 	if !s.Exact() {
 		return
 	}
@@ -60,7 +60,7 @@ func (s *IDSet) Delete(queue string, states []store.State, id string) {
 }
 
 // hashOfJob must not change: a node of another release may get the answer to a question.
-func hashOfJob(queue string, state store.State, id string) uint64 {
+func hashOfJob(queue string, state jobdata.State, id string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(queue + " " + string(state) + " " + id))
 	return h.Sum64()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -20,11 +21,11 @@ import (
 // SetAside collects the jobs of strict groups that a bulk operation (an action) has selected in one queue.
 // The action ends them after all other jobs.
 type SetAside struct {
-	States []store.State     // the states from which the action takes jobs
+	States []jobdata.State   // the states from which the action takes jobs
 	Groups map[string]string // the group of each job that is set aside, by job id
 
 	// Takes says which jobs the action sets aside, and Sort in which order it then changes them.
-	Takes func(store.Order, store.State) bool
+	Takes func(jobdata.Order, jobdata.State) bool
 	Sort  func(c Store, ctx context.Context, queue string, groupOf map[string]string) ([]string, error)
 
 	// Finish ends the jobs in steps. It is nil while there are no jobs.
@@ -33,16 +34,16 @@ type SetAside struct {
 
 // Ended is the result of one step of a bulk operation.
 type Ended struct {
-	Looked int64         // the number of jobs that it has examined
-	IDs    []string      // the jobs that it has ended
-	States []store.State // the states that those jobs had before
-	Left   []string      // jobs that have moved to a state that the action does not cover
+	Looked int64           // the number of jobs that it has examined
+	IDs    []string        // the jobs that it has ended
+	States []jobdata.State // the states that those jobs had before
+	Left   []string        // jobs that have moved to a state that the action does not cover
 }
 
 // NewSetAside returns an empty set for an action that takes jobs from these states.
-func NewSetAside(states ...store.State) *SetAside {
-	isStrict := func(o store.Order, s store.State) bool {
-		return o == store.OrderStrict && s != store.Completed && s != store.Cancelled
+func NewSetAside(states ...jobdata.State) *SetAside {
+	isStrict := func(o jobdata.Order, s jobdata.State) bool {
+		return o == jobdata.OrderStrict && s != jobdata.Completed && s != jobdata.Cancelled
 	}
 	return &SetAside{States: states, Groups: map[string]string{}, Takes: isStrict, Sort: Store.LastFirst}
 }
@@ -110,11 +111,11 @@ func (c Store) LastFirst(ctx context.Context, queue string, groupOf map[string]s
 // keep their order. The search visits these places in the same order, so it misses no job. If it sees a job
 // twice, the later place counts.
 func (c Store) FindLastFirst(ctx context.Context, queue string, groups []string, wanted func(id string) bool) ([]string, error) {
-	inbox := store.WholeState(store.Waiting)
+	inbox := store.WholeState(jobdata.Waiting)
 	inbox[len(inbox)-1].To = fmt.Sprint(int64(store.LanesStart - 1))
 	var all []string
 	for _, spans := range []func() ([]store.Span, error){
-		func() ([]store.Span, error) { return store.WholeState(store.Delayed), nil },
+		func() ([]store.Span, error) { return store.WholeState(jobdata.Delayed), nil },
 		func() ([]store.Span, error) { return inbox, nil },
 		func() ([]store.Span, error) { return c.lanesOf(ctx, queue, groups) }, // only now: a group may just have got its lane
 	} {

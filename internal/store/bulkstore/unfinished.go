@@ -6,21 +6,22 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // UnfinishedStates are the states between which a job moves until it ends.
-var UnfinishedStates = []store.State{store.Waiting, store.Delayed, store.Active}
+var UnfinishedStates = []jobdata.State{jobdata.Waiting, jobdata.Delayed, jobdata.Active}
 
 // JoinUnfinished divides states into sets that an operation handles one after the other. The first set has
 // all unfinished states among them, if there are any. Each other state is a set of its own.
-func JoinUnfinished(states []store.State) (sets [][]store.State) {
-	var unfinished []store.State
+func JoinUnfinished(states []jobdata.State) (sets [][]jobdata.State) {
+	var unfinished []jobdata.State
 	for _, s := range states {
 		if slices.Contains(UnfinishedStates, s) {
 			unfinished = append(unfinished, s)
 		} else {
-			sets = append(sets, []store.State{s})
+			sets = append(sets, []jobdata.State{s})
 		}
 	}
 	if unfinished == nil {
@@ -33,9 +34,9 @@ func JoinUnfinished(states []store.State) (sets [][]store.State) {
 const unfinishedAtOnce = 5000
 
 // UnfinishedSizes returns the number of jobs in each of UnfinishedStates, all at the same moment.
-func (c Store) UnfinishedSizes(ctx context.Context, queue string) (map[store.State]int64, error) {
+func (c Store) UnfinishedSizes(ctx context.Context, queue string) (map[jobdata.State]int64, error) {
 	r, err := c.Run(ctx, store.UnfinishedScript, queue, "", 0, 0, "")
-	return map[store.State]int64{store.Waiting: r.Int(2), store.Delayed: r.Int(3), store.Active: r.Int(4)}, err
+	return map[jobdata.State]int64{jobdata.Waiting: r.Int(2), jobdata.Delayed: r.Int(3), jobdata.Active: r.Int(4)}, err
 }
 
 // Located is a job and where it was seen. A waiting job has no score.
@@ -53,14 +54,14 @@ func (c Store) ScanUnfinished(ctx context.Context, queue, group string) iter.Seq
 			r, err := c.Run(ctx, store.UnfinishedScript, queue, cursor, unfinishedAtOnce, store.SearchBytes, group)
 			var jobs []Located
 			for _, id := range r.List(3).Strings() {
-				jobs = append(jobs, Located{id, store.Place{State: store.Waiting}})
+				jobs = append(jobs, Located{id, store.Place{State: jobdata.Waiting}})
 			}
 			for i, list := 0, r.List(4); i < len(list); i += 2 {
 				due, _ := strconv.ParseFloat(list.Str(i+1), 64) // Redis formats scores, so they parse
-				jobs = append(jobs, Located{list.Str(i), store.Place{State: store.Delayed, Score: due}})
+				jobs = append(jobs, Located{list.Str(i), store.Place{State: jobdata.Delayed, Score: due}})
 			}
 			for i, list := 0, r.List(5); i < len(list); i += 2 {
-				jobs = append(jobs, Located{list.Str(i), store.Place{State: store.Active, Token: list.Str(i + 1)}})
+				jobs = append(jobs, Located{list.Str(i), store.Place{State: jobdata.Active, Token: list.Str(i + 1)}})
 			}
 			cursor = r.Str(2)
 			if !yield(jobs, err) || err != nil || cursor == "0" {

@@ -11,25 +11,26 @@ package callopts
 import (
 	"cmp"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
 
 // Options change the calls of a client. With the zero value each call behaves as its own comment says.
 type Options struct {
-	// IgnoreCapacity makes Enqueue store a job even if the queue is at its capacity: see store.Exempt. It
+	// IgnoreCapacity makes Enqueue store a job even if the queue is at its capacity: see jobdata.Exempt. It
 	// applies only to jobs whose id the caller has chosen.
 	IgnoreCapacity bool
 
 	// Copied makes Enqueue store a copy of another job. It contains the options of the original that a
 	// queue.Request cannot express.
-	Copied store.Copied
+	Copied jobdata.Copied
 
 	// IndependentJobs tells EnqueueMany that each job comes from a different caller. A job that is not stored
 	// then does not stop the later jobs of its strict group: see store.Stops.
 	IndependentJobs bool
 
-	// EditVersion makes Edit fail with store.ErrChanged unless the job still has this store.EditVersion.
+	// EditVersion makes Edit fail with jobdata.ErrChanged unless the job still has this jobdata.EditVersion.
 	EditVersion string
 
 	// KeepAfterEnd makes Retry and Edit keep the job for at least an hour after its end, so that an operator

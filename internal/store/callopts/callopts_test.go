@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 )
@@ -11,7 +12,7 @@ import (
 func TestMergeKeepsEachOptionOfBothSides(t *testing.T) {
 	t.Parallel()
 	all := Options{
-		IgnoreCapacity: true, Copied: store.Copied{Options: " t5"}, IndependentJobs: true, EditVersion: "v", KeepAfterEnd: true,
+		IgnoreCapacity: true, Copied: jobdata.Copied{Options: " t5"}, IndependentJobs: true, EditVersion: "v", KeepAfterEnd: true,
 		Spread: bulkstore.NewSpread(1, 1), Resumed: bulkstore.NewResumedFlows(),
 		Reach: store.Reach{OnFollow: func(string) {}}, OnSearched: func(int) {},
 	}

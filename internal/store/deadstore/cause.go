@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/errorcause"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const maxExample = 200 // characters
@@ -36,7 +36,7 @@ type Cause struct {
 // Crash is a dead job that has probably crashed nodes or workers.
 type Crash struct {
 	Job      string
-	Failures []store.Failure // only the stalled attempts, newest first
+	Failures []jobdata.Failure // only the stalled attempts, newest first
 }
 
 // Second counts the jobs that have died within one second.
@@ -48,8 +48,8 @@ type Second struct {
 // Job is what a Tally needs to know of a dead job. The fields after Failures are optional.
 type Job struct {
 	ID, Kind string
-	DiedAt   int64           // in ms
-	Failures []store.Failure // newest first
+	DiedAt   int64             // in ms
+	Failures []jobdata.Failure // newest first
 
 	schedule           string
 	tick               int64
@@ -62,7 +62,7 @@ type Tally map[string]*Cause
 
 // Add counts a job. It must not have died before the jobs that the tally has.
 func (t Tally) Add(j Job) {
-	var last store.Failure
+	var last jobdata.Failure
 	if len(j.Failures) > 0 {
 		last = j.Failures[0]
 	}
@@ -74,15 +74,15 @@ func (t Tally) Add(j Job) {
 		j.texts[last.Error] = text
 	}
 	one := Cause{
-		Code: store.CauseCode(j.Kind, text), Jobs: 1, First: j.DiedAt, Last: j.DiedAt,
+		Code: jobdata.CauseCode(j.Kind, text), Jobs: 1, First: j.DiedAt, Last: j.DiedAt,
 		Newest: j.ID, Schedule: j.schedule, Tick: j.tick,
-		HasSaved: j.hasSaved, HasStalled: last.Reason == store.ReasonStalled, HasFlowJob: strings.HasPrefix(j.ID, store.FlowJobPrefix),
+		HasSaved: j.hasSaved, HasStalled: last.Reason == jobdata.ReasonStalled, HasFlowJob: strings.HasPrefix(j.ID, jobdata.FlowJobPrefix),
 	}
 	if t[one.Code] == nil {
 		one.Kind, one.Text, one.Example = strings.Clone(j.Kind), text, exampleOf(last.Error)
 	}
-	if Crashed(j.Failures, func(store.Failure) bool { return false }) != "" {
-		isOrdinary := func(f store.Failure) bool { return f.Reason != store.ReasonStalled }
+	if Crashed(j.Failures, func(jobdata.Failure) bool { return false }) != "" {
+		isOrdinary := func(f jobdata.Failure) bool { return f.Reason != jobdata.ReasonStalled }
 		one.Crashes = []Crash{{j.ID, slices.DeleteFunc(slices.Clone(j.Failures), isOrdinary)}}
 	}
 	if j.isRecent {
@@ -129,15 +129,15 @@ func exampleOf(text string) string {
 // Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are its last ones,
 // newest first. The texts are those of reclaim.lua and of silent pull workers. isExcused names the crashes that
 // are not the job's fault.
-func Crashed(failures []store.Failure, isExcused func(store.Failure) bool) string {
+func Crashed(failures []jobdata.Failure, isExcused func(jobdata.Failure) bool) string {
 	var nodes []string
 	for _, f := range slices.Backward(failures) {
-		if f.Reason == store.ReasonStalled && !isExcused(f) {
+		if f.Reason == jobdata.ReasonStalled && !isExcused(f) {
 			nodes = append(nodes, f.Node)
 		}
 	}
 	switch {
-	case len(nodes) < 2 || failures[0].Reason != store.ReasonStalled:
+	case len(nodes) < 2 || failures[0].Reason != jobdata.ReasonStalled:
 		return ""
 	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
 		return "its pull workers"

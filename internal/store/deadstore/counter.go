@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -244,11 +245,11 @@ func (c *Counter) applyJobs(r store.Reply) {
 		ch.Last, ch.Size, ch.Digest = p, ch.Size+1, ch.Digest+p.checksum()
 		ch.IsDoubtful = ch.IsDoubtful || c.canGrow(ch)
 		c.sinceSave++
-		h, _, _ := store.ParseBody([]byte(fields.Str(0))) // a job that cannot be read counts too
-		if fields.Str(0) == "" || h.Removed {             // as in listings, an id without a job does not
+		h, _, _ := jobdata.ParseBody([]byte(fields.Str(0))) // a job that cannot be read counts too
+		if fields.Str(0) == "" || h.Removed {               // as in listings, an id without a job does not
 			continue
 		}
-		job := Job{ID: p.ID, Kind: h.Kind, DiedAt: p.ms(), Failures: store.ParseHistory(fields.Str(1)).Failures(), texts: texts}
+		job := Job{ID: p.ID, Kind: h.Kind, DiedAt: p.ms(), Failures: jobdata.ParseHistory(fields.Str(1)).Failures(), texts: texts}
 		job.hasSaved, job.isRecent = fields.Int(2) == 1, job.DiedAt > c.now-time.Hour.Milliseconds()
 		if h.Schedule != "" {
 			job.schedule, job.tick = strings.Clone(h.Schedule), h.Due

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/deadstore"
@@ -74,7 +75,7 @@ func (s *space) idAt(rank int) string { return s.deadAt(rank).Member.(string) }
 // commands counts the commands that Redis runs during f, also those inside scripts.
 func (s *space) commands(f func()) int64 {
 	total := func() int64 {
-		return store.ParseInt(must(s.rdb.InfoMap(s.ctx, "stats").Result())["Stats"]["total_commands_processed"])
+		return jobdata.ParseInt(must(s.rdb.InfoMap(s.ctx, "stats").Result())["Stats"]["total_commands_processed"])
 	}
 	before := total()
 	f()
@@ -97,7 +98,7 @@ func (s *space) edit(name, id string, e queue.Edit) { must(s.Edit(s.ctx, name, i
 
 // asRelease19 runs moves, and leaves meta as release 1.9 does.
 func (s *space) asRelease19(move func()) {
-	edits := store.ParseInt(s.rdb.HGet(s.ctx, s.key("meta"), "dead_edits").Val())
+	edits := jobdata.ParseInt(s.rdb.HGet(s.ctx, s.key("meta"), "dead_edits").Val())
 	move()
 	sources := strings.TrimSpace(must(s.rdb.HGet(s.ctx, s.key("meta"), "moved_from").Result()))
 	check(s.rdb.HSet(s.ctx, s.key("meta"), "dead_edits", edits, "moved_from", sources).Err())

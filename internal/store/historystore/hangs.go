@@ -11,6 +11,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -46,7 +48,7 @@ func (c Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, l
 	if top := longest.Val(); len(top) > 0 {
 		runs.Longest = int64(top[0].Score)
 	}
-	return runs, int(store.ParseInt(places.Val())), store.Wrap("read completions", queue, "", err)
+	return runs, int(jobdata.ParseInt(places.Val())), store.Wrap("read completions", queue, "", err)
 }
 
 // HoldGroups reports whether some running attempts keep the waiting jobs of a queue from starting, because
@@ -65,7 +67,7 @@ func (c Store) HoldGroups(ctx context.Context, queue string, groups []string) (b
 	infos, err := c.Groups(ctx, queue, slices.Collect(maps.Keys(attempts))...)
 	var held int64
 	for _, g := range infos {
-		waitsForActiveJobs := g.State == store.GroupInOrder || g.State == store.GroupAtLimit
+		waitsForActiveJobs := g.State == jobdata.GroupInOrder || g.State == jobdata.GroupAtLimit
 		hasNoOtherActiveJob := g.Active <= attempts[g.Name] // another active job could end, and let the group go on
 		if waitsForActiveJobs && hasNoOtherActiveJob {
 			held += g.Waiting
@@ -77,7 +79,7 @@ func (c Store) HoldGroups(ctx context.Context, queue string, groups []string) (b
 // SignsOfLife returns an opaque string for each claim of one queue. Compare it with an earlier one to see
 // whether the attempt advances. The string changes whenever the attempt saves a value or reports new
 // progress, through any node. It is empty until the attempt does either.
-func (c Store) SignsOfLife(ctx context.Context, queue string, claims []*store.Claim) ([]string, error) {
+func (c Store) SignsOfLife(ctx context.Context, queue string, claims []*jobrun.Claim) ([]string, error) {
 	ids := make([]string, len(claims))
 	for i, claim := range claims {
 		ids[i] = claim.ID
@@ -92,7 +94,7 @@ func (c Store) SignsOfLife(ctx context.Context, queue string, claims []*store.Cl
 		if head, _, _ := strings.Cut(store.Reply(saved.Val()).Str(i), "\n"); strings.HasPrefix(head, fmt.Sprint(claim.Fence, " ")) {
 			signs[i] = strings.Clone(head)
 		}
-		if progress, _, _ := store.ParseProgress(store.Reply(reports.Val()).Str(i), claim.Token()); progress != nil {
+		if progress, _, _ := jobdata.ParseProgress(store.Reply(reports.Val()).Str(i), claim.Token()); progress != nil {
 			signs[i] += fmt.Sprint(*progress)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -89,19 +90,19 @@ func (h History) Waited(n int) (sum Waits) {
 // History returns the history of a queue, or that of all queues for SharedName. Without any
 // jobs, or with a key of the wrong type, all its slots are zero.
 func (c Store) History(ctx context.Context, queue string) (History, error) {
-	now, err := c.ServerTime(ctx, store.SharedName)
+	now, err := c.ServerTime(ctx, jobdata.SharedName)
 	if err != nil {
 		return History{}, store.Wrap("read the history", "", "", err)
 	}
 	var r *rates
 	until := minuteOf(now)
-	for _, q := range slices.Compact([]string{store.SharedName, queue}) {
+	for _, q := range slices.Compact([]string{jobdata.SharedName, queue}) {
 		value, err := c.Redis.Get(ctx, c.Keys.Of(q, "rates")).Result()
 		if err != nil && !store.IsNil(err) && !store.IsWrongType(err) {
 			return History{}, store.Wrap("read the history", "", "", err)
 		}
 		r = parseRates(value)
-		if q == store.SharedName && r.until > 0 { // it is written last, and also when nothing has happened
+		if q == jobdata.SharedName && r.until > 0 { // it is written last, and also when nothing has happened
 			until = r.until
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -177,13 +178,13 @@ func (c Store) Fold(ctx context.Context, queues []string, now time.Time) error {
 		switch err = store.Wrap("fold", q, "", err); {
 		case err == nil:
 			old[q] = fields
-		case errors.Is(err, store.ErrWrongType), c.IsMasterAway(err):
+		case errors.Is(err, jobdata.ErrWrongType), c.IsMasterAway(err):
 			broken = cmp.Or(broken, err)
 		default:
 			return err
 		}
 	}
-	if err := c.foldInto(ctx, store.SharedName, sum, until); err != nil {
+	if err := c.foldInto(ctx, jobdata.SharedName, sum, until); err != nil {
 		return store.Wrap("fold", "", "", err)
 	}
 	for q, fields := range old {
@@ -229,13 +230,13 @@ func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *ra
 			return nil, false, err
 		}
 		for i := 0; i+1 < len(page); i += 2 {
-			fields[page[i]] = store.ParseInt(page[i+1])
+			fields[page[i]] = jobdata.ParseInt(page[i+1])
 		}
 	}
 	counted := newRates()
 	for field, n := range fields {
 		number, name, _ := strings.Cut(field, " ")
-		minute := store.ParseInt(number)
+		minute := jobdata.ParseInt(number)
 		counted.count(minute, name, n)
 		sum.count(minute, name, n)
 		if age := min(until, until+ahead) - minute; age > minutesKept || age > waitsKept && slices.Contains(waitNames, name) {
@@ -251,14 +252,14 @@ func (c Store) foldQueue(ctx context.Context, queue string, until int64, sum *ra
 // of their own clock, also in the sum: if they were shifted, a change of the difference would count
 // them twice.
 func (c Store) minutesAhead(ctx context.Context, queue string) (int64, error) {
-	if c.ClockOf(queue) == c.ClockOf(store.SharedName) {
+	if c.ClockOf(queue) == c.ClockOf(jobdata.SharedName) {
 		return 0, nil
 	}
 	own, err := c.AskTime(ctx, queue)
 	if err != nil {
 		return 0, err
 	}
-	shared, err := c.AskTime(ctx, store.SharedName)
+	shared, err := c.AskTime(ctx, jobdata.SharedName)
 	if err != nil {
 		return 0, err
 	}
@@ -273,7 +274,7 @@ func (c Store) foldInto(ctx context.Context, queue string, counted *rates, until
 	}
 	r := parseRates(before)
 	hasChanged := r.fold(counted, until)
-	isStoredTotal := queue == store.SharedName && before != "" // written again even if the fold has changed nothing
+	isStoredTotal := queue == jobdata.SharedName && before != "" // written again even if the fold has changed nothing
 	if !hasChanged && !isStoredTotal {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -40,8 +41,8 @@ func ParseErrors(value string) Errors {
 	if len(fields) < 5 {
 		return Errors{}
 	}
-	at := func(ms string) time.Time { return time.UnixMilli(store.ParseInt(ms)).UTC() }
-	return Errors{First: at(fields[0]), Last: at(fields[1]), Count: store.ParseInt(fields[2]), job: fields[3], Text: fields[4]}
+	at := func(ms string) time.Time { return time.UnixMilli(jobdata.ParseInt(ms)).UTC() }
+	return Errors{First: at(fields[0]), Last: at(fields[1]), Count: jobdata.ParseInt(fields[2]), job: fields[3], Text: fields[4]}
 }
 
 // unsentErrors is the part of an Activity that collects errors.

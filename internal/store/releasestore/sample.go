@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -16,9 +17,9 @@ const (
 	sampleBytes           = 32 << 20 // of one queue
 )
 
-// Sample calls visit for some waiting and delayed jobs of a queue, and reports whether these were all. It changes
+// Sample calls visit with the bodies of some waiting and delayed jobs of a queue, and reports whether these were all. It changes
 // nothing. A job may have ended by the time of the visit, and may then lack its payload: see OpenJobs.
-func (c Store) Sample(ctx context.Context, queue string, visit func(*store.Claim)) (isWhole bool, _ error) {
+func (c Store) Sample(ctx context.Context, queue string, visit func(id string, body []byte)) (isWhole bool, _ error) {
 	pages, isWhole, err := c.samplePages(ctx, queue)
 	bytes, seen := 0, map[string]bool{}
 	for _, ids := range pages {
@@ -30,9 +31,9 @@ func (c Store) Sample(ctx context.Context, queue string, visit func(*store.Claim
 		for i := range bodies {
 			body := store.Reply(bodies).Str(i)
 			bytes += len(body)
-			if claim := store.StoredClaim(queue, ids[i], []byte(body)); claim.Broken() == nil && !seen[claim.ID] {
-				seen[claim.ID] = true
-				visit(claim)
+			if _, _, err := jobdata.ParseBody([]byte(body)); err == nil && !seen[ids[i]] {
+				seen[ids[i]] = true
+				visit(ids[i], []byte(body))
 			}
 		}
 	}
@@ -77,7 +78,7 @@ func (c Store) OpenJobs(ctx context.Context, queue string, ids []string) (open [
 			return nil, store.Wrap("read", queue, "", err)
 		}
 		for i, p := range places {
-			if p.State == store.Waiting || p.State == store.Delayed || p.State == store.Active {
+			if p.State == jobdata.Waiting || p.State == jobdata.Delayed || p.State == jobdata.Active {
 				open = append(open, some[i])
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -56,8 +57,8 @@ func parseFired(ticks string) (f Fired) {
 type ScheduleRun struct {
 	Tick    time.Time
 	JobID   string
-	State   store.State // "" if the job was deleted before its outcome was recorded
-	Expired bool        // it was cancelled because it could not start in time
+	State   jobdata.State // "" if the job was deleted before its outcome was recorded
+	Expired bool          // it was cancelled because it could not start in time
 
 	// Node and Duration describe the last attempt, while the job is active or kept. Only
 	// Client.Schedule sets them.
@@ -94,7 +95,7 @@ type ListedRun struct {
 // run to its end, so a completed job may be deleted unseen, and an unknown outcome counts as a success too. For
 // runs with an origin, the scripts work out the last success.
 func (r ListedRun) isUnwatchedSuccess() bool {
-	isCompletedOrUnknown := r.State == store.Completed || r.State == ""
+	isCompletedOrUnknown := r.State == jobdata.Completed || r.State == ""
 	return r.Origin == "" && isCompletedOrUnknown
 }
 
@@ -116,7 +117,7 @@ func (c Store) ListedTicks(ctx context.Context, r ScheduleRecord) (ticks []int64
 	runs, err := c.Redis.HMGet(ctx, c.Keys.Of(r.Queue, "fired"), r.Name+" runs").Result()
 	for line := range strings.Lines(store.Reply(runs).Str(0)) {
 		tick, _, _ := strings.Cut(line, " ")
-		ticks = append(ticks, store.ParseInt(tick))
+		ticks = append(ticks, jobdata.ParseInt(tick))
 	}
 	return ticks, err
 }
@@ -222,7 +223,7 @@ func fillFired(out []Fired, at []int, r store.Reply, err error) (left []int) {
 // duration that a host has reported. now is the time of Redis, up to which an active run has lasted.
 func parseRun(r store.Reply, now time.Time) ListedRun {
 	tick := time.UnixMilli(r.Int(0)).UTC()
-	run := ListedRun{ScheduleRun: ScheduleRun{Tick: tick, JobID: r.Str(1), State: store.State(r.Str(2))}, Enqueued: tick, Ended: tick, Origin: Origin(r.Str(3))}
+	run := ListedRun{ScheduleRun: ScheduleRun{Tick: tick, JobID: r.Str(1), State: jobdata.State(r.Str(2))}, Enqueued: tick, Ended: tick, Origin: Origin(r.Str(3))}
 	run.StartedByHost = cronqueue.IsReport(run.JobID)
 	run.IsDeleted = len(r) <= 4
 	if run.IsDeleted {
@@ -235,25 +236,25 @@ func parseRun(r store.Reply, now time.Time) ListedRun {
 	}
 	// The token names the node of the attempt, and its fence is the start of the attempt in microseconds. A job
 	// that never started has no token.
-	if fence, session := store.SplitToken(token); store.ParseInt(fence)/1000 >= enqueued {
-		run.Node, run.Started = store.NodeName(session), time.UnixMilli(store.ParseInt(fence)/1000).UTC()
+	if fence, session := jobdata.SplitToken(token); jobdata.ParseInt(fence)/1000 >= enqueued {
+		run.Node, run.Started = jobdata.NodeName(session), time.UnixMilli(jobdata.ParseInt(fence)/1000).UTC()
 		run.Duration = max(cmp.Or(run.Ended, now).Sub(run.Started), 0)
 	}
 	// A job that only reports an earlier run of a host says nothing about its duration, so the host's figure
 	// wins.
 	if took, isByHost := strings.CutSuffix(r.Str(8), byHostMark); took != "" {
-		run.Duration, run.StartedByHost = time.Duration(store.ParseInt(took))*time.Millisecond, isByHost
+		run.Duration, run.StartedByHost = time.Duration(jobdata.ParseInt(took))*time.Millisecond, isByHost
 	}
 	// This attempt is a retry. The run counts as started when it was enqueued, so that it does not seem to have
 	// started late.
-	if run.State == store.Active && history != "" {
+	if run.State == jobdata.Active && history != "" {
 		run.Started = run.Enqueued
 	}
-	if failures := store.ParseHistory(history).Failures(); len(failures) > 0 {
+	if failures := jobdata.ParseHistory(history).Failures(); len(failures) > 0 {
 		run.Error = failures[0].Error
-		run.Expired = run.State == store.Cancelled && failures[0].Reason == store.ReasonExpired
-		run.IsStalled = run.State == store.Dead && failures[0].Reason == store.ReasonStalled
-		if run.State == store.Dead && failures[0].Worker != "" {
+		run.Expired = run.State == jobdata.Cancelled && failures[0].Reason == jobdata.ReasonExpired
+		run.IsStalled = run.State == jobdata.Dead && failures[0].Reason == jobdata.ReasonStalled
+		if run.State == jobdata.Dead && failures[0].Worker != "" {
 			run.Node = failures[0].Worker
 		}
 	}

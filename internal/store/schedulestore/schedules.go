@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
-	"github.com/kelpiehq/kelpie/internal/rules/lateness"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -44,8 +44,8 @@ type ScheduleDefinition struct {
 
 // JobHeader returns the options of the schedule's jobs, such as their kind and expiry. It parses Header with 0
 // in place of the times. Unreadable fields stay empty.
-func (d ScheduleDefinition) JobHeader() store.Header {
-	h, _ := store.ParseHeaderLine(strings.Replace(d.Header, "\n", " 0", 1))
+func (d ScheduleDefinition) JobHeader() jobdata.Header {
+	h, _ := jobdata.ParseHeaderLine(strings.Replace(d.Header, "\n", " 0", 1))
 	return h
 }
 
@@ -58,12 +58,12 @@ func ExpectOption(expect time.Duration) string {
 	switch expect {
 	case 0:
 		return ""
-	case lateness.Auto:
+	case jobdata.ExpectAuto:
 		return " Eauto"
-	case lateness.Off:
+	case jobdata.ExpectOff:
 		return " Eoff"
 	}
-	return fmt.Sprint(" E", store.Millis(expect))
+	return fmt.Sprint(" E", jobdata.Millis(expect))
 }
 
 // ScheduleRecord is a schedule that is in force. The zero value means no schedule.
@@ -178,7 +178,7 @@ func (c Store) ChangeSchedule(ctx context.Context, name string, change func(r *S
 		if text == old.Val() {
 			return nil
 		}
-		switch reply, err := c.Run(ctx, store.DefineScript, store.SharedName, name, old.Val(), text, rand.Text(), MaxSchedules); {
+		switch reply, err := c.Run(ctx, store.DefineScript, jobdata.SharedName, name, old.Val(), text, rand.Text(), MaxSchedules); {
 		case err != nil:
 			return err
 		case reply.Status() == "CHANGED":

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -97,7 +98,7 @@ func (c Store) trySync(ctx context.Context, app string, names []string, plan Syn
 	if !isChange {
 		return false, nil
 	}
-	switch reply, err := c.Run(ctx, store.SyncScript, store.SharedName, args...); {
+	switch reply, err := c.Run(ctx, store.SyncScript, jobdata.SharedName, args...); {
 	case err != nil:
 		return false, err
 	case reply.Status() == "CHANGED":
@@ -138,4 +139,4 @@ func (c Store) textsForSync(ctx context.Context, app string, names []string, isN
 	return texts, nil
 }
 
-var errTooManySchedules = fmt.Errorf("a namespace can have at most %d schedules%w", MaxSchedules, store.BadInput)
+var errTooManySchedules = fmt.Errorf("a namespace can have at most %d schedules%w", MaxSchedules, jobdata.BadInput)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/rules/lateness"
@@ -129,5 +130,5 @@ func (t Tick) keepFor() int64 {
 			keep = min(keep, ticks[ListedRuns].Sub(at))
 		}
 	}
-	return store.Millis(keep)
+	return jobdata.Millis(keep)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -33,7 +34,7 @@ const openFor = time.Hour
 // had a later tick and a later success. A success alone is not enough, because it may be a run by hand, which is
 // due at another time than the missed tick. After the clock was set back, no time stays in the future.
 func parseSpans(text string, f Fired, now time.Time) (spans []GapSpan) {
-	past := func(ms string) time.Time { return time.UnixMilli(min(store.ParseInt(ms), now.UnixMilli())) }
+	past := func(ms string) time.Time { return time.UnixMilli(min(jobdata.ParseInt(ms), now.UnixMilli())) }
 	for word := range strings.FieldsSeq(text) {
 		times := strings.Split(word, "-")
 		if len(times) != 3 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -87,7 +88,7 @@ func marked(session, turn string) string {
 }
 
 func holding(_, token string) string {
-	_, session := store.SplitToken(token)
+	_, session := jobdata.SplitToken(token)
 	return session
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -39,7 +40,7 @@ const (
 const SilentLeases = 3
 
 // Node returns the name of the dead node.
-func (d Death) Node() string { return store.NodeName(d.Session) }
+func (d Death) Node() string { return jobdata.NodeName(d.Session) }
 
 // Took returns the time from the last heartbeat to the recovery; 0 if one is unknown.
 func (d Death) Took() time.Duration {
@@ -51,7 +52,7 @@ func (d Death) Took() time.Duration {
 
 // NoteDeath notes that the node by has just marked a session dead. beat is its last heartbeat.
 func (c Store) NoteDeath(ctx context.Context, session string, beat int64, why, by string) error {
-	now, err := c.AskTime(ctx, store.SharedName)
+	now, err := c.AskTime(ctx, jobdata.SharedName)
 	if err == nil {
 		err = c.PushJSON(ctx, "deaths", Death{Session: session, LastBeat: time.UnixMilli(beat).UTC(), At: now, Why: why, By: by}, maxDeathNotes)
 	}
@@ -68,7 +69,7 @@ func (c Store) NoteRecovery(ctx context.Context, session string, got Reclaimed, 
 	} else if d.Jobs == 0 {
 		return nil
 	}
-	if d.RecoveredAt, err = c.AskTime(ctx, store.SharedName); err == nil {
+	if d.RecoveredAt, err = c.AskTime(ctx, jobdata.SharedName); err == nil {
 		err = c.PushJSON(ctx, "deaths", d, maxDeathNotes)
 	}
 	return store.Wrap("note a recovery", "", "", err)

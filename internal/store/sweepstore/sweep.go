@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -19,12 +20,12 @@ import (
 // sweepers. It is higher than both the last epoch and seen. NewEpoch returns ErrLockLost if the value of the
 // lock is not lockValue.
 func (c Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int64, error) {
-	r, err := c.Run(ctx, store.RaiseScript, store.SharedName, lockValue, seen)
+	r, err := c.Run(ctx, store.RaiseScript, jobdata.SharedName, lockValue, seen)
 	if err != nil {
 		return 0, store.Wrap("raise", "", "", err)
 	}
 	if r.Status() != "OK" {
-		return 0, store.Wrap("raise", "", "", store.ErrLockLost)
+		return 0, store.Wrap("raise", "", "", jobdata.ErrLockLost)
 	}
 	return r.Int(1), nil
 }
@@ -134,12 +135,12 @@ const ReclaimBatch = 100
 // failure record. Large bodies take several steps; after an error the result covers the
 // completed steps.
 func (c Store) Reclaim(ctx context.Context, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
-	return c.ReclaimBlaming(ctx, store.JobRef{}, queue, epoch, session, node, ids)
+	return c.ReclaimBlaming(ctx, jobdata.JobRef{}, queue, epoch, session, node, ids)
 }
 
 // ReclaimBlaming is Reclaim for a crash whose cause is known: culprit is the job that killed the session.
 // This crash and earlier ones count as attempts of the culprit, but not of the other jobs.
-func (c Store) ReclaimBlaming(ctx context.Context, culprit store.JobRef, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
+func (c Store) ReclaimBlaming(ctx context.Context, culprit jobdata.JobRef, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
 	if culprit.Queue != queue {
 		culprit.ID = ""
 	}
@@ -166,15 +167,15 @@ func (c Store) ReclaimBlaming(ctx context.Context, culprit store.JobRef, queue s
 // add counts a list of ids and their new places.
 func (r *Reclaimed) add(moved store.Reply) {
 	for i := 0; i+1 < len(moved); i += 2 {
-		switch store.State(moved.Str(i + 1)) {
-		case store.Waiting:
+		switch jobdata.State(moved.Str(i + 1)) {
+		case jobdata.Waiting:
 			r.Waiting++
-		case store.Delayed:
+		case jobdata.Delayed:
 			r.Delayed++
-		case store.Dead:
+		case jobdata.Dead:
 			r.Dead++
 			r.DeadIDs = append(r.DeadIDs, moved.Str(i))
-		case store.Cancelled:
+		case jobdata.Cancelled:
 			r.Cancelled++
 		}
 	}

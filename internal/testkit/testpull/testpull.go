@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -115,9 +116,9 @@ func (j Jobs) AwaitStalls(name, id string, stalls int) (r queue.Record) {
 func (j Jobs) Orphan(session, name string, silence time.Duration) *queue.Claim {
 	j.T.Helper()
 	ctx, s := j.T.Context(), j.Client.Store()
-	own := testkit.Must(s.Session(session))
+	own := testkit.Must(jobrun.NewSession(s, session))
 	own.Sequence(name).N = time.Now().UnixMicro()
-	reply, err := own.Fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}})
+	reply, err := own.Fetch(ctx, name, jobrun.Fetch{Want: 1, Suspects: jobrun.Room{Free: 1, All: 1}})
 	if err != nil || len(reply.Claims) != 1 {
 		j.T.Fatalf("claim: %+v, %v", reply, err)
 	}

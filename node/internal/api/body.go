@@ -17,8 +17,8 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // decode checks the body against the schema of route.body, and stores it in v.
@@ -92,7 +92,7 @@ type bodyCheck struct {
 }
 
 func (b *bodyCheck) fail(path []byte, format string, args ...any) {
-	at := store.Shorten(string(path), 120)
+	at := jobdata.Shorten(string(path), 120)
 	b.add(at, "%s: %s", strings.TrimPrefix(at, "body."), fmt.Sprintf(format, args...))
 }
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -82,10 +82,10 @@ func (e definedKinds) options() (queue.JobOptions, error) {
 	}
 	o := queue.JobOptions{MaxAttempts: e.MaxAttempts, Timeout: duration("timeout", e.Timeout)}
 	o.Backoff = queue.Backoff{Base: duration("backoff_base", e.BackoffBase), Max: duration("backoff_max", e.BackoffMax)}
-	if slices.Contains(store.GrowthNames, e.Backoff) {
+	if slices.Contains(jobdata.GrowthNames, e.Backoff) {
 		o.Backoff.Growth = queue.Growth(e.Backoff[:1])
 	} else if e.Backoff != "" {
-		faults = errors.Join(faults, fmt.Errorf("backoff %.40q: must be one of %q", e.Backoff, store.GrowthNames))
+		faults = errors.Join(faults, fmt.Errorf("backoff %.40q: must be one of %q", e.Backoff, jobdata.GrowthNames))
 	}
 	return o, cmp.Or(faults, queue.Request{Kind: "any", JobOptions: o}.Check(0))
 }

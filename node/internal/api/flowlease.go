@@ -8,9 +8,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,7 +48,7 @@ func leaseInputs(c *call) error {
 		return wrongState.errorf("%v", err)
 	case errors.Is(err, flows.ErrInputsLater):
 		return unavailable.errorf("%v. Settle the job as snoozed.", err)
-	case errors.Is(err, store.ErrNoFlow):
+	case errors.Is(err, jobdata.ErrNoFlow):
 		return flowGone.errorf("%v", err)
 	case err != nil:
 		return problemOf(err, false)
@@ -67,8 +67,8 @@ type addedJob struct {
 // dead, while a refusal would run all jobs of the call again.
 type addedJobs struct{ json.RawMessage }
 
-// parse returns an error that makes the job dead. store.AddJob checks steps and limits.
-func (a addedJobs) parse() (jobs []store.AddedJob, _ error) {
+// parse returns an error that makes the job dead. jobrun.AddJob checks steps and limits.
+func (a addedJobs) parse() (jobs []jobdata.AddedJob, _ error) {
 	if a.RawMessage == nil || string(a.RawMessage) == "null" {
 		return nil, nil
 	}
@@ -80,7 +80,7 @@ func (a addedJobs) parse() (jobs []store.AddedJob, _ error) {
 		if err != nil {
 			return nil, queue.Discard(fmt.Errorf("add[%d]: %w", i, err))
 		}
-		if jobs = append(jobs, store.AddedJob{Step: step, Payload: payload}); len(jobs) > store.MaxAdded {
+		if jobs = append(jobs, jobdata.AddedJob{Step: step, Payload: payload}); len(jobs) > jobdata.MaxAdded {
 			break
 		}
 	}

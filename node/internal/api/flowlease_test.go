@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -104,7 +104,7 @@ func TestInputsThatCannotBeReadAreNoEmptyList(t *testing.T) {
 	c.inputs(job.field("lease"), "").want(200, `{"inputs":[]}`)
 
 	space := c.jobs.Store()
-	uid, _, _ := store.FlowOfJob(job.field("id"))
+	uid, _, _ := jobdata.FlowOfJob(job.field("id"))
 	record := space.Keys.Flow(uid, "record")
 	check(t, space.Redis.Set(t.Context(), record, "foreign", 0).Err())
 	c.problem(c.inputs(job.field("lease"), ""), 503, "unavailable", "snoozed")

@@ -9,11 +9,11 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const flowsPerPage = 50
@@ -68,7 +68,7 @@ func (c *call) findFlow() (*flows.Flow, error) {
 	id := c.r.PathValue("id")
 	f, err := flows.Get(c.ctx, c.client, id)
 	switch {
-	case errors.Is(err, store.ErrNoFlow), err == nil && c.hiddenFlow(f):
+	case errors.Is(err, jobdata.ErrNoFlow), err == nil && c.hiddenFlow(f):
 		return nil, notFound.errorf("no such flow: %s was deleted, never existed, or has a queue that the token lacks", id)
 	case err != nil:
 		return nil, problemOf(err, false)
@@ -152,7 +152,7 @@ func skipFlowJobs(c *call) error {
 		if err := checkIndex(text); err != nil { // an empty value must not mean all jobs
 			return badInput.errorf("index %q: %v", text, err)
 		}
-		index = new(int(store.ParseInt(text)))
+		index = new(int(jobdata.ParseInt(text)))
 	}
 	return actOnFlow(func(o admin.Operator, ctx context.Context, f *flows.Flow) error {
 		_, err := o.SkipInFlow(ctx, f, c.r.PathValue("step"), index)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // flowLine describes what input.ReadFlow reads.
@@ -119,7 +119,7 @@ func startProblem(id string, err error) error {
 	switch line, bad := errors.AsType[*input.LineError](err); {
 	case bad:
 		p.Errors.add(line.Place.To(line.Place), "%v", line.Err)
-	case errors.Is(err, store.ErrFlowExists):
+	case errors.Is(err, jobdata.ErrFlowExists):
 		p.ID = id
 	case p.Status == outcomeUnknown.status:
 		p = outcomeUnknown.errorf("%v. The flow may have started: repeat the call with the id of this answer as ?id=.", err)

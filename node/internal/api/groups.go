@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -90,7 +91,7 @@ func largestGroups(c *call) (groupList, error) {
 	if c.query.Get("cursor") != "" {
 		return groupList{}, badField("query.cursor", "cursor: give it without largest and name, whose answer has only one page")
 	}
-	most := cmp.Or(int(store.ParseInt(c.query.Get("largest"))), store.DefaultLargestGroups)
+	most := cmp.Or(int(jobdata.ParseInt(c.query.Get("largest"))), store.DefaultLargestGroups)
 	groups, more, err := c.client.Store().LargestGroups(c.ctx, c.queue(), c.query.Get("name"), most)
 	return groupList{Groups: view.Map(groups, view.NewRankedGroup), More: more}, err
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -46,7 +47,7 @@ func getHistory(c *call) error {
 	} else if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; /v1/queues/{queue}/history has the history of one", c.caller.Name)
 	}
-	h, err := historystore.Of(c.client.Store()).History(c.ctx, cmp.Or(c.queue(), store.SharedName))
+	h, err := historystore.Of(c.client.Store()).History(c.ctx, cmp.Or(c.queue(), jobdata.SharedName))
 	if err != nil {
 		return err
 	}

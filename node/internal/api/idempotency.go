@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -19,7 +19,7 @@ var keyParam = param{in: "header", name: keyHeader, doc: "A repeat with this key
 // outcome is what became of one job of a request.
 type outcome struct {
 	queue, kind string
-	keyed       *store.Keyed // nil: no Idempotency-Key applies
+	keyed       *jobdata.Keyed // nil: no Idempotency-Key applies
 
 	view.Stored
 	differs bool // the job under the key has another payload, group or order
@@ -29,11 +29,11 @@ type outcome struct {
 // keyed returns the identity of a job under the Idempotency-Key, or nil if none applies. place
 // tells the jobs of one key apart. All releases must derive the same id, because a repeat can
 // reach a node of another one.
-func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
+func (c *call) keyed(r *queue.Request, place any) *jobdata.Keyed {
 	return c.keyedBy(c.r.Header.Get(keyHeader), r, place)
 }
 
-func (c *call) keyedBy(key string, r *queue.Request, place any) *store.Keyed {
+func (c *call) keyedBy(key string, r *queue.Request, place any) *jobdata.Keyed {
 	merges := r.OnDuplicate == queue.DuplicateReplace || r.OnDuplicate == queue.DuplicateUpdate // such a job may end up under another id
 	if key == "" || r.ID != "" || merges {
 		return nil
@@ -46,7 +46,7 @@ func (c *call) keyedBy(key string, r *queue.Request, place any) *store.Keyed {
 	if r.Group != "" && r.Group != queue.NoGroup { // the jobs of two tenants may have the same payload
 		head += " " + r.Group + " " + string(r.Order)
 	}
-	return &store.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: store.DigestOf(head, r.Payload)}
+	return &jobdata.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: jobdata.DigestOf(head, r.Payload)}
 }
 
 // applyKey prepares job number n of the request for its enqueue. A job with its own key is like
@@ -92,7 +92,7 @@ func (c *call) checkRepeats(all []outcome) {
 	}
 }
 
-func (o *outcome) compare(first store.Header) {
+func (o *outcome) compare(first jobdata.Header) {
 	switch {
 	case first.Kind == "":
 		o.refuse(unavailable.errorf("the Idempotency-Key has just expired; a repeat stores the job again"))

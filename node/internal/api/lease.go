@@ -14,6 +14,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -52,7 +54,7 @@ type logLines []string
 
 func (l *logLines) UnmarshalJSON(text []byte) error {
 	if *l = nil; text[0] == '[' { // bodyCheck has seen only strings
-		skip := input.Length(text) - store.MaxLogLines
+		skip := input.Length(text) - jobdata.MaxLogLines
 		for i, line := range input.Elements(text) {
 			if i >= skip {
 				*l = append(*l, input.Unquote(line))
@@ -160,7 +162,7 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 	}
 	r = pull.Request{
 		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name), Durable: in.Durable,
-		Ahead: in.Ahead, Waiting: &store.HeldBack{},
+		Ahead: in.Ahead, Waiting: &jobrun.HeldBack{},
 		NoSuspects: in.Suspects != nil && !*in.Suspects,
 		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
 		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
@@ -280,7 +282,7 @@ func heartbeat(c *call) error {
 	}
 	beats, isLeaving := make([]pull.Heartbeat, len(in)), c.r.Header.Get("Kelpie-Leaving") == "true"
 	for i, h := range in {
-		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*store.Progress)(h.Progress), Log: h.Log, IsLeaving: isLeaving}
+		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*jobdata.Progress)(h.Progress), Log: h.Log, IsLeaving: isLeaving}
 	}
 	acks, err := c.source.Workers.Heartbeat(c.ctx, beats)
 	return c.replyStatuses(func(i int) pull.Lease { return leases[i] }, acks, err)
@@ -357,7 +359,7 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	var after time.Duration
 	var err error
 	if s.After != "" && s.Outcome == "failed" || s.Outcome == "snoozed" {
-		after, err = durationIn(0, store.MaxDelay)(s.After)
+		after, err = durationIn(0, jobdata.MaxDelay)(s.After)
 		wrong.check(at, "after", s.After, err)
 	}
 	if s.HoldGroup != "" {
@@ -377,9 +379,9 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 		out.Err, out.IsUnreadable = queue.Discard(cause), isUnreadable(s.Error)
 	case "snoozed":
 		if out.Err = queue.Snooze(after); s.Signal != "" {
-			out.Err, out.Waits = store.Wait(s.Signal, after), true
+			out.Err, out.Waits = jobrun.Wait(s.Signal, after), true
 		} else if s.Error == snoozeForTurn {
-			out.Err = store.SnoozeForTurn(after)
+			out.Err = jobrun.SnoozeForTurn(after)
 		}
 	case "crashed":
 		out.Crash = cause

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -95,17 +95,17 @@ func appendLeased(out []byte, c *queue.Claim, now time.Time) []byte {
 
 // extrasOf leaves out the payload.
 func extrasOf(c *queue.Claim) leasedExtras {
-	mark := store.MarkOf(c)
+	mark := jobrun.MarkOf(c)
 	extras := leasedExtras{
-		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Schedule: store.ScheduleOf(c), Again: store.IsAgain(c),
-		Awaited:    store.IsAwaited(c),
+		Suspect: c.IsSuspect(), Traceparent: c.Traceparent(), Schedule: jobrun.ScheduleOf(c), Again: jobrun.IsAgain(c),
+		Awaited:    jobrun.IsAwaited(c),
 		Grouping:   view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{Flow: mark.Flow, Step: mark.Step, Inputs: mark.Inputs},
 	}
 	if meta := c.Meta.Map(); len(meta) > 0 { // an empty one is not zero, but has no JSON
 		extras.Meta = meta
 	}
-	if left, expires := store.ExpiresIn(c); expires {
+	if left, expires := jobrun.ExpiresIn(c); expires {
 		extras.ExpiresIn = fmt.Sprint(left.Milliseconds(), "ms")
 	}
 	if len(mark.AddsTo) > 0 {

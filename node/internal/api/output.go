@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
@@ -86,7 +87,7 @@ func getOutput(c *call) error {
 		return forbidden.errorf("%s lacks the role payload, which it needs for the output of a crontab's line", c.caller.Label())
 	}
 	id, mayRead := c.r.PathValue("id"), c.caller.Has(access.Read)
-	q := store.OutputQuery{Fence: store.ParseInt(c.query.Get("fence")), From: store.ParseInt(c.query.Get("from")), NoPrograms: !mayRead}
+	q := store.OutputQuery{Fence: jobdata.ParseInt(c.query.Get("fence")), From: jobdata.ParseInt(c.query.Get("from")), NoPrograms: !mayRead}
 	wait, _ := input.Duration(c.query.Get("wait")) // it was checked
 	reach := c.client.CallOptions().Reach
 	var out store.OutputText

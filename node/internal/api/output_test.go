@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/joboutput"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -59,7 +60,7 @@ func TestTheRoleEnqueueReadsOnlyWhatAnAwaitedHandlerWrote(t *testing.T) {
 	c.do("POST /v1/queues/mail/jobs", `{"kind":"send","id":"plain"}`).want(201)
 	c.write(c.do("POST /v1/lease", leaseMail).field("lease"), 0, "secret").want(200)
 	c.do("POST /v1/queues/mail/jobs", `{"kind":"send","id":"program","await":true}`).want(201)
-	claim := must(must(s.jobs.Store().Session("vm2-1")).Fetch(t.Context(), "mail", store.Fetch{Want: 1})).Claims[0]
+	claim := must(must(jobrun.NewSession(s.jobs.Store(), "vm2-1")).Fetch(t.Context(), "mail", jobrun.Fetch{Want: 1})).Claims[0]
 	streams := store.OutputWrite{ID: claim.ID, Token: claim.Token(), IsProgram: true, Piece: joboutput.Piece{Text: []byte("secret")}}
 	must(s.jobs.Store().WriteOutput(t.Context(), "mail", []store.OutputWrite{streams}))
 

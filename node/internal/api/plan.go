@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -69,7 +69,7 @@ func (c *call) keepToCounted(plan *admin.Plan, text string) error {
 	if !timed {
 		return nil
 	}
-	return c.operator().Rewind(c.ctx, plan, time.UnixMilli(store.ParseInt(millis)))
+	return c.operator().Rewind(c.ctx, plan, time.UnixMilli(jobdata.ParseInt(millis)))
 }
 
 // apply carries out a plan. It sends a line after the first step, then one each second.

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -103,7 +103,7 @@ var causes = []struct {
 	{tooLarge, []error{queue.ErrTooLarge, input.ErrLongLine}},
 	{badInput, []error{queue.ErrBadInput}},
 	{notFound, []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
-	{flowExists, []error{store.ErrFlowExists}},
+	{flowExists, []error{jobdata.ErrFlowExists}},
 	{jobExists, []error{queue.ErrExists}},
 	{wrongState, []error{queue.ErrWrongState, queue.ErrReserved, queue.ErrDuplicate}},
 	{queueFull, []error{queue.ErrQueueFull}},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -37,7 +38,7 @@ type queueChange struct {
 func (queueChange) options() []input.Option {
 	return view.Map(store.Settings, func(s store.Setting) input.Option {
 		o := input.Option{Name: s.Name, Help: s.Help + " (" + s.Hint() + ")"}
-		o.Schema = fmt.Sprintf(`{"type":"integer","format":"int64","minimum":0,"maximum":%d}`, store.MaxActive)
+		o.Schema = fmt.Sprintf(`{"type":"integer","format":"int64","minimum":0,"maximum":%d}`, jobdata.MaxActive)
 		if s.Type() != store.TypeNumber {
 			o.Schema = `{"type":"string"}`
 		}

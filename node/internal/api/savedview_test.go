@@ -5,27 +5,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // addSaver adds a job to the queue orders. It has the signal paid, was interrupted once, has saved
 // a value, and has ended its last attempt with a result.
 func (s *site) addSaver(id string, result error) {
-	ctx, session := s.t.Context(), must(s.jobs.Store().Session("vm2-"+id))
+	ctx, session := s.t.Context(), must(jobrun.NewSession(s.jobs.Store(), "vm2-"+id))
 	must(s.jobs.Enqueue(ctx, queue.Request{Kind: "ship", Payload: []byte(`[1, 2]`), JobOptions: queue.JobOptions{Queue: "orders", ID: id}}))
 	check(s.t, s.jobs.Signal(ctx, "orders", id, "paid", "secret"))
-	c := must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{store.Stopped(c, "vm2")}}))
-	c = must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
+	c := must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{jobrun.Stopped(c, "vm2")}}))
+	c = must(session.Fetch(ctx, "orders", jobrun.Fetch{Want: 1})).Claims[0]
 	check(s.t, c.Save(ctx, "payload", map[string]any{"result": 0, "secret": 9007199254740993}))
-	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{c.Settle("vm2", result)}, Bye: true}))
+	must(session.Fetch(ctx, "orders", jobrun.Fetch{Settle: []*jobrun.Result{c.Settle("vm2", result)}, Bye: true}))
 }
 
 func TestAJobShowsItsValuesOnlyToTheRolePayload(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.addSaver("a", store.Wait("approved", 72*time.Hour))
+	s.addSaver("a", jobrun.Wait("approved", 72*time.Hour))
 	c := s.start("n1")
 	const job = " /v1/queues/orders/jobs/a"
 	public := []string{`"waits_for":"signal"`, `"signal":"approved"`, `"open_waits":{"approved":"20`, `"reason":"interrupted"`, `"stuck":false`}

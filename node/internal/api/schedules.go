@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -181,7 +182,7 @@ func (in newSchedule) schedule(name string, body []byte) (queue.Schedule, error)
 	for _, o := range in.options() {
 		if raw := optionValue(body, o.Name); raw != nil {
 			if err := o.SetJSON(&s.Job.JobOptions, raw); err != nil {
-				all.add("body."+o.Name, "%s %s: %v", o.Name, store.Shorten(string(raw), 120), err)
+				all.add("body."+o.Name, "%s %s: %v", o.Name, jobdata.Shorten(string(raw), 120), err)
 			}
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
@@ -18,7 +18,7 @@ const (
 
 // Attempt is a job that a handler or a pull worker of the node runs.
 type Attempt struct {
-	Claim *store.Claim
+	Claim *jobrun.Claim
 	Began time.Time
 }
 
@@ -36,7 +36,7 @@ type hang struct {
 	runs   blame.Runs
 	limit  int // of the queue
 	readAt time.Time
-	signs  map[*store.Claim]sign
+	signs  map[*jobrun.Claim]sign
 }
 
 // sign is the last result of historystore.Store.SignsOfLife for an attempt, and when it was new.
@@ -129,7 +129,7 @@ func (s *Set) longAttempts() map[hangKey][]Attempt {
 	defer s.mu.Unlock()
 	long := map[hangKey][]Attempt{}
 	for _, a := range running {
-		if b := s.breakerOf(a.Claim); b != nil && store.StartOf(a.Claim) > b.goodStart {
+		if b := s.breakerOf(a.Claim); b != nil && jobrun.StartOf(a.Claim) > b.goodStart {
 			key := hangKey{b, a.Claim.Queue}
 			long[key] = append(long[key], a)
 		}
@@ -160,7 +160,7 @@ func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Atte
 	}
 	for i, a := range attempts {
 		if isOverdue(a) && (i < signSample || len(starts) >= signSample) {
-			starts = append(starts, store.StartOf(a.Claim))
+			starts = append(starts, jobrun.StartOf(a.Claim))
 			if a.Claim.Group != "" {
 				h.groups = append(h.groups, a.Claim.Group)
 			}
@@ -170,7 +170,7 @@ func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Atte
 }
 
 func (s *Set) readSigns(ctx context.Context, queue string, h *hang, sample []Attempt) error {
-	claims := make([]*store.Claim, len(sample))
+	claims := make([]*jobrun.Claim, len(sample))
 	for i, a := range sample {
 		claims[i] = a.Claim
 	}
@@ -178,7 +178,7 @@ func (s *Set) readSigns(ctx context.Context, queue string, h *hang, sample []Att
 	if err != nil {
 		return err
 	}
-	signs := map[*store.Claim]sign{}
+	signs := map[*jobrun.Claim]sign{}
 	for i, c := range claims {
 		if signs[c] = h.signs[c]; texts[i] != signs[c].text {
 			signs[c] = sign{texts[i], time.Now()}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -25,10 +25,10 @@ type outage struct {
 	endsBy      blame.Millis // when none of the jobs may wait any more
 }
 
-// putOff reports that a retry waits for the end of an outage, and then marks its claim for store.Unstarted. b
+// putOff reports that a retry waits for the end of an outage, and then marks its claim for jobrun.Unstarted. b
 // decides for the taker, whose newest completed attempt started at goodStart. The caller holds mu.
-func (s *Set) putOff(c *store.Claim, b *breaker, goodStart blame.Millis, roundTrip time.Duration) bool {
-	now, key, job := s.now(), putoff.Key{Queue: c.Queue, Kind: b.kind}, store.RetryOf(c)
+func (s *Set) putOff(c *jobrun.Claim, b *breaker, goodStart blame.Millis, roundTrip time.Duration) bool {
+	now, key, job := s.now(), putoff.Key{Queue: c.Queue, Kind: b.kind}, jobrun.RetryOf(c)
 	o := s.outages[key]
 	if o == nil {
 		o = &outage{}
@@ -49,7 +49,7 @@ func (s *Set) putOff(c *store.Claim, b *breaker, goodStart blame.Millis, roundTr
 	o.error = b.streak.Error
 	o.lastFailure, o.endsBy = max(o.lastFailure, job.FirstFailedAt), max(o.endsBy, job.WaitsUntil())
 	o.Add(now, now+delay)
-	store.PutOff(c, delay)
+	jobrun.PutOff(c, delay)
 	return true
 }
 

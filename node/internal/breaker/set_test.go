@@ -13,8 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -37,7 +37,7 @@ func newSet(t *testing.T, mode Mode) (_ *Set, dials func() int64) {
 func end(s *Set, err error) { endOfKind(s, "mail", err) }
 
 func endOfKind(s *Set, kind string, err error) {
-	c := &store.Claim{Info: store.Info{Queue: "default", Kind: kind, Attempt: 1, MaxAttempts: 5}}
+	c := &jobrun.Claim{Info: jobrun.Info{Queue: "default", Kind: kind, Attempt: 1, MaxAttempts: 5}}
 	s.Count(c.Settle("n1", err), time.Now())
 }
 
@@ -47,7 +47,7 @@ func TestJobsThatNeverFailCostNoCall(t *testing.T) {
 	for range 100 {
 		end(s, nil)
 	}
-	c := &store.Claim{Info: store.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
+	c := &jobrun.Claim{Info: jobrun.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
 	if !s.Admit(c, 0) || s.Limits("").Kinds != nil || s.Watches("mail") {
 		t.Errorf("admitted: %v, limits: %v, watched: %v; want no restriction", s.Admit(c, 0), s.Limits("").Kinds, s.Watches("mail"))
 	}

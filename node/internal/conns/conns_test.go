@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/redis/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -96,7 +97,7 @@ func TestAwaitLastsUntilRedisAnswersOrTheNodeStops(t *testing.T) {
 func TestCallsAreMeasuredByTheirScript(t *testing.T) {
 	t.Parallel()
 	r := connect(t, redistest.Shared(t))
-	mark := func() { testkit.Must(r.Data.Store().Mark(t.Context(), store.SharedName, store.Marker{Owner: "n1"})) }
+	mark := func() { testkit.Must(r.Data.Store().Mark(t.Context(), jobdata.SharedName, store.Marker{Owner: "n1"})) }
 	var calls []string
 	r.Measure(func(name string, _ time.Duration, cause string) { calls = append(calls, name+cause) })
 	mark() // connects, and loads the script

@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
@@ -33,8 +34,8 @@ func newSpace(t *testing.T) space {
 // beat does with a detector what a heartbeat does.
 func (s space) beat(d *Detector) {
 	st, sent := s.Control.Store(), time.Now()
-	reply := testkit.Must(st.Mark(s.t.Context(), store.SharedName, d.Marker(store.SharedName)))
-	d.Check(noLog, st, store.SharedName, sent, reply)
+	reply := testkit.Must(st.Mark(s.t.Context(), jobdata.SharedName, d.Marker(jobdata.SharedName)))
+	d.Check(noLog, st, jobdata.SharedName, sent, reply)
 	if reply.Lost {
 		s.beat(d)
 		return
@@ -64,7 +65,7 @@ func TestALossIsRecordedOnceForAllNodes(t *testing.T) {
 		t.Errorf("got %+v, want one loss", got)
 	}
 	for _, d := range []*Detector{a, b} {
-		if d.confirmed[store.SharedName].sent.Before(since) || len(d.unrecorded) > 0 {
+		if d.confirmed[jobdata.SharedName].sent.Before(since) || len(d.unrecorded) > 0 {
 			t.Error("a node has no new marker, or still has a loss to record")
 		}
 	}
@@ -74,8 +75,8 @@ func TestALossIsKeptUntilRedisAcceptsItsRecord(t *testing.T) {
 	t.Parallel()
 	s, closed, d := newSpace(t), newSpace(t), New("a")
 	closed.Close()
-	d.Check(noLog, s.Control.Store(), store.SharedName, time.Now(), store.MarkerReply{Value: 5000})
-	d.Check(noLog, s.Control.Store(), store.SharedName, time.Now(), store.MarkerReply{Value: 3000, Lost: true})
+	d.Check(noLog, s.Control.Store(), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 5000})
+	d.Check(noLog, s.Control.Store(), jobdata.SharedName, time.Now(), store.MarkerReply{Value: 3000, Lost: true})
 	d.Record(t.Context(), closed.Set, time.Now())
 	s.beat(d)
 	if got := s.losses(); len(got) != 1 || got[0].Back != 2*time.Second {

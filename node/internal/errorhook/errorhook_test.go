@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/internal/loglimit"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
@@ -26,27 +26,27 @@ func (c *counter) Inc() { c.n.Add(1) }
 
 type valueKey struct{}
 
-func newHook(call func(context.Context, *store.Result)) (h *Hook, panics, dropped *counter) {
+func newHook(call func(context.Context, *jobrun.Result)) (h *Hook, panics, dropped *counter) {
 	panics, dropped = &counter{}, &counter{}
 	values := context.WithValue(context.Background(), valueKey{}, "of the node")
 	return New(Options{Call: call, Values: values, Panics: panics, Dropped: dropped, Log: zerolog.Nop(), Limiter: loglimit.New()}), panics, dropped
 }
 
-func failure(payload []byte) *store.Result {
-	return (&store.Claim{Info: store.Info{Payload: payload}}).Settle("n1", errors.New("failed"))
+func failure(payload []byte) *jobrun.Result {
+	return (&jobrun.Claim{Info: jobrun.Info{Payload: payload}}).Settle("n1", errors.New("failed"))
 }
 
 func TestOnlyFailuresReachTheFunction(t *testing.T) {
 	t.Parallel()
 	testkit.Bubble(t, func(t *testing.T) {
-		failed, got := failure(nil), make(chan *store.Result, 2)
-		h, _, _ := newHook(func(ctx context.Context, r *store.Result) {
+		failed, got := failure(nil), make(chan *jobrun.Result, 2)
+		h, _, _ := newHook(func(ctx context.Context, r *jobrun.Result) {
 			if ctx.Value(valueKey{}) == nil {
 				t.Error("the call lacks the values of the node")
 			}
 			got <- r
 		})
-		h.Report((&store.Claim{}).Settle("n1", nil))
+		h.Report((&jobrun.Claim{}).Settle("n1", nil))
 		h.Report(failed)
 		h.Stop(nil)
 		if len(got) != 1 || <-got != failed {
@@ -64,7 +64,7 @@ func TestANilHookIgnoresFailures(t *testing.T) {
 func TestAPanicIsCountedAndFreesItsSlot(t *testing.T) {
 	t.Parallel()
 	testkit.Bubble(t, func(t *testing.T) {
-		h, panics, dropped := newHook(func(context.Context, *store.Result) { panic("boom") })
+		h, panics, dropped := newHook(func(context.Context, *jobrun.Result) { panic("boom") })
 		for range 2 * maxCalls {
 			h.Report(failure(nil))
 		}
@@ -81,7 +81,7 @@ func TestCallsAboveTheBacklogAreDropped(t *testing.T) {
 		const size, fit = 1 << 20, hookBacklog >> 20
 		var calls atomic.Int64
 		release, payload := make(chan struct{}), make([]byte, size-callSize)
-		h, _, dropped := newHook(func(context.Context, *store.Result) { calls.Add(1); <-release })
+		h, _, dropped := newHook(func(context.Context, *jobrun.Result) { calls.Add(1); <-release })
 		for range fit + 3 {
 			h.Report(failure(payload))
 		}
@@ -111,7 +111,7 @@ func TestStopWaitsOnlyForALimitedTime(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
-				h, _, dropped := newHook(func(ctx context.Context, _ *store.Result) { waits.Sleep(ctx, tt.call) })
+				h, _, dropped := newHook(func(ctx context.Context, _ *jobrun.Result) { waits.Sleep(ctx, tt.call) })
 				for range maxCalls + 1 { // one has to wait
 					h.Report(failure(nil))
 				}

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kelpiehq/kelpie/cluster"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 	"github.com/kelpiehq/kelpie/lock"
 )
@@ -90,7 +90,7 @@ func TestHelpTextsNameTheValuesOfTheirLabels(t *testing.T) {
 		"gossip_warnings_total": cluster.Troubles(),
 		"tenures_ended_total":   lock.Reasons,
 		"attempts_total": []fmt.Stringer{
-			store.OutcomeComplete, store.OutcomeRetry, store.OutcomeDead, store.OutcomeSnooze, store.OutcomeRelease, store.OutcomeNoHandler,
+			jobdata.OutcomeComplete, jobdata.OutcomeRetry, jobdata.OutcomeDead, jobdata.OutcomeSnooze, jobdata.OutcomeRelease, jobdata.OutcomeNoHandler,
 		},
 	} {
 		for value := range strings.FieldsSeq(strings.Trim(fmt.Sprint(values), "[]")) {

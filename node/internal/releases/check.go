@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/handlers"
 	"github.com/kelpiehq/kelpie/queue"
@@ -79,7 +80,8 @@ func (c *check) run(ctx context.Context) (all []queue.UnreadableJobsInfo, _ erro
 // ofQueue returns one finding for each kind. Its example is a job that stops a rollout, if there is one.
 func (c *check) ofQueue(ctx context.Context, name string) ([]queue.UnreadableJobsInfo, error) {
 	byJob := map[string]queue.UnreadableJobsInfo{}
-	isWhole, err := c.store.Sample(ctx, name, func(job *queue.Claim) {
+	isWhole, err := c.store.Sample(ctx, name, func(id string, body []byte) {
+		job := jobrun.StoredClaim(name, id, body)
 		if finding, isFound := c.ofJob(job); isFound {
 			byJob[job.ID] = finding
 		}
@@ -135,7 +137,7 @@ func read(r Reader, job *queue.Claim) (err error) {
 func (c *check) losesHandler(job *queue.Claim) bool {
 	stays := func(n queue.NodeInfo) bool {
 		pulled := n.Pulled[job.Queue]
-		isPulled := slices.Contains(pulled, job.Kind) || slices.Contains(pulled, store.AnyKind)
+		isPulled := slices.Contains(pulled, job.Kind) || slices.Contains(pulled, jobdata.AnyKind)
 		return isPulled || (n.Release != c.former.id && runs(n, job.Queue, job.Kind))
 	}
 	return c.former != nil && c.former.Serves(job.Queue, job.Kind) && !slices.ContainsFunc(c.nodes, stays)

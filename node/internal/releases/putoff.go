@@ -7,8 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
@@ -39,7 +40,7 @@ type putOffJobs struct {
 	isNew      bool
 }
 
-// PutOff is for a job whose Go handler has returned an error for which store.IsUnreadable holds. It returns the error
+// PutOff is for a job whose Go handler has returned an error for which jobrun.IsUnreadable holds. It returns the error
 // with which the job waits, or the same error if the job is dead.
 func (k *Keeper) PutOff(ctx context.Context, c *queue.Claim, cause error) error {
 	if k.env.Program == nil {
@@ -53,10 +54,10 @@ func (k *Keeper) PutOff(ctx context.Context, c *queue.Claim, cause error) error 
 
 // PutOffPulled is PutOff for a job that a pull worker could not read.
 func (k *Keeper) PutOffPulled(ctx context.Context, c *queue.Claim, cause error) error {
-	if k.env.IsForTests || store.WorkerOf(c) == "" {
+	if k.env.IsForTests || jobrun.WorkerOf(c) == "" {
 		return cause
 	}
-	mayCome, err := breakerstore.Of(k.store.Store).IsBeingDeployed(ctx, c.Queue, c.Kind, store.WorkerOf(c), store.UnreadablePulledFor)
+	mayCome, err := breakerstore.Of(k.store.Store).IsBeingDeployed(ctx, c.Queue, c.Kind, jobrun.WorkerOf(c), jobdata.UnreadablePulledFor)
 	return k.decide(c, cause, mayCome, err)
 }
 
@@ -65,7 +66,7 @@ func (k *Keeper) hasOtherRelease(ctx context.Context, c *queue.Claim) (bool, err
 	k.mu.Lock()
 	reader, hasReader := k.readers[c.Kind]
 	k.mu.Unlock()
-	mark := store.TypeMarkOf(c)
+	mark := jobrun.TypeMarkOf(c)
 	isFromOtherType := hasReader && mark != "" && mark != reader.Type.Mark
 	if isFromOtherType && c.Now().Sub(c.EnqueuedAt) < registersWithin {
 		return true, nil
@@ -90,7 +91,7 @@ func runs(n queue.NodeInfo, name, kind string) bool {
 // decide puts a job off if a worker that can read it may come. If Redis could not tell (err), the job waits too,
 // because a wrong guess then costs only time.
 func (k *Keeper) decide(c *queue.Claim, cause error, mayCome bool, err error) error {
-	now, wait, line := c.Now().UnixMilli(), store.UnreadableWaitOf(c), handlers.ErrorLine(cause)
+	now, wait, line := c.Now().UnixMilli(), jobrun.UnreadableWaitOf(c), handlers.ErrorLine(cause)
 	if err != nil {
 		k.env.Redis.Warn("look for other releases", err)
 	}
@@ -115,7 +116,7 @@ func (k *Keeper) decide(c *queue.Claim, cause error, mayCome bool, err error) er
 	step := min(max((now-wait.Since)/stepsPerWait, shortestStep), longestStep)
 	due := min(backlog.Due(now, step, rand.Float64()), now+wait.LongestDelay, wait.Until)
 	jobs.Add(now, due)
-	return store.PutOffUnreadable(due-now, cause)
+	return jobrun.PutOffUnreadable(due-now, cause)
 }
 
 // putOffInfos describes the jobs that this node has put off, and forgets those that have not come back. The caller

@@ -28,7 +28,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/putoff"
@@ -229,5 +229,5 @@ func (k *Keeper) isNew(c *queue.Claim) bool {
 	if k.former == nil || !k.former.Serves(c.Queue, c.Kind) || !hasReader {
 		return false
 	}
-	return reader.Type.Shape.CouldRead(k.former.Kinds[c.Kind], store.TypeMarkOf(c), c.Payload)
+	return reader.Type.Shape.CouldRead(k.former.Kinds[c.Kind], jobrun.TypeMarkOf(c), c.Payload)
 }

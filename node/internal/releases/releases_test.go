@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/basics/jsonshape"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store/releasestore"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +31,7 @@ func TestAJobLosesItsHandlerIfOnlyTheFormerReleaseServesIt(t *testing.T) {
 		"a kind that never had a handler":      {"typo", running("old", 1), false},
 	} {
 		c := check{former: before, nodes: []queue.NodeInfo{tt.other}}
-		if got := c.losesHandler(&queue.Claim{Info: store.Info{Queue: "q", Kind: tt.kind}}); got != tt.want {
+		if got := c.losesHandler(&queue.Claim{Info: jobrun.Info{Queue: "q", Kind: tt.kind}}); got != tt.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/internal/metrics"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -189,16 +189,16 @@ func (r *attempts) cancelJob(id string, cause error) (running bool) {
 	return running
 }
 
-// Timing implements store.Runner.
-func (a *attempt) Timing() store.Timing {
+// Timing implements jobrun.Runner.
+func (a *attempt) Timing() jobrun.Timing {
 	grace, left := a.session.grace()
-	return store.Timing{Age: time.Since(a.began), Left: time.Until(a.deadline()), IsLeaving: a.session.Draining(), Grace: grace, GraceLeft: left}
+	return jobrun.Timing{Age: time.Since(a.began), Left: time.Until(a.deadline()), IsLeaving: a.session.Draining(), Grace: grace, GraceLeft: left}
 }
 
-// Renew implements store.Runner.
+// Renew implements jobrun.Runner.
 func (a *attempt) Renew() { a.renewedBy.Store(int64(time.Since(a.began))) }
 
 func (a *attempt) deadline() time.Time { return a.ends.Add(time.Duration(a.renewedBy.Load())) }
 
-// Warn implements store.Runner.
+// Warn implements jobrun.Runner.
 func (a *attempt) Warn(text string) { a.session.warnOfHandler(a.claim, text) }

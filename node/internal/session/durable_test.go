@@ -15,6 +15,8 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testpull"
@@ -43,7 +45,7 @@ func TestDurableLeasesWorkWithoutTheirNode(t *testing.T) {
 		}
 		b := h.gateway("b")
 		b.awaitTakeover(t, kept)
-		if _, err := b.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(kept), Progress: &store.Progress{Text: "page;4;5;6"}}}); err != nil {
+		if _, err := b.Leases().Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(kept), Progress: &jobdata.Progress{Text: "page;4;5;6"}}}); err != nil {
 			t.Fatal(err)
 		}
 		if r := h.job(kept.ID); r.State != queue.Active || r.Worker != "w1" || r.Progress.Text != "page;4;5;6" {
@@ -156,7 +158,7 @@ func TestAClaimStoresTheTermsThatAReportWould(t *testing.T) {
 				h.enqueue("t5", "a t7", queue.JobOptions{Timeout: timeout, Group: group}) // they look like timeouts
 			}
 			terms := &store.ClaimTerms{Lessees: []store.Lessee{{Worker: "a b;\n", Silence: time.Second}, {Worker: "c", Silence: time.Hour}}, Order: []int{0, 0, 1}, Late: pull.LateStart}
-			reply := testkit.Must(testkit.Must(s.Session("a-1")).Fetch(ctx, "default", store.Fetch{Want: 4, Terms: terms}))
+			reply := testkit.Must(testkit.Must(jobrun.NewSession(s, "a-1")).Fetch(ctx, "default", jobrun.Fetch{Want: 4, Terms: terms}))
 			stored := func(c *queue.Claim) string { return h.rdb.HGet(ctx, s.Keys.Of("default", "progress"), c.ID).Val() }
 			if len(reply.Claims) != 4 || stored(reply.Claims[3]) != "" {
 				t.Fatalf("%d claims, want 4 and the last one without terms", len(reply.Claims))

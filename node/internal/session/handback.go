@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -106,7 +106,7 @@ func (s *Session) unreturnedJobs() *LeftBehind {
 	for _, f := range s.allFetchers() {
 		f.jobs.mu.Lock()
 		for _, r := range f.jobs.results {
-			ended := r.Verb != store.OutcomeRelease && r.Verb != store.OutcomeLastStall
+			ended := r.Verb != jobdata.OutcomeRelease && r.Verb != jobdata.OutcomeLastStall
 			left.Jobs = append(left.Jobs, LeftJob{Queue: f.queue, ID: r.Claim().ID, Ended: ended})
 		}
 		f.jobs.mu.Unlock()

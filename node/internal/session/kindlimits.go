@@ -6,8 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
 )
 
@@ -21,7 +22,7 @@ func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
 	if !f.ownKindsOnly {
 		return f.withBreakers(limits)
 	}
-	own := map[string]int{store.AnyKind: 0}
+	own := map[string]int{jobdata.AnyKind: 0}
 	for kind := range f.handlers.All() {
 		own[kind] = r.Slots
 		if few, limited := limits[kind]; limited {
@@ -74,7 +75,7 @@ func (r *request) waitingKinds(got []string) []string {
 	kinds := slices.Clone(r.reply.Passed)
 	for i, kind := range kinds {
 		if r.reservation.Kinds[kind] > 0 && !slices.Contains(got, kind) {
-			kinds[i] = store.AtRisk(kind, "")
+			kinds[i] = jobrun.AtRisk(kind, "")
 		}
 	}
 	return kinds
@@ -90,5 +91,5 @@ func (r *request) takers() iter.Seq[string] {
 
 // leavesJobs reports that a request may have left jobs at risk to others. Such a node is not stalled.
 func (r *request) leavesJobs(node string) bool {
-	return slices.ContainsFunc(r.reply.Passed, func(kind string) bool { return store.LeavesAtRisk(r.exchange.Kinds, kind, blame.Taker(node)) })
+	return slices.ContainsFunc(r.reply.Passed, func(kind string) bool { return jobrun.LeavesAtRisk(r.exchange.Kinds, kind, blame.Taker(node)) })
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/breakerstore"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
@@ -127,7 +128,7 @@ func (n *workerNotes) addLeft(worker string, kinds []string) {
 		n.left = map[string]*departure{}
 	}
 	if len(n.left) < pull.MaxPolls {
-		n.left[worker] = &departure{time.Now(), append(slices.Clip(kinds), store.AnyKind)}
+		n.left[worker] = &departure{time.Now(), append(slices.Clip(kinds), jobdata.AnyKind)}
 	}
 }
 
@@ -160,7 +161,7 @@ func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []break
 // addKinds notes that a worker takes some kinds, or all. The caller holds mu.
 func (n *workerNotes) addKinds(worker string, kinds []string) {
 	if len(kinds) == 0 {
-		kinds = []string{store.AnyKind}
+		kinds = []string{jobdata.AnyKind}
 	}
 	for _, kind := range kinds {
 		w := breakerstore.WorkerKind{Worker: worker, Kind: kind}

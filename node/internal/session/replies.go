@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
 	"github.com/kelpiehq/kelpie/queue"
@@ -111,13 +112,13 @@ func (f *fetcher) startJobs(r *request) {
 	}
 	f.restsUntil.Store(0)
 	if f.schedule.Replied(now, r.exchange.Want > 0, reply, func() int { return f.session.restingQueues(now) }) {
-		if len(reply.Passed) > 0 && !store.MoreToRead(reply) {
+		if len(reply.Passed) > 0 && !jobrun.MoreToRead(reply) {
 			f.schedule.AskAgainAt = now.Add(f.passingPause(r, f.schedule.AskAgainAt.Sub(now)))
 		}
 		f.restsUntil.Store(int64(f.schedule.AskAgainAt.Sub(f.born)))
 	}
 	gaveNone := r.exchange.Want > 0 && len(reply.Claims) == 0
-	if gaveNone && store.OutOfSight(reply) {
+	if gaveNone && jobrun.OutOfSight(reply) {
 		f.jobs.foreign.gaveUpAt = now
 	}
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
@@ -153,7 +154,7 @@ func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstart
 // returnUnstarted hands jobs back in their order, and frees their slots.
 func (f *fetcher) returnUnstarted(claims []*queue.Claim) {
 	for _, c := range slices.Backward(claims) { // each goes before the one that was returned last
-		f.jobs.add(store.Unstarted(c))
+		f.jobs.add(jobrun.Unstarted(c))
 		f.jobs.releaseSlot(c)
 	}
 }
@@ -164,7 +165,7 @@ func (f *fetcher) isResting(now time.Time) bool {
 }
 
 // recordResults counts and logs what became of each result that was sent.
-func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack, at time.Time) {
+func (f *fetcher) recordResults(batch []*jobrun.Result, verdicts []store.Ack, at time.Time) {
 	for i, s := range batch {
 		c, again := s.Claim(), len(f.resent) > 0 && f.resent[s]
 		if again {
@@ -185,7 +186,7 @@ func (f *fetcher) applyFailure(r *request) {
 	f.returnAhead()
 	if r.offer != nil {
 		r.offer.Fail(r.err)
-		r.exchange.Suspects = store.Room{} // it was not of the pool
+		r.exchange.Suspects = jobrun.Room{} // it was not of the pool
 	}
 	switch now := time.Now(); {
 	case r.isPoll && f.session.Draining(): // this node has ended the poll

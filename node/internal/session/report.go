@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
@@ -31,7 +32,7 @@ func (s *Session) sendReports(ctx context.Context, name string, running []*attem
 	}
 	ctx, cancel := context.WithTimeout(ctx, conns.CallTimeout)
 	defer cancel()
-	if err := s.env.Redis.Data.Store().ReportClaims(ctx, name, claims); err != nil && !conns.IsOwn(err) {
+	if err := jobrun.ReportClaims(ctx, s.env.Redis.Data.Store(), name, claims); err != nil && !conns.IsOwn(err) {
 		s.env.Redis.Warn("report progress", err)
 	}
 }

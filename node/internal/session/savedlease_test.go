@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
@@ -72,7 +72,7 @@ func TestDurableLeasesKeepTheResetOfCrashesAfterATakeover(t *testing.T) {
 		testkit.Check(t, err)
 		h.savePage(c)
 		result, _ := s.checkTaken(t.Context(), &takenLease{Reported: last[id], claim: c, uptime: new(uptime), shared: func() bool { return false }}, last[id], now.Add(time.Second), time.Hour, ever)
-		s.endTaken(t.Context(), "default", []*store.Result{result})
+		s.endTaken(t.Context(), "default", []*jobrun.Result{result})
 		if r := h.job(id); r.State != queue.Waiting || r.Stalls != 1 {
 			t.Errorf("%+v, want it waiting after one crash", r)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
@@ -36,7 +36,7 @@ type Session struct {
 	shared
 	id    string
 	born  time.Time
-	store *store.Session
+	store *jobrun.Session
 	log   zerolog.Logger
 
 	fetchers       []*fetcher // of the node's own queues
@@ -84,7 +84,7 @@ func newSession(common shared, id string) (_ *Session, err error) {
 	s.awaitsLimits.Store(len(env.Declared().Limits) > 0)
 	s.watch.Every(env.Heartbeat)
 	s.handlersCtx, s.endHandlers = context.WithCancelCause(context.Background())
-	if s.store, err = env.Redis.Data.Store().Session(id); err != nil {
+	if s.store, err = jobrun.NewSession(env.Redis.Data.Store(), id); err != nil {
 		return nil, err
 	}
 	if s.wake, err = env.Redis.NewWaiter(); err != nil {

@@ -8,7 +8,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 	"github.com/kelpiehq/kelpie/internal/features/pull"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
 // startSpan puts the span of an attempt into its context. Call it before other goroutines
@@ -32,14 +33,14 @@ func (a *attempt) startSpan(node string) {
 }
 
 // endSpan ends a span, which may be nil. result is nil if a pull worker has settled the job.
-func endSpan(span trace.Span, result *store.Result) {
+func endSpan(span trace.Span, result *jobrun.Result) {
 	if span == nil {
 		return
 	}
 	if result != nil && span.IsRecording() {
 		span.SetAttributes(attribute.Stringer("kelpie.job.outcome", result.Verb))
 		if f, failed := result.Failure(); failed {
-			tracing.Fail(span, f.Reason, store.CutError(f.Error, tracing.MaxText))
+			tracing.Fail(span, f.Reason, jobdata.CutError(f.Error, tracing.MaxText))
 		}
 	}
 	span.End()
@@ -47,7 +48,7 @@ func endSpan(span trace.Span, result *store.Result) {
 
 // traceSettlement records the result of a pull worker. It has a span of its own, since the span
 // of the attempt may be on another node.
-func traceSettlement(l pull.Lease, result *store.Result) {
+func traceSettlement(l pull.Lease, result *jobrun.Result) {
 	if l.Span == "" || !tracing.On() {
 		return
 	}

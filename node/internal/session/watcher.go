@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/node/internal/slots"
@@ -33,7 +33,7 @@ type watcher struct {
 	session *Session // only for its methods
 	pool    *slots.Pool
 	redis   *conns.Set
-	store   *store.Session
+	store   *jobrun.Session
 	wake    *conns.Waiter
 	rtt     *rttTracker
 	fleet   *fleet.View

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
@@ -118,7 +118,7 @@ func TestAQuarterOfTheWorkersMayRunSuspects(t *testing.T) {
 	for workers, want := range map[int]int{1: 1, 4: 1, 10: 2, 20: 5, 64: 16, 1000: 16} {
 		p := New(Limits{Workers: workers, Queues: []QueueLimits{{Name: "a", Weight: 1}}})
 		first := p.ReserveSuspects()
-		if first != (store.Room{Free: want, All: want}) || p.ReserveSuspects().Free != 0 {
+		if first != (jobrun.Room{Free: want, All: want}) || p.ReserveSuspects().Free != 0 {
 			t.Errorf("%d workers have room for %+v, want %d once", workers, first, want)
 		}
 		if p.CommitSuspects(first, nil); p.ReserveSuspects() != first {
@@ -134,7 +134,7 @@ func TestThePlacesOfSuspectsDoubleAndReturnToTheirFirstNumber(t *testing.T) {
 		placesAfter := func(ended int, d time.Duration) int {
 			for range ended {
 				p.SuspectEnded()
-				p.ReleaseSuspect(&store.Claim{})
+				p.ReleaseSuspect(&jobrun.Claim{})
 			}
 			<-time.After(d)
 			r := p.ReserveSuspects()

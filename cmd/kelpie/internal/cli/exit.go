@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -138,7 +138,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 	if errors.As(err, new(printedError)) {
 		return CodeOf(err)
 	}
-	for line := range strings.SplitSeq(store.PlainText(err), "\n") {
+	for line := range strings.SplitSeq(jobdata.PlainText(err), "\n") {
 		if strings.HasPrefix(line, cmd.CommandPath()+": ") { // it has the name of the program already
 			line = strings.TrimLeft(strings.TrimPrefix(line, "kelpie"), ": ")
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -84,7 +84,7 @@ func (w *drainWait) running(ctx context.Context, c *queue.Client) (jobs []queue.
 			if err != nil {
 				break
 			}
-			if slices.Contains(w.names, store.NodeName(r.Holder)) {
+			if slices.Contains(w.names, jobdata.NodeName(r.Holder)) {
 				jobs = append(jobs, r)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
@@ -64,7 +65,7 @@ func drainingNode(t *testing.T, ran time.Duration) (c *queue.Client, beat func(a
 		for id, timeout := range jobs {
 			testkit.Must(c.Enqueue(ctx, queue.Request{Kind: "export", JobOptions: queue.JobOptions{ID: id, Timeout: timeout}}))
 		}
-		testkit.Must(testkit.Must(c.Store().Session(session)).Fetch(ctx, "default", store.Fetch{Want: len(jobs)}))
+		testkit.Must(testkit.Must(jobrun.NewSession(c.Store(), session)).Fetch(ctx, "default", jobrun.Fetch{Want: len(jobs)}))
 	}
 	server.SetTime(began.Add(ran + 10*time.Millisecond))
 	testkit.Must(c.Store().Now(ctx))

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/features/scheduler"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/rules/cron"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -156,7 +156,7 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 func (c *File) setMeta(pairs *yaml.Node, f *pflag.Flag) {
 	for _, e := range c.fields(pairs, schedulesKey) {
 		_, err := e.texts(nil)
-		if err = cmp.Or(err, store.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil { // the flag would split a key at =
+		if err = cmp.Or(err, jobdata.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil { // the flag would split a key at =
 			err = f.Value.Set(e.key + "=" + e.value.Value)
 		}
 		if err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -63,7 +63,7 @@ func onFlow(cmd *cobra.Command, access connect.Access, do func(call) error) *cob
 		if err == nil {
 			err = do(call{cmd, cmd.Context(), c, out, f, args})
 		}
-		if errors.Is(err, store.ErrNoFlow) {
+		if errors.Is(err, jobdata.ErrNoFlow) {
 			return cli.NotFoundf(`"kelpie flows list" shows all flows; an ended flow is deleted after its retention`, "there is no flow %s", args[0])
 		}
 		return s.Explain(err)

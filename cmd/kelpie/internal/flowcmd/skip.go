@@ -10,8 +10,8 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/features/flows"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -46,7 +46,7 @@ func skip(c call, step string, index *int) error {
 	n, err := connect.Operator(c.cmd, c.client).SkipInFlow(c.ctx, c.flow, step, index)
 	if errors.Is(err, queue.ErrWrongState) && (c.flow.Cancelling || c.flow.State == flows.Cancelled) {
 		return cli.WithHint(`a cancel is final; "kelpie flows start" starts a new flow`, err)
-	} else if errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrNoJob) && !errors.Is(err, store.ErrNoFlow) {
+	} else if errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrNoJob) && !errors.Is(err, jobdata.ErrNoFlow) {
 		return cli.WithHint(commandFor("jobs", c.flow.ID, step, "--failed")+" lists the failed jobs", err)
 	} else if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -220,7 +221,7 @@ func (r *actionRun) print(v jobResult) error {
 // refuse names a job that could not be changed.
 func (r *actionRun) refuse(q, id string, err error) error {
 	r.failed++
-	r.say("kelpie:", store.PlainText(err))
+	r.say("kelpie:", jobdata.PlainText(err))
 	if !r.out.JSON || !r.printIDs {
 		return nil
 	}

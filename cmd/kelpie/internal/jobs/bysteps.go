@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/store/bulkstore"
 	"github.com/kelpiehq/kelpie/queue"
@@ -108,7 +109,7 @@ func (n *actionByID) warnOfEachCrash(ctx context.Context, q string, ids []string
 	}
 	jobs, _ := n.client.Store().Peek(ctx, q, cli.Map(ids, func(id string) any { return id }), 0) // the retry meets an error too
 	for i, job := range jobs {
-		if failures := store.ParseHistory(job.History).Failures(); len(failures) > 0 && failures[0].Reason == queue.ReasonStalled {
+		if failures := jobdata.ParseHistory(job.History).Failures(); len(failures) > 0 && failures[0].Reason == queue.ReasonStalled {
 			n.warnOfCrashes(ctx, q, queue.Filter{IDs: ids[i : i+1]})
 		}
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -214,7 +214,7 @@ func newRetry(path, short string) *cobra.Command {
 	a := &actionFlags{action: admin.Retry, past: "moved to waiting"}
 	a.checkMore = func() error {
 		if a.action = admin.RetryWith(o); o.Over > 0 {
-			a.past = "retried over " + store.FormatDuration(o.Over)
+			a.past = "retried over " + jobdata.FormatDuration(o.Over)
 		}
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
@@ -183,7 +184,7 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 			view.DeadGroup
 			Retry string `json:"retry"`
 		}{view.DeadGroupOf(g), retry}
-		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), store.CutError(g.Error, 200), advice); err != nil {
+		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), jobdata.CutError(g.Error, 200), advice); err != nil {
 			return err
 		}
 	}

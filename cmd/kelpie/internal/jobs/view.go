@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/stuck"
 	"github.com/kelpiehq/kelpie/internal/ops/view"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -176,7 +176,7 @@ func jobLists(r queue.Record, line func(name, value string)) {
 	list("open waits", byName(r.Saved.Waits, func(deadline time.Time) string { return "until " + cli.JSONTime(deadline).String() }))
 	list("log", logLines(r))
 	list("interrupted", cli.Map(r.Interruptions, func(f queue.Failure) string {
-		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), store.CutError(f.Error, 500))
+		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), jobdata.CutError(f.Error, 500))
 	}))
 	list(fmt.Sprintf("errors (%d)", r.ErrorCount), errorLines(r.Errors))
 }
@@ -201,7 +201,7 @@ func errorLines(errors []queue.Failure) (lines []string) {
 		whole := strings.ReplaceAll(strings.TrimSpace(view.AfterReason(f.Reason, f.Error)), "\r\n", "\n")
 		text := whole
 		if i > 0 || strings.Contains(whole, "\n") {
-			text = store.CutError(view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), 500)
+			text = jobdata.CutError(view.AfterReason(f.Reason, queue.ErrorLine(f.Error)), 500)
 		}
 		lines = append(lines, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), f.Reason, text))
 		if i > 0 || text == whole {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobrun"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -98,7 +98,7 @@ func (s samples) split(_ context.Context, j *queue.Job[[]byte]) error {
 	if err := readSample(j.In, &in); err != nil {
 		return err
 	}
-	steps := store.MarkOf(j).AddsTo
+	steps := jobrun.MarkOf(j).AddsTo
 	switch {
 	case len(steps) == 0 || slices.Contains(steps, j.Step):
 		return queue.Discard(errors.New("split needs a step of a flow whose adds_to names other steps"))
@@ -107,7 +107,7 @@ func (s samples) split(_ context.Context, j *queue.Job[[]byte]) error {
 	}
 	for _, step := range steps {
 		for range in.Jobs {
-			if err := store.AddJob(j, step, nil); err != nil {
+			if err := jobrun.AddJob(j, step, nil); err != nil {
 				return err
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/ops/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -73,7 +73,7 @@ var optionReaders = map[string]func(o *Options, value string) error{
 }
 
 func readDuration(d *time.Duration, value string) (err error) {
-	if *d, err = input.Positive(value); err == nil && *d > store.MaxDelay {
+	if *d, err = input.Positive(value); err == nil && *d > jobdata.MaxDelay {
 		return errors.New("must be at most 100 years")
 	}
 	return err

@@ -17,7 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 	"github.com/kelpiehq/kelpie/internal/store/sweepstore"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
@@ -247,7 +247,7 @@ func TestAMasterThatHangsBlocksNoQueueOfAnother(t *testing.T) {
 	for i := range 12 {
 		name := fmt.Sprint("q", i)
 		requests = append(requests, job("", queue.JobOptions{Queue: name}), job("", queue.JobOptions{Queue: name, Unique: "key"}))
-		if masterOf(name) == masterOf(store.SharedName) {
+		if masterOf(name) == masterOf(jobdata.SharedName) {
 			working = name
 		} else {
 			hanging = name

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
 // snapshot is what the screen shows at one moment.
@@ -79,7 +79,7 @@ func (s snapshot) members() []string {
 func names(members []string) string {
 	short := make([]string, len(members))
 	for i, m := range members {
-		short[i] = store.NodeName(m)
+		short[i] = jobdata.NodeName(m)
 	}
 	slices.Sort(short)
 	return strings.Join(short, " ")

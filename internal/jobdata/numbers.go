@@ -1,0 +1,71 @@
+package jobdata
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+)
+
+func parseMillis(s string) (time.Duration, error) {
+	ms, err := strconv.ParseUint(s, 10, 42)
+	return time.Duration(ms) * time.Millisecond, err
+}
+
+// ParseInt parses an integer. It also accepts a float, such as a score, and truncates it. It returns 0 if s
+// is not a number.
+func ParseInt(s string) int64 {
+	n, err := strconv.ParseInt(s, 10, 64)
+	if err != nil {
+		f, _ := strconv.ParseFloat(s, 64) // a score, or nothing
+		return int64(f)
+	}
+	return n
+}
+
+// Millis and UnixMillis round up, so that a job never runs early.
+func Millis(d time.Duration) int64 {
+	return (d + time.Millisecond - 1).Milliseconds()
+}
+
+func UnixMillis(t time.Time) int64 {
+	return t.Add(time.Millisecond - 1).UnixMilli()
+}
+
+var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
+
+// ParseDuration reads Go durations from 0 to 100 years, which can begin with days of 24 hours.
+func ParseDuration(s string) (time.Duration, error) {
+	var sum time.Duration
+	if days, rest, ok := strings.Cut(s, "d"); ok {
+		d, err := time.ParseDuration(days + "h")
+		if err != nil || strings.Trim(days, "0123456789.") != "" || d > MaxDelay/24 {
+			return 0, errDuration
+		}
+		sum, s = 24*d, rest
+		if s == "" {
+			s = "0"
+		}
+	}
+	d, err := time.ParseDuration(s)
+	if err != nil || d < 0 || d > MaxDelay-sum {
+		return 0, errDuration
+	}
+	return sum + d, nil
+}
+
+// FormatDuration writes a short form that ParseDuration reads: 0, 1m30s, 12h or 7d.
+func FormatDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d == 0:
+		return "0"
+	case d%day == 0:
+		return strconv.Itoa(int(d/day)) + "d"
+	case d%time.Hour == 0:
+		return strings.TrimSuffix(d.String(), "0m0s")
+	case d%time.Minute == 0:
+		return strings.TrimSuffix(d.String(), "0s")
+	}
+	return d.String()
+}
