@@ -13,44 +13,53 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Final is final.json.
+// At the end of a chaos run, the harness takes a snapshot of everything that is left in Redis, and saves it as
+// final.json. The log only says what the Lua scripts claim to have done. The snapshot shows what they really left
+// behind, so the judge can find a job that is in two states, a job that has vanished, or a key that was never
+// deleted. For that reason most of the snapshot is read directly from the keys, and not through Kelpie's client.
+
+// Final is the content of final.json: the state of Redis after the last fault was repaired and the jobs had time to
+// end.
 type Final struct {
-	T         int64                 `json:"t"`
-	Settled   bool                  `json:"settled"` // no job waited, was delayed or active any more
-	Waited    int64                 `json:"waited"`  // µs from the end of the last fault until then, or until the run gave up
+	T       int64 `json:"t"`
+	Settled bool  `json:"settled"` // no job was waiting, delayed or active any more
+	// µs from the end of the last fault until Settled, or until the run gave up
+	Waited    int64                 `json:"waited"`
 	Queues    map[string]QueueFinal `json:"queues"`
 	Sessions  []string              `json:"sessions"`
 	Condemned []string              `json:"condemned"`
-	Flows     map[string]FlowFinal  `json:"flows,omitempty"`    // by id
-	Losses    []string              `json:"losses,omitempty"`   // the problems about lost data
-	Restarts  int                   `json:"restarts,omitempty"` // of a Redis or a Sentinel on three machines
+	Flows     map[string]FlowFinal  `json:"flows,omitempty"`  // by id
+	Losses    []string              `json:"losses,omitempty"` // the problems in which the nodes report a loss of data
+	// on three machines: how often a Redis or a Sentinel restarted
+	Restarts int `json:"restarts,omitempty"`
 }
 
-// QueueFinal is all that a queue holds.
+// QueueFinal is a snapshot of one queue. The body of a job is its stored form: a header line, followed by the
+// payload.
 type QueueFinal struct {
 	Places  map[string][]string `json:"places"` // state -> ids
-	Tokens  map[string]string   `json:"tokens"` // of the active ones
+	Tokens  map[string]string   `json:"tokens"` // id of an active job -> fence and session of its attempt
 	Bodies  map[string]string   `json:"bodies"` // id -> header of its body
 	Sums    map[string]string   `json:"sums"`   // id -> checksum of its payload, if the job still has one
-	Tries   map[string]string   `json:"tries"`  // id -> its value
-	Totals  map[string]int64    `json:"totals"` // counters of meta that only grow
+	Tries   map[string]string   `json:"tries"`  // id -> its entry in the hash "tries", which counts attempts and crashes
+	Totals  map[string]int64    `json:"totals"` // the queue's counters, which only grow
 	Cancels []string            `json:"cancels,omitempty"`
-	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
+	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> the value stored for that key
 
-	GroupKeys []string `json:"group_keys,omitempty"` // the keys of groups that exist
-	Saved     []string `json:"saved,omitempty"`      // the ids that have values, waits or signals
+	GroupKeys []string `json:"group_keys,omitempty"` // which of the Redis keys for groups still exist
+	Saved     []string `json:"saved,omitempty"`      // the ids of jobs that still have saved values, waits or signals
 }
 
-// Sizes of one read, and how often a queue is read that still changes.
+// The page sizes limit how many entries one command reads. maxReads limits how often a queue is read if it keeps
+// changing.
 const (
 	idPage    = 1000
 	triesPage = 200
-	bodyPage  = 50 // they may be large
+	bodyPage  = 50 // small, because bodies may be large
 	maxReads  = 3
 )
 
-// ReadFinal reads all that these queues hold, and all sessions. Settled says that no
-// job waits, is delayed or is active. The caller sets Waited. rdb and space are
+// ReadFinal takes a snapshot of these queues and of all sessions. The caller sets Waited. rdb and space must be
 // connections to the same Redis.
 func ReadFinal(ctx context.Context, rdb redis.UniversalClient, space *queue.Client, queues []string) (*Final, error) {
 	f := &Final{Settled: true, Queues: map[string]QueueFinal{}}
@@ -82,7 +91,8 @@ type reader struct {
 	queue string
 }
 
-// atRest reads the queue, and again if it changed meanwhile.
+// atRest takes a snapshot of the queue. That needs many commands, so it compares the queue's counters before and
+// after, and starts over if they have changed. After maxReads tries it returns the last snapshot.
 func (r *reader) atRest(ctx context.Context) (held QueueFinal, err error) {
 	for range maxReads {
 		before, err := r.totals(ctx)
@@ -99,7 +109,7 @@ func (r *reader) atRest(ctx context.Context) (held QueueFinal, err error) {
 	return held, nil
 }
 
-// totals are the counters. A queue that was never used has none.
+// totals returns the counters of the queue. A queue that was never used has no counters.
 func (r *reader) totals(ctx context.Context) (map[string]int64, error) {
 	info, err := r.space.Queue(ctx, r.queue)
 	if errors.Is(err, queue.ErrNoQueue) {
@@ -162,7 +172,8 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 	})
 }
 
-// waitingInFIFO adds the ids in fifo that are not marked as gaps.
+// waitingInFIFO adds the ids in the list "fifo" to the map. It skips the ids in the set "gaps", which are still in
+// the list although their jobs do not wait there.
 func (r *reader) waitingInFIFO(ctx context.Context, to map[string]string) error {
 	gaps, err := r.set(ctx, "gaps")
 	if err != nil {
@@ -181,7 +192,7 @@ func (r *reader) waitingInFIFO(ctx context.Context, to map[string]string) error 
 	}
 }
 
-// set returns the members of a set in order.
+// set returns the sorted members of one of the queue's Redis sets.
 func (r *reader) set(ctx context.Context, what string) ([]string, error) {
 	ids := map[string]bool{}
 	all := r.rdb.SScan(ctx, r.space.Store().Key(r.queue, what), 0, "", idPage).Iterator()
@@ -194,7 +205,7 @@ func (r *reader) set(ctx context.Context, what string) ([]string, error) {
 // scan is HSCAN or ZSCAN: both return pairs.
 type scan func(ctx context.Context, key string, cursor uint64, match string, count int64) *redis.ScanCmd
 
-// pairs reads a key page by page and calls do with each pair, maybe twice.
+// pairs scans a hash or a sorted set of the queue, and calls do with each pair. A scan may return a pair twice.
 func (r *reader) pairs(ctx context.Context, what string, count int64, by scan, do func(name, value string)) error {
 	all := by(ctx, r.space.Store().Key(r.queue, what), 0, "", count).Iterator()
 	var pair []string

@@ -2,6 +2,10 @@ package history
 
 import "strconv"
 
+// A flow is a graph of steps, and each step consists of jobs. To judge a flow, the judge compares three records,
+// whose types are defined here: the graph that the run asked for (Graph), what each handler read and added
+// (FlowRun), and what Kelpie reports about the flow at the end (FlowFinal).
+
 // FlowJobPrefix begins the id of each job of a flow.
 const FlowJobPrefix = "flow:"
 
@@ -13,40 +17,42 @@ const (
 	CancelFlow = "flow-cancel"
 )
 
-// Graph is a flow as it was started.
+// Graph is the definition with which a flow was started.
 type Graph struct {
-	Steps []FlowStep `json:"steps"` // each after those that it waits for
+	Steps []FlowStep `json:"steps"` // each step comes after the steps that it waits for
 }
 
 // FlowStep is the definition of a step.
 type FlowStep struct {
 	Name   string   `json:"name"`
 	Queue  string   `json:"queue"`
-	Jobs   int      `json:"jobs"` // at the start
+	Jobs   int      `json:"jobs"` // how many jobs the step starts with
 	After  []string `json:"after,omitempty"`
-	Inputs bool     `json:"inputs,omitempty"` // its jobs read the results of After
+	Inputs bool     `json:"inputs,omitempty"` // its jobs read the results of the steps in After
 	AddsTo []string `json:"adds_to,omitempty"`
 	When   string   `json:"when"` // completed, ended or failed
 }
 
-// FlowJob names a job in its flow, whatever id Kelpie gives it. The name of an added job has the
-// fence of the attempt that added it.
+// FlowJob identifies a job within its flow, independently of the id that Kelpie gives the job. If a handler added
+// the job, the name contains the fence of that handler's attempt.
 type FlowJob struct {
 	Step string `json:"step"`
 	Name string `json:"name"`
 }
 
-// Job returns one of the jobs that a step has at the start.
+// Job returns the job with this index among the jobs that the step starts with.
 func (s FlowStep) Job(index int) FlowJob { return FlowJob{s.Name, s.Name + "." + strconv.Itoa(index)} }
 
-// Result is the result of the attempt with this fence.
+// Result returns the result that the job's handler gives in the attempt with this fence. So a stored result shows
+// which attempt it came from.
 func (j FlowJob) Result(fence int64) string { return j.Name + "@" + strconv.FormatInt(fence, 10) }
 
-// FlowRun is what a ledger has about one attempt of a job of a flow.
+// FlowRun is what a handler writes to its ledger about one attempt of a flow's job. Inputs and Added are set only
+// in the line for the end of the attempt.
 type FlowRun struct {
 	FlowJob
-	Inputs map[string][]string `json:"inputs,omitempty"` // end: the results that it read, by step
-	Added  []FlowJob           `json:"added,omitempty"`  // end
+	Inputs map[string][]string `json:"inputs,omitempty"` // the results that the handler read, by step
+	Added  []FlowJob           `json:"added,omitempty"`  // the jobs that the handler added to the flow
 }
 
 // FlowFinal is a flow as Kelpie shows it at the end of a run.
@@ -56,7 +62,7 @@ type FlowFinal struct {
 	Steps    map[string]StepFinal `json:"steps"`
 }
 
-// StepFinal has the counts of a step, and the list of its jobs.
+// StepFinal contains the counts that Kelpie reports for a step, and the list of the step's jobs.
 type StepFinal struct {
 	State     string     `json:"state"`
 	Jobs      int        `json:"jobs"`

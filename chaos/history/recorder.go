@@ -17,21 +17,28 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Producers, handlers and faults write their own parts of a run's history. The Recorder adds what only Redis knows:
+// the logs of the queues, samples of the cluster's state, and readings of Redis's clock. Faults take Redis away on
+// purpose, so a failed read does not stop the recording.
+//
+// The judge later uses Clock, which is built from those readings, to tell whether an event in Redis came before or
+// after a fault on this machine.
+
 // How often the recorder reads, and how long a read may take.
 const (
 	logEvery    = 50 * time.Millisecond
 	sampleEvery = 250 * time.Millisecond
 	clockEvery  = 250 * time.Millisecond
 
-	readTimeout = 2 * time.Second  // of one read
-	ending      = 10 * time.Second // of the last read of the logs
+	readTimeout = 2 * time.Second  // limits one read during the run
+	ending      = 10 * time.Second // limits the last read of the logs
 )
 
-// ClusterLog is the name of the log that has sessions, lock and epoch.
+// ClusterLog is the name of the log that records sessions, the sweeper's lock and epochs.
 const ClusterLog = "cluster"
 
-// Recorder writes log.jsonl, samples.jsonl and clock.jsonl of a run. It needs all
-// fields. The caller closes the connections.
+// Recorder writes log.jsonl, samples.jsonl and clock.jsonl of a run. All fields must be set. The caller closes the
+// connections.
 type Recorder struct {
 	Dir    string
 	Queues []string
@@ -40,8 +47,8 @@ type Recorder struct {
 	Clock  redis.UniversalClient // another connection, so that no other call delays a reading
 }
 
-// Run records until ctx ends. Then it reads the logs to their end, and returns nil
-// if it could. Before that, only a file that cannot be written makes it return.
+// Run records until ctx ends. It then reads the logs to their end, and returns nil if that succeeds. Run returns
+// earlier only if a file cannot be written.
 func (c *Recorder) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -62,8 +69,8 @@ func (c *Recorder) Run(ctx context.Context) error {
 	return errors.Join(logs, samples, clock)
 }
 
-// repeat calls look until ctx ends, at most once in this interval. late is how late
-// the timer was.
+// repeat calls look at the interval every, until ctx ends or look fails. It tells look by how much the timer was
+// late.
 func repeat(ctx context.Context, every time.Duration, look func(ctx context.Context, late time.Duration) error) error {
 	next := time.Now()
 	for Sleep(ctx, time.Until(next)) == nil {
@@ -92,8 +99,8 @@ func (c *Recorder) recordClock(ctx context.Context, w *Writer) error {
 	})
 }
 
-// recordSamples writes what an operator would see. If Redis did not answer in time,
-// the sample has only the error.
+// recordSamples writes what an operator would see. If Redis did not answer in time, the sample contains the error
+// instead.
 func (c *Recorder) recordSamples(ctx context.Context, w *Writer) error {
 	return repeat(ctx, sampleEvery, func(ctx context.Context, late time.Duration) error {
 		s, err := c.takeSample(ctx)
@@ -134,7 +141,7 @@ func (c *Recorder) takeSample(ctx context.Context) (s Sample, err error) {
 		if slices.ContainsFunc(n.Breakers, func(b queue.BreakerInfo) bool { return b.CompletedElsewhere }) {
 			s.Blamed = append(s.Blamed, n.Name)
 		}
-		if !n.Since.Before(since[n.Name]) { // the newest of several with this name
+		if !n.Since.Before(since[n.Name]) { // of several sessions with this node name, take the newest
 			since[n.Name], s.Members[n.Name] = n.Since, n.KnownMembers()
 		}
 	}
@@ -144,7 +151,7 @@ func (c *Recorder) takeSample(ctx context.Context) (s Sample, err error) {
 // holdings reads how many jobs each session holds, and Redis's memory.
 func (c *Recorder) holdings(ctx context.Context, s *Sample) error {
 	pipe := c.Redis.Pipeline()
-	tokens := make([]*redis.StringSliceCmd, len(c.Queues)) // at most one for each worker
+	tokens := make([]*redis.StringSliceCmd, len(c.Queues)) // small: at most one token for each worker
 	for i, q := range c.Queues {
 		tokens[i] = pipe.HVals(ctx, c.Space.Store().Key(q, string(queue.Active)))
 	}
@@ -189,19 +196,19 @@ func Now() int64 {
 	return t.Nano() / 1000
 }
 
-// Clock translates between this machine's clock and Redis's. The zero value knows
-// nothing.
+// Clock translates between this machine's clock and Redis's clock. The zero value has no readings, and cannot
+// translate.
 type Clock struct{ ticks []Tick }
 
-// NewClock returns a clock for ticks in any order.
+// NewClock returns a Clock that uses these paired readings, which may be in any order.
 func NewClock(ticks []Tick) *Clock {
 	c := &Clock{ticks: slices.Clone(ticks)}
 	slices.SortFunc(c.ticks, func(a, b Tick) int { return int(a.T - b.T) })
 	return c
 }
 
-// Redis returns what Redis's clock showed at t, and the possible error in both
-// directions. ok is false if no pair is known.
+// Redis returns what Redis's clock showed at the local time t. The result may be off by up to wrong µs in either
+// direction. ok is false if there are no readings.
 func (c *Clock) Redis(t int64) (us, wrong int64, ok bool) {
 	i := sort.Search(len(c.ticks), func(i int) bool { return c.ticks[i].T > t })
 	best, ok := c.best(i)
@@ -212,7 +219,7 @@ func (c *Clock) Redis(t int64) (us, wrong int64, ok bool) {
 	return best.US + t - middle, (best.After-best.T+1)/2 + 1, true
 }
 
-// best returns the pair that was read fastest among those near i.
+// best returns the most exact of the ten readings around index i, which is the reading that took the least time.
 func (c *Clock) best(i int) (Tick, bool) {
 	near := c.ticks[max(0, i-5):min(len(c.ticks), i+5)]
 	if len(near) == 0 {
@@ -221,7 +228,7 @@ func (c *Clock) best(i int) (Tick, bool) {
 	return slices.MinFunc(near, func(a, b Tick) int { return int((a.After - a.T) - (b.After - b.T)) }), true
 }
 
-// Local translates a time of Redis's clock to this machine's. It is the inverse of Redis.
+// Local translates a time of Redis's clock to this machine's clock. It is the inverse of the method Redis.
 func (c *Clock) Local(us int64) (t, wrong int64, ok bool) {
 	i := sort.Search(len(c.ticks), func(i int) bool { return c.ticks[i].US > us })
 	best, ok := c.best(i)
@@ -231,7 +238,7 @@ func (c *Clock) Local(us int64) (t, wrong int64, ok bool) {
 	return (best.T+best.After)/2 + us - best.US, (best.After-best.T+1)/2 + 1, true
 }
 
-// Sleep returns nil after d, or the cause when ctx ends.
+// Sleep waits for d and returns nil. If ctx ends first, it returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return context.Cause(ctx)

@@ -6,7 +6,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// open is 1 if the job counts for the capacity, and else 0.
+// A queue with a capacity refuses new jobs of producers while it is full. With a capacity of 100, an enqueue must
+// be refused if 100 jobs are waiting, delayed or active, and must not be refused as full if 99 are. Jobs of
+// schedules and flows are stored even in a full queue. The model counts the unfinished ("open") jobs itself, and
+// checks each stored or refused job against that count.
+
+// open returns 1 if the job counts toward the capacity, and otherwise 0.
 func (j Job) open() int {
 	if j.waits() || j.Place == Active {
 		return 1
@@ -24,7 +29,8 @@ func (q *Queue) checkRoom(m history.Move) {
 	}
 }
 
-// full checks that an enqueue was refused only at the capacity.
+// full checks an enqueue that was refused as full: the queue must have been at its capacity, and the job must not
+// belong to a flow.
 func (q *Queue) full(m history.Move) {
 	q.counts.totals.Refused++
 	switch {

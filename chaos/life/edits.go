@@ -6,7 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// edit changes a job in its place. Only a job that was delayed for lack of a handler may wait at once.
+// An operator can edit a job, or move it to another queue, with "kelpie jobs edit". A move is not atomic, and
+// appears in the logs as three entries: the job leaves the old queue, which reserves its id; it arrives in the new
+// queue; and it departs, which tells the old queue that the move is finished. The model checks each entry against
+// the state of the one queue in whose log it stands. Package check follows the job across the queues.
+
+// edit checks an edit that leaves the job in its queue. The job must be waiting, delayed or dead, and keeps that
+// state. As an exception, a job that was delayed for lack of a handler may become waiting.
 func (q *Queue) edit(m history.Move) {
 	j := q.from(m, m.From)
 	switch {
@@ -19,7 +25,8 @@ func (q *Queue) edit(m history.Move) {
 	}
 }
 
-// expedite ends the delay of a job that had no handler.
+// expedite makes a delayed job waiting before its due time. That is allowed only if the job was delayed because it
+// found no handler.
 func (q *Queue) expedite(m history.Move) {
 	j := q.from(m, Delayed)
 	if !j.Unserved && !q.blind {
@@ -34,7 +41,8 @@ func (q *Queue) leave(m history.Move) {
 	q.put(m.ID, Job{Place: Cancelled, Until: m.Until, isLeaving: true})
 }
 
-// arrive stores a job of another queue, or one that the other queue has refused. It may replace a reserved id.
+// arrive stores a job that comes from another queue, or that returns because the other queue has refused it. The
+// job may take the place of a reserved id.
 func (q *Queue) arrive(m history.Move) {
 	old := q.jobs[m.ID]
 	switch {

@@ -6,7 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// placeOf is where the result of an attempt puts a job.
+// An attempt ends in one of two ways. Its node reports a result, which Redis stores ("settle") or refuses
+// ("stale"). Or the node dies, and the sweeper takes the job back ("reclaim"). Mistakes here would let an old
+// attempt overwrite a newer result, or would use up the attempts of a healthy job. So the model checks who ended
+// each attempt, where the job went, and how many attempts that cost. The last functions cover jobs that Redis
+// deletes or repairs.
+
+// placeOf maps the verb of a result to the state in which it leaves the job. history.Move explains the letters.
 var placeOf = map[string]string{
 	"C": Completed, "R": Delayed, "D": Dead, "S": Delayed, "L": Waiting, "U": Delayed, "X": Cancelled, "E": Cancelled,
 }
@@ -51,7 +57,7 @@ func (q *Queue) settle(m history.Move) {
 	}
 }
 
-// checkToken compares the token of a result with that of the job.
+// checkToken checks that a result came from the current attempt of the job, by comparing fences and sessions.
 func (q *Queue) checkToken(m history.Move, j Job) {
 	switch {
 	case m.Shown != 0 && m.Shown != m.Fence:
@@ -64,11 +70,12 @@ func (q *Queue) checkToken(m history.Move, j Job) {
 	}
 }
 
-// maySettle reports whether the sender of this step may settle the jobs of a session. The result
-// of a pull worker has no sender, because any node passes it on.
+// maySettle reports whether the sender of the current step may store results for the jobs of a session. The log
+// names no sender for the result of a pull worker, because any node may pass that result on.
 func (q *Queue) maySettle(session string) bool { return q.step.Who == session || q.step.Who == "" }
 
-// checkMark compares the end of an attempt with the mark that cancels the job.
+// checkMark checks that a job which was cancelled while it ran (and is thereby "marked") ends as cancelled. Any
+// other job may end as cancelled only if a newer job has taken its unique key.
 func (q *Queue) checkMark(m history.Move, j Job, cancelled bool) {
 	switch {
 	case j.Marked && !cancelled:
@@ -78,7 +85,7 @@ func (q *Queue) checkMark(m history.Move, j Job, cancelled bool) {
 	}
 }
 
-// checkSpent checks how many attempts a result leaves as spent: only a failure spends one.
+// checkSpent checks the count of spent attempts after a result. Only a failure spends an attempt.
 func (q *Queue) checkSpent(m history.Move, j Job) {
 	failed := m.Verb == "R" || m.Verb == "D"
 	switch {
@@ -97,7 +104,7 @@ func (q *Queue) checkSpent(m history.Move, j Job) {
 	}
 }
 
-// stale checks a refused result: Redis may refuse it only if it lacks the current token.
+// stale checks a result that Redis refused. Redis must not refuse a result that carries the job's current token.
 func (q *Queue) stale(m history.Move) {
 	if !m.Again {
 		q.counts.totals.Stale++
@@ -107,7 +114,8 @@ func (q *Queue) stale(m history.Move) {
 	}
 }
 
-// reclaim takes a job from a dead session.
+// reclaim takes a job from a dead session. The session must have been marked gone first, so that it cannot claim
+// further jobs.
 func (q *Queue) reclaim(m history.Move) {
 	j := q.from(m, Active)
 	if !q.senders[m.Session].gone && !q.blind {
@@ -134,15 +142,18 @@ func (q *Queue) reclaim(m history.Move) {
 	}
 }
 
-// freeStalls is how many deaths of nodes a job may see beyond its attempts.
+// freeStalls is how many crashes a job may go through in addition to its number of attempts.
 const freeStalls = 5
 
-// stalled checks what the death of a node costs a job: no attempt, unless the job caused it,
-// has only one attempt, or has seen too many deaths. In these cases the earlier deaths count
-// too. Then it checks the place: dead if all attempts are spent, the head of its class after
-// the first two deaths, later a delay.
+// stalled checks what a crash of its node or pull worker (a "stall") does to a job.
+//
+// Take a job with 3 attempts. Its first two stalls put it back into waiting, and later stalls delay it. A stall
+// spends no attempt, unless the job is found to be the cause. The job's 8th stall (3 + freeStalls) makes it dead in
+// any case. A job with one attempt is dead after its first stall.
+//
+// When a stall does spend an attempt, each earlier stall that was free spends an attempt too.
 func (q *Queue) stalled(m history.Move, j Job) {
-	last := j.Max == 1 || j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls // it may not run again
+	last := j.Max == 1 || j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls // the job may not run again
 	switch costs := m.Spent - j.Spent; {
 	case costs == 0 && last:
 		q.violated(Attempts, m.ID, "stall %d cost nothing, with %d attempts allowed", j.Stalls+1, j.Max)
@@ -181,9 +192,9 @@ func (q *Queue) stalled(m history.Move, j Job) {
 	}
 }
 
-// checkCulprit checks that a node's death costs an attempt only for the job that caused
-// it. That job must have stalled at least twice more than each other job of the session.
-// If it ran alone, it must have stalled before. A pull worker gets a job alone after two stalls.
+// checkCulprit checks that a crash costs an attempt only for the job that caused it. That job must have stalled
+// before, and at least two times more than each other job of the dead session. With a pull worker, two earlier
+// stalls are enough, because a worker gets such a job alone.
 func (q *Queue) checkCulprit(m history.Move, j Job) {
 	if m.What == history.Settle {
 		if j.Stalls < 2 {
@@ -232,7 +243,9 @@ func (q *Queue) forget(m history.Move) {
 	q.put(m.ID, j)
 }
 
-// repair reports a repair as a violation: only a queue that lost writes needs one.
+// repair applies a move that fixes inconsistent data: an id without a stored job, or a stored job that is in no
+// state. It always reports a violation, because only a queue that lost writes needs a repair. Package check excuses
+// the violation in that case.
 func (q *Queue) repair(m history.Move) {
 	j := q.jobs[m.ID]
 	if m.What == history.Stray {
@@ -249,8 +262,8 @@ func (q *Queue) repair(m history.Move) {
 	q.put(m.ID, j)
 }
 
-// counted reports whether an earlier move of this step took the same orphan out of another
-// place: both count as one.
+// counted reports whether an earlier move of this step removed the same orphaned id from another state. The queue
+// counts both moves as one orphan.
 func (q *Queue) counted(m history.Move) bool {
 	for _, other := range q.step.Moves {
 		if other.What == history.Orphan && other.ID == m.ID {

@@ -6,6 +6,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// A job can have a unique key. While the job holds the key, an enqueue with the same key is refused, or replaces
+// the job. The model remembers the owner of each key, so that it notices both kinds of mistakes: two jobs that hold
+// one key, and a key that still refuses jobs although its owner no longer holds it.
+
 // owner is the job that took a unique key last.
 type owner struct {
 	id           string
@@ -16,18 +20,20 @@ type owner struct {
 // waits reports whether the job is waiting or delayed.
 func (j Job) waits() bool { return j.Place == Waiting || j.Place == Delayed }
 
-// holds reports whether an owner may refuse other jobs now.
+// holds reports whether an owner still holds its key at the current step, so that the key may refuse other jobs.
 func (q *Queue) holds(o owner) bool {
 	j := q.jobs[o.id]
 	return o.until > q.ms() || j.waits() || j.Place == Active && !o.whileWaiting
 }
 
-// takeKey gives a unique key to a job. Replace and update may take it from a running job. The
-// log does not have the policy, so the model only notes that in Job.Beside.
+// takeKey gives a unique key to a job. The key must be free, except that an enqueue with the policy "replace" or
+// "update" may take it from a running job. The log does not show the policy, so the model notes the running job in
+// Job.Beside, and package check compares that with the call.
 func (q *Queue) takeKey(m history.Move) {
 	j, o := q.from(m, Waiting, Delayed), q.keys[m.Key]
 	j.Key, j.Beside = m.Key, ""
-	if q.step.Script == "revive" && m.Until == o.until { // the time goes on with the revived job
+	// the retried job takes over the time for which the key is held
+	if q.step.Script == "revive" && m.Until == o.until {
 		o.until = 0
 	}
 	switch last := q.jobs[o.id]; {
@@ -51,7 +57,7 @@ func (q *Queue) duplicate(m history.Move) {
 	}
 }
 
-// replace gives a waiting job new content.
+// replace gives a waiting or delayed job new content. The job must be the owner of its unique key.
 func (q *Queue) replace(m history.Move) {
 	j := q.from(m, Waiting, Delayed)
 	if q.keys[j.Key].id != m.ID && !q.blind {
@@ -60,7 +66,8 @@ func (q *Queue) replace(m history.Move) {
 	q.wait(m, Job{Max: m.Max, Key: j.Key}, m.To, m.Due)
 }
 
-// release checks that only its owner deletes a key, and only when it no longer holds it.
+// release checks the deletion of a key. Only the key's owner may delete it, and only after it has stopped holding
+// the key.
 func (q *Queue) release(m history.Move) {
 	switch o := q.keys[m.Key]; {
 	case o.id != m.ID && !q.blind:
@@ -71,7 +78,7 @@ func (q *Queue) release(m history.Move) {
 	q.undo = append(q.undo, set(q.keys, m.Key, owner{}))
 }
 
-// stepHas reports whether the current step has a move of this kind for a job.
+// stepHas reports whether the current step contains a move of this kind for a job.
 func (q *Queue) stepHas(what, id string) bool {
 	return slices.ContainsFunc(q.step.Moves, func(m history.Move) bool { return m.What == what && m.ID == id })
 }

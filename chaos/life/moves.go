@@ -8,7 +8,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// moves are the moves with a method of their own.
+// Each entry of a queue's log lists moves, such as "claim of job 7". Queue.move passes each move to a method for
+// its kind. Most of these methods follow one pattern: they look the job up with from, which checks that the job is
+// in a state that allows the move; they check the move's own rules; and they store the job's new state. This file
+// covers the ordinary moves from the enqueue to the claim, and the actions of operators. endings.go covers the end
+// of an attempt.
+
+// moves maps a kind of move to the method that applies it. Queue.move handles the simplest kinds itself.
 var moves = map[string]func(*Queue, history.Move){
 	history.Store: (*Queue).store, history.Exists: (*Queue).exists, history.Promote: (*Queue).promote,
 	history.Claim: (*Queue).claim, history.SpentOut: (*Queue).skipped, history.Later: (*Queue).skipped,
@@ -25,7 +31,8 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
 
-// deferred is the move that cancels a job of an undo step, until its work has run again.
+// deferred is the move that cancels a job of a flow's undo step. The job stays cancelled until the work that it
+// would undo has run again.
 const deferred = "defer"
 
 func (q *Queue) move(m history.Move) {
@@ -57,8 +64,8 @@ func (q *Queue) move(m history.Move) {
 	}
 }
 
-// from returns the job of a move, which must be in one of these places. If it is not, that is
-// a violation, and the job is taken to be in the first of them.
+// from returns the job that a move changes. The job must be in one of the given places. Otherwise from reports a
+// violation, and returns the job as if it were in the first place, so that the replay can go on.
 func (q *Queue) from(m history.Move, places ...string) Job {
 	j, known := q.jobs[m.ID]
 	switch {
@@ -66,7 +73,7 @@ func (q *Queue) from(m history.Move, places ...string) Job {
 		return j
 	case !known && q.blind:
 		j = Job{Spent: m.Spent, Fence: m.Fence, Session: m.Session}
-		if m.What == history.Settle && (m.Verb == "R" || m.Verb == "D") { // it has spent one
+		if m.What == history.Settle && (m.Verb == "R" || m.Verb == "D") { // m.Spent includes this failure
 			j.Spent--
 		}
 	case !known:
@@ -95,13 +102,13 @@ func (q *Queue) misplaced(m history.Move, j Job) {
 	}
 }
 
-// end puts a job into its last place.
+// end puts a job into the final state that the move names.
 func (q *Queue) end(m history.Move, j Job) {
 	j.Place, j.Until = m.To, m.Until
 	q.put(m.ID, j)
 }
 
-// wait puts a job into waiting or delayed.
+// wait makes a job waiting or delayed, and checks that this state fits its due time.
 func (q *Queue) wait(m history.Move, j Job, to string, due int64) {
 	switch {
 	case to == Delayed && due <= q.ms() && m.What == history.Store:
@@ -127,7 +134,7 @@ func (q *Queue) store(m history.Move) {
 	q.wait(m, Job{Max: m.Max}, m.To, m.Due)
 }
 
-// exists checks that an enqueue was refused only if Redis knows the id.
+// exists checks an enqueue that was refused because of its id: Redis must still know a job with that id.
 func (q *Queue) exists(m history.Move) {
 	if q.jobs[m.ID].Kept() == Nowhere && !q.blind {
 		q.violated(Place, m.ID, "an enqueue was refused as if its id were known")
@@ -177,7 +184,8 @@ func (q *Queue) claim(m history.Move) {
 	}
 }
 
-// skipped moves a job that a claim found but did not take.
+// skipped applies a move for a job that a claim found but did not take. The job was either postponed because it has
+// been through two crashes, or made dead because it has no attempt left.
 func (q *Queue) skipped(m history.Move) {
 	j := q.from(m, Waiting)
 	if m.What == history.Later {
@@ -216,7 +224,8 @@ func (q *Queue) reschedule(m history.Move) {
 	q.wait(m, j, m.To, m.Due)
 }
 
-// remove takes a job away. Its id stays known if a caller had chosen it.
+// remove applies an operator's removal of a job. If the producer had chosen the id, Redis keeps the id reserved for
+// a while, in an ended state.
 func (q *Queue) remove(m history.Move) {
 	q.counts.totals.Removed++
 	q.from(m, m.From)
@@ -229,7 +238,8 @@ func (q *Queue) remove(m history.Move) {
 	q.put(m.ID, j)
 }
 
-// redo deletes an ended job of a flow, so that its id is free. A removed job is in completed.
+// redo deletes an ended job of a flow, so that a retry of the flow can enqueue the same id again. The reserved id
+// of a removed job counts as completed here.
 func (q *Queue) redo(m history.Move) {
 	if j := q.from(m, m.From); !j.Over() {
 		q.violated(Place, m.ID, "it was deleted to run again while it was %s", j.Place)
@@ -237,7 +247,7 @@ func (q *Queue) redo(m history.Move) {
 	q.put(m.ID, Job{})
 }
 
-// reserve puts an unknown id into cancelled.
+// reserve blocks the id of a job that a cancelled flow has not yet enqueued, by storing the id as cancelled.
 func (q *Queue) reserve(m history.Move) {
 	if place := q.jobs[m.ID].Kept(); place != Nowhere {
 		q.violated(Place, m.ID, "its id was reserved while it was %s", place)
@@ -256,7 +266,8 @@ func (q *Queue) retire() {
 	q.counts.paused, q.counts.limit, q.counts.capacity = false, 0, 0
 }
 
-// endSession marks a session that may claim here no more.
+// endSession notes that a session has left or was declared dead, so that any later claim of that session is a
+// violation.
 func (q *Queue) endSession(m history.Move) {
 	s := q.senders[m.ID]
 	if s.gone && q.name == Cluster {
@@ -266,7 +277,8 @@ func (q *Queue) endSession(m history.Move) {
 	q.undo = append(q.undo, set(q.senders, m.ID, s))
 }
 
-// tick checks that the ticks of a schedule only rise, and that none fires early.
+// tick checks that each tick of a schedule is later than the previous tick, does not fire early, and stores its job
+// in the same step.
 func (q *Queue) tick(m history.Move) {
 	last := q.ticks[m.Key]
 	if m.Due <= last {

@@ -2,8 +2,12 @@ package life
 
 import "github.com/kelpiehq/kelpie/chaos/history"
 
-// save checks that only the current attempt stores a value. A new value resets the count of
-// crashes. The model does not know the limit of 100 errors, which no run reaches.
+// A long job can save its progress, and can sleep until it gets a signal. The model checks two things about such
+// jobs. An attempt that has lost its job must not overwrite the progress of a newer attempt. And a sleeping job
+// must not be woken unless its signal has come.
+
+// save checks that only the current attempt of a job stores a value. A changed value shows progress, so it resets
+// the job's count of crashes. The model leaves out Kelpie's limit of 100 errors, which no run reaches.
 func (q *Queue) save(m history.Move) {
 	j, known := q.jobs[m.ID]
 	switch {
@@ -16,7 +20,7 @@ func (q *Queue) save(m history.Move) {
 	}
 }
 
-// wake ends the delay of a job, which needs its signal in the same step.
+// wake makes a delayed job waiting. The same step must deliver the job's signal.
 func (q *Queue) wake(m history.Move) {
 	j := q.from(m, Delayed)
 	if !q.stepHas(history.Signal, m.ID) {
