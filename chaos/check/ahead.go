@@ -8,14 +8,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// heldJob is an attempt that waited in a pull worker for a slot.
+// A pull worker may prefetch jobs: it gets more jobs than it has free slots, and holds the extra jobs "ahead" until
+// a slot is free. If the worker dies meanwhile, Kelpie cannot know which of its jobs had started. So some jobs must
+// never be prefetched, such as a job with only one attempt left. The rule Ahead checks each job that a worker's
+// ledger records as prefetched, and that no job both ran and was given back. takenahead.go does the first check for
+// nodes.
+
+// heldJob is a prefetched job that waited in a pull worker for a free slot.
 type heldJob struct {
-	history.Mark       // its arrival
+	history.Mark       // the ledger's line about its arrival
 	until        int64 // T at which it started or was given back, or never
 }
 
-// checkAhead checks which jobs pull workers got ahead, and that those which they gave back did not
-// run. checkAnswers and the model of a job check that they returned without spending an attempt.
+// checkAhead checks which jobs the pull workers prefetched, and that no job ran after its worker had given it back.
+// That a job which was given back spends no attempt is checked elsewhere, by checkAnswers and the model in package
+// life.
 func (j *judge) checkAhead() {
 	if j.h.Run.Settings.PullAhead == 0 {
 		return
@@ -49,7 +56,8 @@ func (j *judge) checkGivenBack(a *attempt, worker string) {
 	}
 }
 
-// checkHeld follows the limits and rates in the log, and checks the claim of each held job.
+// checkHeld checks the claim of each prefetched job. It walks through the log, because the check depends on the
+// limit and the rate that the queue had at the time of the claim.
 func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 	limits, rates := map[string]int{}, map[string]int{}
 	for _, s := range j.h.Steps {
@@ -73,7 +81,7 @@ func (j *judge) checkHeld(held map[*attempt]*heldJob) {
 	}
 }
 
-// checkMayWait checks that a job may wait for a slot. limited says that its queue had a limit or a rate.
+// checkMayWait checks that a job was allowed to be prefetched. limited says that its queue had a limit or a rate.
 func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 	j.checked(Ahead, 1)
 	earlier := j.log.byJob[a.key][:slices.Index(j.log.byJob[a.key], a)]
@@ -85,7 +93,8 @@ func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 		why = "its queue had a limit or a rate"
 	case slices.ContainsFunc(j.calls.made[a.key], func(c *call) bool { return c.Group != "" }):
 		why = "it has a group"
-	case len(earlier) > 0 && j.crashes(earlier[len(earlier)-1]) > 0 && len(j.log.when[history.Revive][a.key]) == 0: // a retry forgets crashes
+	// an operator's retry resets the crashes
+	case len(earlier) > 0 && j.crashes(earlier[len(earlier)-1]) > 0 && len(j.log.when[history.Revive][a.key]) == 0:
 		why = "it had seen a crash"
 	default:
 		return
@@ -93,7 +102,7 @@ func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 	j.violated(Ahead, "%s got %s with fence %d ahead, but %s", worker, a.key, a.fence, why)
 }
 
-// holdsAt reports whether a job of a queue waited in a worker at some time.
+// holdsAt reports whether a prefetched job of the queue was waiting in a worker at time t.
 func holdsAt(held map[*attempt]*heldJob, queue string, t int64) bool {
 	for _, h := range held {
 		if h.Queue == queue && h.T <= t && t <= h.until && h.until != never {
@@ -103,7 +112,8 @@ func holdsAt(held map[*attempt]*heldJob, queue string, t int64) bool {
 	return false
 }
 
-// countFaultsAhead counts the signals that hit a worker while jobs waited in it.
+// countFaultsAhead counts, for Coverage, the kills, stops and freezes that hit a worker while it held prefetched
+// jobs.
 func (j *judge) countFaultsAhead(held map[*attempt]*heldJob) {
 	events := map[string]string{"KILL": KillsAhead, "TERM": StopsAhead, "STOP": FreezesAhead}
 	for _, b := range j.faults.all {

@@ -13,6 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// After the last fault of a chaos run, all jobs must end within a time limit. The run then takes a snapshot of
+// Redis (history.Final). The first half of this file checks that snapshot: each job is in exactly one state, and
+// the states and counters match the replay of the log. That catches a script which logs one thing and does another.
+//
+// The second half measures two times for the report: how long the jobs of a killed node took to run again, and how
+// late delayed jobs started.
+
 // checkFinalState checks the final contents of the queues for consistency, and compares them with
 // the log. It needs a run in which all jobs ended.
 func (j *judge) checkFinalState() {
@@ -30,7 +37,8 @@ func (j *judge) checkFinalState() {
 	}
 }
 
-// places returns the place of each id, and checks that it has one place and a body.
+// places returns the place (the state) of each job id in the snapshot of a queue. It checks that no id is in two
+// places, that each id has a stored body, and that each body has a place.
 func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 	where := map[string]string{}
 	for _, place := range slices.Sorted(maps.Keys(q.Places)) {
@@ -55,7 +63,8 @@ func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 	return where
 }
 
-// compareWithModel compares the final contents of a queue with the state of its model.
+// compareWithModel compares the snapshot of a queue with the state that the replay of its log has reached. A
+// completed or cancelled job may be missing if its retention is over.
 func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[string]string, model *life.Queue) {
 	us, _, known := j.h.Clock.Redis(j.h.Final.T)
 	us += j.h.Run.ClocksAhead[name] * 1000
@@ -82,7 +91,7 @@ func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[st
 	}
 }
 
-// spentOf returns the first number of a value of tries.
+// spentOf returns the first number in an entry of the hash "tries", which is the job's count of spent attempts.
 func spentOf(tries string) int {
 	first, _, _ := strings.Cut(tries, " ")
 	n, _ := strconv.Atoi(first) // 0 if it is no number, as in the scripts
@@ -154,8 +163,9 @@ func (j *judge) checkAllEnded() {
 	j.violated(Settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
 }
 
-// measureRecovery follows the jobs of each killed node until they ran again. If no kill found
-// free slots, it follows them until they were back in their queues.
+// measureRecovery measures, for each kill of a node, the time until the node's jobs ran again. It counts only the
+// kills after which other nodes had free slots. If there is no such kill, it measures the time until the jobs were
+// back in their queues instead.
 func (j *judge) measureRecovery() {
 	over := map[string]int64{}
 	for _, c := range j.log.condemned {
@@ -188,13 +198,14 @@ func (j *judge) measureRecovery() {
 	j.v.Recovery = buckets(took, 250)
 }
 
-// recovered measures the recovery after one kill.
+// recovered measures the recovery after one kill. condemned is the time at which the killed session was declared
+// dead.
 func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recovery {
 	k := Recovery{
 		N: b.n, Kind: b.kind, Node: h.Target, Session: h.Session, T: h.T, Jobs: len(h.Held), Sweeper: h.Sweeper,
 		Noticed: j.noticed(h), Condemned: max(condemned-h.T, 0),
 	}
-	var from int64 = never // of the first job's reclaim, µs of Redis
+	var from int64 = never // when the first job was reclaimed, in µs of Redis's clock
 	whole := true
 	for _, held := range h.Held {
 		queue, id, _ := strings.Cut(held, "/")
@@ -205,7 +216,9 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 		moved := j.at(history.Step{US: a.end.us, T: h.T})
 		k.Moved = max(k.Moved, moved-h.T)
 		if a.end.to != life.Waiting || j.h.Run.Settings.PullWorkers > 0 && j.crashes(a) >= 2 {
-			continue // it is delayed, has ended, or is a suspect that waits for a worker without one
+			// the job is delayed or has ended, or it is a suspect and must wait for a worker that runs no other
+			// suspect
+			continue
 		}
 		from = min(from, a.end.us)
 		next := j.nextRun(a, h.T)
@@ -220,12 +233,14 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 	}
 	k.RedisUp = j.faults.during(h.T, h.T+max(k.Running, k.Moved), harmsLinks) == nil
 	if us, _, known := j.h.Clock.Redis(h.T + k.Running); known && from < us {
-		k.Free = j.slots.free(from, us) || j.h.Run.Settings.PullWorkers > 0 // their slots are unknown, so each kill counts
+		// the slots of pull workers are unknown, so each kill counts
+		k.Free = j.slots.free(from, us) || j.h.Run.Settings.PullWorkers > 0
 	}
 	return k
 }
 
-// crashes counts the attempts of a job up to a that ended with the death of a node or a pull worker.
+// crashes counts the attempts of a job, up to and including a, that ended with the death of a node or a pull
+// worker.
 func (j *judge) crashes(a *attempt) (n int) {
 	all := j.log.byJob[a.key]
 	for _, one := range all[:slices.Index(all, a)+1] {
@@ -246,7 +261,7 @@ func (j *judge) lastOf(k key, session string) *attempt {
 	return nil
 }
 
-// nextRun returns the first run of a job after t under another claim.
+// nextRun returns the first run of a's job that started after t and belongs to another attempt, or nil.
 func (j *judge) nextRun(a *attempt, t int64) *run {
 	for _, r := range j.runs.byJob[a.key] {
 		if r.T > t && r.claim != a {
@@ -256,8 +271,8 @@ func (j *judge) nextRun(a *attempt, t int64) *run {
 	return nil
 }
 
-// noticed returns how long after a kill another node first saw fewer members; 0 if
-// no sample of the next minute shows it.
+// noticed returns how long after a kill another node first saw fewer members in gossip. It returns 0 if no sample
+// of the next minute shows that.
 func (j *judge) noticed(h history.FaultEvent) int64 {
 	i, _ := slices.BinarySearchFunc(j.h.Samples, h.T, func(s history.Sample, t int64) int { return cmp.Compare(s.T, t) })
 	if i == 0 {
@@ -277,8 +292,8 @@ func (j *judge) noticed(h history.FaultEvent) int64 {
 	return 0
 }
 
-// measureLateness measures how long after their due time delayed jobs were claimed. It
-// leaves out jobs that were held, and those during an outage.
+// measureLateness measures how long after their due time delayed jobs were claimed. It leaves out jobs that had a
+// reason to wait (see wasHeld), and jobs that waited during a fault of Redis or the network.
 func (j *judge) measureLateness() {
 	var late []float64
 	for _, a := range j.log.attempts {
@@ -310,7 +325,8 @@ func (j *judge) recordQuantile(values []float64, measure string, share float64) 
 	j.v.Measures[measure] = values[min(max(i, 0), len(values)-1)]
 }
 
-// buckets counts values in ranges whose size doubles from first on.
+// buckets builds a histogram of the values. The first bucket ends at first, and each further upper bound is twice
+// the previous one.
 func buckets(values []float64, first float64) []Bucket {
 	if len(values) == 0 {
 		return nil

@@ -10,17 +10,29 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// A broken node fails or crashes on each job, so it always has free slots and could use up the attempts of healthy
+// jobs. Kelpie's circuit breakers must prevent that (see docs/reference/breaker.md). The rule Breaker checks them
+// in three situations that chaos runs create:
+//
+//   - The handlers of one node fail. That node must take few jobs, be named to the operator, and recover once it is
+//     healed.
+//   - One node crashes again and again. No healthy job may end up dead.
+//   - The handlers of all nodes fail. At least half of the nodes must keep working, and the retries must outlast
+//     the outage.
+//
+// misses.go defines when a job is "at risk", and when a node is "doubtful".
+
 // Times are in µs.
 const (
 	second         = int64(time.Second / time.Microsecond)
-	opensWithin    = 2 * second
-	joinsWithin    = second / 2 // a new process is in the log so soon after it has read its misses
+	opensWithin    = 2 * second // a node has this long to react to its failures
+	joinsWithin    = second / 2 // from a new process reading its failures until it appears in the log
 	longestPause   = 30 * second
 	recoversWithin = 5 * second  // after its last pause, a healed node runs several jobs at a time
-	namedWithin    = 20 * second // a fault of one node that lasts so long must lead to its name
+	namedWithin    = 20 * second // a node that is sick for this long must be named
 
 	claimWindow   = 3 * second
-	pausingClaims = 4 // a node with an open breaker has at most so many in a claimWindow
+	pausingClaims = 4 // the most claims in a claimWindow by a node with an open breaker
 
 	deadInOutage = 5 // jobs that may die while the handlers of all nodes fail
 )
@@ -55,8 +67,10 @@ func (j *judge) checkBreakers() {
 	j.checkNames(sick)
 }
 
-// checkLeaving checks that the only sick node starts no job at risk that has mostly missed there, and
-// none at all once it is doubtful. Its patience does not end, since the others keep completing jobs.
+// checkLeaving checks that the only sick node leaves jobs at risk to the other nodes. It must not start such a job
+// if the job has mostly failed or crashed there, and must start no job at risk at all once the node is doubtful.
+// Kelpie limits how long a node leaves a job, but that limit plays no part here, because the other nodes keep
+// completing jobs.
 func (j *judge) checkLeaving(node string, from, to int64) {
 	for _, r := range j.runs.all {
 		if r.Node != node || r.T < from || r.T > to || r.claim == nil {
@@ -74,8 +88,9 @@ func (j *judge) checkLeaving(node string, from, to int64) {
 	}
 }
 
-// knownUntil returns the time until which a node must know its misses when it claims a job. In a crash
-// loop the sweeper counts them, and a new process reads them before it starts a job at risk.
+// knownUntil returns a time of Redis's clock. When a node makes this claim, it must know all its failures and
+// crashes from before that time. That is usually 2 s before the claim. In a crash loop it can be later: the sweeper
+// counts the crashes, and a new process must read them before it starts a job at risk.
 func (j *judge) knownUntil(claim *attempt) int64 {
 	us := claim.us - opensWithin
 	isCrashLoop := slices.ContainsFunc(j.faults.all, func(f *fault) bool { return f.is("crash-loop") })
@@ -87,8 +102,8 @@ func (j *judge) knownUntil(claim *attempt) int64 {
 	return us
 }
 
-// checkDeadJobs needs a load in which each job fails always or never. Those that fail must be dead.
-// The others must not be, if they have three attempts.
+// checkDeadJobs checks the jobs after a crash loop. It needs a load in which each job fails either always or never.
+// A job that always fails must end dead. A healthy job must not end dead if it has at least three attempts.
 func (j *judge) checkDeadJobs() {
 	for _, k := range sorted(j.log.byJob) {
 		j.checked(Breaker, 1)
@@ -103,7 +118,8 @@ func (j *judge) checkDeadJobs() {
 	}
 }
 
-// checkNames checks that operators got the names of the sick nodes, and of no other node.
+// checkNames checks that Kelpie named each node that was sick for long enough as the cause of failures, and named
+// no other node.
 func (j *judge) checkNames(sick map[string]*fault) {
 	named := map[string]bool{}
 	for _, s := range j.h.Samples {
@@ -133,7 +149,9 @@ func (j *judge) claimsOf(node string, from, to int64) (claims []*attempt) {
 	return claims
 }
 
-// checkPausing checks that the only failing node takes few jobs, and runs no last attempt.
+// checkPausing checks that the only failing node claims few jobs, and runs no last attempt. Suppose that a node
+// with 4 workers fails for 8 s. It may claim 10 jobs until it is doubtful, 2 × 4 that are already under way, and
+// one job after each of 4 pauses, which double from 1 s. That allows 22 claims.
 func (j *judge) checkPausing(node string, from, to int64) {
 	j.checked(Breaker, 1)
 	pauses := bits.Len64(uint64((to-from)/second+1)) + int((to-from)/longestPause)
@@ -148,8 +166,9 @@ func (j *judge) checkPausing(node string, from, to int64) {
 	}
 }
 
-// checkHealed checks that a node closes its breaker and runs several jobs at a time after its last
-// pause. That pause is at most a second longer than all before it.
+// checkHealed checks that a healed node closes its breaker, and runs several jobs at a time again. The node first
+// has to sit out its current pause. Because pauses double, that pause is at most a second longer than all earlier
+// pauses together. So after a fault of 8 s, the node has 9 s plus recoversWithin.
 func (j *judge) checkHealed(node string, from, healed int64) {
 	by := healed + min(healed-from+second, longestPause) + recoversWithin
 	j.checked(Breaker, 1)
@@ -167,10 +186,12 @@ func (j *judge) checkHealed(node string, from, healed int64) {
 	j.violated(Breaker, "%s ran %d jobs in the %d s after it was healed, and never two at a time", node, len(runs), (by-healed)/second)
 }
 
-// leastLoad is the number of jobs a second below which one node could take them all.
+// leastLoad is the load, in jobs a second, that checkHalfWorks needs. With fewer jobs, one node could take them
+// all, and the other nodes would look paused.
 const leastLoad = 20
 
-// checkHalfWorks checks that at least half of the live nodes keep claiming while all of them fail.
+// checkHalfWorks checks that at least half of the live nodes keep claiming jobs while the handlers of all nodes
+// fail.
 func (j *judge) checkHalfWorks(f *fault) {
 	if s := j.h.Run.Settings; float64(s.Jobs) < leastLoad*s.Duration.Seconds() {
 		return
@@ -194,8 +215,8 @@ func (j *judge) checkHalfWorks(f *fault) {
 	}
 }
 
-// checkOutage checks that the retries have waited while the handlers of all nodes failed, and have run afterwards.
-// The load must have only healthy jobs.
+// checkOutage checks that jobs survive a time in which the handlers of all nodes fail: their retries must wait for
+// the end of that outage, and then run. It needs a load that has only healthy jobs.
 func (j *judge) checkOutage(f *fault) {
 	j.checked(Breaker, 1)
 	dead, waiting := 0, 0

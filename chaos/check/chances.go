@@ -7,8 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// countChance counts a move that meets an attempt in a situation of package chance. It is called
-// before the move is applied.
+// Some of Kelpie's protections act only in rare situations, such as a cancel of a job whose node has just died. A
+// chaos run that never meets the situation proves nothing about the protection. So a scenario can require these
+// situations (package evidence names them), the run provokes them, and the functions here count how often they
+// really arose. Too few make the verdict UNKNOWN.
+//
+// The functions count the situation and not Kelpie's reaction. A build with a planted bug then reaches the same
+// count, and fails instead of being UNKNOWN.
+
+// countChance counts a move that meets a running attempt in a rare situation: the late result of an older attempt,
+// or the reclaim of a cancelled job from a dead node. It must be called before the move is applied.
 func (j *judge) countChance(k key, m history.Move) {
 	attempts := j.log.byJob[k]
 	if len(attempts) == 0 || attempts[len(attempts)-1].end != nil {
@@ -24,7 +32,7 @@ func (j *judge) countChance(k key, m history.Move) {
 	}
 }
 
-// countChances counts the situations of package chance in a step of an ended flow.
+// countChances counts the rare situations in one step of a flow that has ended.
 func (f *flow) countChances(s history.FlowStep) {
 	for _, job := range f.final.Steps[s.Name].List {
 		k := key{s.Queue, job.ID}
@@ -42,8 +50,8 @@ func (f *flow) countChances(s history.FlowStep) {
 	}
 }
 
-// completedDuringLostLooks reports whether an attempt completed while a fault dropped the replies
-// of flowlook.lua.
+// completedDuringLostLooks reports whether an attempt completed while a fault dropped the replies of flowlook.lua,
+// the script with which the sweeper looks at the jobs of flows.
 func (j *judge) completedDuringLostLooks(a *attempt) bool {
 	if a.end == nil || a.end.verb != "C" {
 		return false

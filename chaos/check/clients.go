@@ -11,13 +11,21 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// Producers and operators record each call to Kelpie and its reply. The judge compares these replies with the log
+// of what Redis really did. This is where Kelpie's main promise is checked: a job whose enqueue succeeded must be
+// in the log and must end (rule Lost). In the other direction, each job in the log must come from some call (rule
+// Phantom), and so must each cancel, retry or removal.
+//
+// Faults break calls halfway. A call without a reply has the phase Unknown: it may or may not have taken effect,
+// and the checks allow both.
+
 // exists is the Error of an enqueue that was refused because the id is known.
 const exists = "exists"
 
-// call is a call of a producer for one job.
+// call is one call of a producer or an operator, merged from its two lines in the history.
 type call struct {
 	history.Op       // its first line, with the id if it is known
-	ended      int64 // T; never: it has no end
+	ended      int64 // T of the reply; never if there is none
 	phase      string
 	err        string
 }
@@ -32,14 +40,13 @@ func (c *call) String() string { return fmt.Sprintf("%s/%d", c.Client, c.N) }
 // calls are all calls, in the order of their start.
 type calls struct {
 	all   []*call
-	byOp  map[string]*call
-	made  map[key][]*call // enqueues that may have made a job of that id
-	acts  []*call         // on all jobs of a queue, that may have changed something
+	byOp  map[string]*call // by "<client>/<n>"
+	made  map[key][]*call  // the enqueues that may have created each job
+	acts  []*call          // bulk operations on a queue that may have taken effect
 	edits []*call
 }
 
-// bulk reports whether a bulk operation on the queue may have made a move of this kind at
-// t.
+// bulk reports whether a bulk operation on the queue can explain a move of this kind at time t.
 func (c *calls) bulk(what, queue string, t int64) bool {
 	return slices.ContainsFunc(c.acts, func(a *call) bool {
 		return moved[a.Verb] == what && a.Queue == queue && t >= a.T-clockSlop && (a.phase == history.Unknown || t <= a.ended+clockSlop)
@@ -91,7 +98,7 @@ func (j *judge) checkProducers() {
 	j.checkPhantoms()
 }
 
-// checkAccepted checks that the log has an accepted job, and that it ended.
+// checkAccepted checks that the log contains the job of a successful enqueue, and that the job has ended.
 func (j *judge) checkAccepted(c *call) {
 	k := c.key()
 	st := j.log.stored[k]
@@ -114,7 +121,8 @@ func (j *judge) checkAccepted(c *call) {
 	}
 }
 
-// checkMissing judges an accepted job that is not in the log.
+// checkMissing judges an accepted job that is not in the log. The job counts as lost. That is a violation unless a
+// fault made Redis lose writes soon after the enqueue, within the window that the run allows.
 func (j *judge) checkMissing(c *call, k key, st *stored) {
 	if j.h.Final == nil {
 		j.undecided(Lost, logMayEndEarly)
@@ -144,9 +152,9 @@ func (j *judge) lost(k key) {
 	}
 }
 
-// checkPhantoms looks for stored jobs that nobody enqueued. A job is matched to its call by its
-// id, or by the call that its payload names. Each unmatched job needs one call with an
-// unknown outcome.
+// checkPhantoms looks for stored jobs that nobody enqueued. It matches a job to its call by the job's id, or by the
+// call that the payload names. A call without a reply may have stored a job whose id nobody knows, so each such
+// call excuses one unmatched job.
 func (j *judge) checkPhantoms() {
 	open := map[string]int{} // by queue: calls whose outcome and id are unknown
 	for _, c := range j.calls.all {
@@ -173,7 +181,8 @@ func (j *judge) checkPhantoms() {
 	}
 }
 
-// moved maps the verb of a call to its move in the log. A mark counts as a cancel.
+// moved maps the verb of a call to the move that it causes in the log. The cancel of an active job is logged as a
+// mark, which the replay counts as a cancel too.
 var moved = map[string]string{
 	"enqueue": history.Store, "reschedule": history.Reschedule, "revive": history.Revive, "cancel": history.Cancel,
 	"remove": history.Remove, "purge": history.Remove,
@@ -182,11 +191,12 @@ var moved = map[string]string{
 // changing lists the moves that happen only on a client's request.
 var changing = []string{history.Store, history.Reschedule, history.Revive, history.Cancel, history.Remove, history.Redo}
 
-// bounds is how often something was done to a job, by what callers were told.
+// bounds is the least and the most times that an operation can have been applied to a job, judging by the replies
+// to the callers.
 type bounds struct{ least, most int }
 
-// checkCallCounts compares how often calls succeeded for a job with how often the log has
-// the move.
+// checkCallCounts compares the number of calls for each job with the number of matching moves in the log. If two
+// retries of a job succeeded and a third got no reply, the log must contain two or three retries.
 func (j *judge) checkCallCounts() {
 	for _, what := range changing {
 		byJob, moves := map[key]bounds{}, j.log.changes[what]
@@ -208,15 +218,16 @@ func (j *judge) checkCallCounts() {
 		}
 		for _, k := range sorted(byJob) {
 			b := byJob[k]
-			if n := moves[k]; n < b.least && what != history.Store { // which is checked by rule lost
+			if n := moves[k]; n < b.least && what != history.Store { // the rule Lost checks missing stores
 				j.notInLog(Linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
 			}
 		}
 	}
 }
 
-// bounds adds a call to those of its job. A second cancel of a marked job gets the
-// same reply and changes nothing.
+// bounds returns b with one more call counted. Several successful cancels of an active job need only one move,
+// because a repeated cancel gets the same reply and changes nothing. If Redis may have lost writes, any number of
+// moves is allowed.
 func (j *judge) bounds(c *call, b bounds) bounds {
 	b.most++
 	switch {
@@ -232,8 +243,8 @@ func (j *judge) bounds(c *call, b bounds) bounds {
 	return b
 }
 
-// checkPauses checks that the log has every pause, resume and limit that was acknowledged. The
-// model compares claims with pauses and limits.
+// checkPauses checks that the log contains every pause, resume and limit that Kelpie has acknowledged. The model in
+// package life checks that claims obey them.
 func (j *judge) checkPauses() {
 	for _, c := range j.calls.all {
 		if c.Verb != history.Pause && c.Verb != history.Resume && c.Verb != history.Limit || c.phase != history.OK {
@@ -252,7 +263,7 @@ func (j *judge) checkPauses() {
 	}
 }
 
-// hold is a pause, its end or a limit in the log.
+// hold is a move in the log that pauses a queue, resumes it, or changes its limit.
 type hold struct {
 	t, us int64
 	what  string

@@ -8,23 +8,29 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// edited is the rule for edits and moves. It is made for runs in which Redis loses no writes, no
-// id is in two queues, and no dead job is retried.
+// In some chaos runs, "kelpie jobs edit" changes jobs and moves them between queues, and the run kills that command
+// halfway. A move takes three steps: the job leaves its old queue, arrives in the new queue, and then "departs",
+// which tells the old queue that the move is finished. A kill between these steps must neither lose the job nor
+// leave it in both queues. Each queue has its own log, so the judge follows each job from one log to the next. It
+// also checks that a job runs with the values of its last edit.
+
+// edited is the name of the rule for edits and moves. The rule assumes that Redis loses no writes, that no two jobs
+// share an id across queues, and that no dead job is retried.
 const edited = "edits"
 
-// jobEvent is a move of a job, with its step.
+// jobEvent is one change of a job in the log, with the log entry that contains it.
 type jobEvent struct {
 	history.Move
 	step history.Step
 }
 
-// journey follows one job from queue to queue. It needs no common clock for that: where the job leaves
-// one log, it must be the next to arrive in another.
+// journey follows one job from queue to queue. It does not need a common clock of the logs: after the job has left
+// one queue, its next event in the target queue must be the arrival.
 type journey struct {
 	*judge
 	id       string
 	ahead    map[string][]jobEvent      // by queue: the events that are still to come
-	killed   map[string]map[string]bool // the clients that were killed, by where; all jobs share it
+	killed   map[string]map[string]bool // killed clients, by the point of the kill; shared by all jobs
 	hasMoved bool
 
 	// What the last edits have set.
@@ -60,7 +66,7 @@ func (j *judge) checkEdits() {
 	}
 }
 
-// next returns the next event of the job in a queue, or one without a move.
+// next returns the job's next event in a queue, or the zero value if there is none.
 func (y *journey) next(queue string) (e jobEvent) {
 	if list := y.ahead[queue]; len(list) > 0 {
 		e, y.ahead[queue] = list[0], list[1:]
@@ -68,7 +74,7 @@ func (y *journey) next(queue string) (e jobEvent) {
 	return e
 }
 
-// follow begins in the queue that has stored the job.
+// follow checks all events of the job, starting in the queue in which it was enqueued.
 func (y *journey) follow(queue string) {
 	for e := y.next(queue); e.What != ""; e = y.next(queue) {
 		y.checked(edited, 1)
@@ -94,7 +100,8 @@ func (y *journey) follow(queue string) {
 	y.checkEnd(key{queue, y.id})
 }
 
-// apply takes over the values of the command that has made a step: the last one that began before it.
+// apply finds the edit command that caused an event, and remembers the values that the command set. That command is
+// the last matching one that began before the event.
 func (y *journey) apply(e jobEvent) {
 	for _, c := range slices.Backward(y.calls.edits) {
 		if c.Queue == e.step.Queue && c.Due <= e.step.US/1000 && (c.ID == "" || c.ID == y.id) {
@@ -106,7 +113,9 @@ func (y *journey) apply(e jobEvent) {
 	y.last = &call{}
 }
 
-// move checks the other two steps of a move. It returns false if the job is lost.
+// move checks that a job which has left its queue arrives in the target queue, and departs from the old queue. It
+// returns false if the job never arrived. If two of these steps came from different clients, the first client was
+// killed between them, which counts for Coverage.
 func (y *journey) move(left jobEvent) bool {
 	k := key{left.step.Queue, y.id}
 	arrived, departed := y.next(y.last.Target), y.next(k.queue)
@@ -135,7 +144,8 @@ func (y *journey) move(left jobEvent) bool {
 	return true
 }
 
-// checkRun compares the run of a claim with the last edits. A claim may have no run.
+// checkRun checks that the handler of a claim got the job with the values of its last edits. A claim need not have
+// a run.
 func (y *journey) checkRun(claim jobEvent) {
 	k := key{claim.step.Queue, y.id}
 	for _, r := range y.runs.byJob[k] {

@@ -10,25 +10,35 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// Kinds of faults, by what they can do. Package fault has them all.
+// Some bad things are allowed if a fault explains them: a killed node may be declared dead, and a Redis that was
+// set back may lose a job. So most checks of the judge ask a question about the faults of the run, such as "can a
+// fault have silenced this session?" or "can Redis have lost writes after this time?". The type faults answers
+// these questions from the recorded fault events.
+//
+// The end of the file collects the counts for Coverage, which show whether enough happened in the run for a PASS to
+// mean anything.
+
+// The kinds of faults, grouped by the harm that they can do. Package fault describes each kind.
 var (
-	// onConnections keep a node from Redis. onCommands do it only if they hit heartbeats.
+	// onConnections cut a node off from Redis. onCommands hit single commands, so they silence a node only if they
+	// hit its heartbeats.
 	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug", "machine-cut", "machine-link", "machine-lossy"}
 	onCommands    = []string{"hold", "late", "lose"}
 	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
-	// onRedis keep all nodes from Redis, or Redis from writing.
+	// onRedis cut all nodes off from Redis, or keep Redis from writing.
 	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover", "redis-stop", "master-kill", "shard-pause", "slot-move"}
-	// losing can cost Redis acknowledged writes.
+	// losing can make Redis lose writes that it has acknowledged.
 	losing = []string{"redis-kill", "redis-loading", "redis-disk", "flush-all", "rollback", "failover", "redis-stop", "master-kill"}
 )
 
 const (
 	never     = math.MaxInt64
 	clockSlop = 100_000 // µs of tolerance between two clocks
+	// aftermath is how long the effects of a fault may outlast its repair.
 	aftermath = 5 * time.Second
 )
 
-// fault is a fault as it happened.
+// fault is one fault as it really happened, merged from its events.
 type fault struct {
 	n          int
 	kind       string
@@ -92,7 +102,7 @@ func (b *fault) add(s history.FaultEvent) {
 // is reports whether the fault is of one of these kinds.
 func (b *fault) is(kinds ...string) bool { return slices.Contains(kinds, b.kind) }
 
-// loses reports whether the fault may have cost Redis writes.
+// loses reports whether the fault may have made Redis lose writes.
 func (f *faults) loses(b *fault) bool {
 	return b.is(losing...) && !(b.is("redis-kill", "redis-loading") && f.syncsEachWrite)
 }
@@ -118,8 +128,9 @@ func nodeOf(session string) string {
 	return session
 }
 
-// causeOfDeath returns the fault that explains why a session was declared dead at t, or
-// nil. born is when the session was first seen.
+// causeOfDeath returns the fault that explains why a session was declared dead at t, or nil. born is when the
+// session was first seen. A kill or SIGTERM explains the death of the session that it hit, at any later time. A
+// temporary fault of the node, such as a freeze, explains it only until the grace time after the fault's end.
 func (f *faults) causeOfDeath(session string, born, t int64) *fault {
 	for _, b := range slices.Backward(f.all) {
 		for _, h := range b.hits {
@@ -139,8 +150,8 @@ func (f *faults) causeOfDeath(session string, born, t int64) *fault {
 	return nil
 }
 
-// lossAfter returns the first fault that can have cost Redis a write acknowledged at
-// t, and its time.
+// lossAfter returns the first fault that can have made Redis lose a write that was acknowledged at t, and the time
+// of the fault's hit. It returns nil if there is no such fault.
 func (f *faults) lossAfter(t int64) (*fault, int64) {
 	for _, b := range f.all {
 		if !f.loses(b) {
@@ -155,7 +166,7 @@ func (f *faults) lossAfter(t int64) (*fault, int64) {
 	return nil, 0
 }
 
-// lossWithin returns a fault that can have cost Redis writes between two times.
+// lossWithin returns a fault that hit between two times and can have made Redis lose writes, or nil.
 func (f *faults) lossWithin(from, to int64) *fault {
 	for _, b := range f.all {
 		for _, h := range b.hits {
@@ -170,8 +181,8 @@ func (f *faults) lossWithin(from, to int64) *fault {
 // lossBefore reports whether Redis may have lost writes before t.
 func (f *faults) lossBefore(t int64) bool { return f.lossWithin(math.MinInt64/2, t) != nil }
 
-// during returns a fault that pick accepts and that lasted at some time between from
-// and to, with its aftermath.
+// during returns a fault that pick accepts and that was in effect at some time between from and to, or nil. A fault
+// stays in effect for aftermath after its end.
 func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 	for _, b := range f.all {
 		if b.begin <= to && (b.end == never || b.end+aftermath.Microseconds() >= from) && pick(b) {
@@ -181,7 +192,8 @@ func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 	return nil
 }
 
-// harmsRedis and harmsLinks pick faults for during.
+// harmsRedis and harmsLinks are filters for during. harmsRedis accepts faults of Redis and of whole machines, and
+// harmsLinks also accepts faults of the network.
 func harmsRedis(b *fault) bool { return b.is(onRedis...) || b.onMachine() }
 
 func harmsLinks(b *fault) bool {

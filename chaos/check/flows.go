@@ -9,6 +9,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// A flow is a graph of steps, each with its own jobs. The sweeper enqueues those jobs and records how they ended,
+// and faults interrupt it at any point. That must not make a flow hang, count a job twice, or pass incomplete
+// results to a later step.
+//
+// For the rule Flows, the judge works out from the graph and the handlers' ledgers which jobs each step must have.
+// It compares that with what Kelpie reports about the flow at the end, and with the log of each queue. steps.go
+// checks the order in which the steps started.
+
 // States of flows, steps and their jobs, and values of FlowStep.When.
 const (
 	completed = "completed"
@@ -17,22 +25,22 @@ const (
 	running   = "running"
 )
 
-// inFlow reports whether a job belongs to a flow. The sweeper enqueues and cancels it, so it has no
-// calls of its own.
+// inFlow reports whether a job belongs to a flow. The sweeper enqueues and cancels such a job, so no call of a
+// client names it.
 func (k key) inFlow() bool { return strings.HasPrefix(k.id, history.FlowJobPrefix) }
 
-// flow is what the history has about one flow.
+// flow collects what the history records about one flow.
 type flow struct {
 	*judge
 	start           *call
-	retries, cancel []*call // that may have changed something
+	retries, cancel []*call // the calls that may have taken effect
 	steps           map[string]history.FlowStep
-	attempts        map[history.FlowJob][]*run // by start
-	final           history.FlowFinal          // no State: it does not exist
+	attempts        map[history.FlowJob][]*run // in the order of their start
+	final           history.FlowFinal          // State is "" if the flow does not exist
 	forgotten       map[key]bool
 
-	// lossy says that Redis may have lost writes of the flow. Then its jobs may run again, and the
-	// log may lack their ends.
+	// lossy says that Redis may have lost writes while the flow ran. The flow's jobs may then run twice, and the
+	// log may lack their results.
 	lossy bool
 }
 
@@ -134,8 +142,8 @@ func (f *flow) counted(job history.FlowJob) *run {
 	return nil
 }
 
-// countedJobs returns the jobs that each step must have: its first ones, and those of the
-// attempts that counted.
+// countedJobs returns the jobs that each step must have: the jobs that it started with, and the jobs that handlers
+// added. An added job counts only if the flow recorded the result of the attempt that added it.
 func (f *flow) countedJobs() map[string][]history.FlowJob {
 	jobs := map[string][]history.FlowJob{}
 	var add func(history.FlowJob)
@@ -156,7 +164,7 @@ func (f *flow) countedJobs() map[string][]history.FlowJob {
 	return jobs
 }
 
-// checkCounts checks that a step counts each of these jobs once, and has the state that follows.
+// checkCounts checks that a step counts each of these jobs once, and that the step's state fits its counts.
 func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 	f.checked(Flows, len(jobs))
 	got, listed, done := f.final.Steps[s.Name], map[string]int{}, 0
@@ -182,8 +190,11 @@ func (f *flow) checkCounts(s history.FlowStep, jobs []history.FlowJob) {
 	}
 }
 
-// isUndoOfRetry reports an undo step of a retried flow, whose step with "when: failed" fits. The retry
-// opens its failed jobs, but they run only if the work fails again.
+// isUndoOfRetry reports whether s is an undo step of a flow that was retried. An undo step has "when: failed", or
+// needs the completion of another undo step. The step with "when: failed" must also satisfy fits.
+//
+// Such steps need an exception: a retry opens their failed jobs again, but these jobs run only if the work before
+// them fails again.
 func (f *flow) isUndoOfRetry(s history.FlowStep, fits func(history.FlowStep) bool) bool {
 	needsUndo := s.When == completed && slices.ContainsFunc(s.After, func(name string) bool { return f.isUndoOfRetry(f.steps[name], fits) })
 	return len(f.retries) > 0 && (s.When == failed && fits(s) || needsUndo)
@@ -202,7 +213,8 @@ func (f *flow) due(s history.FlowStep) bool {
 	return true
 }
 
-// checkInputs checks that a step that needs completed jobs has read all their results.
+// checkInputs checks that the jobs of a step read all results of the steps before it, in order. It applies to steps
+// that read inputs and have "when: completed".
 func (f *flow) checkInputs(s history.FlowStep) {
 	for i := range s.Jobs {
 		r := f.counted(s.Job(i))
@@ -220,8 +232,8 @@ func (f *flow) checkInputs(s history.FlowStep) {
 	}
 }
 
-// compareWithLog checks that each job of a step ended in its queue as the step says, and ran again
-// only after a retry. It needs a flow that lost no writes.
+// compareWithLog checks that each job of a step ended in its queue as the step reports, and ran again only after a
+// retry of the flow. It must not be called for a lossy flow.
 func (f *flow) compareWithLog(s history.FlowStep) {
 	model, listed := f.log.space.Queue(s.Queue), map[string]bool{}
 	for _, job := range f.final.Steps[s.Name].List {
@@ -271,8 +283,8 @@ func (j *judge) forgottenJobs() map[key]bool {
 	return all
 }
 
-// missed reports whether a job has not started since a retry of its failed flow. A retry of a
-// running flow may come before the failure.
+// missed reports whether a job has not started again after a successful retry of its failed flow. A retry of a flow
+// that was still running proves nothing, because it may have come before the job failed.
 func (f *flow) missed(k key, retry *call) bool {
 	return retry.phase == history.OK && retry.State == failed && !slices.ContainsFunc(f.runs.byJob[k], func(r *run) bool { return r.T > retry.T })
 }

@@ -12,34 +12,42 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// groupQueue replays the log of one queue by the rules of groups. Its times are µs of Redis.
+// The jobs of a queue can belong to groups, such as one for each tenant. A group can have a limit of active jobs
+// and a rate, can be paused or on hold, and can demand that its jobs run in order. Chaos runs change these settings
+// while they kill nodes.
+//
+// The judge replays each queue's log with its own small model of groups. At each claim it checks that the group was
+// allowed to start a job (rule Groups), and that this job was the next in line (rule Order). It also measures the
+// opposite mistake: for how long a group could have started a job and did not.
+
+// groupQueue replays the log of one queue, and tracks the state of its groups. Its times are µs of Redis's clock.
 type groupQueue struct {
 	*judge
 	name     string
-	step     history.Step // the current one
+	step     history.Step // the log entry that is being replayed
 	us       int64        // its time
 	groups   map[string]*group
 	jobs     map[string]*member
-	bucket   bucket
-	limit    string // the default of groups, as in the log
-	rate     string // the same
+	bucket   bucket // for the rate of the whole queue
+	limit    string // the default limit of groups, as written in the log
+	rate     string // the default rate, likewise
 	arrivals int
 	ran      map[*attempt]*run
-	killed   map[string]int64 // by session
+	killed   map[string]int64 // when each session was killed
 }
 
 // group is the state of a group.
 type group struct {
 	name        string
-	limit, rate string // its own, as in the log; "-": the default
+	limit, rate string // as written in the log; "-": the default applies
 	paused      bool
-	hold        int64
+	hold        int64 // until when the group is on hold
 	bucket      bucket
 	active      int
 	waiting     []*member
-	head        *member
-	since       int64 // it has had a job that only a hold or a rate keeps from starting; 0: it has none
-	killed      int64 // the kill of a node whose slots it has not used again
+	head        *member // the ordered job that has the group to itself
+	since       int64   // since when mayStart has been true; 0: it is false
+	killed      int64   // when a node was killed whose slots the group has not yet used again
 }
 
 // member is a job in a group.
@@ -48,15 +56,16 @@ type member struct {
 	group    *group
 	order    jobdata.Order
 	priority int
-	arrival  int  // when it became waiting, counted from 1; 0: its place in the group is not judged
-	unplaced bool // the same for all later arrivals: its priority is unknown, or it was moved
+	arrival  int  // its number among the jobs that became waiting, from 1; 0: its order is not judged
+	unplaced bool // its order is never judged: its priority is unknown, or it was replaced or rescheduled
 	place    string
 }
 
-// bucket is a token bucket. The log does not show whether each claim took a token, or how many
-// tokens a new rate began with. So it has two bounds of the time at which it is full again.
+// bucket models a rate as a token bucket. The log does not show whether each claim took a token, or how many tokens
+// a new rate began with. So the model keeps two estimates of the time at which the bucket is full again. The
+// earliest proves that a job started too soon, and the latest proves that a job could have started.
 type bucket struct {
-	every, span      int64 // between two tokens, and from empty to full
+	every, span      int64 // the time between two tokens, and from empty to full
 	earliest, latest int64
 }
 
@@ -71,7 +80,7 @@ func (b *bucket) setRate(text string) {
 	}
 }
 
-// tokenAt returns when the bucket has a token, if it is full at that time.
+// tokenAt returns the time from which the bucket has a token, given the time at which it is full.
 func (b *bucket) tokenAt(full int64) int64 {
 	if b.every == 0 {
 		return 0
@@ -79,8 +88,8 @@ func (b *bucket) tokenAt(full int64) int64 {
 	return full - b.span + b.every
 }
 
-// checkGroups checks the rules of groups, and looks for their keys at the end. Nodes of an earlier
-// release ignore the rules, and the replay cannot follow a Redis that was set back.
+// checkGroups checks that no Redis key of groups is left at the end, and replays each queue by the rules of groups.
+// It skips the replay if Redis has lost writes, because this model cannot undo steps.
 func (j *judge) checkGroups() {
 	if f := j.h.Final; f != nil && f.Settled {
 		for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
@@ -138,8 +147,8 @@ func (q *groupQueue) group(name string) *group {
 	return q.groups[name]
 }
 
-// job returns a job with the group, order and priority of the call that made it. If no single
-// call did, identify takes group and order from the log.
+// job returns the model of a job. It takes the group, the order and the priority from the call that enqueued the
+// job. If there is not exactly one such call, identify takes group and order from the log instead.
 func (q *groupQueue) job(id string) *member {
 	if q.jobs[id] == nil {
 		x := &member{id: id, group: q.group(jobdata.NoGroup), unplaced: true}
@@ -152,7 +161,7 @@ func (q *groupQueue) job(id string) *member {
 	return q.jobs[id]
 }
 
-// identify compares the group and order that the log has for a job with those of its call.
+// identify checks that the log shows the same group and order for a job as the call that enqueued it.
 func (q *groupQueue) identify(m history.Move) {
 	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, jobdata.NoGroup))
 	order := map[string]jobdata.Order{"S": jobdata.OrderStrict, "K": jobdata.OrderSkipDead}[m.Verb]
@@ -211,7 +220,8 @@ func (q *groupQueue) apply(m history.Move) {
 	}
 }
 
-// endAttempt applies the hold that the ledger has for an attempt, and notes the kill of its node.
+// endAttempt handles the end of an attempt. If the job was reclaimed, it notes when the node was killed. If the
+// handler's ledger says that it put its group on hold, it applies that hold, whether or not the log shows it.
 func (q *groupQueue) endAttempt(x *member, m history.Move) {
 	g, r := x.group, q.ran[q.attemptOf(m)]
 	switch {
@@ -251,7 +261,8 @@ func (q *groupQueue) move(x *member, m history.Move) {
 	}
 }
 
-// take checks that a job was the next one of a group that could start a job.
+// take checks a job that a claim took from its group: the group must have been allowed to start a job, and this job
+// must have been the next in line.
 func (q *groupQueue) take(x *member, m history.Move) {
 	g := x.group
 	q.checked(Groups, 1)
@@ -296,8 +307,8 @@ func (q *groupQueue) take(x *member, m history.Move) {
 	}
 }
 
-// spend takes a token for an attempt, and returns how much too early that was. An attempt has
-// taken one if its handler started, and none if its job had expired.
+// spend takes a token from a bucket for an attempt. A positive result says by how many µs the claim came before a
+// token. An attempt has certainly taken a token if its handler started, and certainly none if its job had expired.
 func (q *groupQueue) spend(b *bucket, a *attempt) (early int64) {
 	if b.every == 0 {
 		return 0
@@ -313,7 +324,7 @@ func (q *groupQueue) spend(b *bucket, a *attempt) (early int64) {
 	return early
 }
 
-// mayStart reports whether a group certainly has a job that only a hold or a rate can keep from starting.
+// mayStart reports whether a group certainly has a job that can start, apart from holds and rates.
 func (q *groupQueue) mayStart(g *group) bool {
 	switch limit := q.limitOf(g); {
 	case len(g.waiting) == 0, g.paused, limit > 0 && g.active >= limit:
@@ -324,13 +335,14 @@ func (q *groupQueue) mayStart(g *group) bool {
 	return g.active == 0 || !slices.ContainsFunc(g.waiting, func(x *member) bool { return x.order != "" })
 }
 
-// readyAt returns from when neither a hold nor a rate keeps a group's jobs from starting.
+// readyAt returns the time from which neither a hold nor a rate keeps the group's jobs from starting.
 func (q *groupQueue) readyAt(g *group) int64 {
 	return max(g.hold, g.bucket.tokenAt(g.bucket.latest), q.bucket.tokenAt(q.bucket.latest))
 }
 
-// measureIdle measures, before a step, for how long a group has had a job that could start. A
-// start does not end that time if a further job could start: the group may have lost slots.
+// measureIdle is called before each step, and measures for how long a group has had a job that could start. The
+// start of one job does not end that time if a further job could start too, because a bug may have made the group
+// lose some of its slots.
 func (q *groupQueue) measureIdle(g *group) {
 	if g.since == 0 {
 		return
@@ -341,8 +353,8 @@ func (q *groupQueue) measureIdle(g *group) {
 	}
 }
 
-// noteReady notes, after a step, whether a group can start a job. If it cannot, no slot of a
-// killed node holds it back.
+// noteReady is called after each step, and notes whether the group can start a job. Once it cannot, the group has
+// started all that it may, so its recovery from the kill of a node is over.
 func (q *groupQueue) noteReady(g *group) {
 	if q.mayStart(g) && q.readyAt(g) <= q.us {
 		g.since = cmp.Or(g.since, q.us)

@@ -10,16 +10,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// A soak test runs the cluster for a long time under a steady load, and takes regular readings of memory, keys,
+// goroutines and files. If one of them keeps growing, Kelpie has a leak.
+//
+// In a soak of 60 minutes, the rule Growth skips the first 20 minutes, and compares minutes 20 to 40 with minutes
+// 40 to 60. If the node's heap was 20 MB in the first period, it may be 15 % larger in the second, so 23 MB. Each
+// period is represented by the lower quartile of its readings.
+
 // Grew is the suffix of the measures that say how much an amount rose during a soak test. The prefix is
 // a key of history.Usage.Amounts, as in "redis_bytes_growth".
 const Grew = "_growth"
 
 const (
 	warmUp   = 20 * time.Minute // ids of ended jobs stay for 10 minutes, and a node serves an unused queue for 15
-	compared = 10 * time.Minute // at least
+	compared = 10 * time.Minute // the shortest time after warmUp that can be judged
 )
 
-// leeway is how much an amount may rise: by this share, or by this much if that is more.
+// leeway is how much an amount may rise: by share of its earlier value, or by least if that is more.
 type leeway struct{ share, least float64 }
 
 var (
@@ -35,8 +42,8 @@ var (
 	leewayOfKeys = leeway{0.1, 16 << 10} // the history of a queue fills for a week
 )
 
-// checkGrowth compares the two halves of a soak after its warm-up. Each sort of key is judged too,
-// so that a small leak does not hide in the total.
+// checkGrowth compares the two halves of a soak after its warm-up. It also judges the memory of each key name
+// separately, so that a small leak does not hide in the total.
 func (j *judge) checkGrowth() {
 	if !j.h.Run.Settings.Soak {
 		return
@@ -58,7 +65,8 @@ func (j *judge) checkGrowth() {
 	}
 }
 
-// compareHalves returns the rise of an amount after a time, or false if too few readings follow it.
+// compareHalves splits the readings after a warm-up time into two halves, and checks that the amount rose by no
+// more than its leeway. It returns the rise, or false if there are too few readings.
 func (j *judge) compareHalves(name string, after time.Duration, l leeway, amount func(history.Usage) float64) (float64, bool) {
 	run := j.h.Run
 	var early, late []history.Usage
@@ -79,7 +87,8 @@ func (j *judge) compareHalves(name string, after time.Duration, l leeway, amount
 	return to - from, true
 }
 
-// lowerQuartile ignores the peaks that a fault or a busy machine causes.
+// lowerQuartile returns the value below which a quarter of the readings lie. Unlike a mean, it ignores the peaks
+// that a fault or a busy machine causes.
 func lowerQuartile(readings []history.Usage, amount func(history.Usage) float64) float64 {
 	values := make([]float64, len(readings))
 	for i, u := range readings {

@@ -9,14 +9,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// In a soak test, healthy jobs share the cluster with troubles: nodes are killed, one pull worker fails or crashes
+// on each job, one tenant's jobs always fail, and jobs without a worker pile up. The rule "healthy" checks that the
+// healthy jobs do not suffer from that. A job with at least three attempts must not die from crashes alone. A due
+// job must start within 5 s, unless a pause, a limit, its group or busy workers give it a reason to wait.
+
 const (
 	healthy = "healthy" // the name of the rule
 
-	// mostLate is how long a due job that nothing holds may wait, in µs. The time of faults does not count.
+	// mostLate is how long a due job may wait without a reason, in µs. The time in which a machine is broken does
+	// not count.
 	mostLate      = 5 * second
 	measureUnheld = "unheld_late_max_ms"
 
-	longestMove = 15 * second // the sweeper usually finishes even an interrupted one in that time
+	longestMove = 15 * second // for moving a whole queue; usually enough even if the sweeper must finish the move
 )
 
 // checkHealthy checks that the troubles of a soak have neither killed nor held up a healthy job.
@@ -49,8 +55,9 @@ func (j *judge) checkUnharmed(k key) {
 	}
 }
 
-// wasHeld reports whether full workers, a pause, a limit or a group may have kept a job waiting since
-// a time of Redis. The rule of groups judges the waits in a queue that has some.
+// wasHeld reports whether busy workers, a pause, a limit or a group may have kept a job waiting between since (by
+// Redis's clock) and its claim. Every job in a queue with groups counts as held, because groups.go judges those
+// waits.
 func (j *judge) wasHeld(a *attempt, since int64) bool {
 	return !j.slots.free(since, a.us) || j.log.held(a.queue, since, a.us) || j.h.Run.Settings.Work.HasGroups(a.queue)
 }
@@ -75,18 +82,19 @@ func (j *judge) checkTroubles(t *evidence.Troubles) {
 	}
 }
 
-// outsideFaults returns how much of a time no machine was broken. The faults of a soak come one after the other.
+// outsideFaults returns how many µs between from and to no machine was broken. It relies on the faults of a soak
+// not overlapping.
 func (j *judge) outsideFaults(from, to int64) int64 {
 	late := to - from
 	for _, b := range j.faults.all {
-		if b.onMachine() { // it may stop all work, until the clients have found the new master
+		if b.onMachine() { // such a fault may stop all work until the clients have found the new master
 			late -= max(min(to-aftermath.Microseconds(), b.end)+aftermath.Microseconds()-max(from, b.begin), 0)
 		}
 	}
 	return late
 }
 
-// checkLateness judges a wait.
+// checkLateness checks the time from when a job was due until it started.
 func (j *judge) checkLateness(job string, from, to int64) {
 	late := j.outsideFaults(from, to)
 	j.v.Measures[measureUnheld] = max(j.v.Measures[measureUnheld], float64(late)/1000)

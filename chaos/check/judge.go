@@ -132,10 +132,10 @@ type judge struct {
 	calls  *calls
 	runs   *runs
 	slots  *slotUse
-	events map[string]int // for Coverage, as far as the checks count them
+	events map[string]int // the counts for Coverage that the checks have collected
 
 	minutes map[minuteOf]bool // see countMinute
-	pauses  []workPause       // the longest one of each fault of a single machine
+	pauses  []workPause       // the longest pause of all work in each fault of a single machine
 }
 
 // checked counts how often a rule was checked.
@@ -225,7 +225,7 @@ func (j *judge) conclude() {
 	}
 }
 
-// broken lists the problems of the run itself.
+// broken lists the problems of the test itself, which keep the run from proving anything.
 func (j *judge) broken() (why []string) {
 	if j.h.Final == nil {
 		why = append(why, "the run did not finish")

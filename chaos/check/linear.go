@@ -12,34 +12,45 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// States of a job as a client sees them, one bit each. A state of the search is a set
-// of these.
+// Several clients may enqueue, cancel, retry and remove the same job at the same time. Their replies must be
+// consistent: there must be one order of the calls, each placed between its start and its reply, in which every
+// reply is right. (That property is called linearizability.) For example, once a cancel has answered "the job has
+// ended", a later reschedule must not succeed.
+//
+// The library porcupine searches for such an order, with the small model of a job that is defined here. Clients do
+// not see when a job runs or ends. So the model's state is the set of states that the job may be in, and each reply
+// narrows that set. An empty set means that the order is impossible.
+
+// The states of a job as a client sees them. Each is one bit, so that an int can hold a set of states.
 const (
 	absent  = 1 << iota // never stored
 	living              // waiting, delayed or active
 	marked              // active, and must end as cancelled
 	dead                //
-	ended               // completed or cancelled, and known
+	ended               // completed or cancelled, and Redis still knows the id
 	unknown             // it ended and was forgotten
 )
 
-// event is a call about one job with its result, or an observation.
+// event is a call about one job with its reply. It can also be an observation: that the job started, or its state
+// at the end of the run.
 type event struct {
-	verb  string // of a call; or start; or the place in the end
+	verb  string // the verb of a call, "start", or the final state
 	phase string
 	err   string
-	state string // that the call returned
+	state string // the state that the call returned
 	traits
 }
 
-// traits of a job are the same for all its events.
+// traits are facts about a job's whole life that allow further state changes. They are the same for all events of
+// the job.
 type traits struct {
 	quick   bool // its id may be forgotten as soon as it ends
 	removed bool // by an operator or its producer
-	revived bool // by an operator, with all others of its queue
+	revived bool // a bulk operation has retried it
 }
 
-// silent adds the states that a job can reach without a call by a client.
+// silent returns the set may, plus the states that the job can reach from there without a client's call for this
+// job.
 func silent(may int, t traits) int {
 	if may&living != 0 {
 		may |= dead | ended
@@ -165,12 +176,13 @@ func told(ops []porcupine.Operation) (text string) {
 	return text
 }
 
-// clientHistories collects the calls and observations of each job, the earliest first.
+// clientHistories collects the events of each job: its calls in the order of their start, and then the
+// observations.
 func (j *judge) clientHistories() map[key][]porcupine.Operation {
 	all := map[key][]porcupine.Operation{}
 	for _, c := range j.calls.all {
 		if c.ID == "" || len(j.calls.made[c.key()]) == 0 && c.Verb != "enqueue" {
-			continue // whose job it was is not known
+			continue // it is unknown which job or which enqueue the call belongs to
 		}
 		end := c.ended
 		if c.phase == history.Unknown {
@@ -208,11 +220,11 @@ func (j *judge) traits(c *call) traits {
 	return traits{quick: j.forgets(c), removed: j.log.removed[k], revived: revived}
 }
 
-// memory is how long Redis knows a chosen id after the job's end.
+// memory is how long after a job's end Redis remembers an id that the producer chose.
 const memory = 10 * time.Minute
 
-// forgets reports whether a job's id may be forgotten within the run. An id that
-// nobody chose is forgotten at once.
+// forgets reports whether Redis may forget a job's id before the run is over. It forgets a generated id as soon as
+// the job ends, and a chosen id 10 minutes later.
 func (j *judge) forgets(c *call) bool {
 	if !c.Chosen && c.Verb == "enqueue" {
 		return true

@@ -1,6 +1,12 @@
 package check
 
-// checkAnnounced compares the problems about lost data with the faults that can have lost some.
+// If Redis loses acknowledged writes, for example in a failover, Kelpie cannot bring the jobs back, but it must
+// tell the operator. It must also not raise that alarm when nothing was lost. The rule Announced checks both at the
+// end of a chaos run.
+
+// checkAnnounced compares the problems in which the nodes report lost data with the faults that can have caused a
+// loss. Without such a fault there must be no problem. If the scenario sets Loss.Announced, there must be exactly
+// one problem for each such fault.
 func (j *judge) checkAnnounced() {
 	if j.h.Final == nil {
 		return

@@ -9,13 +9,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// Kelpie can run on three machines, each with Redis, a Sentinel and a node. It then promises that the failure of
+// one machine undoes no confirmed write, and pauses work only briefly. For chaos runs that break such machines, the
+// judge checks that the log never went back, and measures the longest time in which no job started.
+//
+// Faults that make a machine sick, for example with a slow disk, check Kelpie's reaction themselves while they run.
+// The judge only turns their findings into violations.
+
 // relayedRows is a name for Coverage: rows that have left an outbox.
 const relayedRows = "relayed rows"
 
-// slowPause is in ms: as long as clients repeat a call.
+// slowPause is the pause, in ms, above which the loss of a master counts as slow. Clients repeat a failed call for
+// that long.
 const slowPause = 10_000
 
-// slowStop is in ms: the pause that a stop of the master may cause.
+// slowStop is the pause, in ms, above which a graceful stop of the master counts as slow.
 const slowStop = 5000
 
 // machinePause is the name of the measure for the longest pause of all work.
@@ -26,12 +34,13 @@ const sickRule = "sick"
 
 func (b *fault) onMachine() bool { return strings.HasPrefix(b.kind, "machine-") }
 
-// machineFailedBefore reports that a fault of a machine may have stopped all work in the µs before a step.
+// machineFailedBefore reports whether a fault of a machine was in effect during the last us microseconds before a
+// step. Such a fault may have stopped all work.
 func (j *judge) machineFailedBefore(s history.Step, us int64) bool {
 	return j.faults.during(j.at(s)-us, j.at(s), (*fault).onMachine) != nil
 }
 
-// checkMachines checks that nothing confirmed was undone, and measures what each fault cost.
+// checkMachines checks that no confirmed write was undone, and measures for how long each fault paused the work.
 func (j *judge) checkMachines() {
 	if !slices.ContainsFunc(j.faults.all, (*fault).onMachine) {
 		return
@@ -69,7 +78,8 @@ func (j *judge) checkMachines() {
 	}
 }
 
-// checkSickness takes over what the faults have found, and checks that most stops are quick.
+// checkSickness records the broken promises that the faults have found as violations. It also checks that at most
+// half of the master's graceful stops were slow.
 func (j *judge) checkSickness() {
 	for _, e := range j.h.FaultEvents {
 		if e.Phase == machines.Wrong {
@@ -94,7 +104,7 @@ func (j *judge) checkSickness() {
 	}
 }
 
-// workPause is a time in which no job started. Both ends are times of the history, in µs.
+// workPause is a time in which no job started. Both ends are µs by the clock of the test machine.
 type workPause struct{ from, to int64 }
 
 func (p workPause) ms() float64 { return float64(p.to-p.from) / 1000 }
@@ -102,7 +112,7 @@ func (p workPause) ms() float64 { return float64(p.to-p.from) / 1000 }
 // pauseAfter returns the longest pause that began during a fault.
 func (j *judge) pauseAfter(b *fault) (longest workPause) {
 	last := b.hits[0].T
-	until := min(b.end, j.h.Run.Begin+j.h.Run.Settings.Duration.Microseconds()) // then no more jobs arrive
+	until := min(b.end, j.h.Run.Begin+j.h.Run.Settings.Duration.Microseconds()) // no jobs arrive after Duration
 	for _, r := range j.runs.all {
 		if r.T <= last || last > until {
 			continue
@@ -115,9 +125,9 @@ func (j *judge) pauseAfter(b *fault) (longest workPause) {
 	return longest
 }
 
-// stallBehind returns a stall of the test computer that may have pushed a measure over its limit,
-// or nil. Only the limit on pauses can be excused in this way, and only if the computer stalled
-// during each pause that was too long, or just before it.
+// stallBehind returns a stall of the test computer that may have pushed a measure over its limit, or nil. All three
+// machines are simulated on that computer, so its stall pauses them all. Only the limit on pauses can be excused in
+// this way, and only if the computer stalled during each pause that was too long, or just before it.
 func (j *judge) stallBehind(bar history.Bar) (found *evidence.Stall) {
 	if bar.Measure != machinePause {
 		return nil

@@ -7,16 +7,22 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// This file reads from the log which jobs a node may leave to others. It does not use package
-// blame, so that a mistake there is not repeated here.
+// A node that keeps failing leaves endangered jobs to healthier nodes. The judge must know when that is required
+// (breaker.go), and when it excuses a job that starts out of order (groups.go). This file works both out from the
+// log. It does not use Kelpie's own code for these rules (package blame), so that a mistake there is not repeated
+// here.
+//
+// A "miss" is an attempt that failed or crashed. A job is "at risk" if it has crashed, or has failed and has one
+// attempt left. A node collects points for its misses, and a completed job resets them. For example, two crashes or
+// ten errors in a row give 10 points, which make the node "doubtful".
 
 const (
-	crashPoints  = 5  // also of a timeout; an error has 1
-	doubtfulFrom = 10 // points since the last completion
-	failingFrom  = 3  // the same, from which a node leaves any last attempt
-	keptMisses   = 10 // in the record of a job
+	crashPoints  = 5  // for a crash or a timeout; an error gives 1 point
+	doubtfulFrom = 10 // points from which a node leaves every job at risk
+	failingFrom  = 3  // points from which a node may leave any last attempt
+	keptMisses   = 10 // how many misses a job's record stores
 
-	requestTakes = second / 2 // at most, from a node's choice of the jobs that it leaves until Redis acts on it
+	requestTakes = second / 2 // the most time between a node's choice of jobs to leave and its claim in Redis
 )
 
 func (e *ending) isCrash() bool { return e.verb == "" || e.verb == "T" || e.verb == "K" }
@@ -35,7 +41,7 @@ func (j *judge) missesOf(k key, untilUS int64) (all misses) {
 	return all
 }
 
-// isAtRisk reports that the job has crashed, or has failed and has one attempt left.
+// isAtRisk reports whether the job has crashed, or has failed and has one attempt left.
 func (m misses) isAtRisk() bool {
 	if slices.ContainsFunc(m, func(a *attempt) bool { return a.end.isCrash() }) {
 		return true
@@ -43,7 +49,8 @@ func (m misses) isAtRisk() bool {
 	return len(m) > 0 && m[len(m)-1].spent+2 == m[len(m)-1].max
 }
 
-// endWithFirstCrash reports that the last miss is the job's only crash. That needs no second opinion.
+// endWithFirstCrash reports whether the last miss is the job's only crash. After a first crash, the same node may
+// run the job again.
 func (m misses) endWithFirstCrash() bool {
 	return len(m) > 0 && slices.IndexFunc(m, func(a *attempt) bool { return a.end.isCrash() }) == len(m)-1
 }
@@ -61,12 +68,13 @@ func (m misses) areMostlyOn(node string) bool {
 // outcome is an attempt that has ended.
 type outcome struct {
 	*attempt
-	countedUS  int64 // when it began to count for its node
+	countedUS  int64 // when its node began to count it
 	isTimedOut bool
 }
 
-// outcomesOf returns the attempts of a node that have ended, in the order in which it has counted
-// them. That is when each handler returned: the results can reach Redis together, or in another order.
+// outcomesOf returns the ended attempts of a node, in the order in which the node has counted them. That is the
+// order in which their handlers returned. The log cannot give this order, because results may reach Redis together
+// or overtake each other.
 func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
 	for _, a := range j.log.attempts {
 		if a.end == nil || nodeOf(a.session) != node {
@@ -90,8 +98,9 @@ func (j *judge) outcomesOf(node string, untilUS int64) (all []outcome) {
 	return all
 }
 
-// pointsOf adds up the misses of a node since its last completion. The death of a session counts once.
-// most is the highest sum between the two times. If like is not nil, only crashes and the jobs of its kind count.
+// pointsOf returns the most points that a node had at any time between fromUS and untilUS. The death of a session
+// counts once, however many jobs it held. If like is not nil, only crashes and the jobs with the same kind as like
+// are counted.
 func (j *judge) pointsOf(node string, like *key, fromUS, untilUS int64) (most int) {
 	points, died := 0, map[string]bool{}
 	for _, a := range j.outcomesOf(node, untilUS) {
@@ -115,13 +124,14 @@ func (j *judge) pointsOf(node string, like *key, fromUS, untilUS int64) (most in
 	return max(most, points)
 }
 
-// isOfMany reports which of the load's two kinds a job has. A node counts its failures in a row for each kind.
+// isOfMany reports whether a job ran in a handler that takes many jobs in one call. That tells the load's two kinds
+// of jobs apart, which matters because a node counts its failures separately for each kind.
 func (j *judge) isOfMany(k key) bool {
 	return slices.ContainsFunc(j.runs.byJob[k], func(r *run) bool { return r.Call > 0 })
 }
 
-// mayShareARow reports that a session has completed nothing, after at least two others have died.
-// It may then be judged by their crashes.
+// mayShareARow reports whether a session has completed no job yet, and at least two sessions have died. Kelpie may
+// then count their crashes against the new session, as if they were one row of failures.
 func (j *judge) mayShareARow(session string, us int64) bool {
 	died := map[string]bool{}
 	for _, a := range j.log.attempts {
@@ -136,9 +146,9 @@ func (j *judge) mayShareARow(session string, us int64) bool {
 	return len(died)*crashPoints >= doubtfulFrom
 }
 
-// mayLeave reports whether the claims of a step may pass over a job. The job must be at risk. It
-// must have mostly missed on that node, or the node must be failing. For pull workers the risk is
-// enough, because the log does not say for which of them a node has asked.
+// mayLeave reports whether the node of a step was allowed to pass over a job when it claimed. The job must be at
+// risk. In addition, most of its misses must have happened on that node, or the node must be failing. For pull
+// workers the risk is enough, because the log does not say for which worker a node has asked.
 func (j *judge) mayLeave(s history.Step, id string) bool {
 	node, missed, settings := nodeOf(s.Who), j.missesOf(key{s.Queue, id}, s.US), j.h.Run.Settings
 	if !missed.isAtRisk() {

@@ -7,6 +7,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// A user gives a job only one attempt if running it twice would be worse than not running it, as with a payment.
+// Kelpie then promises that no crash or stop of a node starts the job again. The rule Once checks that promise
+// against the ledgers, in which handlers record each start. A second start is allowed only if somebody asked for it
+// (by a snooze, a pull worker's release, or an operator's retry), or if Redis lost writes.
+
 // checkOnce checks that a job with one attempt starts at most once.
 func (j *judge) checkOnce() {
 	for _, k := range sorted(j.runs.byJob) {
@@ -28,8 +33,8 @@ func (j *judge) checkOnce() {
 	}
 }
 
-// mayStartAgain reports whether a job with one attempt may have the run next, whose claim is
-// not older than that of first.
+// mayStartAgain reports whether a job with one attempt was allowed to start the run next after the run first. The
+// claim of next must not be older than the claim of first.
 func (j *judge) mayStartAgain(first, next *run) bool {
 	a := first.claim
 	from := min(first.T, next.T, j.at(history.Step{US: a.us, T: first.T}))
@@ -39,7 +44,7 @@ func (j *judge) mayStartAgain(first, next *run) bool {
 	case end == nil || next.claim == a:
 		return false
 	case end.to != life.Waiting && end.to != life.Delayed:
-		return true // it had ended: rule final checks that a retry or a new enqueue came first
+		return true // the job had ended; the rule FinalState checks that a retry or a new enqueue came first
 	case end.verb == "L":
 		return end.pulled || first.outcome == "snooze"
 	default:

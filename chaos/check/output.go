@@ -7,7 +7,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/internal/evidence"
 )
 
-// followed is the rule for the output of jobs. It is made for runs in which no dead job is retried.
+// A handler can write output, which a reader follows through the HTTP API while the job runs. Faults kill the nodes
+// of both writers and readers, and repeat writes. The reader must still end up with exactly the text of the job's
+// last attempt, or be told that the end is missing. In a chaos run each attempt writes a text that depends only on
+// its fence, so the judge can compute the expected text and compare it byte by byte.
+
+// followed is the name of the rule for the output of jobs. The rule assumes that no dead job is retried.
 const followed = "output"
 
 // checkOutputs compares what each reader had in the end with the text of the last attempt.
@@ -28,7 +33,8 @@ func (j *judge) checkOutputs() {
 			j.countMinute(evidence.MinutesWithOutput, runs[0].T)
 		}
 		mayLose := j.faults.lossWithin(runs[0].T, runs[len(runs)-1].T+aftermath.Microseconds()) != nil
-		if earlier, at := j.faults.lossAfter(runs[0].T); earlier != nil && at <= runs[0].T { // it began during that fault
+		// the job began during that fault
+		if earlier, at := j.faults.lossAfter(runs[0].T); earlier != nil && at <= runs[0].T {
 			mayLose = true
 		}
 		j.checkText(got, mayLose)
@@ -43,8 +49,8 @@ func (j *judge) countFollower(got evidence.Followed) {
 	}
 }
 
-// checkText allows no wrong byte. If Redis may have lost writes, a text may have a cut, lack its end or
-// belong to an attempt that Redis then forgot.
+// checkText checks the text that one reader got. A wrong byte is never allowed. If Redis may have lost writes
+// (mayLose), the text may have a gap, lack its end, or belong to an attempt that Redis then forgot.
 func (j *judge) checkText(got evidence.Followed, mayLose bool) {
 	k, whole, end := key{got.Queue, got.ID}, "", 0
 	for n := range evidence.OutputLines {

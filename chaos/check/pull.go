@@ -7,7 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// verbsOf lists the verbs that the log may have for each outcome of a pull worker.
+// A pull worker leases jobs from a node over HTTP, and may send its results to any node. If the worker falls
+// silent, its lease expires and the job goes to another worker. For chaos runs with such workers, the judge checks
+// three things:
+//
+//   - The answer that a worker got for a result agrees with the log.
+//   - A lease expires only if a fault explains it.
+//   - A durable lease survives the end of the node that granted it.
+
+// verbsOf maps the outcome that a pull worker sends to the verbs that the log may show for it. history.Move
+// explains the letters.
 var verbsOf = map[string][]string{
 	"completed": {"C"}, "failed": {"R", "D"}, "dead": {"D"}, "snoozed": {"S"}, "released": {"L"},
 }
@@ -46,8 +55,9 @@ func (j *judge) checkAnswers() {
 	}
 }
 
-// leaseExpired reports whether an attempt ended by the silence of a pull worker. Verb K also ends
-// the only attempt of a job whose node stops or loses its session.
+// leaseExpired reports whether an attempt ended because its pull worker fell silent. Verb T always means that. Verb
+// K has a second meaning, which must be ruled out: a node that stops or loses its session also uses K to end a
+// job's only attempt.
 func (j *judge) leaseExpired(a *attempt) bool {
 	if a.end == nil || a.end.verb != "K" {
 		return a.end != nil && a.end.verb == "T"
@@ -72,7 +82,8 @@ func (j *judge) checkSilentWorkers() {
 		j.checked(Condemned, 1)
 		worker := workers[a]
 		_, culprit := j.causeOfSilence(a, worker)
-		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable { // the answer may have died with its node
+		// the node may have died before the worker got the job
+		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable {
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
 		}
 		if culprit == nil && (worker != "" || !j.pollTimedOut(a)) {
@@ -92,8 +103,10 @@ func (j *judge) pollTimedOut(a *attempt) bool {
 	})
 }
 
-// lastClaimOf returns until when a node may claim jobs for a poll that timed out during this fault. If the
-// node's machine had no network, TCP delivers the poll afterwards, and it doubles its pause with each try.
+// lastClaimOf returns until when a node may claim jobs for a poll that timed out during this fault. That is usually
+// the moment of the timeout. But if the node's machine had no network, TCP delivers the poll after the fault, and
+// doubles its pause with each try. So a poll that was sent 4 s before the network returned may arrive up to 4 s
+// after that, and stays open for its usual time.
 func (b *fault) lastClaimOf(poll history.Mark) int64 {
 	if !b.is("machine-cut") || b.hits[0].Target != poll.Node || b.end == never || b.end < poll.Sent {
 		return poll.T
@@ -119,8 +132,8 @@ func (j *judge) checkDurable() {
 	}
 }
 
-// causeOfSilence explains why a node ended the attempt of a pull worker. worker is "" if no
-// ledger has the attempt; then a fault of any worker explains it.
+// causeOfSilence returns the fault that explains why a pull worker lost its job, with a sentence about it. worker
+// is "" if no ledger mentions the attempt. A fault of any worker then explains the loss.
 func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
 	from, to := j.at(history.Step{US: a.us}), j.at(history.Step{US: a.end.us, T: never})
 	for _, b := range slices.Backward(j.faults.all) {

@@ -8,6 +8,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
+// The judge begins by reading the logs in which Redis recorded every state change. It passes each log entry (a
+// "step") to the model in package life, which reports forbidden changes (or "moves"). In the same pass it builds
+// the indexes that all other checks use: each attempt of each job and how it ended, when each session began and
+// ended, and so on.
+//
+// A fault can make Redis lose the end of a log. The replay then keeps the lost attempts and marks them as lost,
+// because their handlers have really run.
+
 // key identifies a job across all queues.
 type key struct{ queue, id string }
 
@@ -16,46 +24,48 @@ func (k key) String() string { return k.queue + "/" + k.id }
 // attempt is a claim in the log, and how it ended.
 type attempt struct {
 	key
-	n       int // in the order of the log, with entries that Redis lost
+	n       int // its position among all claims, including those that Redis lost
 	fence   int64
 	session string
-	us      int64
-	spent   int     // before it
+	us      int64   // the time of the claim, by Redis's clock
+	spent   int     // attempts that were spent before this one
 	max     int     // attempts allowed; 0 if the log lacks the enqueue
-	due     int64   // ms, if it was promoted before this claim
+	due     int64   // the job's due time in ms, if it was promoted before this claim
 	ready   int64   // US since which the job was due or waiting; 0: unknown
 	lost    bool    // Redis lost the claim
-	marked  bool    // its job was cancelled meanwhile
-	end     *ending // if Redis kept it
+	marked  bool    // the job was cancelled during this attempt
+	end     *ending // nil if the log has no end, or Redis lost it
 	undone  *ending // an end that Redis lost
 }
 
-// ending is how an attempt ended: by a result, or by a reclaim (verb is "").
+// ending is how an attempt ended. verb is the letter of its result (see history.Move), or "" if the job was
+// reclaimed from a dead session.
 type ending struct {
 	verb, to string
 	us       int64
-	spends   bool
+	spends   bool // a reclaim that counted as a crash of the job
 	pulled   bool // it is the result of a pull worker
 }
 
 // stored summarizes the enqueues of a job in the log.
 type stored struct {
-	us   int64 // of the last one
-	seen bool  // also if Redis lost it
-	bare bool  // a script found it without a body
+	us   int64 // the time of the last enqueue
+	seen bool  // the log showed an enqueue, even if Redis lost it later
+	bare bool  // a script found the id without a stored job
 
 	hasArrived bool // from another queue
 }
 
-// token identifies a claim: job, fence and session. If Redis was set back, it may
-// have given out a token twice.
+// token identifies a claim by job, fence and session. A Redis that has lost writes may give out the same token
+// twice.
 type token struct {
 	key
 	fence   int64
 	session string
 }
 
-// claimKey finds the claims of a run: a ledger has the node and not the session.
+// claimKey finds the claims that may belong to a run of a handler. It has the node instead of the session, because
+// a ledger records only the node.
 type claimKey struct {
 	key
 	fence int64
@@ -67,41 +77,41 @@ type replay struct {
 	space       *life.Space
 	holes       []string
 	attempts    []*attempt
-	byToken     map[token]*attempt      // the last one with it
+	byToken     map[token]*attempt      // the last attempt with each token
 	byClaim     map[claimKey][]*attempt // in the order of the log
 	byJob       map[key][]*attempt
 	stored      map[key]*stored
 	changes     map[string]map[key]int     // kind of move -> job -> moves in the surviving log
-	when        map[string]map[key][]int64 // the same: T of each, also if Redis lost it
-	holds       map[string][]hold          // queue -> pauses and limits, also if Redis lost them
+	when        map[string]map[key][]int64 // like changes, but T of each move, even if lost
+	holds       map[string][]hold          // queue -> pauses and limits, even if lost
 	born        map[string]int64           // session -> T, first seen
 	over        map[string]int64           // session -> US of its end
 	condemned   []condemnation
-	gone        []condemnation // marks by the sweeper
+	gone        []condemnation // sessions that the sweeper marked gone in a queue
 	reclaims    []*attempt
 	slotChanges []slotChange
 	last        map[string][]record // queue -> its last steps, so that they can be undone
-	backs       map[string]int
-	whole       map[string]int64 // queue -> T from which its log is complete again after Redis was emptied
-	reserved    map[key]bool     // ids that a cancelled flow has blocked
-	promoted    map[key]int64    // ms, due
-	ready       map[key]int64    // US at which the job last became waiting
-	removed     map[key]bool     // by an operator
-	n           map[string]int   // moves by What, and results by "settle "+verb
-	raised      map[string]bool  // sessions that became sweeper
+	backs       map[string]int      // queue -> how often Redis lost the end of its log
+	whole       map[string]int64    // queue -> T from which its log is complete again after Redis was emptied
+	reserved    map[key]bool        // ids that a cancelled flow has blocked
+	promoted    map[key]int64       // the due time in ms of each promoted job
+	ready       map[key]int64       // US at which the job last became waiting
+	removed     map[key]bool        // by an operator
+	n           map[string]int      // counts of moves by What, and of results by "settle "+verb
+	raised      map[string]bool     // sessions that became sweeper
 	terms       []term
-	epochs      map[int64]int64        // epoch -> US, raised
+	epochs      map[int64]int64        // epoch -> US at which it was issued
 	obeyed      map[int64]history.Step // epoch -> the first step of a queue with it
-	longest     float64                // ms that a due job was not promoted while Redis was up
+	longest     float64                // the most ms that a due job waited for its promotion
 	first, to   int64                  // US of the first store and of the last final result
-	ends        int                    // final results
+	ends        int                    // how many results ended their job
 	timeline    []int64                // US of every result
 	keys        map[key]keyUse
-	ticks       map[key]tick // by the job that it made, also if Redis lost it
+	ticks       map[key]tick // by the job that the tick made, even if lost
 }
 
-// Refused results by their reason: the result was late, it had counted already and
-// was sent again, or its job was removed.
+// Further keys of replay.n. The first three count refused results by their reason: the result was late, it had
+// already counted and was sent again, or its job was removed. The last counts active jobs that ended as cancelled.
 const (
 	refused  = "stale, late"
 	repeated = "stale, repeated"
@@ -122,7 +132,7 @@ type record struct {
 	attempt *attempt
 	end     *ending
 	key     key
-	verb    string // of a store, revive or reschedule
+	verb    string // the kind of move, if it is counted in replay.changes
 }
 
 // at returns when a step happened, by this machine's clock. If the clocks cannot be

@@ -7,18 +7,29 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// A node that has just started knows little, and that matters to the judge in two places.
+//
+// A new sweeper that never met a dead node must wait a whole lease before it takes over that node's jobs.
+// recoveryBegins keeps that wait out of the measured recovery time.
+//
+// And a node must be able to start while Redis is out of memory, because only running nodes can work off the jobs
+// that fill Redis. checkRestartsWhileFull checks that.
+
 // term is the time in which a session is the sweeper.
 type term struct {
 	session string
-	t       int64 // of its beginning
+	t       int64 // T at which the term began
 }
 
-// meeting is how long (µs) two nodes must have lived together before one is sure to know the other.
+// meeting is how long, in µs, two nodes must have run at the same time until they are sure to know each other.
 const meeting = 1_000_000
 
-// recoveryBegins returns from when the recovery after a kill counts. That is the kill, unless the
-// sweeper has changed before the jobs moved. A sweeper that never met the dead node must wait for
-// the whole lease, counted from its own start.
+// recoveryBegins returns the time from which the recovery after a kill is measured. That is usually the kill
+// itself.
+//
+// Suppose that a node is killed at 0 s, and the lease is 15 s. If the sweeper is killed at 1 s, before it has moved
+// the node's jobs, the recovery counts from 1 s. If the next sweeper is a process that started at 2 s, it has never
+// met the dead node and must wait for a whole lease, so the recovery counts from 17 s.
 func (j *judge) recoveryBegins(k Recovery) int64 {
 	from := k.T
 	for _, b := range j.faults.all {
@@ -44,8 +55,9 @@ func (j *judge) recoveryBegins(k Recovery) int64 {
 // restartTime is how long a node may take from its start until it asks for jobs or is the sweeper.
 const restartTime = 5 * time.Second
 
-// checkRestartsWhileFull checks that nodes which were restarted on a full Redis asked for jobs
-// before it had memory again, and that one of them replaced a stopped sweeper.
+// checkRestartsWhileFull checks the nodes that were restarted between from and to, while Redis was full. Each must
+// have asked for jobs before Redis had memory again. If the sweeper was stopped, a node must have replaced it in
+// that time.
 func (j *judge) checkRestartsWhileFull(from, to int64) {
 	for _, b := range j.faults.all {
 		if !b.is("term") || b.begin < from || b.end > to-restartTime.Microseconds() {
@@ -79,7 +91,7 @@ func (j *judge) startsWithin(h history.FaultEvent, to int64) bool {
 	return false
 }
 
-// isAlone reports that nothing but the full Redis can have hindered the restarted nodes.
+// isAlone reports whether the full Redis is the only fault that can have hindered the restarted nodes.
 func (j *judge) isAlone(restart *fault, to int64) bool {
 	return j.faults.during(restart.begin, to, func(b *fault) bool { return b != restart && !b.is("redis-full") }) == nil
 }

@@ -11,13 +11,21 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// savedLog is what the log says about the cursors of jobs. Each job saves one name.
+// A long job saves its progress, so that after a crash it resumes instead of starting over. In a chaos run, such a
+// job works through numbered items, and after each item saves a cursor: the number of the next item.
+//
+// Suppose that a job has saved cursor 7, does item 7, and its node is killed before the next save. The next attempt
+// must load 7, and so repeats exactly one item. The rule Resume checks that no job loads an older cursor, skips an
+// item, or repeats more than that. It also checks that no saved values are left in Redis after a job has completed.
+
+// savedLog is what the log says about the cursors of jobs. Each job of a run saves only one value.
 type savedLog struct {
-	atClaim map[*attempt]string         // the checksum of the job's value; "": it had none
+	atClaim map[*attempt]string         // checksum of the job's value at the claim; "": none
 	saves   map[*attempt][]history.Move // in order
 }
 
-// isCursor reports whether a checksum of the log is that of a cursor.
+// isCursor reports whether a checksum in the log belongs to this cursor. A job without a saved value starts at
+// cursor 0.
 func isCursor(sum string, cursor int) bool {
 	if sum == "" {
 		return cursor == 0
@@ -31,8 +39,8 @@ func (l savedLog) has(a *attempt, cursor int) bool {
 	return slices.ContainsFunc(l.saves[a], func(m history.Move) bool { return isCursor(m.Sum, cursor) })
 }
 
-// checkResume compares the loads, items and saves of handlers with the log. The model of a job
-// checks the token of each save. Redis must lose no writes in such a run.
+// checkResume compares the loads, items and saves in the handlers' ledgers with the log. It assumes that Redis
+// loses no writes in the run. The model in package life checks that each save came from the job's current attempt.
 func (j *judge) checkResume() {
 	if j.h.Run.Settings.Work.Resume == (history.ResumeWork{}) || j.h.Final == nil {
 		return
@@ -69,8 +77,8 @@ func (j *judge) checkResume() {
 	j.checkSavedAtRest(items)
 }
 
-// readSaves checks that the saves of an attempt are stored in order, and that only a changed
-// value counts as new.
+// readSaves collects the saves from the log. On the way it checks that the saves of an attempt were stored in
+// order, and that exactly the changed values counted as new.
 func (j *judge) readSaves() savedLog {
 	log, last := savedLog{map[*attempt]string{}, map[*attempt][]history.Move{}}, map[key]string{}
 	for _, s := range j.h.Steps {
@@ -112,8 +120,9 @@ func (j *judge) checkItems(items map[key]int, done map[key]map[int]int) {
 	}
 }
 
-// checkUnsaved checks that an attempt left at most one item to repeat, and only if the job was
-// taken from it. Another rule checks that a fault explains this.
+// checkUnsaved checks the items that an attempt did without saving them, which the next attempt must repeat. There
+// may be one such item, and only if the job was taken away from the attempt. Another rule checks that a fault
+// explains why the job was taken.
 func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
 	for _, r := range j.runs.all {
 		a := r.claim
@@ -131,8 +140,8 @@ func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
 	}
 }
 
-// checkSavedAtRest checks that only dead jobs keep values, and that their count of crashes is
-// that of the model.
+// checkSavedAtRest checks the final snapshot of Redis. Only dead jobs may still have saved values. Their count of
+// crashes, which each new value resets, must equal the count in the model.
 func (j *judge) checkSavedAtRest(savers map[key]int) {
 	if !j.h.Final.Settled {
 		return

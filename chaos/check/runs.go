@@ -10,10 +10,17 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// The log shows what Redis handed out, but not which handlers really ran. For that, each process writes a ledger
+// with the start and the end of every handler. In this file, a "run" is one such execution of a handler.
+//
+// The judge matches each run to its claim in the log, and to the call that enqueued its job. It checks the payload
+// and the attempt number, and that no process ran more handlers than it has workers. Then it looks for duplicates.
+// Kelpie may run a job again after a crash, so a duplicate is a violation only if no fault explains it.
+
 // run is one run of a handler.
 type run struct {
-	history.Mark       // its start
-	ended        int64 // T; 0: never written
+	history.Mark       // the ledger's line for its start
+	ended        int64 // T; 0: the ledger has no end
 	outcome      string
 	cause        string
 	claim        *attempt // nil: not in the log
@@ -28,8 +35,8 @@ func (r *run) span() Span {
 // runs are all runs of handlers.
 type runs struct {
 	all   []*run
-	byJob map[key][]*run // by start
-	maker map[key]*call  // the call that made the job, by the payload of a run
+	byJob map[key][]*run // in the order of their start
+	maker map[key]*call  // the call that enqueued each job, as its payload says
 }
 
 type process struct {
@@ -43,7 +50,7 @@ func (j *judge) readRuns() *runs {
 		claimKey
 		pid int
 	}
-	going := map[open][]*run{} // by start: after a rollback one token can run twice
+	going := map[open][]*run{} // a list, because after a rollback one token can run twice
 	for _, m := range j.h.Marks {
 		at := open{claimKey{key{m.Queue, m.ID}, m.Fence, m.Node}, m.PID}
 		if m.E == "start" {
@@ -63,9 +70,9 @@ func (j *judge) readRuns() *runs {
 	return r
 }
 
-// claimOf returns the claim of a run that started at t: its node's last claim before t. If
-// the node has none, it returns another node's claim with that fence, which is a
-// violation. It returns nil instead if Redis may have lost the right claim.
+// claimOf returns the claim of a run that started at t: the last claim with that fence by the run's node before t.
+// If the node has no such claim, claimOf returns another node's claim with that fence, which checkClaim reports as
+// a violation. But if Redis may have lost the right claim, it returns nil.
 func (j *judge) claimOf(by claimKey, t int64) *attempt {
 	own := j.log.byClaim[by]
 	for _, a := range slices.Backward(own) {
@@ -152,7 +159,7 @@ func (j *judge) checkPayload(r *run) {
 	}
 }
 
-// matchCalls finds the call that made each job, and calls that made two.
+// matchCalls finds the call that enqueued each job that ran, and reports a call that created two jobs.
 func (j *judge) matchCalls() {
 	made := map[*call]key{}
 	for _, r := range j.runs.all {
@@ -214,8 +221,8 @@ func (j *judge) checkConcurrency() {
 	}
 }
 
-// checkDuplicates finds every start of a handler for a job whose earlier attempt had not
-// ended, and looks for the cause.
+// checkDuplicates finds every job whose handler started again although its earlier attempt had not ended with a
+// result, and looks for the cause.
 func (j *judge) checkDuplicates() {
 	var all []Duplicate
 	for _, k := range sorted(j.runs.byJob) {
@@ -227,18 +234,20 @@ func (j *judge) checkDuplicates() {
 	}
 	j.v.Measures[MeasureDuplicates] = float64(len(all))
 	j.measureRepeats(all)
+	// unexplained duplicates first
 	slices.SortStableFunc(all, func(a, b Duplicate) int { return min(len(a.Cause), 1) - min(len(b.Cause), 1) })
 	j.v.Duplicates = all[:min(len(all), MostDuplicates)]
 }
 
-// sorted returns the jobs of a map in an order that does not change.
+// sorted returns the keys of a map in a fixed order, so that the same history always gives the same report.
 func sorted[T any](of map[key]T) []key {
 	return slices.SortedFunc(maps.Keys(of), func(a, b key) int {
 		return cmp.Or(strings.Compare(a.queue, b.queue), strings.Compare(a.id, b.id))
 	})
 }
 
-// duplicate compares the runs of one job.
+// duplicate compares the runs of one job with each other, and returns nil if none of them is a duplicate. It
+// records a violation if a duplicate has no cause.
 func (j *judge) duplicate(k key, list []*run) *Duplicate {
 	d := &Duplicate{ID: k.id, Queue: k.queue}
 	belongs := map[*run]bool{}
@@ -247,7 +256,7 @@ func (j *judge) duplicate(k key, list []*run) *Duplicate {
 		for _, a := range list[:i+1] {
 			overlap := sameClaim(a, b) || a.ended > b.T
 			older, newer := a, b
-			if claimedLater(a, b) { // b is late: its node was stopped after the claim
+			if claimedLater(a, b) { // b started late, because its node was frozen after the claim
 				older, newer = b, a
 			}
 			if a != list[i] && !overlap || !overlap && j.ended(older, newer) {
@@ -290,8 +299,8 @@ func sameClaim(a, b *run) bool {
 	return a.claim == b.claim
 }
 
-// claimedLater reports whether the claim of a came after that of b. Fences are used
-// only without a log, because a Redis that was set back gives them out again.
+// claimedLater reports whether a was claimed after b. It compares fences only if a claim is missing from the log,
+// because a Redis that has lost writes gives out the same fences again.
 func claimedLater(a, b *run) bool {
 	if a.claim == nil || b.claim == nil {
 		return a.Fence > b.Fence
@@ -299,8 +308,8 @@ func claimedLater(a, b *run) bool {
 	return a.claim.n > b.claim.n
 }
 
-// ended reports whether an attempt had ended by its own result before the next one,
-// and another attempt was due. Then the next run is no duplicate.
+// ended reports whether the attempt of r ended in a way that calls for another run, such as a failure or a snooze.
+// The run next is then no duplicate.
 func (j *judge) ended(r, next *run) bool {
 	a := r.claim
 	if a == nil {
@@ -316,7 +325,7 @@ func (j *judge) ended(r, next *run) bool {
 	switch {
 	case end == nil:
 		return false
-	case strings.Contains("RSLUDK", end.verb) && end.verb != "": // of a dead one: it was revived
+	case strings.Contains("RSLUDK", end.verb) && end.verb != "": // after D or K, an operator has retried the dead job
 		return true
 	case end.verb == "C" || end.verb == "X" || end.verb == removal:
 		return j.log.stored[a.key].us > end.us // its id was forgotten, and used again
@@ -324,8 +333,8 @@ func (j *judge) ended(r, next *run) bool {
 	return false
 }
 
-// cause returns why b may have started although a had not ended. b has the later
-// claim.
+// cause explains why b started although the attempt of a had not ended. b is the run with the later claim. It
+// returns a sentence, or "" if there is no explanation, and the fault if one is to blame.
 func (j *judge) cause(a, b *run) (string, *fault) {
 	from, until := min(a.T, b.T), max(a.T, b.T, a.ended)
 	lost := j.faults.lossWithin(from, until)

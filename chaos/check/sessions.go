@@ -11,7 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// bornAt returns when a session was first seen; the beginning of time if never.
+// A session is one life of a node. If the sweeper declares a session dead, the session's jobs run again elsewhere,
+// so a false verdict causes duplicate runs. The first part of this file checks that a fault explains each dead
+// session, that a node which got SIGTERM handed its jobs back, that a Redis without free memory still stored
+// results, and that queues obeyed only properly elected sweepers.
+//
+// The second part works out when the cluster had no free worker slot. The measures of lateness and recovery need
+// that, because a job that waits for a busy worker is not late by Kelpie's fault.
+
+// bornAt returns when a session was first seen. For an unknown session it returns the earliest possible time.
 func (j *judge) bornAt(session string) int64 {
 	if t, known := j.log.born[session]; known {
 		return t
@@ -19,8 +27,7 @@ func (j *judge) bornAt(session string) int64 {
 	return math.MinInt64
 }
 
-// afterRun reports whether something happened after the end of the run, when its
-// nodes are stopped.
+// afterRun reports whether t is after the final snapshot, when the run stops its nodes.
 func (j *judge) afterRun(t int64) bool { return j.h.Final != nil && t > j.h.Final.T }
 
 // checkDeadSessions checks that a fault explains each session that was declared dead, and that
@@ -43,7 +50,8 @@ func (j *judge) checkDeadSessions() {
 		}
 		j.checked(Condemned, 1)
 		if us, over := j.log.over[c.session]; !over || j.later(us, c.us) {
-			if j.h.Final != nil && !j.faults.lossBefore(c.t) { // otherwise the log of sessions may have lost it
+			// otherwise the session's end may be missing from the log
+			if j.h.Final != nil && !j.faults.lossBefore(c.t) {
 				j.violated(Condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}
 		}
@@ -117,8 +125,9 @@ func (j *judge) checkFullRedis() {
 	}
 }
 
-// unsettled counts the handlers that ended well within a period, and those among them
-// whose result was not stored by its end. A few may be late on a busy machine.
+// unsettled counts the handlers that ended in a period, apart from its last 2 s. stuck is how many of their results
+// Redis had not stored by the end of the period. The caller allows a tenth of them, because a few may be late on a
+// busy machine.
 func (j *judge) unsettled(from, to int64) (ended, stuck int) {
 	for _, r := range j.runs.all {
 		// Leave time before the end for the result to be stored.
@@ -134,7 +143,7 @@ func (j *judge) unsettled(from, to int64) (ended, stuck int) {
 	return ended, stuck
 }
 
-// settledWithin counts the settlements between two times.
+// settledWithin counts the results that Redis stored between two times.
 func (j *judge) settledWithin(from, to int64) (n int) {
 	for _, us := range j.log.timeline {
 		if t, _, ok := j.h.Clock.Local(us); ok && t > from && t < to {
@@ -144,7 +153,8 @@ func (j *judge) settledWithin(from, to int64) (n int) {
 	return n
 }
 
-// sweeps records the epoch of a sweeper's step, and how late it promoted jobs.
+// sweeps records two facts about a step of the sweeper: the first use of its epoch in a queue, and how late it
+// promoted due jobs.
 func (j *judge) sweeps(s history.Step, t int64) {
 	if s.Epoch != 0 && s.Queue != life.Cluster {
 		if first, known := j.log.obeyed[s.Epoch]; !known || s.US < first.US {
@@ -163,8 +173,8 @@ func (j *judge) sweeps(s history.Step, t int64) {
 	}
 }
 
-// checkEpochs checks that every epoch that a queue accepted had been issued to a holder
-// of the lock.
+// checkEpochs checks that every epoch that a queue accepted had been issued to an elected sweeper before. An epoch
+// is a number that rises with each election.
 func (j *judge) checkEpochs() {
 	for _, epoch := range slices.Sorted(maps.Keys(j.log.obeyed)) {
 		s := j.log.obeyed[epoch]
@@ -179,7 +189,7 @@ func (j *judge) checkEpochs() {
 	}
 }
 
-// countChecks records how often each rule of the model was checked.
+// countChecks records how often each rule of the model in package life was checked, for the report.
 func (j *judge) countChecks() {
 	r := j.log
 	for _, n := range r.n {
@@ -202,8 +212,8 @@ func (j *judge) countChecks() {
 	}
 }
 
-// These functions apply one event to the slots of a session. A session is away while
-// it is stopped or cut off.
+// These functions apply one event to the slots of a session. A session is "away" while its node is frozen or cut
+// off from Redis.
 func claims(s *slotCount) { s.held++ }
 func frees(s *slotCount)  { s.held-- }
 func comes(s *slotCount)  { s.live = true }
@@ -221,8 +231,8 @@ type slotChange struct {
 // fullPeriod is a time in which no slot was free, in µs of Redis's clock.
 type fullPeriod struct{ from, to int64 }
 
-// slotUse knows when slots were free. A slot is taken until its job has a result in
-// Redis. Nodes that are stopped or cut off have no free slots.
+// slotUse records when the cluster had no free worker slot. A slot is taken from the claim of a job until Redis has
+// its result. A node that is frozen or cut off has no free slots.
 type slotUse struct {
 	known bool // the clocks could be compared
 	full  []fullPeriod
@@ -234,7 +244,7 @@ func (r *slotUse) free(from, to int64) bool {
 	return r.known && (i == len(r.full) || r.full[i].from >= to)
 }
 
-// slotCount has the slots of a session at one moment.
+// slotCount is the state of a session's slots at one moment.
 type slotCount struct {
 	held, away int
 	live       bool
@@ -276,7 +286,8 @@ func (j *judge) occupancy() *slotUse {
 	return r
 }
 
-// lives returns when each session began, ended, or was unavailable.
+// lives returns the changes of slots that do not come from jobs: a session begins, ends, becomes unavailable, or
+// returns.
 func (j *judge) lives() (ticks []slotChange) {
 	at := func(t int64, session string, what func(*slotCount)) {
 		if us, _, known := j.h.Clock.Redis(t); known {

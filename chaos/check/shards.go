@@ -6,7 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// onOneClock translates a step from the clock of its own master to that of the sessions.
+// On a Redis Cluster, the queues are spread over several masters (shards), and that gives the judge two more tasks.
+// Each master stamps its log with its own clock, so times must be translated before two logs can be compared. And a
+// fault of one shard must not disturb the queues on the other shards, so the judge measures whether they kept
+// working.
+
+// onOneClock translates the times of a step from the clock of its queue's master to the reference clock, which
+// belongs to the master that stores the sessions.
 func (j *judge) onOneClock(s history.Step) history.Step {
 	ahead := j.h.Run.ClocksAhead[s.Queue]
 	if ahead == 0 {
@@ -24,12 +30,15 @@ func (j *judge) onOneClock(s history.Step) history.Step {
 	return s
 }
 
-// later reports whether a time in one log is certainly after a time in another.
+// later reports whether time a in one log is certainly after time b in another log. On a Redis Cluster, the
+// difference must exceed the tolerance between two clocks.
 func (j *judge) later(a, b int64) bool {
 	return a > b+clockSlop || a > b && len(j.h.Run.ClocksAhead) == 0
 }
 
-// measureOtherShards measures what the fault of a shard did to the queues of other shards.
+// measureOtherShards measures two things for the queues on healthy shards, during the fault of another shard: the
+// longest time in which a queue started no job, and how many handlers were cancelled because their node lost its
+// session.
 func (j *judge) measureOtherShards() {
 	end := j.h.Run.Begin + j.h.Run.Settings.Duration.Microseconds() // no jobs arrive after it
 	for _, b := range j.faults.all {

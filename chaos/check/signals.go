@@ -5,15 +5,20 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// longestWake is how long a job may stay delayed when it waits and has its signal, in µs.
+// A job can wait for a signal, such as an approval, and is delayed ("snoozed") until the signal comes or a deadline
+// passes. Chaos runs send signals just when the wait begins or ends, and repeat or interrupt the calls. The rule
+// Signals checks that each wait keeps its first deadline and gets exactly one outcome, that handler and sender are
+// both told that outcome, and that no job keeps sleeping after its signal has come.
+
+// longestWake is how long, in µs, a job may stay delayed after its signal has come.
 const longestWake = 2_000_000
 
-// wait is what the log says about the wait of a job. Each job waits for one name.
+// wait is what the log says about the wait of a job. Each job of a run waits for only one signal.
 type wait struct {
-	deadline int64  // ms; 0: it has not begun
+	deadline int64  // ms; 0: the wait has not begun
 	outcome  string // history.Came, history.TimedOut or ""
 	snoozed  bool
-	since    int64 // US from which it is delayed though it has its signal; 0: it is not
+	since    int64 // US since which the job is delayed despite its signal; otherwise 0
 }
 
 // checkSignals checks the waits in the log, and compares them with what handlers and senders were told.
@@ -89,7 +94,8 @@ func (j *judge) checkOutcome(k key, w wait, s history.Step, m history.Move) {
 	}
 }
 
-// checkSender compares the reply to a signal with the outcome of the wait.
+// checkSender compares the reply that the sender of a signal got with the outcome of the wait. A success means that
+// the signal came in time, and the error "exists" means that the wait had timed out.
 func (j *judge) checkSender(c *call, outcome string) {
 	j.checked(Signals, 1)
 	switch {

@@ -10,10 +10,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A soak test keeps several features busy for its whole length, in addition to ordinary jobs. Two of them are
+// judged here: an agent ("kelpie cron") that runs the lines of a crontab each minute, and a replica with a slower
+// disk that must keep up with its master.
+//
+// A feature that stopped after the first minute would hide its leaks. So the judge also counts the minutes in which
+// each feature was used, and too few make the verdict UNKNOWN.
+
 // silentPoll is how long an agent waits for a node that has fallen silent, in µs.
 const silentPoll = 15 * second
 
-// checkLines checks that each tick of a crontab has started its command once and in time, and has completed.
+// checkLines checks that each tick of a crontab started its command once and in time, and that its job completed. A
+// start may be late by silentPoll plus mostLate, so by 20 s.
 func (j *judge) checkLines() {
 	for _, tick := range j.h.LineTicks {
 		j.checked(Ticks, 1)
@@ -31,8 +39,9 @@ func (j *judge) checkLines() {
 	}
 }
 
-// missedItsAgent reports that a node has leased the job of a tick, and was hit before its answer arrived. A line
-// has one attempt, so that job is active until its lease ends, and then dead.
+// missedItsAgent reports whether the job of a tick never started because a fault hit the node that leased it,
+// before the agent got the answer. That is allowed: a line of a crontab has only one attempt, so the job stays
+// active until its lease ends, and is then dead.
 func (j *judge) missedItsAgent(tick evidence.LineTick) bool {
 	wasLeased := tick.State == string(queue.Active) || tick.State == string(queue.Dead)
 	hitsNode := func(b *fault) bool {
@@ -53,7 +62,8 @@ func (j *judge) checkLags() {
 	}
 }
 
-// countCalls counts the minutes in which a handler got several jobs. The rules for all jobs judge these too.
+// countCalls counts the minutes in which a handler got several jobs in one call. Those jobs need no check here,
+// because the ordinary rules apply to them.
 func (j *judge) countCalls() {
 	for _, r := range j.runs.all {
 		if r.Call > 1 {
@@ -67,7 +77,7 @@ type minuteOf struct {
 	minute int64
 }
 
-// countMinute counts an event for Coverage if it is the first of its minute of the run.
+// countMinute counts an event for Coverage, but at most once in each minute of the run.
 func (j *judge) countMinute(event string, t int64) {
 	at := minuteOf{event, (t - j.h.Run.Begin) / time.Minute.Microseconds()}
 	if !j.minutes[at] {

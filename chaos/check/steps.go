@@ -7,9 +7,17 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// checkStart checks that a step was ready when its first job started, and before a cancel. It uses
-// only the ledgers and the log, not what Kelpie says of the flow. A retry opens failed steps again,
-// so an end counts if it happened at any earlier time.
+// In a flow, a step must not start before the steps that it waits for have ended as its "when" requires: completed,
+// failed, or ended in any way. The rule Steps checks that at the start of each step's first job. It uses only the
+// handlers' ledgers and the log, and not Kelpie's own record of the flow, because a bug could make that record
+// wrong too.
+//
+// The functions ask what may have been true at a time t, and answer yes if the history leaves it open. So a
+// violation is reported only if it is certain.
+
+// checkStart checks that a step was ready when its first job started. If the flow was cancelled, the step must have
+// been ready before the cancel. A retry of the flow opens failed steps again, so the end of an earlier step counts
+// if it happened at any time before.
 func (f *flow) checkStart(s history.FlowStep) {
 	all := f.runsOf(s)
 	if len(all) == 0 {
@@ -24,7 +32,7 @@ func (f *flow) checkStart(s history.FlowStep) {
 	}
 }
 
-// ready reports whether a step may have started by t.
+// ready reports whether a step may have been allowed to start by t.
 func (f *flow) ready(s history.FlowStep, t int64) bool {
 	if s.When == completed {
 		return f.allBefore(s, func(before history.FlowStep) bool { return f.ready(before, t) && f.jobsEnded(before, t, false) })
@@ -51,7 +59,7 @@ func (f *flow) allBefore(s history.FlowStep, ok func(history.FlowStep) bool) boo
 	return !slices.ContainsFunc(s.After, func(name string) bool { return !ok(f.steps[name]) })
 }
 
-// anyBefore reports whether ok holds for an ancestor of s.
+// anyBefore reports whether ok holds for any step that s waits for, directly or indirectly.
 func (f *flow) anyBefore(s history.FlowStep, ok func(history.FlowStep) bool) bool {
 	return slices.ContainsFunc(s.After, func(name string) bool { return ok(f.steps[name]) || f.anyBefore(f.steps[name], ok) })
 }
@@ -64,11 +72,13 @@ func (f *flow) hasFailure(s history.FlowStep, t int64) bool {
 	return f.lostCancel(t) || slices.ContainsFunc(f.runsOf(s), func(r *run) bool { return f.outcome(r, t) == failed })
 }
 
-// lostCancel reports whether Redis may have lost a cancel that had cancelled jobs. They have failed then.
+// lostCancel reports whether Redis may have lost a cancel of the flow from before t. The flow then goes on, and the
+// jobs that the cancel had already reached count as failed.
 func (f *flow) lostCancel(t int64) bool { return f.lossy && len(f.cancel) > 0 && f.cancel[0].T < t }
 
-// jobsEnded reports whether the jobs of a step had completed by t, or with orFailed ended. It follows
-// the added jobs from the first jobs of the step and of those that add to it.
+// jobsEnded reports whether all jobs of a step had completed by t. With orFailed, they may also have failed.
+// Handlers can add jobs to their own step and to other steps. So the search begins with the first jobs of this step
+// and of the steps that add to it, and follows the jobs that each of them added.
 func (f *flow) jobsEnded(s history.FlowStep, t int64, orFailed bool) bool {
 	var done func(history.FlowJob) bool
 	done = func(job history.FlowJob) bool {
@@ -91,7 +101,7 @@ func (f *flow) jobsEnded(s history.FlowStep, t int64, orFailed bool) bool {
 	return true
 }
 
-// outcome returns completed or failed if an attempt had ended its job by t, and else "".
+// outcome returns completed or failed if the run r had ended its job in that way by t, and otherwise "".
 func (f *flow) outcome(r *run, t int64) string {
 	ok := r.outcome == "ok" && r.ended <= t
 	switch {

@@ -6,17 +6,26 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// mostClaims returns how many jobs one call may claim.
+// A node prefetches short jobs: it takes them "ahead", before a slot is free for them. Chaos runs with a delayed
+// network (--delays) make nodes do that. If the node then crashes, Kelpie cannot know which of its jobs had
+// started, so a job with only one attempt left, a group or an earlier crash must never be prefetched.
+//
+// Neither the log nor a node's ledger says which jobs were prefetched, so the judge infers that from the times at
+// which handlers started. It also measures how many jobs run again after each kill. ahead.go covers the prefetch of
+// pull workers.
+
+// mostClaims returns how many jobs a node may claim in one call to Redis.
 func mostClaims(s history.Settings) int {
 	claims := (s.Workers + s.PullAhead) * max(1, s.PullWorkers) // all pull workers may ask one node
 	if s.Workers > 0 && (s.PullWorkers == 0 || s.PullQueue != "") {
-		claims += max(200, 4*s.Workers) // that a node may take ahead
+		claims += max(200, 4*s.Workers) // the jobs that a node may prefetch
 	}
 	return claims
 }
 
-// checkTakenAhead checks the jobs that waited in a node for a slot. A job that has a slot keeps it free
-// until its start. So it had none if other handlers filled all slots between its claim and its start.
+// checkTakenAhead checks that the jobs which a node prefetched were allowed to be prefetched. If a job is claimed
+// for a free slot, that slot stays empty until the job starts. So if other handlers filled all slots between a
+// job's claim and its start, the job must have been prefetched.
 func (j *judge) checkTakenAhead() {
 	if j.h.Run.Settings.RoundTrip == 0 {
 		return
@@ -36,7 +45,7 @@ func (j *judge) checkTakenAhead() {
 	}
 }
 
-// timesOfFullSlots returns when a handler started in the last free slot of each node's process.
+// timesOfFullSlots returns, for each process of a node, the times at which a handler started in its last free slot.
 func (j *judge) timesOfFullSlots() map[process][]int64 {
 	running, times := map[process]int{}, map[process][]int64{}
 	for _, m := range j.h.Marks {

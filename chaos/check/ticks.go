@@ -2,6 +2,10 @@ package check
 
 import "github.com/kelpiehq/kelpie/chaos/history"
 
+// A schedule must make exactly one job for each of its due times (ticks), even if the sweeper that fires it is
+// killed. The schedules of a chaos run fire every second, so the judge knows every tick that must exist. It checks
+// that each tick made a job and that this job ran, and measures how late the jobs were.
+
 // tickEvery is the time between two ticks of a run's schedules, in ms.
 const tickEvery = 1000
 
@@ -11,8 +15,8 @@ type tick struct {
 	due      int64 // ms
 }
 
-// checkTicks checks that each tick of the run made a job that ran, and that schedules made no
-// other jobs. The model finds ticks that fired twice or early.
+// checkTicks checks that each tick of the run made a job that ran, and that schedules made no other jobs. The model
+// in package life finds ticks that fired twice or early.
 func (j *judge) checkTicks() {
 	j.checked(Ticks, j.log.n[history.Fire])
 	jobs := map[tick]key{}

@@ -7,11 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// keyUse is what the log says about the unique key of one job, with entries that Redis lost.
+// An enqueue with a unique key has three possible outcomes: it stores a new job, it is refused because another job
+// holds the key, or it replaces the content of that job. The model in package life checks from the log that each
+// key has one owner at a time. The checks here add the producers' view: each reply must agree with the log, a
+// replaced job must not run with its old payload, and no key may be left in Redis at the end.
+
+// keyUse is what the log says about the unique key of one job. It includes log entries that Redis lost.
 type keyUse struct {
 	hash    string
 	beside  string // the running job from which it took the key
-	refused int    // enqueues, as its duplicates
+	refused int    // how many enqueues were refused as its duplicates
 }
 
 // useKey records a move of a unique key.
@@ -25,9 +30,9 @@ func (r *replay) useKey(m history.Move, k key) {
 	r.keys[k] = use
 }
 
-// classify decides what an enqueue with a unique key did. If the outcome is unknown, so is the
-// job: the call may have replaced another one. A call that was sent again after Redis lost
-// writes may have had two different outcomes.
+// classify adjusts an enqueue with a unique key to what it really did. If its outcome is unknown, its job id is
+// unknown too, because the call may have replaced another job. A call during which Redis lost writes also counts as
+// unknown, because it may have been sent twice, with two different outcomes.
 func (c *call) classify(f *faults) {
 	switch {
 	case c.phase == history.Unknown || f.lossWithin(c.T, c.ended) != nil:
@@ -37,13 +42,13 @@ func (c *call) classify(f *faults) {
 	}
 }
 
-// mayReplace reports whether the call may have replaced the job of another one.
+// mayReplace reports whether c may have replaced the job that the call other enqueued.
 func (c *call) mayReplace(other *call) bool {
 	return c.could() && c.Unique != "" && c.Unique == other.Unique && c.OnDuplicate != history.Refuse
 }
 
-// checkUnique compares the calls that had a unique key with the log, and looks for keys that
-// are left. The model checks the owners of keys.
+// checkUnique compares the calls that had a unique key with the log, and checks that no key is left after all jobs
+// have ended.
 func (j *judge) checkUnique() {
 	n := j.log.n
 	j.checked(Unique, n[history.TakeKey]+n[history.Duplicate]+n[history.Rewrite]+n[history.Release])
@@ -83,7 +88,8 @@ func (j *judge) checkUniqueCall(c *call) {
 	}
 }
 
-// checkReplaced checks that no claim after a replace got an older payload.
+// checkReplaced checks that a job which was claimed after the replacing call c did not run with the payload of an
+// earlier call.
 func (j *judge) checkReplaced(c *call) {
 	for _, r := range j.runs.byJob[c.key()] {
 		sent := j.calls.byOp[r.Op]

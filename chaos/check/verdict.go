@@ -5,6 +5,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// The judge's answer is more than PASS or FAIL. A Verdict also says which rules (invariants) were broken and how,
+// whether enough happened for the run to prove anything (coverage), and how quickly the cluster recovered
+// (measures). Package report shows all this to people, and scenarios use the names below to require events and to
+// limit measures.
+
 // Verdicts of the run and of each invariant. Unknown means that the history proves neither Pass nor
 // Fail: too little happened, or the test set-up was broken.
 const (
