@@ -8,9 +8,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// A queue with a capacity refuses new jobs of producers while it is full. To test that under load, this fault acts
+// as an operator who suddenly gives every queue a small capacity, and removes it again later. It breaks nothing.
+// Producers then get refusals while other faults hit the cluster, and the judge can check that no queue exceeded
+// its capacity and that no refused job ran.
+
 var capacityKind = Kind{
 	Name: "capacity", Says: "an operator gives each queue a capacity of Times jobs, and removes it after For",
-	Aims: []string{Operator}, oneByOne: true, // it claims nothing
+	Aims: []string{Operator}, oneByOne: true, // so that it claims no target
 	inject: func(ctx context.Context, i *injection) error {
 		i.onHeal(func(ctx context.Context) (err error) {
 			poll(ctx, repairTimeout, func() bool { // another fault may have stopped Redis
@@ -28,6 +33,7 @@ var capacityKind = Kind{
 	},
 }
 
+// limitCapacities sets the capacity of all the run's queues to n. 0 removes the capacity.
 func (w *World) limitCapacities(ctx context.Context, n int) (err error) {
 	for _, name := range w.Settings.Queues {
 		err = errors.Join(err, w.Space.LimitCapacity(ctx, name, n))

@@ -15,17 +15,26 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// On three machines, a keeper beside each Redis watches the disk. When the disks are nearly full, the master's
+// keeper "brakes": Redis then refuses new jobs, so that the stored jobs can still run or be purged.
+//
+// These faults test that. They fill all three disks with large jobs, and check that a warning comes before the
+// first refusal. While the disks are full, they either kill the keeper or cut the power. At the end they purge the
+// jobs, and check that Redis accepts new jobs again.
+
 var fullDiskKinds = []Kind{
 	fullDisks("machine-disks-fill", "rewrites begin, a keeper is killed", (*fullFault).whileBraking),
 	fullDisks("machine-power-full", "all lose their power", (*fullFault).restart),
 }
 
-// fullFault fills the disks with jobs in a namespace that the judge does not see.
+// fullFault fills the disks with "ballast" jobs. These jobs are in a namespace of their own, so that the judge does
+// not see them.
 type fullFault struct {
 	*machineFault
 	ballast *queue.Client
 }
 
+// fullDisks returns a kind of fault that fills the disks, calls meanwhile, and then purges the jobs.
 func fullDisks(name, says string, meanwhile func(*fullFault, context.Context) error) Kind {
 	return sickKind(name, "jobs fill all three disks, "+says+", and the jobs are purged", func(m *machineFault, ctx context.Context) error {
 		ballast, err := m.w.Machines.Client("ballast")
@@ -64,7 +73,8 @@ func ballastPayload() []byte {
 	return payload
 }
 
-// fill reports whether new jobs are refused in the end.
+// fill enqueues ballast until Redis refuses new jobs, and reports whether that has happened. It records a broken
+// promise if no problem was shown before the first refusal.
 func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	const free = 580 << 20
 	for _, m := range f.w.Machines.All {
@@ -78,10 +88,11 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	payload, wasWarned := ballastPayload(), false
 	full = f.until(ctx, "new jobs are refused", 3*time.Minute, func() bool {
 		for range 10 {
-			_ = f.enqueue(ctx, payload) // isRefused tells
+			_ = f.enqueue(ctx, payload) // isRefused checks for a refusal below
 		}
 		wasWarned = wasWarned || f.statusHas(ctx, health.Problem) && !f.isRefused(ctx)
-		return f.isRefused(ctx) && history.Sleep(ctx, 3*time.Second) == nil && f.isRefused(ctx) // the end of a rewrite may brake for a moment
+		// twice, because the end of a rewrite may cause a short refusal
+		return f.isRefused(ctx) && history.Sleep(ctx, 3*time.Second) == nil && f.isRefused(ctx)
 	})
 	if full && !wasWarned {
 		f.wrong("no problem came before new jobs were refused")
@@ -89,15 +100,17 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 	return full, nil
 }
 
-// whileBraking starts rewrites that cannot fit, and kills the keeper that brakes. Redis then begins
-// no rewrite of its own, as if its file had not doubled yet.
+// whileBraking starts rewrites of the append-only files, for which the disks have no room, and kills the keeper
+// that brakes. The refusals must end with that keeper, and the next keeper must begin them again. Automatic
+// rewrites are turned off, as if the files had not yet doubled in size.
 func (f *fullFault) whileBraking(ctx context.Context) (err error) {
 	defer f.stopsNothing()()
 	for _, m := range f.w.Machines.All {
-		_ = m.Do(ctx, "bgrewriteaof") // it is refused while one runs
+		_ = m.Do(ctx, "bgrewriteaof") // Redis refuses this if a rewrite is running
 		err = errors.Join(err, m.Do(ctx, "config", "set", "auto-aof-rewrite-percentage", 0))
 	}
-	// The next keeper would end the refusals too, until it has heard of the other disks.
+	// Keep the keeper from restarting, so that its death alone must end the refusals. A new keeper would end them
+	// too, until it has heard about the other disks.
 	err = errors.Join(err, history.Sleep(ctx, 5*time.Second), f.master.Hold(machines.UnitKeeper, true))
 	f.since = time.Now()
 	f.master.Signal(machines.UnitKeeper, syscall.SIGKILL)
@@ -110,7 +123,8 @@ func (f *fullFault) whileBraking(ctx context.Context) (err error) {
 	return err
 }
 
-// restart cuts the power. The replicas then need a copy that does not fit beside their files.
+// restart cuts the power of all machines, and boots them. The replicas then need a full copy from the master, which
+// does not fit on the disk beside their old files. One of them must get its copy nevertheless.
 func (f *fullFault) restart(ctx context.Context) error {
 	err := f.powerOffAll(ctx)
 	for _, m := range f.w.Machines.All {

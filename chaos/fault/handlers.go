@@ -6,13 +6,18 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// Handlers changes what running nodes do, by their names; *cluster.Cluster is one.
+// A node can be alive and still get no work done: all its handlers fail, or an operator has drained it. Failure
+// detection does not notice that, so circuit breakers and "kelpie top" must. The faults here create these two
+// situations, and can also make the nodes reload their configuration. None of them ends a process.
+
+// Handlers makes the handlers of a running node fail, or makes the node reload its configuration. *cluster.Cluster
+// implements it.
 type Handlers interface {
 	SetFailing(node string, failing bool) error
 	Reload(node string)
 }
 
-// handlerKinds leave the processes of nodes running.
+// handlerKinds are the faults that change what a node does while its process keeps running.
 var handlerKinds = []Kind{
 	{
 		Name: "fail-handlers", Says: "every handler of the node fails at once for For",

@@ -13,21 +13,26 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
-// Aims of a fault.
+// A scenario plans its faults by name, such as "kill" or "redis-full". Each name belongs to a Kind, which says what
+// the fault can aim at, what it needs from the test set-up, and how it is injected. The other files of the package
+// each define a family of kinds, and Kinds collects them all. The family that breaks Redis itself is at the end of
+// this file.
+
+// The aims of a fault: the roles by which a plan names its targets.
 const (
 	Holder   = "holder"   // a node that holds jobs
-	Sweeper  = "sweeper"  // the node that holds the lock
+	Sweeper  = "sweeper"  // the node that is the sweeper
 	Pausing  = "pausing"  // a node with an open circuit breaker
 	Random   = "random"   // any node
 	Others   = "others"   // all nodes but one
 	All      = "all"      // all nodes
 	AtRedis  = "redis"    // Redis itself
-	Producer = "producer" // a producer; of connections, the one of all producers and the operator
+	Producer = "producer" // a producer, or the connection that producers and operator share
 	Operator = "operator" // the process that acts on whole queues
 	Worker   = "worker"   // a pull worker
 )
 
-// Needs of a kind.
+// What a kind can need from the test set-up. If the set-up lacks it, the fault is skipped.
 const (
 	OwnRedis    = "a Redis of the run's own"
 	Replicas    = "a Redis with replicas and Sentinels"
@@ -41,17 +46,17 @@ const (
 // Kind is one way to break something.
 type Kind struct {
 	Name  string   // as in history.Fault
-	Says  string   // one sentence
-	Aims  []string // that it can have; the first one is the default
-	Needs []string // of the World; empty: only processes
+	Says  string   // one sentence that describes the fault
+	Aims  []string // the possible aims; the first is the default
+	Needs []string // what the World must offer besides processes
 
-	holds    []resource // what it claims of each target
-	oneByOne bool       // it claims one target after the other by itself
+	holds    []resource // the resources that it claims of each target
+	oneByOne bool       // inject chooses and claims any targets itself
 	inject   injectFunc
 }
 
-// injectFunc does the fault, waits as long as it lasts, and returns. It adds a repair for
-// each step before it. An error says why the fault could not be done.
+// injectFunc breaks something, waits for as long as the fault lasts, and returns. It registers the repair of each
+// step before that step. An error says why the fault could not be injected.
 type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
@@ -165,7 +170,7 @@ func (i *injection) hitRedis() {
 	i.record(history.FaultEvent{Phase: history.Hit, Target: AtRedis})
 }
 
-// once does something that has no repair. It is not cut short when ctx ends.
+// once hits Redis with an action that needs no repair. The action is not cut short when ctx ends.
 func (i *injection) once(ctx context.Context, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), repairTimeout)
 	defer cancel()
@@ -173,7 +178,7 @@ func (i *injection) once(ctx context.Context, do func(ctx context.Context) error
 	return do(ctx)
 }
 
-// switchOn turns something on until the fault is over.
+// switchOn turns a condition of Redis on, such as a full memory, until the fault is over.
 func (i *injection) switchOn(ctx context.Context, set func(ctx context.Context, on bool) error) error {
 	i.onHeal(func(ctx context.Context) error { return set(ctx, false) })
 	t := history.Now()
@@ -185,8 +190,8 @@ func (i *injection) switchOn(ctx context.Context, set func(ctx context.Context, 
 	return nil
 }
 
-// rollback copies the data of Redis at the beginning. The hit is the moment when Redis is set
-// back to them.
+// rollback takes a snapshot of Redis, waits for For, and then sets Redis back to the snapshot. That last moment is
+// recorded as the hit.
 func rollback(ctx context.Context, i *injection) error {
 	if err := i.w.Redis.Snapshot(ctx); err != nil {
 		return err
@@ -197,7 +202,7 @@ func rollback(ctx context.Context, i *injection) error {
 	}
 	err := i.once(ctx, i.w.Redis.Rollback)
 	if err != nil {
-		i.onHeal(i.w.Redis.Restart) // it may be down
+		i.onHeal(i.w.Redis.Restart) // Redis may be down
 	}
 	return err
 }

@@ -11,6 +11,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// Kelpie can run on three machines, each with a Redis server, a Sentinel, a node, and a "keeper" that watches the
+// machine. It then promises to survive the loss of any one machine without losing a confirmed write. The faults
+// here test that: they kill, wipe, freeze or disconnect a whole simulated machine.
+//
+// Each fault first waits until the cluster is ready for a failover. It can then make replicas miss the latest
+// writes, so that a failover to the wrong replica would lose data.
+
 const (
 	aimMaster  = "master" // the machine whose Redis has this role
 	aimReplica = "replica"
@@ -18,7 +25,8 @@ const (
 	threeMachines = "three machines, each with Redis, a Sentinel and a node"
 )
 
-// machineKinds break one of three machines, with its node. Before that, Times replicas lag for Delay.
+// machineKinds break one of three machines, with its node. Before the hit, Fault.Times replicas stop receiving
+// writes for Fault.Delay.
 var machineKinds = []Kind{
 	machineKind("machine-kill", "a machine loses its power, and boots after For", (*machineFault).kill),
 	machineKind("machine-wipe", "a machine dies, and boots without its data after For", (*machineFault).wipe),
@@ -33,9 +41,9 @@ var machineKinds = []Kind{
 type machineFault struct {
 	*injection
 	target   *machines.Machine
-	master   *machines.Machine   // at the beginning
-	replicas []*machines.Machine // in a drawn order; a target is the first
-	since    time.Time           // from when a promise counts
+	master   *machines.Machine   // the master when the fault began
+	replicas []*machines.Machine // in random order; if a replica is the target, it is the first
+	since    time.Time           // from when the deadline of a promise counts; see until
 }
 
 func machineKind(name, says string, inject func(*machineFault, context.Context) error) Kind {
@@ -51,7 +59,8 @@ func machineKind(name, says string, inject func(*machineFault, context.Context) 
 	}
 }
 
-// begin waits until the reserve is whole, chooses the target and lets replicas lag.
+// begin waits until all replicas and Sentinels that a failover needs are ready. It then chooses the target, and
+// lets replicas fall behind.
 func (f *machineFault) begin(ctx context.Context) (err error) {
 	if f.target, f.replicas, err = f.w.Machines.WaitWhole(ctx); err != nil {
 		f.problem(err.Error())
@@ -73,7 +82,8 @@ func (f *machineFault) begin(ctx context.Context) (err error) {
 	return history.Sleep(ctx, f.fault.Delay)
 }
 
-// repair mends the network, the disks and the clocks, and starts all that does not run.
+// repair restores the network, the disks and the clocks of all machines, and starts every program that is not
+// running.
 func (f *machineFault) repair(ctx context.Context) (err error) {
 	for _, m := range f.w.Machines.All {
 		err = errors.Join(err, m.Mend(ctx), m.Cure(ctx), m.Boot(ctx))
@@ -90,14 +100,14 @@ func (f *machineFault) nodeOf(m *machines.Machine) Process {
 	return f.w.Nodes[slices.IndexFunc(f.w.Nodes, func(p Process) bool { return p.Name() == m.Name })]
 }
 
-// hitNode records that the node of a machine is hit now. Redis may not answer, so its session and
-// its jobs are not read.
+// hitNode records that the node of a machine is hit now. Unlike injection.hit, it does not read the node's session
+// and jobs, because Redis may not answer.
 func (f *machineFault) hitNode(m *machines.Machine, signal string) {
 	f.record(history.FaultEvent{Phase: history.Hit, Target: m.Name, Signal: signal, PID: f.nodeOf(m).PID()})
 }
 
-// powerOff kills all processes of a machine. Half of the time its kernel falls silent too, so that
-// no connection is reset.
+// powerOff kills all processes of a machine. In half of the cases it first cuts the machine's network, so that its
+// connections fall silent instead of being reset.
 func (f *machineFault) powerOff(ctx context.Context, m *machines.Machine) (err error) {
 	f.hitNode(m, sigkill)
 	if f.rand.IntN(2) == 0 {
@@ -113,7 +123,8 @@ func (f *machineFault) kill(ctx context.Context) error {
 	return f.powerOff(ctx, f.target)
 }
 
-// wipe leaves the old configuration to a machine that boots at once, since that is the harder case.
+// wipe powers a machine off and deletes its data. A machine that boots at once (For is 0) keeps its old
+// configuration, because that is the harder case.
 func (f *machineFault) wipe(ctx context.Context) error {
 	defer f.wait(ctx)
 	return errors.Join(f.powerOff(ctx, f.target), f.target.Wipe(f.fault.For > 0))
@@ -133,8 +144,9 @@ func (f *machineFault) cutOff(ctx context.Context) error {
 	return f.target.CutOff(ctx)
 }
 
-// cutLink hits no node if the link is that between the replicas. Otherwise it hits two: one does not
-// reach the master, and the other cannot ask all Sentinels.
+// cutLink cuts the network between the target and a replica. A cut between the two replicas hits no node. A cut
+// between the master and a replica hits both their nodes: the replica's node cannot reach the master, and the
+// master's node cannot ask all Sentinels.
 func (f *machineFault) cutLink(ctx context.Context) error {
 	defer f.wait(ctx)
 	if f.aim == aimMaster {
@@ -163,10 +175,12 @@ func (f *machineFault) failover(ctx context.Context) error {
 	return err
 }
 
-// slowBoot is long enough for two elections.
+// slowBoot is how much later the other machines boot in a blackout. It is long enough for two elections of the
+// Sentinels.
 const slowBoot = 12 * time.Second
 
-// blackout offers the Sentinels only the oldest copy of the data for a while.
+// blackout kills the target, and after For the other two machines. All Sentinels then start again, but at first
+// only the target's Redis does. So the only server that they could promote has the oldest data.
 func (f *machineFault) blackout(ctx context.Context) error {
 	err := f.kill(ctx)
 	for _, m := range f.w.Machines.All {

@@ -16,7 +16,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// linkAims are the aims of faults of connections, nodeAims those without producers.
+// Networks fail in more ways than by going down. A reply can be lost after Redis has executed the command, and a
+// command can arrive twice, or after its sender has died. In a chaos run each node reaches Redis through its own
+// proxy, so that faults can create these cases on purpose.
+//
+// There are three families of kinds here. linkKinds break a whole connection to Redis for a time. commandKinds hit
+// single commands. gossipKinds damage the messages with which nodes watch each other.
+
+// linkAims are the aims that a fault of a connection can have. nodeAims are the same without the producers.
 var (
 	linkAims = []string{Holder, Sweeper, Random, Others, All, Producer}
 	nodeAims = linkAims[:5]
@@ -100,7 +107,7 @@ func unplug(ctx context.Context, i *injection) error {
 	return all
 }
 
-// commandKinds wait for single commands on their way to Redis.
+// commandKinds hit single commands on their way to Redis.
 var commandKinds = []Kind{
 	commandKind("drop-reply", "Redis executes the command, and the connection breaks before the reply", proxy.DropReply),
 	commandKind("late-copy", "Redis executes the command, and Delay later (default 1 s) a copy of it", proxy.LateCopy),
@@ -109,9 +116,9 @@ var commandKinds = []Kind{
 	commandKind("lose", "the connection breaks, and the command never arrives", proxy.Lose),
 }
 
-// commandKind returns a kind that applies an action to Times commands (default 1) of
-// Script, starting with the Nth. The fault ends when it has hit them all, or else after
-// For, but not before targetTimeout.
+// commandKind returns a kind that applies an action to Fault.Times calls (default 1) of Fault.Script, starting with
+// the Nth call. The fault ends when it has hit them all. If too few calls come, it gives up after For or
+// targetTimeout, whichever is longer, plus the action's delay.
 func commandKind(name, says string, do proxy.Action) Kind {
 	inject := func(ctx context.Context, i *injection) error {
 		shot := proxy.Shot{Script: i.fault.Script, Nth: i.fault.Nth, Times: i.fault.Times, Do: do}
@@ -135,8 +142,8 @@ func commandKind(name, says string, do proxy.Action) Kind {
 	return Kind{Name: name, Says: says, Aims: linkAims, Needs: []string{OwnLinks}, holds: []resource{link}, inject: inject}
 }
 
-// aimAt waits for commands on the connection of a target. The repair cancels it and counts the
-// commands that it met.
+// aimAt makes the target's proxy wait for the commands that the shot describes. The repair cancels the shot, and
+// counts the commands that it has hit.
 func (i *injection) aimAt(ctx context.Context, t target, shot proxy.Shot, what string) (s *proxy.Aimed) {
 	i.hit(ctx, t, history.FaultEvent{Note: "waiting for " + what}, func() { s = t.link.Aim(shot) })
 	i.onHeal(func(context.Context) error {
@@ -150,8 +157,8 @@ func (i *injection) aimAt(ctx context.Context, t target, shot proxy.Shot, what s
 	return s
 }
 
-// lastWordsKind kills a node while its last command is in flight. The command arrives
-// after other nodes have taken over its jobs.
+// lastWordsKind kills a node while its last command (its "last words") is on the way to Redis. The command arrives
+// after other nodes have taken over the node's jobs.
 var lastWordsKind = Kind{
 	Name: "last-words", Says: "kill -9 in the moment when a command of Script has been sent, which arrives Delay later (default 5 s); a new process after For",
 	Aims: []string{Holder, Sweeper, Random}, Needs: []string{OwnLinks}, holds: []resource{process, link}, inject: lastWords,
@@ -159,7 +166,8 @@ var lastWordsKind = Kind{
 
 func lastWords(ctx context.Context, i *injection) error {
 	t := i.targets[0]
-	// The node lives for a moment after its last words. A repeat that arrived first would make them stale.
+	// The node lives for a moment after its last words, and may repeat the command. The repeats are dropped,
+	// because Redis would ignore the delayed command if a repeat had arrived first.
 	var matches atomic.Int64
 	hasSpoken := func([]string) bool { return matches.Load() >= int64(max(i.fault.Nth, 1)) }
 	repeats := t.link.Aim(proxy.Shot{Script: i.fault.Script, If: hasSpoken, Times: math.MaxInt, Do: proxy.Lose})
@@ -191,8 +199,9 @@ func lastWords(ctx context.Context, i *injection) error {
 	return nil
 }
 
-// wantsJobs reports whether a command can claim jobs. An exchange can if its third argument,
-// the number of wanted jobs, is not 0.
+// wantsJobs reports whether a command may claim jobs. The script "exchange", which is recognized by its key
+// "holders", claims jobs unless its third argument, the number of wanted jobs, is 0. For calls of other scripts it
+// returns true.
 func wantsJobs(args []string) bool {
 	if len(args) < 3 {
 		return false
@@ -226,7 +235,8 @@ var gossipKinds = []Kind{
 	}),
 }
 
-// gossipKind sets the links from a target to another node and back.
+// gossipKind returns a kind that damages gossip. draw gives the faults of the link from a target to another node,
+// and of the link back.
 func gossipKind(name, says string, draw func(i *injection) (there, back cluster.Link)) Kind {
 	return Kind{
 		Name: name, Says: says, Aims: []string{Random, Holder, Sweeper, Others, All}, Needs: []string{OwnGossip}, holds: []resource{gossip},

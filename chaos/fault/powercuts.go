@@ -10,8 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// powerCutKinds harm the files of one machine while all are off. The replica with the newest data
-// boots last, after For.
+// A power cut can stop all three machines of a cluster at once, and leave a file on one of them cut short, empty or
+// damaged. After the boot, the machines must find the best copy of the data and elect a master with it, within 90
+// s. Where they cannot decide that safely, "kelpie machines" must give the operator a command that works.
+//
+// The faults here create such situations, play the operator, and record each promise that Kelpie breaks (see
+// sick.go).
+
+// powerCutKinds damage the files of one machine while it is off.
 var powerCutKinds = []Kind{
 	powerCut("machine-power-cut", "one file loses its end", machines.CutEnd, false),
 	powerCut("machine-power-empty", "one file loses all its writes", machines.CutAll, false),
@@ -26,14 +32,18 @@ var powerCutKinds = []Kind{
 	sickKind("machine-damage", "one machine boots with a file that is damaged in the middle", (*machineFault).bootDamaged),
 }
 
+// powerCut returns a kind that cuts the power of all machines and damages one file of the target. The replica with
+// the newest data boots last, after For.
 func powerCut(name, says string, harm machines.Harm, snapshot bool) Kind {
 	return sickKind(name, "all lose their power, and "+says, func(f *machineFault, ctx context.Context) error {
 		err := errors.Join(f.powerOffAll(ctx), f.target.HarmFile(harm, snapshot))
-		return errors.Join(err, f.bootAll(ctx, func(m *machines.Machine) bool { return m != f.replicas[1] })) // the first one may have lagged
+		// only replicas[0] may have lagged
+		return errors.Join(err, f.bootAll(ctx, func(m *machines.Machine) bool { return m != f.replicas[1] }))
 	})
 }
 
-// bootAll boots some machines at once and the others after For, and checks that all heal.
+// bootAll boots the machines that isEarly accepts at once, and the others after For. It checks that a master
+// confirms calls in time, and that the cluster becomes ready for another failover.
 func (f *machineFault) bootAll(ctx context.Context, isEarly func(*machines.Machine) bool) (err error) {
 	for _, m := range f.w.Machines.All {
 		if isEarly(m) {
@@ -53,8 +63,9 @@ func (f *machineFault) loseSentinelConf(ctx context.Context) error {
 	return errors.Join(err, f.bootAll(ctx, func(*machines.Machine) bool { return true }))
 }
 
-// damageFiles draws the machine, the files, the harms, and whether that machine boots first or last. An
-// older file is one from the end of an earlier fault, when the roles may have been others.
+// damageFiles chooses at random a machine, one or two of its files, the damage to each file, and whether that
+// machine boots first or last. One kind of damage replaces a file with an older version. That version was saved at
+// the end of an earlier fault, when the machine may have had another role.
 func (f *machineFault) damageFiles(ctx context.Context) error {
 	roles, all := []string{"the master", "the replica that lagged", "the current replica"}, append([]*machines.Machine{f.master}, f.replicas...)
 	role, isFirst := f.rand.IntN(len(all)), f.rand.IntN(2) == 0
@@ -78,7 +89,7 @@ func (f *machineFault) damageFiles(ctx context.Context) error {
 	return err
 }
 
-// powerOffAll freezes all machines first, so that they stop at the same moment.
+// powerOffAll cuts the power of all machines. It freezes them first, so that they stop at the same moment.
 func (f *machineFault) powerOffAll(ctx context.Context) (err error) {
 	for _, m := range f.w.Machines.All {
 		m.Freeze()
@@ -92,7 +103,8 @@ func (f *machineFault) powerOffAll(ctx context.Context) (err error) {
 	return err
 }
 
-// deleteKeptCopies follows the advice about each.
+// deleteKeptCopies cleans up as an operator would. For each copy of old data that a machine has kept, it runs the
+// command that "kelpie machines" advises.
 func (f *machineFault) deleteKeptCopies(ctx context.Context) error {
 	rows, err := f.target.Status(ctx)
 	for _, m := range rows {
@@ -106,6 +118,7 @@ func (f *machineFault) deleteKeptCopies(ctx context.Context) error {
 	return err
 }
 
+// masterGone boots only the two replicas after a power cut, because the master is lost for good.
 func (f *machineFault) masterGone(ctx context.Context) error {
 	err := errors.Join(f.powerOffAll(ctx), f.target.CutOff(ctx), f.target.Wipe(true), f.replicas[0].Boot(ctx), f.replicas[1].Boot(ctx))
 	poll(ctx, healedWithin, func() bool { return f.replicas[0].Runs(ctx) && f.replicas[1].Runs(ctx) })
@@ -114,7 +127,8 @@ func (f *machineFault) masterGone(ctx context.Context) error {
 	return err
 }
 
-// chooseSuccessor follows the first advice that has a command.
+// chooseSuccessor waits until "kelpie machines" reports this cause with a command, runs that command, and checks
+// that another machine becomes the master.
 func (f *machineFault) chooseSuccessor(ctx context.Context, cause health.Cause) {
 	var advice health.Trouble
 	for ctx.Err() == nil && advice.Command == "" {
@@ -126,8 +140,10 @@ func (f *machineFault) chooseSuccessor(ctx context.Context, cause health.Cause) 
 	f.worksWithout(ctx)
 }
 
-// doubt needs both replicas to lag. Their last writes are then in the master's snapshot, and no
-// stamp follows them.
+// doubt makes it impossible to tell which machine has the newest data, so that the operator must decide. To compare
+// copies, the machines rely on stamps that the master's keeper writes into Redis each second. This fault kills that
+// keeper, and has the master rewrite its append-only file before the power cut. The plan must let both replicas
+// lag: the last writes that they got are then inside the master's snapshot, and no stamp follows them.
 func (f *machineFault) doubt(ctx context.Context) error {
 	f.target.Keeper.Kill()
 	err := errors.Join(history.Sleep(ctx, time.Second), f.target.Do(ctx, "bgrewriteaof"))

@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// The most common faults of a chaos run are signals to a process. SIGKILL is a crash, SIGTERM is a graceful stop as
+// in a deployment, and SIGSTOP is a freeze after which the process goes on as if nothing had happened. The kinds
+// here send these signals once or in patterns, such as a crash loop or a rolling restart. The repair resumes a
+// frozen process, or starts a new process under the same name.
+
 // Signals, as in history.FaultEvent.
 const (
 	sigkill = "KILL"
@@ -74,8 +79,8 @@ func termKill(ctx context.Context, i *injection) error {
 	return signal(sigkill)(ctx, i)
 }
 
-// storm kills the same process again and again. The later ones mostly die while they
-// start.
+// storm kills the same target again and again. After the first kill, most of its processes die while they are still
+// starting.
 func storm(ctx context.Context, i *injection) error {
 	for n := range cmp.Or(i.fault.Times, 5) {
 		if n > 0 {
@@ -92,7 +97,8 @@ func storm(ctx context.Context, i *injection) error {
 	return nil
 }
 
-// crashLoop stands for a machine that is short of memory. The node lives as long as it runs no job.
+// crashLoop imitates a machine that is short of memory: the node lives while it is idle, and is killed soon after
+// it starts a job.
 func crashLoop(ctx context.Context, i *injection) error {
 	ctx, cancel := context.WithTimeout(ctx, i.fault.For)
 	defer cancel()
@@ -108,8 +114,8 @@ func crashLoop(ctx context.Context, i *injection) error {
 	return nil
 }
 
-// keepsJob reports whether the target holds a job now and after the fault's delay. So a job that it
-// hands back without a start does not count.
+// keepsJob reports whether the target holds the same job now and after the fault's delay. So a job that the node
+// hands back without starting it does not count.
 func (i *injection) keepsJob(ctx context.Context) bool {
 	i.updateSessions(ctx)
 	before, _ := i.w.held(ctx, i.targets[0].session) // after an error the caller asks again
@@ -128,8 +134,7 @@ func (i *injection) updateSessions(ctx context.Context) {
 	}
 }
 
-// rolling restarts all nodes in turn. It stops if one does not come back, as a careful
-// operator does.
+// rolling restarts all nodes in turn. Like a careful operator, it stops if a node does not come back.
 func rolling(ctx context.Context, i *injection) error {
 	for _, p := range i.w.Nodes {
 		if ctx.Err() != nil {
@@ -156,8 +161,8 @@ func rolling(ctx context.Context, i *injection) error {
 	return nil
 }
 
-// signal sends a signal to all targets at once. The repair is SIGCONT, or a new process once
-// this one has ended.
+// signal sends a signal to all targets at once. The repair sends SIGCONT to a frozen process, and otherwise starts
+// a new process once the old process has ended.
 func (i *injection) signal(ctx context.Context, sig string) {
 	targets := slices.Clone(i.targets)
 	ended := make([]<-chan struct{}, len(targets))
@@ -185,8 +190,8 @@ func (i *injection) signal(ctx context.Context, sig string) {
 	group.Wait()
 }
 
-// restart starts a new process once the signalled one has ended. It kills a process that
-// does not end.
+// restart starts a new process once the signalled process has ended. If that process outlasts its drain time by
+// extraDrain, restart kills it and records a problem.
 func (i *injection) restart(ctx context.Context, t target, ended <-chan struct{}) error {
 	select {
 	case <-ended:
@@ -197,7 +202,7 @@ func (i *injection) restart(ctx context.Context, t target, ended <-chan struct{}
 		t.process.Kill()
 	}
 	i.w.forget(t.name, t.session)
-	if t.process.Running() { // a new one, of an earlier repair
+	if t.process.Running() { // an earlier repair has already started a new process
 		return nil
 	}
 	return t.process.Start(ctx)

@@ -9,14 +9,19 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 )
 
-// shardKinds break the shard of a Redis Cluster that has Fault.Queue.
+// A Redis Cluster spreads Kelpie's queues over several shards, each a master with a replica. These faults hit one
+// shard: they kill its master, freeze it, or move a queue's hash slot to another master. Each fault also records
+// which queues are on other shards, so that the judge can check that those queues kept working.
+
+// shardKinds break the shard of a Redis Cluster that stores Fault.Queue.
 var shardKinds = []Kind{
 	shardKind("master-kill", "kill -9 of a master whose replica lacks the writes of the last Delay (default 500 ms); it comes back as a replica", killMaster),
 	shardKind("shard-pause", "a master and its replica stand still for For (SIGSTOP)", pauseShard),
 	shardKind("slot-move", "the slot of Queue moves to another master, and its keys are on both for For", moveSlot),
 }
 
-// shardKind gives inject the shard, and the Hit event to record.
+// shardKind returns a kind that looks up the shard, and passes it to inject with a prepared Hit event. inject
+// records that event at the moment of the hit.
 func shardKind(name, says string, inject func(context.Context, *injection, redisserver.Shard, history.FaultEvent) error) Kind {
 	k := redisKind(name, says, func(ctx context.Context, i *injection) error {
 		shard, err := i.w.Cluster.ShardOf(ctx, i.fault.Queue)

@@ -15,8 +15,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// sickKinds make one of three machines sick, and check what Kelpie does and says about it. They last
-// until that is shown.
+// One of Kelpie's three machines can be "sick": still running, but with a slow or full disk, a starved Redis,
+// packet loss or a wrong clock. A Sentinel alone may not replace such a master, so each machine has a keeper that
+// watches for these troubles. Kelpie makes promises about them: another master takes over within 30 s, "kelpie
+// machines" names the cause within a minute and blames no healthy machine, and the command that it advises works.
+//
+// Unlike other faults, these check the promises themselves while they run. They record each broken promise in the
+// history, where the judge finds it.
+
+// sickKinds make one of three machines sick. Each fault lasts until its promises are kept or overdue.
 var sickKinds = []Kind{
 	sickKind("machine-stop", "Redis gets SIGTERM, and its unit starts it again", (*machineFault).stopRedis),
 	sickKind("machine-slow-disk", "each sync of a machine takes Delay", (*machineFault).slowDisk),
@@ -37,7 +44,8 @@ var sickKinds = []Kind{
 func sickKind(name, says string, inject func(*machineFault, context.Context) error) Kind {
 	k := machineKind(name, says, func(f *machineFault, ctx context.Context) error {
 		f.onHeal(f.getWell)
-		// A Redis that is sending a backup is excused for minutes, so the promises would not apply to it.
+		// Wait for a running backup to end. A Redis that is sending a backup may be slow for minutes without
+		// counting as sick, so the promises would not apply to it.
 		poll(ctx, healedWithin, func() bool { return !f.w.Machines.BacksUp() })
 		return inject(f, ctx)
 	})
@@ -52,7 +60,7 @@ func (f *machineFault) getWell(ctx context.Context) error {
 	return err
 }
 
-// statusHas reports that "kelpie machines" on the target shows a trouble of this level, or fails.
+// statusHas runs "kelpie machines" on the target, and reports whether it shows a trouble of this level or fails.
 func (f *machineFault) statusHas(ctx context.Context, level health.Level) bool {
 	_ = history.Sleep(ctx, time.Second/2)
 	rows, err := f.target.Status(ctx)
@@ -61,7 +69,8 @@ func (f *machineFault) statusHas(ctx context.Context, level health.Level) bool {
 	})
 }
 
-// The promises about a sick machine.
+// The deadlines of the promises: until the cause is named, until a master works again, and the same after a power
+// cut.
 const (
 	namedWithin     = time.Minute
 	healedWithin    = 30 * time.Second
@@ -73,13 +82,14 @@ func (f *machineFault) wrong(format string, args ...any) {
 	f.record(history.FaultEvent{Phase: machines.Wrong, Target: f.target.Name, Note: fmt.Sprintf(format, args...)})
 }
 
-// fallsSick records the hit, and starts the clock of the promises.
+// fallsSick records the hit, and starts the time from which the deadlines of the promises count.
 func (f *machineFault) fallsSick() {
 	f.hitRedis()
 	f.since = time.Now()
 }
 
-// until waits for a promise, and notes how long it took.
+// until waits for holds to become true, at most until within has passed since f.since. It notes how long that took,
+// or records a broken promise. what describes the promise.
 func (f *machineFault) until(ctx context.Context, what string, within time.Duration, holds func() bool) bool {
 	switch ok := poll(ctx, within-time.Since(f.since), holds); {
 	case ok && time.Since(f.since) <= within:
@@ -91,7 +101,7 @@ func (f *machineFault) until(ctx context.Context, what string, within time.Durat
 	return false
 }
 
-// worksWithout waits until another machine than the target confirms calls.
+// worksWithout waits until a machine other than the target is the master and confirms calls.
 func (f *machineFault) worksWithout(ctx context.Context) {
 	f.until(ctx, "another master confirms calls", healedWithin, func() bool {
 		master := f.w.Machines.Serving(ctx)
@@ -99,16 +109,18 @@ func (f *machineFault) worksWithout(ctx context.Context) {
 	})
 }
 
-// passing are the troubles of a healthy machine during a failover, or when the host of the run stalls.
+// passing lists the troubles that a healthy machine may show for a moment, during a failover or when the test
+// computer stalls.
 var passing = []health.Cause{health.Starting, health.Behind, health.Tilt, health.Silent, health.Other}
 
-// names waits until "kelpie machines" gives the target one of these causes, and the others none.
+// names waits until "kelpie machines" names one of these causes for the target, and shows at most warnings for the
+// other machines. It runs the command on another machine than the target, and returns the trouble that it found.
 func (f *machineFault) names(ctx context.Context, causes ...health.Cause) (found health.Trouble) {
 	observer := f.w.Machines.All[(slices.Index(f.w.Machines.All, f.target)+1)%len(f.w.Machines.All)]
 	var said []string
 	named := f.until(ctx, fmt.Sprint("the status names ", causes[0]), namedWithin, func() bool {
 		_ = history.Sleep(ctx, time.Second/2)
-		rows, _ := observer.Status(ctx) // without rows it asks again
+		rows, _ := observer.Status(ctx) // after an error the next round asks again
 		found, said = health.Trouble{}, nil
 		blamesOthers := false
 		for _, m := range rows {
@@ -135,7 +147,8 @@ func (f *machineFault) names(ctx context.Context, causes ...health.Cause) (found
 	return found
 }
 
-// treats checks both promises side by side, and that a sick replica costs no failover.
+// treats checks two promises at the same time: a healthy master confirms calls, and the cause is named. If the
+// target is a replica, it also checks that the master's Redis was not restarted.
 func (f *machineFault) treats(ctx context.Context, causes ...health.Cause) {
 	pid := f.master.PID(machines.UnitRedis)
 	var checks sync.WaitGroup
@@ -161,9 +174,9 @@ func inBackground(ctx context.Context, do func(context.Context)) (stop func()) {
 	}
 }
 
-// follow runs the command of an advice.
+// follow runs the command that "kelpie machines" has advised, as an operator would.
 func (f *machineFault) follow(ctx context.Context, advice health.Trouble) {
-	if advice.Cause == "" { // names has said so
+	if advice.Cause == "" { // names has already recorded the broken promise
 		return
 	}
 	if err := f.w.Machines.Follow(ctx, advice); err != nil {
@@ -172,11 +185,12 @@ func (f *machineFault) follow(ctx context.Context, advice health.Trouble) {
 	f.since = time.Now()
 }
 
+// becomesWhole waits until all replicas and Sentinels that a failover needs (the "reserve") are ready again.
 func (f *machineFault) becomesWhole(ctx context.Context, within time.Duration) {
 	f.until(ctx, "the reserve is whole", within, func() bool { return f.w.Machines.Reserve(ctx).Whole && !f.statusHas(ctx, health.Blocks) })
 }
 
-// retry repeats a step that meets a write by chance.
+// retry repeats a step for up to 5 s, because it may fail by colliding with a write.
 func retry(ctx context.Context, step func() error) (err error) {
 	poll(ctx, 5*time.Second, func() bool { err = step(); return err == nil })
 	return err
@@ -215,7 +229,7 @@ func (f *machineFault) losePackets(ctx context.Context) error {
 		return err
 	}
 	var advice health.Trouble
-	for range 5 { // it advises no restart while a replica seems to be away
+	for range 5 { // no restart is advised while a replica seems to be away
 		advice = f.names(ctx, health.SlowNetwork)
 		if advice.Cause == "" || advice.Command != "ip -s link" || f.w.Machines.Serving(ctx) != f.target {
 			break
@@ -264,11 +278,12 @@ func (f *machineFault) readOnly(ctx context.Context) error {
 func (f *machineFault) noFile(ctx context.Context) error {
 	f.fallsSick()
 	defer f.treats(ctx, health.CopyFails)
-	defer f.target.Signal(machines.UnitRedis, syscall.SIGTERM) // each start needs a whole copy
+	defer f.target.Signal(machines.UnitRedis, syscall.SIGTERM) // after each start, Redis needs a full copy of the data
 	return f.target.FailRewrites()
 }
 
-// restoreClock spares the 30 s for which a Sentinel rests after its clock has jumped ahead.
+// restoreClock registers the repair of a machine's clock. The repair also restarts the Sentinel, which would
+// otherwise start no failover for 30 s after its clock has jumped ahead.
 func (f *machineFault) restoreClock(m *machines.Machine) {
 	f.onHeal(func(ctx context.Context) error {
 		defer m.Signal(machines.UnitSentinel, syscall.SIGTERM)
@@ -292,9 +307,9 @@ func (f *machineFault) blind(ctx context.Context) error {
 	return errors.Join(err, f.powerOff(ctx, f.target))
 }
 
-// tilt does what a stall of all three machines does at the worst moment. A Sentinel that has stood
-// still for 2 s enters its TILT mode. The master's connections are reset, so that the replicas lose
-// their links at once.
+// tilt imitates a stall of all three machines at the worst moment. A Sentinel that has stood still for 2 s enters
+// its TILT mode, in which it starts no failover. The master is killed meanwhile, with a reset of its connections,
+// so that the replicas lose their links at once.
 func (f *machineFault) tilt(ctx context.Context) error {
 	for _, m := range f.replicas {
 		m.Signal(machines.UnitSentinel, syscall.SIGSTOP)

@@ -9,11 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// Three machines rarely have equally fast disks. A replica whose disk is a little slower than the master's must
+// still keep up under load, because after the loss of another machine every confirmed write depends on it. This
+// fault slows one replica's disk, and checks that its lag stays within 2 s, that it needs no full copy of the data,
+// and that no Redis is stopped. It then powers off one of the two quicker machines, and checks that work goes on
+// within 10 s.
+
 var slowReplicaKinds = []Kind{
 	sickKind("machine-slow-replica", "one replica syncs in Delay and the others in 2 ms; after For, the master or the quick replica dies", (*machineFault).slowReplica),
 }
 
-// worksWithin is the promise about the loss of a machine beside a slow replica.
+// worksWithin is how soon calls must be confirmed again after one of the quicker machines is lost.
 const worksWithin = 10 * time.Second
 
 func (f *machineFault) slowReplica(ctx context.Context) (err error) {
@@ -39,7 +45,8 @@ func (f *machineFault) slowReplica(ctx context.Context) (err error) {
 	return errors.Join(err, history.Sleep(ctx, 5*time.Second))
 }
 
-// watchLag measures for For how long a replica takes to reach the master, and how often the reserve is whole.
+// watchLag measures the replica's lag behind the master for the time For, and records a broken promise if the lag
+// is too long. It also notes how often the cluster was ready for a failover.
 func (f *machineFault) watchLag(ctx context.Context, replica *machines.Machine) {
 	var longest time.Duration
 	looks, whole := 0, 0
@@ -58,7 +65,8 @@ func (f *machineFault) watchLag(ctx context.Context, replica *machines.Machine) 
 	}
 }
 
-// copiesNothing returns a check that the master has refused no replica that wanted to resume its link.
+// copiesNothing returns a function that checks that no replica has needed a full copy of the data since this call.
+// Redis counts each such case as a refused partial resynchronization.
 func (f *machineFault) copiesNothing(ctx context.Context) (check func()) {
 	before := f.master.Info(ctx, "sync_partial_err")
 	return func() {

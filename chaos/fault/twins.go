@@ -13,7 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// twinKinds last For, and look like a sickness, but a switch would not help. No Redis or Sentinel may end.
+// On three machines, a keeper beside each Redis stops that server if it is sick, so that another machine takes
+// over. A keeper that overreacts would cause needless failovers. The faults here are harmless "twins" of real
+// sicknesses: they look similar, but a failover would not help. Examples are long scripts, a burst of writes, or
+// disks that are slow on all three machines. During them no Redis or Sentinel may be stopped, and afterwards no
+// problem may remain.
+
+// twinKinds each last for Fault.For.
 var twinKinds = []Kind{
 	twin("machine-scripts", "the master runs one script of 300 ms after the other", (*machineFault).runScript),
 	twin("machine-bursts", "the master gets writes as fast as it takes them", (*machineFault).burst),
@@ -24,7 +30,8 @@ var twinKinds = []Kind{
 	twin("machine-keeper-kills", "one keeper after the other is killed", (*machineFault).killKeeper),
 }
 
-// twin repeats a step, on disks of unequal speed.
+// twin returns a kind that repeats step until the fault is over. The machines get healthy disks of unequal speed,
+// with syncs of 2, 3 and 6 ms.
 func twin(name, says string, step func(*machineFault, context.Context) error) Kind {
 	return sickKind(name, says, func(f *machineFault, ctx context.Context) (err error) {
 		for i, m := range f.w.Machines.All { // the first is the master
@@ -42,14 +49,14 @@ func twin(name, says string, step func(*machineFault, context.Context) error) Ki
 		for err == nil && ctx.Err() == nil && time.Since(f.since) < f.fault.For {
 			err = step(f, ctx)
 		}
-		if err != nil { // Redis may have been stopped, and its unit must start it before that shows
+		if err != nil { // Redis may have been stopped; the check sees that only after its restart
 			_ = history.Sleep(ctx, 5*time.Second)
 		}
 		return err
 	})
 }
 
-// stopsNothing returns a check that all servers and Sentinels are still the same processes.
+// stopsNothing returns a function that checks that no Redis server or Sentinel was restarted since this call.
 func (f *machineFault) stopsNothing() (check func()) {
 	pids := func() (all []int) {
 		for _, m := range f.w.Machines.All {
@@ -82,7 +89,7 @@ func (f *machineFault) burst(ctx context.Context) error {
 }
 
 func (f *machineFault) rewrite(ctx context.Context) error {
-	_ = f.master.Do(ctx, "bgrewriteaof") // it is refused while one runs
+	_ = f.master.Do(ctx, "bgrewriteaof") // Redis refuses this if a rewrite is running
 	return errors.Join(f.master.SlowDisk(150*time.Millisecond), history.Sleep(ctx, 2*time.Second))
 }
 

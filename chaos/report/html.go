@@ -11,9 +11,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 )
 
-// Limits of the page. report.json has everything.
+// After a chaos run, a person wants to see quickly whether it passed, and if not, what happened when. report.html
+// shows the verdict, a timeline of faults and jobs, the recovery after each kill, and each duplicate run with its
+// cause. The functions here choose that content, and package page turns it into HTML. Long lists are cut, so that
+// the page stays small even for a long run.
+
+// Limits on the size of the page. report.json contains the full lists.
 const (
-	maxRows = 200 // of a table
+	maxRows = 200 // rows of a table
 	maxBars = 40  // kills in the chart
 )
 
@@ -91,11 +96,12 @@ func details(v *check.Verdict) (lines []string) {
 	return lines
 }
 
-// counted reports whether the recovery after a kill is judged.
+// counted reports whether a kill counts for the recovery time: Redis was up, a worker was free, and the jobs did
+// run again.
 func counted(k check.Recovery) bool { return k.RedisUp && k.Free && k.Running > 0 }
 
-// recoveries shows what followed the kills of nodes that held jobs. Of too many it
-// shows the slowest.
+// recoveries returns the section about the kills of nodes that held jobs. If there are too many kills, it shows
+// those with the slowest recovery.
 func recoveries(d *Document) page.Section {
 	s := page.Section{Title: "Recovery", Text: "No node that held jobs was killed."}
 	kills := slices.SortedStableFunc(slices.Values(d.Kills), func(a, b check.Recovery) int { return cmp.Compare(b.Running, a.Running) })
@@ -132,7 +138,7 @@ func recoveries(d *Document) page.Section {
 	return s
 }
 
-// first returns a note if a table is truncated.
+// first returns a sentence that says that a table was cut, or "" if all its rows fit.
 func first(all int) string {
 	if all <= maxRows {
 		return ""
@@ -180,7 +186,7 @@ func faultList(d *Document) page.Section {
 	return page.Section{Title: "Faults", Text: fmt.Sprintf("%s faults.", page.Count(len(d.Faults))) + first(len(d.Faults)), Tables: []page.Table{t}}
 }
 
-// timeline shows faults and figures over the whole run.
+// timeline returns the chart of the whole run: the numbers of jobs over time, with a band for each fault.
 func timeline(h *history.History, d *Document) *page.Timeline {
 	t := &page.Timeline{Length: 1e6}
 	figures := map[string][]page.Point{}
@@ -208,8 +214,8 @@ func timeline(h *history.History, d *Document) *page.Timeline {
 	return t
 }
 
-// settlements returns when jobs were settled, in µs after from. The time is that of
-// Redis, translated to this machine's clock if the two were compared.
+// settlements returns when Redis stored each result of a job, in µs after from. It translates Redis's time to this
+// machine's clock. If the run has no readings for that, it uses the time at which the log was read.
 func settlements(h *history.History, from int64) (all []int64) {
 	for _, step := range h.Steps {
 		at := step.T
@@ -227,7 +233,7 @@ func settlements(h *history.History, from int64) (all []int64) {
 	return all
 }
 
-// rates counts events in equal pieces of the time, as events a second.
+// rates divides the run into intervals of at least half a second, and returns the events a second in each interval.
 func rates(at []int64, length int64) []page.Point {
 	if len(at) == 0 {
 		return nil

@@ -1,39 +1,37 @@
-// Package report writes the verdict on a chaos run: report.json for programs,
-// report.html for people, and a table for the terminal. It decides nothing. What
-// it shows beside the verdict (timeline, faults, how busy the machine was) comes
-// from the history of the run.
+// Package report presents the verdict on a chaos run: as report.json for programs, as report.html for people, and
+// as a table for the terminal. It decides nothing, because the verdict comes from package check. It adds context
+// from the run's history: a timeline, the faults, and how busy the machine was.
 //
 // # report.json
 //
-// One object. Its keys come in this order, and those of a schema keep their
-// meaning: new ones may join, none changes. Lists are never null.
+// The file is one object, whose keys come in this order. Within one schema number, keys may be added, but no key
+// changes its meaning. Lists are never null.
 //
 //	verdict     PASS, FAIL or UNKNOWN
 //	why         one sentence for each reason why it is not PASS; missing if it is
 //	invariants  each rule: name, sentence, verdict, checked, count of violations, details
-//	coverage    what had to happen: name, have, need
-//	measures    figures by name; one that could not be taken is missing
-//	bars        figures that had to be reached: measure, most, have, verdict
+//	coverage    the events that had to happen: name, have, need
+//	measures    figures by name; a figure that could not be measured is missing
+//	bars        upper limits for figures: measure, most, have, verdict
 //	kills       what followed each kill of a node that held jobs, µs after the kill
 //	duplicates  second runs of an attempt: job, runs, cause, fault
-//	recovery    histogram of kills, ms
-//	lateness    histogram of delayed jobs, ms
+//	recovery    histogram of the recovery times after kills, ms
+//	lateness    histogram of how late delayed jobs started, ms
 //	lost        accepted jobs that are missing
 //	took        µs that the judge needed
-//	schema      number of this schema, see Schema
-//	run         what was to happen, as in run.json: seed, command, settings, plan
-//	faults      what did happen of the plan, in the order of time, see Fault
+//	schema      the version of this format, see Schema
+//	run         the plan, as in run.json: seed, command, settings, planned faults
+//	faults      the faults as they really happened, in the order of time, see Fault
 //	machine     how busy the machine was, see Machine
 //
-// The first dozen are check.Verdict, the others are Document's.
+// The keys up to "took" are the fields of check.Verdict, and Document adds the others.
 //
 // # report.html
 //
-// One page that loads nothing, see package page. Its size is bounded: long lists
-// are cut, with a sentence that says so, and report.json has all of them.
+// The page is one file that loads nothing, see package page. Its size is bounded: a long list is cut, with a
+// sentence that says so, and report.json contains the whole list.
 //
-// Not promised: that texts and layout of the page and of the table stay as they
-// are. Programs read report.json.
+// The texts and the layout of the page and of the table may change. Programs must read report.json.
 package report
 
 import (
@@ -68,7 +66,7 @@ func Write(dir string, h *history.History, v *check.Verdict) error {
 // Schema is the version of the format of report.json, see the package comment.
 const Schema = 1
 
-// Document is report.json.
+// Document is the content of report.json.
 type Document struct {
 	*check.Verdict
 	Schema  int         `json:"schema"`
@@ -129,11 +127,12 @@ func list[T any](s []T) []T {
 	return s
 }
 
-// Machine is how busy the runner's machine was. Times are µs.
+// Machine shows how busy the computer was that ran the test, because an overloaded computer makes everything late.
+// Times are µs.
 type Machine struct {
 	Samples  int   `json:"samples"`
 	Silent   int   `json:"silent"`    // samples that Redis did not answer
-	TimerP50 int64 `json:"timer_p50"` // how late a plain timer of the runner was
+	TimerP50 int64 `json:"timer_p50"` // how late a plain timer of the test fired
 	TimerP99 int64 `json:"timer_p99"`
 	TimerMax int64 `json:"timer_max"`
 	Memory   int64 `json:"memory"` // the most that Redis used, bytes
@@ -170,11 +169,11 @@ type Fault struct {
 	Aim     string   `json:"aim"`
 	Targets []string `json:"targets"` // nodes, "redis", pairs "a|b"
 	Begin   int64    `json:"begin"`
-	End     int64    `json:"end"`     // of its repair; Begin if that was never written
+	End     int64    `json:"end"`     // the end of its repair; Begin if none was recorded
 	Held    int      `json:"held"`    // jobs that the targets held when they were hit
 	Sweeper bool     `json:"sweeper"` // a target held the sweeper lock
 	Skipped bool     `json:"skipped"` // it hit nothing; Note says why
-	Sick    string   `json:"sick"`    // "", "before" or "after": when the health around it was bad; before wins
+	Sick    string   `json:"sick"`    // "before" or "after" if that health check failed (the first one wins), or ""
 	Note    string   `json:"note"`
 
 	begun bool
@@ -233,8 +232,8 @@ func (f *Fault) add(s history.FaultEvent, at int64) {
 // processKinds are the kinds of faults that break processes.
 var processKinds = []string{"kill", "term", "term-kill", "stop", "storm", "crash-loop", "rolling", "last-words"}
 
-// target says what a kind of fault breaks: redis, process or network. The style
-// sheet has a colour for each.
+// target returns what a kind of fault breaks: "redis", "process" or "network". The style sheet has a colour for
+// each of them.
 func target(kind string) string {
 	switch {
 	case slices.Contains(history.RedisKinds, kind):

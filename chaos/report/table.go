@@ -16,15 +16,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/machines"
 )
 
+// At the end of a chaos run, the terminal shows the verdict and three tables: the rules and how often each was
+// broken, the events that happened and how many were needed, and the measured figures with their limits. The HTML
+// page uses the same three tables. The judge names its figures for programs ("recovery_p95_ms"), so this file also
+// has the wording and the units in which people see them.
+
 // Limits of the text table.
 const (
-	maxLines = 5   // details of one rule
+	maxLines = 5   // details that are shown for one rule
 	maxText  = 400 // characters of a detail or note
 )
 
-// Table writes the verdict as text: why it is not PASS, the rules with their counts
-// and the first details of broken ones, what had to happen, and the figures. It has
-// no colours and no control characters.
+// Table writes the verdict as text: the reasons why it is not PASS, the rules with their counts, the first
+// violations of each broken rule, the required events, and the figures. The text has no colours and no control
+// characters.
 func Table(w io.Writer, v *check.Verdict) error {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "verdict: %s\n", v.Verdict)
@@ -62,7 +67,7 @@ func rules(v *check.Verdict) page.Table {
 	return t
 }
 
-// coverage omits events that neither happened nor were required.
+// coverage returns the table of events. It omits events that neither happened nor were required.
 func coverage(v *check.Verdict) page.Table {
 	t := page.Table{
 		Caption: "What happened. If it is less than needed, the verdict is UNKNOWN",
@@ -99,7 +104,7 @@ func figures(v *check.Verdict) page.Table {
 	return t
 }
 
-// meanings says what each measure is, in the order in which they are shown.
+// meanings gives the wording for each measure, in the order in which the measures are shown.
 var meanings = []page.Fact{
 	{Name: check.MeasureLost, Value: "accepted jobs that are missing"},
 	{Name: check.MeasureDuplicates, Value: "duplicate runs"},
@@ -148,7 +153,7 @@ var meanings = []page.Fact{
 	{Name: machines.DiskOtherBytes + check.Grew, Value: "growth of other files but the backups, bytes"},
 }
 
-// meaning returns what a measure is, or its name.
+// meaning returns the wording for a measure, or its name if meanings has none.
 func meaning(name string) string {
 	if i := slices.IndexFunc(meanings, func(m page.Fact) bool { return m.Name == name }); i >= 0 {
 		return meanings[i].Value
@@ -156,8 +161,8 @@ func meaning(name string) string {
 	return name
 }
 
-// measureNames returns what was measured or had a bar: first those of meanings in
-// their order, then the others by name.
+// measureNames returns the names of all figures that were measured or had a limit. The names in meanings come
+// first, in that order, and the others follow alphabetically.
 func measureNames(v *check.Verdict) []string {
 	found := map[string]bool{}
 	for name := range v.Measures {
@@ -176,7 +181,7 @@ func measureNames(v *check.Verdict) []string {
 	return append(names, slices.Sorted(maps.Keys(found))...)
 }
 
-// figure writes a measure. Its name says the unit.
+// figure formats the value of a measure. A name that ends in "_ms" marks a duration.
 func figure(name string, v float64) string {
 	switch {
 	case strings.HasSuffix(name, "_ms"):
@@ -187,7 +192,8 @@ func figure(name string, v float64) string {
 	return page.Decimal(v, 2)
 }
 
-// micros writes µs with three digits, or fewer if the others are zero.
+// micros formats a number of µs in a suitable unit, such as "1.25 s". Below two minutes it shows up to three
+// significant digits.
 func micros(us int64) string {
 	digits := func(v float64) string {
 		switch {

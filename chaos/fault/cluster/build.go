@@ -14,14 +14,22 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// Some chaos scenarios test nodes whose clocks are wrong. All nodes run on one computer, so the run cannot simply
+// set the system clock. Instead it builds a second kelpie binary, in which the standard library's time.Now adds an
+// offset from an environment variable. The flag -overlay of "go build" substitutes the patched file, so nothing is
+// changed on disk.
+//
+// The self-test of the chaos harness uses the same mechanism to build binaries with planted bugs.
+
 const (
 	module = "github.com/kelpiehq/kelpie"
-	// skewVariable says how far the wall clock is off, as time.ParseDuration reads
-	// it.
+	// skewVariable is the environment variable with the offset of the wall clock, in the format of
+	// time.ParseDuration.
 	skewVariable = "KELPIE_CHAOS_SKEW"
 )
 
-// nowHead is the beginning of time.Now in the standard library; nowSkewed replaces it.
+// nowHead is the beginning of time.Now in the standard library, and nowSkewed replaces it. importSkewed adds the
+// import that the new code needs.
 const (
 	nowHead   = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
 	nowSkewed = `var chaosSkew = readChaosSkew()
@@ -47,10 +55,9 @@ func Now() Time {
 	importSkewed = importHead + "\t\"syscall\"\n"
 )
 
-// Skewed builds a kelpie whose wall clock is off by what KELPIE_CHAOS_SKEW says, and
-// returns the path of the program, in dir. Timers, deadlines and differences of two
-// readings use the monotonic clock and do not change. It needs the Go tool and the
-// sources, and takes a minute the first time.
+// Skewed builds a kelpie binary whose wall clock is off by the value of KELPIE_CHAOS_SKEW, and returns its path in
+// dir. Timers, deadlines and differences between two readings are unaffected, because they use the monotonic clock.
+// Skewed needs the Go tool and Kelpie's sources, and takes a minute the first time.
 func Skewed(ctx context.Context, dir string) (string, error) {
 	source, err := Sources(ctx)
 	if err != nil {
@@ -67,7 +74,7 @@ func Skewed(ctx context.Context, dir string) (string, error) {
 	return program, Build(ctx, source, dir, program, map[string][]byte{file: text})
 }
 
-// Sources returns the folder of kelpie's sources, if the working folder is in it.
+// Sources returns the root folder of Kelpie's sources. The working folder must be inside it.
 func Sources(ctx context.Context) (string, error) {
 	source, err := goTool(ctx, "list", "-m", "-f", "{{.Dir}}", module)
 	if err != nil || source == "" {
@@ -76,8 +83,8 @@ func Sources(ctx context.Context) (string, error) {
 	return source, nil
 }
 
-// SkewedTime returns the path of the standard library's time.go, and its text with a
-// clock that can be off.
+// SkewedTime returns the path of the standard library's time.go, and a patched text of that file in which Now adds
+// the offset.
 func SkewedTime(ctx context.Context) (file string, text []byte, err error) {
 	root, err := goTool(ctx, "env", "GOROOT")
 	if err != nil {
@@ -106,7 +113,8 @@ func Build(ctx context.Context, source, dir, program string, files map[string][]
 	if err != nil {
 		return err
 	}
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-overlay", overlay, "-o", program, "./cmd/kelpie") // half the time to link
+	// -s -w halves the time to link
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-overlay", overlay, "-o", program, "./cmd/kelpie")
 	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build kelpie: %w: %s", errors.Join(err, ctx.Err()), bytes.TrimSpace(out))

@@ -1,32 +1,33 @@
-// Package cluster runs the nodes of a chaos run, each as a process of its own, with the
-// network between them and their wall clocks.
+// Package cluster starts and stops the nodes that a chaos run tests. Each node is a real "kelpie node" process, so
+// that a fault can kill or freeze it. The package also sets up what lets faults act between the nodes: their
+// network and their wall clocks.
 //
 //	New ─▶ Open: network, links.json ─▶ Start: all nodes ─▶ WaitHealthy ─▶ ... ─▶ End: SIGTERM ─▶ Close: the network
 //
-// A node keeps its name over restarts. Each start is a new process and a new session. All
-// processes belong to the process group, so none survives the run.
+// A node keeps its name over restarts. Each start is a new process and a new session. All processes belong to
+// Spec.Group, so none of them survives the run.
 //
 // # Links
 //
-// Nodes started with --chaos DIR read DIR/links.json, and apply it to what they send to
-// each other by gossip and to the connections of the second failure detector (package
-// node/internal/faulty). Each ordered pair of nodes has a link of its own, on which packets are
-// lost, delayed and repeated. Packets have only addresses, so each node gossips from its
-// own address: 127.0.66.1, .2, ... on Linux, one loopback address with fixed ports
-// elsewhere. A change takes effect within 20 ms. It does not affect a connection that is
-// being opened, or a packet that is on its way.
+// Nodes watch each other by gossip, and also connect to a silent node to see whether its process has ended. A node
+// that was started with --chaos DIR damages this traffic itself, as DIR/links.json says (see package
+// node/internal/faulty). The file has one link for each direction between two nodes, on which packets can be lost,
+// delayed and repeated.
+//
+// A packet carries only an address, and no node name. So each node gossips from its own address: 127.0.66.1, .2,
+// ... on Linux, and one loopback address with fixed ports elsewhere. A change of a link takes effect within 20 ms.
+// It does not affect a connection that is being opened, or a packet that is on its way.
 //
 // # Network namespaces
 //
-// With Spec.Netns each node has its own network namespace on a bridge (Linux, root, the
-// program ip). The proxies for Redis listen on Host, this machine's address there. Then
-// a node can also be cut off from everything, see Node.Unplug. With Settings.RoundTrip
-// each packet between two namespaces is delayed.
+// With Spec.Netns, each node gets its own network namespace on a bridge. That needs Linux, root and the program ip.
+// A node can then be cut off from everything, see Node.Unplug. The proxies for Redis listen on Cluster.Host, which
+// is this machine's address on the bridge. With Settings.RoundTrip, each packet between two namespaces is delayed.
 //
 // # Clocks
 //
-// A node with a skew runs another build of the same sources, in which time.Now is off by
-// KELPIE_CHAOS_SKEW, see Skewed. Its monotonic clock is right.
+// A node with a clock skew runs another build of the same sources, in which time.Now is off by KELPIE_CHAOS_SKEW
+// (see Skewed). Its monotonic clock stays right.
 package cluster
 
 import (
@@ -53,27 +54,26 @@ import (
 type Spec struct {
 	Group  *process.Group // owns the processes; the caller closes it
 	Kelpie string         // path of the program under test
-	Dir    string         // of the run: --chaos of each node, and the folder of links.json
-	Prefix string         // of the namespace
-	// RedisURL returns the address for a node, by its number from 0. It is called at
-	// each start of a process.
+	Dir    string         // the run's folder; nodes get it as --chaos
+	Prefix string         // the key prefix in Redis
+	// RedisURL returns the address of Redis for a node, by the node's number from 0. It is called at each start of
+	// a process.
 	RedisURL func(node int) string
 
-	// Settings must have Nodes and Workers. For zero values kelpie node uses its
-	// defaults.
+	// Settings must set Nodes and Workers. Where another setting is zero, "kelpie node" uses its default.
 	Settings history.Settings
-	Seed     uint64 // of what the links draw
+	Seed     uint64 // for the random faults of the links
 
 	Netns bool // a network namespace for each node
 
 	Skew   map[int]time.Duration // how far a node's wall clock is off, by its number from 0
-	Skewed string                // the program for those, made by Skewed
+	Skewed string                // the program for those nodes, built by Skewed
 
-	OldNodes  int    // so many nodes, the first ones, run OldKelpie; their clocks are right
+	OldNodes  int    // this many nodes, the first ones, run OldKelpie; their clocks are right
 	OldKelpie string // the program of another release
 
-	// Lost, if set, is called on another goroutine when a process ended that was neither
-	// killed nor asked to end, or that panicked after it was asked.
+	// Lost, if set, is called on another goroutine when a node ends unexpectedly: it was neither killed nor asked
+	// to end, or it panicked after it was asked.
 	Lost func(name string, err error)
 }
 
@@ -104,7 +104,7 @@ type Cluster struct {
 	nodes   []*Node
 	links   *Links
 	network network
-	token   string // of pull workers
+	token   string // for the nodes' HTTP API
 
 	moreQueues, moreArgs []string
 	allowsJobLoss        bool
@@ -130,8 +130,7 @@ func New(s Spec) (*Cluster, error) {
 	return c, nil
 }
 
-// Open makes the network and the file of the links. The caller must call Close, also
-// after an error.
+// Open sets up the network and writes links.json. The caller must call Close, even after an error.
 func (c *Cluster) Open(ctx context.Context) (err error) {
 	if c.dir, err = filepath.Abs(c.spec.Dir); err != nil {
 		return err
@@ -154,11 +153,13 @@ func (c *Cluster) Open(ctx context.Context) (err error) {
 // tokensFile is the token file of the nodes.
 const tokensFile = "tokens"
 
-// namespaceAPIPort is for a node with its own network namespace. A port that is free outside may be
-// taken there by an outgoing connection, so this one is below their range.
+// namespaceAPIPort is the HTTP port of a node that has its own network namespace. A port that is free outside the
+// namespace may be taken inside it by an outgoing connection. This port is safe, because it is below the range that
+// outgoing connections use.
 const namespaceAPIPort = "8080"
 
-// openAPI makes a token and gives each node an HTTP address, if the run has pull workers, followers or agents.
+// openAPI creates a token and gives each node an HTTP address, if anything in the run calls the API: pull workers,
+// readers of output, or the agents of crontabs.
 func (c *Cluster) openAPI() error {
 	if s := c.spec.Settings; s.PullWorkers == 0 && !s.Soak && !s.Crontabs && !s.Work.Written {
 		return nil
@@ -178,7 +179,7 @@ func (c *Cluster) openAPI() error {
 	return atomicfile.Write(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work,enqueue,read,payload,operate * sha256:%x\n", sha256.Sum256([]byte(c.token))), 0o644)
 }
 
-// API returns the token of pull workers, and "NAME=URL" for each node.
+// API returns the token for the nodes' HTTP API, and "NAME=URL" for each node.
 func (c *Cluster) API() (token string, nodes []string) {
 	for _, n := range c.nodes {
 		nodes = append(nodes, n.Name()+"=http://"+n.api)
@@ -186,8 +187,8 @@ func (c *Cluster) API() (token string, nodes []string) {
 	return c.token, nodes
 }
 
-// Host is the address for servers that the nodes must reach: the loopback address, or
-// this machine's on the bridge.
+// Host returns the address on which a server must listen so that the nodes can reach it: the loopback address, or
+// this machine's address on the bridge.
 func (c *Cluster) Host() string { return c.network.host() }
 
 // Hosts returns the network namespaces of the nodes. It needs Spec.Netns.
@@ -218,9 +219,8 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Healthy returns nil if each running node has a session with a fresh heartbeat and sees
-// all others by gossip, and one of them is sweeper. It ignores sessions of nodes that
-// ended.
+// Healthy returns nil if each running node has a session with a fresh heartbeat and sees all other running nodes by
+// gossip, and one of them is the sweeper. It ignores the sessions of nodes that have ended.
 func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
 	newest := map[string]queue.NodeInfo{}
 	for _, n := range nodes {
@@ -309,12 +309,12 @@ func (c *Cluster) Close() error {
 	return c.network.close()
 }
 
-// Node is one node of the cluster: a name, and the process that has it now.
+// Node is one node of the cluster: a fixed name, and the process that currently runs under that name.
 type Node struct {
 	*process.Service
 	cluster *Cluster
 	number  int
-	api     string // "HOST:PORT" for pull workers, or ""
+	api     string // "HOST:PORT" of its HTTP API, or ""
 }
 
 func newNode(c *Cluster, number int) *Node {

@@ -8,7 +8,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// configFile gives the nodes of a run with Settings.Reloads something to read again.
+// To test circuit breakers, a chaos run needs a node that is alive but fails every job. The run creates a file for
+// that node, and the test handler fails for as long as the file exists. The run can also make nodes reload their
+// configuration meanwhile, to check that a reload does not disturb the breakers.
+
+// configFile is the configuration of the nodes in a run with Settings.Reloads. It exists only so that the nodes
+// have something to reload.
 const configFile = "kelpie.yaml"
 
 func (c *Cluster) writeConfig() error {

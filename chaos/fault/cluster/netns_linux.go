@@ -17,6 +17,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
+// A proxy can break a node's connection to Redis, but it cannot imitate a pulled network cable, after which all
+// packets vanish without any error. For that, each node gets its own Linux network namespace with a virtual cable
+// that a fault can take down. The namespaces are created with the program ip, which needs root. Their removal is
+// registered with the run's process group, so that they are removed even if the run itself is killed.
+
 // namespaces is a bridge with one network namespace for each node:
 //
 //	kb<id>, .1 ══ host ── br0 ── cable<n> ══ eth0, .<n+1>
@@ -26,13 +31,14 @@ import (
 // The bridge has a namespace of its own, because this machine's firewall could block
 // packets between the nodes, as Docker's does.
 //
-// With a round trip, kb<id> and each eth0 are TUN devices, and a wire replaces the bridge.
+// In a run with a delayed network, kb<id> and each eth0 are TUN devices instead, and a program that delays each
+// packet (package wire) replaces the bridge.
 type namespaces struct {
 	group    *process.Group
 	nodes    int
 	id       string
-	ip       string       // the program
-	net      netip.Prefix // of all, a /24
+	ip       string       // the path of the program ip
+	net      netip.Prefix // the /24 that contains all addresses
 	cleanups []func() error
 
 	roundTrip time.Duration
@@ -62,12 +68,14 @@ func (n *namespaces) host() string           { return n.at(1) }
 func (n *namespaces) peer(node int) string   { return n.at(node + 2) }
 func (n *namespaces) gossip(node int) string { return net.JoinHostPort(n.peer(node), "7946") }
 
-// enter runs the program inside of the namespace. The process id stays the same.
+// enter returns a command line that runs the program inside the node's namespace. The program keeps the command's
+// process id, so signals reach it.
 func (n *namespaces) enter(node int, program string, args []string) (string, []string) {
 	return n.ip, append([]string{"netns", "exec", n.space(node), program}, args...)
 }
 
-// open makes all namespaces. Each has a cleanup before it is made.
+// open creates all namespaces. It registers the removal of each namespace before it creates it, so that no failure
+// can leave one behind.
 func (n *namespaces) open(ctx context.Context) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("network namespaces need root")
@@ -152,7 +160,8 @@ func (n *namespaces) openWire(ctx context.Context) error {
 	return nil
 }
 
-// tunCommands make a TUN device. Its packets are large, so that the wire needs little CPU.
+// tunCommands returns the arguments of ip that create a TUN device. The device allows large packets, so that the
+// wire needs little CPU.
 func tunCommands(options []string, device, address string) [][]string {
 	return [][]string{
 		slices.Concat(options, []string{"tuntap", "add", "dev", device, "mode", "tun"}),
@@ -166,7 +175,8 @@ func tunCommands(options []string, device, address string) [][]string {
 const removeScript = `"$1" "$2" del "$3" 2>/dev/null; ` +
 	`case $2 in netns) ! "$1" netns list | grep -qw -- "$3" ;; *) ! "$1" link show dev "$3" >/dev/null 2>&1 ;; esac`
 
-// cleanup lets the process group remove an object in the end.
+// cleanup registers the removal of a link or a namespace with the process group, which runs it at the end at the
+// latest.
 func (n *namespaces) cleanup(kind, name string) error {
 	keep, err := n.group.AddCleanup("/bin/sh", "-c", removeScript, "kelpie-netns", n.ip, kind, name)
 	if err == nil {
@@ -175,7 +185,8 @@ func (n *namespaces) cleanup(kind, name string) error {
 	return err
 }
 
-// plug sets the bridge's end of a node's cable up or down. On a wire it sets the node's end.
+// plug connects or disconnects a node, by setting the bridge's end of its cable up or down. Without a bridge, it
+// sets the node's end.
 func (n *namespaces) plug(node int, in bool) error {
 	state := "down"
 	if in {
@@ -187,7 +198,7 @@ func (n *namespaces) plug(node int, in bool) error {
 	return n.runAll(context.Background(), [][]string{{"-n", n.hub(), "link", "set", n.cable(node), state}})
 }
 
-// close removes all of them, the latest first.
+// close removes everything that open has created, in reverse order.
 func (n *namespaces) close() error {
 	var faults []error
 	for _, cleanup := range slices.Backward(n.cleanups) {

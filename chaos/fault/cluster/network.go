@@ -16,7 +16,15 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// network connects the nodes.
+// To break the gossip between two particular nodes of a chaos run, each node needs an address of its own, although
+// all run on one computer. The first half of this file provides these addresses: a loopback address for each node
+// on Linux, and a port for each node elsewhere. (netns_linux.go has a third way.)
+//
+// The second half writes links.json, which says which packets between which nodes must be lost, delayed or
+// repeated. The nodes read that file and apply it to what they send.
+
+// network gives the nodes their addresses. enter wraps a node's command line so that the node runs in the network,
+// and plug connects or disconnects a node.
 type network interface {
 	open(ctx context.Context) error
 	host() string           // address for the servers of the run
@@ -40,8 +48,8 @@ func newNetwork(s Spec) network {
 
 var errNoPlug = errors.New("only a node with its own network namespace can be unplugged")
 
-// loopback gives each node its own address: on Linux all of 127.0.0.0/8 is this
-// machine. All have one port, which a node keeps over restarts.
+// loopback gives each node its own IP address, which works because on Linux all of 127.0.0.0/8 belongs to this
+// machine. All nodes use the same port, and keep it over restarts.
 type loopback struct{ port string }
 
 // freePorts returns n different ports of a host that are free now for both TCP and UDP.
@@ -79,7 +87,7 @@ func (loopback) enter(_ int, program string, args []string) (string, []string) {
 	return program, args
 }
 
-// ports gives each node a port of its own.
+// ports gives each node its own port on 127.0.0.1, for systems other than Linux.
 type ports struct {
 	loopback
 	nodes int
@@ -97,14 +105,13 @@ func (p *ports) gossip(node int) string { return p.peer(node) }
 // linksFile is read by nodes with --chaos.
 const linksFile = "links.json"
 
-// Link describes the faults of gossip from one node to another. The zero value lets
-// everything pass. A TCP stream loses nothing: lost packets are sent again, and if all are
-// lost it hangs.
+// Link describes the faults of gossip from one node to another. The zero value lets everything pass. A TCP stream
+// loses no data, because TCP sends lost packets again, but it hangs if all packets are lost.
 type Link struct {
-	Drop      float64       `json:"drop,omitempty"`      // part of the packets that is lost; 1: all
-	Duplicate float64       `json:"duplicate,omitempty"` // part of the packets that arrives twice
-	Delay     time.Duration `json:"delay,omitempty"`     // of each packet
-	Jitter    time.Duration `json:"jitter,omitempty"`    // at most this much more, drawn for each packet, so that they overtake each other
+	Drop      float64       `json:"drop,omitempty"`      // share of packets that is lost; 1: all
+	Duplicate float64       `json:"duplicate,omitempty"` // share of packets that arrives twice
+	Delay     time.Duration `json:"delay,omitempty"`     // added to each packet
+	Jitter    time.Duration `json:"jitter,omitempty"`    // the most random extra delay, which reorders packets
 }
 
 // Links are the gossip links between the nodes. Each change is written at once and
@@ -121,7 +128,7 @@ type Links struct {
 
 type way struct{ from, to string }
 
-// linksJSON is the file. node/internal/faulty reads it.
+// linksJSON is the format of links.json, which package node/internal/faulty reads.
 type linksJSON struct {
 	Seed  uint64            `json:"seed"`
 	Peers map[string]string `json:"peers"`

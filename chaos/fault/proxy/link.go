@@ -12,8 +12,15 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// link is one connection through the proxy. Each direction has a goroutine that
-// reads and one that writes.
+// The proxy creates a link for each client that connects. The link carries whole commands to Redis and whole
+// replies back, and is the place where faults take effect. Each direction has a goroutine that reads and a
+// goroutine that writes, with a channel between them. So a blocked or slow direction collects messages, as a
+// network would.
+//
+// To drop the reply to a certain command, the link must know which reply that is. Redis answers in order, so the
+// link keeps a list of the commands that are still unanswered.
+
+// link is one client's connection through the proxy.
 type link struct {
 	p      *Proxy
 	client net.Conn
@@ -24,10 +31,10 @@ type link struct {
 
 	mu         sync.Mutex
 	server     net.Conn   // nil until it is dialled
-	unanswered []*command // commands without a reply so far, in their order
-	logins     [][]byte   // that another connection like this one needs first
+	unanswered []*command // commands that await their reply, oldest first
+	logins     [][]byte   // AUTH, SELECT and HELLO, to repeat on a new connection
 
-	opaque bool // owned by writeCommands: replies do not belong to commands any more
+	opaque bool // replies no longer match commands, as after SUBSCRIBE; owned by writeCommands
 }
 
 func newLink(p *Proxy, client net.Conn) *link {
@@ -53,7 +60,7 @@ func (l *link) serve(ctx context.Context) {
 	lanes.Go(l.readReplies)
 	lanes.Go(l.writeReplies)
 	lanes.Wait()
-	for _, c := range l.unanswered { // nobody else uses them any more
+	for _, c := range l.unanswered { // no lock: the goroutines have ended
 		if c.aimed != nil {
 			c.aimed.release()
 		}
@@ -75,8 +82,8 @@ func (l *link) attach(server net.Conn) bool {
 	return true
 }
 
-// end closes both sides at once and drops what is on its way. With reset the client
-// gets a reset.
+// end closes both sides at once, and drops the messages that are on their way. With reset, the client gets a TCP
+// reset instead of an orderly close.
 func (l *link) end(reset bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +100,7 @@ func (l *link) end(reset bool) {
 	}
 }
 
-// put sends a message. It returns false when the connection is over.
+// put hands a message to the writing goroutine of its direction. It returns false if the connection has ended.
 func (l *link) put(lane chan message, c message) bool {
 	select {
 	case lane <- c:
@@ -134,7 +141,7 @@ func (l *link) writeCommands() {
 		}
 	}
 	flush()
-	if !l.p.up.wait(time.Time{}, l.open.Done(), flush) { // the end of the connection waits as well
+	if !l.p.up.wait(time.Time{}, l.open.Done(), flush) { // a blocked direction also delays the close
 		l.end(true)
 		return
 	}
@@ -143,8 +150,8 @@ func (l *link) writeCommands() {
 	}
 }
 
-// send writes one command, unless a shot changes that. It returns false when the
-// connection is over.
+// send writes one command to Redis, unless a shot holds it back or drops it. It returns false if the connection has
+// ended.
 func (l *link) send(w *bufio.Writer, raw []byte) bool {
 	if !l.opaque {
 		c := l.p.names.parse(raw)
@@ -186,7 +193,7 @@ func (l *link) applyBefore(c *command, w *bufio.Writer) bool {
 	return false
 }
 
-// expectReply notes that a reply will come.
+// expectReply adds a command to the list of unanswered commands.
 func (l *link) expectReply(c *command) {
 	l.opaque = c.opaque
 	if c.noReply {
@@ -198,13 +205,13 @@ func (l *link) expectReply(c *command) {
 		l.logins = append(l.logins, c.raw)
 	}
 	if c.aimed == nil && l.p.After == nil {
-		c.raw = nil // not needed until the reply
+		c.raw = nil // nobody needs the text at the reply
 	}
 	l.unanswered = append(l.unanswered, c)
 }
 
-// sendLater counts a hit, and sends the command on a new connection after the delay of
-// its shot. Run waits for the goroutine.
+// sendLater counts a hit, and sends the command on a new connection after the delay of its shot. Proxy.Run waits
+// for that goroutine.
 func (l *link) sendLater(c *command) {
 	c.aimed.counted(true)
 	l.mu.Lock()
@@ -213,7 +220,8 @@ func (l *link) sendLater(c *command) {
 	l.p.work.Go(func() { c.aimed.answered(l.p.late(c, logins)) })
 }
 
-// readReplies reads replies of Redis and finds their commands.
+// readReplies reads the replies of Redis, matches each reply to its command, and applies the shot that hit the
+// command, if any.
 func (l *link) readReplies() {
 	defer close(l.down)
 	r := bufio.NewReaderSize(l.server, 64<<10)
@@ -223,7 +231,7 @@ func (l *link) readReplies() {
 			return
 		}
 		var c *command
-		if first[0] != '>' { // a push answers nothing
+		if first[0] != '>' { // a push message answers no command
 			c = l.nextAnswered()
 		}
 		if c != nil && c.opaque {
@@ -274,7 +282,8 @@ func (l *link) applyAfter(c *command, reply []byte) bool {
 	return true
 }
 
-// copyRest passes on replies that do not belong to commands.
+// copyRest passes on all further bytes from Redis without parsing them. It is used once replies no longer match
+// commands.
 func (l *link) copyRest(r *bufio.Reader) {
 	buf := make([]byte, 32<<10)
 	for {
@@ -285,8 +294,8 @@ func (l *link) copyRest(r *bufio.Reader) {
 	}
 }
 
-// writeReplies writes the replies to the client, and then ends the link: the
-// commands of a client that has gone must still arrive.
+// writeReplies writes the replies to the client, and ends the link when Redis sends no more. It goes on even if the
+// client has gone, because that client's last commands must still reach Redis.
 func (l *link) writeReplies() {
 	defer l.end(false)
 	w := bufio.NewWriterSize(l.client, 64<<10)
@@ -296,7 +305,7 @@ func (l *link) writeReplies() {
 			l.end(true)
 			return
 		}
-		if c.drop { // no reset: it could overtake earlier replies
+		if c.drop { // close without a reset, which could overtake earlier replies
 			flush()
 			return
 		}

@@ -1,29 +1,28 @@
-// Package proxy is a connection to Redis that can be broken: cut, blocked in one
-// direction, slowed down, or broken at a certain command.
+// Package proxy is a TCP proxy for tests, which stands between a client and Redis and breaks their connection on
+// demand. It can cut the connection, block one direction, slow it down, or break it at a certain command. The chaos
+// tests use it to create network faults that are too rare to wait for.
 //
 //	client ── up ──▶ Redis      each direction keeps the order, holds what arrives while
 //	       ◀─ down ──           it is blocked, and adds its delay
 //
-// A Proxy reads RESP, so it knows which reply belongs to which command, and which
-// script a command runs. A Shot waits for commands by name and does to them what
-// networks do rarely:
+// A Proxy parses Redis's protocol (RESP), so it knows which reply belongs to which command, and which Lua script a
+// command runs. A Shot is an order to wait for certain commands, and to do one of these things to them:
 //
-//	DropReply  Redis executes it, and the connection ends before the reply
-//	LateCopy   Redis executes it, and later a copy of it
-//	Hold       it arrives late, and so does what follows on its connection
+//	DropReply  Redis executes the command, and the connection ends before the reply
+//	LateCopy   Redis executes the command, and later a copy of it
+//	Hold       the command arrives late, and so does what follows on its connection
 //	Late       the connection breaks, and then the command arrives
 //	Lose       the connection breaks, and the command never arrives
 //
-// A blocked direction is like a network that drops packets: TCP sends them again, so
-// everything arrives when the direction is open again, even if the client has closed
-// its connection meanwhile. Cut is like a host that refuses and resets connections.
+// A blocked direction is like a network that drops packets. TCP sends them again, so everything arrives when the
+// direction opens, even if the client has closed its connection meanwhile. Cut is like a host that refuses and
+// resets connections.
 //
-// # Not promised
+// # Limits
 //
-// A connection that is made while a direction is blocked is accepted, but nothing
-// answers. If Redis is gone, it is accepted and reset. After SUBSCRIBE, MONITOR,
-// PSYNC, SYNC or CLIENT REPLY the replies of a connection are passed on without a
-// look at its commands. TLS is not supported.
+// While a direction is blocked, a new connection is accepted, but gets no answer. If Redis is gone, a new
+// connection is accepted and then reset. After SUBSCRIBE, MONITOR, PSYNC, SYNC or CLIENT REPLY, replies no longer
+// match commands, so the proxy passes that connection on without looking at it. TLS is not supported.
 package proxy
 
 import (
@@ -44,11 +43,11 @@ import (
 
 // Proxy passes connections on to Redis. Its methods are safe for concurrent use.
 type Proxy struct {
-	// Before, if it is set before Run, gets each command before Redis does. name is that of the
-	// script, or of the command in lower case. It may block, which holds up this connection.
+	// Before, if it is set before Run, is called with each command before Redis gets it. name is the name of the
+	// script, or of the command in lower case. Before may block, which holds up that connection.
 	Before func(name string, args []string)
-	// After, if it is set before Run, gets each command with its reply in RESP, and returns the reply
-	// for the client. It may block too.
+	// After, if it is set before Run, is called with each command and its reply in RESP. It returns the reply that
+	// the client gets, and may block too.
 	After func(name string, args []string, reply []byte) []byte
 
 	addr     string
@@ -67,9 +66,9 @@ type Proxy struct {
 	shots    []*Aimed // the oldest first
 }
 
-// Listen opens the address; port 0 takes a free one. upstream returns host:port of
-// Redis for each connection. names may be shared. Connections are accepted by Run,
-// which closes the address in the end.
+// Listen returns a proxy that listens on addr, where port 0 means any free port. upstream is called for each new
+// connection, and returns host:port of Redis. Several proxies may share names. The proxy accepts connections only
+// during Run, which closes the listener in the end.
 func Listen(addr string, upstream func() string, names *Names) (*Proxy, error) {
 	l, err := listen(addr)
 	if err != nil {
@@ -97,7 +96,7 @@ func listen(addr string) (net.Listener, error) {
 	})
 }
 
-// Addr is host:port, the same over Cut and Mend.
+// Addr returns the proxy's host:port, which stays the same after Cut and Mend.
 func (p *Proxy) Addr() string { return p.addr }
 
 // Run serves until ctx ends, then closes all connections and the address.
@@ -130,7 +129,7 @@ func (p *Proxy) current() net.Listener {
 	return p.listener
 }
 
-// admit starts a link for a connection, unless the address was cut meanwhile.
+// admit starts a link for a new connection, unless the proxy was cut meanwhile.
 func (p *Proxy) admit(ctx context.Context, client net.Conn) {
 	l := newLink(p, client)
 	p.mu.Lock()
@@ -162,8 +161,8 @@ func (p *Proxy) SetUp(w Way) { p.up.set(w) }
 // SetDown sets the direction from Redis to clients.
 func (p *Proxy) SetDown(w Way) { p.down.set(w) }
 
-// Cut resets all connections and refuses new ones until Mend. What they held is
-// lost. Late commands and copies still arrive.
+// Cut resets all connections, and refuses new connections until Mend. Messages that were on their way are lost, but
+// the delayed commands of the shots Late and LateCopy still arrive.
 func (p *Proxy) Cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +175,8 @@ func (p *Proxy) Cut() {
 	}
 }
 
-// hangUp closes a listener also for a child process that is being started: until its
-// exec it shares all descriptors, and would keep the port open.
+// hangUp shuts a listener down before it closes it. Close alone may leave the port open, because a child process
+// that is just being started shares all descriptors until its exec.
 func hangUp(l net.Listener) {
 	if raw, err := l.(*net.TCPListener).SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RD) })
@@ -185,8 +184,7 @@ func hangUp(l net.Listener) {
 	l.Close()
 }
 
-// Mend opens the address again after a Cut. An error means that another program has
-// it now, or that Run has ended.
+// Mend listens again after a Cut. An error means that another program has taken the port, or that Run has ended.
 func (p *Proxy) Mend() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -228,10 +226,11 @@ func (p *Proxy) aim(c *command) bool {
 	return false
 }
 
-// lateTimeout is for a late command: dialling, sending, and its reply.
+// lateTimeout limits the time for sending a late command and reading its reply.
 const lateTimeout = 10 * time.Second
 
-// late sends the command and returns a summary of the reply.
+// late waits for the delay of a shot, and then sends the command on a new connection, after the logins of the
+// original connection. It returns a summary of the reply.
 func (p *Proxy) late(c *command, logins [][]byte) string {
 	if history.Sleep(p.ctx, c.aimed.shot.Delay) != nil {
 		return "error: the proxy has ended"

@@ -10,10 +10,15 @@ import (
 	"time"
 )
 
+// A test can tell the proxy to do two kinds of harm. A Shot hits single commands, for example "drop the reply to
+// the third call of the script enqueue". Proxy.Aim installs a shot and returns an Aimed, through which the test
+// learns when the shot has hit. A Way applies to all traffic in one direction, which it blocks or delays. The
+// connections of link.go consult both for each message.
+
 // Action is what a shot does to the command that it hits.
 type Action int
 
-// See the package comment.
+// The package comment describes the actions.
 const (
 	DropReply Action = iota + 1
 	LateCopy
@@ -27,26 +32,26 @@ type Shot struct {
 	// Script is the name of a script (exchange, enqueue, ...), or of a command
 	// in lower case (blpop). Empty: any script of Kelpie.
 	Script string
-	// If, if set, must return true as well. It gets the whole command, must be quick
-	// and must not call the Aimed or the Proxy.
+	// If, when it is set, is a further condition for a command. It gets the command's name and all arguments. It
+	// must be quick, and must not call the Aimed or the Proxy.
 	If    func(args []string) bool
-	Nth   int // the first of these commands to hit, from 1; default 1
+	Nth   int // the first matching command to hit, from 1; default 1
 	Times int // how many to hit, one after the other; default 1
 	Do    Action
-	Delay time.Duration // of Hold, Late and LateCopy
+	Delay time.Duration // for Hold, Late and LateCopy
 }
 
-// Aimed is a shot that waits for commands. Its methods are safe for concurrent use.
+// Aimed is a shot that is installed in a proxy, with its progress. Its methods are safe for concurrent use.
 type Aimed struct {
 	shot   Shot
-	done   context.Context // ends when nothing more will come
+	done   context.Context // ends when the shot is finished
 	finish context.CancelFunc
 
 	mu        sync.Mutex
 	seen      int // commands that matched
 	taken     int // commands that are hit, or will be
 	hits      int
-	later     int // to be sent later
+	later     int // delayed commands that have no reply yet
 	replies   []string
 	cancelled bool
 }
@@ -61,25 +66,24 @@ func newAimed(s Shot) *Aimed {
 	return a
 }
 
-// Hits is how many commands were hit. With DropReply and LateCopy a command counts
-// when Redis has executed it. If Redis answered with an error (NOSCRIPT, OOM, ...),
-// the next command is hit instead.
+// Hits returns how many commands were hit. With DropReply and LateCopy, a command counts once Redis has executed
+// it. If Redis answered with an error (NOSCRIPT, OOM, ...), the next matching command is hit instead.
 func (a *Aimed) Hits() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.hits
 }
 
-// Replies are the first words of the replies to late commands and copies ("OK",
-// "STALE"), or "error: ...".
+// Replies returns what Redis answered to the delayed commands of Late and LateCopy: the first word of each reply
+// ("OK", "STALE"), or "error: ...".
 func (a *Aimed) Replies() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.replies)
 }
 
-// Done is closed when all Times are hit, or after Cancel, once late commands have
-// their reply.
+// Done returns a channel that is closed when the shot is finished: it has hit Times commands or was cancelled, and
+// all its delayed commands have their reply.
 func (a *Aimed) Done() <-chan struct{} { return a.done.Done() }
 
 // Cancel lets all further commands pass.
@@ -90,7 +94,7 @@ func (a *Aimed) Cancel() {
 	a.closeIfDone()
 }
 
-// hit takes a command if the shot matches it.
+// hit reports whether the shot applies to a command, and if so reserves one of its Times for that command.
 func (a *Aimed) hit(c *command) bool {
 	if a.shot.Script != c.name && (a.shot.Script != "" || !c.script) {
 		return false
@@ -108,7 +112,7 @@ func (a *Aimed) hit(c *command) bool {
 	return true
 }
 
-// release gives back a command that was not hit after all.
+// release undoes the reservation for a command that was not hit after all.
 func (a *Aimed) release() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -138,7 +142,7 @@ func (a *Aimed) answered(reply string) {
 	a.closeIfDone()
 }
 
-// closeIfDone closes done when nothing more will come. The caller holds the lock.
+// closeIfDone ends done if the shot is finished. The caller holds the lock.
 func (a *Aimed) closeIfDone() {
 	all := a.hits >= a.shot.Times || a.cancelled && a.taken == a.hits
 	if all && a.later == 0 {
@@ -149,14 +153,14 @@ func (a *Aimed) closeIfDone() {
 // over reports whether no further command can be hit.
 func (a *Aimed) over() bool { return a.done.Err() != nil }
 
-// Way is the state of one direction. The zero value passes everything at once.
+// Way is the state of one direction of the proxy. The zero value passes everything at once.
 type Way struct {
-	Blocked bool          // nothing passes until the next Way; then everything does, in order
-	Lost    bool          // with Blocked: what was held is dropped then, and its connections are reset
-	Delay   time.Duration // of each command or reply; the throughput stays the same
+	Blocked bool          // messages wait until the next Way is set, and then pass in order
+	Lost    bool          // with Blocked: at the next Way they are dropped, and their connections reset
+	Delay   time.Duration // added to each command or reply; the throughput stays the same
 }
 
-// gate is the state of a direction that all connections share.
+// gate holds the current Way of one direction. All connections of a proxy share it.
 type gate struct{ now atomic.Pointer[gateState] }
 
 type gateState struct {

@@ -1,6 +1,10 @@
 package evidence
 
-// Names of Coverage that count minutes of a soak, so that a feature must be used from its start to its end.
+// A soak test uses many features together for a long time, to find leaks. The types here record two of them for the
+// judge: the ticks of a crontab, and the lag of a replica with a slower disk.
+
+// Events that count the minutes of a soak in which a feature was used. A scenario requires enough of these minutes,
+// so that a feature which stops early cannot pass unnoticed.
 const (
 	MinutesWithOutput = "minutes with followed output"
 	MinutesWithCalls  = "minutes with calls of many jobs"
@@ -12,18 +16,18 @@ const (
 // WrittenPrefix begins the ids of those jobs of a soak that write output.
 const WrittenPrefix = "written-"
 
-// Files of a soak, with a line for each LineTick and each Lag.
+// The files in a run's folder that store one LineTick, or one Lag, on each line.
 const (
 	LinesFile = "lines.jsonl"
 	LagsFile  = "lags.jsonl"
 )
 
-// LineTick says what became of one tick of a crontab's line.
+// LineTick says what became of one tick (due time) of one line of a crontab.
 type LineTick struct {
-	T      int64   `json:"t"` // of the tick
+	T      int64   `json:"t"` // when the tick was due
 	Line   string  `json:"line"`
-	State  string  `json:"state"`            // of its job; "": the schedule has listed none
-	Starts []int64 `json:"starts,omitempty"` // T at which its command has started, by its own record
+	State  string  `json:"state"`            // of its job; "": the schedule lists no job
+	Starts []int64 `json:"starts,omitempty"` // T of each start, as the command itself recorded it
 }
 
 // Lag says how long the slower replica took to get the writes that the master had at T.

@@ -1,17 +1,24 @@
-// Package overlap starts two attempts of a job at the same moment, on two copies of an application.
-// It works in the proxies between the copies and Redis, and changes only replies:
+// Package overlap starts two attempts of a job at the same moment, to test a user's handlers. In production that
+// happens rarely: a frozen worker loses its job, and wakes up while another worker runs it. A handler that first
+// checks and then acts can then do its work twice. "kelpie chaos app" runs several copies of the user's
+// application, and uses this package to cause such overlaps on purpose.
 //
-//  1. A reply gives a job to a copy for the first time. It is held back, so the job does not start.
-//  2. Another copy asks for a job, so it has a free slot. Its reply gets the same job with a lower
-//     fence. This is the stale attempt, as a frozen worker has it after its job was taken away.
-//  3. Both replies go on together. Other jobs that they had return to the queue unstarted.
+// The package works in the proxies between the copies and Redis, and changes only replies:
 //
-// Only one reply is held at a time, so copies cannot wait for each other. Redis knows nothing of
-// the stale attempt. So it costs no attempt, and limits, rates and unique keys do not prevent it.
-// Redis refuses its saves and its result. If the definition of a kind has one attempt, the node must
-// store that before it starts the handler, and Redis refuses that too.
+//  1. A reply from Redis gives a job to a copy for the first time. The reply is held back, so the job does not
 //
-// Not promised: that the operating system runs both handlers within the same millisecond.
+// start yet.
+//  2. Another copy asks for a job, which shows that it has a free slot. The same job is added to its reply, with a
+//
+// lower fence. This is the "stale" attempt, like the attempt of a frozen worker whose job was taken away.
+//  3. Both replies are delivered together. Any other jobs in them return to the queue without a start.
+//
+// Only one reply is held at a time, so copies cannot wait for each other. Redis knows nothing of the stale attempt.
+// So it costs the job no attempt, and limits, rates and unique keys do not prevent it. Redis refuses its saves and
+// its result. If the definition of a kind allows only one attempt, the node must store that fact before it starts
+// the handler, and Redis refuses that too.
+//
+// The package cannot promise that the operating system runs both handlers within the same millisecond.
 package overlap
 
 import (
@@ -26,18 +33,20 @@ import (
 )
 
 const (
-	holdFor    = time.Second           // well below the 3 s that a node waits for a reply
+	holdFor    = time.Second           // the longest hold; well below the 3 s that a node waits for a reply
 	wakeEvery  = 10 * time.Millisecond // idle copies ask for jobs only when they are woken
-	mostMisses = 10                    // holds in a row without a second copy; the kind then starts alone
+	mostMisses = 10                    // after this many holds in a row without a second copy, a kind starts alone
 
-	// The first pairs of a kind get more care. They wait for copies that start again, and each starts
-	// after a pause, so that its handlers do not compete with the last pair for the CPU.
+	// The first pairs of each kind get more care. They wait for a second copy even while that copy is restarting.
+	// And each of them starts after a pause, so that its handlers do not compete with the previous pair for the
+	// CPU.
 	firstPairs   = 10
 	firstPause   = 30 * time.Millisecond
-	restartHolds = 30 // in a row, while no other copy works
+	restartHolds = 30 // the most holds in a row while no other copy works
 )
 
-// Queue is a queue in the namespace of Store. Each queue must always come with the same Store.
+// Queue is a queue in the namespace of Store. It is used as a map key, so a queue must always come with the same
+// Store.
 type Queue struct {
 	Store *store.Store
 	Name  string
@@ -49,25 +58,25 @@ type Job struct {
 	ID string
 }
 
-// Options connect a Pairer to its run. It holds no lock while it calls them.
+// Options connect a Pairer to its run. The Pairer holds no lock while it calls these functions.
 type Options struct {
 	// Chooses reports whether a job should be overlapped. It may be asked several times.
 	Chooses func(Queue, *jobrun.Claim) bool
-	// Works reports whether a copy runs without a fault, and whether another one does too.
+	// Works reports whether the copy with this number runs without a fault, and whether another copy does too.
 	Works func(number int) (it, another bool)
 }
 
-// Pairer pairs attempts. It is safe for concurrent use.
+// Pairer gives chosen jobs a second, stale attempt beside their real attempt. It is safe for concurrent use.
 type Pairer struct {
 	Options
 
 	mu         sync.Mutex
 	held       *heldReply
-	started    map[Job]bool // chosen jobs that a copy has got
+	started    map[Job]bool // chosen jobs that need no further try at a pair
 	stale      map[Job]*staleAttempt
 	unstarted  map[claimID]bool
-	paired     map[string]int // by kind
-	misses     map[string]int // by kind
+	paired     map[string]int // how many pairs each kind has had
+	misses     map[string]int // by kind; see mostMisses
 	aloneHolds int            // see restartHolds
 }
 
@@ -76,13 +85,14 @@ type claimID struct {
 	fence int64
 }
 
-// heldReply waits for a second copy. That copy closes taken.
+// heldReply is a reply that waits for a second copy. The goroutine that serves the second copy closes taken.
 type heldReply struct {
 	*exchange
 	taken chan struct{}
 }
 
-// pairing takes the place of the held reply until both replies go on.
+// pairing is a placeholder for Pairer.held. It keeps other replies from being held until both replies of a pair are
+// delivered.
 var pairing = &heldReply{}
 
 // exchange is a request for jobs with its reply.
@@ -105,7 +115,8 @@ func New(o Options) *Pairer {
 	}
 }
 
-// editExchange returns the reply that the copy gets. It may block for holdFor.
+// editExchange takes Redis's reply to a request for jobs, and returns the reply that the copy gets. It may block
+// for holdFor.
 func (p *Pairer) editExchange(ctx context.Context, r Request, reply store.Reply) (store.Reply, error) {
 	if reply.Status() != "OK" {
 		return reply, nil
@@ -122,7 +133,7 @@ func (p *Pairer) editExchange(ctx context.Context, r Request, reply store.Reply)
 		return p.addStale(ctx, x, held.exchange)
 	}
 	switch first := slices.IndexFunc(claims, func(c *jobrun.Claim) bool { return p.needsPair(r.Queue, c, x.bothWork) }); {
-	case first > 0: // that job leads a later reply
+	case first > 0: // return that job to the queue, so that it is the first of a later reply
 		err = p.keep(ctx, x, first)
 	case first == 0:
 		err = p.hold(ctx, x)
@@ -145,8 +156,8 @@ func (p *Pairer) needsPair(q Queue, c *jobrun.Claim, bothWork bool) bool {
 	return !p.started[job]
 }
 
-// hold keeps a reply until a second copy has its first job too. If none comes, the job returns to
-// the queue for another try. A job that could expire starts alone instead.
+// hold holds a reply back until a second copy gets the reply's first job too. If no second copy comes, the job
+// returns to the queue for another try. A job that could expire starts alone instead.
 func (p *Pairer) hold(ctx context.Context, x *exchange) error {
 	c := x.claims[0]
 	if err := p.keep(ctx, x, 1); err != nil {
@@ -177,7 +188,7 @@ func (p *Pairer) hold(ctx context.Context, x *exchange) error {
 	return p.keep(ctx, x, 0)
 }
 
-// replaceHeld reports whether old was the held reply.
+// replaceHeld sets the held reply to next if it is old, and reports whether it did.
 func (p *Pairer) replaceHeld(old, next *heldReply) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -188,7 +199,8 @@ func (p *Pairer) replaceHeld(old, next *heldReply) bool {
 	return true
 }
 
-// wakeOnce adds a wake token unless there is one.
+// wakeOnce adds a wake token to a queue, unless the queue already has one. The token makes one idle node ask for
+// jobs.
 const wakeOnce = `return redis.call('LLEN', KEYS[1]) > 0 and 0 or redis.call('LPUSH', KEYS[1], '1')`
 
 // wakeOthers wakes idle copies until the reply is taken or holdFor has passed. A goroutine does
@@ -208,7 +220,7 @@ func (h *heldReply) wakeOthers(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// take returns the held reply if the copy of x can start its job now, or else nil.
+// take returns the held reply if the copy that sent x can start the held job now, and otherwise nil.
 func (p *Pairer) take(x *exchange) *heldReply {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -223,7 +235,7 @@ func (p *Pairer) take(x *exchange) *heldReply {
 	return held
 }
 
-// addStale returns the reply of x with a stale attempt of the held job.
+// addStale returns the reply for x, whose jobs are replaced by a stale attempt of the held job.
 func (p *Pairer) addStale(ctx context.Context, x, held *exchange) (store.Reply, error) {
 	reply := jobrun.WithStaleClaim(x.reply, held.reply)
 	claims, err := jobrun.ClaimsOf(x.Queue.Store, x.Queue.Name, x.session(), reply)
@@ -254,7 +266,7 @@ func (p *Pairer) addStale(ctx context.Context, x, held *exchange) (store.Reply, 
 func (p *Pairer) keep(ctx context.Context, x *exchange, n int) error {
 	var results []*jobrun.Result
 	p.mu.Lock()
-	for _, c := range slices.Backward(x.claims[n:]) { // each goes before the one that was returned last
+	for _, c := range slices.Backward(x.claims[n:]) { // backward, because each job returns to the front of the queue
 		results = append(results, jobrun.Unstarted(c))
 		p.unstarted[claimID{Job{x.Queue, c.ID}, c.Fence}] = true
 	}
@@ -264,7 +276,7 @@ func (p *Pairer) keep(ctx context.Context, x *exchange, n int) error {
 	return err
 }
 
-// Withheld reports whether a claim was taken out of its reply, so that no handler has run.
+// Withheld reports whether a claim was taken out of its reply, so that no handler has run for it.
 func (p *Pairer) Withheld(job Job, fence int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

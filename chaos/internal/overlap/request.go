@@ -8,15 +8,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Request is a command of a copy for one queue.
+// The proxy in front of each copy of the application passes replies from Redis to Pairer.Edit, together with their
+// commands. Edit is the entry point of the package, and chooses what to do by the command's name. A request for
+// jobs (an "exchange") may be held back or get a stale attempt, see overlap.go. The replies to heartbeats, to
+// lookups of active jobs and to loads of saved values are changed so that the copy does not notice the stale
+// attempt too soon, see stale.go.
+
+// Request is a command that a copy of the application has sent to Redis, for one queue.
 type Request struct {
 	Copy   int
 	Queue  Queue
-	Name   string   // of the script or command
+	Name   string   // the name of the script or the command
 	Values []string // its arguments after the keys
 }
 
-// The arguments of an exchange: see lua/exchange/start.lua.
+// The positions of an exchange's arguments in Values. See lua/exchange/start.lua.
 const (
 	argSession    = 0
 	argWanted     = 2
@@ -28,7 +34,8 @@ func (r Request) session() string { return r.Values[argSession] }
 // hasSlot reports whether an exchange asks for a job that would start at once.
 func (r Request) hasSlot() bool { return r.Values[argWanted] != "0" }
 
-// KindLimits returns which kinds an exchange asks for, as Allows takes them.
+// KindLimits returns how many jobs of each kind an exchange asks for, in the format that Allows takes: "
+// KIND=COUNT" for each kind with a limit.
 func (r Request) KindLimits() string {
 	if !r.hasSlot() {
 		return " " + jobdata.AnyKind + "=0"
@@ -44,7 +51,8 @@ func Allows(limits, kind string) bool {
 	return !strings.Contains(limits, " "+jobdata.AnyKind+"=0")
 }
 
-// Edit returns the reply that a copy gets in place of raw. Both are in RESP.
+// Edit takes Redis's reply to a request, and returns the reply that the copy gets instead. Both are encoded in
+// Redis's protocol, RESP.
 func (p *Pairer) Edit(ctx context.Context, r Request, raw []byte) (_ []byte, err error) {
 	value, _ := decode(raw)
 	reply, isList := value.([]any)
@@ -55,7 +63,7 @@ func (p *Pairer) Edit(ctx context.Context, r Request, raw []byte) (_ []byte, err
 		reply, err = p.editExchange(ctx, r, reply)
 	case r.Name == store.ReportScript.Name:
 		p.editReport(r, reply)
-	case r.Name == store.SaveScript.Name && len(r.Values) == 2: // a read has only id and token
+	case r.Name == store.SaveScript.Name && len(r.Values) == 2: // a load, whose only arguments are id and token
 		reply, err = p.editLoad(ctx, r, reply)
 	case r.Name == "hmget":
 		p.editTokens(r, reply)

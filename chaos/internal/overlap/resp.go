@@ -7,8 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
-// decode reads a complete value of RESP. It knows the types that our scripts return: lists,
-// strings and integers. All others are nil.
+// The proxy hands replies to this package as raw bytes in Redis's protocol, RESP. To add a job to a reply or to
+// change a token in it, the package decodes the reply into Go values, edits them, and encodes them again. Only the
+// types that Kelpie's scripts return are supported. The proxy has already read a complete value, so decode does not
+// check lengths.
+
+// decode decodes the first value in raw, and returns the remaining bytes. A list becomes []any, a string becomes
+// string, and an integer becomes int64. Any other value becomes nil.
 func decode(raw []byte) (value any, rest []byte) {
 	line, rest, _ := bytes.Cut(raw, []byte("\r\n"))
 	if len(line) == 0 {
@@ -29,7 +34,7 @@ func decode(raw []byte) (value any, rest []byte) {
 	return nil, rest
 }
 
-// encode appends a value of decode.
+// encode appends the RESP form of a value to raw. It is the inverse of decode.
 func encode(raw []byte, value any) []byte {
 	switch v := value.(type) {
 	case int64:

@@ -10,27 +10,35 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// To overlap two attempts of a job, the Pairer gives one copy of the application a "stale" attempt that Redis does
+// not know. Left alone, the copy would find that out at its next heartbeat or check, and would cancel the handler
+// before the overlap shows anything. So for the first 10 s, the functions here change Redis's replies to that copy,
+// so that the attempt looks valid.
+//
+// The rest of the file tracks when each stale attempt ends, so that the run can tell which jobs were really
+// overlapped.
+
 const (
-	// hideFor is how long replies hide that an attempt is stale. Otherwise the first heartbeat or
-	// check of its node would end it.
+	// hideFor is how long replies hide from a copy that its attempt is stale.
 	hideFor = 10 * time.Second
-	// Longest is when a stale attempt counts as ended, if its copy has not said so.
+	// Longest is the time after which a stale attempt counts as ended, if its copy has not reported the end.
 	Longest = 30 * time.Second
 )
 
-// replyVerdicts is their place in the replies of the scripts report and save.
+// replyVerdicts is the position of the verdicts in the replies of the scripts report and save. A verdict is one
+// letter for each job, which says whether Redis accepted the token.
 const replyVerdicts = 2
 
-// A report has so many values for each job: see lua/report.lua.
+// valuesPerJob is how many arguments a call of the script report has for each job. See lua/report.lua.
 const valuesPerJob = 6
 
 // staleAttempt is the attempt of a job that Redis does not know.
 type staleAttempt struct {
 	kind         string
-	copy, beside int    // its own copy, and that of the attempt beside it
-	token, valid string // its own token, and that of the attempt beside it
+	copy, beside int    // its own copy, and the copy that runs the real attempt
+	token, valid string // its own token, and the token of the real attempt
 	began, ends  time.Time
-	spoiled      bool // its copy gave it back, or one of the two copies ended first
+	spoiled      bool // its copy gave the job back, or one of the two copies ended too early
 }
 
 func (a *staleAttempt) runs() bool { return time.Now().Before(a.ends) }
@@ -50,7 +58,8 @@ func (p *Pairer) running(job Job, token string) *staleAttempt {
 	return nil
 }
 
-// editReport accepts the heartbeats of young stale attempts. The others learn that they must end.
+// editReport changes the reply to a heartbeat, so that a stale attempt is accepted for its first hideFor. After
+// that the copy gets Redis's refusal, and the attempt counts as ended.
 func (p *Pairer) editReport(r Request, reply store.Reply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,8 +77,8 @@ func (p *Pairer) editReport(r Request, reply store.Reply) {
 	}
 }
 
-// editTokens shows a copy the tokens of its stale attempts, when it looks up active jobs. The token
-// of a later attempt stays, since that may run on this copy.
+// editTokens changes the reply when a copy looks up the tokens of active jobs, so that the copy sees the tokens of
+// its stale attempts. The token of a later attempt is left unchanged, because that attempt may run on this copy.
 func (p *Pairer) editTokens(r Request, tokens []any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,7 +90,8 @@ func (p *Pairer) editTokens(r Request, tokens []any) {
 	}
 }
 
-// editScan adds them when a copy lists all active jobs. The real entries stay, for the sweeper.
+// editScan adds a copy's stale attempts to the reply when the copy lists all active jobs. The real entries stay,
+// because the sweeper needs them.
 func (p *Pairer) editScan(r Request, reply store.Reply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +104,8 @@ func (p *Pairer) editScan(r Request, reply store.Reply) {
 	reply[1] = append(page, reply.List(1)...)
 }
 
-// editLoad lets a stale attempt read the saved values, as long as the attempt beside it can.
+// editLoad lets a stale attempt read the job's saved values, by repeating the read with the token of the real
+// attempt. That works for as long as the real attempt holds the job.
 func (p *Pairer) editLoad(ctx context.Context, r Request, reply store.Reply) (store.Reply, error) {
 	id, token := r.Values[0], r.Values[1]
 	p.mu.Lock()
@@ -110,15 +121,16 @@ func (p *Pairer) editLoad(ctx context.Context, r Request, reply store.Reply) (st
 	return valid, err
 }
 
-// endRefused ends the stale attempts that a script names by id and token. Redis has refused them,
-// and a pull worker sends no result after that.
+// endRefused ends each stale attempt whose id and token are among the arguments of a script. Redis has refused that
+// token, and a pull worker sends no result after such a refusal.
 func (p *Pairer) endRefused(r Request) {
 	for i := 1; i < len(r.Values); i++ {
 		p.End(Job{r.Queue, r.Values[i-1]}, r.Values[i], false)
 	}
 }
 
-// End notes that an attempt has ended, if it is a stale one. returned says that its copy gave it back.
+// End notes that an attempt has ended. It ignores attempts that are not stale. returned says that the copy gave the
+// job back.
 func (p *Pairer) End(job Job, token string, returned bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,7 +154,8 @@ func (p *Pairer) EndCopy(number int) {
 	}
 }
 
-// Needs reports whether a kill of this copy would leave some kind without a complete overlap.
+// Needs reports whether a kill of this copy would leave some kind without any complete overlap, because the copy
+// takes part in all the kind's overlaps so far and they are still running.
 func (p *Pairer) Needs(number int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

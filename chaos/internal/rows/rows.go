@@ -1,4 +1,7 @@
-// Package rows enqueues the jobs of a chaos run through an outbox.
+// Package rows lets a chaos run enqueue jobs through an outbox: a database table into which an application inserts
+// rows, and whose rows the nodes turn into jobs. The package creates such a table in SQLite, and inserts a row
+// every 250 ms. It records each row in the run's history like an ordinary enqueue, so that the judge notices if a
+// fault makes the nodes lose a row or enqueue it twice.
 package rows
 
 import (
@@ -19,10 +22,10 @@ const rowEvery = 250 * time.Millisecond
 
 var table = outbox.Table{Dialect: outbox.SQLite}
 
-// Outbox is a table in SQLite.
+// Outbox is a SQLite database with an outbox table.
 type Outbox struct {
 	*sql.DB
-	URL string // for --outbox
+	URL string // the value for the nodes' flag --outbox
 }
 
 // Open creates the table in a file. The program must have registered the SQL driver "sqlite".
@@ -41,8 +44,9 @@ func Open(ctx context.Context, file string) (*Outbox, error) {
 	return &Outbox{db, "sqlite://" + file}, nil
 }
 
-// Produce inserts rows for the duration of a run, and waits until all are relayed. Each row is an
-// enqueue in the history, which has succeeded once the table is empty.
+// Produce inserts rows for the duration of a run, and then waits until the nodes have relayed all of them. It
+// records each row as an enqueue in the history. That enqueue counts as successful once the table has been seen
+// empty.
 func (o *Outbox) Produce(ctx context.Context, dir string, s history.Settings) error {
 	calls, err := history.Append(filepath.Join(dir, history.ClientFile))
 	if err != nil {

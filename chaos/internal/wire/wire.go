@@ -1,8 +1,9 @@
-// Package wire connects network namespaces, and delays each packet between them. It needs Linux,
-// root and a C compiler, but not netem, which many kernels lack.
+// Package wire simulates the latency of a real network for chaos runs, whose "hosts" are network namespaces on one
+// computer. It compiles and starts a small C program, the wire, that copies packets between the namespaces and
+// delays each packet. It needs Linux, root and a C compiler, but not the kernel's netem, which many kernels lack.
 //
-// A proxy cannot do this for three machines: Redis and the Sentinels tell each other their own
-// addresses. The wire has no jitter, no loss and no limit of bandwidth.
+// A TCP proxy cannot do this for three machines, because Redis and the Sentinels tell each other their own
+// addresses, and would bypass the proxy. The wire has no jitter, no loss and no limit of bandwidth.
 package wire
 
 import (
@@ -22,13 +23,16 @@ import (
 //go:embed program/wire.c
 var source []byte
 
-// ownDelay is about the time that a packet needs to wake the wire and its receiver.
+// ownDelay is about the time that a packet needs anyway, to wake the wire and then its receiver. Start subtracts it
+// from the delay.
 const ownDelay = 40 * time.Microsecond
 
-// End is a TUN device, and the file of its network namespace.
+// End is one end of the wire: the path of a network namespace's file, and the name of a TUN device in that
+// namespace.
 type End struct{ Namespace, Device string }
 
-// Start starts a wire. The end at position n, from 1, must have the address that ends in n.
+// Start builds and starts the wire, and waits until it is ready. The wire routes packets by the last byte of their
+// address, so the n-th end, counted from 1, must have an address that ends in n.
 func Start(ctx context.Context, g *process.Group, roundTrip time.Duration, ends []End) (*process.Child, error) {
 	program := filepath.Join(g.Dir(), "wire")
 	if err := cc.Build(ctx, program, source); err != nil {

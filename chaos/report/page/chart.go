@@ -6,19 +6,24 @@ import (
 	"strings"
 )
 
+// The result pages of "kelpie chaos" and "kelpie bench" contain no scripts, so their charts are plain SVG, drawn by
+// the template page.html. A template cannot do much arithmetic, so the methods here compute the positions for it.
+// There are two kinds of charts: a Chart compares things as horizontal bars, and a Timeline shows figures over
+// time.
+
 // Chart has one row for each thing that is compared, all on one axis.
 type Chart struct {
 	Title string
 	Text  string   // says what is drawn
 	Log   bool     // the axis is logarithmic: a row then has a thin line instead of a bar
-	Marks []string // legend of the marks, if each means something else
+	Marks []string // the names of the marks, if each has its own meaning
 	Rows  []Row
 }
 
 // Row is a bar from zero, with marks on it.
 type Row struct {
 	Label string
-	Value string // written behind the bar
+	Value string // the text after the bar
 	Bar   float64
 	Marks []float64
 }
@@ -33,7 +38,7 @@ const (
 	axisHeight = 26
 )
 
-// plot is a chart with its axis.
+// plot is a Chart with the range of its axis.
 type plot struct {
 	Chart
 	from, to float64
@@ -57,14 +62,14 @@ func newPlot(c Chart) plot {
 	return p
 }
 
-// The sizes of the drawing, and the middle of a row.
+// The sizes of the drawing. Y is the vertical middle of a row.
 
 func (p plot) Width() int        { return chartWidth }
 func (p plot) Bottom() int       { return plotTop + len(p.Rows)*rowHeight }
 func (p plot) Height() int       { return p.Bottom() + axisHeight }
 func (p plot) Y(row int) float64 { return plotTop + (float64(row)+0.5)*rowHeight }
 
-// X is where a value lies.
+// X returns the horizontal position of a value.
 func (p plot) X(v float64) float64 {
 	part := (v - p.from) / (p.to - p.from)
 	if p.Log {
@@ -73,7 +78,7 @@ func (p plot) X(v float64) float64 {
 	return math.Round((plotLeft+min(max(part, 0), 1)*(plotRight-plotLeft))*10) / 10
 }
 
-// Start is the left end of a row's bar or line.
+// Start returns the left end of a row's bar or line.
 func (p plot) Start(r Row) float64 {
 	if p.Log && len(r.Marks) > 0 {
 		return p.X(r.Marks[0])
@@ -89,7 +94,8 @@ func (p plot) Says(i int, v float64) string {
 	return Decimal(v, 3)
 }
 
-// Ticks are the powers of ten of a logarithmic axis, or two to five round numbers.
+// Ticks returns the values to label on the axis: powers of ten if it is logarithmic, and otherwise two to five
+// round numbers.
 func (p plot) Ticks() (ticks []float64) {
 	if p.Log {
 		for v := p.from; v <= p.to*1.001; v *= 10 {
@@ -104,7 +110,7 @@ func (p plot) Ticks() (ticks []float64) {
 	return ticks
 }
 
-// TickLabel writes a value of the axis.
+// TickLabel formats a value of the axis.
 func (p plot) TickLabel(v float64) string {
 	if v >= 1 {
 		return Count(int64(math.Round(v)))
@@ -130,7 +136,8 @@ type Timeline struct {
 	Panels []Panel
 }
 
-// Band is a stretch of time. Class names its colour in the style sheet.
+// Band is a coloured period behind the panels, such as a fault. Class names its colour in the style sheet, and Says
+// is its tooltip.
 type Band struct {
 	From, To int64
 	Class    string
@@ -143,7 +150,7 @@ type Panel struct {
 	Points []Point // in the order of time
 }
 
-// Point is the value from At on. A gap means that it is unknown.
+// Point gives a panel's value from the time At on. Gap means that the value is unknown.
 type Point struct {
 	At    int64
 	Value float64
@@ -162,12 +169,12 @@ func (t *Timeline) Base(panel int) int   { return t.Top(panel + 1) }
 func (t *Timeline) Seconds() string      { return Decimal(float64(t.Length)/1e6, 0) + " s" }
 func (t *Timeline) BandWidth(b Band) int { return max(t.X(b.To)-t.X(b.From), 2) }
 
-// X is where a time lies.
+// X returns the horizontal position of a time.
 func (t *Timeline) X(at int64) int {
 	return int(min(max(at, 0), t.Length) * chartWidth / max(t.Length, 1))
 }
 
-// Most is the highest value of a panel.
+// Most returns the highest value of a panel.
 func (p Panel) Most() float64 {
 	most := 0.0
 	for _, v := range p.Points {
@@ -176,11 +183,11 @@ func (p Panel) Most() float64 {
 	return most
 }
 
-// MostLabel writes the top value.
+// MostLabel formats the highest value.
 func (p Panel) MostLabel() string { return Decimal(p.Most(), 1) }
 
-// Path draws a panel as steps. Of the points in one column of the drawing it keeps
-// the highest, so its length does not grow with the run.
+// Path returns the SVG path that draws a panel as a line of steps. Where several points fall into one column of the
+// drawing, it keeps the highest, so that the path does not grow with the length of the run.
 func (t *Timeline) Path(panel int) string {
 	var b strings.Builder
 	points := t.Panels[panel].Points

@@ -1,9 +1,10 @@
-// Package page shows the results of kelpie chaos and kelpie bench: as one HTML
-// page and as text tables. It knows nothing of what they mean.
+// Package page formats the results of "kelpie chaos" and "kelpie bench" for people: as one HTML page, and as text
+// tables for a terminal. The caller fills a Page with facts, tables and charts, and this package knows nothing of
+// what they mean.
 //
-// The page is one file that loads nothing: style and charts are inside, it has no
-// script, and a policy in its head forbids every request. Charts are SVG whose
-// colours come from the style, so they suit light and dark screens and paper.
+// The page is a single file that loads nothing, so it can be passed on and opened anywhere. Style and charts are
+// inside it, it has no script, and a policy in its head forbids every request. Charts are SVG and take their
+// colours from the style, so they suit light screens, dark screens and paper.
 package page
 
 import (
@@ -39,7 +40,7 @@ type Section struct {
 	Charts   []Chart
 	Tables   []Table // those without rows are left out
 	List     []string
-	Output   string // of a program
+	Output   string // the text that a program has printed
 }
 
 // Fact is a name with its value.
@@ -113,8 +114,8 @@ func (t Table) Text(w io.Writer) {
 	}
 }
 
-// Clean replaces characters that could move the cursor of a terminal by spaces,
-// and cuts the text to so many characters.
+// Clean makes a text safe to print in a terminal. It replaces unprintable characters, which could move the cursor,
+// by spaces, and cuts the text to most characters.
 func Clean(text string, most int) string {
 	text = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -128,7 +129,7 @@ func Clean(text string, most int) string {
 	return text
 }
 
-// Count writes a whole number in groups of three digits.
+// Count formats a whole number in groups of three digits, such as 12,345.
 func Count[T ~int | ~int64](n T) string {
 	text := strconv.FormatInt(int64(n), 10)
 	sign := ""
@@ -141,7 +142,7 @@ func Count[T ~int | ~int64](n T) string {
 	return sign + text
 }
 
-// Decimal writes a number with at most so many digits behind the point.
+// Decimal formats a number with up to digits decimal places, without trailing zeros.
 func Decimal(v float64, digits int) string {
 	text := strconv.FormatFloat(v, 'f', digits, 64)
 	if digits == 0 {
