@@ -9,10 +9,9 @@ import (
 )
 
 // A pull worker may prefetch jobs: it gets more jobs than it has free slots, and holds the extra jobs "ahead" until
-// a slot is free. If the worker dies meanwhile, Kelpie cannot know which of its jobs had started. So some jobs must
-// never be prefetched, such as a job with only one attempt left. The rule Ahead checks each job that a worker's
-// ledger records as prefetched, and that no job both ran and was given back. takenahead.go does the first check for
-// nodes.
+// a slot is free. Such a job counts as active although it has not started, so Kelpie must never prefetch a job that
+// this could harm, such as a job with only one attempt left. The rule Ahead checks each job that a worker's ledger
+// records as prefetched, and that no job both ran and was given back. takenahead.go does the first check for nodes.
 
 // heldJob is a prefetched job that waited in a pull worker for a free slot.
 type heldJob struct {
@@ -20,7 +19,7 @@ type heldJob struct {
 	until        int64 // T at which it started or was given back, or never
 }
 
-// checkAhead checks which jobs the pull workers prefetched, and that no job ran after its worker had given it back.
+// checkAhead checks which jobs the pull workers prefetched, and that a worker never ran a job that it gave back.
 // That a job which was given back spends no attempt is checked elsewhere, by checkAnswers and the model in package
 // life.
 func (j *judge) checkAhead() {
@@ -93,7 +92,7 @@ func (j *judge) checkMayWait(a *attempt, worker string, limited bool) {
 		why = "its queue had a limit or a rate"
 	case slices.ContainsFunc(j.calls.made[a.key], func(c *call) bool { return c.Group != "" }):
 		why = "it has a group"
-	// an operator's retry resets the crashes
+	// An operator's retry resets the count of crashes.
 	case len(earlier) > 0 && j.crashes(earlier[len(earlier)-1]) > 0 && len(j.log.when[history.Revive][a.key]) == 0:
 		why = "it had seen a crash"
 	default:

@@ -216,8 +216,8 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 		moved := j.at(history.Step{US: a.end.us, T: h.T})
 		k.Moved = max(k.Moved, moved-h.T)
 		if a.end.to != life.Waiting || j.h.Run.Settings.PullWorkers > 0 && j.crashes(a) >= 2 {
-			// the job is delayed or has ended, or it is a suspect and must wait for a worker that runs no other
-			// suspect
+			// The job is delayed or has ended, or it is a suspect and must wait for a worker that runs no other
+			// suspect.
 			continue
 		}
 		from = min(from, a.end.us)
@@ -233,7 +233,7 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 	}
 	k.RedisUp = j.faults.during(h.T, h.T+max(k.Running, k.Moved), harmsLinks) == nil
 	if us, _, known := j.h.Clock.Redis(h.T + k.Running); known && from < us {
-		// the slots of pull workers are unknown, so each kill counts
+		// The slots of pull workers are unknown, so with them each kill counts.
 		k.Free = j.slots.free(from, us) || j.h.Run.Settings.PullWorkers > 0
 	}
 	return k

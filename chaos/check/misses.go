@@ -7,7 +7,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// A node that keeps failing leaves endangered jobs to healthier nodes. The judge must know when that is required
+// A node that keeps failing leaves jobs at risk to healthier nodes. The judge must know when that is required
 // (breaker.go), and when it excuses a job that starts out of order (groups.go). This file works both out from the
 // log. It does not use Kelpie's own code for these rules (package blame), so that a mistake there is not repeated
 // here.

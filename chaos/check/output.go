@@ -33,7 +33,7 @@ func (j *judge) checkOutputs() {
 			j.countMinute(evidence.MinutesWithOutput, runs[0].T)
 		}
 		mayLose := j.faults.lossWithin(runs[0].T, runs[len(runs)-1].T+aftermath.Microseconds()) != nil
-		// the job began during that fault
+		// Redis may also have lost writes if the job began during such a fault.
 		if earlier, at := j.faults.lossAfter(runs[0].T); earlier != nil && at <= runs[0].T {
 			mayLose = true
 		}

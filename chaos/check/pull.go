@@ -82,7 +82,7 @@ func (j *judge) checkSilentWorkers() {
 		j.checked(Condemned, 1)
 		worker := workers[a]
 		_, culprit := j.causeOfSilence(a, worker)
-		// the node may have died before the worker got the job
+		// The node may have died before the worker got the job.
 		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable {
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
 		}

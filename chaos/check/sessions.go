@@ -50,7 +50,7 @@ func (j *judge) checkDeadSessions() {
 		}
 		j.checked(Condemned, 1)
 		if us, over := j.log.over[c.session]; !over || j.later(us, c.us) {
-			// otherwise the session's end may be missing from the log
+			// In an unfinished run, or after lost writes, the session's end may be missing from the log.
 			if j.h.Final != nil && !j.faults.lossBefore(c.t) {
 				j.violated(Condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}

@@ -7,8 +7,8 @@ import (
 )
 
 // A node prefetches short jobs: it takes them "ahead", before a slot is free for them. Chaos runs with a delayed
-// network (--delays) make nodes do that. If the node then crashes, Kelpie cannot know which of its jobs had
-// started, so a job with only one attempt left, a group or an earlier crash must never be prefetched.
+// network (--delays) make nodes do that. Such a job counts as active although it has not started, which could harm
+// a job with only one attempt left, a group or an earlier crash. Those jobs must never be prefetched.
 //
 // Neither the log nor a node's ledger says which jobs were prefetched, so the judge infers that from the times at
 // which handlers started. It also measures how many jobs run again after each kill. ahead.go covers the prefetch of

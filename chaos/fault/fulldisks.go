@@ -91,7 +91,7 @@ func (f *fullFault) fill(ctx context.Context) (full bool, err error) {
 			_ = f.enqueue(ctx, payload) // isRefused checks for a refusal below
 		}
 		wasWarned = wasWarned || f.statusHas(ctx, health.Problem) && !f.isRefused(ctx)
-		// twice, because the end of a rewrite may cause a short refusal
+		// Ask twice, because the end of a rewrite may cause a short refusal.
 		return f.isRefused(ctx) && history.Sleep(ctx, 3*time.Second) == nil && f.isRefused(ctx)
 	})
 	if full && !wasWarned {

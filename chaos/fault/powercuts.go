@@ -37,7 +37,7 @@ var powerCutKinds = []Kind{
 func powerCut(name, says string, harm machines.Harm, snapshot bool) Kind {
 	return sickKind(name, "all lose their power, and "+says, func(f *machineFault, ctx context.Context) error {
 		err := errors.Join(f.powerOffAll(ctx), f.target.HarmFile(harm, snapshot))
-		// only replicas[0] may have lagged
+		// replicas[0] may have lagged, so replicas[1] is the replica with the newest data.
 		return errors.Join(err, f.bootAll(ctx, func(m *machines.Machine) bool { return m != f.replicas[1] }))
 	})
 }

@@ -23,14 +23,14 @@ import (
 type Final struct {
 	T       int64 `json:"t"`
 	Settled bool  `json:"settled"` // no job was waiting, delayed or active any more
-	// µs from the end of the last fault until Settled, or until the run gave up
+	// Waited is the µs from the end of the last fault until Settled, or until the run gave up.
 	Waited    int64                 `json:"waited"`
 	Queues    map[string]QueueFinal `json:"queues"`
 	Sessions  []string              `json:"sessions"`
 	Condemned []string              `json:"condemned"`
 	Flows     map[string]FlowFinal  `json:"flows,omitempty"`  // by id
 	Losses    []string              `json:"losses,omitempty"` // the problems in which the nodes report a loss of data
-	// on three machines: how often a Redis or a Sentinel restarted
+	// Restarts counts how often a Redis or a Sentinel restarted, in a run on three machines.
 	Restarts int `json:"restarts,omitempty"`
 }
 

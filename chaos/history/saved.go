@@ -9,7 +9,7 @@ package history
 // has no such jobs. One item takes as long as the whole handler of an ordinary job. Shares are per thousand jobs.
 type ResumeWork struct {
 	Signalled int `json:"signalled"` // share that waits for a signal, which is sent at about the same time
-	// share that is woken early, and whose signal is sent around the deadline of its wait
+	// TimingOut is the share that is woken early, and whose signal is sent around the deadline of its wait.
 	TimingOut int `json:"timing_out"`
 	Items     int `json:"items"` // how many items each of the other jobs works through
 	Stuck     int `json:"stuck"` // share of the jobs with items that always saves the same cursor, and is discarded
@@ -19,12 +19,13 @@ type ResumeWork struct {
 
 // Values of Move.What for jobs that save and wait. Key is the name of the value or the signal.
 const (
-	// the attempt with Fence and Session stored a value with checksum Sum; Verb is NewValue if the value has
-	// changed
+	// SaveValue says that the attempt with Fence and Session stored a value with checksum Sum. Verb is NewValue if
+	// the value has changed.
 	SaveValue = "save"
 	Wake      = "wake" // delayed -> waiting: its signal has come
 	Wait      = "wait" // the job waits for a signal until Due
-	// a wait got its outcome: Verb is Came or TimedOut. Also the Op.Verb of a call that sends a signal
+	// Signal says that a wait got its outcome, with Verb Came or TimedOut. It is also the Op.Verb of a call that
+	// sends a signal.
 	Signal = "signal"
 )
 

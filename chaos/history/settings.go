@@ -18,7 +18,7 @@ type Settings struct {
 	Lease     time.Duration `json:"lease"`
 	Drain     time.Duration `json:"drain"`  // how long a stopping node lets its jobs finish
 	Settle    time.Duration `json:"settle"` // after the last fault all jobs must end within this time
-	// "one redis-server", "sentinel: 1 master, 2 replicas", ...; also describes the network
+	// Topology describes Redis and the network, such as "one redis-server" or "sentinel: 1 master, 2 replicas".
 	Topology string `json:"topology"`
 	Work     Work   `json:"work"`
 	Reloads  bool   `json:"reloads,omitempty"`  // the nodes have a configuration file, so that they can reload it
@@ -39,7 +39,7 @@ type Settings struct {
 	PullWorkers int           `json:"pull_workers,omitempty"`
 	PullLease   time.Duration `json:"pull_lease,omitempty"`   // how long a pull worker may be silent
 	PullDurable bool          `json:"pull_durable,omitempty"` // a lease outlives the node that granted it
-	// if set, pull workers serve only this queue, and the nodes serve the others
+	// PullQueue, if set, is the only queue of the pull workers. The nodes serve the other queues.
 	PullQueue string `json:"pull_queue,omitempty"`
 
 	// PullAhead makes pull workers prefetch. A worker divides its slots among the queues, and asks each queue for
@@ -69,7 +69,7 @@ type Work struct {
 	Batched         int           `json:"batched"`   // share that is enqueued by EnqueueMany
 	Impatient       int           `json:"impatient"` // share whose caller gives up at once, so that the outcome may be unknown
 	Moved           int           `json:"moved"`     // share that is delayed and rescheduled
-	// share that fails until it is dead, and is then retried by an operator
+	// Revived is the share that fails until it is dead, and is then retried by an operator.
 	Revived   int  `json:"revived"`
 	Twins     int  `json:"twins"`     // share that is enqueued twice in one batch, under one chosen id
 	Overrun   int  `json:"overrun"`   // share whose first attempt runs into its timeout
@@ -90,17 +90,18 @@ type Work struct {
 	MayMissTicks bool `json:"may_miss_ticks,omitempty"` // schedules have the default policy for missed ticks, and not "all"
 
 	Edited bool `json:"edited,omitempty"` // the run edits and moves jobs, and kills the commands that do so
-	// each attempt writes output, which the run follows through the nodes; in a soak only some jobs do
+	// Written makes each attempt write output, which the run follows through the nodes. In a soak, only some jobs
+	// write output.
 	Written bool `json:"written,omitempty"`
 
-	// the handlers of nodes take this many jobs in one call; in a soak only in one queue
+	// CallSize is how many jobs the handlers of nodes take in one call. In a soak it applies to only one queue.
 	CallSize int `json:"call_size,omitempty"`
 
 	GroupedQueue string `json:"grouped_queue,omitempty"` // the only queue with groups; default: all queues have groups
-	// the queue whose limit and rate the run keeps setting and removing
+	// LimitedQueue is the queue whose limit and rate the run keeps setting and removing.
 	LimitedQueue string `json:"limited_queue,omitempty"`
 
-	// replicas that must confirm each enqueue, or its outcome counts as unknown
+	// WaitReplicas is how many replicas must confirm each enqueue. Otherwise its outcome counts as unknown.
 	WaitReplicas int `json:"wait_replicas,omitempty"`
 	InFlight     int `json:"in_flight,omitempty"` // concurrent calls of each producer; default 32
 

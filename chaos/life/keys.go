@@ -32,7 +32,7 @@ func (q *Queue) holds(o owner) bool {
 func (q *Queue) takeKey(m history.Move) {
 	j, o := q.from(m, Waiting, Delayed), q.keys[m.Key]
 	j.Key, j.Beside = m.Key, ""
-	// the retried job takes over the time for which the key is held
+	// A job that an operator retries takes over the time for which the key is held.
 	if q.step.Script == "revive" && m.Until == o.until {
 		o.until = 0
 	}

@@ -16,7 +16,7 @@ import (
 // cause. The functions here choose that content, and package page turns it into HTML. Long lists are cut, so that
 // the page stays small even for a long run.
 
-// Limits on the size of the page. report.json contains the full lists.
+// Limits on the size of the page. They do not apply to report.json.
 const (
 	maxRows = 200 // rows of a table
 	maxBars = 40  // kills in the chart

@@ -29,7 +29,7 @@
 // # report.html
 //
 // The page is one file that loads nothing, see package page. Its size is bounded: a long list is cut, with a
-// sentence that says so, and report.json contains the whole list.
+// sentence that says so, and report.json is not cut in this way.
 //
 // The texts and the layout of the page and of the table may change. Programs must read report.json.
 package report

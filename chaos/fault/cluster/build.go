@@ -16,8 +16,8 @@ import (
 
 // Some chaos scenarios test nodes whose clocks are wrong. All nodes run on one computer, so the run cannot simply
 // set the system clock. Instead it builds a second kelpie binary, in which the standard library's time.Now adds an
-// offset from an environment variable. The flag -overlay of "go build" substitutes the patched file, so nothing is
-// changed on disk.
+// offset from an environment variable. The flag -overlay of "go build" substitutes the patched file, so the Go
+// installation stays unchanged.
 //
 // The self-test of the chaos harness uses the same mechanism to build binaries with planted bugs.
 
@@ -113,7 +113,7 @@ func Build(ctx context.Context, source, dir, program string, files map[string][]
 	if err != nil {
 		return err
 	}
-	// -s -w halves the time to link
+	// The flags -s -w halve the time to link.
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-overlay", overlay, "-o", program, "./cmd/kelpie")
 	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {

@@ -6,11 +6,9 @@
 // The package works in the proxies between the copies and Redis, and changes only replies:
 //
 //  1. A reply from Redis gives a job to a copy for the first time. The reply is held back, so the job does not
-//
-// start yet.
+//     start yet.
 //  2. Another copy asks for a job, which shows that it has a free slot. The same job is added to its reply, with a
-//
-// lower fence. This is the "stale" attempt, like the attempt of a frozen worker whose job was taken away.
+//     lower fence. This is the "stale" attempt, like the attempt of a frozen worker whose job was taken away.
 //  3. Both replies are delivered together. Any other jobs in them return to the queue without a start.
 //
 // Only one reply is held at a time, so copies cannot wait for each other. Redis knows nothing of the stale attempt.
