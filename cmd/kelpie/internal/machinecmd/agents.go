@@ -22,8 +22,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// startAgents is the second half of apply --cron. It looks at the hosts again, since some may have been empty.
-// planned is the text of a dry run so far.
+// The agent ("kelpie cron") runs the crontab entries of a host, and needs the addresses of the nodes and a token
+// for that. "kelpie machines apply --cron" sets it up on all hosts. The work has two sides, which are both here:
+// startAgents runs on the operator's computer, and the hidden commands "kelpie machines agent ..." run on each
+// host, where the steps of a plan call them by SSH.
+
+// startAgents is the second half of "apply --cron". It reads the facts of the hosts again, because the first half
+// may just have installed some of them. In a dry run, planned is the output of the first half, to which startAgents
+// appends its own steps.
 func (f *applyFlags) startAgents(planned string) (string, error) {
 	all := slices.Clone(f.all)
 	for i, h := range all {
@@ -42,7 +48,7 @@ func (f *applyFlags) startAgents(planned string) (string, error) {
 	return strings.TrimSpace(planned + "\n" + text), err
 }
 
-// newAgent returns the steps that a host runs for its agent.
+// newAgent returns the hidden commands that a host runs for its agent.
 func newAgent() *cobra.Command {
 	var c connect.Connection
 	missing := &cobra.Command{Use: "missing", Short: "Name the lines that no agent has", RunE: c.Run(connect.Read, func(*cobra.Command, []string) error { return nil }, printMissingLines)}
@@ -56,7 +62,8 @@ func newAgent() *cobra.Command {
 	})
 }
 
-// setAgent returns when the agent has polled with the new variables.
+// setAgent writes the variables of this host's agent, and waits until the agent reports that it has polled a node
+// with them. If starts is false and the agent is not running, it only writes the variables.
 func setAgent(ctx context.Context, starts bool) error {
 	const pollsWithin = time.Minute // a node reads a new token within seconds
 	v, err := secrets.Host("").SetAgent()
@@ -69,7 +76,8 @@ func setAgent(ctx context.Context, starts bool) error {
 		}
 		return nil
 	}
-	// A reload may meet an agent that has just exited. Its successor reads the variables anyway.
+	// The reload can fail because the agent has just exited. That does no harm, since the next agent reads the
+	// variables when it starts.
 	isActive := systemctl("reload") == nil
 	switch {
 	case starts:
@@ -89,7 +97,8 @@ func setAgent(ctx context.Context, starts bool) error {
 	return err
 }
 
-// printMissingLines follows the replacement of a machine, which comes without its crontabs.
+// printMissingLines warns of crontab entries that have a schedule in Redis, but no agent that serves them. That
+// happens after a machine was replaced, because crontabs are not copied to the new machine.
 func printMissingLines(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	all, err := c.Schedules(cmd.Context())
 	if err != nil {

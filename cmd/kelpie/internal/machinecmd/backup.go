@@ -22,6 +22,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
+// The nightly backups stay on the three machines, so they do not survive the loss of all three. "kelpie machines
+// backup" therefore fetches a new snapshot of Redis to the operator's computer, and stores the settings of the
+// nodes inside that file. It changes nothing on the hosts. So unlike most other commands it takes no lock, and
+// works as long as one of the three machines answers.
+
 const backupHelp = `Fetch a new snapshot of all jobs from the master, check it, and write it to FILE on this computer.
 The default is kelpie-DATE.rdb. Work goes on meanwhile. One machine that answers is enough, and on a
 machine it needs no hosts.
@@ -93,7 +98,8 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	}
 	saved := savedSettings(cmd, all)
 	err = writeWhole(file, func(w *os.File) (failures error) {
-		for _, h := range all.Servers() { // the disk of one may be full
+		// try the next machine after a failure, because the disk of one machine may be full
+		for _, h := range all.Servers() {
 			result.Host = hostName(h.Name)
 			if result.Size, err = fetchSnapshot(cmd.Context(), o, h.Name, w, saved); err == nil || cmd.Context().Err() != nil {
 				return err
@@ -111,7 +117,8 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	return out.Result(result, fmt.Sprintf("The backup is in %s (%s).", cli.OneLine(file), humanize.IBytes(uint64(result.Size))))
 }
 
-// savedSettings returns those of all hosts for a backup. A file with a mistake does not keep the jobs from being saved.
+// savedSettings returns the settings of all hosts in the form in which a backup stores them. A host whose settings
+// cannot be read is left out with a warning, so that the jobs are still saved.
 func savedSettings(cmd *cobra.Command, all plan.Hosts) []byte {
 	var readable settings.Hosts
 	for _, h := range all {
@@ -129,7 +136,8 @@ func savedSettings(cmd *cobra.Command, all plan.Hosts) []byte {
 	return saved
 }
 
-// fetchSnapshot replaces the content of a file, and checks it.
+// fetchSnapshot lets a host fetch a snapshot of the master, and writes the snapshot to w together with the saved
+// settings. It first empties w, which may hold part of an earlier try. At the end it checks the file.
 func fetchSnapshot(ctx context.Context, o *hosts.Operator, host string, w *os.File, saved []byte) (size int64, _ error) {
 	o.Say(hostName(host), "fetch a snapshot of the master")
 	_, err := w.Seek(0, io.SeekStart)
@@ -142,13 +150,14 @@ func fetchSnapshot(ctx context.Context, o *hosts.Operator, host string, w *os.Fi
 	return aof.CheckSnapshot(w.Name())
 }
 
-// hostName names this computer too.
+// hostName returns the name of a host for messages. The empty name stands for this computer.
 func hostName(name string) string {
-	own, _ := os.Hostname() // there is a last resort
+	own, _ := os.Hostname() // after an error, the name is "localhost"
 	return cmp.Or(name, own, "localhost")
 }
 
-// answering returns the installed hosts that answer, and warns of the others. It needs one of the three machines.
+// answering returns the hosts that answer and are installed, and prints a warning for each other host. It fails if
+// none of the three machines is among them.
 func answering(cmd *cobra.Command, o *hosts.Operator, all plan.Hosts, isInstalled func(plan.Host) bool) (found plan.Hosts, _ error) {
 	reached, failures := o.LookAtOnce(cmd.Context(), all)
 	for _, h := range reached {
@@ -184,7 +193,8 @@ func listBackups(cmd *cobra.Command, out *cli.Output, all plan.Hosts) error {
 	return l.End(cmd.ErrOrStderr(), "no daily backups yet: each machine makes its first within 5 hours of its installation")
 }
 
-// writeWhole replaces a file only if write succeeds. Only its owner can read it.
+// writeWhole creates or replaces a file only if write succeeds, so that a failure leaves no partial file. Only the
+// owner can read the file.
 func writeWhole(name string, write func(*os.File) error) error {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() || name == "" || name == "-" {
 		return cli.Usagef("%s: must be the name of a file", cli.QuoteArg(name))

@@ -17,7 +17,13 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
-// showBySSH prints the status from the first machine that has one, and warns of what only the hosts know.
+// When an operator runs "kelpie machines" on their own computer, the program cannot compute the status itself: that
+// takes the passwords of Redis, which are on the machines. So it runs the same command on one of the machines by
+// SSH, and prints the output. It then reads the facts of all hosts, to warn of things that the status does not
+// show, such as an interrupted command or a token that only some hosts accept.
+
+// showBySSH prints the status from the first of the three machines that returns it, and then the warnings about the
+// hosts.
 func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	o, all, err := f.Login.Open(cmd)
 	if err != nil {
@@ -42,7 +48,8 @@ func (f *machinesFlags) showBySSH(cmd *cobra.Command) error {
 	return cmp.Or(context.Cause(cmd.Context()), failures)
 }
 
-// warnOfHosts waits only shortly, since a machine may be off.
+// warnOfHosts prints the warnings that follow from the facts of the hosts. It waits only 8 seconds for the facts,
+// because a machine may be off.
 func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all plan.Hosts) {
 	if f.json {
 		return
@@ -56,8 +63,8 @@ func (f *machinesFlags) warnOfHosts(cmd *cobra.Command, o *hosts.Operator, all p
 	printWarnings(cmd, append(reached.Notes(), unreadHosts(all, failures)...)...)
 }
 
-// unreadHosts has a note for each host that has failed. The status may call such a machine healthy,
-// since it does not need ssh for that.
+// unreadHosts returns a warning for each host whose facts could not be read. Without the warning the operator might
+// not notice: the status does not depend on SSH, so it may show that machine as healthy.
 func unreadHosts(all plan.Hosts, failures []error) (notes []string) {
 	for i, h := range all {
 		_, hasExitCode := errors.AsType[*remote.Error](failures[i])

@@ -12,6 +12,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
+// "kelpie machines drill" lets operators test a failover on their own installation before a real failure does. Here
+// are the command, its question to the operator, and the table of results. The steps on the hosts come from
+// plan.NewDrill. Package drill runs test jobs between those steps, and decides on PASS or FAIL.
+
 const drillHelp = `Show on your own machines that any one may fail. It runs jobs of its own in the queue kelpie-drill,
 and lets each machine die in turn. Then it accounts for every job, prints the pauses and a verdict,
 and cleans up. Running jobs of your application are interrupted, as in a real failure, and those with

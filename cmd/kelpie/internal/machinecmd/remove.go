@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
+// "kelpie machines remove" uninstalls Kelpie from one host that runs only nodes, or from all hosts. plan.Remove
+// decides the steps. The removal leaves the data and the backups in place, so the command ends by listing what is
+// left on each host.
+
 const removeHelp = `Take away a further node. Without HOST, take away the whole installation. It asks first.
 
 The nodes finish their jobs. Then the package, the settings, the passwords and the tokens are deleted.
@@ -32,7 +36,8 @@ func newRemove() *cobra.Command {
 	return cmd
 }
 
-// oneHostAtMost refuses an empty name, which would stand for all hosts.
+// oneHostAtMost accepts no argument, or one valid host name. It refuses an empty argument, as from an unset shell
+// variable, because the command would then act on all hosts.
 func oneHostAtMost(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && !remote.IsName(args[0]) {
 		return cli.Usagef("%s: %s is no name of a host", cmd.CommandPath(), cli.QuoteArg(args[0]))

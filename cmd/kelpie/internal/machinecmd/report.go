@@ -14,7 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/report"
 )
 
-// writeReport leaves out a host that does not answer, and says so in the archive.
+// An operator who asks for support needs to send the status, settings, versions and logs of all hosts. "kelpie
+// machines --report FILE" collects them into one archive. Package report removes secrets and payloads from each
+// file before it goes into the archive.
+
+// writeReport writes the archive. A host that does not answer gets only a file missing.txt with the error, because
+// a report is often needed just when a host is down. It fails if no host answers.
 func (f *machinesFlags) writeReport(cmd *cobra.Command) error {
 	o, all, err := f.OpenOrLocal(cmd)
 	if err != nil {

@@ -7,6 +7,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
+// "kelpie machines restart" restarts or reboots the hosts one at a time, for example after an update of Redis or of
+// the kernel. The command first asks a machine which replicas and Sentinels are ready for a failover, because
+// plan.Restart takes a machine that is not ready before the others.
+
 const restartHelp = `Restart Redis, the Sentinel, the keeper and the node on all hosts, or on one. Do that after you
 have updated Redis, or edited settings by hand. With --reboot it reboots the hosts, as after a new kernel.
 
@@ -43,7 +47,7 @@ func newRestart() *cobra.Command {
 }
 
 func (f *restartFlags) restart(args []string) (string, any, error) {
-	const ofOneHost = "restart-host" // the kind of its note
+	const ofOneHost = "restart-host" // its own kind of note, so that it does not end the note of a restart of all hosts
 	if len(args) > 0 {
 		f.Only, f.kind = args[0], ofOneHost
 	} else {

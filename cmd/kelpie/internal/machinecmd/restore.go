@@ -22,6 +22,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// "kelpie machines restore" takes all jobs back to the time of a backup, which is a file on this computer or a
+// nightly backup on a machine. The steps are those of an apply (see plan/restore.go), so the command also installs
+// hosts that are empty.
+//
+// Most of the code here is for the case that all three machines were lost. The new machines then get the settings
+// that are stored in the backup. Those settings may name secrets and programs that the new machines lack. In that
+// case the nodes stay stopped, and the command lists what is missing. "restore --resume" checks again, starts the
+// nodes, and resumes the queues.
+
 const restoreHelp = `Take all jobs back to the time of a backup. FILE is on this computer, or is a name from "kelpie
 machines backup --list". It asks first. Jobs that came after the backup are lost, and jobs that
 have finished since will run again, so all queues are paused afterwards. Stop your producers first:
@@ -79,7 +88,8 @@ func isFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// readBackup checks a file of this computer.
+// readBackup checks a backup file on this computer. Its SHA-256 becomes the id by which a repeated command
+// recognizes it.
 func readBackup(file string) (*plan.Restore, error) {
 	size, err := aof.CheckSnapshot(file)
 	if err != nil {
@@ -95,11 +105,12 @@ func readBackup(file string) (*plan.Restore, error) {
 	return &plan.Restore{Name: file, ID: fmt.Sprintf("%x", sum.Sum(nil)), From: plan.Source{File: file}, Size: size}, err
 }
 
-// dailyBackup finds a backup on the machines.
+// dailyBackup finds a backup by its name on the machines. name may also be the id of the backup of an interrupted
+// restore.
 func dailyBackup(all plan.Hosts, name string) (*plan.Restore, error) {
 	backups := all.Backups()
 	i := slices.IndexFunc(backups, func(b plan.Backup) bool { return b.Name == name })
-	if all.Knows(name) { // the keeper may have deleted it, or it was on another computer
+	if all.Knows(name) { // use the uploaded copy: the original may be deleted, or on another computer
 		return &plan.Restore{Name: name, ID: name, From: all[0].Copy(scripts.CheckedBackup)}, nil
 	} else if i < 0 {
 		return nil, cli.Errorf(cli.ExitData, `"kelpie machines backup --list" shows the daily backups; nothing was changed`, "%s: no such file, and no daily backup has that name", name)
@@ -160,7 +171,8 @@ func (f *restoreFlags) restore(args []string) (text string, _ any, err error) {
 const missingAdvice = `put each secret on its hosts with "install -D -m 640 -g kelpie FILE PATH", and install the programs. ` +
 	`Or save the output of "kelpie machines settings", delete a setting there, and give the file to "kelpie machines apply --settings"`
 
-// restoreSettings gives the settings of the backup to new machines. Beside one that is installed, they copy that.
+// restoreSettings decides which settings the empty hosts get. If all three machines are empty, they get the
+// settings in the backup. Otherwise they get the settings of an installed machine, as in an ordinary apply.
 func (o *operation) restoreSettings(a *plan.Apply) error {
 	all, err := settings.Read(o.all)
 	if err != nil || slices.ContainsFunc(o.all.Servers(), func(h plan.Host) bool { return h.IsConfigured }) {
@@ -183,6 +195,7 @@ func (o *operation) restoreSettings(a *plan.Apply) error {
 	return nil
 }
 
+// readSaved returns the settings that are stored at the beginning of a backup, or nil if it contains none.
 func (o *operation) readSaved(backup plan.Source) ([]byte, error) {
 	if backup.File == "" {
 		var head bytes.Buffer
@@ -199,7 +212,8 @@ func (o *operation) readSaved(backup plan.Source) ([]byte, error) {
 	return aof.ReadNote(file)
 }
 
-// findMissing returns what keeps the nodes from starting after a restore.
+// findMissing returns the missing secrets and other faults in the settings that keep nodes from starting after a
+// restore.
 func (f *restoreFlags) findMissing() (missing byHosts, _ error) {
 	ctx := f.cmd.Context()
 	now, failures := f.operator.LookAtOnce(ctx, cli.Map(f.all, func(h plan.Host) plan.Host { return plan.Host{Name: h.Name} }))
@@ -208,7 +222,7 @@ func (f *restoreFlags) findMissing() (missing byHosts, _ error) {
 	}
 	for _, h := range now.HeldByRestore() {
 		named := map[string]bool{}
-		one, _ := settings.Read(plan.Hosts{h}) // the check below names the mistake
+		one, _ := settings.Read(plan.Hosts{h}) // if the file cannot be parsed, CheckSettings below reports why
 		for _, secret := range one.Secrets() {
 			if f.operator.Call(ctx, h.Name, nil, "test", "-s", secret.Path) != nil {
 				missing.add(h.Name, fmt.Sprintf("the secret of %s, in %s", secret.Setting, secret.Path))

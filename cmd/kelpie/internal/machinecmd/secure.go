@@ -14,11 +14,16 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/secrets"
 )
 
+// Three commands change the secrets or the addresses that applications use: "apply --tls", "apply --replace" and
+// "rotate". Package plan decides their steps. The code here supplies the random values for those plans, and words
+// the result, which tells the operator what to do next and ends with the new variables for applications.
+
 func fresh() plan.Fresh {
 	return plan.Fresh{ID: rand.Text()[:8], Admin: secrets.NewPassword(), Peer: secrets.NewPassword()}
 }
 
-// change carries out a plan that ends with the variables, and puts a text before them.
+// change carries out a plan whose last result is the variables for applications. done is the text that is printed
+// before them.
 func (o *operation) change(p plan.Plan, planErr error, done string) (string, any, error) {
 	text, results, err := o.carryOut(p, planErr)
 	if err != nil || o.DryRun {
@@ -27,7 +32,8 @@ func (o *operation) change(p plan.Plan, planErr error, done string) (string, any
 	return o.withVariables("\n"+done+"\n"+variablesText(results), results)
 }
 
-// withVariables prints the text before the variables as a message, so that the result is a file of variables.
+// withVariables returns only the variables as the result, and prints the rest of text to standard error. So the
+// operator can redirect standard output into a file of variables.
 func (o *operation) withVariables(text string, results []hosts.Done) (string, any, error) {
 	variables := strings.Join(results[0].Result, "\n")
 	if !o.json {
@@ -54,7 +60,8 @@ so change them: "kelpie machines rotate" and "kelpie token".`
 	return f.change(p, err, done)
 }
 
-// chooseSuccessor puts the new host of --replace among the hosts.
+// chooseSuccessor parses --replace OLD=NEW, and puts the new host in the place of the old host in the list of
+// hosts.
 func (f *applyFlags) chooseSuccessor() (err error) {
 	old, target, _ := strings.Cut(f.replace, "=")
 	successor, err := hosts.ParseAny([]string{target})

@@ -14,6 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/settings"
 )
 
+// An operator keeps the settings of all nodes in one file. "kelpie machines settings" prints such a file from what
+// the hosts have now, and "kelpie machines apply --settings FILE" gives it back to them. Somebody may have edited a
+// host's kelpie.yaml by hand in between. So both commands show where hosts differ, and apply asks before it
+// overwrites such an edit. Package settings does the comparing and merging.
+
 const settingsHelp = `Print the settings of the nodes, as a file for "kelpie machines apply --settings". It has what most of
 the three machines have, without what belongs to one host, such as addresses and certificates. A
 warning names each host that differs.
@@ -80,7 +85,7 @@ func printSettings(cmd *cobra.Command, login *hosts.Login, asJSON bool) error {
 	return err
 }
 
-// readSettings returns the file of --settings, if there is one.
+// readSettings reads and checks the file named by --settings. Without that flag it returns nil.
 func (f *applyFlags) readSettings() (settings.File, error) {
 	if f.settingsFile == "" {
 		return nil, nil
@@ -97,11 +102,13 @@ func (f *applyFlags) readSettings() (settings.File, error) {
 	return next, unchanged(err)
 }
 
-// planWith shows what a file changes, and returns the plan.
+// planWith returns the plan of the apply. With --settings, it first merges next into the settings of each host, and
+// prints what changes. It adds a warning for each edit by hand that stays, and a question if the file overwrites
+// such edits.
 func (f *applyFlags) planWith(next settings.File) (plan.Plan, error) {
 	all, err := settings.Read(f.all)
 	if f.settingsFile == "" {
-		f.Settings = all.ForNewHosts() // after an error they get a copy, as it is
+		f.Settings = all.ForNewHosts() // if Read has failed, new hosts get an unchanged copy of another host's file
 		return f.Plan(f.all)
 	}
 	if err != nil {
@@ -138,7 +145,8 @@ func (f *applyFlags) planWith(next settings.File) (plan.Plan, error) {
 	return p, nil
 }
 
-// byHosts has texts, each once, with the hosts for which it holds.
+// byHosts collects texts about hosts. It keeps each text once, with all hosts to which it applies, so that the
+// output can say "vm1, vm2: TEXT".
 type byHosts []textOfHosts
 
 type textOfHosts struct {

@@ -1,4 +1,10 @@
-// Package machinecmd has "kelpie machines".
+// Package machinecmd implements "kelpie machines", with which an operator installs and runs Kelpie on three
+// machines, of which any one may fail. The subcommands run on the operator's computer, and reach the hosts by SSH.
+// Package plan decides their steps, and package hosts carries them out.
+//
+// This file has the command itself, which prints the status of the three machines, and says whether one of them may
+// fail now. That needs two things. The reserve must be whole, which means that both replicas and all Sentinels are
+// ready for a failover. And nodes must be working on at least two hosts.
 package machinecmd
 
 import (
@@ -95,7 +101,8 @@ type machinesJSON struct {
 	Unfinished  []string `json:"unfinished,omitempty"`
 }
 
-// show gives a monitor one exit code, also if nothing answers.
+// show prints the status. With --check, every failure except a usage error exits with 1, so that a monitor sees the
+// same code if nothing answers.
 func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 	err := f.showStatus(cmd)
 	if f.check && err != nil && cli.CodeOf(err) != cli.ExitUsage {
@@ -104,7 +111,7 @@ func (f *machinesFlags) show(cmd *cobra.Command, _ []string) error {
 	return err
 }
 
-// checked returns the error of --check.
+// checked returns the error with which --check fails if no machine may fail now.
 func (f *machinesFlags) checked(mayFail bool) error {
 	if f.check && !mayFail {
 		return cli.Failedf("no machine may fail now")
@@ -145,7 +152,7 @@ func (f *machinesFlags) showStatus(cmd *cobra.Command) error {
 	return cmp.Or(err, f.checked(mayFail))
 }
 
-// unfinishedLines reads the notes of this host.
+// unfinishedLines returns the command lines that continue the unfinished commands which are noted on this host.
 func unfinishedLines() (lines []string) {
 	paths, _ := filepath.Glob(filepath.Join(scripts.StateDir, scripts.UnfinishedPrefix+"*")) // the pattern is valid
 	for _, path := range paths {
@@ -157,7 +164,8 @@ func unfinishedLines() (lines []string) {
 	return lines
 }
 
-// inspectWithNodes returns nil for the nodes if no master answers soon.
+// inspectWithNodes reads the state of the three machines and the list of nodes concurrently. The list comes from
+// the master, and is nil if no master answers within 2 seconds, so that the status also works while Redis is down.
 func inspectWithNodes(ctx context.Context, c *queue.Client) (*sentinel.Reserve, []overview.Node) {
 	const patience = 2 * time.Second
 	inspected := make(chan *sentinel.Reserve, 1)
@@ -171,7 +179,7 @@ func inspectWithNodes(ctx context.Context, c *queue.Client) (*sentinel.Reserve, 
 	return overview.WithNodes(<-inspected, nodes), append([]overview.Node{}, nodes...)
 }
 
-// plainTokens returns the names of the tokens that arrive in clear.
+// plainTokens returns the names of the tokens that still arrive without TLS at some node.
 func plainTokens(nodes []overview.Node) (plain []string) {
 	for _, n := range nodes {
 		plain = append(plain, n.PlainTokens...)
@@ -190,7 +198,8 @@ func machinesText(r *sentinel.Reserve, nodes []overview.Node, wantsNotices bool)
 	return text.String() + verdictOn(r, nodes, wantsNotices)
 }
 
-// verdictOn begins with the lacks that belong to no machine.
+// verdictOn returns the end of the status: first the troubles that belong to no single machine, and then the line
+// that says whether a machine may fail now.
 func verdictOn(r *sentinel.Reserve, nodes []overview.Node, wantsNotices bool) string {
 	var text strings.Builder
 	for _, lack := range r.OtherLacks() {
@@ -238,7 +247,7 @@ func writeMachines(text *strings.Builder, machines []health.Machine) {
 		fmt.Fprintln(w, strings.Join(cli.Map(cells, cli.OneLine), "\t"))
 	}
 	_ = w.Flush()      // into memory
-	isAdvised := false // of the one command for all machines with an old program
+	isAdvised := false // one command restarts all machines with an old program, so that advice is printed once
 	for _, m := range machines {
 		for _, t := range m.Troubles {
 			mark := "!"

@@ -1,4 +1,8 @@
-// Package deb reads Kelpie's Debian packages on any system.
+// Package deb reads the version, architecture and checksum of Kelpie's Debian packages.
+//
+// "kelpie machines apply" uploads a .deb file from the operator's computer to the hosts, and must notice a wrong or
+// damaged file before it changes any host. That computer need not have dpkg, so this package parses the format
+// itself: an ar archive that contains compressed tar archives.
 package deb
 
 import (
@@ -18,18 +22,19 @@ import (
 	"time"
 )
 
-// Package is a file that is whole, and has Kelpie.
+// Package describes a .deb file that is complete and contains Kelpie.
 type Package struct {
 	Path          string
 	Version, Arch string
 	Sum           string // SHA-256, in hex
-	IsSupported   bool   // it is of release 1.9 or later, whatever its builder has called it
+	IsSupported   bool   // release 1.9 or later; judged by its files, because a builder can choose any version
 	modified      time.Time
 }
 
 var errForeign = errors.New("is no Debian package")
 
-// Read checks a file. Its errors follow the name of the file.
+// Read checks a whole .deb file, and describes it. Its errors are worded to follow the name of the file, as in "is
+// no Debian package".
 func Read(name string) (Package, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -57,10 +62,10 @@ func Read(name string) (Package, error) {
 	}, nil
 }
 
-// Find returns the whole packages in some folders, the newest first.
+// Find returns the undamaged packages of Kelpie in the folders, with the most recently modified file first.
 func Find(folders ...string) (all []Package) {
 	for _, folder := range folders {
-		entries, _ := os.ReadDir(folder) // a missing folder has none
+		entries, _ := os.ReadDir(folder) // a missing folder contains no packages
 		for _, e := range entries {
 			if !strings.HasPrefix(e.Name(), "kelpie") || !strings.HasSuffix(e.Name(), ".deb") {
 				continue
@@ -80,7 +85,8 @@ func field(control, name string) string {
 	return value
 }
 
-// readArchive reads all members of an ar archive, and returns the files control and md5sums.
+// readArchive reads an ar archive to its end, so that it notices a truncated file. It returns the text of the
+// package's files "control" and "md5sums", joined together.
 func readArchive(in *bufio.Reader) (control string, err error) {
 	const magic, headerSize = "!<arch>\n", 60
 	if begin, _ := in.Peek(len(magic)); string(begin) != magic {
@@ -115,7 +121,8 @@ func readArchive(in *bufio.Reader) (control string, err error) {
 	}
 }
 
-// readTar checks the sum of a compressed archive, and returns its files control and md5sums, if it has them.
+// readTar reads a .tar.gz to its end, which verifies the checksum of gzip. It returns the joined text of the files
+// "control" and "md5sums", or "" if the archive contains neither.
 func readTar(in io.Reader) (control string, err error) {
 	unpacked, err := gzip.NewReader(in)
 	if err != nil {

@@ -10,16 +10,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
-// book has all that the workers have seen. A job is known by its number, which is its payload.
+// book records what happens to each test job of a drill: when its enqueue was accepted, each run, and when its
+// completion was confirmed. The verdict is computed from these records, and not from what Redis says afterwards,
+// because the drill must notice if Redis loses a write. The workers of all three machines share one book.
+//
+// A job is identified by a serial number, which is also its payload.
 type book struct {
 	mu        sync.Mutex
-	made      int
-	accepted  map[string]time.Time
-	confirmed map[string]time.Time // when a node had stored its completion
+	made      int                  // the last serial number given out
+	accepted  map[string]time.Time // by job, when a node answered its enqueue with success
+	confirmed map[string]time.Time // by job, when a node answered that its completion is stored
 	runs      []ledger.Run
-	running   map[int]string // index of a run -> its host
-	unsettled map[int]string // the same for runs whose result has no answer yet
-	kills     []ledger.Kill  // with all jobs that may run again
+	running   map[int]string // the host of each run in progress, by index in runs
+	unsettled map[int]string // the same for runs whose result was sent but not yet confirmed
+	kills     []ledger.Kill  // each kill, with all jobs that may run again because of it
 	undone    []string       // jobs that started after they were confirmed
 }
 
@@ -44,7 +48,9 @@ func (b *book) next() (id string) {
 func (b *book) accept(id string)  { b.locked(func() { b.accepted[id] = time.Now() }) }
 func (b *book) confirm(id string) { b.locked(func() { b.confirmed[id] = time.Now() }) }
 
-// start returns the index of the new run. asked is when its poll was sent.
+// start records that a run of a job begins, and returns the index of the run. asked is when the worker sent the
+// poll that returned the job. If the job's completion was confirmed before that, the cluster has undone a confirmed
+// write.
 func (b *book) start(id, host string, asked time.Time) (run int) {
 	b.locked(func() {
 		if at, isDone := b.confirmed[id]; isDone && at.Before(asked) {
@@ -57,7 +63,7 @@ func (b *book) start(id, host string, asked time.Time) (run int) {
 	return run
 }
 
-// end notes that the result of a run is sent.
+// end records that a run has finished, and that its result is about to be sent.
 func (b *book) end(run int) {
 	b.locked(func() {
 		b.runs[run].Ended = true
@@ -66,9 +72,11 @@ func (b *book) end(run int) {
 	})
 }
 
+// answer records that a node has accepted the result of a run.
 func (b *book) answer(run int) { b.locked(func() { delete(b.unsettled, run) }) }
 
-// hasJustStarted reports that a host runs a job that is far from its end.
+// hasJustStarted reports whether a host runs a job that is still in the first half of its time, so that a kill will
+// interrupt it.
 func (b *book) hasJustStarted(host string) (has bool) {
 	b.locked(func() {
 		for run, at := range b.running {
@@ -78,7 +86,9 @@ func (b *book) hasJustStarted(host string) (has bool) {
 	return has
 }
 
-// kill returns the death of a host whose worker has stopped.
+// kill records the death of a host, whose worker the caller has stopped. It returns the jobs that were running
+// there, which must run again. Jobs whose result was sent but not confirmed may run again too, but need not, so
+// only b.kills includes them.
 func (b *book) kill(host string) ledger.Kill {
 	k := ledger.Kill{Node: host, At: time.Now()}
 	b.locked(func() {
@@ -99,7 +109,8 @@ func (b *book) kill(host string) ledger.Kill {
 	return k
 }
 
-// hasCompletedSince reports that a job has gone all the way since a moment.
+// hasCompletedSince reports whether some job was both enqueued and completed after the moment, which shows that the
+// cluster works.
 func (b *book) hasCompletedSince(moment time.Time) (has bool) {
 	b.locked(func() {
 		for id := range b.confirmed {
@@ -126,7 +137,8 @@ func (b *book) longestPause(since time.Time) (longest time.Duration) {
 	return max(longest, time.Since(since))
 }
 
-// account also returns how many jobs were accepted. The others have failed, or had no answer, so they may run or not.
+// account counts the lost and the repeated jobs, and also returns how many jobs were accepted. A job whose enqueue
+// failed or got no answer is not accepted: it may or may not run, and never counts as lost.
 func (b *book) account() (a ledger.Account, accepted int) {
 	b.locked(func() {
 		a, accepted = ledger.Judge(slices.Collect(maps.Keys(b.accepted)), b.runs, b.kills), len(b.accepted)

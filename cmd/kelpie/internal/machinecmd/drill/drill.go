@@ -1,7 +1,10 @@
-// Package drill shows on an installation that any one machine may fail.
+// Package drill tests on a real installation that any one of the three machines may fail. It freezes and then kills
+// the programs of each machine in turn, while test jobs run. The drill passes if no job is lost and work pauses
+// only briefly.
 //
-// For each machine, this program enqueues jobs and runs them as a pull worker, through an ssh tunnel
-// to its node. So the jobs take the way of an application's, and one clock times them all.
+// For each machine, this program opens an SSH tunnel to the node, enqueues jobs through it, and runs them as a pull
+// worker. So the test jobs take the same path as the jobs of an application, and all times are measured with one
+// clock.
 package drill
 
 import (
@@ -21,30 +24,30 @@ import (
 )
 
 const (
-	pauseLimit    = 30 * time.Second // three elections
-	recoveryLimit = 45 * time.Second // and then a node's lease; the machine comes back by itself after 60 s
-	shortPause    = 10 * time.Second // for which healthy nodes surely keep their jobs
+	pauseLimit    = 30 * time.Second // the longest pause that passes: three elections of a master
+	recoveryLimit = 45 * time.Second // that plus a node's lease; a frozen machine comes back after 60 s
+	shortPause    = 10 * time.Second // during a pause up to this long, healthy nodes keep their jobs
 	startWithin   = 30 * time.Second
 )
 
 // Verdict is the result of a drill.
 type Verdict struct {
 	Verdict  string   `json:"verdict"` // PASS or FAIL
-	Broken   []string `json:"broken"`  // promises, a sentence each
+	Broken   []string `json:"broken"`  // a sentence for each promise that was broken
 	Accepted int      `json:"accepted"`
 	Lost     int      `json:"lost"`
 	Repeated int      `json:"repeated"`
 	Machines []Round  `json:"machines"`
 }
 
-// Round is what the death of one machine has cost.
+// Round is what was measured during the simulated failure of one machine.
 type Round struct {
 	Host        string `json:"host"`
 	Redis       string `json:"redis"` // master or replica
 	Interrupted int    `json:"interrupted"`
 	PauseMS     int64  `json:"pause_ms"`
-	RecoveryMS  *int64 `json:"recovery_ms"` // until its jobs ran again; nil if one did not
-	WholeMS     int64  `json:"whole_ms"`    // until the next machine could fail
+	RecoveryMS  *int64 `json:"recovery_ms"` // until its jobs ran again; nil if one of them never did
+	WholeMS     int64  `json:"whole_ms"`    // until the cluster was ready for the next failure
 }
 
 // NewToken returns a token that may use only the queue of the drill, and its line for the token files.
@@ -52,6 +55,7 @@ func NewToken() (secret, line string) {
 	return access.NewToken(access.Caller{Name: name, Roles: []access.Role{access.Enqueue, access.Work}, Queues: []string{name}})
 }
 
+// drill is the state of Run. Its maps are keyed by host name. Closing enough ends the enqueues.
 type drill struct {
 	*hosts.Operator
 	book    *book
@@ -61,7 +65,8 @@ type drill struct {
 	v       Verdict
 }
 
-// Run carries out a drill, and cleans up also after an error or Ctrl-C. With an error there is no verdict.
+// Run carries out a drill. It cleans up afterwards, also after an error or Ctrl-C. If an error stops the drill
+// before its end, the verdict is empty. An error of the clean-up is returned together with the verdict.
 func Run(ctx context.Context, o *hosts.Operator, steps plan.Drill, token string) (_ Verdict, err error) {
 	d := &drill{Operator: o, book: newBook(), workers: map[string]*worker{}, stops: map[string]func(){}, enough: make(chan struct{})}
 	if _, err := o.Run(ctx, steps.Prepare[0]); err != nil {
@@ -92,7 +97,8 @@ func Run(ctx context.Context, o *hosts.Operator, steps plan.Drill, token string)
 	return d.v, context.Cause(ctx)
 }
 
-// anyway runs each step even if ctx has ended, or another has failed.
+// anyway runs all the steps, even if ctx has ended or an earlier step has failed. It is for steps that put the
+// machines back in order.
 func (d *drill) anyway(ctx context.Context, steps ...plan.Step) (all error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Minute)
 	defer cancel()
@@ -105,6 +111,8 @@ func (d *drill) anyway(ctx context.Context, steps ...plan.Step) (all error) {
 	return all
 }
 
+// startWork starts a worker for each machine, and waits until each has completed a job. So a tunnel that does not
+// work ends the drill before anything is killed.
 func (d *drill) startWork(ctx context.Context, rounds []plan.Round, token string) error {
 	for _, r := range rounds {
 		h := r.Host
@@ -140,12 +148,16 @@ func (d *drill) start(ctx context.Context, host string) {
 	}
 }
 
+// round simulates the failure of one machine. It freezes the machine's programs, waits until work goes on without
+// them and the interrupted jobs have started again, and then kills the programs so that systemd restarts them. A
+// broken promise goes into the verdict, and is not returned as an error.
 func (d *drill) round(ctx context.Context, r plan.Round) error {
 	host := r.Host.Name
 	if _, err := d.Operator.Run(ctx, r.Check); err != nil {
 		return err
 	}
-	await(ctx, startWithin, func() bool { return d.book.hasJustStarted(host) }) // else the kill proves nothing, which is a fault
+	// a kill that interrupts no job proves nothing, and fails the drill
+	await(ctx, startWithin, func() bool { return d.book.hasJustStarted(host) })
 	d.stops[host]()
 	kill := d.book.kill(host)
 	_, err := d.Operator.Run(ctx, r.Silence)
@@ -174,6 +186,7 @@ func (d *drill) round(ctx context.Context, r plan.Round) error {
 	return nil
 }
 
+// note adds the measurements of a round to the verdict.
 func (d *drill) note(h plan.Host, kill ledger.Kill, recovery time.Duration) {
 	pause := d.book.longestPause(kill.At)
 	if pause > pauseLimit {
@@ -193,7 +206,7 @@ func (d *drill) broken(format string, args ...any) {
 	d.v.Broken = append(d.v.Broken, fmt.Sprintf(format, args...))
 }
 
-// judge ends the enqueues, and waits for the last jobs.
+// judge ends the enqueues, waits for the last jobs, and completes the verdict.
 func (d *drill) judge(ctx context.Context) {
 	close(d.enough)
 	await(ctx, recoveryLimit, func() bool {
@@ -221,7 +234,7 @@ func (d *drill) judge(ctx context.Context) {
 	}
 }
 
-// await reports whether a condition holds within some time.
+// await waits until holds returns true. It returns false if the limit passes or ctx ends first.
 func await(ctx context.Context, limit time.Duration, holds func() bool) bool {
 	for began := time.Now(); !holds(); {
 		if time.Since(began) > limit || !wait(ctx, 50*time.Millisecond) {

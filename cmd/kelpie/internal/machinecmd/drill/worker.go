@@ -15,6 +15,11 @@ import (
 	"time"
 )
 
+// During a drill, each of the three machines needs an application that uses it. A worker plays that part on the
+// operator's computer: through the HTTP API of one node it enqueues a job every 200 ms, polls for jobs, holds each
+// for 2 seconds, and reports it as completed. It writes each of these events into the book, from which the verdict
+// is computed.
+
 const (
 	name         = "kelpie-drill" // of the queue, the kind and the token
 	enqueueEvery = 200 * time.Millisecond
@@ -22,7 +27,8 @@ const (
 	callTimeout  = 15 * time.Second
 )
 
-// worker enqueues and runs jobs through the node of one host, and dies with that host.
+// worker enqueues and runs jobs through the node of one host. The drill stops the worker when it freezes that host,
+// as if the worker had run there.
 type worker struct {
 	host, url, token string
 	client           *http.Client
@@ -37,18 +43,20 @@ func newWorker(host, url, token string, b *book, dial func(stderr io.Writer) (ne
 	w.client = &http.Client{Timeout: callTimeout, Transport: &http.Transport{
 		DialContext:         func(context.Context, string, string) (net.Conn, error) { return dial(w) },
 		MaxIdleConnsPerHost: 4,
-		TLSClientConfig:     &tls.Config{InsecureSkipVerify: true}, // ssh has checked the host, and the connection ends there
+		// SSH has verified the host, and the tunnel ends on that host
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}
 	return w
 }
 
-// Write keeps a message of ssh, which says more than the error of a call.
+// Write receives the standard error of ssh, and keeps it as the last error. It explains a failed tunnel better than
+// the error of the HTTP call does.
 func (w *worker) Write(p []byte) (int, error) {
 	w.lastError.Store(new(strings.TrimSpace(string(p))))
 	return len(p), nil
 }
 
-// result is a job whose time is over.
+// result reports to the node that a job has finished.
 type result struct {
 	Lease   string `json:"lease"`
 	Outcome string `json:"outcome"`
@@ -61,7 +69,7 @@ func (w *worker) work(ctx context.Context, enough <-chan struct{}) {
 	defer w.client.CloseIdleConnections()
 	var loops sync.WaitGroup
 	defer loops.Wait()
-	results := make(chan result, 100) // the most that a call takes
+	results := make(chan result, 100) // one call may report at most 100 results
 	loops.Go(func() { w.enqueue(ctx, enough) })
 	loops.Go(func() { w.settle(ctx, results) })
 	for ctx.Err() == nil {
@@ -97,6 +105,8 @@ func (w *worker) enqueue(ctx context.Context, enough <-chan struct{}) {
 	}
 }
 
+// settle sends the results of finished jobs in batches. It repeats a failed call until the call succeeds or ctx
+// ends.
 func (w *worker) settle(ctx context.Context, results <-chan result) {
 	for wait(ctx, enqueueEvery/2) {
 		var batch []result
@@ -121,7 +131,8 @@ func (w *worker) settle(ctx context.Context, results <-chan result) {
 	}
 }
 
-// call reports success. After a failure it waits a moment.
+// call posts a request, and reports whether it succeeded. After a failure it waits a moment, so that callers can
+// retry in a loop.
 func (w *worker) call(ctx context.Context, path string, body, answer any) bool {
 	err := w.post(ctx, path, body, answer)
 	if err != nil {
@@ -146,13 +157,14 @@ func (w *worker) post(ctx context.Context, path string, body, answer any) error 
 	if text, err = io.ReadAll(response.Body); err != nil {
 		return err
 	}
-	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusConflict { // all leases are lost
+	// 409 means that all leases of the call are lost; its body is a normal answer
+	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusConflict {
 		return fmt.Errorf("%s: %s", response.Status, bytes.TrimSpace(text))
 	}
 	return json.Unmarshal(text, answer)
 }
 
-// wait returns false if ctx has ended.
+// wait sleeps for d. It returns false if ctx ends first.
 func wait(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

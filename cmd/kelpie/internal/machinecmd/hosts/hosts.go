@@ -1,5 +1,6 @@
-// Package hosts looks at hosts, locks them, and carries out plans. What runs on a host is a function
-// of package scripts.
+// Package hosts does the work of "kelpie machines" that needs SSH. A command locks the hosts so that no second
+// operator interferes, reads their facts, and later runs the steps that package plan has derived from those facts.
+// What runs on a host is usually a shell function of package scripts.
 package hosts
 
 import (
@@ -21,14 +22,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// Operator reaches hosts by their names. The name "" is this computer. Its user calls Close.
+// Operator reaches hosts by their names, on behalf of the person who runs a command. The name "" means this
+// computer. Call Close when the command ends.
 type Operator struct {
 	SSH      *remote.SSH
 	Sudo     bool
 	Progress io.Writer
 
-	who   string
-	locks map[string]*remote.Session
+	who   string                     // who holds the locks, as other operators are told
+	locks map[string]*remote.Session // by host; a lock is held as long as its session lives
 }
 
 func (o *Operator) host(name string) remote.Host {
@@ -40,17 +42,19 @@ func (o *Operator) Say(host, what string) {
 	fmt.Fprintf(o.Progress, "%-16s %s\n", host, view.Printable(what))
 }
 
-// Call runs a function of the scripts. stdout may be nil.
+// Call runs a function of package scripts, or any other command, on a host. call is its name and its arguments.
+// stdout may be nil.
 func (o *Operator) Call(ctx context.Context, host string, stdout io.Writer, call ...string) error {
 	return o.host(host).Run(ctx, scripts.Text()+remote.Quote(call...), stdout, nil)
 }
 
-// Dial connects to an address as a host sees it.
+// Dial opens a TCP connection from a host to an address, through an SSH tunnel.
 func (o *Operator) Dial(host, address string, stderr io.Writer) (net.Conn, error) {
 	return o.host(host).Dial(address, stderr)
 }
 
-// Explain names the host in the error of its first call.
+// Explain adds the name of the host to an error, and advice if the login or sudo has failed. It is meant for the
+// first call to a host, where such failures show.
 func Explain(host string, err error) error {
 	switch {
 	case IsRefused(err):
@@ -65,12 +69,13 @@ func Explain(host string, err error) error {
 	return err
 }
 
-// IsRefused reports a host that answers, but does not let this user in. Only the message of ssh tells that.
+// IsRefused reports whether a host answered, but refused the login. It looks at the message, because ssh exits with
+// the same code for all its own failures.
 func IsRefused(err error) bool {
 	return remote.IsLost(err) && strings.Contains(err.Error(), "Permission denied")
 }
 
-// Look fills in the facts of a host.
+// Look reads the facts of a host into h: what is installed there, what runs, and which commands are unfinished.
 func (o *Operator) Look(ctx context.Context, h *plan.Host) error {
 	var out bytes.Buffer
 	err := o.Call(ctx, h.Name, &out, scripts.Look)
@@ -80,13 +85,14 @@ func (o *Operator) Look(ctx context.Context, h *plan.Host) error {
 	return Explain(h.Name, err)
 }
 
-// Answer is a host with its facts, or with the reason why it has none.
+// Answer is a host with its facts, or with the error that kept them from being read.
 type Answer struct {
 	plan.Host
 	Err error
 }
 
-// LookAtEach is Look for all hosts at once. The answers come as they arrive, and then the channel is closed.
+// LookAtEach runs Look for all hosts concurrently. The channel delivers each answer as it arrives, and is closed
+// after the last.
 func (o *Operator) LookAtEach(ctx context.Context, all plan.Hosts) <-chan Answer {
 	answers := make(chan Answer, len(all))
 	var looks sync.WaitGroup
@@ -103,7 +109,8 @@ func (o *Operator) LookAtEach(ctx context.Context, all plan.Hosts) <-chan Answer
 	return answers
 }
 
-// LookAtOnce waits for LookAtEach. It returns the hosts that have answered, and an error for each, in the order of all.
+// LookAtOnce runs Look for all hosts concurrently, and waits for all answers. It returns the hosts that have
+// answered. failures[i] is the error of all[i], or nil.
 func (o *Operator) LookAtOnce(ctx context.Context, all plan.Hosts) (reached plan.Hosts, failures []error) {
 	answers := map[string]Answer{}
 	for a := range o.LookAtEach(ctx, all) {
@@ -118,8 +125,9 @@ func (o *Operator) LookAtOnce(ctx context.Context, all plan.Hosts) (reached plan
 	return reached, failures
 }
 
-// Lock keeps other operators away from some hosts until Close, or until this program ends. It
-// takes them in the order of their names, so that one of two operators wins.
+// Lock keeps the commands of other operators away from the named hosts, until Close is called or this program ends.
+// It locks the hosts in the order of their names, so that if two operators start together, one of them gets all the
+// locks.
 func (o *Operator) Lock(ctx context.Context, who string, names []string) error {
 	o.who, o.locks = who, map[string]*remote.Session{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
@@ -138,7 +146,7 @@ func (o *Operator) lock(ctx context.Context, name string) error {
 	return err
 }
 
-// Close ends Lock, and the connections.
+// Close releases the locks, and closes the SSH connections.
 func (o *Operator) Close() {
 	var closing sync.WaitGroup
 	for _, session := range o.locks {
@@ -150,7 +158,8 @@ func (o *Operator) Close() {
 	}
 }
 
-// checkLocks fails if another operator may have come in between.
+// checkLocks fails if a lock was lost with its connection, because another operator may have changed that host
+// since.
 func (o *Operator) checkLocks() error {
 	for name, session := range o.locks {
 		if session.HasEnded() {
@@ -160,7 +169,8 @@ func (o *Operator) checkLocks() error {
 	return nil
 }
 
-// Reserve asks a machine about the reserve.
+// Reserve asks a machine whether the reserve is whole, which means that the replicas and Sentinels are ready for a
+// failover.
 func (o *Operator) Reserve(ctx context.Context, host string) (plan.Reserve, error) {
 	var out bytes.Buffer
 	if err := o.Call(ctx, host, &out, scripts.Reserve); err != nil {
@@ -169,7 +179,8 @@ func (o *Operator) Reserve(ctx context.Context, host string) (plan.Reserve, erro
 	return parseReserve(out.Bytes()), nil
 }
 
-// parseReserve reads the JSON of "kelpie machines", or that of "kelpie top" if the former has failed.
+// parseReserve reads the JSON of "kelpie machines". If that command failed, the script has run "kelpie top"
+// instead, whose JSON has most of the same fields under "reserve".
 func parseReserve(output []byte) plan.Reserve {
 	type reserve struct {
 		MayFail  bool `json:"may_fail"` // "kelpie top" does not say this
@@ -196,7 +207,7 @@ func parseReserve(output []byte) plan.Reserve {
 	return r
 }
 
-// ParseHosts is ParseAny for the hosts of an installation.
+// ParseHosts is like ParseAny, but requires at least the three machines of an installation.
 func ParseHosts(targets []string) (plan.Hosts, error) {
 	all, err := ParseAny(targets)
 	if err == nil && len(all) < plan.Servers {
@@ -205,7 +216,8 @@ func ParseHosts(targets []string) (plan.Hosts, error) {
 	return all, err
 }
 
-// ParseAny reads a list of HOST or HOST=ADDRESS.
+// ParseAny reads a list whose items are HOST or HOST=ADDRESS. The first three items are the machines that run
+// Redis.
 func ParseAny(targets []string) (all plan.Hosts, _ error) {
 	for i, target := range targets {
 		name, address, hasAddress := strings.Cut(target, "=")

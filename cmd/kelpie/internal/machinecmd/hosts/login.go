@@ -14,6 +14,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
+// Every command that works on the hosts must know which hosts those are, and how to log in there. The operator says
+// so with --hosts (or KELPIE_MACHINES), --ssh and --sudo. Login defines these flags once for all such commands,
+// checks them, and turns them into an Operator and a list of hosts.
+
 const (
 	hostsVariable = "KELPIE_MACHINES"
 	machinesFile  = "/etc/kelpie-redis/machines"
@@ -26,7 +30,7 @@ type Login struct {
 	sudo  bool
 }
 
-// AddFlags adds --hosts, and those of AddSSHFlags.
+// AddFlags adds --hosts, --ssh and --sudo.
 func (l *Login) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.Hosts, "hosts", "", "the three machines and then further nodes, as `HOSTS` such as vm1,vm2,vm3 (default: the variable "+hostsVariable+")")
 	cli.CommandLineOnly(cmd, "hosts")
@@ -44,7 +48,8 @@ func (l *Login) Targets() []string {
 	return strings.FieldsFunc(cmp.Or(l.Hosts, os.Getenv(hostsVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n", r) })
 }
 
-// Open checks the flags. Nothing is sent yet. On a host of an installation, its three machines are the default.
+// Open checks the flags, and returns an Operator and the hosts. It does not connect yet. If no hosts are named and
+// this computer belongs to an installation, the hosts are the three machines of that installation.
 func (l *Login) Open(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	if known, err := os.ReadFile(machinesFile); err == nil && len(l.Targets()) == 0 {
 		l.Hosts = string(known)
@@ -52,7 +57,7 @@ func (l *Login) Open(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	return l.open(cmd, ParseHosts)
 }
 
-// OpenAny is Open for any number of hosts.
+// OpenAny is like Open, but accepts fewer than three hosts, and has no default for them.
 func (l *Login) OpenAny(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	return l.open(cmd, ParseAny)
 }
@@ -75,7 +80,8 @@ func (l *Login) open(cmd *cobra.Command, parse func([]string) (plan.Hosts, error
 	return &Operator{SSH: remote.NewSSH(ssh), Sudo: l.sudo, Progress: cmd.ErrOrStderr()}, all, nil
 }
 
-// OpenOrLocal returns this computer as the only host if none is named.
+// OpenOrLocal is like Open if the operator has named hosts. Otherwise it returns this computer as the only host,
+// which needs no SSH. For that, IsOnHost must be true.
 func (l *Login) OpenOrLocal(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	if len(l.Targets()) > 0 {
 		return l.Open(cmd)
@@ -86,13 +92,13 @@ func (l *Login) OpenOrLocal(cmd *cobra.Command) (*Operator, plan.Hosts, error) {
 	return &Operator{Progress: cmd.ErrOrStderr()}, plan.Hosts{{IsServer: true}}, nil
 }
 
-// IsOnHost reports that this program runs as root on a host of an installation.
+// IsOnHost reports whether this program runs as root on a host of an installation.
 func IsOnHost() bool {
 	_, err := os.Stat(filepath.Dir(machinesFile))
 	return err == nil && os.Geteuid() == 0
 }
 
-// HostFlags returns those with which another computer reaches the same hosts.
+// HostFlags returns the flags with which a command on another computer reaches the same hosts.
 func (l *Login) HostFlags() []string {
 	flags := []string{"--hosts", strings.Join(l.Targets(), ",")}
 	if l.sudo {

@@ -17,9 +17,17 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
 )
 
+// Package plan only lists the steps of a command. Run carries them out on the hosts, one after the other, and stops
+// at the first step that fails. Most steps call one shell function, perhaps after an upload. Others wait until the
+// reserve (the replicas and Sentinels that a failover needs) is ready, or have their own code in turn.go,
+// settings.go and watch.go.
+//
+// Earlier steps are not rolled back after a failure, because the operator can repeat the command to continue. Only
+// the failed step's own Undo and Revert steps run.
+
 const (
-	wholeWithin  = 10 * time.Minute // a large copy takes minutes
-	othersWithin = time.Minute      // a Sentinel rests for 30 s after a pause
+	wholeWithin  = 10 * time.Minute // for the whole reserve; a replica needs minutes to copy a large data set
+	othersWithin = time.Minute      // for the two other machines; after a pause, a Sentinel starts no failover for 30 s
 	undoWithin   = time.Minute
 )
 
@@ -27,10 +35,10 @@ const (
 type Done struct {
 	plan.Step
 	Took   time.Duration
-	Result []string // its lines, if it prints a plan.Result
+	Result []string // the lines that it printed, if its Output is plan.Result
 }
 
-// Run carries out steps, up to the first that fails.
+// Run carries out steps in order, and stops at the first that fails. It returns the steps that have succeeded.
 func (o *Operator) Run(ctx context.Context, steps ...plan.Step) ([]Done, error) {
 	r := &run{Operator: o, restarted: map[string][]rollout.Restart{}}
 	err := r.all(ctx, steps)
@@ -40,7 +48,7 @@ func (o *Operator) Run(ctx context.Context, steps ...plan.Step) ([]Done, error) 
 // run is the state of Run.
 type run struct {
 	*Operator
-	restarted map[string][]rollout.Restart // by unit
+	restarted map[string][]rollout.Restart // the nodes that were restarted so far, by systemd unit
 	done      []Done
 }
 
@@ -79,6 +87,7 @@ func (r *run) one(ctx context.Context, s plan.Step) error {
 	return r.all(ctx, next)
 }
 
+// failure words the error of a step for the operator, and adds the step's remedy as a hint.
 func failure(ctx context.Context, s plan.Step, err error) error {
 	switch {
 	case ctx.Err() != nil:
@@ -93,7 +102,8 @@ func failure(ctx context.Context, s plan.Step, err error) error {
 	return cli.WithHint(s.Remedy, err)
 }
 
-// revert does nothing if the step may still run on its host.
+// revert gives a host its former settings back after a step has failed, and returns the error to report. After
+// Ctrl-C or a lost connection it does nothing, because the failed step may still be running on the host.
 func (r *run) revert(ctx context.Context, s plan.Step, cause error) error {
 	if s.Revert == nil || ctx.Err() != nil || remote.IsLost(cause) || r.checkLocks() != nil {
 		return cause
@@ -108,7 +118,8 @@ func (r *run) revert(ctx context.Context, s plan.Step, cause error) error {
 	return cli.WithHint(hint, cause)
 }
 
-// undo also runs after Ctrl-C.
+// undo runs the Undo steps of a failed step, also after Ctrl-C. If one of them fails, it says so and goes on with
+// the next.
 func (o *Operator) undo(ctx context.Context, steps []plan.Step) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 	defer cancel()
@@ -144,17 +155,20 @@ func (o *Operator) act(ctx context.Context, s plan.Step, result io.Writer) error
 	}
 	stdout := map[plan.Output]io.Writer{plan.Shown: o.Progress, plan.Result: result}[s.Output]
 	stderr := map[plan.Output]io.Writer{plan.Messages: o.Progress}[s.Output]
-	if s.Output == plan.Hidden { // apt and dpkg explain a failure there
+	if s.Output == plan.Hidden { // keep stdout for the error message, because apt and dpkg explain their failures there
 		script += " >&2"
 	}
 	return o.host(s.Host).Run(ctx, script, stdout, stderr)
 }
 
-// asStep returns a script for which the next command waits, even if this one is interrupted.
+// asStep returns a script that holds the host's step lock while it runs the lines. If this command is interrupted,
+// the script may go on running, and the lock makes the next command wait for its end.
 func asStep(lines ...string) string {
 	return scripts.Text() + scripts.BeginStep + "\n" + strings.Join(lines, "\n")
 }
 
+// upload puts the input of a step into scripts.InputFile on the host. The input is a file of this computer, or the
+// output of a call on some host, which is streamed through this computer.
 func (o *Operator) upload(ctx context.Context, from plan.Source, host string) error {
 	if from.File != "" {
 		f, err := os.Open(from.File)
@@ -171,7 +185,7 @@ func (o *Operator) upload(ctx context.Context, from plan.Source, host string) er
 	uploaded := make(chan error, 1)
 	go func() {
 		uploaded <- o.host(host).Upload(ctx, r, scripts.InputFile)
-		_ = r.Close() // a failed upload ends the source
+		_ = r.Close() // after a failed upload, this stops the call that produces the input
 	}()
 	err := o.host(from.Host).Run(ctx, asStep(remote.Quote(from.Call...)), w, nil)
 	_ = w.Close() // it never fails
@@ -181,7 +195,8 @@ func (o *Operator) upload(ctx context.Context, from plan.Source, host string) er
 	return fmt.Errorf("%s: %w", from.Host, err)
 }
 
-// awaitReserve says what is missing if that takes long.
+// awaitReserve asks a host about the reserve each second, until isEnough accepts the answer or the limit has
+// passed. Every 30 seconds it tells the operator what is still missing.
 func (o *Operator) awaitReserve(ctx context.Context, host string, limit time.Duration, isEnough func(plan.Reserve) bool) error {
 	const tellEvery = 30 * time.Second
 	began := time.Now()
@@ -204,7 +219,7 @@ func (o *Operator) awaitReserve(ctx context.Context, host string, limit time.Dur
 	}
 }
 
-// Sleep returns an error if ctx ends first.
+// Sleep waits for d. It returns an error if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

@@ -14,21 +14,27 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// BadSettings are the reasons why a node would not start.
+// New settings reach a node in three steps: its host checks them, the file is replaced, and the node reloads it.
+// The check runs on the host, because the answer depends on the release, the secrets and the programs that are
+// installed there.
+
+// BadSettings lists the faults in its settings that would keep a node from starting.
 type BadSettings []config.Fault
 
-// Error leaves out the lines, which are not those of the operator's file.
+// Error leaves out the line numbers, because they refer to the file on the host and not to the file that the
+// operator wrote.
 func (b BadSettings) Error() string {
 	return strings.Join(view.Map(b, func(f config.Fault) string { return f.Fault }), "\n")
 }
 
-// CheckSettings asks the program of a host whether its node would start with a file.
+// CheckSettings asks the program kelpie on a host whether a node would start with the settings in f. If f.Text is
+// empty, it checks the file that is already at f.Path. Faults in the settings are returned as BadSettings.
 func (o *Operator) CheckSettings(ctx context.Context, host string, f plan.File) error {
 	if f.Text != "" {
 		if err := o.host(host).Upload(ctx, strings.NewReader(f.Text), f.Path); err != nil {
 			return err
 		}
-		defer o.Call(ctx, host, nil, "rm", f.Path) // else the next boot deletes it
+		defer o.Call(ctx, host, nil, "rm", f.Path) // if this fails, the next boot deletes the file
 	}
 	var answer bytes.Buffer
 	err := o.Call(ctx, host, &answer, scripts.CheckConfig, "--json", f.Path)
@@ -39,6 +45,8 @@ func (o *Operator) CheckSettings(ctx context.Context, host string, f plan.File) 
 	return err
 }
 
+// write replaces a file on a host atomically. If f.Before is set and the file no longer has that content, write
+// fails, so that it does not overwrite an edit made since the plan.
 func (o *Operator) write(ctx context.Context, host string, f plan.File) error {
 	if f.Before != "" {
 		var present strings.Builder
@@ -55,7 +63,8 @@ func (o *Operator) write(ctx context.Context, host string, f plan.File) error {
 	return o.host(host).Run(ctx, asStep(remote.Quote(scripts.ReplaceFile, f.Path)), nil, nil)
 }
 
-// reload returns the steps of a restart, unless the node answers that all its settings are in force.
+// reload tells the node of a host to read its settings again. Unless the node answers that all of them are in
+// force, reload returns the steps that restart the node.
 func (o *Operator) reload(ctx context.Context, s plan.Step) ([]plan.Step, error) {
 	var answer bytes.Buffer
 	if err := o.Call(ctx, s.Host, &answer, "kelpie", "machines", "reload"); remote.IsLost(err) || ctx.Err() != nil {

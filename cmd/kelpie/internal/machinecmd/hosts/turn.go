@@ -12,15 +12,24 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/remote"
 )
 
+// To restart a node without interrupting a job, a host drains the node, waits for its jobs, and then restarts it.
+// That can take long. If the SSH connection broke in between, the node would stay drained and take no more jobs. So
+// such a sequence, called a turn, is uploaded as one script and runs as a systemd unit, which the host finishes
+// even if the operator is gone.
+//
+// If the script fails or is stopped, it runs the step's rescue calls, which let the node take jobs again. A reboot
+// is a turn whose last call reboots the host.
+
 const (
 	turnFile     = "/run/kelpie-machines.turn"
-	beforeReboot = "/run/kelpie-before-reboot" // a boot deletes it
+	beforeReboot = "/run/kelpie-before-reboot" // a boot deletes this file, which shows that the host has rebooted
 	rebootWithin = 15 * time.Minute
 
-	gaveUp = 4 // the exit code of a turn that has run its rescue
+	gaveUp = 4 // the exit code of a turn that has run its rescue calls
 )
 
-// turnScript runs the rescue if a call fails, or the script is stopped.
+// turnScript returns the script of a turn. A trap runs s.Rescue if one of s.Calls fails, or if the script is
+// stopped.
 func turnScript(s plan.Step) string {
 	rescue := ""
 	for _, call := range s.Rescue {
@@ -50,20 +59,22 @@ func (o *Operator) turn(ctx context.Context, s plan.Step) error {
 	return err
 }
 
-// reboot takes the lock of the host again. Meanwhile those of the others keep other operators away.
+// reboot runs a turn that reboots a host, and waits until the host is back. The reboot releases the host's lock, so
+// reboot takes it again. In between, the locks on the other hosts keep other operators away.
 func (o *Operator) reboot(ctx context.Context, s plan.Step) error {
 	if err := o.Call(ctx, s.Host, nil, "touch", beforeReboot); err != nil {
 		return err
 	}
 	err := o.turn(ctx, s)
-	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Code == gaveUp || ctx.Err() != nil { // other errors come from the reboot
+	// any other error is the reboot breaking the connection
+	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Code == gaveUp || ctx.Err() != nil {
 		return err
 	}
 	if session := o.locks[s.Host]; session != nil {
 		session.Close()
 	}
 	for began := time.Now(); ; {
-		o.SSH.Disconnect(s.Host) // nothing may close the old connection
+		o.SSH.Disconnect(s.Host) // the old connection may hang, because a host that reboots need not close it
 		if err = o.Call(ctx, s.Host, nil, "test", "!", "-e", beforeReboot); err == nil {
 			return o.lock(ctx, s.Host)
 		}

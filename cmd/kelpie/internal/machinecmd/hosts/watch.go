@@ -14,13 +14,18 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/rollout"
 )
 
-// BadRelease is the verdict that a rollout must stop.
+// A new release or new settings can make a node crash, or fail its jobs. So after a node was restarted, a command
+// watches it for a while before it goes on to the next host. The code here fetches the data for that from the host:
+// its time, how often systemd has restarted the unit, and the list of nodes. Package rollout judges these samples.
+
+// BadRelease is the error that stops a rollout because a restarted node crashes or fails its jobs.
 type BadRelease struct{ Fault string }
 
 func (b BadRelease) Error() string { return b.Fault }
 
-// Watch looks at a host each second until there is a verdict. config is the file with the Redis of the
-// nodes, or "". A restart without a time gets that of the first look.
+// Watch takes a sample on a host each second, until rollout.Judge finds a fault or ends the watch. config is the
+// settings file from which the host takes the address of Redis, or "" for the default. If the last entry of
+// w.Restarted has no time, it gets the time of the first sample.
 func (o *Operator) Watch(ctx context.Context, host, config string, w rollout.Watch, say func(string)) error {
 	for {
 		s, err := o.sample(ctx, host, config, w.Unit)
@@ -45,7 +50,8 @@ func (o *Operator) Watch(ctx context.Context, host, config string, w rollout.Wat
 	}
 }
 
-// watchNode also judges the nodes of the same unit that were restarted before.
+// watchNode watches the node of a step. It also judges the nodes with the same unit name that this command has
+// restarted on earlier hosts, and adds the node to them.
 func (o *Operator) watchNode(ctx context.Context, s plan.Step, earlier map[string][]rollout.Restart) error {
 	unit := s.Node.Unit
 	earlier[unit] = append(earlier[unit], rollout.Restart{Name: s.Node.Name})
@@ -65,10 +71,12 @@ func (o *Operator) sample(ctx context.Context, host, config, unit string) (s rol
 	}
 	counts, nodes, _ := strings.Cut(out.String(), "\n")
 	var now int64
-	if n, _ := fmt.Sscan(counts, &now, &s.Crashes); n == 0 { // without systemd there are no crashes to count
+	// the number of crashes is missing on a host without systemd
+	if n, _ := fmt.Sscan(counts, &now, &s.Crashes); n == 0 {
 		return s, fmt.Errorf("%q is no time", counts)
 	}
 	s.Now = time.Unix(now, 0)
-	_ = json.Unmarshal([]byte(nodes), &s.Nodes) // no list is a finding too
+	// if the list is missing, s.Nodes stays nil, and the judge deals with that
+	_ = json.Unmarshal([]byte(nodes), &s.Nodes)
 	return s, nil
 }

@@ -12,12 +12,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
-// StartAgents returns the plan that runs the agent for crontabs on all hosts. One that has a valid token keeps it.
+// An agent ("kelpie cron") runs the crontab entries of its host. It polls the nodes over HTTP, so it needs their
+// addresses, the certificate authority, and a token of its own. "apply --cron" sets that up. Afterwards each
+// command that changes one of these things must pass the change on to the agents, or they would stop working. The
+// steps for both are here, along with the checks that keep a removal or a reboot from silently ending crontab
+// entries.
+
+// StartAgents returns the plan that starts the agent on all hosts. An agent keeps its token if all three machines
+// accept that token, and otherwise gets a new one.
 func StartAgents(all Hosts) (p Plan, _ error) {
 	all = slices.Clone(all)
 	for i, h := range all {
 		switch twins := all[:i].where(func(other Host) bool { return other.Agent.Host == h.Agent.Host }); {
-		case h.Version == "": // in a dry run
+		case h.Version == "": // a dry run on a host that is not installed yet
 			all[i].Agent.Host = h.Name
 		case h.Agent.Host == "":
 			return p, fmt.Errorf(`%s: its program kelpie has not told its host name. Check that "kelpie version" runs there`, h.Name)
@@ -34,7 +41,8 @@ func StartAgents(all Hosts) (p Plan, _ error) {
 
 func (h Host) agentTokenName() string { return "cron-" + h.Agent.Host }
 
-// agentToken returns the line of the token that the agent of a host has, if some node accepts it.
+// agentToken returns the entry in a token file that matches the token of h's agent. It returns false if no host
+// accepts that token.
 func (all Hosts) agentToken(h Host) (access.Token, bool) {
 	for _, other := range all {
 		if at := slices.IndexFunc(other.Tokens, func(t access.Token) bool { return t.Hash == h.Agent.TokenHash }); at >= 0 {
@@ -44,8 +52,11 @@ func (all Hosts) agentToken(h Host) (access.Token, bool) {
 	return access.Token{}, false
 }
 
-// setAgents gives some agents a new token, with the rights of their old one. All nodes accept it before an agent gets it,
-// and the other tokens with its name end when the agent works. verb is that of "kelpie machines agent".
+// setAgents returns the steps that run "kelpie machines agent VERB" on the hosts in agents. Where needsToken is
+// true, the agent first gets a new token, with the rights of its old token if some host still accepts that.
+//
+// The order keeps the agents working throughout. All nodes accept a new token before its agent receives it. The
+// former tokens are revoked last, when the agents work with the new ones.
 func (all Hosts) setAgents(agents Hosts, needsToken func(Host) bool, what, verb string) []Step {
 	var lines, obsolete []string
 	var steps []Step
@@ -95,7 +106,8 @@ func (h Host) setAgent(what, verb string) Step {
 
 func (all Hosts) withAgents() Hosts { return all.where(func(h Host) bool { return h.Agent.IsSetUp }) }
 
-// updateAgents follows a change of the nodes' addresses or authorities.
+// updateAgents returns the steps that rewrite the variables of all agents, which is needed after the addresses or
+// the certificate authorities of the nodes have changed.
 func (all Hosts) updateAgents() (steps []Step) {
 	for _, h := range all.withAgents() {
 		steps = append(steps, h.setAgent("give the agent for crontabs the new variables", "update"))
@@ -103,7 +115,8 @@ func (all Hosts) updateAgents() (steps []Step) {
 	return steps
 }
 
-// renewAgents is updateAgents with new tokens. It brings back none that was revoked.
+// renewAgents is like updateAgents, but also gives the agents new tokens. An agent whose token was revoked gets no
+// new one, so that a rotation does not undo the revocation.
 func (all Hosts) renewAgents() []Step {
 	hasToken := func(h Host) bool {
 		_, ok := all.agentToken(h)
@@ -128,7 +141,8 @@ func (all Hosts) checkNoCrontabs() error {
 		strings.Join(slices.Compact(moves), "\n"))
 }
 
-// askAboutRuns returns the question before a reboot, or "".
+// askAboutRuns returns the question to ask before a reboot if crontab entries are running, because the reboot would
+// end them. If none runs, it returns "".
 func (all Hosts) askAboutRuns() string {
 	var open []string
 	for _, h := range all.where(func(h Host) bool { return len(h.Agent.Runs) > 0 }) {

@@ -10,17 +10,26 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Apply makes the hosts a whole installation.
+// "kelpie machines apply" may find anything: three empty hosts, a working installation, one machine that was
+// replaced, or the remains of an interrupted run. One planner handles all these cases, and a restore too. It goes
+// through fixed parts (packages, settings, certificates, data, Redis, nodes), and each part adds only the steps
+// that the facts of the hosts call for.
+//
+// The greatest danger is a master that starts empty or with old data, because the replicas would copy it.
+// checkCopies and startRedis guard against that.
+
+// Apply holds what the operator asks of "kelpie machines apply" or "restore". Its plan turns the hosts into a
+// complete installation.
 type Apply struct {
 	Packages
 	IgnoreFailing bool
-	MaxMemoryMB   int64 // 0 leaves it
+	MaxMemoryMB   int64 // 0 leaves maxmemory as it is
 	FromLastCopy  bool  // a replica with the only copy becomes the master
 	Restore       *Restore
-	MoveFrom      *Host // of the old Redis
+	MoveFrom      *Host // the host of a single Redis whose data move here
 	Replace       *Replace
-	Settings      map[string]Settings // by host; the others keep theirs
-	Plain, TLS    bool                // what a new installation must be; without either it gets TLS
+	Settings      map[string]Settings // by host name; a host without an entry keeps its settings
+	Plain, TLS    bool                // the flags --plain and --tls; without either, a new installation gets TLS
 }
 
 // applyPlanner is the state of Apply.Plan.
@@ -28,14 +37,15 @@ type applyPlanner struct {
 	Apply
 	plan              Plan
 	all, servers      Hosts
-	source            Host  // of passwords and settings
-	withData          Hosts // of the servers, when Redis starts
-	hasNewMaster      bool  // from a backup or from the old Redis
+	source            Host  // the machine from which new hosts copy passwords and settings
+	withData          Hosts // the servers that will have data when Redis starts
+	hasNewMaster      bool  // the master is created from a backup or from the old Redis
 	replacing         *replacement
-	limitMB, chosenMB int64 // for maxmemory, by the disks and by the operator
+	limitMB, chosenMB int64 // for maxmemory: what the disks allow, and what the operator has chosen
 }
 
-// Plan returns the steps. It changes no data, passwords or settings that exist, unless it is asked to.
+// Plan returns the steps that the hosts still need. They change no existing data, passwords or settings, unless a
+// field of a asks for that.
 func (a Apply) Plan(all Hosts) (Plan, error) {
 	s := &applyPlanner{Apply: a, all: all}
 	if err := s.prepareReplacement(); err != nil {
@@ -47,8 +57,9 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 	if err := cmp.Or(a.checkFit(all), s.all.checkAddresses()); err != nil {
 		return Plan{}, err
 	}
-	// A bad release may keep the reserve from being whole, so a complete installation gets its package first.
-	// So does one that replaces a machine.
+	// The upgrade normally comes last. A complete installation is upgraded first, because later parts wait until
+	// the replicas and Sentinels are ready, and a faulty release may be what keeps them from getting ready. The
+	// upgrade also comes first when a machine is replaced.
 	parts := []func() error{s.checkSettings, s.installPackages, s.writeIdleSettings, s.renewCertificates, s.checkTLS, s.shutOutOld, s.replaceData, s.startRedis, s.startNodes}
 	upgradeAt := len(parts)
 	if len(s.withData) == Servers && s.source.IsConfigured || a.Replace != nil {
@@ -62,6 +73,8 @@ func (a Apply) Plan(all Hosts) (Plan, error) {
 	return s.plan, nil
 }
 
+// check refuses what cannot work or would endanger the data, and decides on maxmemory. It adds warnings and
+// questions, but no steps.
 func (s *applyPlanner) check() (err error) {
 	switch {
 	case s.Restore != nil:
@@ -97,12 +110,15 @@ func (s *applyPlanner) check() (err error) {
 	return err
 }
 
-// setsMaxMemory gives a new machine the value that the operator has chosen for the others.
+// setsMaxMemory reports whether the plan sets maxmemory on a host. With --maxmemory that is true for all. Without
+// the flag, a new machine gets the value that the operator once chose for the other machines.
 func (s *applyPlanner) setsMaxMemory(h Host) bool {
 	return s.MaxMemoryMB > 0 || s.chosenMB > 0 && h.ChosenLimitMB == 0
 }
 
-// checkCopies refuses to make a master that may lack data, unless the operator agrees.
+// checkCopies refuses to create a master that may lack data. That would be an empty master although a move was
+// interrupted or backups exist, or a replica that holds the only copy. The operator can allow the latter with
+// --from-last-copy.
 func (s *applyPlanner) checkCopies() error {
 	former := s.servers.where(func(h Host) bool { return h.HasFormerData })
 	switch {
@@ -120,6 +136,8 @@ func (s *applyPlanner) checkCopies() error {
 	return nil
 }
 
+// upgrade adds the steps that give installed hosts the operator's package. While a master serves, the new program
+// first checks the settings on all these hosts, and only then are they upgraded one at a time.
 func (s *applyPlanner) upgrade() error {
 	isDown := s.all.isDown()
 	due := s.dueForUpgrade(s.all)
@@ -144,9 +162,12 @@ func (s *applyPlanner) upgrade() error {
 	return nil
 }
 
+// installPackages installs Kelpie and Redis where they are missing, and checks that the three machines have the
+// same release series of Redis.
 func (s *applyPlanner) installPackages() error {
 	for _, h := range s.all {
-		// A node that comes from another Redis gets the package of the operator before it starts again.
+		// A host whose node has used another Redis so far gets the operator's package here, before that node starts
+		// again.
 		isOutdated := s.Upgrades && !h.IsConfigured && s.differs(h)
 		if h.Version == "" && !(s.Upgrades && h.IsConfigured) || isOutdated {
 			step, err := s.install(&s.plan, h, s.all)
@@ -159,7 +180,7 @@ func (s *applyPlanner) installPackages() error {
 			s.plan.add(h.step("install Redis", scripts.InstallRedis))
 		}
 	}
-	if len(s.withData) == Servers { // their versions differ during an upgrade of Debian
+	if len(s.withData) == Servers { // skip the check, because the versions differ during an upgrade of Debian
 		return nil
 	}
 	for _, h := range s.servers[1:] {
@@ -168,7 +189,7 @@ func (s *applyPlanner) installPackages() error {
 	return nil
 }
 
-// isSecure reports that the installation has TLS, or gets it as a new one.
+// isSecure reports whether the installation uses TLS or, if it is new, will use TLS.
 func (s *applyPlanner) isSecure() bool {
 	if s.source.Installed != "" {
 		return s.source.IsSecure
@@ -176,6 +197,8 @@ func (s *applyPlanner) isSecure() bool {
 	return !s.Plain
 }
 
+// checkTLS warns of a rotation or a move to TLS that is unfinished, or that a host has missed. If a move was
+// interrupted while it switched Redis to TLS, checkTLS completes that switch.
 func (s *applyPlanner) checkTLS() error {
 	if s.isSecure() && s.Plain {
 		s.plan.warn("the machines use TLS, and nothing turns it off")
@@ -185,7 +208,8 @@ func (s *applyPlanner) checkTLS() error {
 		s.plan.warn("%s", open)
 	}
 	if move := (change{Plan: &s.plan, id: s.all.changeID(), servers: s.servers.where(Host.hasCopy)}); move.isSwitching() {
-		move.switchRedis() // a machine may have died within it, and half plain ones cannot fill its successor
+		// if a machine died during the switch, its successor cannot copy the data while only some use TLS
+		move.switchRedis()
 	}
 	return nil
 }
@@ -194,7 +218,9 @@ func (s *applyPlanner) compareRedis(h Host, operator string, other Host, advice 
 	s.plan.add(h.step("use its Redis", scripts.CompareRedis, operator, other.Name, advice).reading(other.output(scripts.PrintRedisSeries)).quiet())
 }
 
-// replaceData configures the hosts. A restore and a move also make a new master on the first.
+// replaceData configures the hosts that are not configured yet. For a restore or a move from one Redis, it also
+// tests the new data on the first machine, and stops whatever serves the present data. startRedis then creates the
+// new master.
 func (s *applyPlanner) replaceData() error {
 	switch {
 	case !s.hasNewMaster:
@@ -206,7 +232,7 @@ func (s *applyPlanner) replaceData() error {
 		s.tryBackup()
 		s.configure()
 		s.stopForRestore()
-	default: // the trial needs the prefix of the others
+	default: // the first machine must be configured first, because the test of the backup needs the key prefix
 		s.configure()
 		s.tryBackup()
 		s.stopForRestore()
@@ -214,6 +240,8 @@ func (s *applyPlanner) replaceData() error {
 	return nil
 }
 
+// configure creates the passwords on the source unless it is configured already, and copies the source's passwords
+// and settings to each host that is not configured.
 func (s *applyPlanner) configure() {
 	machines := strings.Join(s.all.machines(), " ")
 	if address := s.source.Address(); !s.source.IsConfigured {
@@ -233,7 +261,8 @@ func (s *applyPlanner) configure() {
 	}
 }
 
-// startRedis names the master if fewer than two copies exist. Beside two, an empty machine asks their Sentinels.
+// startRedis starts Redis, the Sentinel and the keeper on all three machines. If fewer than two machines have data,
+// the plan decides which machine is the master. If two have data, the empty machine asks their Sentinels instead.
 func (s *applyPlanner) startRedis() error {
 	master := slices.Concat(s.withData, s.servers)[0]
 	switch {
@@ -255,7 +284,8 @@ func (s *applyPlanner) startRedis() error {
 			s.plan.add(h.step(fmt.Sprintf("set maxmemory to %d MB", s.chosenMB), scripts.SetMaxmemory, fmt.Sprint(s.chosenMB)))
 		}
 	}
-	// Full servers may need the memory to get well. A new one does not answer yet.
+	// A complete installation gets its maxmemory before the wait for the replicas, because a full Redis may need
+	// the memory to recover. Otherwise it is set after the wait, because a new Redis does not answer yet.
 	isComplete := len(s.withData) == Servers
 	if isComplete {
 		limit(s.servers)
@@ -268,7 +298,8 @@ func (s *applyPlanner) startRedis() error {
 	return nil
 }
 
-// startNodes comes last to the running nodes that get other settings, so that new hosts have accepted theirs before.
+// startNodes starts the nodes. Running nodes that get new settings come last, so that new hosts have shown by then
+// that a node starts with these settings.
 func (s *applyPlanner) startNodes() error {
 	for _, h := range s.all.where(func(Host) bool { return s.Restore != nil }) {
 		s.plan.add(Step{Host: h.Name, What: "start a node with its settings", Action: CheckSettings, File: File{Path: scripts.SettingsFile}}.quiet())
@@ -298,7 +329,8 @@ func (h Host) checkInstallation(all Hosts) Step {
 	return h.step("check the installation", scripts.CheckInstallation, fmt.Sprint(len(all))).as(Wait)
 }
 
-// finish deletes the notes last, so that a repeat knows what it continues.
+// finish checks the installation, and prints the variables for applications. It deletes the notes of a restore or a
+// move last, so that after an interruption the repeated command still knows what it continues.
 func (s *applyPlanner) finish() error {
 	first, moves := s.servers[0], s.MoveFrom != nil || s.all.isMoving()
 	if moves {
@@ -314,7 +346,7 @@ func (s *applyPlanner) finish() error {
 		s.plan.add(s.source.step("look for lines without an agent", "kelpie", "machines", "agent", "missing").as(Wait).printing(Shown).quiet())
 	}
 	check := s.source.checkInstallation(s.all)
-	if s.Restore == nil { // else the doctor would warn of the loss that was asked for
+	if s.Restore == nil { // after a restore, "kelpie doctor" would warn of the loss of data that the operator asked for
 		check = check.printing(Shown).quiet()
 	}
 	scheme := s.all.Scheme()
@@ -342,7 +374,7 @@ func (h Host) printVariables(scheme string) Step {
 	return h.step("read the variables", scripts.PrintVariables, scheme).as(Wait).printing(Result).quiet()
 }
 
-// Scheme returns that of the nodes' HTTP.
+// Scheme returns "https" if the node of one of the three machines has a certificate, and otherwise "http".
 func (all Hosts) Scheme() string {
 	if len(all.Servers().where(func(h Host) bool { return h.HasTLS })) > 0 {
 		return "https"

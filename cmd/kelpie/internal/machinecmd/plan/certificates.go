@@ -6,7 +6,12 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// isDown reports that all three machines have data, and none answers as the master.
+// A damaged or expired certificate cuts a Redis or a node off from those who connect to it. "kelpie machines apply"
+// repairs that: it takes the certificate authorities from a machine on which they are intact, and issues new
+// certificates for the affected hosts. If the authorities themselves have expired, they are renewed too, and
+// applications then need new variables.
+
+// isDown reports whether all three machines have data, but none of them answers as the master.
 func (all Hosts) isDown() bool {
 	return len(all.Servers().where(Host.hasCopy)) == Servers && !slices.ContainsFunc(all.Servers(), func(h Host) bool { return h.IsMaster })
 }
@@ -15,10 +20,12 @@ func (h Host) hasBadCertificate() bool {
 	return h.IsConfigured && (h.HasBadRedisCert || h.HasBadNodeCert)
 }
 
-// HaveBadCertificates reports that apply renews certificates, which may change the variables of applications.
+// HaveBadCertificates reports whether some host has a damaged or expired certificate. Apply then renews it, which
+// may change the variables that applications need.
 func (all Hosts) HaveBadCertificates() bool { return slices.ContainsFunc(all, Host.hasBadCertificate) }
 
-// renewCertificates waits for no reserve, since a bad certificate keeps that from being whole.
+// renewCertificates adds the steps that replace bad certificates. Unlike other restarts, these do not wait until
+// the replicas and Sentinels are ready, because a bad certificate keeps them from getting ready.
 func (s *applyPlanner) renewCertificates() error {
 	all := s.all
 	due, sources := all.where(Host.hasBadCertificate), all.where(func(h Host) bool { return h.HasAuthorities })
@@ -33,7 +40,8 @@ func (s *applyPlanner) renewCertificates() error {
 	if len(due.where(func(h Host) bool { return h.HasBadRedisCert })) == Servers {
 		s.plan.warn("if the authorities have expired, applications need the variables that this prints")
 	}
-	// The source comes first, so that all get the same renewed authorities.
+	// The source comes first, because it may renew the authorities, and all other hosts must get the same renewed
+	// ones.
 	for _, h := range slices.Concat(Hosts{source}, all.where(func(h Host) bool { return h.Name != source.Name })) {
 		if h.IsConfigured && h.HasBadRedisCert {
 			s.plan.add(h.step("renew the certificates of Redis, and restart the Sentinel", scripts.RenewCertificates).reading(source.output(scripts.Secrets, "authorities")))

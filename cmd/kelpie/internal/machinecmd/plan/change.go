@@ -8,14 +8,23 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Fresh has the random values of one run. A repeat keeps the id that the hosts have.
+// Three commands change secrets or addresses while the cluster keeps working: the move to TLS, the rotation of all
+// secrets, and the replacement of a machine. Each takes many steps on every host, and may be interrupted anywhere.
+// The type change is what they share.
+//
+// A change has an id, such as "rotate-" plus a random part, and consists of named stages. Each host notes the
+// stages that it has passed, so a repeated command finds the id on the hosts and skips those stages. The stages are
+// ordered so that hosts which are one stage apart still work together. For example, all machines accept a new
+// password before any machine logs in with it.
+
+// Fresh holds the random values for one run of a command. A run that continues an interrupted change ignores
+// ID, and uses the id that the hosts have noted.
 type Fresh struct {
 	ID          string
-	Admin, Peer string // passwords
+	Admin, Peer string // new passwords for the Redis users admin and peer
 }
 
-// change is a move to TLS, a rotation or a replacement. It has stages, of which each host notes those that
-// it has passed. Hosts that are one stage apart work together.
+// change builds the plan for a move to TLS, a rotation or a replacement.
 type change struct {
 	*Plan
 	fresh        Fresh
@@ -23,17 +32,17 @@ type change struct {
 	all, servers Hosts
 }
 
-// The kinds of changes, which begin their ids.
+// The kinds of changes. The id of a change begins with its kind.
 const (
 	moveToTLS = "tls"
 	rotation  = "rotate"
 )
 
-// The stages of which other commands must know.
+// The stages that are looked up outside of the code that adds them.
 const (
-	handedOver   = "handed-over" // applications can take the new variables
-	finishing    = "finishing"
-	ownPasswords = "own-passwords"
+	handedOver   = "handed-over"   // applications can take the new variables
+	finishing    = "finishing"     // a run with --finish has begun
+	ownPasswords = "own-passwords" // see changeOwnPasswords
 )
 
 func kindOf(id string) string {
@@ -43,11 +52,12 @@ func kindOf(id string) string {
 
 func (h Host) hasPassed(id, stage string) bool { return slices.Contains(h.Done, id+" "+stage) }
 
+// havePassed reports whether at least one of the hosts has passed a stage.
 func (all Hosts) havePassed(id, stage string) bool {
 	return slices.ContainsFunc(all, func(h Host) bool { return h.hasPassed(id, stage) })
 }
 
-// changeID returns that of the move to TLS or of the rotation that is not finished, or "".
+// changeID returns the id of the unfinished move to TLS or rotation, or "" if there is none.
 func (all Hosts) changeID() string {
 	for _, h := range all {
 		if h.Change != "" {
@@ -62,7 +72,8 @@ var (
 	changeCommands = map[string]string{moveToTLS: "kelpie machines apply --tls", rotation: "kelpie machines rotate"}
 )
 
-// openChange says how to go on with such a change, if there is one.
+// openChange returns a sentence that tells the operator how to go on with the unfinished move to TLS or rotation,
+// or "" if there is none.
 func (all Hosts) openChange() string {
 	id := all.changeID()
 	name, command := changeNames[kindOf(id)], changeCommands[kindOf(id)]
@@ -77,7 +88,8 @@ func (all Hosts) openChange() string {
 	return fmt.Sprintf(`%s was interrupted; repeat "%s"`, name, command)
 }
 
-// newChange continues the open change of a kind, or begins one.
+// newChange continues the unfinished change of a kind, or begins a new one. finishes is the flag --finish. It fails
+// if a change of another kind is unfinished, or if the flag does not fit the stage that the change has reached.
 func newChange(all Hosts, kind string, finishes bool, fresh Fresh) (*change, error) {
 	c := &change{Plan: new(Plan), fresh: fresh, id: all.changeID(), all: all, servers: all.Servers()}
 	if err := all.CheckInstalled(); err != nil {
@@ -99,15 +111,16 @@ func newChange(all Hosts, kind string, finishes bool, fresh Fresh) (*change, err
 	return c, nil
 }
 
-// isBegun reports that an earlier run has changed something.
+// isBegun reports whether an earlier run has already begun this change on some host.
 func (c *change) isBegun() bool { return c.all.changeID() != "" }
 
-// source returns a machine with the new secrets.
+// source returns a machine that holds the new secrets, or else the first machine, which will make them.
 func (c *change) source() Host {
 	return slices.Concat(c.servers.where(func(h Host) bool { return h.Change == c.id }), c.servers)[0]
 }
 
-// stage adds steps that a host has not passed yet.
+// stage adds the steps of a stage for one host, followed by the note that the host has passed the stage. It adds
+// nothing if the host has that note already.
 func (c *change) stage(h Host, name string, steps ...Step) {
 	if !h.hasPassed(c.id, name) {
 		c.add(steps...)
@@ -115,7 +128,8 @@ func (c *change) stage(h Host, name string, steps ...Step) {
 	}
 }
 
-// jointStage adds steps of several machines, which a repeat takes from their beginning.
+// jointStage adds a stage whose steps span several machines. The machines note the stage only after all its steps,
+// so a repeated command runs an interrupted stage from its beginning.
 func (c *change) jointStage(name string, steps ...Step) {
 	if !c.servers.havePassed(c.id, name) {
 		c.add(steps...)
@@ -129,7 +143,7 @@ func (c *change) mark(h Host, stage string) Step {
 	return h.step("note the progress", scripts.MarkDone, c.id, stage).quiet()
 }
 
-// each returns one step for each of some hosts.
+// each returns the same step for each of the hosts.
 func (all Hosts) each(what string, call ...string) (steps []Step) {
 	for _, h := range all {
 		steps = append(steps, h.step(what, call...))
@@ -137,7 +151,9 @@ func (all Hosts) each(what string, call ...string) (steps []Step) {
 	return steps
 }
 
-// awaitWhole waits long only after an interruption, which may have been a power cut.
+// awaitWhole returns the step that waits until the cluster is ready for a failover. A new change gives up after a
+// short wait. A change that is being continued waits longer, because the interruption may have been a power cut,
+// from which the machines must first recover.
 func (c *change) awaitWhole() Step {
 	if c.isBegun() {
 		return c.source().AwaitReserve()
@@ -159,8 +175,9 @@ func (c *change) shareSecrets(what string) {
 	}
 }
 
-// changeOwnPasswords changes those of admin and peer, which no application has. Each run has new ones,
-// so that no machine that has left knows them.
+// changeOwnPasswords changes the passwords of the Redis users admin and peer, which only the machines use, so no
+// application is affected. Each run makes new passwords instead of reusing those of an interrupted run, so that a
+// machine which has left the cluster since cannot know them.
 func (c *change) changeOwnPasswords() {
 	c.jointStage(ownPasswords, slices.Concat(
 		c.servers.each("accept new passwords between the machines", scripts.AllowOwn, c.fresh.Admin, c.fresh.Peer),
@@ -177,7 +194,8 @@ func (h Host) restartNodes() []Step {
 	return append(h.configChecks(), h.restartAfterJobs()...)
 }
 
-// setNodes gives the nodes their files for the begin or the finish, host by host.
+// setNodes gives the nodes their secrets and settings for a phase of the change, and restarts them, one host at a
+// time. phase is "begin" or "finish".
 func (c *change) setNodes(what, phase string) {
 	for _, h := range c.all {
 		set := h.step(what, scripts.SetNode, kindOf(c.id), phase).reading(c.source().output(scripts.Secrets, "for-node", h.Address()))
@@ -192,7 +210,8 @@ func (c *change) end(scheme string) {
 	}
 }
 
-// programs names those that use Redis themselves, and are connected now. It returns "" if there is none.
+// programs lists the operator's own programs that are connected directly to Redis now, as "ADDRESS as USER". It
+// returns "" if there are none. Connections from the hosts count as Kelpie's own, unless they use the user enqueue.
 func (all Hosts) programs() string {
 	var names []string
 	for _, server := range all {
@@ -206,7 +225,8 @@ func (all Hosts) programs() string {
 	return strings.Join(names, ", ")
 }
 
-// otherNodes names the live nodes that a change does not reach, and says what follows. It returns "" if there is none.
+// otherNodes returns a warning about the live nodes that a change does not reach, because they run on other hosts
+// or inside the operator's programs. consequence says what happens to them. It returns "" if there are none.
 func (all Hosts) otherNodes(consequence string) string {
 	names := all.otherNodeNames()
 	if len(names) == 0 {
@@ -215,7 +235,8 @@ func (all Hosts) otherNodes(consequence string) string {
 	return fmt.Sprintf("These nodes run on other hosts or in your own programs, and %s: %s. Add further nodes to the hosts. ", consequence, strings.Join(names, ", "))
 }
 
-// missedRotation returns a note for each host whose nodes have a password that has ended.
+// missedRotation returns a warning for each host that runs only nodes and whose password for Redis differs from the
+// password of the three machines. Such a host was probably left out of a rotation.
 func (all Hosts) missedRotation() (notes []string) {
 	current := all.Servers().where(func(h Host) bool { return h.IsConfigured })
 	for _, h := range all.where(func(h Host) bool { return !h.IsServer && h.IsConfigured && len(current) > 0 && all.changeID() == "" }) {

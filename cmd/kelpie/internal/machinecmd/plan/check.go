@@ -7,14 +7,23 @@ import (
 	"strings"
 )
 
-var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10") // as in a tailnet
+// A mistake in the operator's list of hosts could mix two installations, or overwrite a Redis that belongs to
+// something else. So before a command changes anything, it checks the facts of all hosts: their addresses, their
+// operating system, what else runs there, and whether their disks fit the memory of Redis. Each refusal says what
+// to do instead.
+//
+// Notes, at the end, turns the same facts into the warnings that "kelpie machines" prints below the status.
+
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10") // shared address space, which Tailscale uses for example
 
 func isPrivate(address string) bool {
 	ip, err := netip.ParseAddr(address)
 	return err == nil && ip.Is4() && (ip.IsPrivate() || sharedAddresses.Contains(ip))
 }
 
-// checkAddresses refuses hosts that are not those of one installation.
+// checkAddresses fails if the addresses of the hosts do not fit one installation. Each host needs an address of its
+// own, which is private unless the operator chose it, and an installed host must still have the address that it was
+// installed with. The first three hosts must be the three machines that the installed hosts know.
 func (all Hosts) checkAddresses() error {
 	if open := all.where(func(h Host) bool { return h.Replacing != "" }); len(open) > 0 {
 		return fmt.Errorf("%s: %s", open[0].Name, openReplacement)
@@ -43,7 +52,7 @@ func (all Hosts) checkAddresses() error {
 	return nil
 }
 
-// CheckInstalled refuses hosts that are not the whole of one installation.
+// CheckInstalled fails unless all hosts are installed, and belong to the same installation.
 func (all Hosts) CheckInstalled() error {
 	if bare := all.where(func(h Host) bool { return !h.IsConfigured || h.Version == "" }); len(bare) > 0 {
 		return fmt.Errorf(`%s: it is not installed; "kelpie machines apply" does that`, bare[0].Name)
@@ -74,13 +83,14 @@ const (
 	spareDiskMB   = 1024
 )
 
-// diskFor returns the disk that a Redis needs.
+// diskFor returns how many MB of disk a Redis with this maxmemory needs.
 func diskFor(maxMemoryMB int64) int64 { return 4*maxMemoryMB + spareDiskMB }
 
-// maxMemory returns what the Redis of a host has, or will get. It follows package machine.
+// maxMemory returns the maxmemory in MB that the Redis of a host has, or will get by default. The default must
+// match the one in package machine.
 func (h Host) maxMemory() int64 {
 	switch {
-	case h.MaxMemoryMB >= leastMemoryMB: // less is the keeper's brake
+	case h.MaxMemoryMB >= leastMemoryMB: // a lower value was set by the keeper, to refuse new jobs while disks are full
 		return h.MaxMemoryMB
 	case h.DiskLimitMB > 0:
 		return min(h.DiskLimitMB, h.MemoryMB*4/10)
@@ -88,8 +98,13 @@ func (h Host) maxMemory() int64 {
 	return h.MemoryMB * 4 / 10
 }
 
-// checkSizes warns of small disks. Only a new installation gets a lower maxmemory, which it returns.
-// gets reports the hosts that get chosenMB now.
+// checkSizes compares the disk of each machine with the maxmemory of its Redis. For example, a machine with 8192 MB
+// of memory would get a maxmemory of 3276 MB, which needs 14128 MB of disk. If it has only 9024 MB, 2000 MB would
+// fit, and a new installation gets 90 % of that on all three machines.
+//
+// checkSizes returns that lower limit, or 0 if none is needed. If the installation exists, or the operator has
+// chosen a maxmemory, a small disk only causes a warning. gets reports whether this command sets chosenMB on a
+// host. checkSizes also warns of a machine without a time service.
 func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, isNew bool) (limitMB int64, _ error) {
 	var smallest Host
 	for _, h := range servers {
@@ -104,7 +119,7 @@ func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, i
 			p.warn("%s has only %d MB of memory, and a snapshot can need twice the maxmemory of %d MB", h.Name, h.MemoryMB, chosenMB)
 		}
 		fits := (disk - spareDiskMB) / 4
-		lower := fits * 9 / 10 // packages and logs will take some of it
+		lower := fits * 9 / 10 // packages and logs will take some of the disk
 		switch {
 		case fits >= memory:
 		case !isNew || chosenMB > 0:
@@ -122,7 +137,8 @@ func (p *Plan) checkSizes(servers Hosts, chosenMB int64, gets func(Host) bool, i
 	return limitMB, nil
 }
 
-// Notes returns what the status of the three machines does not show about some hosts.
+// Notes returns warnings about the hosts that the status of the three machines does not show, such as unfinished
+// commands, stopped nodes, and tokens that differ between hosts.
 func (all Hosts) Notes() (notes []string) {
 	for _, h := range all {
 		notes = append(notes, h.notes()...)
@@ -137,7 +153,8 @@ func (all Hosts) Notes() (notes []string) {
 func (h Host) notes() (notes []string) {
 	note := func(text string) { notes = append(notes, h.Name+": "+text) }
 	switch _, backup, _ := strings.Cut(h.Restore, " "); {
-	case len(h.Unfinished) > 0: // commandNotes says how to continue. Not each command leaves such a note
+	// commandNotes says how to continue; the cases below are for commands that left no such note
+	case len(h.Unfinished) > 0:
 	case h.IsMoving:
 		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)
 	case h.Restore != "":
@@ -149,7 +166,7 @@ func (h Host) notes() (notes []string) {
 	case !h.IsConfigured || h.Version == "":
 		note(`it is not installed; "kelpie machines apply" does that`)
 	}
-	if h.HasNoInodes { // then systemd cannot start the keeper, which would say so
+	if h.HasNoInodes { // the keeper would report this, but without inodes systemd cannot start the keeper
 		note(`its disk has no inodes left, so no unit can start; "du --inodes -xd 3 / | sort -n | tail" there shows what to delete`)
 	}
 	if h.HasBadRedisCert || h.HasBadNodeCert {

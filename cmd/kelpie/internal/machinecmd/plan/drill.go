@@ -8,20 +8,25 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Drill has the steps on the hosts. Package drill runs its jobs between them.
+// Drill holds the steps that "kelpie machines drill" takes on the hosts, to simulate the failure of each machine in
+// turn. Other commands run a Plan from top to bottom. A drill keeps its steps in named groups instead, because
+// package drill must run test jobs and take measurements between them.
 type Drill struct {
 	Prepare, CleanUp []Step
 	Rounds           []Round
 }
 
-// Round is the death of one machine.
+// Round holds the steps that simulate the failure of one machine. Check makes sure that the cluster is ready for a
+// failover. Silence freezes the machine's programs, Kill ends them so that systemd starts them again, and Return
+// waits until they work.
 type Round struct {
 	Host                 Host
 	Check, Silence, Kill Step
 	Return               []Step
 }
 
-// NewDrill takes the master last, so that it changes only once. token is a line for the token files.
+// NewDrill returns the steps of a drill. The master's round comes last, so that only one failover is needed. token
+// is the line that the drill's token gets in the token files.
 func NewDrill(all Hosts, token string) (d Drill, _ error) {
 	if err := all.CheckInstalled(); err != nil {
 		return d, err
@@ -47,7 +52,7 @@ func NewDrill(all Hosts, token string) (d Drill, _ error) {
 	return d, nil
 }
 
-// Plan returns all steps in their order.
+// Plan returns all steps as one list, for the question to the operator and for a dry run.
 func (d Drill) Plan() (p Plan) {
 	p.Question = "This kills Redis, the Sentinel and the node of each machine in turn, within about two minutes. Running jobs of your application " +
 		"are interrupted, and those with one attempt become dead. Start the drill?"

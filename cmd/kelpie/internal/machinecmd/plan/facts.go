@@ -1,5 +1,9 @@
-// Package plan decides what a command of "kelpie machines" does, from facts about the hosts. It does
-// no I/O. A plan has only what is left to do, so a repeated command continues.
+// Package plan decides which steps a command of "kelpie machines" takes. Its input is the facts that a script has
+// collected on each host, which this file defines and parses. Its output is a Plan, which package hosts carries
+// out. It does no I/O itself, so it can be tested without any machine.
+//
+// A plan is derived from what the hosts have now, and leaves out what is done already. That is why an operator can
+// continue an interrupted command by running it again.
 package plan
 
 import (
@@ -18,75 +22,76 @@ import (
 
 // Host is one host of a command.
 type Host struct {
-	Name     string // for ssh
-	Chosen   string // the address behind its name, or ""
-	IsServer bool   // it is one of the first three
+	Name     string // as ssh takes it, such as root@vm1
+	Chosen   string // the address that the operator gave as NAME=ADDRESS, or ""
+	IsServer bool   // it is one of the first three hosts, which run Redis
 	Facts
 }
 
-// Facts are what the function look of the scripts has found.
+// Facts are what the shell function "look" (hosts/scripts/look.sh) has found on a host.
 type Facts struct {
 	Connection     string   // the address that ssh has connected to
-	Addresses      []string // all that it has
-	IsSupported    bool
+	Addresses      []string // all IP addresses of the host
+	IsSupported    bool     // it has apt, and a systemd that is new enough
 	HasTimeService bool
 	Arch           string
 	MemoryMB       int64
 
-	Version  string // of its package of Kelpie; "" without one that can run Redis
-	Kept     string // SHA-256 of the copy of that package, if it has one
+	Version  string // of the package kelpie; "" if that is missing, half installed, or cannot run Redis
+	Kept     string // SHA-256 of the host's copy of that .deb file, or ""
 	HasRedis bool
 
 	Installed    string   // its address in the installation, or ""
-	Machines     []string // the addresses of the three, sorted
-	IsConfigured bool     // its node has the address of Redis; a purge of the package ends that
-	HTTP         string   // address of its node
+	Machines     []string // the addresses of the three machines as this host knows them, sorted
+	IsConfigured bool     // kelpie.yaml has the address of Redis; false again after a purge of the package
+	HTTP         string   // the address on which its node serves HTTP
 	HasTLS       bool     // its node has a certificate
 	Nodes        []Node
 	Settings     string   // the text of its kelpie.yaml
-	Applied      string   // the settings that it has last got from the operator's file
+	Applied      string   // the settings that it last got from the operator's file
 	OwnAddress   []string // names of nodes that do not take the address of Redis from the usual file
 
-	Agent unit.Facts // for crontabs
+	Agent unit.Facts // about the agent that runs its crontabs
 
-	IsSecure, HasPeer bool // its Redis uses TLS; it has the user peer
-	HasAuthorities    bool // whole files of both, which may have expired
+	IsSecure, HasPeer bool // its Redis uses TLS; its Redis has the user peer
+	HasAuthorities    bool // the files of both certificate authorities are intact, though perhaps expired
 	HasBadRedisCert   bool // a certificate or an authority is damaged, or has expired
 	HasBadNodeCert    bool
-	Tokens            []access.Token // of its first token file
-	OtherTokens       []access.Token
-	PlainTokens       []string   // names of those that arrive in clear, during a move to TLS
-	Login             string     // a digest of the password of its nodes
-	LiveNodes         []LiveNode // of the whole cluster, if it is the master
-	Clients           []Client   // of its Redis
+	Tokens            []access.Token // from its first token file
+	OtherTokens       []access.Token // from its other token files
+	PlainTokens       []string       // names of tokens that still arrive without TLS, during a move to TLS
+	Login             string         // a digest of the password of its nodes
+	LiveNodes         []LiveNode     // of the whole cluster; only the master reports them
+	Clients           []Client       // of its Redis
 
 	HasData, IsReplica bool
 	IsMaster           bool // its Redis says so now
 	UsedMemoryMB       int64
-	HasFormerData      bool  // backups, or files that were set aside
-	FreeMB, UsedMB     int64 // of the disk for Redis
+	HasFormerData      bool  // it has backups, or data files that were set aside
+	FreeMB, UsedMB     int64 // free disk space, and the size of the folder of Redis
 	HasNoInodes        bool
 	MaxMemoryMB        int64 // in redis.conf, or 0
-	DiskLimitMB        int64 // for maxmemory, from the installation, or 0
-	ChosenLimitMB      int64 // by --maxmemory, or 0
+	DiskLimitMB        int64 // the most maxmemory that the disks allowed at the installation, or 0
+	ChosenLimitMB      int64 // the maxmemory that the operator chose with --maxmemory, or 0
 	Backups            []Backup
 
-	HasOtherRedis, HasOtherNode bool   // from before the installation
-	IsUnmovable                 bool   // that node uses Sentinels, a cluster or another database than 0
-	OldRedis                    string // Debian's unit with an append-only file: running, stopped or ""
+	HasOtherRedis, HasOtherNode bool // a Redis or a node that "kelpie machines" did not set up
+	IsUnmovable                 bool // that node uses Sentinels, a cluster or another database than 0
+	// state of Debian's own Redis unit if it has an append-only file: running, stopped or ""
+	OldRedis string
 
 	IsUnproven bool   // an upgrade has not ended here
-	IsMoving   bool   // nor has a move
+	IsMoving   bool   // a move from one Redis has not ended
 	Restore    string // "checked ID" or "placed ID", if the restore of a backup has come so far
-	Restarted  string // restart or reboot, if such a command has done this host and has not ended
+	Restarted  string // "restart" or "reboot", if an unfinished command of that kind is done with this host
 
-	HasPausedQueues bool // from a restore
+	HasPausedQueues bool // a restore has paused the queues
 	Unfinished      []Unfinished
 	Operator        string // who holds its lock, and since when
 
 	Change    string   // the id of a move to TLS or of a rotation that is not finished
-	Replacing string   // "ID OLD NEW", with both addresses, until a replacement has ended
-	Done      []string // "ID STAGE" for each stage of those that this host has passed
+	Replacing string   // "ID OLD NEW" with the old and the new address, while a replacement is unfinished
+	Done      []string // "ID STAGE" for each stage of a change that this host has passed: see change.go
 }
 
 // Client is a program that is connected to Redis.
@@ -95,7 +100,7 @@ type Client struct{ Address, User string }
 // LiveNode is a node that Redis knows. Address is the address on which it gossips, or "".
 type LiveNode struct{ Name, Address string }
 
-// Node is a unit of a node that runs, or is enabled.
+// Node is a systemd unit of a node, which is running or enabled.
 type Node struct {
 	Unit, Config, Name string
 	State              string // running, stopped, or outdated if its program was replaced
@@ -109,7 +114,8 @@ type Backup struct {
 	Time time.Time `json:"time"`
 }
 
-// ReadFacts parses the output of look.
+// ReadFacts parses the output of the shell function "look". Each line is the name of a fact, followed by its value
+// if it has one. The last line is "looked", without which the output counts as cut off.
 func (h *Host) ReadFacts(output string) error {
 	f, isWhole, tokens := &h.Facts, false, &h.Tokens
 	texts := map[string]*string{
@@ -149,7 +155,7 @@ func (h *Host) ReadFacts(output string) error {
 		case name == "client" && len(words) == 2:
 			f.Clients = append(f.Clients, Client{words[0], words[1]})
 		case name == "tokens":
-			valid, _ := access.ParseTokens(decode(value)) // a node skips wrong lines too
+			valid, _ := access.ParseTokens(decode(value)) // a node skips invalid lines too
 			*tokens, tokens = append(*tokens, valid...), &f.OtherTokens
 		case name == "backup" && len(words) == 3:
 			f.Backups = append(f.Backups, Backup{words[0], h.Name, number(words[1]), time.Unix(number(words[2]), 0).UTC()})
@@ -168,7 +174,8 @@ func decode(value string) []byte {
 	return text
 }
 
-// readEncoded reads the facts that are whole files, or the JSON of a command. A host may lack each.
+// readEncoded reads a fact that arrived in base64, because it is a whole file or the JSON output of a command. Any
+// of these may be empty on a host, which gives the zero value.
 func (f *Facts) readEncoded(name string, text []byte) {
 	switch name {
 	case "settings":
@@ -195,7 +202,7 @@ func fromJSON[T any](text []byte) (v T) {
 	return v
 }
 
-// number returns 0 for text that is none.
+// number parses an integer, and returns 0 if the text is not a number.
 func number(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
@@ -204,6 +211,8 @@ func number(text string) int64 {
 // Address returns the address on which the host listens, or will.
 func (h Host) Address() string { return cmp.Or(h.Chosen, h.Installed, h.Connection) }
 
+// hasCopy reports whether the host holds a copy of this installation's data, as opposed to the data of some other
+// Redis.
 func (h Host) hasCopy() bool { return h.HasData && !h.HasOtherRedis }
 
 func (h Host) role() string {
@@ -224,7 +233,7 @@ func (h Host) hasNode(state string) bool {
 	return slices.ContainsFunc(h.Nodes, func(n Node) bool { return n.State == state })
 }
 
-// Hosts are the three machines, and then further nodes.
+// Hosts lists the three machines first, and then any hosts that run only nodes.
 type Hosts []Host
 
 // Servers is the number of machines with Redis.
@@ -237,7 +246,7 @@ func (all Hosts) where(holds func(Host) bool) Hosts {
 	return slices.DeleteFunc(slices.Clone(all), func(h Host) bool { return !holds(h) })
 }
 
-// Named returns a host by its name, with or without the user.
+// Named finds a host by its name. "vm1" also finds the host "root@vm1".
 func (all Hosts) Named(name string) (Host, bool) {
 	found := all.where(func(h Host) bool { return h.Name == name || strings.HasSuffix(h.Name, "@"+name) })
 	if len(found) == 0 {
@@ -254,7 +263,7 @@ func (all Hosts) names() string {
 	return strings.Join(names, ", ")
 }
 
-// machines returns the addresses of the three, sorted.
+// machines returns the addresses of the three machines, sorted.
 func (all Hosts) machines() (addresses []string) {
 	for _, h := range all.Servers() {
 		addresses = append(addresses, h.Address())
@@ -273,7 +282,8 @@ func (all Hosts) Backups() []Backup {
 	return backups
 }
 
-// IsComplete reports that the operator has seen an installation end, and has its variables.
+// IsComplete reports whether all three machines are configured and have a node, and no move from one Redis is
+// unfinished. The operator can then be assumed to have the variables for applications already.
 func (all Hosts) IsComplete() bool {
 	return !slices.ContainsFunc(all.Servers(), func(h Host) bool { return !h.IsConfigured || len(h.Nodes) == 0 || h.IsMoving })
 }

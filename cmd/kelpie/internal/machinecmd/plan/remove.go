@@ -9,9 +9,15 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
+// "kelpie machines remove" takes Kelpie off one host that runs only nodes, or off all hosts. It never removes just
+// one of the three machines, because the cluster needs all three. The steps are ordered so that no job is lost: the
+// nodes finish their jobs, the master makes a last backup, and the keepers and Sentinels stop before any Redis
+// does.
+
 const noLastBackup = "no master answers, so no backup of the present jobs is made; they stay only as files in /var/lib/kelpie-redis/kept-*"
 
-// Remove returns the plan that takes away one further node, or with the name "" the whole installation.
+// Remove returns the plan that removes the named host, which must run only nodes. If name is "", the plan removes
+// the whole installation.
 func Remove(all Hosts, name string) (p Plan, _ error) {
 	due := all
 	p.Question = fmt.Sprintf("This stops Kelpie on %s, and deletes its package, settings, passwords and tokens. The data and the backups stay. Remove it?", all.names())
@@ -50,13 +56,14 @@ func Remove(all Hosts, name string) (p Plan, _ error) {
 	return p, nil
 }
 
-// hasFinalBackup reports that an interrupted removal has made the newest backup.
+// hasFinalBackup reports whether the newest backup was made by a removal, which was then interrupted.
 func (all Hosts) hasFinalBackup() bool {
 	backups := all.Backups()
 	return len(backups) > 0 && strings.HasPrefix(backups[0].Name, "before-remove-")
 }
 
-// checkRemoval refuses what belongs to something else, and a part of the three machines.
+// checkRemoval refuses a host that "kelpie machines" did not set up. If several hosts are to be removed, it also
+// refuses a list that leaves out one of the three machines.
 func checkRemoval(due Hosts) error {
 	for _, h := range due {
 		switch {

@@ -9,22 +9,36 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Replace puts an empty machine with a new address in the place of one that is gone.
+// One of the three machines is gone, and its successor cannot have the same address. "kelpie machines apply
+// --replace OLD=NEW" then adds these steps to an ordinary apply:
+//
+//   - The two remaining machines change the passwords that they use among themselves, so that the old machine
+//     cannot rejoin if it boots again.
+//   - All hosts get the new list of addresses, and their nodes restart.
+//   - The new machine is installed like any empty host.
+//   - The two remaining Sentinels restart, so that they forget the old machine.
+//
+// The remaining machines keep a note "ID OLD NEW" until the end, from which a repeated command continues.
+
+// Replace asks for an empty machine with a new address to take the place of a machine that is gone.
 type Replace struct {
-	Old, New string // their names; the hosts have New in the place of Old
+	Old, New string // their names; the list of hosts already has New in the place of Old
 	Fresh
 }
 
 const openReplacement = `a replacement has not ended; repeat "kelpie machines apply --replace"`
 
-// replacement is the state of one in Apply.Plan.
+// replacement is the state of a replacement during Apply.Plan.
 type replacement struct {
 	change              // its servers are the machines that stay
-	old, address string // of the old machine, and of the new one
-	onlyLists    bool   // the passwords stay: it has ended but for a further node, or cannot end as planned
+	old, address string // the addresses of the old machine and of the new machine
+	// change only the lists of addresses, and no passwords. That is enough if the replacement has ended except on a
+	// host with only nodes, or if it cannot end as planned.
+	onlyLists bool
 }
 
-// prepareReplacement gives s.all the addresses that the hosts will know.
+// prepareReplacement finds out whether this apply begins or continues a replacement. If so, it rewrites the facts
+// in s.all as if the hosts knew the new address already, so that the ordinary checks of addresses pass.
 func (s *applyPlanner) prepareReplacement() (err error) {
 	r := &replacement{change: change{Plan: &s.plan}}
 	if s.Replace != nil {
@@ -47,6 +61,8 @@ func (s *applyPlanner) prepareReplacement() (err error) {
 	return nil
 }
 
+// findReplacement fills in r for the flag --replace. The old address is the one that some host still lists, but
+// that none of the three machines has. If a host has the note of an interrupted replacement, that note decides.
 func (s *applyPlanner) findReplacement(r *replacement) error {
 	successor, _ := s.all.Named(s.Replace.New)
 	r.id, r.fresh, r.address = "replace-"+s.Replace.ID, s.Replace.Fresh, successor.Address()
@@ -66,7 +82,9 @@ func (s *applyPlanner) findReplacement(r *replacement) error {
 	return s.checkSuccessor(successor, s.all.Servers().where(func(h Host) bool { return h.Name != successor.Name }))
 }
 
-// findStrandedReplacement lets a restore or a refill go on after a second loss.
+// findStrandedReplacement fills in r when there is no --replace, but the hosts have the note of an interrupted
+// replacement that cannot end as planned: another machine has lost its data since, or the operator restores a
+// backup. The note would otherwise block that apply or restore.
 func (s *applyPlanner) findStrandedReplacement(r *replacement) {
 	for _, h := range s.all {
 		note := strings.Fields(h.Replacing)
@@ -81,6 +99,8 @@ func (s *applyPlanner) findStrandedReplacement(r *replacement) {
 	}
 }
 
+// checkSuccessor fails unless both other machines have data and know each other, and the new machine is empty or
+// already known to them.
 func (s *applyPlanner) checkSuccessor(successor Host, others Hosts) error {
 	for _, h := range others {
 		switch {
@@ -96,8 +116,9 @@ func (s *applyPlanner) checkSuccessor(successor Host, others Hosts) error {
 	return nil
 }
 
-// shutOutOld changes the passwords first. With the old ones, the old machine could come back as a third
-// replica, and two confirmations would prove too little.
+// shutOutOld changes the passwords between the machines, and then gives all hosts the new address. With the old
+// passwords, the old machine could come back as a third replica. A write confirmed by two machines might then be on
+// only one of the three that count.
 func (s *applyPlanner) shutOutOld() error {
 	r := s.replacing
 	if r == nil {
@@ -109,7 +130,7 @@ func (s *applyPlanner) shutOutOld() error {
 	for _, h := range r.all {
 		set := h.step(fmt.Sprintf("put %s in the place of %s", r.address, r.old), append([]string{scripts.SetMachines}, s.all.machines()...)...)
 		switch {
-		case s.Replace == nil: // no master may serve
+		case s.Replace == nil: // without --replace, there may be no master, so the nodes cannot drain
 			r.stage(h, "addresses", set, h.step("restart the node", h.onUnits(scripts.RestartWithoutWaiting)...))
 		case !r.onlyLists || slices.Contains(h.Machines, r.old):
 			r.stage(h, "addresses", append([]Step{set}, h.restartNodes()...)...)
@@ -139,7 +160,8 @@ func (r *replacement) beginReplacement() {
 	r.add(awaitMaster.quiet())
 }
 
-// forgetOld restarts both other Sentinels in turn. Each then drops the old machine: see package machine.
+// forgetOld restarts the Sentinels of the two remaining machines one after the other, once both know the new
+// machine. At its start, each Sentinel drops the old machine from its configuration: see package machine.
 func (s *applyPlanner) forgetOld() {
 	r := s.replacing
 	if r == nil {
@@ -161,7 +183,8 @@ func (s *applyPlanner) forgetOld() {
 	}
 }
 
-// WithReplacement returns the targets with the new machine in the place of the old one. They may have it already.
+// WithReplacement returns the operator's list of hosts with the new machine in the place of the old machine. The
+// operator may have made that change in the list already.
 func WithReplacement(all Hosts, old string, successor Host) (Hosts, error) {
 	all = slices.Clone(all)
 	gone, hasOld := all.Named(old)

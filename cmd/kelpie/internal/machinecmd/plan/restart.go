@@ -8,15 +8,21 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Reserve is what a machine says about the reserve.
+// After an update of Redis or of the kernel, "kelpie machines restart" restarts or reboots all hosts while the
+// cluster keeps working. It takes one host at a time. A machine with Redis stops only when the other two can do
+// without it, and each node finishes its jobs first. Each host notes that it is done, so that a repeated command
+// does not restart it again.
+
+// Reserve is a machine's report on the reserve: the replicas and Sentinels that a failover needs.
 type Reserve struct {
-	IsWhole bool
-	MayFail bool // any one machine; that also needs nodes on two hosts
-	Lacks   []string
-	Blocked []string // addresses of the machines that keep it from being whole
+	IsWhole bool     // both replicas and all Sentinels are ready
+	MayFail bool     // any one machine may fail; that also needs nodes on two hosts
+	Lacks   []string // what is missing, in words
+	Blocked []string // addresses of the machines that keep the reserve from being whole
 }
 
-// MayStop reports that the other two machines can do without this one.
+// MayStop reports whether the other two machines can do without the machine at this address. That is so if the
+// reserve is whole, or if this machine is the only one that is not ready.
 func (r Reserve) MayStop(address string) bool {
 	return r.IsWhole || slices.Equal(r.Blocked, []string{address})
 }
@@ -35,7 +41,8 @@ func (r Restart) how() string {
 	return "restart"
 }
 
-// Plan returns the steps.
+// Plan returns the steps. The settings of all nodes are checked first, so that no node is stopped that could not
+// start again.
 func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 	if err := all.CheckInstalled(); err != nil {
 		return p, err
@@ -49,7 +56,8 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 		due = Hosts{only}
 	} else if done := all.where(func(h Host) bool { return h.Restarted == r.how() }); len(done) > 0 {
 		p.warn("this continues an interrupted %s, which has done %s", r.how(), done.names())
-		for _, h := range done.where(func(Host) bool { return r.Reboots }) { // it may have been this computer
+		// the command may have run on that host, and ended with its reboot
+		for _, h := range done.where(func(Host) bool { return r.Reboots }) {
 			r.awaitReturn(&p, h, nil)
 		}
 	}
@@ -72,7 +80,8 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 	return p, nil
 }
 
-// turnOf puts a host that does not work first, as after an interruption. The master is last, so it changes only once.
+// turnOf ranks a host for the order of restarts, lowest first. A host that does not work, as after an interruption,
+// comes first. The master comes last, so that only one failover is needed.
 func turnOf(h Host, reserve Reserve) int {
 	switch {
 	case slices.Contains(reserve.Blocked, h.Address()):
@@ -85,7 +94,7 @@ func turnOf(h Host, reserve Reserve) int {
 	return 2
 }
 
-// restarted is the note with which a repeat of the command skips a host.
+// restarted is the name of the note that a host gets when it is done, so that a repeated command skips the host.
 const restarted = "restarted"
 
 func (r Restart) addHost(p *Plan, h Host, all Hosts, reserve Reserve) {
@@ -110,7 +119,9 @@ func (r Restart) addHost(p *Plan, h Host, all Hosts, reserve Reserve) {
 	}
 }
 
-// reboot looks at the reserve once more, since the jobs may take long. It does not wait for a machine that is no part of it.
+// reboot returns the step that lets the jobs of a host finish, and reboots it. The jobs may take long, so the host
+// waits for a whole reserve once more just before the reboot. That wait is left out for a machine that itself keeps
+// the reserve from being whole.
 func (r Restart) reboot(h Host, reserve Reserve) Step {
 	var calls [][]string
 	if h.IsServer && !slices.Contains(reserve.Blocked, h.Address()) {
@@ -127,7 +138,8 @@ func (r Restart) reboot(h Host, reserve Reserve) Step {
 	return s
 }
 
-// A machine's absence raises no alert for rebootTakes. After its return, nodes need noticedWithin to see that it is back.
+// The absence of a rebooting machine raises no alert for rebootTakes. When the machine is back, that silence is cut
+// to noticedWithin, which is the time that the nodes need to notice its return.
 const rebootTakes, noticedWithin = "15m", "30s"
 
 // expectAbsence returns the call that silences the problems which the absence of the host causes.
@@ -135,6 +147,8 @@ func (h Host) expectAbsence(duration string) []string {
 	return []string{"kelpie", "silence", "reserve:" + h.Address(), "--for", duration, "--json"}
 }
 
+// awaitReturn adds the steps that wait until a rebooted host works again. guests are the nodes that run there
+// inside the operator's own programs.
 func (r Restart) awaitReturn(p *Plan, h Host, guests []string) {
 	if h.IsServer {
 		p.add(h.AwaitReserve())

@@ -7,6 +7,15 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
+// Two commands give an installation other data than it has: "kelpie machines restore" takes them from a backup, and
+// "apply --move-from" from a single Redis that was used before. Both are an apply with further steps, which are
+// here. The new data are tested on the first machine, which then becomes the master, and the other two machines
+// copy from it.
+//
+// Nothing is deleted: the present data files are set aside, and the old Redis keeps its files. The queues of the
+// new master are paused. A move resumes them at its end, but after a restore the operator does so with "restore
+// --resume".
+
 // Restore is a backup that becomes the data of the installation.
 type Restore struct {
 	Name string
@@ -15,7 +24,8 @@ type Restore struct {
 	Size int64
 }
 
-// neededMB is room for the upload, for the copy that Redis loads, and for its own file.
+// neededMB returns the disk space that a restore needs: room for the upload, for the copy that Redis loads, and for
+// the file that Redis then writes.
 func (r *Restore) neededMB() int64 { return 3*r.Size>>20 + 64 }
 
 func (s *applyPlanner) origin() string {
@@ -25,7 +35,7 @@ func (s *applyPlanner) origin() string {
 	return "the data of " + s.MoveFrom.Name
 }
 
-// Knows reports that an interrupted restore has the backup with this id.
+// Knows reports whether an interrupted restore has already uploaded and tested the backup with this id.
 func (all Hosts) Knows(id string) bool {
 	return all[0].Restore == "checked "+id || all[0].Restore == "placed "+id
 }
@@ -47,7 +57,8 @@ func (s *applyPlanner) checkRestore() error {
 		if h.FreeMB < needed {
 			return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", h.Name, h.FreeMB, needed)
 		}
-		if len(h.Backups) > 0 && h.FreeMB < needed+2*h.UsedMemoryMB+512 { // as the keeper reckons
+		// the keeper deletes backups below twice the used memory plus 512 MB
+		if len(h.Backups) > 0 && h.FreeMB < needed+2*h.UsedMemoryMB+512 {
 			s.plan.warn("%s has so little disk free that its keeper may delete older daily backups. First copy those that you may need", h.Name)
 		}
 	}
@@ -60,6 +71,7 @@ func (s *applyPlanner) checkRestore() error {
 	return nil
 }
 
+// tryBackup uploads the backup to the first machine and tests it there, while the present data still serve.
 func (s *applyPlanner) tryBackup() {
 	if !s.servers.Knows(s.Restore.ID) {
 		s.plan.add(s.servers[0].step("load "+s.Restore.Name+" on trial", scripts.CheckBackup, s.Restore.ID).reading(s.Restore.From))
@@ -67,14 +79,16 @@ func (s *applyPlanner) tryBackup() {
 	s.plan.begunAt = len(s.plan.Steps) // from here on, the id of the backup is enough to continue
 }
 
-// stopForRestore stops all Sentinels before any Redis, since they would promote a replica with the present data.
-// It does so after an interruption too, when some hosts may have restored data, and others the former ones.
+// stopForRestore stops the nodes, backs up the present jobs, and sets the data files aside. It stops all Sentinels
+// before any Redis, because they would promote a replica that has the present data. A repeated command does all
+// this again, because after an interruption some machines may have the restored data and others the former data.
 func (s *applyPlanner) stopForRestore() {
 	for _, h := range s.all.where(func(h Host) bool { return h.IsConfigured && len(h.Nodes) > 0 }) {
 		s.plan.add(h.step("stop the node", h.onUnits(scripts.StopUnits)...))
 	}
 	masters := s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() })
-	if len(masters) == 0 && len(s.servers.where(Host.hasCopy)) > 0 && !s.servers.Knows(s.Restore.ID) { // a repeat has stopped the master
+	// no warning if an interrupted run has stopped the master itself
+	if len(masters) == 0 && len(s.servers.where(Host.hasCopy)) > 0 && !s.servers.Knows(s.Restore.ID) {
 		s.plan.warn(noLastBackup)
 	}
 	for _, h := range masters {
@@ -95,13 +109,15 @@ func (s *applyPlanner) stopForRestore() {
 	}
 }
 
-// HeldByRestore returns the hosts whose nodes must start before the restored queues may run.
+// HeldByRestore returns the hosts whose nodes are still stopped after a restore, for example because a secret was
+// missing. These nodes must start before the queues are resumed.
 func (all Hosts) HeldByRestore() Hosts {
 	isPaused := slices.ContainsFunc(all, func(h Host) bool { return h.HasPausedQueues })
 	return all.where(func(h Host) bool { return isPaused && h.IsConfigured && !h.runsNode() })
 }
 
-// Resume returns the plan that ends the pause of a restore.
+// Resume returns the plan of "restore --resume", which starts any stopped nodes and resumes the queues that the
+// restore has paused.
 func Resume(all Hosts) (p Plan, _ error) {
 	if held := all.HeldByRestore(); len(held) > 0 {
 		for _, h := range held {
@@ -109,13 +125,15 @@ func Resume(all Hosts) (p Plan, _ error) {
 		}
 		p.add(all[0].checkInstallation(all))
 	}
-	for _, h := range all.Servers() { // the hosts of the restore may have had another order
+	// only one of them has the list of these queues, and the restore may have named the hosts in another order
+	for _, h := range all.Servers() {
 		p.add(h.step("let the restored queues run", scripts.ResumeRestored).printing(Result).quiet())
 	}
 	return p, all.CheckInstalled()
 }
 
-// moving is the note that keeps an empty master from being made during a move.
+// moving is the name of a note that the machines keep during a move from one Redis. After an interruption, it keeps
+// an ordinary apply from creating an empty master.
 const moving = "moving"
 
 func (all Hosts) isMoving() bool {
@@ -138,7 +156,9 @@ func (s *applyPlanner) checkMove() error {
 	return nil
 }
 
-// leaveOldRedis stops the old Redis before it reads its files, so a forgotten producer loses nothing.
+// leaveOldRedis stops the nodes and the old Redis, and tests the data of that Redis on the first machine. The old
+// Redis stops before its files are read, so that a producer which the operator forgot gets errors, instead of
+// enqueueing jobs that would be left behind. If one of these steps fails, the old Redis and the nodes start again.
 func (s *applyPlanner) leaveOldRedis() {
 	old, first := *s.MoveFrom, s.servers[0]
 	s.compareRedis(first, "ge", old, "use a newer release of Debian")
@@ -152,7 +172,8 @@ func (s *applyPlanner) leaveOldRedis() {
 		steps = append(steps, h.step("begin the move", scripts.Note, moving).quiet())
 		undo = append(undo, h.step("give up the move", scripts.Forget, moving))
 	}
-	if s.all.isMoving() { // some nodes may have left the old Redis already
+	// an earlier run may have switched some nodes away from the old Redis, so there is no way back
+	if s.all.isMoving() {
 		undo = nil
 	}
 	s.plan.addWithUndo(undo, append(steps,

@@ -6,22 +6,31 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Settings are the next files of a host. Package settings makes them.
+// "kelpie machines apply --settings" gives all nodes new settings, and a mistake in them must not take all nodes
+// down. So every installed host checks its new file before any host gets it. Then the running nodes reload one at a
+// time, and each is watched. If a node then crashes or fails its jobs, it gets its former file back, and the
+// command stops.
+//
+// The kelpie.yaml of a host has a shared part, which comes from the operator's file, and settings of the host's
+// own, such as its addresses. The host keeps a copy of the shared part in applied.yaml, so that the next command
+// can tell the two apart.
+
+// Settings are the new settings of one host, as package settings has merged them.
 type Settings struct {
-	Text    string // of kelpie.yaml
-	Applied string // the part of it that is not the host's own
-	Before  string // the same part of the present kelpie.yaml
+	Text    string // the whole new kelpie.yaml
+	Applied string // the shared part of Text
+	Before  string // the shared part of the present kelpie.yaml
 	Changes bool   // Text has other values than the present file
 }
 
-// runsNode reports that the node of kelpie.yaml runs.
+// runsNode reports whether the host's main node runs, which is the node that reads kelpie.yaml.
 func (h Host) runsNode() bool {
 	return slices.ContainsFunc(h.Nodes, func(n Node) bool { return n.Unit == mainUnit && n.State != "stopped" })
 }
 
 const mainUnit = "kelpie"
 
-// reloads reports that a running node gets settings.
+// reloads reports whether the host gets settings while its main node runs, so that the node must reload them.
 func (s *applyPlanner) reloads(h Host) bool {
 	_, gets := s.Settings[h.Name]
 	return gets && h.IsConfigured && h.runsNode()
@@ -35,8 +44,9 @@ func (h Host) noteApplied(text string) Step {
 	return h.write("note which settings are its own", File{Path: scripts.AppliedFile, Text: text}).quiet()
 }
 
-// checkSettings lets all hosts check their next file before one gets it. Then it notes what their present files
-// share, since a repeat could no longer tell that from the settings of their own.
+// checkSettings lets all installed hosts check their new file. Then each host notes the shared part of its present
+// file, unless applied.yaml has it already. Once some hosts have the new file, a repeated command could no longer
+// find that part by comparing the hosts.
 func (s *applyPlanner) checkSettings() error {
 	var notes []Step
 	for _, h := range s.all {
@@ -55,7 +65,8 @@ func (s *applyPlanner) checkSettings() error {
 	return nil
 }
 
-// writeIdleSettings comes before a new host is configured, which needs its prefix.
+// writeIdleSettings writes the settings of the hosts whose node is not running. It comes before a new host is
+// configured, because that needs the setting prefix.
 func (s *applyPlanner) writeIdleSettings() error {
 	for _, h := range s.all {
 		if next, gets := s.Settings[h.Name]; gets && !s.reloads(h) {
@@ -78,8 +89,9 @@ func (h Host) writeSettings(next Settings) (steps []Step) {
 	return steps
 }
 
-// rollOutSettings also reloads a file that has not changed, since the node may not have read it yet.
-// A node that gets worse goes back to its former settings.
+// rollOutSettings writes the settings of a host whose node runs, and lets the node reload them, or restart if a
+// setting needs that. It reloads even an unchanged file, because an interrupted run may have written the file
+// without a reload. If the reload or the watch after it fails, the host goes back to its former settings.
 func (s *applyPlanner) rollOutSettings(h Host) {
 	next := s.Settings[h.Name]
 	s.plan.add(h.writeSettings(next)...)

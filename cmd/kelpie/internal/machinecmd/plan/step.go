@@ -8,30 +8,34 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
+// A command of "kelpie machines" first describes all that it will do as data: a Plan, which is a list of Steps. So
+// the same description serves for --dry-run, for the progress lines and for the real run, which is the job of
+// package hosts. Here are these types, and helpers that build the steps which several commands share.
+
 // Plan is what a command does.
 type Plan struct {
 	Warnings []string
 	Question string // the operator must agree first, unless it is ""
 	Steps    []Step
-	Held     []Step // of a restore: they take the place of the rest if a step CheckSettings finds faults
+	Held     []Step // only in a restore: these replace the remaining steps if a CheckSettings step finds faults
 
-	begunAt int // the first step that the status reports as unfinished; see Track
+	begunAt int // the command is not noted as unfinished before this step; see Track
 }
 
-// Action is a sort of step.
+// Action says how a step is carried out, and which of its fields matter.
 type Action int
 
 // The actions.
 const (
-	Change        Action = iota // runs Call
-	Wait                        // runs Call, which may take long and is harmless after an interruption
-	AwaitReserve                // until it is whole
-	AwaitOthers                 // until the reserve needs nothing but the machine of Address
-	Turn                        // the host runs Calls by itself, and Rescue if one fails
-	Reboot                      // a Turn after which the host boots
-	Watch                       // judges the rollout at Node
+	Change        Action = iota // runs Call; after an interruption, the next command waits for its end
+	Wait                        // runs Call, which may take long but does no harm if it outlives the command
+	AwaitReserve                // waits until both replicas and all Sentinels are ready for a failover
+	AwaitOthers                 // the same, but more briefly, and the machine at Address need not be ready
+	Turn                        // the host runs Calls even if the connection breaks, and Rescue if one fails
+	Reboot                      // a Turn that ends in a reboot; waits until the host is back
+	Watch                       // watches Node for crashes and failing jobs
 	Write                       // replaces File
-	CheckSettings               // fails if a node would not start with File; without a text, with the one that is there
+	CheckSettings               // fails if a node would not start with File; without a Text, checks the file on the host
 	Reload                      // lets the node read its settings, and runs Otherwise if they need a restart
 )
 
@@ -53,23 +57,23 @@ type Step struct {
 	IsQuiet bool   // it is named only if it fails
 	Action  Action
 	Call    []string // a function of the scripts, and its arguments
-	Input   Source   // uploaded first
+	Input   Source   // uploaded to the host before Call runs
 	Output  Output
 	Address string
 	Node    Node
 	File    File
-	Remedy  string // after its failure, if a repeat alone does not help
+	Remedy  string // advice for the operator if the step fails, where a repeat alone does not help
 
 	Calls, Rescue [][]string
 	Otherwise     []Step
-	Undo          []Step // after its failure, or Ctrl-C
-	Revert        []Step // only after its failure
+	Undo          []Step // run if the step fails, or is interrupted by Ctrl-C
+	Revert        []Step // run if the step fails, but not after Ctrl-C or a lost connection
 }
 
-// File is a text for a host.
+// File is a file to be written or checked on a host.
 type File struct {
 	Path, Text string
-	Before     string // what the host must still have there, unless it is ""
+	Before     string // if not "", the write fails unless the file still has this content
 }
 
 // Source is a file of this computer, or the output of a function on a host.
@@ -112,8 +116,9 @@ func (h Host) AwaitReserve() Step {
 	return h.step("wait until both replicas and all Sentinels are ready").as(AwaitReserve)
 }
 
-// afterJobs returns the step that lets the jobs of a host finish, and then runs calls. It goes on without
-// the operator, so no node stays drained. drain is scripts.Drain or scripts.TryDrain.
+// afterJobs returns the step that drains the nodes of a host, waits for their jobs, and then runs calls. The host
+// finishes this step even if the operator's connection breaks, and resumes the nodes if a call fails, so no node
+// stays drained. drain is scripts.Drain or scripts.TryDrain.
 func (h Host) afterJobs(drain, what string, calls ...[]string) Step {
 	s := Step{Host: h.Name, What: what, Action: Turn, Output: Messages}
 	var names []string
@@ -129,10 +134,11 @@ func (h Host) afterJobs(drain, what string, calls ...[]string) Step {
 	return s
 }
 
-// onUnits returns the call of a function with the units of the nodes.
+// onUnits returns a call of a shell function whose arguments are the systemd units of the host's nodes.
 func (h Host) onUnits(function string) []string { return append([]string{function}, h.units()...) }
 
-// restartAfterJobs restarts the nodes of a host without interrupting a job.
+// restartAfterJobs returns the steps that restart the nodes of a host without interrupting a job, and wait until
+// they take jobs again.
 func (h Host) restartAfterJobs() []Step {
 	return append([]Step{h.afterJobs(scripts.Drain, "restart it", h.onUnits(scripts.RestartUnits))}, h.AwaitNodes()...)
 }

@@ -8,14 +8,19 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// MovesToTLS reports that --tls has an installation to move, or a move to continue.
+// An installation without TLS can be moved to TLS while it works, in two runs. "kelpie machines apply --tls"
+// creates the certificates, lets the nodes serve HTTPS beside plain HTTP, and switches Redis to TLS. The operator
+// then gives the new variables to the applications. A second run with --finish turns plain HTTP off. change.go
+// explains the stages with which an interrupted run continues.
+
+// MovesToTLS reports whether --tls has anything to do: an installed machine lacks TLS, or a move to TLS is
+// unfinished.
 func (all Hosts) MovesToTLS() bool {
 	installed := all.Servers().where(func(h Host) bool { return h.Installed != "" })
 	return kindOf(all.changeID()) == moveToTLS || len(installed.where(func(h Host) bool { return !h.IsSecure })) > 0
 }
 
-// MoveToTLS returns the plan that encrypts a running installation. Afterwards the nodes also serve
-// plain HTTP, until it finishes.
+// MoveToTLS returns the plan for the first run of a move to TLS or, if finishes is true, for the second run.
 func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	c, err := newChange(all, moveToTLS, finishes, fresh)
 	if err != nil {
@@ -40,10 +45,12 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.switchRedis()
 	}
 	c.shareSecrets("the certificates and the user peer")
-	c.add(c.source().AwaitReserve().quiet()) // it is not whole while only some have that user
+	// the machines do not count as ready while only some of them have the user peer
+	c.add(c.source().AwaitReserve().quiet())
 	c.setNodes("let the node speak TLS too", "begin")
 	if !c.isSwitching() {
-		c.jointStage("switching", c.source().AwaitReserve()) // the jobs may have taken long
+		// check again, because the nodes may have waited long for their jobs
+		c.jointStage("switching", c.source().AwaitReserve())
 		c.switchRedis()
 	}
 	c.add(c.source().AwaitReserve())
@@ -54,7 +61,7 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	for _, h := range c.servers {
 		c.stage(h, "reconnected", h.step("close the plain connections of the hosts", addresses...), h.AwaitReserve())
 	}
-	for _, h := range all { // Go programs copy that address
+	for _, h := range all { // Go programs copy their address of Redis from these hosts
 		c.stage(h, "strict", h.step("allow only TLS in the address of Redis", scripts.Secrets, "end-move").quiet())
 	}
 	c.add(all.updateAgents()...)
@@ -63,11 +70,15 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 	return *c.Plan, nil
 }
 
-// isSwitching reports that an earlier run may have stopped the Sentinels.
+// isSwitching reports whether an earlier run has come as far as switchRedis, and so may have stopped the Sentinels.
 func (c *change) isSwitching() bool { return c.servers.havePassed(c.id, "switching") }
 
-// switchRedis needs no master, so it also heals machines that a power cut has left half plain. A Sentinel
-// speaks TLS to all or to none, so none runs meanwhile. After a failure the only way is forward.
+// switchRedis switches all three Redis servers to TLS. A Sentinel uses TLS either for all servers or for none, so
+// all Sentinels are stopped during the switch. If a step fails, the switch is tried again on all machines and the
+// Sentinels are started, because there is no way back to plain connections.
+//
+// The steps need no master. So they also repair a cluster in which a power cut has left only some machines
+// switched.
 func (c *change) switchRedis() {
 	var p Plan
 	forward := slices.Concat(c.servers.each("switch Redis to TLS", scripts.SwitchToTLS), c.servers.each("start the Sentinel", scripts.StartUnits, "kelpie-sentinel"))
@@ -86,7 +97,7 @@ func (c *change) finishTLS() {
 	}
 	c.add(c.awaitWhole())
 	c.jointStage(finishing)
-	c.setNodes("let the node speak TLS too", "begin") // on hosts that the first run has not named
+	c.setNodes("let the node speak TLS too", "begin") // for hosts that the first run left out
 	c.add(c.all.updateAgents()...)
 	c.setNodes("let the node speak only TLS", "finish")
 	for _, h := range c.servers {

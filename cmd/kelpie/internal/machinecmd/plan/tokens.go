@@ -7,13 +7,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
-// TokenID tells tokens with one name apart.
+// Each host has its own file of the API tokens that its nodes accept. The files should be equal, but they drift
+// apart if a host is away while a token is made or revoked. The functions here compare the files, so that the
+// status can warn of a difference, and so that a new host does not inherit a token that may have been revoked.
+
+// TokenID returns a short id, the start of the token's hash, which tells tokens with the same name apart.
 func TokenID(t access.Token) string { return t.Hash[:8] }
 
-// AllTokens returns those of all token files of a host.
+// AllTokens returns the tokens in all token files of a host.
 func (h Host) AllTokens() []access.Token { return slices.Concat(h.Tokens, h.OtherTokens) }
 
-// CheckNamed fails if one of the three machines that a host knows is none of the hosts.
+// CheckNamed fails if the operator's list of hosts leaves out one of the three machines.
 func (all Hosts) CheckNamed() error {
 	for _, h := range all {
 		for _, address := range h.Machines {
@@ -32,8 +36,8 @@ func (all Hosts) lacking(t access.Token) Hosts {
 	})
 }
 
-// disputedTokens returns the hashes of the tokens of a host that another lacks. They may have been
-// revoked while that host was away, so a new host does not get them.
+// disputedTokens returns the hashes of the tokens that the host "of" accepts, but some other host does not. Such a
+// token may have been revoked while "of" was away, so a new host does not get it.
 func (all Hosts) disputedTokens(of Host) (hashes []string) {
 	for _, t := range of.Tokens {
 		if len(all.lacking(t)) > 0 {
@@ -43,7 +47,9 @@ func (all Hosts) disputedTokens(of Host) (hashes []string) {
 	return hashes
 }
 
-// tokenNotes takes a token that most hosts have for one that the others have missed, and else for a revoked one.
+// tokenNotes returns a warning for each token that only some hosts accept. If most hosts accept the token, the
+// warning assumes that it is new, and says how to add it to the rest. Otherwise it assumes that the token was
+// revoked, and says how to finish that.
 func (all Hosts) tokenNotes() (notes []string) {
 	var seen []string
 	for _, h := range all {

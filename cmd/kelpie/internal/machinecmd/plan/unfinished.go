@@ -7,17 +7,22 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/hosts/scripts"
 )
 
-// Unfinished is a command that has begun to change hosts, and has not ended. All hosts have a note of it.
+// A command may be interrupted halfway, and the next person to look at the cluster may be another operator on
+// another computer. So before its first change, a command writes its own command line into a note on every host,
+// and it deletes the note at its end. While such a note exists, "kelpie machines" warns that a command is
+// unfinished, and prints the line that continues it.
+
+// Unfinished is the note of a command that has begun to change hosts, and has not ended.
 type Unfinished struct {
-	Kind string // the next command of this kind takes its place
-	Line string // that continues it, on any computer
+	Kind string // a host keeps one note of each kind, so the next command of this kind replaces it
+	Line string // the command line that continues it, from any computer
 }
 
-// The kinds that other commands must know.
+// The kinds of notes that more than one command uses.
 const (
-	OfApply    = "apply" // and of a restore, which an apply gives up
+	OfApply    = "apply" // also used by a restore, because a later apply gives the restore up
 	OfSettings = "settings"
-	OfResume   = "resume" // the end of a restore
+	OfResume   = "resume" // "restore --resume", which must follow a restore
 )
 
 // ParseUnfinished reads the notes of a host.
@@ -37,7 +42,8 @@ func (all Hosts) note(u Unfinished) (steps []Step) {
 	return steps
 }
 
-// Track notes a command before its first change. At its end it deletes that note, and those of further kinds.
+// Track adds the steps that write the note u before the plan's first change, and that delete it at the end. The end
+// also deletes the notes of the kinds in alsoEnds.
 func (p *Plan) Track(all Hosts, u Unfinished, alsoEnds ...string) {
 	at := p.begunAt
 	for at < len(p.Steps) && p.Steps[at].onlyLooks() {
@@ -53,7 +59,7 @@ func (p *Plan) Track(all Hosts, u Unfinished, alsoEnds ...string) {
 	}
 }
 
-// Announce notes the command that must follow.
+// Announce adds final steps that leave the note of another command, which the operator must run next.
 func (p *Plan) Announce(all Hosts, next Unfinished) { p.addLast(all.note(next)...) }
 
 func (p *Plan) addLast(steps ...Step) {
@@ -78,7 +84,7 @@ func (all Hosts) unfinished() (found []Unfinished) {
 	return found
 }
 
-// commandNotes names the commands that run now, or have not ended.
+// commandNotes returns warnings about the command that holds the lock now, and about each unfinished command.
 func (all Hosts) commandNotes() (notes []string) {
 	if busy := all.where(func(h Host) bool { return h.Operator != "" }); len(busy) > 0 {
 		notes = append(notes, busy[0].Operator)

@@ -1,7 +1,9 @@
-// Package remote runs shell scripts as root on a host, with the system's ssh.
+// Package remote runs shell scripts as root on a host, for "kelpie machines". It uses the system's ssh program, so
+// the operator's keys, jump hosts and other SSH configuration apply.
 //
-// A script travels by standard input, so that no other user of either computer sees its secrets. Its
-// output stands between two random marks, so that nothing that a login prints is taken for data.
+// A script is sent on standard input and not as an argument, so that other users of either computer cannot see its
+// secrets in the process list. The script prints a random mark before and after its output. Only what stands
+// between the two marks counts, so that a greeting which the login prints is never taken for data.
 package remote
 
 import (
@@ -22,7 +24,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// Host is a way to log in. The zero value is this computer.
+// Host says how to log in to one host. The zero value runs scripts on this computer, without SSH.
 type Host struct {
 	Name string // as ssh takes it
 	SSH  *SSH
@@ -31,10 +33,11 @@ type Host struct {
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.@-]*$`)
 
-// IsName reports a name that ssh cannot take for an option, and no shell for code.
+// IsName reports whether name is safe to pass as a host name: ssh cannot take it for an option, and a shell cannot
+// take it for code.
 func IsName(name string) bool { return validName.MatchString(name) }
 
-// Quote returns a command line in which each word stays text.
+// Quote joins words into a shell command line, and quotes each so that the shell passes it on unchanged.
 func Quote(words ...string) string {
 	return strings.Join(view.Map(words, func(word string) string {
 		if word == "" {
@@ -60,27 +63,31 @@ func (e *Error) Error() string {
 // lostCode is the exit code of ssh for its own failures.
 const lostCode = 255
 
-// IsLost reports that ssh could not log in, or has lost its connection.
+// IsLost reports whether err means that ssh could not log in, or has lost its connection.
 func IsLost(err error) bool {
 	failed, ok := errors.AsType[*Error](err)
 	return ok && failed.Code == lostCode
 }
 
-// shell gives a script the addresses of its connection as $1, since sudo hides that variable.
+// shell is the command that reads a script from standard input. It passes $SSH_CONNECTION as $1, because sudo
+// removes that variable.
 const shell = `sh -eus -- "$SSH_CONNECTION"`
 
-// whole keeps a script that arrives in part from running, and its commands from reading the rest.
+// whole wraps a script in braces, so that the shell runs nothing of it if the connection breaks before its end has
+// arrived. It also redirects standard input, so that the script's commands cannot consume the text that follows.
 func whole(script string) string { return "{\n" + script + "\n} </dev/null\n" }
 
-// mark begins and ends the output of a script.
+// mark is a random word that is printed before and after the output of a script.
 type mark string
 
 func newMark() mark { return mark(rand.Text()) }
 
-// print returns a command that prints the mark. It has two halves, in case a terminal echoes the script.
+// print returns a shell command that prints the mark. The command contains the mark in two pieces, so that a
+// terminal which echoes the script does not print the mark too early.
 func (m mark) print() string { return fmt.Sprintf("printf %%s %s %s; ", m[:1], m[1:]) }
 
-// around adds the marks to a script. It adds no line, since not all login shells take one in an argument.
+// around returns the script with a mark printed before and after it, and keeps its exit code. It adds no line
+// break, because some login shells refuse line breaks in an argument.
 func (m mark) around(script string) string {
 	return m.print() + "set +e; (set -e; " + script + "); code=$?; " + m.print() + "exit $code"
 }
@@ -99,7 +106,8 @@ func (h Host) Run(ctx context.Context, script string, stdout, stderr io.Writer) 
 func (h Host) Upload(ctx context.Context, content io.Reader, path string) error {
 	const script = `umask 077; mkdir -p "${1%/*}"; rm -f "$1"; cat >"$1"`
 	m := newMark()
-	// A file would be passed to ssh itself, which would then outlive a kill of this program.
+	// The wrapper hides that content may be an *os.File. Package exec would hand a file directly to ssh, which
+	// would then go on uploading after this program was killed.
 	c, err := h.start(ctx, Quote("sh", "-c", m.around(script), "sh", path), m, struct{ io.Reader }{content}, nil)
 	if err != nil {
 		return err
@@ -117,7 +125,8 @@ type call struct {
 	stderr tail
 }
 
-// start returns when the command line has printed its first mark.
+// start runs a command line on the host, and returns once it has printed its first mark, which shows that the login
+// has worked. It gives up if the login takes too long.
 func (h Host) start(ctx context.Context, line string, m mark, stdin io.Reader, stderr io.Writer) (*call, error) {
 	if h.Sudo {
 		line = "sudo -n " + line
@@ -142,7 +151,7 @@ func (h Host) start(ctx context.Context, line string, m mark, stdin io.Reader, s
 		c.cancel(nil)
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	context.AfterFunc(c.ctx, func() { _ = stdout.Close() }) // ends a read
+	context.AfterFunc(c.ctx, func() { _ = stdout.Close() }) // unblocks a read that is waiting
 	c.stdout = bufio.NewReaderSize(stdout, 64<<10)
 	var timeout connectTimeout
 	if h.Name != "" {
@@ -182,7 +191,7 @@ func (c *call) wait() error {
 	return err
 }
 
-// tail keeps the end of an output.
+// tail keeps the last 8 KiB that were written to it, for an error message.
 type tail struct{ text []byte }
 
 func (t *tail) Write(p []byte) (int, error) {

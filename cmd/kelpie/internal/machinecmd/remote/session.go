@@ -14,7 +14,12 @@ import (
 	"time"
 )
 
-// Session is a script that stays on its host while this program runs, so that it can hold a lock.
+// Two uses of SSH last longer than one script. A Session keeps a shell alive on a host, so that the shell can hold
+// the lock that keeps other operators away. The lock must not outlive this program, so the shell ends when its
+// input closes, or when no heartbeat has arrived for a minute. Dial opens a tunnel to a port on a host, through
+// which a drill reaches the nodes.
+
+// Session is a shell that stays on a host until Close, or until this program ends.
 type Session struct {
 	stdin io.Closer
 	ended chan struct{}
@@ -24,11 +29,13 @@ const (
 	ready     = "kelpie-session-is-ready"
 	beatEvery = 5 * time.Second
 
-	// stay ends at the end of its input, or after a minute without a line, as when the network is gone.
+	// stay follows the session's script. It announces that the script has succeeded, and then reads heartbeats. It
+	// ends at the end of its input, or after a minute without a line, as when the network is gone.
 	stay = "echo " + ready + "\nwhile timeout --foreground 60 sh -c 'read -r _'; do :; done"
 )
 
-// Open runs a script, and keeps its open files open. say gets the lines that it prints.
+// Open runs a script, and then keeps its shell alive, so that the files which the script has opened and locked stay
+// open. say receives each line that the script prints.
 func (h Host) Open(ctx context.Context, script string, say func(string)) (*Session, error) {
 	theirs, stdin, err := os.Pipe()
 	if err != nil {
@@ -37,7 +44,8 @@ func (h Host) Open(ctx context.Context, script string, say func(string)) (*Sessi
 	defer theirs.Close()
 	m := newMark()
 	go func() { // the pipe may be smaller than the script
-		_, _ = io.WriteString(stdin, "{\n"+m.print()+whole(script)+stay+"\nexit\n}\n") // the end of the process follows a failure
+		// if the write fails, ssh has ended, which is noticed below
+		_, _ = io.WriteString(stdin, "{\n"+m.print()+whole(script)+stay+"\nexit\n}\n")
 	}()
 	c, err := h.start(ctx, shell, m, theirs, nil)
 	if err != nil {
@@ -59,18 +67,19 @@ func (h Host) Open(ctx context.Context, script string, say func(string)) (*Sessi
 	return nil, cmp.Or(c.wait(), stdin.Close(), io.ErrUnexpectedEOF)
 }
 
+// beat sends an empty line every 5 seconds, which keeps the shell on the host from ending.
 func (s *Session) beat(stdin io.Writer) {
 	for {
 		select {
 		case <-s.ended:
 			return
 		case <-time.After(beatEvery):
-			_, _ = io.WriteString(stdin, "\n") // the end of the process follows a failure
+			_, _ = io.WriteString(stdin, "\n") // if the write fails, ssh has ended, and s.ended gets closed
 		}
 	}
 }
 
-// HasEnded reports that the script no longer runs.
+// HasEnded reports whether the session is over, so that its locks can no longer be relied on.
 func (s *Session) HasEnded() bool {
 	select {
 	case <-s.ended:
@@ -80,7 +89,7 @@ func (s *Session) HasEnded() bool {
 	}
 }
 
-// Close ends the script. It waits only shortly for a host that does not answer.
+// Close ends the session. It waits at most 2 seconds, because the host may not answer.
 func (s *Session) Close() {
 	_ = s.stdin.Close() // it may have ended already
 	select {
@@ -89,8 +98,8 @@ func (s *Session) Close() {
 	}
 }
 
-// Dial connects to an address as the host sees it. If that fails, the first read does, and stderr
-// gets the message of ssh.
+// Dial opens a TCP connection from the host to an address, through "ssh -W". It returns before the connection is
+// made. If connecting fails, the first read fails, and the message of ssh goes to stderr.
 func (h Host) Dial(address string, stderr io.Writer) (net.Conn, error) {
 	syscall.ForkLock.RLock()
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -116,7 +125,7 @@ func (h Host) Dial(address string, stderr io.Writer) (net.Conn, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	go func() { _ = cmd.Wait() }() // the connection shows its end
+	go func() { _ = cmd.Wait() }() // the caller notices the end of ssh as the end of the connection
 	return tunnel{conn, cmd.Process}, nil
 }
 

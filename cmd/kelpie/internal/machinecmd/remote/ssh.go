@@ -15,26 +15,31 @@ import (
 	"time"
 )
 
-// SSH is a command that reaches hosts: OpenSSH, or any wrapper that takes a host and a command line.
-// Only OpenSSH gets further options.
+// One command of "kelpie machines" makes many calls to each host, and each call starts ssh anew. A login for every
+// call would be slow, and might ask for a password each time. So the calls to a host share one connection
+// (ControlMaster). The code here builds the command line of ssh for that, and also turns off options in the
+// operator's SSH configuration that would disturb a script.
+
+// SSH is the command that reaches hosts: OpenSSH, or any wrapper that takes a host and a command line. Options are
+// added only for OpenSSH, because a wrapper may not understand them.
 type SSH struct {
 	words     []string
 	isOpenSSH bool
 
 	mu       sync.Mutex
-	folder   string                    // of the sockets; "" before the first
+	folder   string                    // holds the sockets of shared connections; "" until one is needed
 	shared   map[string][]string       // by host, the options that share its connection
 	timeouts map[string]connectTimeout // by host
 }
 
-// forScripts turns off what a configuration may have for people, as scp does. ServerAliveInterval notices
-// a host that stops answering.
+// forScripts turns off options that an SSH configuration may set for interactive use, as scp does too.
+// ServerAliveInterval makes ssh notice a host that stops answering.
 var forScripts = []string{
 	"RequestTTY=no", "RemoteCommand=none", "PermitLocalCommand=no", "ClearAllForwardings=yes", "ForwardX11=no",
 	"ServerAliveInterval=15",
 }
 
-// NewSSH takes a command with its options. The caller calls Close.
+// NewSSH returns an SSH for a command line such as "ssh -F FILE", split into words. The caller must call Close.
 func NewSSH(words []string) *SSH {
 	s := &SSH{words: words, shared: map[string][]string{}, timeouts: map[string]connectTimeout{}}
 	if filepath.Base(words[0]) == "ssh" {
@@ -44,7 +49,7 @@ func NewSSH(words []string) *SSH {
 	return s
 }
 
-// askLocally runs a command of ssh that does not log in.
+// askLocally runs ssh with arguments that need no login, such as -V, and returns its output.
 func askLocally(words ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -53,7 +58,7 @@ func askLocally(words ...string) ([]byte, error) {
 	return cmd.CombinedOutput()
 }
 
-// to returns the command that reaches a host, up to its name.
+// to returns the command and the options that reach a host. The caller appends the name of the host.
 func (s *SSH) to(host string) []string {
 	if !s.isOpenSSH {
 		return s.words
@@ -61,13 +66,15 @@ func (s *SSH) to(host string) []string {
 	return s.with(slices.Concat(forScripts, s.timeoutOf(host).options(), s.sharing(host)))
 }
 
-// attributes detach OpenSSH from the terminal if this program runs under nohup. On a shared connection,
-// ssh ends at SIGHUP even if it was started with that signal ignored.
+// attributes returns the process attributes for ssh. If this program runs under nohup, they detach OpenSSH from the
+// terminal. That is needed because on a shared connection, ssh ends at SIGHUP even if it was started with that
+// signal ignored.
 func (s *SSH) attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: s.isOpenSSH && signal.Ignored(syscall.SIGHUP)}
 }
 
-// with adds the options that the operator's command does not set.
+// with returns the operator's command with the options added. It leaves out an option that this command sets
+// itself.
 func (s *SSH) with(options []string) []string {
 	words, own := []string{s.words[0]}, strings.ToLower(strings.Join(s.words[1:], " "))
 	for _, option := range options {
@@ -78,8 +85,8 @@ func (s *SSH) with(options []string) []string {
 	return append(words, s.words[1:]...)
 }
 
-// sharing returns the options with which all calls to a host need one login. If the operator has a shared
-// connection open already, ssh uses that.
+// sharing returns the options that let all calls to a host share one connection. It returns none if the operator
+// has a shared connection to the host open already, because ssh then uses that connection.
 func (s *SSH) sharing(host string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,20 +7,27 @@ import (
 	"strings"
 )
 
+// A report for support leaves the operator's company, so it must contain no secrets and no payloads. Two filters
+// see to that. First, the files that can quote users' data each have a cleaner. For logs, the cleaner keeps only
+// lines of a known form, and drops everything else. Second, in all files, the host's known secrets and any text
+// that looks like a secret are replaced by "[hidden]".
+
 const hidden = "[hidden]"
 
-// secrets match a secret after their first group.
+// secrets are the patterns of secrets. The first group of each is a prefix that is kept, and the rest of the match
+// is hidden.
 var secrets = []*regexp.Regexp{
 	regexp.MustCompile(`(klp_|klq_|whsec_|sha256:)[\w+/=.-]+`),
 	regexp.MustCompile(`(://)[^/\s"]+@`),
 	regexp.MustCompile(`(?i)((?:password|secret|token)=)[^&\s"]+`),
-	regexp.MustCompile(`(\.ya?ml:\d+:\d+: ).*`), // a fault of a setting quotes its value
+	regexp.MustCompile(`(\.ya?ml:\d+:\d+: ).*`), // an error about a setting quotes its value
 	regexp.MustCompile(`(?m)^((?:masterauth|requirepass|tls-\S*pass|sentinel sentinel-pass|sentinel auth-pass \S+) ).*`),
 }
 
 var userPassword = regexp.MustCompile(`( [>#])\S+`)
 
-// hider returns a function that hides what looks like a secret, and the words of known.
+// hider returns a function that hides all text that looks like a secret. It also hides each word of known, the
+// host's actual secrets, that has at least 8 characters.
 func hider(known string) func(string) string {
 	const shortest = 8
 	var pairs []string
@@ -42,7 +49,7 @@ func hider(known string) func(string) string {
 // quotesJobs matches the checks of "kelpie doctor" that may quote the error of a job.
 var quotesJobs = regexp.MustCompile(`^(needs you|notifications|schedules|outbox)`)
 
-// cleaners are for the files that may have text of users.
+// cleaners holds, by file name, the cleaner for each file that may contain users' data or passwords.
 var cleaners = map[string]func(string) string{
 	"node.log":     byLine(nodeLine),
 	"redis.log":    byLine(redisLine),
@@ -63,7 +70,7 @@ var cleaners = map[string]func(string) string{
 	}),
 }
 
-// byLine drops the lines for which clean returns "".
+// byLine returns a cleaner that passes each line through clean, and drops the line if the result is "".
 func byLine(clean func(string) string) func(string) string {
 	return func(text string) string {
 		var kept strings.Builder
@@ -78,7 +85,8 @@ func byLine(clean func(string) string) func(string) string {
 
 type object = map[string]any
 
-// byObject changes each object of a JSON text. Text that is no JSON is dropped.
+// byObject returns a cleaner that calls change for each object in a JSON text, at any depth. The cleaner drops a
+// text that is not JSON.
 func byObject(change func(object)) func(string) string {
 	var walk func(any)
 	walk = func(value any) {
@@ -105,7 +113,7 @@ func byObject(change func(object)) func(string) string {
 	}
 }
 
-// decode returns nil for text that is no JSON. It keeps large numbers exact.
+// decode parses JSON, and returns nil if the text is not JSON. It keeps large numbers exact.
 func decode(text string) (value any) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -113,6 +121,7 @@ func decode(text string) (value any) {
 	return value
 }
 
+// userLine hides the passwords and their hashes in a line that defines a user of Redis.
 func userLine(line string) string {
 	if strings.HasPrefix(strings.TrimLeft(line, "# \t"), "user ") {
 		return userPassword.ReplaceAllString(line, "${1}"+hidden)
@@ -128,7 +137,8 @@ var (
 	redisQuotes = regexp.MustCompile(`(?i)argv\[|query buffer|qbuf|protocol error|latest backlog|== critical ==|key '|script`)
 )
 
-// redisLine drops the reports of crashes and of wrong commands, which quote data.
+// redisLine keeps the lines of systemd and the ordinary log lines of Redis. It returns "" for all others, such as
+// the reports of crashes and of wrong commands, because those quote data.
 func redisLine(line string) string {
 	m := journalLine.FindStringSubmatch(line)
 	if m != nil && (m[2] == "systemd" || redisNormal.MatchString(m[3]) && !redisQuotes.MatchString(m[3])) {
@@ -138,12 +148,14 @@ func redisLine(line string) string {
 }
 
 var (
-	// jobFields show that a line is about the work of users.
+	// A log line with one of jobFields is about users' jobs, so its other fields may quote a payload.
 	jobFields = []string{"job", "jobs", "kind", "flow", "schedule", "row", "rows", "group", "url", "outbox"}
-	// safeFields are kept in such a line.
+	// In such a line, only safeFields and numbers are kept.
 	safeFields = []string{"level", "time", "message", "node", "session", "component", "queue", "kind", "worker", "state"}
 )
 
+// nodeLine cleans one line of a node's log. It keeps the lines of systemd and of stack traces, and hides the unsafe
+// fields of a JSON line. It returns "" for any other line.
 func nodeLine(line string) string {
 	m := journalLine.FindStringSubmatch(line)
 	if m == nil {

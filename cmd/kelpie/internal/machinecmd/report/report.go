@@ -1,7 +1,8 @@
-// Package report writes an archive for support, without secrets and payloads.
+// Package report writes the archive of "kelpie machines --report", which an operator sends to get support. The
+// archive has a folder for each host, and must contain no secrets and no payloads.
 //
-// The error of a job, or the output of its program, may quote its payload. So of logs and lists only
-// those parts pass that Kelpie itself has worded.
+// The error of a job, or the output of its program, may quote its payload. So from logs and lists, only the parts
+// that Kelpie itself has worded go into the archive.
 package report
 
 import (
@@ -31,7 +32,7 @@ func New(w io.Writer) *Archive {
 // Close ends the archive.
 func (a *Archive) Close() error { return errors.Join(a.files.Close(), a.zipped.Close()) }
 
-// Add writes a file as it is.
+// Add writes a file into the folder of a host, without cleaning it.
 func (a *Archive) Add(host, name, text string) error {
 	header := &tar.Header{Name: path.Join("kelpie-report", host, name), Mode: 0o644, Size: int64(len(text)), ModTime: time.Now()}
 	if err := a.files.WriteHeader(header); err != nil {
@@ -41,7 +42,9 @@ func (a *Archive) Add(host, name, text string) error {
 	return err
 }
 
-// AddHost cleans the files that the function print_report has collected, and writes them.
+// AddHost reads the tar archive that the shell function print_report has made on a host, and adds its files after
+// cleaning them. The file "secrets" is not added: it lists the host's secrets, so that they can be hidden in the
+// other files.
 func (a *Archive) AddHost(host string, collected io.Reader) error {
 	files := map[string]string{}
 	for in := tar.NewReader(collected); ; {

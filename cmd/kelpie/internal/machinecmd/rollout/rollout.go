@@ -1,8 +1,12 @@
-// Package rollout judges whether a rolling restart may go on after a host has restarted.
+// Package rollout decides whether a rolling restart may go on to the next host, so that a faulty release or setting
+// does not reach all hosts. The caller takes a sample each second after a host has restarted, and passes it to
+// Judge.
 //
-// It stops a rollout if the unit keeps crashing, or if a restarted node or worker fails every job
-// of a kind that others complete. Jobs that fail everywhere stop nothing. It also stops a rollout
-// whose release cannot run jobs that the former release could: see unreadable.go.
+// If all is well, the watch ends after 5 seconds. If a restarted node has crashed, or has only failed the jobs of
+// some kind, it lasts up to 90 seconds. The rollout stops if the unit crashes 3 times, or if a restarted node or
+// pull worker fails every job of a kind that others complete. Jobs that fail everywhere do not stop it, because the
+// restart is not their cause. It also stops if the new release cannot run stored jobs that the former release
+// could: see unreadable.go.
 package rollout
 
 import (
@@ -13,12 +17,12 @@ import (
 )
 
 const (
-	shortest = 5 * time.Second
-	longest  = 90 * time.Second
+	shortest = 5 * time.Second  // how long a watch lasts at least
+	longest  = 90 * time.Second // and at most
 
-	manyCrashes = 3
-	nextCrash   = 30 * time.Second // to wait for it
-	crashDelay  = 30 * time.Second // after which the crash of a job may still be counted
+	manyCrashes = 3                // this many crashes stop the rollout
+	nextCrash   = 30 * time.Second // after a crash, how long to wait for another
+	crashDelay  = 30 * time.Second // a job's crash may be counted this long after it happened
 )
 
 // Node has the fields of "kelpie nodes --json" that the verdict needs.
@@ -32,7 +36,8 @@ type Node struct {
 	Unreadable     []Unreadable `json:"unreadable"`
 }
 
-// Breaker is a kind of which a node, or its pull worker, has failed many jobs in a row.
+// Breaker is a circuit breaker's record of a kind of which a node, or one of its pull workers, has failed many jobs
+// in a row.
 type Breaker struct {
 	Kind               string    `json:"kind"`
 	Worker             string    `json:"worker"`
@@ -42,15 +47,15 @@ type Breaker struct {
 	CompletedElsewhere bool      `json:"completed_elsewhere"`
 }
 
-// NeverCompleted is a kind that has only failed since the restart.
+// NeverCompleted is a kind of which a node or a pull worker has failed jobs since its restart, and completed none.
 type NeverCompleted struct {
 	Worker         string `json:"worker"`
 	OthersDoBetter bool   `json:"others_do_better"`
 }
 
-// Sample is one look at a host.
+// Sample is what a host reports at one moment.
 type Sample struct {
-	Now     time.Time // by its clock
+	Now     time.Time // by the host's clock
 	Crashes int       // restarts of the unit by systemd
 	Nodes   []Node    // of the whole cluster; none if they could not be read
 }
@@ -61,18 +66,18 @@ type Restart struct {
 	At   time.Time
 }
 
-// Watch is the state of the judgement on one host.
+// Watch is the state that Judge carries from one sample of a host to the next.
 type Watch struct {
 	Unit      string
 	IsWorker  bool      // the unit is a pull worker
-	Restarted []Restart // so far; this host is the last
+	Restarted []Restart // all restarts of the rollout so far; this host's is the last
 
 	first      Sample
 	crashes    int
-	quietUntil time.Time
-	isBlind    bool
-	hasTold    bool
-	open       []string // NAME/KIND
+	quietUntil time.Time // the watch does not end well before this time
+	isBlind    bool      // the host of a pull worker cannot list the nodes
+	hasTold    bool      // the note about the longer wait was given
+	open       []string  // NAME/KIND of the breakers that counted as open in the last sample
 }
 
 // Verdict is the result of a sample.
@@ -119,7 +124,7 @@ func Judge(w Watch, s Sample) (Watch, Verdict) {
 		}
 	case f.absent != nil:
 		v.Fault = names(f.absent) + ": is not among the live nodes any more"
-	case f.worse != nil: // no breaker opens if most hosts have the bad release by now
+	case f.worse != nil: // no breaker opens once most hosts have the bad release, so this is checked too
 		v.Fault = names(f.worse) + failsAll + `"kelpie nodes --json" shows the error`
 	default:
 		v.IsOver, v.Note = true, self+": nothing shows that others do better, so the rollout goes on"
@@ -132,12 +137,12 @@ func names(all []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), " ")
 }
 
-// findings are about restarted nodes or workers, by name.
+// findings lists the restarted nodes or workers that look bad in one sample, by name.
 type findings struct {
-	failing  []string // the fault is clearly there
-	worse    []string // it has only failed a kind so far, and another one completes it
-	unproven []string // it has only failed a kind so far, but that may be chance
-	absent   []string // it is no live node
+	failing  []string // has failed many jobs in a row of a kind that others complete
+	worse    []string // has only failed a kind so far, and others do better
+	unproven []string // has only failed a kind so far, but that may be chance
+	absent   []string // is missing from the list of live nodes
 	open     []string // NAME/KIND of open circuit breakers
 }
 
@@ -152,7 +157,8 @@ func (w Watch) find(nodes []Node) (f findings) {
 		}
 		for _, n := range nodes {
 			for _, b := range n.Breakers {
-				// Failures elsewhere can close a breaker for a moment. So it counts as open until it leaves the list.
+				// Failures on other nodes can close a breaker for a moment. So a breaker that was open once counts
+				// as open until it leaves the list.
 				switch key := r.Name + "/" + b.Kind; {
 				case w.taker(n, b.Worker) != r.Name:
 				case b.CompletedElsewhere && b.hasFailedAfter(r.At):
@@ -175,7 +181,9 @@ func (w Watch) find(nodes []Node) (f findings) {
 	return f
 }
 
-// taker returns the name of a node or of a worker's host, if the rollout restarts that sort, and else "".
+// taker returns the name under which w.Restarted would list the owner of a record. The owner is the node n if
+// worker is "", and otherwise a pull worker, which is listed by its host. taker returns "" for a node in a rollout
+// of workers, and for a worker in a rollout of nodes.
 func (w Watch) taker(n Node, worker string) string {
 	host, _, _ := strings.Cut(worker, ":")
 	if !w.IsWorker && worker == "" {
@@ -186,7 +194,8 @@ func (w Watch) taker(n Node, worker string) string {
 	return ""
 }
 
-// hasFailedAfter leaves out failures from before a restart, which stay in the list.
+// hasFailedAfter reports whether the breaker's last failure came after a restart. Failures from before the restart
+// stay in the list, and must not be blamed on the new release.
 func (b Breaker) hasFailedAfter(restart time.Time) bool {
 	margin := 2 * time.Second // the time of a restart is in whole seconds
 	if b.Crashed {

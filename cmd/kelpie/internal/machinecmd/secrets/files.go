@@ -13,14 +13,20 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/atomicfile"
 )
 
-// file belongs to root. A new one can also be read by its group, if it has one.
+// The files that hold a host's secrets are listed here, with the helpers that read and edit them. Redis or a node
+// may read such a file at any moment, and the power may fail during a change, so each write replaces the whole file
+// atomically. The operator may have changed a file's owner or added lines to it, so a write keeps the owner and the
+// mode, and an edit touches only the lines that it is about.
+
+// file is a file on a host. If it is created here, it belongs to root, and group may read it unless group is "".
 type file struct{ path, group string }
 
 func inRedis(name, group string) file { return file{"/etc/kelpie-redis/" + name, group} }
 
 var (
-	changeFile       = inRedis("next.json", "")
-	stagesFile       = inRedis("done", "") // see mark_done in the scripts
+	changeFile = inRedis("next.json", "")
+	// the stages of a change that this host has passed; see mark_done in secrets.sh
+	stagesFile       = inRedis("done", "")
 	variablesFile    = inRedis("application.env", "")
 	secureFile       = inRedis("secure", "redis")
 	machinesFile     = inRedis("machines", "")
@@ -43,7 +49,7 @@ func (h Host) has(f file) bool {
 	return err == nil
 }
 
-// read returns "" for a file that is missing.
+// read returns the text of a file, or "" if it is missing or cannot be read.
 func (h Host) read(f file) string {
 	text, _ := os.ReadFile(h.path(f))
 	return string(text)
@@ -51,7 +57,7 @@ func (h Host) read(f file) string {
 
 func (h Host) remove(f file) error { return os.Remove(h.path(f)) }
 
-// edit changes a file that must exist.
+// edit passes the text of an existing file through the edits, and writes the result if it differs.
 func (h Host) edit(f file, edits ...func(string) string) error {
 	before, err := os.ReadFile(h.path(f))
 	text := string(before)
@@ -64,7 +70,8 @@ func (h Host) edit(f file, edits ...func(string) string) error {
 	return h.write(f, text)
 }
 
-// write leaves the old file or the new one after a power cut. It keeps the owner and the mode of the old one.
+// write replaces a file atomically, so that a power cut leaves either the old or the new content. It keeps the
+// owner and the mode of an existing file, and follows a symbolic link.
 func (h Host) write(f file, text string) error {
 	path := h.path(f)
 	if target, err := filepath.EvalSymlinks(path); err == nil {
@@ -97,7 +104,8 @@ func (h Host) rights(f file) (owner, group int, _ fs.FileMode, _ error) {
 	return unchanged, group, 0o640, err
 }
 
-// byLine returns an edit that changes each line, and keeps its end. It drops a line that becomes empty.
+// byLine returns an edit that passes each line through change, and keeps its line ending. A line for which change
+// returns "" is dropped, unless it was empty before.
 func byLine(change func(line string) string) func(string) string {
 	return func(text string) string {
 		var all strings.Builder
@@ -111,7 +119,8 @@ func byLine(change func(line string) string) func(string) string {
 	}
 }
 
-// withLine returns an edit that replaces the lines with a prefix, or else appends one. "" deletes them.
+// withLine returns an edit that replaces each line that begins with prefix by line, or appends line if there is
+// none. If line is "", the edit deletes these lines.
 func withLine(prefix, line string) func(string) string {
 	return func(text string) string {
 		isFound := false

@@ -15,17 +15,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// Node is what the nodes of a host need. One of the three machines makes it, since a further node has no authority.
+// A change of secrets or of a machine must reach the clients of Redis too: the nodes of each host, and the file
+// application.env, from which the operator takes the variables for applications. A host that runs only nodes has no
+// certificate authority and no copy of the new secrets. So one of the three machines prepares a Node for each host
+// (ForNode), the command carries it over as JSON, and that host writes it into its files (SetNode).
+
+// Node holds the secrets and certificates that the nodes of one host need.
 type Node struct {
-	Passwords        map[string]string // by user; only new ones
+	Passwords        map[string]string // the new passwords by Redis user; empty outside of a change
 	RedisCAs         string
 	HTTPCAs          string
 	Certificate      string
-	Token, TokenLine string
-	OldTokens        []string
+	Token, TokenLine string   // the new first token, and its line for the token file
+	OldTokens        []string // hashes of the first tokens that it replaces
 }
 
-// ForNode returns what the nodes on an address need now.
+// ForNode returns what the nodes on the host with this address need now, including a new certificate if the
+// installation has authorities. It runs on one of the three machines.
 func (h Host) ForNode(address string) (n Node, err error) {
 	if h.has(changeFile) {
 		c, err := h.change()
@@ -35,7 +41,7 @@ func (h Host) ForNode(address string) (n Node, err error) {
 		delete(c.Passwords, "peer")
 		n.Passwords, n.Token, n.TokenLine, n.OldTokens = c.Passwords, c.Token, c.TokenLine, c.OldTokens
 		if hadIt := strings.Contains(h.read(stagesFile), c.ID+" node-begin\n"); hadIt && !strings.Contains(h.read(nodeTokens), access.HashOf(c.Token)) {
-			n.TokenLine = "" // it was revoked
+			n.TokenLine = "" // this machine had the new token and lacks it now, so it was revoked
 		}
 	}
 	if h.has(forHTTP.signer) {
@@ -45,8 +51,9 @@ func (h Host) ForNode(address string) (n Node, err error) {
 	return n, err
 }
 
-// SetNode writes the files of the nodes, and the variables for applications, for the first or the last
-// step of a change. In between, nodes that move to TLS also speak plain HTTP, and reach a plain Redis.
+// SetNode writes the files of this host's nodes, and the variables for applications. A change calls it twice: in
+// its first run, and with finishes set in the run with --finish. Between the two, nodes that move to TLS serve
+// plain HTTP too. The option "moving" in their address lets them reach a Redis that has no TLS yet.
 func (h Host) SetNode(n Node, kind string, finishes bool) (err error) {
 	if n.Certificate != "" {
 		err = errors.Join(h.write(nodeCertificate, n.Certificate), h.write(nodeAuthorities, n.HTTPCAs))
@@ -82,7 +89,7 @@ func (h Host) SetNode(n Node, kind string, finishes bool) (err error) {
 	})
 }
 
-// configs returns kelpie.yaml, and the files of further nodes with this Redis and with HTTP.
+// configs returns kelpie.yaml, and the settings files of the host's other nodes that use this Redis and serve HTTP.
 func (h Host) configs() []file {
 	all := []file{nodeConfig}
 	paths, _ := filepath.Glob(string(h) + "/etc/kelpie/*.yaml") // the pattern is valid
@@ -95,7 +102,8 @@ func (h Host) configs() []file {
 	return all
 }
 
-// setting returns a simple value of a node's configuration.
+// setting returns the value of a setting from the text of a kelpie.yaml. It understands only a value that stands on
+// the same line as its name.
 func setting(text, name string) string {
 	_, rest, _ := strings.Cut("\n"+string(plaintext.Decode([]byte(text))), "\n"+name+":")
 	line, _, _ := strings.Cut(rest, "\n")
@@ -103,7 +111,8 @@ func setting(text, name string) string {
 	return strings.Trim(value, "\"' \t\r")
 }
 
-// withOurCertificate leaves a node alone that has a certificate of the operator.
+// withOurCertificate returns an edit of a settings file that turns on HTTPS beside plain HTTP, or turns plain HTTP
+// off if finishes is true. It leaves a file alone that names a certificate of the operator's own.
 func withOurCertificate(finishes bool) func(string) string {
 	return func(text string) string {
 		if own := setting(text, "http_cert"); own != "" && own != nodeCertificate.path {
@@ -120,14 +129,16 @@ func withOurCertificate(finishes bool) func(string) string {
 	}
 }
 
+// firstToken is the name of the token with all roles that the installation creates.
 const firstToken = "first-token"
 
 func (h Host) firstTokens() []access.Token {
-	all, _ := access.ParseTokens([]byte(h.read(nodeTokens))) // the node skips wrong lines too
+	all, _ := access.ParseTokens([]byte(h.read(nodeTokens))) // the node skips invalid lines too
 	return slices.DeleteFunc(all, func(t access.Token) bool { return t.Name != firstToken })
 }
 
-// setFirstToken adds the new token beside the old one, or deletes the old one. It brings back none that was revoked.
+// setFirstToken adds the new first token beside the old one, or deletes the old one if finishes is true. If the
+// operator has revoked the first token, it adds no new one.
 func (h Host) setFirstToken(n Node, finishes bool) error {
 	switch {
 	case finishes:
@@ -143,6 +154,7 @@ func (h Host) setFirstToken(n Node, finishes bool) error {
 	return h.edit(nodeTokens, withLine(n.TokenLine, n.TokenLine))
 }
 
+// withVariables returns an edit of application.env that puts in the new token and the authorities of n.
 func (h Host) withVariables(n Node) func(string) string {
 	return func(text string) string {
 		if n.Token != "" {
@@ -156,7 +168,8 @@ func (h Host) withVariables(n Node) func(string) string {
 	}
 }
 
-// SetMachines writes the addresses of the three machines.
+// SetMachines puts new addresses of the three machines into all files that name them: the nodes' address of Redis,
+// the variables for applications, and the list of machines.
 func (h Host) SetMachines(addresses []string) error {
 	joined := func(before, after string) string { return before + strings.Join(addresses, after+","+before) + after }
 	err := h.editAddresses(func(a *address, _ bool) { a.sentinels = joined("", ":26379") })
@@ -174,7 +187,7 @@ func (h Host) SetMachines(addresses []string) error {
 	return h.write(machinesFile, strings.Join(addresses, "\n")+"\n")
 }
 
-// address is one of Redis on three machines.
+// address is the parsed form of an address such as redis+sentinel://USER:PASSWORD@SENTINELS/MASTER?OPTIONS.
 type address struct {
 	scheme, user, password, sentinels, master string
 	options                                   url.Values
@@ -182,7 +195,8 @@ type address struct {
 
 var addressParts = regexp.MustCompile(`(rediss?)\+sentinel://([^:@\s]+):([^@\s]+)@([^/\s]+)/([^?\s"]+)\??([^\s"]*)`)
 
-// editAddresses changes the address of the nodes, and that for applications. It keeps options of the operator.
+// editAddresses applies change to the two addresses of Redis on a host: the address that the nodes use, and the
+// address in the variables for applications. Options that the operator has added are kept.
 func (h Host) editAddresses(change func(a *address, isOfNodes bool)) error {
 	for _, f := range []file{nodeAddress, variablesFile} {
 		if f == variablesFile && !h.has(f) {

@@ -7,10 +7,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/certs"
 )
 
-// Authority has the files of one, for a machine whose own are damaged.
+// "kelpie machines apply" repairs certificates that are damaged or have expired. This is the side of that repair
+// which runs on the hosts. Check finds the bad files. Authorities exports the certificate authorities of a machine
+// on which they are intact, and Renew and RenewNode replace the bad files on a host. Certificates that the operator
+// has installed are never replaced.
+
+// Authority holds the contents of the two files of a certificate authority, for a machine whose own files are bad.
 type Authority struct{ Signer, Trusted string }
 
-// Authorities returns those of this machine by their purpose, renewed if they have expired.
+// Authorities returns the certificate authorities of this machine, keyed by their purpose. An expired authority is
+// returned renewed, but the files are not changed.
 func (h Host) Authorities() (map[string]Authority, error) {
 	all := map[string]Authority{}
 	for _, a := range authorities {
@@ -23,7 +29,7 @@ func (h Host) Authorities() (map[string]Authority, error) {
 	return all, nil
 }
 
-// Check returns facts for package plan.
+// Check returns the facts about this host's certificates, as the lines that package plan parses.
 func (h Host) Check(address string) (facts []string) {
 	if h.has(secureFile) {
 		if _, err := h.Authorities(); err == nil {
@@ -41,24 +47,27 @@ func (h Host) Check(address string) (facts []string) {
 	return facts
 }
 
-// isValid is true for any certificate of the operator, which Kelpie never replaces.
+// isValid reports whether a certificate verifies against the trusted authorities. A certificate that Kelpie did not
+// issue always counts as valid, so that it is never replaced.
 func (h Host) isValid(certificate, trusted file, address string) bool {
 	_, err := certs.Verify(h.read(certificate), h.read(trusted), address)
 	return err == nil || certs.IsForeign(h.read(certificate))
 }
 
-// hasExpiredAddress reports that the address of Redis has an authority of ours, and none that is valid.
+// hasExpiredAddress reports whether the nodes' address of Redis carries Kelpie's authorities in its option "ca",
+// and none of them is valid any more.
 func (h Host) hasExpiredAddress() bool {
 	parts := addressParts.FindStringSubmatch(h.read(nodeAddress))
 	if parts == nil {
 		return false
 	}
-	options, _ := url.ParseQuery(parts[6]) // the node reports a wrong address
+	options, _ := url.ParseQuery(parts[6]) // if the address is malformed, the node reports that
 	trusted := certs.FromInline(options.Get("ca"))
 	return trusted != "" && !certs.IsForeign(trusted) && certs.Valid(trusted) == ""
 }
 
-// Renew replaces the authorities and the certificate of Redis where they are not valid.
+// Renew replaces the authorities of this machine that are not valid by those in sound, which come from Authorities.
+// Then it issues a new certificate for Redis, unless the present one is valid.
 func (h Host) Renew(address string, sound map[string]Authority) error {
 	for _, a := range authorities {
 		if h.isValid(a.signer, a.trusted, "") {
@@ -78,7 +87,8 @@ func (h Host) Renew(address string, sound map[string]Authority) error {
 	return h.issue(forRedis, address, h, redisCertificate)
 }
 
-// RenewNode gives the nodes and the variables the present authorities, and replaces a certificate that is not valid.
+// RenewNode gives the nodes and the variables for applications the authorities in n, and replaces the node's
+// certificate if it is not valid.
 func (h Host) RenewNode(ip string, n Node) error {
 	if n.Certificate == "" {
 		return errors.New("the machine that was asked has no authority")

@@ -1,9 +1,14 @@
-// Package secrets changes the passwords, certificates and addresses in the files of one host. It runs
-// there as root, for the scripts of package hosts, which then make Redis and the nodes read the files.
-// Each function can be repeated after an interruption.
+// Package secrets changes the passwords, certificates and addresses in the files of one host. It runs on that host
+// as root. The shell scripts of "kelpie machines" call it during an installation, a move to TLS, a rotation of the
+// secrets or the replacement of a machine, and afterwards make Redis and the nodes read the files. Each function
+// can be repeated after an interruption.
 //
-// Redis and HTTP have an authority each. Jobs can read the key of their node, and Redis checks no
-// names, so with one authority a job could pose as the master.
+// A rotation must not lock anybody out, so it goes in this order: Begin makes the new secrets on one machine,
+// Accept lets each machine accept them beside the old secrets, SetNode makes the nodes use them, Sign switches to
+// the new certificate authorities, and Drop removes the old secrets.
+//
+// Redis and HTTP have separate authorities. A job can read the private key of its node, and Redis does not check
+// the names in a certificate. So with a single authority, a job could pose as the master.
 package secrets
 
 import (
@@ -19,7 +24,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 
-// Host is the root folder of a machine or of a further node. It is "" outside of tests.
+// Host is the folder below which the files of a host are found. It is "", the real root, except in tests.
 type Host string
 
 // The kinds of changes.
@@ -28,11 +33,11 @@ const (
 	Rotate = "rotate"
 )
 
-// authority names the files of one on each of the three machines.
+// authority names the files of a certificate authority, which each of the three machines has.
 type authority struct {
 	purpose string
-	signer  file // with its key
-	trusted file // the certificates of those that count now
+	signer  file // the certificate and the key with which new certificates are issued
+	trusted file // the certificates of all authorities that are trusted now
 }
 
 var (
@@ -41,7 +46,8 @@ var (
 	authorities = []authority{forRedis, forHTTP}
 )
 
-// change has the new secrets of a move to TLS or of a rotation, until that is finished.
+// change holds the new secrets of a move to TLS or of a rotation. It is stored in changeFile until the change is
+// finished.
 type change struct {
 	ID          string            `json:"id"`
 	Passwords   map[string]string `json:"passwords"`             // by user
@@ -52,20 +58,20 @@ type change struct {
 	GossipKey   string            `json:"gossip_key,omitempty"`
 }
 
-// NewPassword needs no quotes in any file or address.
+// NewPassword returns a random password of hex digits, which needs no quoting in any file or URL.
 func NewPassword() string {
 	var random [24]byte
 	rand.Read(random[:]) // never fails (crypto/rand)
 	return hex.EncodeToString(random[:])
 }
 
-// Begin makes the secrets of a change.
+// Begin makes the new secrets of a change, and writes them to changeFile. Nothing uses them yet.
 func (h Host) Begin(kind, id string) error {
 	c := change{ID: id, Passwords: map[string]string{"peer": NewPassword()}, Authorities: map[string]string{}}
 	if kind == Rotate {
 		c.Passwords = map[string]string{"kelpie": NewPassword(), "enqueue": NewPassword(), "reader": NewPassword()}
 		c.GossipKey = NewPassword()[:32]
-		for _, old := range h.firstTokens() { // one that was revoked does not come back
+		for _, old := range h.firstTokens() { // if the first token was revoked, no new one is made
 			c.Token, c.TokenLine = access.NewToken(*old.Caller)
 			c.OldTokens = append(c.OldTokens, old.Hash)
 		}
@@ -89,8 +95,9 @@ func (h Host) change() (c change, _ error) {
 	return c, nil
 }
 
-// Accept adds the new passwords and authorities to the present ones. A move to TLS also adds the
-// user peer, and the first certificate.
+// Accept adds the new passwords and authorities to the present ones. In a move to TLS it also issues the first
+// certificate of Redis, and adds the user peer, with which the Redis servers and Sentinels then log in to each
+// other.
 func (h Host) Accept(address string) error {
 	c, err := h.change()
 	if err != nil {
@@ -108,7 +115,8 @@ func (h Host) Accept(address string) error {
 	return errors.Join(err, h.Allow(c.Passwords, false))
 }
 
-// Sign makes the new authorities the ones that sign, and gives Redis a certificate.
+// Sign makes the new authorities issue certificates from now on, and issues a new certificate for this machine's
+// Redis.
 func (h Host) Sign(address string) error {
 	c, err := h.change()
 	for _, a := range authorities {
@@ -122,7 +130,7 @@ func (h Host) Sign(address string) error {
 	return h.issue(forRedis, address, h, redisCertificate)
 }
 
-// Drop leaves only the new passwords and authorities.
+// Drop removes the old passwords and authorities, so that only the new ones are accepted.
 func (h Host) Drop() error {
 	c, err := h.change()
 	if err != nil {
@@ -136,7 +144,8 @@ func (h Host) Drop() error {
 	return errors.Join(err, h.Allow(c.Passwords, true))
 }
 
-// Allow gives users of Redis and of the Sentinel a further password, or leaves them only that one.
+// Allow adds a password to each of the given users, in the ACL files of Redis and of the Sentinel. If only is true,
+// it also removes their other passwords.
 func (h Host) Allow(passwords map[string]string, only bool) error {
 	return errors.Join(h.edit(redisUsers, withPasswords(passwords, only)), h.edit(sentinelUsers, withPasswords(passwords, only)))
 }
@@ -149,7 +158,8 @@ func (h Host) issue(a authority, address string, to Host, f file) error {
 	return to.write(f, certificate)
 }
 
-// Reissue replaces the certificates in a copy of this machine's files by those for another address.
+// Reissue prepares a copy of this machine's files for a new host: it replaces the certificates in the copy by
+// certificates for the new host's address.
 func (h Host) Reissue(address string, copied Host) (err error) {
 	for f, a := range map[file]authority{redisCertificate: forRedis, nodeCertificate: forHTTP} {
 		if copied.has(f) {
@@ -159,7 +169,8 @@ func (h Host) Reissue(address string, copied Host) (err error) {
 	return err
 }
 
-// Install turns TLS on before anything runs. After a purge of the package it keeps the authorities.
+// Install sets up TLS on a machine on which nothing runs yet, so it does all stages of a move to TLS at once. If
+// the authorities exist already, as after a purge of the package, it keeps them.
 func (h Host) Install(address string) error {
 	isNew := !h.has(secureFile)
 	if isNew {
@@ -174,7 +185,7 @@ func (h Host) Install(address string) error {
 	return errors.Join(h.SetNode(n, TLS, false), h.SetNode(n, TLS, true), h.write(secureFile, ""))
 }
 
-// GossipKey returns the new key of a rotation.
+// GossipKey returns the new key for the gossip between nodes that a rotation has made.
 func (h Host) GossipKey() (string, error) {
 	c, err := h.change()
 	return c.GossipKey, err

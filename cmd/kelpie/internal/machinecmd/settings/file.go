@@ -1,7 +1,10 @@
-// Package settings composes the kelpie.yaml of each host from the operator's one file. It does no I/O.
+// Package settings composes the kelpie.yaml of each host from the one file in which the operator keeps the settings
+// of all nodes. It does no I/O.
 //
-// A host has one file, which may be edited by hand. So a new file of the operator is
-// merged into it: what differs from the file that was applied last is the host's own.
+// The operator's file cannot simply be copied to the hosts. Some settings belong to one host, such as its
+// addresses, and somebody may have edited a host's file by hand. So the operator's file is merged into the host's
+// file: see merge.go. This file reads and writes such files as lists of YAML nodes, which keeps the order and the
+// comments of the settings.
 package settings
 
 import (
@@ -20,16 +23,18 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// File has settings, in their order.
+// File is a list of settings, in the order in which they were written.
 type File []entry
 
 type entry struct{ key, value *yaml.Node }
 
 func (e entry) name() string { return e.key.Value }
 
-// ofHost are the settings that differ from host to host, and that the operator's file does not have.
+// ofHost names the settings that belong to one host. They are never taken from the operator's file.
 var ofHost = []string{"redis", "name", "state_dir", "gossip", "gossip_advertise", "http", "http_tokens", "http_cert", "http_key", "http_plain"}
 
+// nodeFlags returns the flags of "kelpie node" by the name of their setting. The type of a flag shows whether its
+// setting is a list or a secret.
 var nodeFlags = sync.OnceValue(func() map[string]pflag.Value {
 	all := map[string]pflag.Value{}
 	for _, f := range config.Settings(nodecmd.New().Flags()) {
@@ -38,7 +43,7 @@ var nodeFlags = sync.OnceValue(func() map[string]pflag.Value {
 	return all
 })
 
-// Parse reads a file without checking its values. path names it in an error.
+// Parse reads the text of a settings file without checking its values. path is used only in errors.
 func Parse(path, text string) (f File, _ error) {
 	decoded := plaintext.Decode([]byte(text))
 	if err := config.Parse(path, decoded).Err(); err != nil {
@@ -52,18 +57,19 @@ func Parse(path, text string) (f File, _ error) {
 		if f.has(pair[0].Value) {
 			return nil, fmt.Errorf("%s:%d: %s: is set twice", path, pair[0].Line, cli.Clip(pair[0].Value))
 		}
-		pair[0].Style = 0 // no quotes
+		pair[0].Style = 0 // write the name without quotes
 		f = append(f, entry{pair[0], pair[1]})
 	}
 	return f, nil
 }
 
-// Check reads the operator's file, and finds the faults that no host is needed for.
+// Check reads the operator's file, and reports the faults that can be found without a host. Settings that belong to
+// one host are left out, each with a warning.
 func Check(c *config.File) (f File, warnings []string, _ error) {
 	for _, name := range c.Remove(func(name string) bool { return slices.Contains(ofHost, name) }) {
 		warnings = append(warnings, fmt.Sprintf("%s: %s belongs to each host, so it is left out", c.Path, name))
 	}
-	c.Remove(isSecret) // they may name files of the hosts
+	c.Remove(isSecret) // they cannot be checked here, because they may name files on the hosts
 	c.Apply(nodecmd.New().Flags(), nodecmd.New().Flags())
 	c.Schedules(jobs.ScheduleFlags)
 	c.Limits()
@@ -84,16 +90,18 @@ func (f File) only(names ...string) File {
 
 func (f File) has(name string) bool { return len(f.only(name)) > 0 }
 
-// shared leaves out what belongs to one host.
+// shared returns the file without the settings that belong to one host.
 func (f File) shared() File {
 	return f.where(func(name string) bool { return !slices.Contains(ofHost, name) })
 }
 
-// String returns YAML in which each setting begins a line, as the scripts of the hosts need it.
+// String returns the file as YAML. Each setting begins a line, because the shell scripts on the hosts find settings
+// that way.
 func (f File) String() string {
 	var text bytes.Buffer
 	for _, e := range f {
-		one, _ := yaml.Dump(mapping(e.key, e.value), yaml.WithV4Defaults(), yaml.WithLineWidth(-1), yaml.WithCompactSeqIndent(false)) // it was YAML before
+		// cannot fail: the nodes came from YAML
+		one, _ := yaml.Dump(mapping(e.key, e.value), yaml.WithV4Defaults(), yaml.WithLineWidth(-1), yaml.WithCompactSeqIndent(false))
 		text.Write(one)
 	}
 	return text.String()
@@ -126,7 +134,8 @@ const (
 	headOfHost = "\n# These belong to this host. The command leaves them alone.\n"
 )
 
-// forHost returns a whole kelpie.yaml.
+// forHost returns the text of a whole kelpie.yaml: the shared settings, and then the settings that belong to the
+// host.
 func forHost(shared, own File) string {
 	bare := cli.Map(own, func(e entry) entry { return entry{withoutComments(e.key), withoutComments(e.value)} })
 	return headOfShared + shared.String() + headOfHost + File(bare).String()

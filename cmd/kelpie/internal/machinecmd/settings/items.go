@@ -11,17 +11,23 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// id names the smallest part that a host can have of its own: a queue, a command, a schedule, or a whole setting.
+// Suppose that somebody has added the queue "video" on one host, and the operator's file later adds the queue
+// "mail". If the setting queues were compared as a whole, that would be a conflict. So settings that are lists are
+// split into items, such as one queue or one schedule, and files are compared and merged item by item. The values
+// of items are normalized, so that two ways to write the same YAML count as equal.
+
+// id identifies an item. name is the name of a queue, a command, a schedule or the like, or "" if the item is a
+// whole setting.
 type id struct{ setting, name string }
 
-// item is such a part.
+// item is the smallest part of the settings in which a host can differ from the other hosts.
 type item struct {
 	id
-	value string     // the same for each way to write it
-	node  *yaml.Node // as an element of a list, if it has a name
+	value string     // normalized, for comparisons
+	node  *yaml.Node // for writing it back; a named item has the form of a list element
 }
 
-// plain returns a value on one line, without its style.
+// plain returns a YAML value on one line, in the same form however it was written.
 func plain(n *yaml.Node) string {
 	parts := cli.Map(n.Content, plain)
 	switch n.Kind {
@@ -35,13 +41,14 @@ func plain(n *yaml.Node) string {
 		return "{" + strings.Join(pairs, ", ") + "}"
 	}
 	isQuotedNumber := n.ShortTag() == "!!str" && (&yaml.Node{Kind: yaml.ScalarNode, Value: n.Value}).ShortTag() != "!!str"
-	if isQuotedNumber || strings.ContainsAny(n.Value, "\n\",[]{}") { // a payload keeps its types
+	if isQuotedNumber || strings.ContainsAny(n.Value, "\n\",[]{}") { // in a payload, "1" and 1 must stay different
 		return strconv.Quote(n.Value)
 	}
 	return n.Value
 }
 
-// items splits a setting. Secrets stay together, since their order counts, and they have no names to show.
+// items splits a setting into its items. A list of secrets stays one item, because their order matters, and because
+// they have no names that could be shown.
 func (e entry) items() []item {
 	_, isList := nodeFlags()[e.name()].(cli.ListValue)
 	if isSecret(e.name()) || !isList && e.name() != "schedules" && e.name() != "limits" {
@@ -58,7 +65,7 @@ func (e entry) split(n *yaml.Node) (all []item) {
 		}
 	case n.Kind == yaml.MappingNode && e.name() == "schedules":
 		var schedule struct{ Name string }
-		_ = n.Decode(&schedule) // the check of the host reports a wrong one
+		_ = n.Decode(&schedule) // if the schedule is malformed, the check on the host reports that
 		all = append(all, item{id{e.name(), schedule.Name}, plain(n), n})
 	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
@@ -78,7 +85,8 @@ func (e entry) split(n *yaml.Node) (all []item) {
 	return all
 }
 
-// items has the default queue unless the file names queues, so that a host's own queue does not take its place.
+// items returns the items of all settings. A file without the setting queues gets an item for the default queue, so
+// that a queue which one host adds comes beside the default queue, and does not replace it.
 func (f File) items() (all []item) {
 	for _, e := range f {
 		all = append(all, e.items()...)
@@ -89,7 +97,7 @@ func (f File) items() (all []item) {
 	return all
 }
 
-// index finds the items of a file. A missing one has the value "".
+// index holds the items of a file by their id. Looking up a missing item gives the value "".
 type index map[id]item
 
 func (f File) index() index {
@@ -100,7 +108,7 @@ func (f File) index() index {
 	return all
 }
 
-// idsOf returns those of some files, each once, in their order.
+// idsOf returns the ids of the items in the files, each once, in the order in which they first appear.
 func idsOf(files ...File) (ids []id) {
 	seen := map[id]bool{}
 	for _, f := range files {
@@ -114,8 +122,8 @@ func idsOf(files ...File) (ids []id) {
 	return ids
 }
 
-// combine returns a file with the items that pick chooses from some files. A setting is written as in the first
-// of them that has just its items.
+// combine builds a file from several files. For each id that occurs in them, pick returns the item to use, or the
+// zero item to leave it out.
 func combine(pick func(id) item, files ...File) (result File) {
 	var names []string
 	for _, e := range slices.Concat(files...) {
@@ -139,7 +147,9 @@ func sortedValues(items []item) []string {
 	return slices.Sorted(slices.Values(cli.Map(items, func(i item) string { return i.value })))
 }
 
-// entryOf returns no entry for a setting that has its default.
+// entryOf turns the items of one setting back into an entry. If one of the files has exactly these items, the entry
+// of the first such file is reused, with its style and comments. The result is empty for a setting that is left at
+// its default.
 func entryOf(name string, items []item, files []File) File {
 	for _, f := range files {
 		written := slices.DeleteFunc(f.only(name).items(), func(i item) bool { return i.setting != name })
@@ -157,7 +167,8 @@ func entryOf(name string, items []item, files []File) File {
 	return File{{scalar(name), list}}
 }
 
-// Difference is an item with two values. "" stands for none, and a secret is not shown.
+// Difference describes an item that has different values in two files. The value "" means that the item is missing,
+// and a secret is shown as "(secret)".
 type Difference struct {
 	Setting string `json:"setting"`
 	From    string `json:"from"`
@@ -180,7 +191,8 @@ func differenceOf(id id, from, to index) Difference {
 	return Difference{id.setting, from[id].shown(), to[id].shown()}
 }
 
-// Compare returns what changes from one file to another.
+// Compare returns the items that differ between two files. A different order of the queues also counts as a
+// difference.
 func Compare(from, to File) (all []Difference) {
 	before, after := from.index(), to.index()
 	for _, id := range idsOf(to, from) {

@@ -9,37 +9,47 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
-// Host has the files of one.
+// A new file of the operator is merged into the file of a host as in a three-way merge. Suppose that the last
+// applied file said "workers: 10", and somebody has since set "workers: 50" on vm2 alone. If the new file still
+// says 10, vm2 keeps its 50. If the new file says 20, vm2 gets 20, and the edit is reported as lost, so that the
+// command can ask first.
+//
+// The base of the merge is the file that was applied last, of which each host keeps a copy. An edit that all three
+// machines have alike also counts as part of the base.
+
+// Host is a host with its settings files parsed.
 type Host struct {
 	plan.Host
-	now     File // without those of ofHost
-	ofHost  File
-	applied File
+	now     File // its kelpie.yaml, without the settings named in ofHost
+	ofHost  File // those settings
+	applied File // the operator's file that was applied last
 }
 
-// Hosts are those of an installation.
+// Hosts are the hosts of an installation.
 type Hosts []Host
 
-// Read parses the files that a look has found.
+// Read parses the settings files in the facts of the hosts.
 func Read(all plan.Hosts) (hosts Hosts, _ error) {
 	for _, h := range all {
 		now, err := Parse(scripts.SettingsFile, h.Settings)
 		if err != nil {
 			return nil, cli.Errorf(cli.ExitConfig, `correct the file there; "kelpie config check" helps`, "%s: %w", h.Name, err)
 		}
-		applied, _ := Parse("", h.Applied) // without it, all counts as an edit by hand
+		applied, _ := Parse("", h.Applied) // without this file, all settings count as edits by hand
 		hosts = append(hosts, Host{h, now.shared(), now.only(ofHost...), applied})
 	}
 	return hosts, nil
 }
 
-// Own returns how the settings of a host differ from others.
+// Own returns how the settings of the host differ from usual.
 func (h Host) Own(usual File) []Difference { return Compare(usual, h.now) }
 
-// HasSettings is false for the file that the package brings.
+// HasSettings reports whether the host has settings. It is false for a new host, whose kelpie.yaml is missing or is
+// still the file from the package.
 func (h Host) HasSettings() bool { return h.IsConfigured || len(h.now) > 0 }
 
-// files returns those of the three machines, or of all hosts if none of these is installed.
+// files returns the settings of the configured ones among the three machines, or of all hosts if none of the three
+// is configured.
 func (all Hosts) files() (files []File) {
 	for _, h := range all {
 		if h.IsServer && h.IsConfigured {
@@ -76,8 +86,8 @@ func count(indexes []index, id id, value string) (n int) {
 	return n
 }
 
-// base returns the settings of a host that are not its own: those that were applied last, and the edits
-// that all three machines have alike.
+// base returns the base of the merge for a host: the settings that were applied last, updated by the edits that all
+// three machines have alike.
 func (all Hosts) base(h Host) File {
 	machines, now, applied := cli.Map(all.files(), File.index), h.now.index(), h.applied.index()
 	return combine(func(id id) item {
@@ -92,11 +102,13 @@ func (all Hosts) base(h Host) File {
 type Change struct {
 	plan.Settings
 	Differences []Difference
-	Lost        []Difference // edits by hand among them
-	Own         []Difference // from the file, afterwards
+	Lost        []Difference // those of the differences that overwrite an edit by hand
+	Own         []Difference // how the host still differs from the operator's file afterwards
 }
 
-// Apply merges the operator's file into that of a host. If both have changed an item, the operator's wins.
+// Apply merges the operator's file next into the file of a host. If an item has changed in both, the operator's
+// value wins. It refuses to change the setting prefix of an installed host, because the jobs are stored under that
+// prefix.
 func (all Hosts) Apply(next File, h Host) (c Change, _ error) {
 	next = next.withSecretsOf(h.now)
 	base := all.base(h)
@@ -111,7 +123,8 @@ func (all Hosts) Apply(next File, h Host) (c Change, _ error) {
 		return wanted[id]
 	}, next, h.now)
 	if queues := h.now.only("queues"); Compare(base.only("queues"), next.only("queues")) == nil && Compare(queues, merged.only("queues")) != nil {
-		merged = append(merged.where(func(name string) bool { return name != "queues" }), queues...) // in the host's own order
+		// keep the host's own order of the queues
+		merged = append(merged.where(func(name string) bool { return name != "queues" }), queues...)
 	}
 	c.Differences, c.Own = Compare(h.now, merged), Compare(next, merged)
 	after := merged.index()
@@ -134,10 +147,12 @@ func (x index) prefix() string {
 	return nodeFlags()["prefix"].String()
 }
 
-// noteOf is never empty, so that a host with a note can be told from one without.
+// noteOf returns the text of applied.yaml. It is never empty, so that a host on which an empty file was applied can
+// be told from a host on which none was.
 func noteOf(f File) string { return "# The last settings of the operator's file.\n" + f.String() }
 
-// ownOf returns what belongs to a host. A new one gets what the installation does not write for it.
+// ownOf returns the settings that belong to one host. For a new host it returns only those that the installation
+// does not write itself, taken from an installed host if there is one.
 func (all Hosts) ownOf(h Host) File {
 	if h.HasSettings() {
 		return h.ofHost
@@ -148,8 +163,9 @@ func (all Hosts) ownOf(h Host) File {
 	return File{{scalar("state_dir"), scalar("/var/lib/kelpie")}}
 }
 
-// ForNewHosts keeps a new host from getting the own settings of the machine that it copies. It does nothing
-// unless a file of the operator has been applied.
+// ForNewHosts returns the settings for hosts that have none yet. A new host would otherwise copy the whole file of
+// another machine, including the edits that were meant for that machine alone. The result is empty unless a file of
+// the operator has been applied before.
 func (all Hosts) ForNewHosts() map[string]plan.Settings {
 	given := map[string]plan.Settings{}
 	i := slices.IndexFunc(all, func(h Host) bool { return h.IsConfigured && h.Applied != "" })

@@ -11,15 +11,19 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/machinecmd/plan"
 )
 
-// saved is what a backup has: see internal/store/README.md.
+// If all three machines are lost, a backup of Redis alone would bring back the jobs, but not the settings that say
+// how to run them. So a backup also contains the settings of the hosts, without secrets. Save encodes them, and
+// Restore distributes them to the new hosts, whose names and number may differ from the old.
+
+// saved is the JSON that a backup contains. The format is described in internal/store/README.md.
 type saved struct {
-	Files []string    `json:"files"` // each once
+	Files []string    `json:"files"` // the texts of the settings; hosts with equal settings share one
 	Hosts []savedHost `json:"hosts"`
 }
 
 type savedHost struct {
 	Name string `json:"name"`
-	File int    `json:"file"` // its place in Files
+	File int    `json:"file"` // an index into Files
 }
 
 func withoutUser(name string) string { return name[strings.LastIndex(name, "@")+1:] }
@@ -41,8 +45,9 @@ func (all Hosts) Save() []byte {
 	return note
 }
 
-// Restore returns the settings of a backup for the hosts that have none. Each gets those of the old host with
-// its name, or else of the first that is left, or else those that most had.
+// Restore returns the settings from a backup for the hosts that have none. A host gets the settings of the old host
+// with the same name. Failing that, it gets those of the first old host that is not taken yet, and if all are
+// taken, the settings that most of the three machines had.
 func (all Hosts) Restore(note []byte) (given map[string]plan.Settings, warnings []string, _ error) {
 	var s saved
 	if json.Unmarshal(note, &s) != nil || len(s.Hosts) == 0 {
@@ -78,7 +83,7 @@ func (all Hosts) Restore(note []byte) (given map[string]plan.Settings, warnings 
 	return given, warnings, nil
 }
 
-// predecessors returns for each host the place of an old one, or -1.
+// predecessors returns, for each host, the index of the old host whose place it takes, or -1.
 func (all Hosts) predecessors(old []savedHost) []int {
 	taken := cli.Map(all, func(h Host) int {
 		return slices.IndexFunc(old, func(o savedHost) bool { return o.Name == withoutUser(h.Name) })

@@ -14,7 +14,12 @@ import (
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 )
 
-// secretsFolder is where a file without secrets expects those that stood in it.
+// A kelpie.yaml may contain secrets, such as a webhook's secret or the URL of a database. They must not appear in a
+// backup, in the output of "kelpie machines settings", or in a list of changes. So each secret is replaced by a
+// reference to a file, such as "file:/etc/kelpie/secrets/webhook_secret". The result is still a valid settings
+// file. If the operator applies it unchanged, each host keeps its real secret.
+
+// secretsFolder is the folder in the references that stand in for secrets.
 const secretsFolder = "/etc/kelpie/secrets/"
 
 func isSecret(name string) bool {
@@ -22,12 +27,13 @@ func isSecret(name string) bool {
 	return is
 }
 
-// isKnown is false for a misspelt setting, which may have a secret.
+// isKnown reports whether name is a setting of a node. The value of an unknown setting is never shown, because the
+// name may be a misspelling of a secret setting.
 func isKnown(name string) bool { return nodeFlags()[name] != nil || config.HasNoFlag(name) }
 
 // secretValue is one value of a secret setting.
 type secretValue struct {
-	host string // "HOST=" of a secret for webhooks
+	host string // the prefix "HOST=", if this is the secret for the webhooks to one host
 	text string
 }
 
@@ -54,7 +60,7 @@ func (e entry) secretValues() (all []secretValue) {
 	return all
 }
 
-// isPublic reports a value of a secret setting that is no secret.
+// isPublic reports whether a value of a secret setting reveals nothing, such as a reference to a file.
 func isPublic(name, text string) bool {
 	switch {
 	case config.IsReference(text):
@@ -67,9 +73,9 @@ func isPublic(name, text string) bool {
 	return name == "outbox" && strings.HasPrefix(text, "sqlite:")
 }
 
-// hidden returns the entry with the name of a file in the place of each secret.
+// hidden returns the entry with a reference to a file in the place of each secret.
 func (e entry) hidden() entry {
-	e = entry{withoutComments(e.key), withoutComments(e.value)} // a comment may have an old secret
+	e = entry{withoutComments(e.key), withoutComments(e.value)} // a comment may contain an old secret
 	if !isSecret(e.name()) {
 		return e
 	}
@@ -91,10 +97,12 @@ func (e entry) hidden() entry {
 	return entry{e.key, list}
 }
 
-// WithoutSecrets returns the file with the name of a file in the place of each secret, and without comments.
+// WithoutSecrets returns the file with a reference in the place of each secret. It also leaves out comments and
+// unknown settings, because they may contain secrets.
 func (f File) WithoutSecrets() File { return cli.Map(f.where(isKnown), entry.hidden) }
 
-// withSecretsOf undoes WithoutSecrets, so that the output of "kelpie machines settings" can be applied.
+// withSecretsOf undoes WithoutSecrets for one host: a setting that equals the hidden form of the host's own setting
+// gets the host's real value back. So the output of "kelpie machines settings" can be applied as it is.
 func (f File) withSecretsOf(host File) File {
 	return cli.Map(f, func(e entry) entry {
 		if own := host.only(e.name()); isSecret(e.name()) && len(own) > 0 && plain(own[0].hidden().value) == plain(e.value) {
@@ -117,7 +125,7 @@ func (i item) shown() string {
 // Secret is a file that a setting needs on each host.
 type Secret struct{ Setting, Path string }
 
-// Secrets returns those that the settings name.
+// Secrets returns the files of secrets that the settings of the hosts refer to.
 func (all Hosts) Secrets() (found []Secret) {
 	for _, e := range slices.Concat(cli.Map(all, func(h Host) File { return h.now })...) {
 		if e.name() == "gossip_key_file" {

@@ -1,5 +1,9 @@
 package scripts
 
+// Go code calls the shell functions of this folder by name. It uses these constants instead of string literals, so
+// that a misspelt name is a compile error, and not a failure on a host in the middle of a command. What a function
+// does and which arguments it takes is found in the .sh file that is named above its group.
+
 // The functions of 0-common.sh.
 const (
 	ReplaceFile = "replace_file"

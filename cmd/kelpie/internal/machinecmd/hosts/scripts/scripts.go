@@ -1,4 +1,7 @@
-// Package scripts has the shell functions that run on a host, and their names.
+// Package scripts embeds the shell functions that "kelpie machines" runs on the hosts, and declares their names.
+//
+// The functions are not installed on a host. Each call sends all their definitions by SSH, followed by one line
+// that calls a function. So they also work on an empty machine, and always match the operator's program.
 package scripts
 
 import (
@@ -21,19 +24,19 @@ var Text = sync.OnceValue(func() string {
 	return string(all)
 })
 
-// Files and units on a host.
+// Files and systemd units on a host that the Go code must know by name.
 const (
 	SettingsFile = "/etc/kelpie/kelpie.yaml"
-	ChangeFile   = "/etc/kelpie-redis/next.json"
-	TrialFile    = "/run/kelpie-machines.yaml" // settings that are being checked
+	ChangeFile   = "/etc/kelpie-redis/next.json" // the new secrets of an unfinished rotation or move to TLS
+	TrialFile    = "/run/kelpie-machines.yaml"   // settings that are being checked
 
 	StateDir      = "/var/lib/kelpie-machines"
-	InputFile     = StateDir + "/input"
-	KeptPackage   = StateDir + "/kelpie.deb"
-	CheckedBackup = StateDir + "/backup.rdb"
-	AppliedFile   = StateDir + "/applied.yaml" // the operator's last settings
-	FormerFile    = StateDir + "/former.yaml"  // kelpie.yaml before those
+	InputFile     = StateDir + "/input"        // what was uploaded for the current step
+	KeptPackage   = StateDir + "/kelpie.deb"   // a copy of the installed package, for new hosts
+	CheckedBackup = StateDir + "/backup.rdb"   // a backup that a restore has tested
+	AppliedFile   = StateDir + "/applied.yaml" // the settings that the operator applied last
+	FormerFile    = StateDir + "/former.yaml"  // kelpie.yaml as it was before those settings
 
-	UnfinishedPrefix = "unfinished-" // of notes
-	DetachedUnit     = "kelpie-step" // of RunDetached
+	UnfinishedPrefix = "unfinished-" // begins the file name of a note about an unfinished command
+	DetachedUnit     = "kelpie-step" // the unit in which RunDetached runs a script
 )
