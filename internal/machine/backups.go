@@ -14,20 +14,27 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// Each machine makes daily backups of its own, so they survive the loss of any one.
+// Each of the three machines makes a backup every night and keeps the last seven, so that the backups survive the
+// loss of any one machine. A systemd timer runs dailyBackup, which fetches a snapshot, preferably from a replica.
+//
+// The backups share their disk with Redis, which stops if that disk is full. So a backup never takes room that
+// Redis needs, and the keeper deletes older backups when the disk gets short. The newest backup that passes its
+// check is never deleted.
+
 const (
 	keptBackups  = 7
 	backupPrefix = "kelpie-"
-	sourceWithin = 10 * time.Minute // as after a boot
-	shortFor     = time.Minute      // then Redis gets the room of older backups
+	sourceWithin = 10 * time.Minute // how long to wait for a Redis that can send a snapshot, as after a boot
+	shortFor     = time.Minute      // after the disk was short for this long, older backups are deleted
 )
 
 func (h *host) backupDir() string { return filepath.Join(h.data, "backups") }
 
-// backups returns their paths, the oldest first.
+// backups returns the paths of the nightly backups, the oldest first.
 func (h *host) backups() []string { return filesIn(h.backupDir(), backupPrefix+"*.rdb") }
 
-// dailyBackup does nothing if there is one of today, so that no repeat pushes older days out.
+// dailyBackup makes today's backup, and leaves a note for the keeper if that fails. It makes none if today has one
+// already, so that repeated runs do not push out the backups of earlier days.
 func (h *host) dailyBackup(ctx context.Context) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()
@@ -63,14 +70,16 @@ func (h *host) makeBackup(ctx context.Context) error {
 		return err
 	}
 	h.say("has made the backup %s", made)
-	old := slices.DeleteFunc(h.backups(), func(path string) bool { return path == made }) // the clock may have been set back
+	// the new backup need not sort last, because the clock may have been set back
+	old := slices.DeleteFunc(h.backups(), func(path string) bool { return path == made })
 	for ; len(old) >= keptBackups; old = old[1:] {
 		h.deleteBackup(old[0], "seven newer ones are there")
 	}
 	return nil
 }
 
-// fetchFromAny asks another server if one fails, as in a failover. The next try of the unit is an hour away.
+// fetchFromAny writes a snapshot to path. If a server fails, as in a failover, it tries another, because systemd
+// repeats a failed backup only after an hour.
 func (h *host) fetchFromAny(ctx context.Context, path string) error {
 	order := append([]string{h.self}, h.others...)
 	for try := 1; ; try++ {
@@ -87,11 +96,12 @@ func (h *host) fetchFromAny(ctx context.Context, path string) error {
 	}
 }
 
-// roomBeside returns how much of the disk a Redis of this size does not need.
+// roomBeside returns how many bytes of the disk are left after the room that a Redis with this used memory needs.
 func (h *host) roomBeside(usedMemory int64) int64 { return h.disk().Free - neededFor(usedMemory) }
 
-// fetchBackup deletes older backups only after a first snapshot has shown that the source works, and
-// how much room it takes.
+// fetchBackup writes a snapshot of source to path. If the snapshot does not fit, it deletes older backups and
+// fetches again. So backups are deleted only after a first snapshot has shown that the source works, and how much
+// room is needed.
 func (h *host) fetchBackup(ctx context.Context, source *link, path string, room func() int64) error {
 	save := func() error {
 		f, err := os.Create(path)
@@ -110,7 +120,8 @@ func (h *host) fetchBackup(ctx context.Context, source *link, path string, room 
 	return err
 }
 
-// nodeSettings returns nil after an error: a backup without them is better than none.
+// nodeSettings returns the settings that go into a backup. After an error it returns nil, because a backup without
+// settings is better than no backup.
 func (h *host) nodeSettings() []byte {
 	if h.Settings == nil {
 		return nil
@@ -120,8 +131,8 @@ func (h *host) nodeSettings() []byte {
 	return settings
 }
 
-// spareBackups returns the nightly backups that are older than the newest one that passes its check now. One
-// from the future does not count as the newest, since a clock was wrong.
+// spareBackups returns the nightly backups that may be deleted: those older than the newest backup whose checksum
+// is right. A backup with a future date does not count as the newest, because its date comes from a wrong clock.
 func (h *host) spareBackups() []string {
 	all, today := h.backups(), backupPrefix+time.Now().Format(time.DateOnly)+"-9999"
 	for i, path := range slices.Backward(all) {
@@ -132,10 +143,11 @@ func (h *host) spareBackups() []string {
 	return nil
 }
 
-// freeFromBackups deletes the oldest backups if that frees so many bytes, and else none. It reports whether it has.
+// freeFromBackups deletes the oldest backups until the given number of bytes is freed, and returns true. If all
+// spare backups together are too small, it deletes none and returns false.
 func (h *host) freeFromBackups(bytes int64, why string) bool {
 	all := h.backups()
-	if len(all) == 0 || sizeOfAll(all[:len(all)-1]) < bytes { // this spares the reading
+	if len(all) == 0 || sizeOfAll(all[:len(all)-1]) < bytes { // a quick test, because spareBackups reads whole files
 		return false
 	}
 	spare := h.spareBackups()
@@ -155,7 +167,8 @@ func (h *host) deleteBackup(path, why string) {
 	h.report("delete a backup", remove(path))
 }
 
-// awaitBackupSource prefers the servers that answer quickly, and then those that come first in order.
+// awaitBackupSource waits until some Redis can send a snapshot, and returns its address. Among the replicas it
+// prefers those that answer quickly, and then the one that comes first in order.
 func (h *host) awaitBackupSource(ctx context.Context, order []string) (address string, usedMemory int64, _ error) {
 	sentinels, servers := h.links(sentinelPort, askTimeout), h.links(redisPort, askTimeout)
 	defer sentinels.close()
@@ -173,8 +186,8 @@ func (h *host) awaitBackupSource(ctx context.Context, order []string) (address s
 	}
 }
 
-// quickFirst moves the servers that answer slowly to the end. A snapshot would add to their trouble,
-// and hide it: a Redis that sends one is excused for being slow.
+// quickFirst moves the servers that answer slowly to the end. Sending a snapshot would make such a server slower
+// still. It would also hide the trouble, because the keeper excuses a slow Redis while it sends a snapshot.
 func quickFirst(ctx context.Context, addresses []string, servers links) []string {
 	var quick, others []string
 	for _, address := range addresses {
@@ -187,10 +200,11 @@ func quickFirst(ctx context.Context, addresses []string, servers links) []string
 	return append(quick, others...)
 }
 
-// answersQuickly asks several times, since a starved server answers at once while it has the CPU.
+// answersQuickly pings a server several times, because a server that is starved of CPU still answers at once in the
+// moments when it runs.
 func answersQuickly(ctx context.Context, server *link) bool {
 	const probes = 3
-	if server.ask(ctx, "ping").Err() != nil { // it opens the connection
+	if server.ask(ctx, "ping").Err() != nil { // not timed, because it opens the connection
 		return false
 	}
 	for range probes {
@@ -202,7 +216,8 @@ func answersQuickly(ctx context.Context, server *link) bool {
 	return true
 }
 
-// backupSource chooses a current replica, so that the master need not fork. It returns -1 without a master.
+// backupSource returns the index of the server to fetch from: a replica that is linked to the master, so that the
+// master need not fork, or else the master. It returns -1 if there is neither.
 func backupSource(addresses []string, infos []fields, master string) int {
 	if i := slices.IndexFunc(infos, func(f fields) bool { return f.isLinked() && f["master_host"] == master }); i >= 0 {
 		return i
@@ -213,7 +228,8 @@ func backupSource(addresses []string, infos []fields, master string) int {
 	return -1
 }
 
-// watchBackups has a goroutine of its own, since it may read whole backups.
+// watchBackups runs tendBackups each second. It has a goroutine of its own, because checking a backup reads the
+// whole file.
 func (k *keeper) watchBackups(ctx context.Context) {
 	var short streak
 	for sleep(ctx, time.Second) {
@@ -221,7 +237,7 @@ func (k *keeper) watchBackups(ctx context.Context) {
 	}
 }
 
-// tendBackups gives Redis the room of older backups after each minute of a short disk.
+// tendBackups deletes older backups each time the disk has been short for a minute, if that frees enough for Redis.
 func (h *host) tendBackups(short *streak, d health.Disk, now time.Duration) {
 	if short.add(d.Size > 0 && d.IsShort(), now) >= shortFor {
 		h.freeFromBackups(d.Needed-d.Free, "Redis needed the room")
@@ -229,8 +245,9 @@ func (h *host) tendBackups(short *streak, d health.Disk, now time.Duration) {
 	}
 }
 
-// backupFacts counts from the first start of the keeper while there is no backup. An operator who has
-// masked the timer wants none.
+// backupFacts describes the backups for the status. While there is no backup, their age counts from the first start
+// of the keeper, which the file backups-since records. It reports nothing if the timer is masked, because the
+// operator then wants no backups.
 func (h *host) backupFacts() (b health.Backup) {
 	if target, _ := os.Readlink(health.Root() + "/etc/systemd/system/kelpie-backup.timer"); target == os.DevNull {
 		return b
@@ -246,7 +263,7 @@ func (h *host) backupFacts() (b health.Backup) {
 	if info, err := os.Stat(newest); err == nil {
 		b.Hours = int(time.Since(info.ModTime()).Hours())
 	} else if b.Count == 0 {
-		_ = os.WriteFile(newest, nil, 0o600) // the facts name a disk that cannot be written
+		_ = os.WriteFile(newest, nil, 0o600) // a disk that cannot be written is reported elsewhere
 	}
 	return b
 }

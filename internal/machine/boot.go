@@ -15,8 +15,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// allowFailover is the time that the Sentinels get to replace a master. If it came back sooner, all
-// work would wait until it has loaded its data and a replica has copied them again.
+// systemd does not start Redis directly, but runs runServer, which first decides whether Redis may start and in
+// which role. A Redis that came up as a master with empty or outdated files would be copied by the replicas, and
+// confirmed jobs would be lost. So runServer asks the Sentinels and the other machines twice a second until it is
+// safe, and then replaces itself with redis-server. Meanwhile it tells the others what it waits for, which "kelpie
+// machines" shows.
+//
+// "Rule 3" and the like refer to the numbered rules in the package comment, in machine.go.
+
+// allowFailover is how long a restarting master stays away, so that the Sentinels can replace it. If it came back
+// sooner, all work would wait until it had loaded its data and a replica had copied them again.
 const allowFailover = 12 * time.Second
 
 var waitTexts = map[health.Wait]string{
@@ -31,21 +39,21 @@ var waitTexts = map[health.Wait]string{
 	health.WaitsDoubt:     `nothing shows whose files are newer; "kelpie machines" says what to do`,
 }
 
-// boot decides when Redis may start, and in which role.
+// boot is the state of runServer while it waits.
 type boot struct {
 	*host
 	sentinels links
 	servers   []*link // of the other machines
 
-	copy   *aof.Copy
-	survey survey
-	infos  []fields // of servers
+	copy   *aof.Copy // what this machine's files contain
+	survey survey    // the latest answers of the Sentinels
+	infos  []fields  // the latest INFO of each of servers
 	waits  health.Wait
 
-	failoverUntil time.Duration // by uptime, as the next one
-	restsSince    time.Duration
-	comparing     streak
-	lastingWait   health.Wait // an answer has shown that this copy must not serve
+	failoverUntil time.Duration // the uptime at which allowFailover ends
+	restsSince    time.Duration // the uptime at which makeRoom was first called, or 0
+	comparing     streak        // how long this machine has been comparing its files
+	lastingWait   health.Wait   // set for good once an answer has shown that this copy must not serve
 }
 
 func (h *host) runServer(ctx context.Context) error {
@@ -95,10 +103,11 @@ func (b *boot) wait(ctx context.Context) error {
 	}
 }
 
-// step returns why Redis must not start yet, or "".
+// step applies the rules to the latest answers. It returns why Redis must not start yet, or "" if it may start.
 func (b *boot) step() (health.Wait, error) {
 	if b.testWrite() != nil {
-		b.failoverUntil, b.comparing = uptime()+allowFailover, streak{} // a replica may have been allowed to take over
+		// start over, because a replica may have been allowed to take over meanwhile
+		b.failoverUntil, b.comparing = uptime()+allowFailover, streak{}
 		return health.WaitsDisk, nil
 	}
 	if !aof.Exists(b.aofDir()) && !b.hasFollowed() {
@@ -121,7 +130,8 @@ func (b *boot) step() (health.Wait, error) {
 	return b.asReplica()
 }
 
-// repairRole applies rule 6.
+// repairRole applies rule 6. If redis.conf is damaged, or the Sentinels name this machine as the master, it writes
+// the role that the Sentinels give into redis.conf.
 func (b *boot) repairRole() (health.Wait, error) {
 	master, _ := b.survey.newest()
 	switch {
@@ -133,10 +143,11 @@ func (b *boot) repairRole() (health.Wait, error) {
 	return "", b.setMaster(master)
 }
 
-// hasFollowed reports that this replica has found its master, and only rests.
+// hasFollowed reports whether this machine has already found its master, and only waits in makeRoom.
 func (b *boot) hasFollowed() bool { return b.restsSince != 0 }
 
-// asFormerMaster applies rule 4. It changes the role if the Sentinels name another master.
+// asFormerMaster applies rule 4 to a machine whose redis.conf says that it is the master. If the Sentinels name
+// another master, it makes this machine a replica.
 func (b *boot) asFormerMaster() (health.Wait, error) {
 	master, epoch := b.survey.newest()
 	b.copy.OfMaster = master == b.self
@@ -153,12 +164,13 @@ func (b *boot) asFormerMaster() (health.Wait, error) {
 	return b.compare(epoch)
 }
 
-// compare applies rule 5.
+// compare applies rule 5: it lets a former master start only if no replica turns out to have newer files.
 func (b *boot) compare(epoch int64) (health.Wait, error) {
 	others := b.otherCopies(b.survey)
 	if tails := unsearched(b.copy, others); tails != nil {
 		b.copy, b.comparing = aof.Read(b.aofDir(), tails...), streak{}
-		return cmp.Or(b.lastingWait, health.WaitsCopies), nil // the survey is too old now
+		// reading may have taken long, so ask the Sentinels again first
+		return cmp.Or(b.lastingWait, health.WaitsCopies), nil
 	}
 	if mayBeLost(b.copy, others, epoch) {
 		if err := b.keepCopy(b.copy); err != nil {
@@ -184,12 +196,15 @@ func (b *boot) compare(epoch int64) (health.Wait, error) {
 	return "", b.writeUnproven(open)
 }
 
-// mayFailOver is false if both replicas have restarted too, as after a power cut.
+// mayFailOver reports whether waiting for a failover makes sense. It does not if both replicas answer and cannot be
+// elected, because they have restarted too, as after a power cut.
 func mayFailOver(replicas []fields) bool {
 	return slices.ContainsFunc(replicas, func(r fields) bool { return !r.answers() || r.isElectable() || r.isMaster() })
 }
 
-// asReplica protects the files, which a copy from the master replaces, and the master's disk.
+// asReplica decides whether a replica may start. Once started, it may replace its files by a copy of the master's
+// data. So files that may be newer than the master's are kept first, and damaged files are moved aside only when a
+// master serves.
 func (b *boot) asReplica() (health.Wait, error) {
 	address, epoch := b.survey.newest()
 	var master fields
@@ -217,11 +232,13 @@ func (b *boot) asReplica() (health.Wait, error) {
 	return b.makeRoom(address)
 }
 
-// makeRoom lets a replica rest while a whole copy from the master may not fit on its disk.
+// makeRoom keeps a replica waiting, or deletes its old files, if a full copy of the master's data may not fit on
+// its disk. See copyspace.go.
 func (b *boot) makeRoom(master string) (health.Wait, error) {
 	if b.restsSince == 0 {
 		b.restsSince = uptime()
-		b.report("delete the last copy", remove(b.dump())) // Redis never loads it, and the next needs its room
+		// Redis never loads dump.rdb, and the next copy needs its room
+		b.report("delete the last copy", remove(b.dump()))
 	}
 	i := slices.Index(b.others, master)
 	other := b.others[1-i]
@@ -240,8 +257,9 @@ func (b *boot) makeRoom(master string) (health.Wait, error) {
 	return "", nil
 }
 
-// startRaiser starts the process that ends rule 3, so that this needs no keeper. A shell detaches
-// it, since Redis expects to know all its children.
+// startRaiser starts a process that runs raisePriority beside Redis, so that a replica becomes electable even if no
+// keeper runs. It is started through a shell that exits at once, because this process becomes Redis, which expects
+// to know all its children.
 func (h *host) startRaiser(ctx context.Context) error {
 	raise, err := ownCommand("raise", fmt.Sprint(os.Getpid()))
 	if err != nil {
@@ -252,7 +270,9 @@ func (h *host) startRaiser(ctx context.Context) error {
 	return cmd.Run()
 }
 
-// raisePriority ends rule 3 for the Redis with this process id. On a master it keeps waiting.
+// raisePriority ends rule 3 for the Redis with this process id: once that Redis is linked to a master and has
+// written its files, it gets the replica-priority 100. While that Redis is a master, raisePriority keeps waiting.
+// It returns if that Redis exits.
 func (h *host) raisePriority(ctx context.Context, pid string) error {
 	own := h.link(h.self, redisPort, askTimeout)
 	defer own.close()

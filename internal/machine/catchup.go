@@ -7,17 +7,21 @@ import (
 	"time"
 )
 
-// A replica syncs after each read from its master, and with TLS a read takes one record. The master makes a
-// record for each of its own syncs, so a replica with a slower disk falls ever further behind. If its link is
-// closed, the master sends the rest again from its backlog, in full records of 16 KB.
+// A replica with a slower disk than its master can fall ever further behind. It syncs its file after each read from
+// the master, and with TLS a read returns only one TLS record. The master sends a small record for each of its own
+// syncs, so the replica must sync as often as the master does.
 //
-// CLIENT PAUSE would help slower disks too, but can lose confirmed writes: see test/model/failover.pml.
+// The keeper of such a replica therefore closes its link to the master. The replica reconnects, and the master
+// sends the missing writes again from its backlog, now in full records of 16 KB, which take far fewer syncs.
+//
+// CLIENT PAUSE would also help disks that are slower still, but it can lose confirmed writes: see
+// test/model/failover.pml.
 const (
-	lagLimit    = 300 * time.Millisecond
-	fullRecords = 1 << 20 // bytes; a replica that applies so much within lagLimit has full records already
+	lagLimit    = 300 * time.Millisecond // a replica that is this far behind is lagging
+	fullRecords = 1 << 20                // bytes; a replica that applies this much within lagLimit gets full records already
 )
 
-// position is a place in the stream of replication.
+// position is a position in the replication stream.
 type position struct {
 	history string // the replication id
 	offset  int64
@@ -27,7 +31,7 @@ func (p position) isAfter(other position) bool {
 	return p.history == other.history && p.offset > other.offset
 }
 
-// progress is how far the servers have come at one moment.
+// progress holds the positions of the three servers at one moment.
 type progress struct {
 	master, own position
 	other       int64 // the offset of the other replica, or 0 if the master does not feed it
@@ -53,12 +57,14 @@ func progressOf(self string, own, master fields) progress {
 	return p
 }
 
-// closesLink compares two looks that are lagLimit apart. closed is where the master was at the last closing.
+// closesLink decides whether to close the link, from two measurements that are lagLimit apart. closed is the
+// master's position when the link was last closed: up to there, the replica gets full records already.
 func closesLink(before, now progress, closed position) bool {
 	lags := before.master.isAfter(now.own) && now.master.isAfter(now.own)
 	hasFullRecords := closed.isAfter(now.own) || now.own.offset-before.own.offset >= fullRecords
-	otherIsAsSlow := now.other > before.other && now.other < before.master.offset // then calls wait for both, which bounds the lag
-	fitsBacklog := now.master.offset-now.own.offset <= now.backlog/2              // else it may need a whole copy
+	// then calls wait for both replicas, which limits the lag
+	otherIsAsSlow := now.other > before.other && now.other < before.master.offset
+	fitsBacklog := now.master.offset-now.own.offset <= now.backlog/2 // otherwise the reconnect may need a full copy
 	return lags && !hasFullRecords && !otherIsAsSlow && fitsBacklog
 }
 

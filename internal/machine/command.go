@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/outage"
 )
 
+// Everything in this package is started through one command line, "kelpie-redis COMMAND". The systemd units use it
+// to run Redis, the Sentinel and the keeper, the installer to prepare a machine, and an operator for redis-cli or a
+// backup. kelpie-redis is a short script that runs "kelpie machines redis", which calls Run.
+
 const help = `Usage: kelpie-redis COMMAND
 
 Manages Redis on one of the three machines that the installer has set up. Run it as root.
@@ -35,12 +39,13 @@ The installer and the units use these:
   after server|keep     clean up after Redis or the keeper has ended
 `
 
-// Program has what only the higher layers of the program know.
+// Program holds functions that the caller supplies, because they need code from higher layers of Kelpie than this
+// package.
 type Program struct {
 	// Probes returns a sample call of each Redis command that nodes need in the namespace with this key prefix.
 	// The keeper passes them to ACL DRYRUN, to find permissions that the nodes' user lacks.
 	Probes func(prefix string) [][]any
-	// Settings returns those of this machine's node, for a backup.
+	// Settings returns the settings of this machine's node, in the form in which a backup stores them.
 	Settings func() ([]byte, error)
 	// NodeAnswers reports whether a node answers HTTP requests at an address.
 	NodeAnswers func(ctx context.Context, address string) bool
@@ -72,7 +77,7 @@ func Run(ctx context.Context, args []string, program Program, stdout, stderr io.
 	return 0
 }
 
-// command returns nil for a command line that is wrong.
+// command returns the function for a command line, or nil if the command line is wrong.
 func (h *host) command(args []string) func(context.Context) error {
 	if len(args) == 0 {
 		return nil
@@ -105,7 +110,8 @@ func ownCommand(args ...string) ([]string, error) {
 	return slices.Concat([]string{program, "machines", "redis"}, args), err
 }
 
-// become replaces this process.
+// become replaces this process with another program, which keeps the process id that systemd watches. It returns
+// only after a failure.
 func become(env []string, program string, args ...string) error {
 	path, err := exec.LookPath(program)
 	if err != nil {

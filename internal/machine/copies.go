@@ -17,20 +17,31 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// After a power cut, the files of the former master may lack writes that a replica still has. So before it serves
+// again, the master compares its copy of the data with the copies of both replicas (rule 5 in machine.go). The
+// keeper of each replica reads its own files, and publishes a description of them as a "post" (see sentinels.go).
+//
+// The decisions are here: judge says whether the former master may start, and rank says which replica should take
+// over if it may not. Where no comparison is possible, a machine saves its files in a folder kept-* before they can
+// be overwritten, so that an operator can still recover them.
+
 const (
-	waitForCopies = time.Minute
-	waitForOther  = 15 * time.Second // a replica waits for the other
-	waitForReader = 10 * time.Minute // while a keeper still reads its files
+	waitForCopies = time.Minute      // how long a former master waits for the replicas' descriptions
+	waitForOther  = 15 * time.Second // how long a replica waits for the other replica's description
+	waitForReader = 10 * time.Minute // replaces waitForCopies while a keeper is still reading its files
 )
 
-// verdict is the result of rule 5.
+// verdict is the result of judge.
 type verdict struct {
-	waits    health.Wait // "": the master serves
-	unproven []string    // it serves only because the time is over; these replicas may have more
+	waits    health.Wait // why the master must wait, or "" if it may serve
+	unproven []string    // the replicas that may have newer data, if the master serves only because its wait is over
 }
 
-// judge applies rule 5 to the copy of a former master. replicas has the posts of their keepers,
-// which are zero without an answer.
+// judge decides whether a former master with the copy own may serve. If one replica is newer, it may not. If each
+// replica is older, the same or damaged, it may. If nothing is known about a replica, the master waits 60 s, and
+// then serves anyway. If both replicas have a tail and still cannot be compared with own, the operator must decide.
+//
+// replicas holds the post of each replica's keeper, which is zero if that keeper was not heard.
 func judge(own *aof.Copy, replicas map[string]post, epoch int64, waited time.Duration) verdict {
 	var open []string
 	lacked, patience := 0, waitForCopies
@@ -52,7 +63,7 @@ func judge(own *aof.Copy, replicas map[string]post, epoch int64, waited time.Dur
 		open = append(open, address)
 	}
 	switch {
-	case lacked == len(replicas): // electing a replica loses writes if it is the one with the bad disk
+	case lacked == len(replicas): // electing a replica would lose writes if that replica is the one with the bad disk
 		return verdict{waits: health.WaitsDoubt}
 	case open != nil && waited < patience:
 		return verdict{waits: health.WaitsCopies}
@@ -60,8 +71,9 @@ func judge(own *aof.Copy, replicas map[string]post, epoch int64, waited time.Dur
 	return verdict{unproven: open}
 }
 
-// rank compares the copy of a replica with the post of the other replica's keeper. It gives no rank
-// while it may still learn more, since an operator would choose by it.
+// rank says how suitable a replica's copy own is for a new master, compared with the copy in the post of the other
+// replica's keeper. It returns 0, no rank, for a damaged or empty copy. It also returns 0 while the comparison may
+// still get a result, because an operator would choose a master by the rank.
 func rank(own *aof.Copy, other post, epoch int64, waited time.Duration) health.Rank {
 	if own == nil || own.Damage != "" || own.Empty {
 		return 0
@@ -91,7 +103,8 @@ func (s survey) successor(others []string, own *aof.Copy, waited time.Duration) 
 	return rank(own, s.keepers[others[1-i]], epoch, waited)
 }
 
-// unsearched returns the tails of all copies if own has not searched for one of them, and else nil.
+// unsearched returns the tails of the other copies if own has yet to be searched for at least one of them, so that
+// the caller can read its files again. Otherwise it returns nil.
 func unsearched(own *aof.Copy, others []*aof.Copy) (tails []aof.Tail) {
 	for _, c := range others {
 		if c != nil && c.Tail != "" && c.Tail != own.Tail && !slices.Contains(tails, c.Tail) {
@@ -104,7 +117,8 @@ func unsearched(own *aof.Copy, others []*aof.Copy) (tails []aof.Tail) {
 	return tails
 }
 
-// mayBeLost reports that own could be replaced by a copy that it cannot be compared with.
+// mayBeLost reports whether some other copy cannot be compared with own. If that copy wins, it overwrites own,
+// which may have been the newer.
 func mayBeLost(own *aof.Copy, others []*aof.Copy, epoch int64) bool {
 	return slices.ContainsFunc(others, func(c *aof.Copy) bool {
 		return c != nil && c.Damage == "" && c.Tail != "" && own.Compare(c, epoch) == aof.Incomparable
@@ -118,12 +132,14 @@ func (h *host) otherCopies(s survey) []*aof.Copy {
 // keptPattern matches the folders of copies that were set aside. Only an operator deletes them.
 const keptPattern = "kept-*"
 
-// keptDir has the same name for the same copy, so a step that is repeated keeps it only once.
+// keptDir returns the folder in which a copy is kept. The name is derived from the content, so a step that is
+// repeated keeps the same copy only once.
 func (h *host) keptDir(c *aof.Copy) string {
 	return filepath.Join(h.data, fmt.Sprintf("kept-%08x", uint32(xxhash.Sum64String(fmt.Sprint(c.Tail, c.End, c.Damage)))))
 }
 
-// keepCopy saves the files by hard links, which take no room until Redis deletes the files.
+// keepCopy saves the append-only files in a folder kept-*. It uses hard links, which take no room until Redis
+// deletes the originals.
 func (h *host) keepCopy(c *aof.Copy) error {
 	dir := h.keptDir(c)
 	if _, err := os.Stat(dir); err == nil {
@@ -143,7 +159,8 @@ func (h *host) keepCopy(c *aof.Copy) error {
 	return errors.Join(os.Rename(draft, dir), atomicfile.SyncDir(h.data))
 }
 
-// moveAside leaves the machine without data.
+// moveAside moves damaged files into a folder kept-*, so that Redis starts empty and copies the data from the
+// master.
 func (h *host) moveAside(c *aof.Copy) error {
 	dir := h.keptDir(c)
 	for n := 2; aof.Exists(dir); n++ {
@@ -153,8 +170,9 @@ func (h *host) moveAside(c *aof.Copy) error {
 	return errors.Join(os.Rename(h.aofDir(), dir), atomicfile.SyncDir(h.data))
 }
 
-// unproven has the copy with which a master has started, for each replica that may have had more.
-// Such a replica keeps its files when it boots. It leaves the list once it follows the master.
+// unproven lists the replicas with which a master could not compare its files before it started. For each replica's
+// address it holds the copy with which the master started. When such a replica boots, it compares its files with
+// that copy, and keeps them if they may be newer. A replica leaves the list once it follows the master.
 type unproven map[string]*aof.Copy
 
 func (h *host) unprovenFile() string { return filepath.Join(h.data, "unproven.json") }
@@ -174,7 +192,7 @@ func (h *host) writeUnproven(u unproven) error {
 	return writeFile(h.unprovenFile(), string(text))
 }
 
-// remove accepts a file that is missing.
+// remove deletes a file. It is no error if the file is missing.
 func remove(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -8,14 +8,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// Twice a second, the keeper gathers what it knows about the three machines into an observation, and asks the
+// methods here what to do. Should it stop its own Redis or Sentinel, so that systemd restarts it? Should it refuse
+// new jobs because disks are full, or rewrite the append-only file? A wrong decision can stop a healthy cluster, so
+// these methods do no I/O and can be tested with made-up observations. keeper.go carries out their decisions.
+
 const (
-	giveWayEvery   = time.Hour
-	wrongRoleAfter = 15 * time.Second
-	rewriteEvery   = 30 * time.Second
-	idleCPU        = 10 // percent
+	giveWayEvery   = time.Hour        // a slow master is stopped at most this often
+	wrongRoleAfter = 15 * time.Second // how long Redis may keep a wrong role before it is stopped
+	rewriteEvery   = 30 * time.Second // the least time between two rewrites that the keeper starts
+	idleCPU        = 10               // percent; a Redis that uses less CPU is not slow from its own work
 )
 
-// observation is all that the keeper knows at one moment. Its methods decide, and do no I/O.
+// observation is all that the keeper knows at one moment.
 type observation struct {
 	survey
 	self   string
@@ -24,26 +29,28 @@ type observation struct {
 	facts  health.Facts
 	own    fields            // INFO of this machine's Redis
 	config fields            // some of its settings
-	peers  map[string]fields // INFO of the others, by address
+	peers  map[string]fields // INFO of the other two Redis servers, by address
 	dump   dumpState
 
 	wasBusy      bool          // a rewrite or a copy may have caused some of the slow seconds
 	wrongRoleFor time.Duration // how long hasWrongRole has held
-	sinceRewrite time.Duration // that the keeper has asked for
+	sinceRewrite time.Duration // since the keeper last started a rewrite
 }
 
-// isTheMaster reports that this Redis serves, and that the Sentinels name it.
+// isTheMaster reports whether this Redis serves as a master, and the Sentinels name it as the master.
 func (s observation) isTheMaster() bool {
 	master, _ := s.newest()
 	return s.own.serves() && master == s.self
 }
 
-// isReplaced reports a master beside the real one. A full Redis 7.0 refuses the Sentinels' order to follow.
+// isReplaced reports whether this Redis still acts as a master, although both other Sentinels name another master
+// that serves. That happens because a full Redis 7.0 refuses the Sentinels' order to become a replica.
 func (s observation) isReplaced() bool {
 	return s.own.isMaster() && s.peers[s.namedBy(s.others)].serves()
 }
 
-// isDemoted reports that the master that the Sentinels name runs as a replica, as with an older redis.conf.
+// isDemoted reports whether the Sentinels name this machine as the master, while its Redis runs as a replica
+// without a link. That happens if Redis has started with an outdated redis.conf.
 func (s observation) isDemoted() bool {
 	master, _ := s.newest()
 	return master == s.self && s.own.answers() && !s.own.isMaster() && !s.own.isLinked()
@@ -62,7 +69,7 @@ const (
 	stopSlow     stopReason = "it is a slow master, and both replicas are quick"
 )
 
-// stopsRedis returns "" if Redis goes on.
+// stopsRedis returns why this machine's Redis must be stopped, or "" if it may keep running.
 func (s observation) stopsRedis() stopReason {
 	switch {
 	case s.wrongRoleFor > wrongRoleAfter && s.isDemoted():
@@ -70,7 +77,8 @@ func (s observation) stopsRedis() stopReason {
 	case s.wrongRoleFor > wrongRoleAfter:
 		return stopReplaced
 	case s.dump == notRewritten && s.own.isLinked() && s.own.rewriteFailed() && s.own["aof_rewrite_in_progress"] != "1":
-		// With priority 0 it would still confirm writes, and a replica that lacks them would be elected.
+		// This replica has copied the data, but cannot write them to its disk. Setting its priority to 0 is not
+		// enough: it would still confirm writes, and the other replica, which may lack them, would be elected.
 		return stopNoFile
 	case s.facts.Copies >= health.ManyCopies && s.facts.Disk.IsShort() && !s.own.isLoading():
 		return stopNoRoom
@@ -80,16 +88,18 @@ func (s observation) stopsRedis() stopReason {
 	return ""
 }
 
-// isSlow is stricter about slow answers than the status is. The others must see them too, since
-// the keeper itself may be the slow one.
+// isSlow reports whether this Redis is slow enough to be replaced as the master. A slow disk is enough. Slow
+// answers need more proof than the status asks for: Redis must use little CPU, and both other keepers must have
+// seen slow answers too, because this keeper itself may be what is slow.
 func (s observation) isSlow() bool {
 	p := s.facts.Pace
 	seenLate := !slices.ContainsFunc(s.others, func(m string) bool { return s.keepers[m].Late[s.self] < health.Often })
 	return p.Sickness() == health.SlowDisk || p.Sickness() == health.Starved && p.CPU < idleCPU && seenLate && !s.replicaLacksCPU()
 }
 
-// replicaLacksCPU reports a replica that mostly waits for a CPU too, as when all three share an
-// overloaded host. It is quick only because it has less to do.
+// replicaLacksCPU reports whether a replica also spends much time waiting for a CPU, as when all three machines
+// share an overloaded host. Such a replica is quick only because it has less to do, so it would not be a better
+// master.
 func (s observation) replicaLacksCPU() bool {
 	return slices.ContainsFunc(s.others, func(m string) bool {
 		p := s.keepers[m].Pace
@@ -97,6 +107,8 @@ func (s observation) replicaLacksCPU() bool {
 	})
 }
 
+// replicasAreFit reports whether either replica could take over now: both are linked, electable and quick, their
+// keepers report no fault, and their Sentinels are ready.
 func (s observation) replicasAreFit() bool {
 	for _, m := range s.others {
 		info, v := s.peers[m], s.views[m]
@@ -138,8 +150,9 @@ func (s observation) tiltHidesDeadMaster() bool {
 	return own.rests && !hasMarkedMaster && hasLostLink && isMasterSilent
 }
 
-// brakes reports whether new jobs must be refused, so that the others can still run and be purged.
-// One full disk stops only its own machine.
+// brakes reports whether the master must refuse new jobs (the "brake", see disk.go), so that the existing jobs can
+// still run or be purged. It does so when two of the three disks have less than 256 MB free, and until two have 320
+// MB again. One full disk is no reason, because it stops only its own machine.
 func (s observation) brakes() bool {
 	limit := int64(brakeBelow)
 	if s.facts.Braking {
@@ -154,27 +167,27 @@ func (s observation) brakes() bool {
 	return s.isTheMaster() && full >= 2
 }
 
-// rewrites reports that the file should be rewritten now. Redis itself would wait until it has
-// doubled, and up to an hour after a failure.
+// rewrites reports whether the append-only file should be rewritten now, to free disk space or to repeat a failed
+// rewrite. Redis itself would wait until the file has doubled, and up to an hour after a failure.
 func (s observation) rewrites() bool {
 	if s.own["aof_enabled"] != "1" || s.own.movesAllData() || s.sinceRewrite < rewriteEvery {
 		return false
 	}
 	memory := s.own.number("used_memory")
 	if s.facts.Disk.IsShort() && s.own.number("aof_current_size") > 2*memory {
-		return true // as after a purge
+		return true // the file is much larger than the data, as after a purge
 	}
 	return s.own.rewriteFailed() && s.facts.Disk.Free > memory+spareRoom
 }
 
-// removesDump reports that the append-only file has all that dump.rdb has.
+// removesDump reports whether dump.rdb can be deleted, because the append-only files contain all its data.
 func (s observation) removesDump() bool {
 	isWritten := s.own["aof_enabled"] == "1" && !s.own.movesAllData() && !s.own.rewriteFailed()
 	return (s.own.isLinked() || s.own.serves()) && (s.dump == leftOver || s.dump == notRewritten && isWritten)
 }
 
-// missingSettings returns the names and values of what the redis.conf of an earlier release lacks. It leaves
-// what an operator has chosen, if the keeper can work with it.
+// missingSettings returns the arguments of a CONFIG SET for settings that the redis.conf of an earlier release
+// lacks. A value that an operator has chosen stays, if the keeper can work with it.
 func (s observation) missingSettings() (pairs []any) {
 	if s.config["repl-diskless-sync-delay"] == "0" {
 		pairs = append(pairs, "repl-diskless-sync-delay", 1)
@@ -191,7 +204,9 @@ func (s observation) missingSettings() (pairs []any) {
 	return pairs
 }
 
-// readsCopy reports that this replica's files may have to be compared. An ordinary failover needs no reading.
+// readsCopy reports whether this replica should read its files, so that they can be compared with the other copies.
+// That is needed when the master is gone, and either no replica can be elected or the former master waits to start.
+// An ordinary failover needs no reading.
 func (s observation) readsCopy() bool {
 	master, _ := s.newest()
 	if master == "" || master == s.self || s.peers[master].isMaster() || s.own.isLinked() || s.own.isMaster() {
@@ -202,13 +217,15 @@ func (s observation) readsCopy() bool {
 	return noElection || waits != "" && waits != health.WaitsSentinels
 }
 
-// offersItself reports that this replica may be elected in place of a master that stands back.
+// offersItself reports whether this replica should make itself electable. It should if its copy is the newest among
+// the replicas, and the former master has declared that it cannot serve.
 func (s observation) offersItself() bool {
 	master, _ := s.newest()
 	return s.facts.Successor == health.Newest && s.boots[master].Waits.StandsBack() && s.own["slave_priority"] == "0" && !s.own.isLoading()
 }
 
-// storesFacts chooses one keeper to write the facts into Redis: the master's, or else the first.
+// storesFacts reports whether this keeper is the one that writes the facts of all machines into Redis. That is the
+// master's keeper or, if it is not heard, the keeper whose address sorts first.
 func (s observation) storesFacts() bool {
 	master, _ := s.newest()
 	if _, isHeard := s.keepers[master]; isHeard {

@@ -14,24 +14,35 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// Redis exits when it cannot write to its disk, and if that happens on two machines, nobody can even purge jobs to
+// make room. So the keeper acts before the disks are full:
+//
+//   - It reports a disk as short if the free room is less than twice the used memory plus 512 MB.
+//   - It limits the size of a running rewrite, so that the rewrite fails instead of Redis.
+//   - If two disks have less than 256 MB free, it applies the "brake": it sets the master's maxmemory to a tiny
+//     value, so that Redis refuses new jobs as if it were full. Existing jobs can still run and be purged.
+//
+// The decisions are in decide.go. The code here measures the disk, and carries them out.
+
 const (
-	brakeBelow   = 256 << 20 // bytes free
-	releaseAbove = 320 << 20 // not much more: a purge may free little, and the end of a rewrite may brake for a moment
-	spareRoom    = 64 << 20  // that a rewrite must leave
+	brakeBelow = 256 << 20 // bytes free
+	// only a little more, because a purge may free little, and the end of a rewrite may brake for a moment
+	releaseAbove = 320 << 20
+	spareRoom    = 64 << 20 // what a rewrite must leave free
 )
 
-// neededFor returns the free room that a Redis needs for a rewrite and a whole copy. It is more than
-// the brake needs, so that the problem comes first.
+// neededFor returns the free room that a Redis needs for a rewrite and a full copy. It is more than brakeBelow, so
+// that a short disk is reported before new jobs are refused.
 func neededFor(usedMemory int64) int64 { return 2*usedMemory + 2*brakeBelow }
 
-// temporaryFiles are those of a rewrite or a copy that runs, or that was killed.
+// temporaryFiles returns the files of a rewrite or a copy that is running, or was killed.
 func (h *host) temporaryFiles() []string {
 	return append(filesIn(h.data, "temp-*"), filesIn(h.aofDir(), "temp-*")...)
 }
 
 // filesIn returns the paths of the files in dir whose names match.
 func filesIn(dir, pattern string) (paths []string) {
-	entries, _ := os.ReadDir(dir) // a missing folder has none
+	entries, _ := os.ReadDir(dir) // a missing folder contains no files
 	for _, e := range entries {
 		if ok, _ := filepath.Match(pattern, e.Name()); ok {
 			paths = append(paths, filepath.Join(dir, e.Name()))
@@ -40,7 +51,7 @@ func filesIn(dir, pattern string) (paths []string) {
 	return paths
 }
 
-// removeTemporaryFiles must not run beside Redis.
+// removeTemporaryFiles deletes what a killed Redis has left behind. It must not be called while Redis runs.
 func (h *host) removeTemporaryFiles() {
 	for _, path := range h.temporaryFiles() {
 		h.report("delete a temporary file", os.RemoveAll(path))
@@ -69,37 +80,42 @@ func (h *host) space() health.Disk {
 	}
 	return health.Disk{
 		Free: int64(s.Bavail) * int64(s.Bsize), Size: int64(s.Blocks) * int64(s.Bsize),
-		NoInodes: s.Files > 0 && s.Ffree == 0, // some file systems count none
+		NoInodes: s.Files > 0 && s.Ffree == 0, // some file systems report no inodes at all
 	}
 }
 
-// disk counts temporary files as free, so that a rewrite changes no verdict.
+// disk is like space, but counts temporary files as free room, so that a running rewrite does not make the disk
+// look short.
 func (h *host) disk() health.Disk {
 	d := h.space()
 	d.Free += sizeOfAll(h.temporaryFiles())
 	return d
 }
 
-// testWrite returns the error of the system, such as "read-only file system".
+// testWrite writes and deletes a small file. If that fails, it returns the bare error of the system, such as
+// "read-only file system".
 func (h *host) testWrite() error {
 	path := filepath.Join(h.data, "test-write")
-	err := errors.Join(os.WriteFile(path, []byte("test"), 0o600), remove(path)) // the keeper and a boot may both do this
+	// the keeper and a starting Redis may both do this, so the file may be gone already
+	err := errors.Join(os.WriteFile(path, []byte("test"), 0o600), remove(path))
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno
 	}
 	return err
 }
 
-// dumpState says what the file dump.rdb means.
+// dumpState says what the presence of dump.rdb means. A replica receives a full copy of the master's data in that
+// file, loads it, and then rewrites its append-only files. Until that rewrite has succeeded, those files are
+// outdated.
 type dumpState int
 
 const (
-	noDump       dumpState = iota // there is none, or the operator has saved it
+	noDump       dumpState = iota // there is no such file, or the operator has made it with SAVE
 	leftOver                      // the append-only files are newer
 	notRewritten                  // a restart would load older data than Redis has
 )
 
-// dumpState needs an INFO that was asked for after dump was read.
+// dumpState classifies dump.rdb, whose file info is dump or nil. info must have been requested after dump was read.
 func (h *host) dumpState(dump os.FileInfo, info fields) dumpState {
 	if dump == nil {
 		return noDump
@@ -107,18 +123,19 @@ func (h *host) dumpState(dump os.FileInfo, info fields) dumpState {
 	if saved := time.Unix(info.number("rdb_last_save_time"), 0); info.number("rdb_saves") > 0 && dump.ModTime().Sub(saved).Abs() < time.Minute {
 		return noDump
 	}
-	files, _ := aof.List(h.aofDir()) // without a manifest it has no base
+	files, _ := aof.List(h.aofDir()) // without a manifest, files.Base is ""
 	if base, err := os.Stat(files.Base); err == nil && base.ModTime().After(dump.ModTime()) {
 		return leftOver
 	}
 	return notRewritten
 }
 
-// rewriteLimit returns how large the file of a rewrite may become, if this much is free without it.
+// rewriteLimit returns how large the file of a rewrite may grow. free is the room that would be free without that
+// file.
 func rewriteLimit(free int64) int64 { return free - min(spareRoom, free/2) }
 
-// limitRewrite keeps the child process that rewrites from filling the disk, which would end Redis.
-// A rewrite that reaches the limit fails, and Redis deletes its file.
+// limitRewrite keeps the child process of a rewrite from filling the disk, which would end Redis. It sets a limit
+// on the size of that process's files. A rewrite that reaches the limit fails, and Redis deletes its file.
 func (h *host) limitRewrite(info fields) {
 	const prefix = "temp-rewriteaof-"
 	redisPID := info.number("process_id")
@@ -134,18 +151,20 @@ func (h *host) limitRewrite(info fields) {
 	}
 }
 
-// emptyDump gives a rewrite the room of the copy that Redis has just loaded. The empty file still
-// shows that this rewrite is the first.
+// emptyDump truncates a dump.rdb that Redis has loaded already, so that the rewrite can use its room. The file is
+// not deleted, because its presence still shows that the append-only files are outdated.
 func (h *host) emptyDump(info fields) {
 	if dump, err := os.Stat(h.dump()); err == nil && dump.Size() > 0 && h.dumpState(dump, info) == notRewritten {
 		h.report("empty dump.rdb", os.Truncate(h.dump(), 0))
 	}
 }
 
-// savedMaxmemory is the file with the operator's value, which the brake replaces. It is written
-// beforehand, while the disk has room.
+// savedMaxmemory returns the path of the file that keeps the operator's maxmemory while the brake replaces it. The
+// keeper writes that file in advance, while the disk still has room.
 func (h *host) savedMaxmemory() string { return filepath.Join(h.data, "maxmemory") }
 
+// brake makes Redis refuse new jobs. It fails if the operator's maxmemory was not saved, because it could then not
+// be restored.
 func (h *host) brake(ctx context.Context, own *link) error {
 	if readText(h.savedMaxmemory()) == "" {
 		return errors.New("maxmemory could not be saved")
@@ -153,7 +172,8 @@ func (h *host) brake(ctx context.Context, own *link) error {
 	return own.ask(ctx, "config", "set", "maxmemory", health.Brake).Err()
 }
 
-// release also rewrites redis.conf, since a Sentinel may have stored the brake there.
+// release ends the brake. If a Sentinel has made Redis write its configuration meanwhile, redis.conf contains the
+// brake too, and release has it written again.
 func (h *host) release(ctx context.Context, own *link) error {
 	if err := own.ask(ctx, "config", "set", "maxmemory", h.operatorsMaxmemory()).Err(); err != nil {
 		return err
@@ -164,7 +184,7 @@ func (h *host) release(ctx context.Context, own *link) error {
 	return own.ask(ctx, "config", "rewrite").Err()
 }
 
-// releaseInConf releases the brake of a Redis that does not run.
+// releaseInConf removes the brake from the redis.conf of a Redis that is not running.
 func (h *host) releaseInConf() error {
 	if setting(h.redisConf(), "maxmemory") != fmt.Sprint(health.Brake) {
 		return nil
@@ -172,7 +192,8 @@ func (h *host) releaseInConf() error {
 	return set(h.redisConf(), "maxmemory", h.operatorsMaxmemory())
 }
 
-// operatorsMaxmemory falls back to the value of a new machine. A cut file has far too small a number.
+// operatorsMaxmemory returns the saved maxmemory. If the file is missing, or has far too small a number because it
+// was cut off, it returns the default for this machine.
 func (h *host) operatorsMaxmemory() string {
 	if saved := readText(h.savedMaxmemory()); saved == "0" || number(saved) > health.Brake {
 		return saved
@@ -180,7 +201,8 @@ func (h *host) operatorsMaxmemory() string {
 	return strings.Fields(h.memorySettings())[1]
 }
 
-// afterKeeper runs when the keeper has ended, for whatever reason. Nobody else would release the brake.
+// afterKeeper is run by systemd when the keeper has ended, for whatever reason. It deletes the keeper's file of
+// facts, and releases the brake, which nobody else would do.
 func (h *host) afterKeeper(ctx context.Context) error {
 	h.report("delete the facts", remove(health.File()))
 	own := h.link(h.self, redisPort, 2*askTimeout)

@@ -7,7 +7,14 @@ import (
 	"time"
 )
 
-// afterServer runs when Redis has ended, for whatever reason.
+// The Sentinels notice a dead master only after 3 seconds of silence. But when the master's process ends on a
+// machine that is still up, that machine knows at once. systemd then runs afterServer, which asks a Sentinel for a
+// failover right away, and so shortens the pause in work.
+//
+// A forced failover may choose a replica that lags, and lose confirmed writes. So it is requested only if both
+// replicas have exactly the same data.
+
+// afterServer is run by systemd when Redis has ended, for whatever reason.
 func (h *host) afterServer(ctx context.Context) error {
 	h.noteEnd(os.Getenv("EXIT_CODE"), os.Getenv("EXIT_STATUS"))
 	if h.wasMaster() {
@@ -16,8 +23,8 @@ func (h *host) afterServer(ctx context.Context) error {
 	return nil
 }
 
-// hurryElection spares the 3 s that the Sentinels need to miss a master. If it does nothing, the
-// usual election follows.
+// hurryElection asks another machine's Sentinel for a failover, if that is safe. If it does nothing, the Sentinels
+// hold their usual election.
 func (h *host) hurryElection(ctx context.Context) {
 	const timeout, looks = 300 * time.Millisecond, 10
 	first, second := h.link(h.others[0], redisPort, timeout), h.link(h.others[1], redisPort, timeout)
@@ -42,14 +49,15 @@ func (h *host) hurryElection(ctx context.Context) {
 		if err == nil {
 			h.say("has asked the Sentinel of %s for a failover", address)
 		}
-		if err == nil || !strings.HasPrefix(err.Error(), "NOGOODSLAVE") { // a Sentinel reads the priorities only every 10 s
+		// after NOGOODSLAVE try the other Sentinel, because each reads the priorities only every 10 s
+		if err == nil || !strings.HasPrefix(err.Error(), "NOGOODSLAVE") {
 			return
 		}
 	}
 }
 
-// eitherMayWin reports that both replicas have the same data, and get no more. A forced failover
-// does not wait for current offsets, so it could choose one that lags.
+// eitherMayWin reports whether both replicas are electable, have the same data, and have lost their link so that
+// they get no more. That is needed because a forced failover does not wait for current offsets.
 func eitherMayWin(self string, replicas []fields) bool {
 	for _, r := range replicas {
 		if r["master_host"] != self || r.isLinked() || !r.isElectable() {
@@ -59,6 +67,8 @@ func eitherMayWin(self string, replicas []fields) bool {
 	return replicas[0]["slave_repl_offset"] == replicas[1]["slave_repl_offset"]
 }
 
+// nobodyHasBegun reports whether the Sentinels still take this machine for a healthy master, so that no failover is
+// under way.
 func nobodyHasBegun(self string, views ...view) bool {
 	for _, v := range views {
 		if v.master != self || strings.Contains(v.flags, "down") || strings.Contains(v.flags, "failover") {

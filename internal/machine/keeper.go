@@ -13,29 +13,36 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// keeper looks after one machine. Each thing that can hang has a goroutine of its own: each
-// Sentinel, each other Redis, the disk, and the reading of the files. They meet in shared.
+// The Sentinels only notice a master that stops answering. The keeper, a service on each of the three machines,
+// deals with the faults that they miss, such as a slow or full disk or a Redis with the wrong role. This is its
+// main loop. Twice a second it gathers an observation (look), makes the facts available to other programs
+// (publish), and carries out what decide.go concludes from them (act).
+
+// keeper looks after one machine. Everything that can hang has a goroutine of its own, so that it cannot block the
+// main loop: each Sentinel, each other Redis, the disk, and the reading of the files. These goroutines leave their
+// findings in shared (see watch.go).
 type keeper struct {
 	*host
 	shared
 	own *link // to this machine's Redis
 
-	// These belong to the goroutine of keep.
-	runID        string
-	redisPID     int64 // of that run
+	// Only the main loop uses these fields.
+	runID        string // of the Redis process; it changes with each restart
+	redisPID     int64  // of that run
 	meter        paceMeter
 	wrongRole    streak
 	lastRewrite  time.Duration
-	copiesAtLoss int64 // the master's count of whole copies when the link was lost; -1 with a link
+	copiesAtLoss int64 // the master's count of full copies when this replica lost its link; -1 while it has one
 	oomKills     int64
 	lastOOMKill  time.Duration
-	names        map[string]string // of all machines, also of those that are gone
+	names        map[string]string // host names by address, remembered also for machines that are gone
 }
 
-// ownTimeout is long, since a slow answer tells more than none.
+// ownTimeout is the timeout for questions to a Redis. It is long, because a slow answer tells more than no answer.
 const ownTimeout = 5 * time.Second
 
-// keep runs until its process is ended. It has nothing to undo but the brake: see afterKeeper.
+// keep runs the keeper until its process is ended. It cleans nothing up: the only thing to undo is the refusal of
+// new jobs, and afterKeeper does that.
 func (h *host) keep(ctx context.Context) error {
 	k := &keeper{host: h, own: h.link(h.self, redisPort, ownTimeout), copiesAtLoss: -1, oomKills: -1, names: map[string]string{}}
 	k.peers = map[string]*peer{h.others[0]: {}, h.others[1]: {}}
@@ -65,7 +72,8 @@ func (h *host) keep(ctx context.Context) error {
 	return nil
 }
 
-// look asks this machine's Redis, and adds what the other goroutines have found.
+// look queries this machine's Redis, and adds what the other goroutines have found. due is when this look should
+// have begun.
 func (k *keeper) look(ctx context.Context, due time.Duration) observation {
 	dump, _ := os.Stat(k.dump()) // nil if there is none
 	neededCPU := needsOnlyCPU(k.redisPID)
@@ -96,6 +104,7 @@ func (k *keeper) look(ctx context.Context, due time.Duration) observation {
 	return s
 }
 
+// addFacts fills in the rest of the facts that this machine reports about itself.
 func (k *keeper) addFacts(ctx context.Context, s *observation) {
 	f := &s.facts
 	master, _ := s.newest()
@@ -126,7 +135,8 @@ func (k *keeper) addFacts(ctx context.Context, s *observation) {
 	}
 }
 
-// countCopies tells a copy that keeps failing from a long one.
+// countCopies returns how many full copies the master has begun since this replica lost its link. A rising number
+// shows that the copy keeps failing, and is not just taking long.
 func (k *keeper) countCopies(own, master fields) int {
 	if !own.answers() || own.isLinked() || own.isMaster() || !master.serves() {
 		k.copiesAtLoss = -1
@@ -169,7 +179,7 @@ func (k *keeper) publish(s observation) {
 	k.writeNote(filepath.Base(health.File()), string(text))
 }
 
-// act carries out the decisions.
+// act carries out the decisions of decide.go.
 func (k *keeper) act(ctx context.Context, s observation) {
 	if why := s.stopsSentinel(); why != "" {
 		k.say("stops the Sentinel: %s", why)
@@ -203,7 +213,7 @@ func (k *keeper) stopRedis(ctx context.Context, s observation, why stopReason) {
 		k.writeNote(noteRest, noteLine(string(cause)))
 	}
 	k.report("stop Redis", stopProcess(ctx, s.own.number("process_id"), func() {
-		if why == stopSlow { // only now: a keeper that dies before has not given way
+		if why == stopSlow { // only once the signal is sent, because the note blocks another try for an hour
 			k.writeNote(noteGaveWay, noteLine(string(s.facts.Pace.Sickness())))
 		}
 	}))
@@ -231,7 +241,8 @@ func (k *keeper) tendDisk(ctx context.Context, s observation) {
 	}
 }
 
-// tendUnproven drops the replicas that have replaced their files by now.
+// tendUnproven removes replicas from the list in unproven.json once they are linked to a master, because their old
+// files are replaced by then. If this machine is itself a linked replica, the whole list is obsolete.
 func (k *keeper) tendUnproven(s observation) {
 	open := k.readUnproven()
 	before := len(open)

@@ -14,15 +14,21 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
+// This package talks to Redis servers and Sentinels that are often down, slow or restarting, and it must see these
+// faults as they are. An ordinary go-redis client would hide them behind its pool, its retries and its pauses
+// between dials. So a link is one plain connection with a fixed timeout. The second half of the file reads the
+// fields of INFO, on which most decisions rest.
+
 const (
 	askTimeout       = 2 * time.Second
-	admissionTimeout = 500 * time.Millisecond // a silent machine delays the start of a Sentinel by so much
+	admissionTimeout = 500 * time.Millisecond // a silent machine delays the start of a Sentinel by this much
 )
 
-// link is a connection to a Redis or a Sentinel. It dials when it needs to. One goroutine uses it at a time.
+// link is a connection to a Redis or a Sentinel. It dials on first use, and again after a failure. Only one
+// goroutine may use it at a time.
 type link struct {
 	network, addr string
-	login         func() login // nil: none
+	login         func() login // nil if no login is needed
 	timeout       time.Duration
 
 	conn   net.Conn
@@ -42,17 +48,18 @@ func (l *link) close() {
 
 func (l *link) ask(ctx context.Context, args ...any) *redis.Cmd { return l.askAll(ctx, args)[0] }
 
-// askAll sends a pipeline. Each command has its own result or error.
+// askAll sends commands as one pipeline. Each reply has its own result or error.
 func (l *link) askAll(ctx context.Context, commands ...[]any) []*redis.Cmd {
 	wasOpen := l.client != nil
 	replies, err := l.send(ctx, commands)
-	if err != nil && wasOpen && !errors.Is(err, os.ErrDeadlineExceeded) { // a change of role closes all connections
+	// try once more on a new connection, because a Redis that changes its role closes all connections
+	if err != nil && wasOpen && !errors.Is(err, os.ErrDeadlineExceeded) {
 		replies, _ = l.send(ctx, commands)
 	}
 	return replies
 }
 
-// send returns an error if the connection has failed.
+// send sends the commands once. It returns an error only if the connection or the login has failed.
 func (l *link) send(ctx context.Context, commands [][]any) (replies []*redis.Cmd, err error) {
 	for _, args := range commands {
 		replies = append(replies, redis.NewCmd(ctx, args...))
@@ -62,7 +69,7 @@ func (l *link) send(ctx context.Context, commands [][]any) (replies []*redis.Cmd
 		for _, reply := range replies {
 			_ = pipe.Process(ctx, reply) // it only collects them
 		}
-		if _, failure := pipe.Exec(ctx); isRefusal(failure) { // the replies have all other errors
+		if _, failure := pipe.Exec(ctx); isRefusal(failure) { // any other error is found in the replies
 			err = failure
 		}
 	}
@@ -83,7 +90,8 @@ func (l *link) send(ctx context.Context, commands [][]any) (replies []*redis.Cmd
 	return replies, err
 }
 
-// open gives go-redis one connection, so that it neither logs nor delays the attempts to dial.
+// open dials, and hands the finished connection to a go-redis client. If go-redis dialed by itself, it would log
+// failures and delay further attempts.
 func (l *link) open(ctx context.Context) error {
 	if l.client != nil {
 		return nil
@@ -114,13 +122,14 @@ func (l *link) dial(ctx context.Context, as login) (net.Conn, error) {
 	return (&tls.Dialer{NetDialer: dialer, Config: as.tlsConfig()}).DialContext(ctx, l.network, l.addr)
 }
 
-// isTimeout reports that the other side is there, but has not answered in time.
+// isTimeout reports whether err is a timeout, as opposed to a refused or closed connection.
 func isTimeout(err error) bool {
 	failure, ok := errors.AsType[net.Error](err)
 	return ok && failure.Timeout()
 }
 
-// fields are those of INFO, or of a reply with names and values. They are empty without an answer.
+// fields holds the names and values of an INFO reply, or of another reply that consists of pairs. It is empty if
+// the server did not answer.
 type fields map[string]string
 
 func (l *link) info(ctx context.Context) fields { return infoOf(l.ask(ctx, "info")) }
@@ -166,7 +175,8 @@ func (f fields) isRewriting() bool {
 
 func (f fields) rewriteFailed() bool { return f["aof_last_bgrewrite_status"] == "err" }
 
-// movesAllData reports work that slows a healthy server down: a load, a rewrite or a whole copy.
+// movesAllData reports whether the server is doing work that slows even a healthy server down: loading its data,
+// rewriting its file, or sending or receiving a snapshot.
 func (f fields) movesAllData() bool {
 	return f.isLoading() || f.isRewriting() || f["rdb_bgsave_in_progress"] == "1" || f["master_sync_in_progress"] == "1"
 }

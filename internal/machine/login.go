@@ -14,6 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
+// The programs on a machine log in to their own Redis and Sentinel as the user "admin". In an installation with TLS
+// they log in to the other machines as "peer", which has only the rights that replication, failover and the keepers
+// need. Without TLS they use "admin" everywhere.
+//
+// A move to TLS or a rotation of the passwords happens while the keeper runs. So the files are read anew for each
+// login, and the logins are written into the configurations of Redis and the Sentinel at each of their starts.
+
 // The ACL rules of the user "peer", with which the machines log in to each other's Redis and Sentinel. Replicas
 // and Sentinels need the first part of each constant, and keepers need its last line.
 const (
@@ -24,20 +31,19 @@ const (
 		"+info +client|list +sentinel|master +sentinel|get-master-addr-by-name +sentinel|failover"
 )
 
-// login is a way into a Redis or a Sentinel.
+// login holds what is needed to connect to a Redis or a Sentinel.
 type login struct {
 	user, password string
-	ca             string // file with the authorities of TLS; "" is plain
+	ca             string // the file of the trusted certificate authorities, or "" for no TLS
 }
 
-// isSecure reports that this machine uses TLS, and the user peer between the machines. That
-// changes while programs run, as do the passwords, so they are read each time.
+// isSecure reports whether this machine uses TLS, and with it the user peer.
 func (h *host) isSecure() bool {
 	_, err := os.Stat(filepath.Join(h.etc, "secure"))
 	return err == nil
 }
 
-// peerLogin is for other machines.
+// peerLogin returns the login for the other machines.
 func (h *host) peerLogin() login {
 	if !h.isSecure() {
 		return h.adminLogin()
@@ -62,11 +68,12 @@ func (h *host) loginAt(address string) login {
 
 func (l login) tlsConfig() *tls.Config {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(readText(l.ca))) // without any, the handshake fails
+	roots.AppendCertsFromPEM([]byte(readText(l.ca))) // if the file has no certificate, the handshake fails
 	return &tls.Config{RootCAs: roots}
 }
 
-// cliArgs are those of redis-cli. It gets the password from cliEnv, since other users can see arguments.
+// cliArgs returns the arguments with which redis-cli uses this login. The password goes through cliEnv instead,
+// because other users can see arguments.
 func (l login) cliArgs(address string, more ...string) []string {
 	args := []string{"-h", address, "--user", l.user}
 	if l.ca != "" {
@@ -81,12 +88,14 @@ func (l login) cliEnv() []string {
 	return append(env, name+l.password)
 }
 
-// isRefusal reports that the other side answers, but has other passwords or authorities.
+// isRefusal reports whether the other side has answered, but uses another password or another certificate
+// authority.
 func isRefusal(err error) bool {
 	return err != nil && (strings.HasPrefix(err.Error(), "WRONGPASS") || errors.As(err, new(x509.UnknownAuthorityError)))
 }
 
-// certificateFacts judges the certificate of Redis as the other machines would.
+// certificateFacts verifies the certificate of this machine's Redis as the other machines would, and reports if it
+// is invalid or expires soon. It skips a certificate that Kelpie did not issue.
 func (h *host) certificateFacts() (c health.Certificate) {
 	if !h.isSecure() {
 		return c
@@ -104,7 +113,7 @@ func (h *host) certificateFacts() (c health.Certificate) {
 	return c
 }
 
-// setTLS writes the settings of TLS into the configuration of a secure machine.
+// setTLS writes the settings for TLS into a configuration file, if this machine uses TLS.
 func (h *host) setTLS(conf, port string) error {
 	if !h.isSecure() {
 		return nil

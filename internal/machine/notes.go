@@ -14,20 +14,25 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// Notes are files in /run. They outlast the keeper, but not a boot, and need no working disk.
+// Some things must be remembered across a restart of the keeper, or passed between the processes on a machine. For
+// example, the keeper may stop a slow master only once an hour, and must know how often Redis has crashed. Such
+// facts are stored as notes: small files in /run. That folder is in memory, so notes also work while the disk is
+// full or broken, and a boot deletes them.
+
+// The file names of the notes.
 const (
 	noteGaveWay = "gave-way" // when the keeper last stopped a slow master, and why
-	noteRest    = "rest"     // when it last stopped a replica that could not write its copy, and why
-	noteCrashes = "crashes"  // a line for each: when, and how Redis ended
+	noteRest    = "rest"     // when the keeper last stopped a replica that could not write its copy, and why
+	noteCrashes = "crashes"  // a line for each crash of Redis: when, and how it ended
 
-	noteBackup         = "backup"          // when the last backup has failed, and why
-	noteDeletedBackups = "deleted-backups" // when it last deleted backups early, and why
-	noteFirstStart     = "first-start"     // the files with which a new master may start at once
+	noteBackup         = "backup"          // when the last backup failed, and why
+	noteDeletedBackups = "deleted-backups" // when backups were last deleted early, and why
+	noteFirstStart     = "first-start"     // describes the files with which a new master may start at once
 
 	never = time.Duration(math.MaxInt64)
 )
 
-// A line of a note has the time, and may have a text.
+// noteLine returns a line for a note: the present uptime, followed by text.
 func noteLine(text string) string { return fmt.Sprint(int64(uptime()), " ", text) }
 
 func parseNote(line string) (age time.Duration, text string) {
@@ -38,7 +43,7 @@ func parseNote(line string) (age time.Duration, text string) {
 	return uptime() - time.Duration(number(when)), text
 }
 
-// note returns the age of a note with one line, or never.
+// note returns the age and the text of a note with one line. The age is never if the note does not exist.
 func (h *host) note(name string) (age time.Duration, text string) {
 	return parseNote(readText(h.run, name))
 }
@@ -66,8 +71,8 @@ func (h *host) recentCrashes() (lines []string) {
 	return lines
 }
 
-// noteEnd records how Redis has ended, in the words of systemd's EXIT_CODE and EXIT_STATUS. A
-// clean stop forgets earlier crashes.
+// noteEnd records a crash of Redis. code and status are systemd's variables EXIT_CODE and EXIT_STATUS. After a
+// clean stop it clears the list of crashes instead.
 func (h *host) noteEnd(code, status string) {
 	if code == "" || status == "0" || status == "TERM" {
 		h.writeNote(noteCrashes, "")

@@ -6,13 +6,19 @@ import (
 	"strings"
 )
 
-// isShutOut reports that both other Sentinels refuse this machine, as they do after it was replaced.
+// "kelpie machines apply --replace" gives the place of a lost machine to a new machine with another address. Two
+// things remain to be done when a Sentinel starts. If the old machine boots again after all, its Sentinel must stay
+// off. The old machine recognizes its situation because both other machines refuse its password, which the
+// replacement has changed. And the Sentinels of the remaining machines must forget the old address, which a
+// Sentinel never does by itself.
+
+// isShutOut reports whether both other Sentinels refuse this machine's login, as they do after it was replaced.
 func (s survey) isShutOut(others []string) bool {
 	return s.views[others[0]].refuses && s.views[others[1]].refuses
 }
 
-// awaitAdmission keeps the Sentinel of a replaced machine from starting. A program with the old
-// addresses would take it for the third witness, and miss a failover that its successor leads.
+// awaitAdmission keeps the Sentinel of a replaced machine from starting. A program that still has the old addresses
+// would count that Sentinel as one of the three, and could miss a failover that the new machine's Sentinel leads.
 func (h *host) awaitAdmission(ctx context.Context) error {
 	others := h.links(sentinelPort, admissionTimeout)
 	defer others.close()
@@ -26,9 +32,12 @@ func (h *host) awaitAdmission(ctx context.Context) error {
 	return nil
 }
 
-// withoutReplaced returns a sentinel.conf without machines that are none of the three. It keeps them
-// until it knows both other machines: before that, replies are confirmed because two Sentinels see
-// the same third as down. SENTINEL RESET would also forget the living ones, and REMOVE the epoch.
+// withoutReplaced returns the text of a sentinel.conf without the Sentinels and replicas that are not among the
+// three machines. It changes nothing until the Sentinel knows both other machines, because until then calls are
+// confirmed only if two Sentinels see the same third Sentinel as down.
+//
+// The file is edited because the commands do too much: SENTINEL RESET would also forget the living machines, and
+// SENTINEL REMOVE the epoch.
 func (h *host) withoutReplaced(conf string) string {
 	for _, other := range h.others {
 		if !strings.Contains(conf, "sentinel known-sentinel "+masterName+" "+other+" ") {

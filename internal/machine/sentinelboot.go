@@ -9,7 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// runSentinel starts a Sentinel without settings last. Started before, it would win elections without knowing a replica.
+// systemd starts the Sentinel through runSentinel, which checks that it may start, and then replaces itself with
+// the Sentinel. The hard case is a machine without a usable sentinel.conf, because it is new or the file is
+// damaged. A Sentinel that started at once with a fresh file could win an election without knowing any replica to
+// promote. So it starts only after this machine's Redis has the data, and takes the address of the master from that
+// Redis.
+
+// runSentinel is the command of the unit kelpie-sentinel.
 func (h *host) runSentinel(ctx context.Context) error {
 	if err := h.awaitAddress(ctx); err != nil {
 		return err
@@ -26,7 +32,8 @@ func (h *host) runSentinel(ctx context.Context) error {
 	return become(os.Environ(), "redis-server", h.sentinelConf(), "--sentinel")
 }
 
-// awaitSentinelConf writes sentinel.conf once this machine's Redis has the data, unless there is a whole one.
+// awaitSentinelConf returns at once if sentinel.conf is undamaged. Otherwise it waits until this machine's Redis is
+// a master or a linked replica, and writes the file anew.
 func (h *host) awaitSentinelConf(ctx context.Context) error {
 	own := h.link(h.self, redisPort, askTimeout)
 	defer own.close()
@@ -44,8 +51,10 @@ func (h *host) awaitSentinelConf(ctx context.Context) error {
 	return nil
 }
 
-// copySentinel gives a Sentinel without settings the master that the other Sentinels name. Only an operator may
-// do that: the copy then counts as a second witness, although it has seen nothing.
+// copySentinel writes a missing sentinel.conf with the master that another Sentinel names. That helps when a second
+// machine is gone for good, so that awaitSentinelConf would wait forever. Only an operator may decide to do it,
+// because this Sentinel then counts as a second, independent vote for that master, although it has only copied the
+// first.
 func (h *host) copySentinel(ctx context.Context) error {
 	if h.hasSentinelConf() {
 		return errors.New("the Sentinel has its settings, so nothing was changed")
@@ -62,7 +71,8 @@ func (h *host) copySentinel(ctx context.Context) error {
 		if address != known.master {
 			text += fmt.Sprintf("sentinel known-replica %s %s %s\n", masterName, address, redisPort)
 		}
-		// Calls are confirmed only if both Sentinels know the third as down. Its first message corrects its id.
+		// Calls are confirmed only if both Sentinels know the third as down, so it is listed with a made-up id. If
+		// it comes back, its first message corrects the id.
 		if address != h.self && survey.views[address].master == "" {
 			text += fmt.Sprintf("sentinel known-sentinel %s %s %s %040d\n", masterName, address, sentinelPort, 0)
 		}

@@ -14,6 +14,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
+// The three machines must exchange information even when no Redis master serves, and the Sentinels are what is
+// still reachable then. So each question to a Sentinel does two things. It reads that Sentinel's "view": which
+// master it names, and in which epoch. And it exchanges "posts": a keeper, or a Redis that waits to start, encodes
+// what it wants to say as the client name of its connection, and reads the posts of the others from CLIENT LIST.
+//
+// A survey combines the answers of all three Sentinels.
+
 // post is what a keeper, or a Redis that waits to start, tells the other machines.
 type post struct {
 	health.Facts
@@ -29,16 +36,18 @@ type post struct {
 
 const (
 	postPrefix = "kelpie/"
-	postMaxAge = 10 // seconds; a machine that loses its power leaves its connections open
+	// seconds; older posts are ignored, because a machine that loses its power leaves its connections open
+	postMaxAge = 10
 )
 
-// clientName has no spaces, which Redis refuses.
+// clientName encodes the post as a client name. It uses base64, because Redis refuses names with spaces.
 func (p *post) clientName() string {
 	text, _ := json.Marshal(p) // it has only plain types
 	return postPrefix + base64.RawURLEncoding.EncodeToString(text)
 }
 
-// parsePosts reads a CLIENT LIST. Other users than admin and peer cannot post.
+// parsePosts returns the posts in a reply to CLIENT LIST. It accepts them only from the users admin and peer, so
+// that an application cannot forge a post.
 func parsePosts(clients string) (all []post) {
 	for line := range strings.Lines(clients) {
 		client := splitFields(strings.TrimSpace(line), " ", "=")
@@ -60,22 +69,24 @@ type view struct {
 	epoch   int64
 	flags   string // of the master
 	isBlind bool   // its clock was set back, and it has stopped pinging
-	rests   bool   // TILT
-	refuses bool   // the login of this machine
+	rests   bool   // it is in TILT mode, and starts no failover
+	refuses bool   // it refuses the login of this machine
 	pid     int64
 }
 
 func (v view) isReady() bool { return v.master != "" && !v.isBlind && !v.rests }
 
-// survey has the answers of the three Sentinels, by address.
+// survey holds the views of the Sentinels, and the posts of the keepers and of Redis servers that wait to start.
+// Each map is keyed by the address of a machine.
 type survey struct {
 	views   map[string]view
 	keepers map[string]post
 	boots   map[string]post
 }
 
-// newest returns the master with the highest epoch, if two Sentinels answer. A write is confirmed
-// only after two have named its master, so one of any two knows that master.
+// newest returns the master that is named with the highest epoch, or "" if fewer than two Sentinels have answered.
+// Two are enough: a write is confirmed only after two Sentinels have named its master, so at least one of any two
+// knows that master.
 func (s survey) newest() (master string, epoch int64) {
 	v, answers := s.highest()
 	if answers < 2 {
@@ -120,7 +131,8 @@ type answer struct {
 	posts []post
 }
 
-// surveyOf joins the answers, which are by address. Of each sender it takes the newest post.
+// surveyOf combines the answers of the Sentinels, which are keyed by address. A post arrives through each Sentinel,
+// and the newest from each sender is kept.
 func surveyOf(answers map[string]answer) survey {
 	s := survey{map[string]view{}, map[string]post{}, map[string]post{}}
 	for address, a := range answers {
@@ -138,7 +150,8 @@ func surveyOf(answers map[string]answer) survey {
 	return s
 }
 
-// askSentinel posts mine, if it is not nil, and reads the view and all posts.
+// askSentinel publishes the post mine at one Sentinel, unless mine is nil, and returns that Sentinel's view and all
+// posts that it holds.
 func (h *host) askSentinel(ctx context.Context, l *link, mine *post) answer {
 	commands := [][]any{{"sentinel", "master", masterName}, {"sentinel", "get-master-addr-by-name", masterName}, {"info"}, {"client", "list"}}
 	questions := len(commands)
@@ -158,7 +171,7 @@ func (h *host) askSentinel(ctx context.Context, l *link, mine *post) answer {
 	}, parsePosts(clients)}
 }
 
-// links are those to all three Sentinels or servers, by address.
+// links holds a link to each of the three Sentinels, or to each of the three Redis servers, by address.
 type links map[string]*link
 
 func (h *host) links(port string, timeout time.Duration) links {
@@ -175,7 +188,7 @@ func (all links) close() {
 	}
 }
 
-// askSentinels asks all at once.
+// askSentinels calls askSentinel for all links concurrently, and combines the answers.
 func (h *host) askSentinels(ctx context.Context, all links, mine *post) survey {
 	answers := map[string]answer{}
 	var calls sync.WaitGroup
@@ -192,7 +205,7 @@ func (h *host) askSentinels(ctx context.Context, all links, mine *post) survey {
 	return surveyOf(answers)
 }
 
-// askServers returns the INFO of some servers.
+// askServers asks the servers for their INFO concurrently, and returns the replies in the same order.
 func askServers(ctx context.Context, servers ...*link) []fields {
 	infos := make([]fields, len(servers))
 	var calls sync.WaitGroup

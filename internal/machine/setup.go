@@ -27,13 +27,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// untilSignal lets a command clean up before it ends.
+// These are the one-time commands of kelpie-redis that the installer and the operator run: init, restore, backup
+// and wait.
+//
+// A machine without data never starts Redis as a master (rule 2 in machine.go), so the first files of an
+// installation must be made in another way. init and restore run a temporary Redis that listens only on a Unix
+// socket, let it write the append-only files, and move those into place. For a restore, that Redis first loads the
+// backup and gets all queues paused, so that no job runs before the operator has decided.
+
+// untilSignal returns a context that ends at SIGHUP, SIGINT or SIGTERM, so that a command can clean up before it
+// exits.
 func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
 }
 
-// initialize writes the first append-only file, from a snapshot if there is one. The file moves
-// into place last, so an interrupted run leaves the machine empty.
+// initialize prepares an empty machine as the master, or as a replica of master. It writes the first append-only
+// files, with the data of snapshot unless that is nil. The files move into place last, so an interrupted run leaves
+// the machine empty.
 func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()
@@ -44,7 +54,8 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 		return fmt.Errorf("%q is none of the addresses in %s/machines", master, h.etc)
 	}
 	dir := filepath.Join(h.data, "new")
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Chdir(dir)); err != nil { // the path of a socket must be short
+	// work inside the folder, because the path of a socket must be short
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Chdir(dir)); err != nil {
 		return err
 	}
 	if snapshot != nil {
@@ -56,7 +67,7 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 		return err
 	}
 	err := errors.Join(h.setMaster(master), remove(h.sentinelConf()), remove(h.dump()), remove(h.unprovenFile()))
-	if err == nil && master != h.self { // the master may wait for this Sentinel, by rule 4
+	if err == nil && master != h.self { // the master may be waiting for this Sentinel's answer (rule 4)
 		err = h.writeSentinelConf(master)
 	}
 	if err == nil && health.Root() == "" {
@@ -74,7 +85,8 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// giveToRedis changes the owner of a folder and of all in it. The keeper may delete files meanwhile.
+// giveToRedis makes the user redis the owner of a folder and of everything in it. It skips files that vanish
+// meanwhile, because the keeper may delete some.
 func giveToRedis(dir string) error {
 	owner, err := user.Lookup("redis")
 	if err != nil {
@@ -111,7 +123,8 @@ func receiveSnapshot(ctx context.Context, snapshot io.Reader) error {
 	return nil
 }
 
-// writeFirstFile runs a Redis without a port in the working folder.
+// writeFirstFile runs a temporary Redis in the working folder, which loads dump.rdb if there is one, and lets it
+// write append-only files. If pause is true, the queues are paused first.
 func (h *host) writeFirstFile(ctx context.Context, pause bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -160,7 +173,9 @@ func lastLines(path string) string {
 	return strings.Join(lines[max(len(lines)-3, 0):], "\n")
 }
 
-// pauseQueues notes which queues of a snapshot were running, and pauses them. It also ends the sessions of its nodes.
+// pauseQueues pauses all queues in the temporary Redis, and ends the sessions of the nodes that were running at the
+// time of the snapshot. It lists the queues that were not paused before in the file paused-by-restore, so that
+// "restore --resume" resumes only those.
 func (h *host) pauseQueues(ctx context.Context) error {
 	env := []string{"KELPIE_REDIS=unix://" + filepath.Join(h.data, "new", "socket")}
 	listed, err := kelpie(ctx, env, "queues", "--json")
@@ -208,6 +223,8 @@ func (h *host) restore(ctx context.Context, argument string) error {
 	return h.initialize(ctx, h.self, os.Stdin)
 }
 
+// backup writes a snapshot of the master to standard output. It buffers the snapshot on this machine's disk if
+// there is room, and otherwise streams it directly.
 func (h *host) backup(ctx context.Context) error {
 	if term.IsTerminal(int(os.Stdout.Fd())) {
 		return errors.New("backup writes to its standard output: add >FILE")
@@ -231,8 +248,9 @@ func (h *host) backup(ctx context.Context) error {
 	return source.fetchSnapshot(ctx, h.stdout, h.nodeSettings())
 }
 
-// copyByDisk stores a snapshot before it prints it. While the master sends one, it can neither rewrite its file
-// nor fill a replica, and the reader may be behind a slow network.
+// copyByDisk stores a snapshot in a temporary file, and prints it from there. That frees the master quickly even if
+// the reader is behind a slow network. While the master sends a snapshot, it can neither rewrite its file nor send
+// a full copy to a replica.
 func (h *host) copyByDisk(ctx context.Context, source *link, room int64) error {
 	if room <= 0 {
 		return noRoomError(0)

@@ -15,10 +15,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
-// silenceLimit ends a transfer. A Redis that prepares a snapshot sends an empty line each second.
+// A backup needs a snapshot of a Redis that may be on another machine. The code here gets one as a replica would,
+// with the command SYNC, and streams it without holding it in memory. The backup is usually written to the disk
+// that the local Redis syncs to for each call. So it is written in small pieces with pauses, or it would slow down
+// all calls.
+
+// silenceLimit is how long a transfer may go without data. A Redis that is still preparing a snapshot sends an
+// empty line each second.
 const silenceLimit = time.Minute
 
-// fetchSnapshot writes a snapshot with the settings of the nodes in it.
+// fetchSnapshot writes a snapshot of the server, with the settings of the nodes inserted: see aof.AddNote.
 func (l *link) fetchSnapshot(ctx context.Context, to io.Writer, settings []byte) error {
 	return aof.AddNote(to, settings, func(w io.Writer) error { return l.sync(ctx, w) })
 }
@@ -42,7 +48,8 @@ func (l *link) sync(ctx context.Context, to io.Writer) error {
 	if mark, ok := strings.CutPrefix(reply, "$EOF:"); ok {
 		return netio.CopyUntil(to, in, []byte(mark))
 	}
-	_, err = io.CopyN(to, in, number(strings.TrimPrefix(reply, "$"))) // with repl-diskless-sync no
+	// with "repl-diskless-sync no", the reply gives the length instead of an end mark
+	_, err = io.CopyN(to, in, number(strings.TrimPrefix(reply, "$")))
 	return err
 }
 
@@ -73,11 +80,13 @@ func (r patientReader) Read(p []byte) (int, error) {
 	return r.Conn.Read(p)
 }
 
-// syncEvery is in bytes. A disk of 10 MB/s writes them in 50 ms, which the keeper does not take for slow.
+// syncEvery is how many bytes of a backup are written between two syncs. A disk with 10 MB/s needs 50 ms for them,
+// which the keeper does not yet count as slow.
 const syncEvery = 512 << 10
 
-// gentleFile writes a snapshot to the disk of Redis, whose own syncs wait for all that is written meanwhile.
-// So it syncs in small pieces, and then rests for as long as that took. Beyond its room it only counts.
+// gentleFile writes a snapshot to the disk that Redis uses. A sync of Redis waits for all that was written to that
+// disk meanwhile, so gentleFile syncs after each small piece, and then pauses for as long as the sync took. Beyond
+// room bytes it writes nothing more, but keeps counting, so that the caller learns the snapshot's size.
 type gentleFile struct {
 	file interface {
 		io.Writer
@@ -103,7 +112,7 @@ func (g *gentleFile) Write(p []byte) (int, error) {
 
 func (g *gentleFile) fits() bool { return g.size <= g.room }
 
-// noRoomError has the size of a snapshot that has not fitted.
+// noRoomError says that a snapshot did not fit on the disk. Its value is the snapshot's size in bytes.
 type noRoomError int64
 
 func (noRoomError) Error() string { return "it would take room on the disk that Redis needs" }

@@ -8,7 +8,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// storeScript sets one field, also on a full Redis. The key expires when no keeper is left.
+// The keeper writes two things into a hash in Redis. One is the facts of all three machines, so that nodes and
+// "kelpie top" can show them from anywhere. The other is the master's stamp, which says each second how long the
+// master's append-only file is. The stamp is replicated like any write, so after a power cut the files of a replica
+// can prove that the master's file has lost its end: see package aof.
+
+// storeScript sets one field of the hash, even if Redis is out of memory. The hash expires after factsTTL seconds
+// if no keeper writes to it.
 const storeScript = `#!lua flags=allow-oom
 redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
 return redis.call('EXPIRE', KEYS[1], ARGV[3])`
@@ -18,7 +24,8 @@ const (
 	factsTTL   = 30
 )
 
-// storeFacts writes into Redis the stamps of a master, and the facts for programs on other machines.
+// storeFacts runs until ctx ends. It writes a stamp each second if this machine is the master, and the facts every
+// 3 seconds if this keeper is the one chosen for that.
 func (k *keeper) storeFacts(ctx context.Context) {
 	servers := k.links(redisPort, ownTimeout)
 	defer servers.close()
@@ -28,7 +35,7 @@ func (k *keeper) storeFacts(ctx context.Context) {
 		k.locked(func() { s, facts = k.last, k.lastFacts })
 		master, epoch := s.newest()
 		key := health.Key(k.prefix())
-		// Without a replica, Redis refuses these writes. The next second tries again.
+		// A master without a replica refuses these writes. Errors are ignored, because the loop tries again.
 		if files, _ := aof.List(k.aofDir()); s.isTheMaster() && s.facts.Fsync == "always" && files.End() != (aof.End{}) {
 			servers[master].ask(ctx, "eval", storeScript, 1, key, aof.StampField, aof.Stamp{Epoch: epoch, End: files.End()}.String(), factsTTL)
 		}

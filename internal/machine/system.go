@@ -15,7 +15,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// kernelNumber reads a line such as "MemTotal: 4096 kB" from a file in /proc. It returns 0 without one.
+// Redis cannot say everything about itself, least of all when it hangs or is down. The helpers here ask Linux and
+// systemd instead: whether a process waits for a CPU or for its disk, whether its program was updated, and whether
+// its unit is stopped. Where they cannot find out, they return a zero value, so that the keeper goes on without
+// that fact. stopProcess is how the keeper ends a Redis or a Sentinel.
+
+// kernelNumber returns the number from a line such as "MemTotal: 4096 kB" in a file of /proc, or 0 if there is no
+// such line.
 func kernelNumber(path, name string) int64 {
 	for line := range strings.Lines(readText(path)) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] == name {
@@ -33,19 +39,22 @@ func cpuWait(pid int64) time.Duration {
 	return 0
 }
 
-// needsOnlyCPU reports that a process runs, is ready to run, or was stopped by a signal. One that
-// waits for a disk or for a request does not.
+// needsOnlyCPU reports whether a process is running, is ready to run, or was stopped by a signal. It is false for a
+// process that waits for a disk or for a request.
 func needsOnlyCPU(pid int64) bool {
 	status := readText(fmt.Sprintf("/proc/%d/status", pid))
 	return strings.Contains(status, "State:\tR") || strings.Contains(status, "State:\tT")
 }
 
+// runsDeletedProgram reports whether the program file of a process was replaced or deleted since its start, as by
+// an update of its package.
 func runsDeletedProgram(pid int64) bool {
 	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 	return strings.HasSuffix(program, " (deleted)")
 }
 
-// lacksOvercommit is false in chaos runs, whose machines share the kernel of another.
+// lacksOvercommit reports whether vm.overcommit_memory differs from 1, the value that Redis needs to fork reliably.
+// It is false in chaos tests, whose simulated machines have no kernel of their own.
 func lacksOvercommit() bool {
 	mode := readText(health.Root(), "/proc/sys/vm/overcommit_memory")
 	return mode != "" && mode != "1"
@@ -83,7 +92,8 @@ func unitProperties(ctx context.Context, unit, names string) fields {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property="+names, unit).Output() // then nothing is known
+	// after an error, no property is known
+	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property="+names, unit).Output()
 	return splitFields(string(out), "\n", "=")
 }
 

@@ -9,12 +9,18 @@ import (
 	"time"
 )
 
+// Redis does not replicate its users: each of the three servers has its own ACL file. A missing right or a
+// different password on a replica would go unnoticed until a failover made it the master, and then nodes or
+// applications would fail. So the keeper checks its own server every 2 seconds. It tests the commands that nodes
+// need with ACL DRYRUN, and compares the passwords with those on the master.
+
 // nodeUser is the user with which the installer lets the nodes log in.
 const nodeUser = "kelpie"
 
 var nodeKeys = regexp.MustCompile(`(?m)^user ` + nodeUser + ` .*?~([^\s:*]+):\*`)
 
-// prefix returns the namespace of the nodes. The keeper may not read their configuration.
+// prefix returns the key prefix of the nodes. It is taken from the key pattern of their user in users.acl, because
+// the keeper has no permission to read the nodes' settings.
 func (h *host) prefix() string {
 	if found := nodeKeys.FindStringSubmatch(readText(h.etc, "users.acl")); found != nil {
 		return found[1]
@@ -42,7 +48,8 @@ func (k *keeper) watchUsers(ctx context.Context) {
 	}
 }
 
-// missingRights returns the commands that the user of the nodes may not run. Without that user it finds none.
+// missingRights returns up to five commands that nodes need, but their user may not run. If that user does not
+// exist, it returns none.
 func (h *host) missingRights(ctx context.Context, own *link) (lacks []string) {
 	probes := h.Probes(h.prefix())
 	var commands [][]any
@@ -61,8 +68,9 @@ func (h *host) missingRights(ctx context.Context, own *link) (lacks []string) {
 	return lacks
 }
 
-// lockedOut compares two replies to ACL LIST. It returns the users who can log in at the master, but
-// with none of these passwords here. While a password is changed, the servers share one.
+// lockedOut compares the replies of this server and of the master to ACL LIST. It returns the users for whom this
+// server accepts none of the passwords that the master accepts. One common password is enough, because during a
+// rotation the servers have only one in common.
 func lockedOut(own, master []string) (users []string) {
 	here := passwordsOf(own)
 	for user, passwords := range passwordsOf(master) {
@@ -74,7 +82,7 @@ func lockedOut(own, master []string) (users []string) {
 	return users
 }
 
-// passwordsOf returns the hashes of the passwords of each user who is on.
+// passwordsOf returns the password hashes of each enabled user in a reply to ACL LIST.
 func passwordsOf(list []string) map[string][]string {
 	all := map[string][]string{}
 	for _, line := range list {

@@ -12,7 +12,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// shared is what the goroutines of a keeper tell each other.
+// A question to another machine, or a write to a broken disk, can hang for many seconds. The keeper's main loop
+// must keep running just then. So each such activity is a loop in a goroutine of its own, which leaves its latest
+// result in the struct shared. The main loop picks up these results with collected, and leaves its own observation
+// there for the other loops.
+
+// shared holds what the goroutines of a keeper tell each other. mu guards all fields.
 type shared struct {
 	mu sync.Mutex
 
@@ -20,23 +25,23 @@ type shared struct {
 	peers   map[string]*peer
 
 	writeError   string
-	writingSince time.Duration // of the test write that runs, or 0
-	lacks, users []string
-	catchUps     []time.Duration // when this replica's link was closed
+	writingSince time.Duration   // when the running test write began, or 0
+	lacks, users []string        // missing rights and locked-out users; see watchUsers
+	catchUps     []time.Duration // when this replica's link was closed; see watchLag
 
 	readsSince time.Duration // when this replica first found that no master serves
 	reading    bool
-	copy       *aof.Copy // while it may have to be compared
+	copy       *aof.Copy // describes this replica's files while they may have to be compared
 
 	outage   string          // see watchNodes
 	nodeUnit health.NodeUnit // see watchNodeUnit
 
 	last         observation // of the main loop
-	lastFacts    string      // JSON of all machines
+	lastFacts    string      // the facts of all machines, as JSON
 	lastUnproven unproven
 }
 
-// peer is the Redis of another machine.
+// peer is what is known about the Redis of another machine.
 type peer struct {
 	info    fields
 	heard   time.Duration
@@ -44,8 +49,8 @@ type peer struct {
 }
 
 const (
-	peerValidFor = 3 * time.Second
-	hangsAfter   = 10 * time.Second
+	peerValidFor = 3 * time.Second  // an older INFO of a peer counts as no answer
+	hangsAfter   = 10 * time.Second // a test write that takes longer shows that the disk hangs
 )
 
 func (s *shared) locked(do func()) {
@@ -90,7 +95,8 @@ func (s *shared) latest() observation {
 	return s.last
 }
 
-// forgetOwnView keeps the keeper from stopping one Sentinel twice.
+// forgetOwnView drops the last answer of this machine's Sentinel after the keeper has stopped it. Otherwise the
+// same answer would make the keeper stop it again.
 func (k *keeper) forgetOwnView() {
 	k.locked(func() { delete(k.answers, k.self) })
 }
@@ -126,7 +132,8 @@ func (k *keeper) watchPeer(ctx context.Context, address string) {
 	}
 }
 
-// watchDisk tries a write every two seconds. While the disk is short, it also watches rewrites closely.
+// watchDisk tries a write every two seconds. While the disk is short, it also looks for a rewrite every 50 ms, so
+// that it can limit the rewrite before the disk is full.
 func (k *keeper) watchDisk(ctx context.Context) {
 	const writeEvery, closely = 2 * time.Second, 50 * time.Millisecond
 	for written := -writeEvery; ctx.Err() == nil; {
@@ -150,7 +157,9 @@ func (k *keeper) watchDisk(ctx context.Context) {
 	}
 }
 
-// watchCopy reads this replica's files while no master serves, and again when they or the others' change.
+// watchCopy reads this replica's files while no master serves, so that they can be compared with the other copies:
+// see copies.go. It reads them again if they change, or if another machine posts a tail for which they were not
+// searched yet.
 func (k *keeper) watchCopy(ctx context.Context) {
 	var own *aof.Copy
 	var readFiles string
@@ -181,7 +190,7 @@ func (k *keeper) watchCopy(ctx context.Context) {
 
 // describeFiles returns a text that changes when the append-only files do.
 func (h *host) describeFiles() string {
-	entries, _ := os.ReadDir(h.aofDir()) // a missing folder has none
+	entries, _ := os.ReadDir(h.aofDir()) // a missing folder contains no files
 	var text []byte
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {

@@ -1,5 +1,6 @@
-// Command wrap puts the binaries of kelpie into wheels and npm packages, and prints their names.
-// "make packages" runs it. The same input gives the same bytes.
+// Command wrap puts the binaries of kelpie into Python wheels and npm packages, so that users of the Python and
+// TypeScript clients can install the server with pip or npm. "make packages" runs it. It prints the names of the
+// files that it writes. The same input always gives the same bytes.
 //
 //	wrap -binaries FOLDER -version 1.2.3 -time 1700000000 linux-amd64 darwin-arm64
 package main
@@ -23,10 +24,10 @@ const (
 		"[Run a first job](" + homepage + "/blob/main/docs/install.md).\n"
 )
 
-// platform has the names that Go, npm and pip use for one kind of machine.
+// platform holds the names that Go, npm and pip use for one kind of machine.
 type platform struct {
-	os, arch  string // Go and npm agree on the first
-	cpu       string
+	os, arch  string // Go's names; npm uses the same os
+	cpu       string // npm's name for arch
 	wheelTags []string
 }
 
@@ -49,7 +50,7 @@ type server struct {
 	license   []byte
 }
 
-// file is a package, or a file in one.
+// file is a finished package, or a file inside a package.
 type file struct {
 	name string
 	mode fs.FileMode

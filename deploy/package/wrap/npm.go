@@ -11,6 +11,10 @@ import (
 	"strings"
 )
 
+// For npm, the server is split into several packages, so that a user downloads only the binary for their own
+// machine. Each platform has a package with its binary. The package @kelpiehq/server, which users install, lists
+// them all as optional dependencies, and npm installs just the one that fits.
+
 const npmName = "@kelpiehq/server"
 
 var (
@@ -24,17 +28,17 @@ var (
 
 func (p platform) npmName() string { return npmName + "-" + p.os + "-" + p.cpu }
 
-// npmBinary returns the package with the binary. npm installs it only on its platform.
+// npmBinary returns the package with the binary for one platform.
 func (s server) npmBinary(p platform, binary, notices []byte) (file, error) {
 	return s.npmPackage(p.npmName(), map[string]any{
 		"os":              []string{p.os},
 		"cpu":             []string{p.cpu},
-		"preferUnplugged": true, // Yarn must not leave it in an archive
+		"preferUnplugged": true, // Yarn must unpack the package, because a binary cannot run from an archive
 	}, file{"kelpie", 0o755, binary}, file{"NOTICES", 0o644, notices})
 }
 
-// npmCommand returns the package that users install. It depends only on the platforms that
-// are built with it: "npm ci" refuses a lock file that lacks an optional dependency.
+// npmCommand returns the package that users install. It depends only on the platforms that are built in this run,
+// because "npm ci" refuses a lock file that lacks an optional dependency.
 func (s server) npmCommand() (file, error) {
 	binaries := map[string]string{}
 	for _, p := range s.platforms {
@@ -50,7 +54,8 @@ func (s server) npmCommand() (file, error) {
 	}, file{"index.js", 0o644, npmIndex}, file{"index.d.ts", 0o644, npmTypes}, file{"kelpie.bin", 0o755, npmScript})
 }
 
-// npmPackage adds what all packages have, and names the file as "npm pack" does.
+// npmPackage builds a package from its own fields of package.json and its files. It adds the fields and files that
+// all packages share, and names the result as "npm pack" would.
 func (s server) npmPackage(name string, fields map[string]any, files ...file) (file, error) {
 	maps.Copy(fields, map[string]any{
 		"name": name, "version": s.version, "description": summary, "license": "MIT",

@@ -13,6 +13,10 @@ import (
 	"strings"
 )
 
+// "pip install kelpie-server" gives a Python user the command kelpie. The package is a wheel for each platform,
+// which contains the binary and no Python code. A wheel is a zip archive with a few files of metadata, so it is
+// written directly here, without Python's build tools.
+
 const wheelMetadata = `Metadata-Version: 2.4
 Name: kelpie-server
 Version: %s
@@ -25,7 +29,8 @@ Description-Content-Type: text/markdown
 
 %s`
 
-// wheel returns the package kelpie-server. Installers put its one script beside python.
+// wheel returns the wheel for one platform. It declares the binary as a script, which installers put in the same
+// folder as the program python.
 func (s server) wheel(p platform, binary, notices []byte) (file, error) {
 	version, err := pythonVersion(s.version)
 	if err != nil {
@@ -48,7 +53,8 @@ func (s server) wheel(p platform, binary, notices []byte) (file, error) {
 	return file{name + "-py3-none-" + strings.Join(p.wheelTags, ".") + ".whl", 0o644, data}, err
 }
 
-// record returns the list of the files with their hashes. It lists itself without one.
+// record returns the wheel's file RECORD, which lists all files with their hashes and sizes. It lists itself
+// without a hash.
 func record(name string, files []file) file {
 	var text []byte
 	for _, f := range files {
@@ -58,8 +64,9 @@ func record(name string, files []file) file {
 	return file{name, 0o644, append(text, name+",,\n"...)}
 }
 
-// zip compresses each file first, so that its header has the sizes. Python's package index refuses
-// a wheel that has them behind the data.
+// zip returns an archive of the files. It compresses each file before it writes the file's header, so that the
+// header contains the sizes. Package zip would otherwise write them after the data, and Python's package index
+// refuses such a wheel.
 func (s server) zip(files []file) ([]byte, error) {
 	var b bytes.Buffer
 	archive := zip.NewWriter(&b)
@@ -87,7 +94,7 @@ func (s server) zip(files []file) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-const zipVersion = 20 // 2.0 has deflate
+const zipVersion = 20 // version 2.0 of the format, the first with deflate
 
 func deflate(data []byte) ([]byte, error) {
 	var b bytes.Buffer
@@ -103,8 +110,9 @@ var (
 	leadingZeros    = regexp.MustCompile(`\b0+(\d+)\b`)
 )
 
-// pythonVersion returns the normal form of PEP 440. A pre-release whose name Python does not
-// know becomes a development release, so that it still sorts before the release.
+// pythonVersion converts a semantic version to the normal form of PEP 440, such as 1.2.3-rc1 to 1.2.3rc1. A
+// pre-release whose name Python does not know becomes a development release, so that it still sorts before the
+// release.
 func pythonVersion(version string) (string, error) {
 	m := semanticVersion.FindStringSubmatch(strings.ToLower(version))
 	if m == nil {

@@ -5,6 +5,14 @@ import (
 	"fmt"
 )
 
+// After a power cut, three machines each have a copy of the data, and the newest copy must become the master.
+// Compare orders two copies by the two kinds of evidence that the package comment describes.
+//
+// Suppose that a replica's files contain the master's last 16 writes, followed by 3 more. The replica is then
+// newer. Or suppose that the replica has a stamp which says that the master's file was 5000 bytes long, and that
+// file now ends at byte 4000. The master's disk has then lost writes. Without such evidence, Compare does not
+// guess.
+
 // End is a position in the append-only files of one server: a file, and a byte offset in it.
 type End struct {
 	File int64 `json:"file"` // the sequence number of an incremental file, from 1
@@ -23,7 +31,8 @@ type Stamp struct {
 	End   End   `json:"end"`
 }
 
-// A stamp is written by HSET PREFIX:{cluster}:machines stamp STAMP.
+// The keeper writes a stamp with HSET PREFIX:{cluster}:machines stamp STAMP, which reaches the files of the
+// replicas like any other write.
 const (
 	stampKey   = ":{cluster}:machines"
 	StampField = "stamp"
@@ -52,7 +61,7 @@ const (
 	Incomparable              // nothing shows which is newer
 )
 
-// Compare returns how c relates to other. epoch is the Sentinels' current one.
+// Compare returns how c relates to other. epoch is the current configuration epoch of the Sentinels.
 func (c *Copy) Compare(other *Copy, epoch int64) Order {
 	ours, searched := c.after(other.Tail)
 	theirs, otherSearched := other.after(c.Tail)
@@ -77,6 +86,8 @@ func (c *Copy) Compare(other *Copy, epoch int64) Order {
 	return Pending
 }
 
+// after returns how many writes follow a tail in c, or NotFound. searched is false if c has yet to be searched for
+// this tail.
 func (c *Copy) after(tail Tail) (writes int64, searched bool) {
 	if writes, searched = c.After[tail]; !searched {
 		return NotFound, tail == ""
@@ -84,8 +95,8 @@ func (c *Copy) after(tail Tail) (writes int64, searched bool) {
 	return writes, true
 }
 
-// hasLaterStamp trusts only a stamp of the current master. A replaced master may have gone on
-// writing stamps that no other copy has.
+// hasLaterStamp reports whether c has a later stamp than other. It trusts only a stamp of the current master in c,
+// because a replaced master may have gone on writing stamps that no other copy has.
 func (c *Copy) hasLaterStamp(other *Copy, epoch int64) bool {
 	if !c.isStampedIn(epoch) || other.Stamp == (Stamp{}) {
 		return false
@@ -95,7 +106,8 @@ func (c *Copy) hasLaterStamp(other *Copy, epoch int64) bool {
 
 func (c *Copy) isStampedIn(epoch int64) bool { return c.Stamp != Stamp{} && c.Stamp.Epoch == epoch }
 
-// showsCut reports that the master's files were longer once, even if they have lost all their writes.
+// showsCut reports whether a stamp in c shows that the master's files were once longer than they are now. That
+// works even if those files have lost all their writes.
 func (c *Copy) showsCut(master *Copy, epoch int64) bool {
 	return master.OfMaster && c.isStampedIn(epoch) && master.End.Before(c.Stamp.End)
 }

@@ -9,20 +9,27 @@ import (
 	"slices"
 )
 
-// A snapshot can carry a note, as an auxiliary field, which Redis skips. It comes right after the name of
-// the format, where no payload of a job can pose as one.
-const (
-	headerSize = 9                             // such as REDIS0010
-	noteStart  = "\xfa\x0fkelpie-settings\x80" // the opcode, the name with its length, and the sign of a length of 32 bits
+// A backup must contain the settings of the nodes, and still be one ordinary RDB file that Redis can load. So the
+// settings are inserted into the snapshot as a "note": an auxiliary field, which Redis skips when it loads the
+// file. The note stands directly after the file's header. ReadNote looks only there, so a job's payload cannot pose
+// as a note.
+//
+// AddNote inserts the note while the snapshot streams through, and recomputes the checksum at its end.
 
-	// MaxNote leaves the fields of Redis within the part that check_backup of the scripts reads.
+const (
+	headerSize = 9 // such as REDIS0010
+	// the opcode of an auxiliary field, its name with the length, and the marker for a 32-bit length
+	noteStart = "\xfa\x0fkelpie-settings\x80"
+
+	// MaxNote is the largest note in bytes. The shell function check_backup looks for Redis's own fields in the
+	// first 2,000,000 bytes of a backup, and they follow the note.
 	MaxNote = 1_900_000
 
 	// NoteWithin is how much of a snapshot ReadNote reads at most.
 	NoteWithin = headerSize + len(noteStart) + 4 + MaxNote
 )
 
-// ReadNote returns nil for a snapshot without a note.
+// ReadNote returns the note of a snapshot, or nil if the snapshot has none.
 func ReadNote(snapshot io.Reader) ([]byte, error) {
 	head, err := io.ReadAll(io.LimitReader(snapshot, int64(NoteWithin)))
 	rest, found := bytes.CutPrefix(head[min(headerSize, len(head)):], []byte(noteStart))
@@ -35,8 +42,9 @@ func ReadNote(snapshot io.Reader) ([]byte, error) {
 	return rest[4 : 4+binary.BigEndian.Uint32(rest)], nil
 }
 
-// AddNote lets write make a snapshot, and copies it with a note and a new checksum. It fails if the old
-// checksum is wrong. It leaves out a note that is empty, or longer than MaxNote.
+// AddNote calls write to produce a snapshot, and passes the snapshot on with the note inserted and a new checksum.
+// It fails if the snapshot's own checksum is wrong. A note that is empty or longer than MaxNote is left out, and
+// the snapshot then passes through unchecked.
 func AddNote(to io.Writer, note []byte, write func(io.Writer) error) error {
 	if len(note) == 0 || len(note) > MaxNote {
 		return write(to)
@@ -56,6 +64,8 @@ func AddNote(to io.Writer, note []byte, write func(io.Writer) error) error {
 	return err
 }
 
+// noteWriter inserts a field after the header of a snapshot. It holds back the last 8 bytes that it has seen, so
+// that the old checksum is never written.
 type noteWriter struct {
 	to             io.Writer
 	field          []byte // nil once it is written

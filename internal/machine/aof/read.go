@@ -1,13 +1,14 @@
-// Package aof reads the append-only files of a Redis server, and tells which of two copies of the
-// data is newer.
+// Package aof reads the append-only files of a Redis server, and tells which of two copies of the data is newer.
+// Package machine needs that after a crash or a power cut: if a master started with files that have lost their end,
+// the replicas would copy the loss.
 //
-// A copy is the data in the files of one server. Redis 7.0 stores no replication offset in these files, so
-// copies are compared by their content:
+// A copy is the data in the files of one server. Redis 7.0 stores no replication offset in these files, so copies
+// are compared by their content:
 //
-//   - The tail of a copy is the digests of its last 16 writes. A copy that contains the tail of
-//     another has all writes of that other copy.
-//   - An AOF rewrite folds writes into a snapshot, where no tail can be found. For that case the master's
-//     keeper writes a stamp into Redis each second, which says how long the master's file was.
+//   - The tail of a copy is the digests of its last 16 writes. A copy that contains the tail of another has all
+//     writes of that other copy.
+//   - An AOF rewrite folds writes into a snapshot, where no tail can be found. For that case the master's keeper
+//     writes a stamp into Redis each second, which says how long the master's file was.
 //
 // Reading takes constant memory.
 //
@@ -34,7 +35,7 @@ const manifestName = "appendonly.aof.manifest"
 // Copy describes the files of one server.
 type Copy struct {
 	Damage string `json:"damage,omitempty"` // why Redis cannot load the files, or ""
-	Empty  bool   `json:"empty,omitempty"`  // they have no key
+	Empty  bool   `json:"empty,omitempty"`  // the files contain no key
 	Tail   Tail   `json:"tail,omitempty"`   // "" if too few writes follow the snapshot
 	Stamp  Stamp  `json:"stamp,omitzero"`   // the last stamp in the files
 	End    End    `json:"end,omitzero"`     // where the last complete write ends
@@ -56,7 +57,7 @@ type Files struct {
 	Base       string   // path of the snapshot, or ""
 	Increments []string // paths of the files with later writes, in order
 
-	lastNumber int64 // of the last increment
+	lastNumber int64 // the sequence number of the last increment
 }
 
 // List reads the manifest in dir.
@@ -71,7 +72,7 @@ func List(dir string) (Files, error) {
 			continue
 		}
 		words, fields := strings.Fields(line), map[string]string{}
-		for i := 0; i+1 < len(words); i += 2 { // Redis 8 has further pairs
+		for i := 0; i+1 < len(words); i += 2 { // a line is a list of names and values, and Redis 8 adds further pairs
 			fields[words[i]] = words[i+1]
 		}
 		path := filepath.Join(dir, fields["file"])
@@ -103,13 +104,14 @@ func (f Files) End() End {
 	return End{f.lastNumber, info.Size()}
 }
 
-// Exists reports whether dir has any file, or cannot be read.
+// Exists reports whether dir contains any file. A folder that cannot be read counts as not empty.
 func Exists(dir string) bool {
 	entries, err := os.ReadDir(dir)
 	return len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)
 }
 
-// Read checks the files in dir, and searches them for the tails of other copies.
+// Read checks the files in dir, and searches them for the tails of other copies. Anything that keeps it from
+// reading the files is reported in Copy.Damage.
 func Read(dir string, tails ...Tail) *Copy {
 	c, log := new(Copy), newWrites(tails)
 	if !Exists(dir) {
@@ -121,7 +123,8 @@ func Read(dir string, tails ...Tail) *Copy {
 	return c
 }
 
-// emptySnapshot is more than the header of a snapshot, and too little for a job.
+// emptySnapshot is a size in bytes up to which a snapshot counts as empty. It is more than the header takes, and
+// too little for a job.
 const emptySnapshot = 128
 
 func (c *Copy) read(dir string, log *writes) error {
@@ -129,7 +132,7 @@ func (c *Copy) read(dir string, log *writes) error {
 	if err != nil {
 		return err
 	}
-	if files.Increments == nil { // Redis always has one open
+	if files.Increments == nil { // Redis always lists the incremental file that it appends to
 		return errors.New(manifestName + " has lost its end")
 	}
 	var baseSize int64
@@ -155,8 +158,8 @@ func (c *Copy) read(dir string, log *writes) error {
 	return nil
 }
 
-// CutTornEnd removes null bytes and a partial write from the end of the last file. A power cut
-// leaves those, and Redis refuses to load null bytes. It reports whether there were any.
+// CutTornEnd removes null bytes and a partial write from the end of the last file, and reports whether there were
+// any. A power cut leaves such an end, and Redis refuses to load a file with null bytes.
 func (c *Copy) CutTornEnd() (bool, error) {
 	if c.torn == "" || c.Damage != "" {
 		return false, nil
@@ -164,7 +167,8 @@ func (c *Copy) CutTornEnd() (bool, error) {
 	return true, os.Truncate(c.torn, c.End.Size)
 }
 
-// readIncrement returns the length of the whole writes in a file, and that of the file.
+// readIncrement passes the commands of a file to log. It returns the offset at which the last complete write ends,
+// and the size of the file.
 func readIncrement(path string, log *writes) (whole, size int64, _ error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -204,9 +208,9 @@ func withoutNullBytes(f io.ReaderAt, size int64) (int64, error) {
 // snapshotSum is the table of the CRC-64 that Redis uses.
 var snapshotSum = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// checkBase returns the size of a snapshot whose checksum is right.
+// checkBase checks the base file, which is normally a snapshot, and returns its size.
 func checkBase(path string) (int64, error) {
-	if filepath.Ext(path) != ".rdb" { // with aof-use-rdb-preamble no, it has commands
+	if filepath.Ext(path) != ".rdb" { // with "aof-use-rdb-preamble no", the base file contains commands
 		whole, size, err := readIncrement(path, newWrites(nil))
 		if err == nil && whole < size {
 			err = fmt.Errorf("%s has lost its end", path)

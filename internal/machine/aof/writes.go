@@ -13,6 +13,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
+// To compare two copies of the data, each must be searched for the other's last 16 writes. The append-only files
+// can be far larger than memory, so the search streams through them. It parses each command, reduces it to a 64-bit
+// digest, and keeps only the latest 16 digests. On the way it picks up the last stamp (see compare.go). A
+// transaction that was cut off before its EXEC does not count, because Redis would not load it either.
+
 const (
 	tailLength = 16
 	digestSize = 16 // hexadecimal digits
@@ -24,20 +29,21 @@ type Tail string
 
 func (t Tail) digests() (all []uint64) {
 	for text := range slices.Chunk([]byte(t), digestSize) {
-		digest, _ := strconv.ParseUint(string(text), 16, 64) // a wrong one is never found
+		digest, _ := strconv.ParseUint(string(text), 16, 64) // a malformed digest just never matches
 		all = append(all, digest)
 	}
 	return all
 }
 
-// progress is what is known after some writes.
+// progress is what the search knows after some number of writes.
 type progress struct {
 	count   int64
-	recent  [tailLength]uint64 // write n, from 0, is at n % tailLength
+	recent  [tailLength]uint64 // a ring of digests: write n, counted from 0, is at n % tailLength
 	stamp   Stamp
-	matches []match // one for each tail
+	matches []match // one for each tail that is searched for
 }
 
+// match says how often a tail was found, and after how many writes its last occurrence ended.
 type match struct{ times, countAt int64 }
 
 func (p *progress) set(to *progress) {
@@ -58,13 +64,13 @@ func (p *progress) endsWith(tail []uint64) bool {
 	return true
 }
 
-// writes follows the commands of a server's files. SELECT, MULTI and EXEC do not count as writes,
-// since they differ between a master and its replicas.
+// writes follows the commands in the files of one server. SELECT, MULTI and EXEC do not count as writes, because
+// they differ between the files of a master and of its replicas.
 type writes struct {
 	tails  []Tail
-	wanted [][]uint64
+	wanted [][]uint64 // the digests of each of tails
 
-	committed progress // without an open transaction
+	committed progress // up to the last write outside of an open transaction
 	current   progress
 }
 
@@ -77,7 +83,8 @@ func newWrites(tails []Tail) *writes {
 	return w
 }
 
-// read returns the length of the whole writes. A partial one at the end is no error.
+// read follows the commands of one file, and returns the offset at which its last complete write ends. A partial
+// write at the end is not an error.
 func (w *writes) read(file io.Reader) (whole int64, _ error) {
 	w.current.set(&w.committed)
 	in := &parser{in: bufio.NewReaderSize(file, 256<<10), digest: xxhash.New()}
@@ -116,6 +123,8 @@ func (w *writes) add(command *parser) {
 	}
 }
 
+// results returns the copy's own tail, its last stamp, and how many writes follow each tail that was searched for.
+// A tail that occurs more than once counts as not found, because its position is ambiguous.
 func (w *writes) results() (Tail, Stamp, map[Tail]int64) {
 	p, after := &w.committed, map[Tail]int64{}
 	var tail strings.Builder
@@ -133,14 +142,14 @@ func (w *writes) results() (Tail, Stamp, map[Tail]int64) {
 
 var errNoCommand = errors.New("this is no command of Redis")
 
-// parser reads one command after the other. It returns io.EOF also within a command.
+// parser reads one command after the other. It also returns io.EOF if the file ends within a command.
 type parser struct {
 	in     *bufio.Reader
 	offset int64
 
-	// of the last command
+	// These describe the command that was read last.
 	digest *xxhash.Digest
-	words  int       // 0 for an annotation
+	words  int       // 0 for an annotation, which is a line that begins with #
 	first  [4][]byte // its first words, if they are short
 }
 

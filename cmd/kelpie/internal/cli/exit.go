@@ -14,7 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Exit codes. Above 63 they are those of sysexits.h.
+// Scripts and supervisors act on the exit code of kelpie, and people on its message. A command supplies both by
+// just returning an error. It can attach an exit code and a hint with Errorf and its relatives. For the errors of
+// package queue, CodeOf knows the code. report prints the result in the same form for all commands: "kelpie:
+// MESSAGE", and below it "hint: ADVICE".
+
+// The exit codes. Those above 63 are taken from sysexits.h.
 const (
 	ExitOK          = 0
 	ExitFailed      = 1
@@ -86,8 +91,9 @@ func HintOf(err error) string {
 	return ""
 }
 
-// codes has the exit code of each known error; the first match counts. ErrUnknown comes
-// first: "not reachable" would mean that nothing was done.
+// codes gives the exit code for each known error, and the first match counts. ErrUnknown (the command may have been
+// applied) comes first. Such an error can also match ErrUnreachable, whose code would tell a script that nothing
+// was done.
 var codes = []struct {
 	err  error
 	code int
@@ -101,6 +107,8 @@ var codes = []struct {
 	{queue.ErrBadInput, ExitUsage},
 }
 
+// CodeOf returns the exit code for an error. A code that was attached to the error wins over the table codes, and
+// the default is ExitFailed.
 func CodeOf(err error) int {
 	if f, ok := errors.AsType[*fault](err); ok {
 		return f.code
@@ -139,7 +147,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 		return CodeOf(err)
 	}
 	for line := range strings.SplitSeq(jobdata.PlainText(err), "\n") {
-		if strings.HasPrefix(line, cmd.CommandPath()+": ") { // it has the name of the program already
+		if strings.HasPrefix(line, cmd.CommandPath()+": ") { // do not print the name of the program twice
 			line = strings.TrimLeft(strings.TrimPrefix(line, "kelpie"), ": ")
 		}
 		fmt.Fprintln(w, "kelpie:", view.Printable(line))

@@ -12,8 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// SecretValue is a flag whose value must never be printed. Secret returns the value, for
-// comparisons only.
+// The flag types here parse and check their value as soon as it is set. Environment variables and the settings file
+// set the same flags, so a rule such as "must be a positive duration" is written once, and holds for all three
+// sources. The small interfaces at the top tell the readers of those sources how to treat a flag: as a secret, or
+// as a list.
+
+// SecretValue is a flag whose value must never be printed. Secret returns the value, and may be used only for
+// comparisons.
 type SecretValue interface{ Secret() string }
 
 // ListValue is a flag with several values. In a file it can be a list, or a map if each
@@ -23,13 +28,12 @@ type ListValue interface{ TakesPairs() (pairs bool) }
 // CommaValue is a flag whose text is split at commas.
 type CommaValue interface{ SplitsAtCommas() }
 
-// Value is a flag with a single value. Set validates it, so the same rule applies to the
-// command line, the environment and the file.
+// Value is a flag with a single value, which Set parses and checks.
 type Value[T any] struct {
 	v     *T
-	Text  string
-	word  string // for the help
-	Given bool
+	Text  string // the value as it was written
+	word  string // stands for the value in the help, such as DURATION
+	Given bool   // Set was called, so Text is not the default
 	parse func(string) (T, error)
 }
 
@@ -46,7 +50,8 @@ func (p *Value[T]) Set(s string) error {
 	return nil
 }
 
-// ValueFlag is a flag of one value; text is its default.
+// ValueFlag returns a flag that stores its parsed value in v. word stands for the value in the help, and text is
+// the default that the help shows. The caller must put the default into v itself.
 func ValueFlag[T any](v *T, word, text string, parse func(string) (T, error)) *Value[T] {
 	return &Value[T]{v: v, word: word, Text: text, parse: parse}
 }
@@ -84,7 +89,8 @@ func IntFlag(v **int, check func(int64) error) *Value[*int] {
 	return &Value[*int]{v: v, word: "N", parse: func(s string) (*int, error) {
 		n, err := strconv.ParseInt(s, 10, 64)
 		if err != nil {
-			return nil, cmp.Or(check(-1), errors.New("must be a whole number")) // check names the range
+			// prefer the error of check, which names the valid range
+			return nil, cmp.Or(check(-1), errors.New("must be a whole number"))
 		}
 		return new(int(n)), check(n)
 	}}
@@ -100,7 +106,7 @@ type valueList[T any] struct {
 	parse   func(string) (T, error)
 }
 
-// ListFlag is a flag of several values; text is its default.
+// ListFlag returns a flag with several values. Its arguments are like those of ValueFlag.
 func ListFlag[T any](v *[]T, word, text string, parse func(string) (T, error)) *valueList[T] {
 	return &valueList[T]{v: v, word: word, texts: strings.Fields(text), parse: parse}
 }
@@ -157,7 +163,7 @@ func (s *secretList) Secret() string { return strings.Join(s.texts, ",") }
 
 func (*secretList) String() string { return "" }
 
-// Flags follow the same rules as job files and the HTTP API.
+// These parsers are shared with job files and the HTTP API, so that flags follow the same rules.
 var (
 	Between       = input.Between
 	Rule          = input.Rule

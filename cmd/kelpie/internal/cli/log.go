@@ -15,11 +15,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// NewLog returns a log as text for a terminal, or else as JSON. The log of the standard library,
-// which net/http uses, goes there, too.
+// Commands that run for long, such as "kelpie node", write a log to standard error. Its form depends on who reads
+// it. A person at a terminal gets text. Anything else gets JSON, and under systemd each line also gets a priority
+// that the journal understands.
+
+// NewLog returns a logger that writes to w. It also redirects the standard library's log there, which net/http
+// uses.
 //
-// A node must outlive the reader of its log, so the lines for a file go through package logqueue.
-// A command that has made a log must write nothing else to w, because that write could block.
+// A node must keep working if the reader of its log hangs or exits. So if w is a file, the lines go through a queue
+// (package logqueue), which drops lines rather than block. After NewLog, a command must write nothing else to w,
+// because that write could block.
 func NewLog(w io.Writer, level zerolog.Level) zerolog.Logger {
 	zerolog.TimeFieldFormat = TimeFormat
 	zerolog.ErrorHandler = func(error) {}
@@ -40,15 +45,15 @@ func NewLog(w io.Writer, level zerolog.Level) zerolog.Logger {
 
 // formatFor returns a logger that writes to the writer to, in the format that suits stream.
 func formatFor(stream, to io.Writer) zerolog.Logger {
-	to = forJournal(stream, to, asWarning) // for the log of the standard library
+	to = forJournal(stream, to, asWarning) // lines without a level come from the standard library's log
 	if IsTerminal(stream) {
 		to = console(to)
 	}
 	return zerolog.New(to).With().Timestamp().Logger()
 }
 
-// writeLastWords writes the error of a command, which may be empty. If the command has made a log,
-// the error follows the lines that still wait, and the exit waits at most 2 s for them all.
+// writeLastWords writes the final error message of a command, which may be empty. If the command has made a log,
+// the message is queued behind the lines that are still waiting, and the exit waits at most 2 s for all of them.
 func writeLastWords(stderr io.Writer, text []byte) {
 	f, _ := stderr.(*os.File)
 	if queued := logqueue.Existing(f); queued != nil {
@@ -58,8 +63,8 @@ func writeLastWords(stderr io.Writer, text []byte) {
 	}
 }
 
-// console writes lines for a terminal. zerolog quotes text fields, but not the message and
-// lists: their control characters are removed here.
+// console returns a writer that formats lines for a terminal. zerolog quotes text fields, but not the message or
+// the items of lists. So control characters in those are made harmless here.
 func console(w io.Writer) zerolog.ConsoleWriter {
 	return zerolog.ConsoleWriter{
 		Out: w, TimeFormat: time.TimeOnly + ".000", NoColor: os.Getenv("NO_COLOR") != "",
@@ -94,8 +99,8 @@ const (
 	asDebug   = '7'
 )
 
-// forJournal returns a writer that adds priorities to the lines for w, if they end up in a stream
-// that is connected to the journal of systemd. Otherwise it returns w itself.
+// forJournal returns w with a priority added to each line, if stream is connected to the journal of systemd.
+// Otherwise it returns w itself. stream is where the lines written to w end up.
 func forJournal(stream, w io.Writer, priority byte) io.Writer {
 	if f, ok := stream.(*os.File); ok && leadsToJournal(f, os.Getenv("JOURNAL_STREAM")) {
 		return journal{w, priority}
@@ -103,8 +108,9 @@ func forJournal(stream, w io.Writer, priority byte) io.Writer {
 	return w
 }
 
-// leadsToJournal compares a file with JOURNAL_STREAM, which has the device and inode of the
-// stream that systemd opened. A process with another output can inherit the variable.
+// leadsToJournal reports whether f is the stream that systemd has connected to its journal. stream is the variable
+// JOURNAL_STREAM, which holds the device and inode of that stream. It is not enough that the variable is set,
+// because a process with another output can inherit it.
 func leadsToJournal(f *os.File, stream string) bool {
 	info, err := f.Stat()
 	if err != nil {

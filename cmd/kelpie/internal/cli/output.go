@@ -21,13 +21,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// Output is stdout. Every call after a failed write returns its error. A closed pipe is
-// errPipeClosed.
+// Most commands print either text for people or, with --json, JSON for scripts. Output and Listing do that for
+// them, and handle the cases that each command would otherwise get wrong: a reader such as "head" that closes the
+// pipe, a list too long for memory, and control characters in users' data that a terminal would act on. The rest of
+// the file formats numbers, durations and lists for messages.
+
+// Output is the buffered standard output of a command. After a write has failed, every later call returns that
+// error. If the reader has closed the pipe, the error is errPipeClosed, which ends the command silently, unless
+// Strict is set.
 type Output struct {
 	W      *bufio.Writer
 	JSON   bool
 	Strict bool // a closed pipe is an error, since the command changes something
-	Screen bool // a terminal, where control characters have an effect
+	Screen bool // the output is a terminal, where control characters have an effect
 	err    error
 }
 
@@ -82,8 +88,8 @@ func (o *Output) PrintJSON(v any) error {
 	return o.PrintAll(string(b) + "\n")
 }
 
-// EncodeJSON encodes without escapes for HTML, and escapes control characters that a
-// terminal would act on. A json.RawMessage is kept as it is.
+// EncodeJSON encodes v without the escapes for HTML, but with escapes for the control characters that a terminal
+// would act on. A json.RawMessage is returned unchanged.
 func EncodeJSON(v any) ([]byte, error) {
 	if b, ok := v.(json.RawMessage); ok {
 		return b, nil // Marshal would compact it
@@ -97,8 +103,8 @@ func EncodeJSON(v any) ([]byte, error) {
 	return view.EscapeControls(bytes.TrimSuffix(buf.Bytes(), []byte("\n"))), nil
 }
 
-// Listing writes a list to stdout item by item: a JSON array with one item a line, or a
-// table. It holds one page of the table in memory.
+// Listing writes a list to stdout item by item, as a table or as a JSON array with one item on each line. It holds
+// at most pageRows rows in memory.
 type Listing struct {
 	Out    *Output
 	Header []string
@@ -106,7 +112,7 @@ type Listing struct {
 	N      int
 }
 
-// pageRows is how many rows have the same column widths.
+// pageRows is how many rows of a table are collected and aligned together.
 const pageRows = 200
 
 func (o *Output) Listing(header ...string) *Listing { return &Listing{Out: o, Header: header} }
@@ -139,7 +145,7 @@ func (l *Listing) page() error {
 	return cmp.Or(l.Out.keep(w.Flush()), l.Out.Flush())
 }
 
-// End finishes the list. For a table without rows it writes the message empty to w.
+// End finishes the list. If a table has no rows, it writes the text empty, such as "no jobs", to w instead.
 func (l *Listing) End(w io.Writer, empty string) error {
 	switch {
 	case l.Out.JSON && l.N == 0:
@@ -154,11 +160,11 @@ func (l *Listing) End(w io.Writer, empty string) error {
 	return l.Out.Flush()
 }
 
-// EndPartial is End for a list that may be incomplete. missing says why items are missing,
-// or is nil. It is returned unless the write fails.
+// EndPartial is like End for a list that may be incomplete. missing says why items are missing, or is nil.
+// EndPartial returns missing, unless the write fails.
 func (l *Listing) EndPartial(missing error, w io.Writer, empty string) error {
 	if missing != nil {
-		empty = "" // there may be items
+		empty = "" // do not claim that there are no items
 	}
 	return cmp.Or(l.End(w, empty), missing)
 }
@@ -169,13 +175,13 @@ const TimeFormat = view.TimeFormat
 // JSONTime is a time that is null in JSON and "-" in a table if it is zero.
 type JSONTime = view.Time
 
-// FormatDuration is a duration rounded for people.
+// FormatDuration rounds a duration for people.
 func FormatDuration(d time.Duration) string { return view.FormatDuration(d) }
 
 // Map returns f(item) for each item. The result is never nil, so its JSON is an array.
 func Map[T, R any](items []T, f func(T) R) []R { return view.Map(items, f) }
 
-// OneLine makes a text printable for a cell of a table.
+// OneLine makes a text safe to print on one line, as in a cell of a table. An empty text becomes "-".
 func OneLine(s string) string {
 	if s == "" {
 		return "-"
@@ -183,7 +189,7 @@ func OneLine(s string) string {
 	return view.Printable(s)
 }
 
-// FormatCount is a number with separators: 12,345.
+// FormatCount formats a number with separators: 12,345.
 func FormatCount(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -223,6 +229,7 @@ func JoinWords(words []string, conjunction string) string {
 
 func Capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
+// Clip cuts a text after 120 bytes, so that a huge value does not flood an error message.
 func Clip(s string) string {
 	const most = 120
 	if len(s) > most {
@@ -234,7 +241,7 @@ func Clip(s string) string {
 // ShellQuote quotes a text for a shell if it is necessary.
 func ShellQuote(s string) string { return view.ShellQuote(s) }
 
-// RoughDuration is a duration in seconds, minutes, hours or days.
+// RoughDuration formats a duration as a whole number of seconds, minutes, hours or days.
 func RoughDuration(d time.Duration) string {
 	switch {
 	case d < time.Minute:

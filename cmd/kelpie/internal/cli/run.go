@@ -1,17 +1,17 @@
-// Package cli has what all commands of kelpie share: how they run, end, print and read
-// their flags.
+// Package cli contains what all commands of kelpie share: how they start and end, print their results, and read
+// their flags. This file runs a command: it turns signals into a cancelled context, checks the arguments, and turns
+// the returned error into an exit code.
 //
-// Data goes to stdout, everything else to stderr, so that each command can be part of a
-// pipe. An error is one sentence that starts with "kelpie:", often with a hint below it.
-// With --json a command prints one JSON value. A list is an array, [] if it is empty, and
-// is written item by item, so a list of any length fits in memory.
+// Data goes to stdout and everything else to stderr, so that each command can be part of a pipe. An error is one
+// sentence that starts with "kelpie:", often with a hint below it. With --json a command prints one JSON value. A
+// list is an array, [] if it is empty. It is written item by item, so that a list of any length needs little
+// memory.
 //
-// Each flag has an environment variable (--drain-timeout: KELPIE_DRAIN_TIMEOUT); the flag
-// wins. Flags that confirm an action, such as --yes and --all, have none, and neither have
-// the sizes of a bench. The exit codes are those of sysexits.h where one fits; see exit.go.
+// Each flag has an environment variable, such as KELPIE_DRAIN_TIMEOUT for --drain-timeout, and the flag wins if
+// both are set. Flags that confirm an action, such as --yes and --all, have no variable, and neither do the sizes
+// of a benchmark. The exit codes come from sysexits.h where one fits; see exit.go.
 //
-// Not promised: the tables for people. They may change with any release. Scripts read the
-// JSON.
+// Not promised: the tables for people may change with any release. Scripts should read the JSON.
 package cli
 
 import (
@@ -39,9 +39,9 @@ import (
 
 // Main runs the program and returns its exit code.
 func Main(root *cobra.Command, args []string, in io.Reader, out, errOut io.Writer) int {
-	// Without SIGPIPE a closed pipe is an error of the write: a list ends silently, an
-	// enqueue says where it stopped, and a node continues without its log. The signal is
-	// received and not ignored, since the programs that a node runs would inherit that.
+	// Catch SIGPIPE, so that a closed pipe makes the write fail instead of killing the process. A list then ends
+	// silently, an enqueue says where it stopped, and a node continues without its log. The signal is caught and
+	// not ignored, because the programs that a node runs would inherit an ignored signal.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	redis.SetLogger(noLog{})
 	root.SetArgs(args)
@@ -62,41 +62,43 @@ func Main(root *cobra.Command, args []string, in io.Reader, out, errOut io.Write
 	return code
 }
 
-// noLog drops what the Redis library would print. Every fault is returned as an error, too.
+// noLog drops what the Redis library would print. Nothing is lost, because the library also returns each fault as
+// an error.
 type noLog struct{}
 
 func (noLog) Printf(context.Context, string, ...any) {}
 
-// argsKey is the key of all arguments in the context of a command.
+// argsKey is the key under which the context of a command holds the program's arguments.
 type argsKey struct{}
 
-// CommandLine returns the arguments of a command with its flags, to read them again.
+// CommandLine returns the flags and arguments that were given to a command, so that they can be parsed again.
 func CommandLine(cmd *cobra.Command) []string {
 	all, _ := cmd.Context().Value(argsKey{}).([]string)
-	_, own, _ := cmd.Root().Find(all) // it was found before
+	_, own, _ := cmd.Root().Find(all) // cannot fail: cobra has found this command before
 	return own
 }
 
 // RunFunc is the body of a command.
 type RunFunc func(cmd *cobra.Command, args []string) error
 
-// runError is an error of the body of a command. Any other error comes from cobra, which
+// runError marks an error that the body of a command has returned. Any other error comes from cobra, which has
 // refused the command line.
 type runError struct{ error }
 
 func (r runError) Unwrap() error { return r.error }
 
-// Run makes the body of a command. The first SIGINT, SIGTERM or SIGHUP cancels its context. A
-// second SIGINT or SIGTERM ends the process.
+// Run wraps the body of a command. The first SIGINT, SIGTERM or SIGHUP cancels the command's context, so that it
+// can clean up. A second SIGINT or SIGTERM ends the process.
 func Run(do RunFunc) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancelCause(cmd.Context())
 		defer cancel(nil)
 		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-		if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		if !signal.Ignored(syscall.SIGHUP) { // under nohup, SIGHUP must stay ignored
 			signal.Notify(signals, syscall.SIGHUP)
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // a terminal that closes may send two
+			// also swallow a second SIGHUP, which a closing terminal may send
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 		}
 		defer signal.Stop(signals)
 		stop := Background(func(running context.Context) {
@@ -125,14 +127,15 @@ func Background(f func(context.Context)) (stop func()) {
 	}
 }
 
-// RunOwnSignals makes the body of a command that handles signals itself.
+// RunOwnSignals is like Run for a command that handles signals itself.
 func RunOwnSignals(do RunFunc) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		return MarkInterrupted(context.Background(), do(cmd, args))
 	}
 }
 
-// MarkInterrupted gives an error the exit code of the signal that has caused it.
+// MarkInterrupted marks err as coming from the body of a command. If a signal has cancelled ctx, it also gives err
+// the exit code of that signal.
 func MarkInterrupted(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -148,7 +151,8 @@ type Interrupted struct{ Signal os.Signal }
 
 func (i Interrupted) Error() string { return "cut short by a signal (" + i.Signal.String() + ")" }
 
-// explain names the signal in the error of a call that it has ended.
+// explain rewords the error of a call that the signal has ended, so that it names the signal instead of "context
+// canceled".
 func (i Interrupted) explain(err error) error {
 	text, canceled := err.Error(), context.Canceled.Error()
 	switch {
@@ -171,7 +175,7 @@ type reworded struct {
 func (r reworded) Error() string { return r.text }
 func (r reworded) Unwrap() error { return r.error }
 
-// SignalCode is the exit code for a signal, as shells have it: 128 and its number.
+// SignalCode returns the exit code for a signal by the convention of shells: 128 plus the signal's number.
 func SignalCode(s os.Signal) int {
 	if n, ok := s.(syscall.Signal); ok {
 		return 128 + int(n)
@@ -179,8 +183,8 @@ func SignalCode(s os.Signal) int {
 	return ExitFailed
 }
 
-// AddHelpCommands adds cobra's own commands, help and completion. Like all others they
-// refuse unknown arguments.
+// AddHelpCommands adds cobra's own commands, help and completion, and makes them refuse unknown arguments as all
+// other commands do.
 func AddHelpCommands(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -224,8 +228,8 @@ func writeError(err error) error {
 	return nil
 }
 
-// Group returns a command that only groups others. Without one of them it is an error:
-// cobra would print the help and succeed, even for an unknown name.
+// Group makes cmd a command that only groups the subcommands below. Running it without a valid subcommand is a
+// usage error. By default cobra would print the help and succeed, even for an unknown name.
 func Group(cmd *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(below...)
 	cmd.Args = KnownCommand
@@ -254,7 +258,7 @@ func KnownCommand(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// ExactArgs requires n arguments. The error for too few names what as missing.
+// ExactArgs requires n arguments. what names the missing argument in the error, such as "the backup".
 func ExactArgs(n int, what string) cobra.PositionalArgs { return ArgsBetween(n, n, what) }
 
 // MaxArgs allows up to n arguments.
@@ -265,7 +269,7 @@ func NamesNeeded(what string) cobra.PositionalArgs {
 	return ArgsBetween(1, math.MaxInt, "the name of a "+what)
 }
 
-// ArgsBetween requires least to most arguments. what names a missing one.
+// ArgsBetween requires between least and most arguments. what names the missing argument in the error.
 func ArgsBetween(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -278,7 +282,8 @@ func ArgsBetween(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// QuoteArg quotes an argument for an error. Of a URL that may have a password it keeps the scheme.
+// QuoteArg quotes an argument for an error message. If it is a URL that may contain a password, only its scheme is
+// kept.
 func QuoteArg(arg string) string {
 	if scheme, rest, ok := strings.Cut(arg, "://"); ok && strings.ContainsAny(rest, "@=") {
 		arg = scheme + "://..."
@@ -296,7 +301,7 @@ func CheckNames(what string, names []string) error {
 	return nil
 }
 
-// Version is the version that the linker was given, "" for none.
+// Version is set by the linker in a release build, and is "" otherwise.
 var Version string
 
 // BuildInfo is the JSON of the version.

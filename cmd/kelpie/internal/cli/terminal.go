@@ -15,6 +15,11 @@ import (
 	"golang.org/x/term"
 )
 
+// The same command may be run by a person at a terminal, or by a script. A person should be asked before something
+// is deleted, and see a progress bar. A script must never hang at a question, or find a bar in its log. The helpers
+// here tell the two apart. Without a terminal, a command that would ask fails unless it has --yes, and no progress
+// bar is shown.
+
 // IsTerminal reports whether a stream is a terminal, so that a person sees it.
 func IsTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
@@ -39,8 +44,8 @@ func (a *Confirmation) Flags(cmd *cobra.Command) {
 	CommandLineOnly(cmd, "yes", "dry-run")
 }
 
-// Check refuses a command that needs a confirmation and has no terminal, before anything
-// is read.
+// Check fails if the command would have to ask, but has no terminal to ask on. Call it before the command does any
+// work.
 func (a *Confirmation) Check(cmd *cobra.Command, _ []string) error {
 	if a.Yes || a.DryRun || IsTerminal(cmd.InOrStdin()) {
 		return nil
@@ -72,7 +77,7 @@ func (a *Confirmation) Ask(cmd *cobra.Command, question string) error {
 		return nil
 	}
 	if err != nil {
-		fmt.Fprintln(screen) // the cursor stands behind the question
+		fmt.Fprintln(screen) // the input ended without a line break, so the cursor is still behind the question
 	}
 	return Failedf("not confirmed: nothing was done")
 }
@@ -112,8 +117,8 @@ func NewCountBar(cmd *cobra.Command, what string, total int64) ProgressBar {
 	return NewProgressBar(cmd.ErrOrStderr(), what, total, progressbar.OptionShowCount())
 }
 
-// NewInputBar returns a bar for the bytes of an input. It shows nothing if stdout is
-// on the same terminal: the ids would break it.
+// NewInputBar returns a bar for the bytes that an enqueue has read from its input. It shows nothing if stdout is a
+// terminal too, because the ids that are printed there would break the bar.
 func NewInputBar(cmd *cobra.Command, in io.Reader) ProgressBar {
 	if !IsTerminal(cmd.ErrOrStderr()) || IsTerminal(cmd.OutOrStdout()) {
 		return ProgressBar{}
@@ -140,7 +145,7 @@ func (b ProgressBar) Set(n int64) {
 	}
 }
 
-// Clear makes room for a line of text.
+// Clear erases the bar, so that a line of text can be printed.
 func (b ProgressBar) Clear() {
 	if b.bar != nil {
 		_ = b.bar.Clear()
@@ -153,7 +158,7 @@ type Input struct {
 	Close  func()
 }
 
-// OpenInput opens a file, or stdin as "-".
+// OpenInput opens a file, or stdin if path is "-".
 func OpenInput(cmd *cobra.Command, path string) (Input, error) {
 	if path == "-" {
 		return Input{cmd.InOrStdin(), func() {}}, nil
@@ -165,8 +170,8 @@ func OpenInput(cmd *cobra.Command, path string) (Input, error) {
 	return Input{file, func() { _ = file.Close() }}, nil
 }
 
-// Interruptible returns the result of read. If ctx ends first, it returns the cause with the
-// text consequence appended. A blocked read cannot be cancelled, so its goroutine leaks
+// Interruptible calls read, and returns its result. If ctx ends first, it returns the cause at once, with
+// consequence appended, such as "nothing was done". A blocked read cannot be cancelled, so its goroutine then stays
 // until the process exits.
 func Interruptible[T any](ctx context.Context, consequence string, read func() (T, error)) (T, error) {
 	type outcome struct {

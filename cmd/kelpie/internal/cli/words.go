@@ -10,10 +10,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// Some settings hold a command line as one string, such as the command of a job or the flag --ssh. Kelpie runs such
+// a command without a shell, so it must split the string into words itself. Users often write these strings as they
+// would for a shell, and SplitWords tells them when that would silently do something else. Similar finds the names
+// for a "did you mean" hint.
+
 // errQuote is an error of SplitWords.
 var errQuote = errors.New("a quote or a backslash at the end is not closed")
 
-// shellSyntax has the operators and expansions of a shell that lines of a crontab use.
+// shellSyntax lists the characters of a shell's operators and expansions that are common in the lines of a crontab.
 const shellSyntax = "|&;<>$`*"
 
 const (
@@ -21,17 +26,18 @@ const (
 	warnBackslash = `a backslash outside quotes is dropped; write \\ to pass one on`
 )
 
-// SplitWords splits a command line at spaces. Quotes and backslashes group words as in a
-// shell; nothing is expanded. An operator outside quotes is an error: "backup && upload" would
-// succeed without an upload. The warning names the first probable mistake outside quotes: other syntax
-// of a shell, or a backslash before a letter or a digit.
+// SplitWords splits a command line at spaces. Quotes and backslashes work as in a shell, but nothing is expanded.
+//
+// An operator outside of quotes is an error, because "backup && upload" would otherwise succeed without an upload.
+// The warning names the first thing outside of quotes that is probably a mistake: other syntax of a shell, or a
+// backslash before a letter or a digit.
 func SplitWords(s string) (words []string, warning string, err error) {
 	var word strings.Builder
 	var quote rune
 	begun, escaped := false, false
 	for len(s) > 0 {
 		r, size := utf8.DecodeRuneInString(s)
-		char := s[:size] // as it is, also where it is not UTF-8
+		char := s[:size] // the original bytes, even if they are not valid UTF-8
 		s = s[size:]
 		switch {
 		case escaped:
@@ -74,15 +80,15 @@ func SplitWords(s string) (words []string, warning string, err error) {
 	return words, warning, nil
 }
 
-// isOperator reports whether a shell's operator begins with r, which the text rest follows. Inside a word, such as
-// a URL with a & or a ;, these characters are more likely meant as text.
+// isOperator reports whether r, followed by the text rest, begins an operator of a shell. Inside a word, such as a
+// URL with a & or a ;, these characters are more likely meant as text.
 func isOperator(r rune, isInWord bool, rest string) bool {
 	separatesCommands := r == ';' && strings.HasPrefix(rest, " ")
 	beginsWord := !isInWord && strings.ContainsRune("|&;<>", r)
 	return separatesCommands || beginsWord
 }
 
-// Similar returns those of some names that begin with a word, or differ from it in at most so many letters.
+// Similar returns the names that begin with word, or whose edit distance from word is at most letters.
 func Similar(word string, names []string, letters int) []string {
 	all := cobra.Command{SuggestionsMinimumDistance: letters} // cobra computes the distance
 	for _, name := range names {

@@ -1,8 +1,11 @@
-// Package config reads the configuration file of a node.
+// Package config reads the settings file of a node, kelpie.yaml.
 //
-// A key is the name of a flag of "kelpie node" with _ for -, and its value is given to that
-// flag. So a file, a variable and a command line obey the same rules. Only app, schedules and
-// limits have no flag.
+// Each key is the name of a flag of "kelpie node", with _ in place of -, and its value is passed to that flag. So
+// the file, the environment variables and the command line obey the same rules. Only app, schedules and limits have
+// no flag.
+//
+// Reading does not stop at the first mistake. All faults are collected with their line and column, so that the user
+// can correct them in one go. A message never quotes text that may be a password.
 package config
 
 import (
@@ -26,7 +29,7 @@ import (
 )
 
 const (
-	Off     = "off" // in place of a file: read none
+	Off     = "off" // given instead of a path, it means that no file is read
 	maxFile = 1 << 20
 )
 
@@ -52,7 +55,7 @@ type entry struct {
 // File is a configuration file that was read, with its faults.
 type File struct {
 	Path     string
-	Revision string // of its schedules and limits: the time of its last change
+	Revision string // the time of the file's last change, as the revision of its schedules and limits
 	Source   string // its text
 	Warnings Faults
 	entries  []entry
@@ -64,7 +67,7 @@ type Fault struct {
 	File    string `json:"file"`
 	Line    int    `json:"line"`
 	Column  int    `json:"column"`
-	Setting string `json:"setting"` // "" if it concerns the file
+	Setting string `json:"setting"` // "" if the fault belongs to no single setting
 	Fault   string `json:"fault"`   // the whole sentence, without secrets
 }
 
@@ -105,8 +108,8 @@ func (c *File) CheckNotEmpty() error {
 	return cli.Errorf(cli.ExitConfig, "", "%s is empty; a file with only a comment removes all settings", c.Path)
 }
 
-// Find reads the named file, or else the default one. The default one may be missing, or
-// not be readable for this user: then c is nil, and unreadable is its path.
+// Find reads the file at path, or the default file if path is "". It is no error if the default file is missing or
+// this user may not read it. c is then nil, and in the second case unreadable is the file's path.
 func Find(path string) (c *File, unreadable string, err error) {
 	named := path != ""
 	path = cmp.Or(path, DefaultPath)
@@ -146,7 +149,7 @@ func readFile(path string, most int) ([]byte, error) {
 	return plaintext.Decode(text), nil
 }
 
-// Parse finds the settings of a file. Their values are checked by Apply.
+// Parse splits the text of a file into its settings, and records faults of syntax. Apply checks the values.
 func Parse(path string, text []byte) *File {
 	c := &File{Path: path, Source: string(text)}
 	for i, line := range bytes.Split(text, []byte("\n")) {
@@ -187,15 +190,15 @@ func Parse(path string, text []byte) *File {
 	return c
 }
 
-// syntaxFault records why a file is not YAML. The message of the parser is left out where
-// it repeats a part of the file, which may be a password. A character that looks like a
-// space is named instead.
+// syntaxFault records why a file is not valid YAML. For common mistakes, such as a tab or a no-break space, it
+// gives its own advice instead of the parser's message. It also replaces the parser's messages about anchors,
+// because they quote a part of the file, which may be a password.
 func (c *File) syntaxFault(err error, lines []string) {
 	at, why := position{1, 1}, "is not YAML"
 	if load, ok := errors.AsType[*yaml.LoadError](err); ok {
 		mark := load.Mark
 		if strings.Contains(load.ContextMsg, "quoted") || strings.Contains(load.ContextMsg, "flow") {
-			mark = load.ContextMark // of what is not closed, not of the end of the file
+			mark = load.ContextMark // point at the quote or bracket that is not closed, and not at the end of the file
 		}
 		at = position{max(mark.Line, 1), max(mark.Column, 1)}
 		why = load.Message
@@ -240,7 +243,8 @@ type text struct {
 	at position
 }
 
-// texts returns the values of a setting in the form that its flag takes.
+// texts returns the values of a setting as the strings that its flag's Set method takes. With a nil flag, only a
+// single value is accepted.
 func (e entry) texts(flag any) (all []text, err error) {
 	list, isList := flag.(cli.ListValue)
 	switch n := e.value; {
@@ -300,7 +304,7 @@ func pairs(n *yaml.Node, flag cli.ListValue) (all []text, err error) {
 	return all, nil
 }
 
-// scalar returns a single value as it is written, whatever its YAML type is.
+// scalar returns a single value as it is written, whatever its YAML type is, with the text before put in front.
 func scalar(n *yaml.Node, before string) ([]text, error) {
 	switch {
 	case n.Kind == yaml.AliasNode:
@@ -315,7 +319,7 @@ func scalar(n *yaml.Node, before string) ([]text, error) {
 	return []text{{before + n.Value, positionOf(n)}}, nil
 }
 
-// Remove takes settings out of the file, and returns the keys of those that it had.
+// Remove takes the unwanted settings out of the file, and returns their keys.
 func (c *File) Remove(unwanted func(key string) bool) (removed []string) {
 	c.entries = slices.DeleteFunc(c.entries, func(e entry) bool {
 		if unwanted(e.key) {

@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A settings file can declare limits for queues, as in "limits: {mail: {limit: 5, rate: 50/s}}". This key has no
+// flag that could check it, so it is parsed here. Each limit goes through the store's own parser for that limit,
+// and each mistake is recorded with its position in the file.
+
 const limitsForm = "limits: must be a map of queues such as {mail: {limit: 5, rate: 50/s}}, or {} for none"
 
 // Limits returns the limits that the file declares, by queue, and records their faults.
@@ -51,7 +55,8 @@ func (c *File) queueLimits(q entry) (l queue.Limits) {
 	for _, e := range c.fields(q.value, limitsKey) {
 		s, err := store.SettingNamed(e.key)
 		if err != nil {
-			if strings.HasPrefix(e.key, "burst") { // between braces a comma ends the rate
+			// between braces, YAML ends the rate at the comma, and takes burst for a key
+			if strings.HasPrefix(e.key, "burst") {
 				err = fmt.Errorf(`%s: belongs to the rate; write it as "100/m,burst=20", with the quotes`, cli.Clip(e.key))
 			}
 			c.fault(e.at, limitsKey, before+err.Error())
@@ -60,7 +65,7 @@ func (c *File) queueLimits(q entry) (l queue.Limits) {
 		} else if err := s.Parse(&queue.Limits{}, e.value.Value); err != nil {
 			c.fault(positionOf(e.value), limitsKey, fmt.Sprintf("%s%s %q: %v", before, e.key, cli.Clip(e.value.Value), cli.Rule(err)))
 		} else {
-			_ = s.Parse(&l, e.value.Value) // it is valid
+			_ = s.Parse(&l, e.value.Value) // cannot fail: it was just parsed on a scratch value
 		}
 	}
 	return l

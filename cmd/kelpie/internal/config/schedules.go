@@ -19,18 +19,24 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A settings file can declare schedules, as a list of maps such as {name: nightly, cron: "30 2 * * *", kind:
+// report}. The keys of each map are passed to the flags with which the command line defines a schedule, so that
+// both obey the same rules. A payload may be written as YAML, and is converted to JSON. The key app names the owner
+// of the file's schedules and limits.
+
 // The settings that have no flag.
 const appKey, schedulesKey, limitsKey = "app", "schedules", "limits"
 
-// HasNoFlag reports a setting that only a file can have.
+// HasNoFlag reports whether a setting can be given only in a file.
 func HasNoFlag(key string) bool { return key == appKey || key == schedulesKey || key == limitsKey }
 
-// ScheduleFlags returns new flags for one schedule, and a function that builds the schedule from
-// their values. The keys of a schedule in a file are these flags, name and payload.
+// ScheduleFlags returns a fresh set of flags for one schedule, and a function that builds the schedule from their
+// values. A schedule in a file may have these flags as keys, and also name and payload.
 type ScheduleFlags func() (flags *pflag.FlagSet, build func(name string, payload []byte) (queue.Schedule, error))
 
-// Schedules returns the app of the file and its valid schedules, and records the faults of the
-// others. The app is "" if the file has no app, no schedules and no limits.
+// Schedules returns the app of the file and its valid schedules, and records the faults of the invalid ones.
+// Without the key app, a default name is used. The app is "" only if the file has no app, no schedules and no
+// limits.
 func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedule) {
 	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !HasNoFlag(e.key) })
 	limitsApp := ""
@@ -53,7 +59,7 @@ func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedu
 	return cmp.Or(app, limitsApp), all
 }
 
-// distinct returns the first entry of each key, and records a fault for each other one.
+// distinct returns the first entry for each key, and records a fault for each repetition.
 func (c *File) distinct(entries []entry, setting string) (first []entry) {
 	lines := map[string]int{}
 	for _, e := range entries {
@@ -114,7 +120,8 @@ func (c *File) scheduleList(list *yaml.Node, newFlags ScheduleFlags) (all []queu
 	return all
 }
 
-// pauseKeys turn a schedule off in the files of other schedulers.
+// pauseKeys are keys with which other schedulers turn a schedule off. They get an error that explains how to do
+// that in Kelpie.
 var pauseKeys = []string{"paused", "pause", "suspend", "suspended", "enabled", "disabled"}
 
 // scheduleFields sets the flags of a schedule, and returns its name and payload.
@@ -156,7 +163,8 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 func (c *File) setMeta(pairs *yaml.Node, f *pflag.Flag) {
 	for _, e := range c.fields(pairs, schedulesKey) {
 		_, err := e.texts(nil)
-		if err = cmp.Or(err, jobdata.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil { // the flag would split a key at =
+		// check the key alone first, because the flag would split it at an =
+		if err = cmp.Or(err, jobdata.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil {
 			err = f.Value.Set(e.key + "=" + e.value.Value)
 		}
 		if err != nil {
@@ -165,7 +173,8 @@ func (c *File) setMeta(pairs *yaml.Node, f *pflag.Flag) {
 	}
 }
 
-// toJSON converts a payload. Keys keep their order, numbers their digits, and dates their text.
+// toJSON converts a payload from YAML to JSON. It works on the YAML nodes, so that keys keep their order, numbers
+// their digits, and dates their text.
 func (c *File) toJSON(n *yaml.Node) []byte {
 	quote := func(s string) []byte {
 		b, _ := cli.EncodeJSON(s) // a string cannot fail

@@ -12,12 +12,16 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 )
 
+// A secret, such as the address of Redis with its password, should not have to stand in a settings file or on a
+// command line, where others may read it. So a secret setting also accepts a reference to a file or to a systemd
+// credential, and the secret is read from there when the setting is parsed.
+
 // credstore is where root keeps the credentials that systemd passes to its units.
 const credstore = "/etc/credstore"
 
 const maxSecret = 64 << 10 // bytes
 
-// IsReference reports whether a secret is only the name of its place:
+// IsReference reports whether s says where a secret is stored, instead of being the secret:
 //
 //	file:PATH   in a file
 //	cred:NAME   in a credential of the systemd unit of this process, else in /etc/credstore
@@ -25,7 +29,7 @@ func IsReference(s string) bool {
 	return strings.HasPrefix(s, "file:") || strings.HasPrefix(s, "cred:")
 }
 
-// PathOf returns the file of a reference, as root finds it outside of a unit.
+// PathOf returns the file that a reference stands for, as root finds it outside of a systemd unit.
 func PathOf(reference string) string {
 	if name, isCredential := strings.CutPrefix(reference, "cred:"); isCredential {
 		return filepath.Join(credstore, name)
@@ -33,8 +37,7 @@ func PathOf(reference string) string {
 	return strings.TrimPrefix(reference, "file:")
 }
 
-// resolveSecret reads the secret at a reference, without a byte-order mark and the end of
-// the line.
+// resolveSecret reads the secret that a reference points to, without a byte order mark and a final line break.
 func resolveSecret(reference string) (string, error) {
 	kind, path, _ := strings.Cut(reference, ":")
 	if kind == "cred" {
@@ -54,8 +57,9 @@ func resolveSecret(reference string) (string, error) {
 	return strings.TrimSuffix(strings.TrimSuffix(string(text), "\n"), "\r"), nil
 }
 
-// explainCredential adds advice for a unit that has to read a credential of root itself: an
-// old systemd ignores LoadCredential without a path.
+// explainCredential adds advice if a process in a systemd unit was not allowed to read a credential. An old systemd
+// ignores LoadCredential without a path, so the process has tried to read the file in /etc/credstore, which belongs
+// to root.
 func explainCredential(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; systemd before 251 does not pass it on: use file:PATH with a file that the group kelpie may read", err)
@@ -63,8 +67,8 @@ func explainCredential(err error) error {
 	return err
 }
 
-// ParseSecret returns a parser for a secret or a reference to one, without white space
-// around it. Its errors name the reference, never the secret.
+// ParseSecret wraps the parser of a secret, so that it also accepts a reference to the secret. White space around
+// the secret is removed. The errors that it adds name the reference, and never the secret.
 func ParseSecret[T any](parse func(string) (T, error)) func(string) (T, error) {
 	return func(s string) (v T, err error) {
 		s = strings.TrimSpace(s)
