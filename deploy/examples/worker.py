@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/reference/workers.md.
+# A Kelpie worker to copy and adapt, which needs only the HTTP API and Python's standard library. It asks a node
+# for a job, sends heartbeats while handle() runs so that it keeps the job, and reports the outcome. It runs one
+# job at a time, and finishes that job after SIGTERM. See docs/reference/workers.md.
 #   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... python3 worker.py
 import http.client, json, os, signal, socket, sys, threading, time, traceback, urllib.error, urllib.request
 
@@ -66,7 +68,8 @@ def settle(job, end):
     [answer] = call("/v1/lease/settle", [{"lease": job["lease"], **end}])
     print(job["id"], end["outcome"] if answer["status"] == "ok" else answer["status"], flush=True)
 
-# A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
+# A signal only sets a flag, and does not interrupt a poll. A proxy could keep an interrupted poll open, and the
+# node would then lease a job to a worker that is gone.
 stopping = threading.Event()
 for number in signal.SIGTERM, signal.SIGINT:
     signal.signal(number, lambda *_: stopping.set())

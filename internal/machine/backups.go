@@ -70,7 +70,7 @@ func (h *host) makeBackup(ctx context.Context) error {
 		return err
 	}
 	h.say("has made the backup %s", made)
-	// the new backup need not sort last, because the clock may have been set back
+	// The new backup need not sort last, because the clock may have been set back.
 	old := slices.DeleteFunc(h.backups(), func(path string) bool { return path == made })
 	for ; len(old) >= keptBackups; old = old[1:] {
 		h.deleteBackup(old[0], "seven newer ones are there")

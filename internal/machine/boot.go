@@ -106,7 +106,7 @@ func (b *boot) wait(ctx context.Context) error {
 // step applies the rules to the latest answers. It returns why Redis must not start yet, or "" if it may start.
 func (b *boot) step() (health.Wait, error) {
 	if b.testWrite() != nil {
-		// start over, because a replica may have been allowed to take over meanwhile
+		// Start over, because a replica may have been allowed to take over meanwhile.
 		b.failoverUntil, b.comparing = uptime()+allowFailover, streak{}
 		return health.WaitsDisk, nil
 	}
@@ -169,7 +169,7 @@ func (b *boot) compare(epoch int64) (health.Wait, error) {
 	others := b.otherCopies(b.survey)
 	if tails := unsearched(b.copy, others); tails != nil {
 		b.copy, b.comparing = aof.Read(b.aofDir(), tails...), streak{}
-		// reading may have taken long, so ask the Sentinels again first
+		// Reading may have taken long, so ask the Sentinels again first.
 		return cmp.Or(b.lastingWait, health.WaitsCopies), nil
 	}
 	if mayBeLost(b.copy, others, epoch) {
@@ -237,7 +237,7 @@ func (b *boot) asReplica() (health.Wait, error) {
 func (b *boot) makeRoom(master string) (health.Wait, error) {
 	if b.restsSince == 0 {
 		b.restsSince = uptime()
-		// Redis never loads dump.rdb, and the next copy needs its room
+		// Redis never loads dump.rdb, and the next copy needs its room.
 		b.report("delete the last copy", remove(b.dump()))
 	}
 	i := slices.Index(b.others, master)

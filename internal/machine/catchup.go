@@ -62,7 +62,7 @@ func progressOf(self string, own, master fields) progress {
 func closesLink(before, now progress, closed position) bool {
 	lags := before.master.isAfter(now.own) && now.master.isAfter(now.own)
 	hasFullRecords := closed.isAfter(now.own) || now.own.offset-before.own.offset >= fullRecords
-	// then calls wait for both replicas, which limits the lag
+	// If the other replica is as slow, calls wait for both, which limits the lag.
 	otherIsAsSlow := now.other > before.other && now.other < before.master.offset
 	fitsBacklog := now.master.offset-now.own.offset <= now.backlog/2 // otherwise the reconnect may need a full copy
 	return lags && !hasFullRecords && !otherIsAsSlow && fitsBacklog

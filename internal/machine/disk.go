@@ -26,7 +26,8 @@ import (
 
 const (
 	brakeBelow = 256 << 20 // bytes free
-	// only a little more, because a purge may free little, and the end of a rewrite may brake for a moment
+	// releaseAbove is only a little more, because a purge may free little, and the end of a rewrite may
+	// brake for a moment.
 	releaseAbove = 320 << 20
 	spareRoom    = 64 << 20 // what a rewrite must leave free
 )
@@ -96,7 +97,7 @@ func (h *host) disk() health.Disk {
 // "read-only file system".
 func (h *host) testWrite() error {
 	path := filepath.Join(h.data, "test-write")
-	// the keeper and a starting Redis may both do this, so the file may be gone already
+	// The keeper and a starting Redis may both do this, so the file may be gone already.
 	err := errors.Join(os.WriteFile(path, []byte("test"), 0o600), remove(path))
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno

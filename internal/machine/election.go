@@ -49,7 +49,7 @@ func (h *host) hurryElection(ctx context.Context) {
 		if err == nil {
 			h.say("has asked the Sentinel of %s for a failover", address)
 		}
-		// after NOGOODSLAVE try the other Sentinel, because each reads the priorities only every 10 s
+		// After NOGOODSLAVE try the other Sentinel, because each reads the priorities only every 10 s.
 		if err == nil || !strings.HasPrefix(err.Error(), "NOGOODSLAVE") {
 			return
 		}

@@ -16,7 +16,7 @@ import (
 
 // markFirstStart writes the mark for the present files.
 func (h *host) markFirstStart() error {
-	// systemd creates this folder, but no unit may have run yet
+	// systemd creates this folder, but no unit may have run yet.
 	if err := errors.Join(os.MkdirAll(h.run, 0o755), os.Chmod(h.run, 0o755)); err != nil {
 		return err
 	}

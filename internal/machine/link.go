@@ -52,7 +52,7 @@ func (l *link) ask(ctx context.Context, args ...any) *redis.Cmd { return l.askAl
 func (l *link) askAll(ctx context.Context, commands ...[]any) []*redis.Cmd {
 	wasOpen := l.client != nil
 	replies, err := l.send(ctx, commands)
-	// try once more on a new connection, because a Redis that changes its role closes all connections
+	// Try once more on a new connection, because a Redis that changes its role closes all connections.
 	if err != nil && wasOpen && !errors.Is(err, os.ErrDeadlineExceeded) {
 		replies, _ = l.send(ctx, commands)
 	}

@@ -103,7 +103,7 @@ type paceSample struct {
 type paceMeter struct {
 	samples []paceSample // within the window
 	began   time.Duration
-	// the first and the latest sample of the present series of loads, rewrites and copies
+	// These are the times of the first and the latest sample in the present series of loads, rewrites and copies.
 	busySince, busyLast time.Duration
 	stalls              []span // timeouts during which Redis needed no CPU, by its own clock
 }

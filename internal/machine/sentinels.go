@@ -36,7 +36,8 @@ type post struct {
 
 const (
 	postPrefix = "kelpie/"
-	// seconds; older posts are ignored, because a machine that loses its power leaves its connections open
+	// postMaxAge is in seconds. Older posts are ignored, because a machine that loses its power leaves its
+	// connections open.
 	postMaxAge = 10
 )
 

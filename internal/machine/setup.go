@@ -54,7 +54,7 @@ func (h *host) initialize(ctx context.Context, master string, snapshot io.Reader
 		return fmt.Errorf("%q is none of the addresses in %s/machines", master, h.etc)
 	}
 	dir := filepath.Join(h.data, "new")
-	// work inside the folder, because the path of a socket must be short
+	// Work inside the folder, because the path of a socket must be short.
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700), os.Chdir(dir)); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (l *link) sync(ctx context.Context, to io.Writer) error {
 	if mark, ok := strings.CutPrefix(reply, "$EOF:"); ok {
 		return netio.CopyUntil(to, in, []byte(mark))
 	}
-	// with "repl-diskless-sync no", the reply gives the length instead of an end mark
+	// With "repl-diskless-sync no", the reply gives the length instead of an end mark.
 	_, err = io.CopyN(to, in, number(strings.TrimPrefix(reply, "$")))
 	return err
 }

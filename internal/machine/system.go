@@ -92,7 +92,7 @@ func unitProperties(ctx context.Context, unit, names string) fields {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	// after an error, no property is known
+	// After an error, no property is known.
 	out, _ := exec.CommandContext(ctx, "systemctl", "show", "--property="+names, unit).Output()
 	return splitFields(string(out), "\n", "=")
 }

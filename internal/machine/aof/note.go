@@ -18,7 +18,7 @@ import (
 
 const (
 	headerSize = 9 // such as REDIS0010
-	// the opcode of an auxiliary field, its name with the length, and the marker for a 32-bit length
+	// noteStart is the opcode of an auxiliary field, its name with the length, and the marker for a 32-bit length.
 	noteStart = "\xfa\x0fkelpie-settings\x80"
 
 	// MaxNote is the largest note in bytes. The shell function check_backup looks for Redis's own fields in the

@@ -89,7 +89,7 @@ func IntFlag(v **int, check func(int64) error) *Value[*int] {
 	return &Value[*int]{v: v, word: "N", parse: func(s string) (*int, error) {
 		n, err := strconv.ParseInt(s, 10, 64)
 		if err != nil {
-			// prefer the error of check, which names the valid range
+			// Prefer the error of check, which names the valid range.
 			return nil, cmp.Or(check(-1), errors.New("must be a whole number"))
 		}
 		return new(int(n)), check(n)

@@ -97,7 +97,7 @@ func Run(do RunFunc) RunFunc {
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 		if !signal.Ignored(syscall.SIGHUP) { // under nohup, SIGHUP must stay ignored
 			signal.Notify(signals, syscall.SIGHUP)
-			// also swallow a second SIGHUP, which a closing terminal may send
+			// Also swallow a second SIGHUP, which a closing terminal may send.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 		}
 		defer signal.Stop(signals)

@@ -55,7 +55,7 @@ func (c *File) queueLimits(q entry) (l queue.Limits) {
 	for _, e := range c.fields(q.value, limitsKey) {
 		s, err := store.SettingNamed(e.key)
 		if err != nil {
-			// between braces, YAML ends the rate at the comma, and takes burst for a key
+			// Between braces, YAML ends the rate at the comma, and takes burst for a key.
 			if strings.HasPrefix(e.key, "burst") {
 				err = fmt.Errorf(`%s: belongs to the rate; write it as "100/m,burst=20", with the quotes`, cli.Clip(e.key))
 			}

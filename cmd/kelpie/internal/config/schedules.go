@@ -163,7 +163,7 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 func (c *File) setMeta(pairs *yaml.Node, f *pflag.Flag) {
 	for _, e := range c.fields(pairs, schedulesKey) {
 		_, err := e.texts(nil)
-		// check the key alone first, because the flag would split it at an =
+		// Check the key alone first, because the flag would split it at an =.
 		if err = cmp.Or(err, jobdata.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil {
 			err = f.Value.Set(e.key + "=" + e.value.Value)
 		}

@@ -7,9 +7,11 @@ import (
 	"net/http"
 )
 
-// GetHealth gets a health page from the node on this machine, without a proxy. If the node
-// speaks the other protocol, it asks again: the node may have its certificate from a flag, or
-// have started before its settings changed.
+// Some commands ask the node on this machine for its health over HTTP. They can only guess from the settings
+// whether that node uses TLS: it may have got its certificate from a flag, or have started before its settings
+// changed. A wrong guess must not make a healthy node look dead, so GetHealth then tries the other protocol.
+
+// GetHealth requests a health page from the node at address, without a proxy. useTLS is the protocol to try first.
 func GetHealth(ctx context.Context, address, page string, useTLS bool) (*http.Response, error) {
 	answer, err := getPage(ctx, address, page, useTLS)
 	switch {
@@ -24,8 +26,8 @@ func GetHealth(ctx context.Context, address, page string, useTLS bool) (*http.Re
 	return answer, err
 }
 
-// getPage does not verify the certificate. It seldom names the local address, and the request
-// has no secret.
+// getPage makes one request. It does not verify the certificate, because that seldom names the local address, and
+// the request contains no secret.
 func getPage(ctx context.Context, address, page string, useTLS bool) (*http.Response, error) {
 	scheme := "http://"
 	if useTLS {

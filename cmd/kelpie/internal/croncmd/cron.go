@@ -1,4 +1,9 @@
-// Package croncmd has "kelpie cron". The folder's README names its parts.
+// Package croncmd implements "kelpie cron", the agent that runs a host's crontabs in place of cron. Each crontab
+// entry becomes a schedule, so that Kelpie shows its runs and reports those that fail or are missing. The README in
+// this folder describes the parts.
+//
+// This file is the process around the agent. It turns the flags into options, makes sure that only one agent uses a
+// state folder, and handles signals: SIGTERM stops the agent, and SIGHUP reads the file of --env-file again.
 package croncmd
 
 import (
@@ -71,7 +76,7 @@ func (f *hostFlags) add(cmd *cobra.Command, help string) {
 }
 
 func (f *hostFlags) host(paths []string) (h table.Host, _ error) {
-	own, _ := os.Hostname() // the check below fails without one
+	own, _ := os.Hostname() // without a name, the check below fails
 	h = table.Host{Name: cmp.Or(f.name, own), OfCron: table.PathsOfCron, LookUp: program.LookUp, PAM: program.PAM{Etc: "/etc"}}
 	if h.Name == "" || queue.CheckName("queue", cronqueue.Of(h.Name)) != nil {
 		return h, cli.Errorf(cli.ExitConfig, "choose another with --name", "the name %q must be 1 to 88 of A-Z a-z 0-9 . _ -", h.Name)
@@ -115,11 +120,13 @@ func New() *cobra.Command {
 	return cmd
 }
 
+// variables returns how the agent reaches the nodes, from the file of --env-file or from the environment. The file
+// is read by the same rules as a crontab, so it is refused if other users can change it.
 func (f *agentFlags) variables() (unit.Variables, error) {
 	if f.envFile == "" {
 		return unit.ReadVariables(nil, os.Getenv), nil
 	}
-	path, _ := filepath.Abs(f.envFile) // Look names what is wrong
+	path, _ := filepath.Abs(f.envFile) // after an error, files.Look reports what is wrong
 	found, _ := files.Look([]string{path})
 	if len(found) != 1 || found[0].Path != path {
 		return unit.Variables{}, cli.Errorf(cli.ExitConfig, "", "%s: is a folder", path)
@@ -154,7 +161,7 @@ func (f *agentFlags) options(cmd *cobra.Command, paths []string) (o agent.Option
 func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if f.envFile != "" || !signal.Ignored(syscall.SIGHUP) { // as under nohup
+	if f.envFile != "" || !signal.Ignored(syscall.SIGHUP) { // under nohup, SIGHUP stays ignored unless it has a use
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	defer signal.Stop(signals)
@@ -175,7 +182,8 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 		}
 		defer unlock()
 	}
-	// An agent also ends when an operator has given its host another name. The next agent then has that name.
+	// An agent also ends when an operator has given its host another name. The loop then starts a new agent under
+	// that name.
 	for present, mustExit := o.Host.Name, false; !mustExit; {
 		if !o.IsShared {
 			o.Name = o.Folder.Host(present)
@@ -196,7 +204,8 @@ func (f *agentFlags) run(cmd *cobra.Command, paths []string) error {
 	return nil
 }
 
-// obey acts on signals until ctx ends, and reports whether one has asked the process to exit.
+// obey acts on signals until ctx ends, and reports whether the process must exit. The first signal to stop lets
+// running entries finish for a while, and a second aborts them.
 func (f *agentFlags) obey(ctx context.Context, signals <-chan os.Signal, a *agent.Agent, isReplaced func() bool) (mustExit bool) {
 	stop := a.Stop
 	for {
@@ -230,7 +239,7 @@ func (f *agentFlags) obey(ctx context.Context, signals <-chan os.Signal, a *agen
 
 // watchOwnProgram returns a function that reports whether another file has taken the place of this program.
 func watchOwnProgram() func() bool {
-	path, _ := os.Executable() // without one, it is never replaced
+	path, _ := os.Executable() // after an error, the program never counts as replaced
 	first, firstErr := os.Stat(path)
 	return func() bool {
 		now, err := os.Stat(path)

@@ -1,8 +1,10 @@
-// Package databases opens the SQL database of an outbox by its URL. It is the only package of
-// the command that imports SQL drivers.
+// Package databases opens the SQL database of an outbox from its URL. An outbox is a table in the application's
+// database, whose rows a relay turns into jobs. This is the only package of the command kelpie that imports SQL
+// drivers.
 //
-// No error and no name has a password. In a malformed URL any part can be one, so errors
-// state the rule and do not repeat the URL.
+// Users often paste the URL that their application uses, so the forms of several frameworks are accepted. No error
+// and no Database.Name contains a password. In a malformed URL, any part may be the password, so errors state the
+// rule that was broken and do not repeat the URL.
 package databases
 
 import (
@@ -25,7 +27,8 @@ const (
 	connectTimeout = 5 * time.Second
 	busyTimeout    = 5 * time.Second // for the write lock of SQLite
 	maxConnections = 4
-	// maxLifetime makes a relay follow a name that points to a new primary, or a replaced file.
+	// maxLifetime limits the age of a connection, so that a relay soon follows a host name that points to a new
+	// primary, or a SQLite file that was replaced.
 	maxLifetime = time.Minute
 )
 
@@ -44,7 +47,8 @@ type Database struct {
 //	sqlite:///path
 func Open(address string) (d *Database, err error) {
 	scheme, rest, _ := strings.Cut(address, "://")
-	if base, _, _ := strings.Cut(scheme, "+"); base != "sqlite" { // SQLAlchemy adds its driver, and has other paths for SQLite
+	// Drop the driver from SQLAlchemy's "postgresql+psycopg", but not for SQLite, whose paths it writes differently.
+	if base, _, _ := strings.Cut(scheme, "+"); base != "sqlite" {
 		scheme = base
 	}
 	switch scheme {
@@ -65,7 +69,8 @@ func Open(address string) (d *Database, err error) {
 	return d, nil
 }
 
-// IsRefused reports whether a server has refused the login, or a statement for lack of a right.
+// IsRefused reports whether PostgreSQL or MySQL has refused the login, or has refused a statement because a right
+// is missing.
 func IsRefused(err error) bool {
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return strings.HasPrefix(e.Code, "28") || e.Code == "42501"
@@ -76,8 +81,9 @@ func IsRefused(err error) bool {
 
 var errEncoding = errors.New("special characters in user, password and parameters must be percent-encoded: @ as %40, / as %2F, ? as %3F, # as %23, & as %26, % as %25, a space as %20")
 
-// checkSecrets refuses a URL, given without its scheme, in which a part of the password could
-// be taken for a host, a database or another parameter. Errors of drivers repeat those.
+// checkSecrets refuses a URL in which a part of the password could be taken for a host, a database or another
+// parameter, as with an unescaped @ or /. The drivers repeat those parts in their errors, and would reveal the
+// password. rest is the URL without its scheme.
 func checkSecrets(rest string) error {
 	if login, after, found := strings.Cut(rest, "@"); found {
 		if strings.ContainsAny(login, "/?# ") || strings.Contains(after, "@") {
@@ -106,7 +112,8 @@ func checkSecrets(rest string) error {
 	return nil
 }
 
-// openSQLite neither creates the file nor changes its journal mode: both belong to the application.
+// openSQLite opens an existing file. It neither creates the file nor changes its journal mode, because the database
+// belongs to the application.
 func openSQLite(rest string) (*Database, error) {
 	file, err := url.PathUnescape(rest)
 	if err != nil || !strings.HasPrefix(file, "/") || strings.HasSuffix(file, "/") || strings.ContainsAny(rest, "?#") || strings.Contains(file, "\x00") {

@@ -20,8 +20,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
-// mysqlParameters are all that a URL may have. The driver would send any other one to the
-// server as a variable. The names for TLS are those of a Redis URL.
+// Users give the database of an outbox as a URL, but the driver for MySQL and MariaDB does not understand URLs. So
+// a mysql:// URL is translated here into the driver's configuration. Most of the work is TLS, which can be asked
+// for with the driver's parameter tls, with the ssl-mode of MySQL's own clients, or with files of certificates.
+
+// mysqlParameters lists the parameters that a URL may have. Others are refused, because the driver would send them
+// to the server as system variables. The parameters for TLS have the same names as in a URL of Redis.
 var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name", "autocommit", "charset", "ssl-mode"}
 
 // sslModes translates the ssl-mode of MySQL's own clients to tls.
@@ -41,7 +45,8 @@ func openMySQL(rest string) (*Database, error) {
 	return &Database{DB: sql.OpenDB(connector), Dialect: outbox.MySQL, Name: "mysql://" + c.Addr + "/" + c.DBName}, nil
 }
 
-// mysqlConfig fills the fields of the driver. Its own format, the DSN, cannot hold every name.
+// mysqlConfig parses a URL without its scheme. It fills in the driver's fields directly, because the driver's own
+// text format, the DSN, cannot express every name.
 func mysqlConfig(rest string) (*mysql.Config, error) {
 	if err := checkSecrets(rest); err != nil {
 		return nil, err
@@ -58,7 +63,8 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return nil, errors.New("the port must be a number from 1 to 65535")
 	}
-	q, err := url.ParseQuery(strings.NewReplacer("+", "%2B", ";", "%3B").Replace(u.RawQuery)) // as libpq reads them
+	// Take + and ; literally, as libpq does.
+	q, err := url.ParseQuery(strings.NewReplacer("+", "%2B", ";", "%3B").Replace(u.RawQuery))
 	if err != nil {
 		return nil, errEncoding
 	}
@@ -68,7 +74,7 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 		}
 	}
 	user, password, _ := strings.Cut(login, ":")
-	user, _ = url.PathUnescape(user) // checkSecrets has tried it
+	user, _ = url.PathUnescape(user) // checkSecrets has shown that this works
 	password, _ = url.PathUnescape(password)
 
 	c := mysql.NewConfig()
@@ -77,7 +83,7 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 	if socket := q.Get("socket"); socket != "" {
 		c.Net, c.Addr = "unix", socket
 	}
-	if q.Has("autocommit") { // for a server that has it off
+	if q.Has("autocommit") { // for a server on which autocommit is off by default
 		on, err := strconv.ParseBool(q.Get("autocommit"))
 		if err != nil {
 			return nil, errors.New("the parameter autocommit must be 1 or 0")
@@ -90,9 +96,10 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 	return c, cmp.Or(mysqlCharset(c, q.Get("charset")), mysqlTLS(c, q))
 }
 
-// mysqlCharset sets the encoding after the login, since init_connect of the server can change it.
+// mysqlCharset makes the driver set the character set after each login, because the server's init_connect can
+// change it.
 func mysqlCharset(c *mysql.Config, name string) error {
-	if name = strings.ToLower(name); name == "" || name == "utf8" { // that one lacks emoji
+	if name = strings.ToLower(name); name == "" || name == "utf8" { // MySQL's utf8 lacks emoji
 		name = "utf8mb4"
 	}
 	if !charsetName.MatchString(name) {
@@ -139,7 +146,7 @@ func mysqlTLS(c *mysql.Config, q url.Values) error {
 		return fmt.Errorf("the parameters cert and key: %w", err)
 	}
 	c.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(cert, key) // for each connection, so that they can be renewed
+		pair, err := tls.LoadX509KeyPair(cert, key) // read for each connection, so that the files can be renewed
 		return &pair, err
 	}
 	return nil

@@ -98,7 +98,7 @@ func (f *backupFlags) backup(cmd *cobra.Command, args []string) error {
 	}
 	saved := savedSettings(cmd, all)
 	err = writeWhole(file, func(w *os.File) (failures error) {
-		// try the next machine after a failure, because the disk of one machine may be full
+		// Try the next machine after a failure, because the disk of one machine may be full.
 		for _, h := range all.Servers() {
 			result.Host = hostName(h.Name)
 			if result.Size, err = fetchSnapshot(cmd.Context(), o, h.Name, w, saved); err == nil || cmd.Context().Err() != nil {

@@ -12,6 +12,9 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
 
+// newExporter returns the client that sends spans to an OpenTelemetry collector, by gRPC or HTTP as the OTEL_*
+// variables say. If retry is true, it repeats a failed export for up to 5 seconds. It has a file of its own because
+// builds with the tag "demo" use exporter_demo.go instead, to avoid compiling gRPC.
 func newExporter(ctx context.Context, retry bool) (sdk.SpanExporter, error) {
 	policy := otlptracehttp.RetryConfig{Enabled: retry, InitialInterval: time.Second, MaxInterval: 2 * time.Second, MaxElapsedTime: 5 * time.Second}
 	overGRPC := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig(policy))}

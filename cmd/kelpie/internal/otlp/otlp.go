@@ -1,5 +1,6 @@
-// Package otlp sends the spans of this process to a collector, if the OTEL_* variables ask for
-// it. Each problem is a warning: traces never make a command fail.
+// Package otlp sends the trace spans of this process to an OpenTelemetry collector, if the standard OTEL_*
+// variables ask for that. Traces must never make a command fail or hang. So a wrong variable or an unreachable
+// collector only causes a warning, and an exiting process waits at most half a second for its last spans.
 package otlp
 
 import (
@@ -20,11 +21,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/tracing"
 )
 
-// FlushTimeout is how long a process that ends waits for the collector. Tests change it.
+// FlushTimeout is how long an exiting process waits for the collector. Tests change it.
 var FlushTimeout = 500 * time.Millisecond
 
-// queueSize is the default number of spans that wait for export. One file of jobs would overflow
-// the 2,048 of the SDK.
+// queueSize is the default for how many spans may wait for export. The SDK's own default of 2,048 would overflow
+// when a single file of jobs is enqueued.
 const queueSize = 16384
 
 // Options describe the process.
@@ -34,8 +35,8 @@ type Options struct {
 	Warn    func(string)
 }
 
-// Start sets the global tracer provider if traces are wanted. It does not wait for the collector.
-// stop sends the last spans.
+// Start sets the global tracer provider, if the variables ask for traces. It does not wait for the collector. Call
+// stop before the process exits, to send the last spans.
 func Start(o Options) (stop func()) {
 	var seen sync.Map // the SDK reads some variables twice, and reports their faults twice
 	write := func(text string) { o.Warn("traces: " + strings.Join(strings.Fields(text), " ")) }
@@ -57,7 +58,7 @@ func Start(o Options) (stop func()) {
 		warnf("%v; traces are off", err)
 		return func() {}
 	}
-	// The provider reads the variables again, and reports their errors.
+	// The error is ignored, because the provider reads the variables again and reports it then.
 	self, _ := resource.New(ctx, resource.WithHost(), resource.WithTelemetrySDK(),
 		resource.WithAttributes(attribute.String("service.name", "kelpie"), attribute.String("service.version", o.Version)), resource.WithFromEnv())
 	var batch []sdk.BatchSpanProcessorOption
@@ -76,7 +77,8 @@ func Start(o Options) (stop func()) {
 	}
 }
 
-// Parent returns ctx with the span that the variable TRACEPARENT names.
+// Parent returns ctx with the span from the variable TRACEPARENT as its parent span, so that a command can continue
+// the trace of the script that runs it.
 func Parent(ctx context.Context, warn func(string)) context.Context {
 	value := env("TRACEPARENT")
 	if ctx = tracing.WithParent(ctx, value); value != "" && tracing.Traceparent(ctx) == "" {
@@ -87,12 +89,12 @@ func Parent(ctx context.Context, warn func(string)) context.Context {
 
 func env(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
-// exporter warns about failed exports, at most once a minute.
+// exporter wraps the real exporter, and turns its errors into a warning at most once a minute.
 type exporter struct {
 	sdk.SpanExporter
 	warn     func(string)
 	failing  atomic.Bool
-	warnedAt time.Time // the SDK exports one batch at a time
+	warnedAt time.Time // needs no lock, because the SDK exports one batch at a time
 }
 
 func (e *exporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {

@@ -8,9 +8,15 @@ import (
 	"strings"
 )
 
+// The OpenTelemetry SDK reads the OTEL_* variables itself, but it is too trusting. It would send traces to its
+// default address if the endpoint is mistyped, and some numbers make it crash or spin. So these variables are
+// checked here before the SDK starts. Traces are on only if a variable names an endpoint, or names the exporter
+// "otlp".
+
 type warnFunc func(format string, args ...any)
 
-// exporterVariable returns the name of the variable that decides a setting of the exporter.
+// exporterVariable returns the name of the variable that decides a setting of the exporter. The variable for traces
+// wins over the general variable, if it is set.
 func exporterVariable(setting string) string {
 	if name := "OTEL_EXPORTER_OTLP_TRACES_" + setting; env(name) != "" {
 		return name
@@ -49,8 +55,8 @@ func words(name string) []string {
 	return strings.Fields(strings.ReplaceAll(strings.ToLower(env(name)), ",", " "))
 }
 
-// dropHarmful removes the few values that the SDK accepts, but that would stop the process. The SDK
-// allocates its queue and its batch at once, so a huge size is a panic. A delay of 0 is a busy loop.
+// dropHarmful unsets the few variables whose values the SDK accepts, but which would harm the process. The SDK
+// allocates its whole queue and batch at the start, so a huge size causes a panic. A delay of 0 causes a busy loop.
 func dropHarmful(warnf warnFunc) {
 	const most = 10_000_000
 	for _, name := range []string{"OTEL_BSP_SCHEDULE_DELAY", "OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"} {

@@ -1,4 +1,6 @@
-// Package root puts the commands of kelpie together.
+// Package root builds the command tree of kelpie from the packages that implement the subcommands. It also adds
+// what must be the same for all commands: the layout of the help, and tab completion in the shell. Completion
+// offers real names, such as those of queues, nodes and schedules, which it reads from Redis while the user types.
 package root
 
 import (
@@ -50,9 +52,9 @@ const rootExample = `  kelpie demo                                      # see it
   kelpie jobs list --state dead --json
   kelpie doctor                                    # find problems of a deployment`
 
-func init() { cobra.EnableCommandSorting = false } // the most used commands come first
+func init() { cobra.EnableCommandSorting = false } // keep the order below, which has the most used commands first
 
-// New returns the command kelpie with all others below it.
+// New returns the command kelpie with all its subcommands.
 func New() *cobra.Command {
 	root := cli.Group(&cobra.Command{
 		Use:               "kelpie",
@@ -79,8 +81,8 @@ func New() *cobra.Command {
 	return root
 }
 
-// printHelp begins with what most people need: the first paragraph, the examples, the commands
-// and the flags. The details follow.
+// printHelp prints the help of a command. It begins with what most people need: the first paragraph of the
+// description, the examples, the subcommands and the flags. The rest of the description follows.
 func printHelp(cmd *cobra.Command, _ []string) {
 	intro, details, more := strings.Cut(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), "\n\n")
 	text := intro + "\n\n" + cmd.UsageString()
@@ -90,7 +92,7 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	fmt.Fprint(cmd.OutOrStdout(), text)
 }
 
-// addGroup adds commands that stand together in the help of the root.
+// addGroup adds commands that "kelpie --help" lists together under a title.
 func addGroup(root *cobra.Command, title string, cmds ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, cmd := range cmds {
@@ -118,7 +120,7 @@ version. The JSON is {version, commit, modified, go, platform}.`,
 
 func queueNames(ctx context.Context, c *queue.Client) ([]string, error) { return c.QueueNames(ctx) }
 
-// kindNames are the kinds that live nodes have handlers for.
+// kindNames returns the kinds for which live nodes have handlers.
 func kindNames(ctx context.Context, c *queue.Client) ([]string, error) {
 	infos, err := c.Nodes(ctx)
 	var kinds []string
@@ -138,7 +140,7 @@ func scheduleNames(ctx context.Context, c *queue.Client) ([]string, error) {
 	return cli.Map(infos, func(s queue.ScheduleInfo) string { return s.Name }), err
 }
 
-// causes are the causes of dead jobs, each with its description.
+// causes returns the causes of dead jobs. Each is followed by a tab and a description, which shells show beside it.
 func causes(ctx context.Context, c *queue.Client) ([]string, error) {
 	found, err := c.DeadGroups(ctx, queue.Filter{})
 	var list []string
@@ -148,8 +150,8 @@ func causes(ctx context.Context, c *queue.Client) ([]string, error) {
 	return list, err
 }
 
-// knownFlags and knownArgs say which names Redis has for the values of flags and for the
-// arguments of commands.
+// knownFlags and knownArgs say which names to fetch from Redis for completion: by the name of a flag for its value,
+// and by the path of a command for its arguments.
 var (
 	knownFlags = map[string]connect.NameLookup{"queue": queueNames, "queues": queueNames, "kind": kindNames, "cause": causes}
 	knownArgs  = map[string]connect.NameLookup{
@@ -169,7 +171,8 @@ var (
 func completeAll(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if offer := completionOf(f); offer != nil {
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // fails if the command has its own
+			// This fails if the command has registered its own completion, which then stays.
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer)
 		}
 	})
 	if from := knownArgs[cmd.CommandPath()]; from != nil {
@@ -218,10 +221,10 @@ var fixedWords = map[string][]string{
 	"gossip-preset": {"fast", "lan", "wan"},
 }
 
-// completeValue completes the value of a flag, or its last item if it takes several.
+// completeValue completes the value of a flag. If the flag takes a list with commas, it completes the last item.
 func completeValue(f *pflag.Flag, typed string, words []string) ([]string, cobra.ShellCompDirective) {
 	i := 0
-	if strings.HasSuffix(f.Value.Type(), "S") { // NAMES, STATES
+	if strings.HasSuffix(f.Value.Type(), "S") { // a list has a plural as its type, such as NAMES or STATES
 		i = strings.LastIndexByte(typed, ',') + 1
 	}
 	head := typed[:i]
@@ -229,7 +232,7 @@ func completeValue(f *pflag.Flag, typed string, words []string) ([]string, cobra
 	return cli.Map(matches, func(word string) string { return head + word }), directive
 }
 
-// matching returns the words that match and are not given yet.
+// matching returns the words that begin with typed and are not among taken.
 func matching(words, taken []string, typed string) ([]string, cobra.ShellCompDirective) {
 	words = slices.DeleteFunc(slices.Clone(words), func(w string) bool {
 		return !strings.HasPrefix(w, typed) || slices.Contains(taken, w)

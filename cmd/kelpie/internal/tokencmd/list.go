@@ -13,12 +13,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
+// "kelpie token list" shows who can use the HTTP API. Each host has its own token file, and the files can differ if
+// a host was away while a token was made or revoked. So the list merges the files of all hosts, and marks a token
+// that only some of them accept. It cannot show the tokens themselves, because the files contain only their hashes.
+
 const listHelp = `List the tokens, and the hosts that have each. The id tells tokens with one name apart: the later
 one is listed last. If a host does not answer, the exit code is 1.
 
 The JSON is a list of {id, name, roles, queues, expires, hosts}.`
 
-// listed is a token, as far as its line tells.
+// listed is what the token files say about one token, with the hosts that accept it.
 type listed struct {
 	ID      string        `json:"id"`
 	Name    string        `json:"name"`
@@ -30,7 +34,7 @@ type listed struct {
 	hash string
 }
 
-// tokens returns each token once, by name.
+// tokens returns the tokens of the hosts, each once, sorted by name.
 func (r *reached) tokens() (all []listed) {
 	for _, h := range r.hosts {
 		for _, t := range h.AllTokens() {

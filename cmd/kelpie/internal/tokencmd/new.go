@@ -18,6 +18,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/access"
 )
 
+// "kelpie token new" makes a token for a program or a person that uses the HTTP API. The token is printed once.
+// Nodes get only a line with its hash, name and rights, which must be added to their token files. The command adds
+// that line on all hosts by SSH, or to one local file with --file. With neither, it prints the line for the
+// operator to add.
+
 const newHelp = `Make a token for the HTTP API. Programs send it in the header "Authorization: Bearer TOKEN". Nodes
 keep only its hash, so nobody can show it again.
 
@@ -86,7 +91,8 @@ func newNew() *cobra.Command {
 	return cmd
 }
 
-// parseExpiry takes a date for its first moment in UTC, as the token file does.
+// parseExpiry parses --expires: a duration from now, a date, or a moment. A date means its first moment in UTC, as
+// in the token file.
 func parseExpiry(text string) (time.Time, error) {
 	at, err := access.ParseExpiry(text)
 	if d, notOne := cli.ParseDuration(text); notOne == nil {
@@ -132,6 +138,8 @@ func (f *newFlags) run(cmd *cobra.Command, _ []string) error {
 	return err
 }
 
+// addOnHosts adds the token to all hosts that answer, and prints the variables that a program needs. If some host
+// was missed, it still prints them, and then returns an error that says how to add the token there.
 func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	r, err := f.reach(cmd)
 	if err != nil {
@@ -143,7 +151,8 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	}
 	var printed strings.Builder
 	lines := []string{"KELPIE_TOKEN=" + made.Token}
-	if r.operator.Call(cmd.Context(), r.hosts[0].Name, &printed, scripts.PrintVariables, r.hosts.Scheme()) == nil { // only the three machines have them
+	// Only the three machines know the other variables.
+	if r.operator.Call(cmd.Context(), r.hosts[0].Name, &printed, scripts.PrintVariables, r.hosts.Scheme()) == nil {
 		isForHTTP := regexp.MustCompile(`(?m)^KELPIE_(API|CA)=.*`)
 		lines = append(isForHTTP.FindAllString(printed.String(), -1), lines...)
 	}
@@ -162,7 +171,8 @@ func (f *newFlags) addOnHosts(cmd *cobra.Command, made tokenView) error {
 	return r.failed("its nodes refuse the token until you add this line to its token file, usually /etc/kelpie/tokens: " + made.Line)
 }
 
-// appendToken adds a line to a valid token file, and keeps its owner and mode.
+// appendToken adds a line to a token file, or creates the file. It refuses a file that is not valid. It appends in
+// place, so the file keeps its owner and mode.
 func appendToken(path, line string) error {
 	if _, err := access.New(access.Options{TokenFile: path}); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

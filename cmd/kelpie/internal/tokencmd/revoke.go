@@ -19,6 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
+// "kelpie token revoke" deletes a token from the token files of all hosts, or from one local file. A token may have
+// to be revoked in a hurry, so a host that hangs must not delay the others: the hosts are handled in groups, as
+// they answer. The operator must also be able to trust the result. So each host's files are read again afterwards,
+// and any host that may still accept the token makes the command fail.
+
 const revokeHelp = `Delete a token from all nodes, which refuse it from their next request on. Give its name, its id
 from "kelpie token list", or the token itself. If several tokens have the name, it asks first.
 
@@ -63,7 +68,7 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	did := "Would revoke"
 	if !f.DryRun {
 		did = "Revoked"
-		time.Sleep(access.LookEvery) // then busy nodes refuse it too
+		time.Sleep(access.LookEvery) // wait until busy nodes have noticed the changed file too
 	}
 	if len(r.hosts) == 0 {
 		return r.failures
@@ -79,7 +84,8 @@ func (f *revokeFlags) run(cmd *cobra.Command, args []string) error {
 	return r.failed(repeat)
 }
 
-// revokeOn revokes the tokens that a group of hosts has, and adds them to those of the groups before.
+// revokeOn revokes the matching tokens on one group of hosts. which is a name, an id or the token itself. due lists
+// the tokens found in earlier groups, and is returned with this group's tokens added.
 func (f *revokeFlags) revokeOn(cmd *cobra.Command, group *reached, which string, due []listed) ([]listed, error) {
 	found := slices.DeleteFunc(group.tokens(), func(t listed) bool { return t.Name != which && t.ID != which && t.hash != access.HashOf(which) })
 	known := len(due)
@@ -114,7 +120,8 @@ func (f *revokeFlags) confirm(cmd *cobra.Command, due []listed) error {
 	return f.Ask(cmd, several+". Revoke all?")
 }
 
-// revoke reads the files again afterwards, as a node would.
+// revoke deletes the tokens with these hashes. On hosts it then parses the token files again, as a node would, to
+// make sure that the tokens are gone.
 func (r *reached) revoke(ctx context.Context, hashes []string) {
 	if r.operator == nil {
 		r.keep(func(h plan.Host) error { return deleteLines(h.Name, hashes) })
@@ -131,7 +138,8 @@ func (r *reached) revoke(ctx context.Context, hashes []string) {
 	})
 }
 
-// deleteLines writes into the file itself, which so keeps its owner, and stays the same for a container.
+// deleteLines deletes the lines with these hashes from a local token file. It writes into the existing file instead
+// of replacing it, so that the file keeps its owner, and a container that has mounted it sees the change.
 func deleteLines(path string, hashes []string) error {
 	raw, err := os.ReadFile(path)
 	if err == nil {
@@ -147,7 +155,7 @@ func deleteLines(path string, hashes []string) error {
 	return nil
 }
 
-// overwrite never leaves the file empty, not even for a moment.
+// overwrite writes the new text first and shortens the file afterwards, so that a node never finds the file empty.
 func overwrite(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

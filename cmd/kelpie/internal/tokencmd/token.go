@@ -1,5 +1,9 @@
-// Package tokencmd has "kelpie token". Tokens stay in files: a job's program could write them into
-// Redis, and a restore would bring revoked ones back.
+// Package tokencmd implements "kelpie token", which makes, lists and revokes the tokens of the HTTP API.
+//
+// Tokens are kept in a file on each host, and not in Redis. In Redis, the program of a job could add tokens, and
+// restoring a backup would bring revoked tokens back. So each subcommand must reach all hosts by SSH, and cope with
+// hosts that do not answer. This file has that shared part: it goes on with the hosts that work, and collects the
+// errors of the others for the end.
 package tokencmd
 
 import (
@@ -61,22 +65,25 @@ func (p *place) usesHosts(cmd *cobra.Command) (bool, error) {
 	return named || p.file == "" && len(p.Targets()) > 0, nil
 }
 
-// reached are the hosts that have done all so far. A file counts as a host without an operator.
+// reached holds the hosts on which every step has succeeded so far. With --file, the file counts as the only host,
+// and operator is nil.
 type reached struct {
 	operator *hosts.Operator
 	hosts    plan.Hosts
-	failures error // of the others
+	failures error // the errors of the hosts that have dropped out
 }
 
-// reach reads the tokens. It fails only if it finds no file at all. The caller calls close.
+// reach reads the tokens of the hosts, or of the file. It fails if no host answers, and otherwise keeps the errors
+// in failures. The caller must call close.
 func (p *place) reach(cmd *cobra.Command) (*reached, error) {
 	return p.reachInGroups(cmd, func(*reached) error { return nil })
 }
 
-// lateAfter is how long the hosts that have answered wait for the next one.
+// lateAfter is how long a group of hosts that have answered waits for one more.
 const lateAfter = 2 * time.Second
 
-// reachInGroups calls do for the hosts that answer together, so that a frozen one holds up no other.
+// reachInGroups is like reach, and calls do for each group of hosts that answer at about the same time. So a frozen
+// host does not hold up the work on the others.
 func (p *place) reachInGroups(cmd *cobra.Command, do func(group *reached) error) (*reached, error) {
 	switch usesHosts, err := p.usesHosts(cmd); {
 	case err != nil:
@@ -119,7 +126,8 @@ func (p *place) reachInGroups(cmd *cobra.Command, do func(group *reached) error)
 	return r, nil
 }
 
-// collect takes answers until the next is late. It reports whether more will come.
+// collect adds the hosts that answer to r, until lateAfter passes without a further host. It reports whether more
+// answers may come.
 func (r *reached) collect(answers <-chan hosts.Answer) bool {
 	var late <-chan time.Time
 	for {
@@ -151,7 +159,8 @@ func (r *reached) close() {
 	}
 }
 
-// warnOfOtherNodes names the nodes of three machines that have missed a change.
+// warnOfOtherNodes warns of live nodes that run outside of the named hosts, whose token files the command has not
+// changed.
 func (r *reached) warnOfOtherNodes(cmd *cobra.Command) {
 	if warning := r.hosts.LeftAlone(); r.failures == nil && warning != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(warning))
@@ -170,12 +179,12 @@ func (p *place) readFile(cmd *cobra.Command) (*reached, error) {
 	return &reached{hosts: plan.Hosts{h}}, nil
 }
 
-// change goes on after a host has failed.
+// change runs a shell function on all hosts. A host on which it fails drops out, and the others go on.
 func (r *reached) change(ctx context.Context, call ...string) {
 	r.keep(func(h plan.Host) error { return hosts.Explain(h.Name, r.operator.Call(ctx, h.Name, nil, call...)) })
 }
 
-// keep tries all hosts at once, and drops those that fail.
+// keep calls try for all hosts concurrently, and keeps only the hosts for which it succeeds.
 func (r *reached) keep(try func(plan.Host) error) {
 	failures := make([]error, len(r.hosts))
 	var tries sync.WaitGroup
@@ -196,7 +205,7 @@ func (r *reached) names() string {
 	return strings.Join(cli.Map(r.hosts, func(h plan.Host) string { return h.Name }), ", ")
 }
 
-// failed returns the error that names the other hosts, or nil.
+// failed returns the errors of the hosts that have dropped out, with a hint, or nil if there are none.
 func (r *reached) failed(hint string) error {
 	if r.failures == nil {
 		return nil

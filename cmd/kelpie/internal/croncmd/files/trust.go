@@ -14,6 +14,11 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
 )
 
+// The agent ("kelpie cron") runs the commands in a crontab, often as root. Whoever can change that file can
+// therefore run any command. So a crontab is refused if another user owns it or can write to it. The same holds for
+// every folder and symbolic link on the way to the file, because whoever controls one of those can put another file
+// in its place.
+
 // rules decide who may have write access to a crontab and its folders. Root and the user of this process always
 // may.
 type rules struct {
@@ -29,7 +34,7 @@ func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid
 func IsTrusted(owner int) bool { return owner == 0 || owner == os.Geteuid() }
 
 // checkFile returns an error if another user owns the file or can write to it. It does not check the owner of a
-// personal crontab: package table does that, because it can look up users.
+// user's personal crontab: package table does that, because it can look up users.
 func (r rules) checkFile(info fs.FileInfo) error {
 	if r.sort != crontab.Personal && !IsTrusted(ownerOf(info)) {
 		return wrongOwner(r.path)
@@ -41,9 +46,11 @@ func wrongOwner(path string) error {
 	return fmt.Errorf("is refused, since another user owns %s and could change the commands; give it to root, or to the user of the agent", path)
 }
 
-// checkMode is lenient with plain files: laptops give each user but root a group that may write, and
-// Kubernetes mounts read-only folders with the mode 777. A read-only mount excuses no file, because
-// another user can still change that file through the mount's source.
+// checkMode returns an error if the group or others can write to a file or folder. It makes two exceptions for a
+// plain crontab, which is any file other than /etc/crontab and those in cron's usual folders. The user's own group
+// may write, unless the user is root, because that is the default on many laptops. And a folder on a read-only
+// mount may have any mode, because Kubernetes mounts such folders with the mode 777. A read-only mount does not
+// excuse a file, because another user can still change that file through the mount's source.
 func (r rules) checkMode(path string, info fs.FileInfo) error {
 	others := info.Mode().Perm() & 0o022
 	if r.sort == crontab.Plain && os.Geteuid() != 0 && int(info.Sys().(*syscall.Stat_t).Gid) == os.Geteuid() {
@@ -73,16 +80,17 @@ func checkFolder(folder string) error {
 
 func isFile(info fs.FileInfo) bool { return !info.IsDir() && info.Mode()&fs.ModeSymlink == 0 }
 
-// maxLinks is what Linux follows.
+// maxLinks is the largest number of symbolic links that Linux follows in one path.
 const maxLinks = 40
 
-// checkWay checks each folder and link that the kernel passes when it opens an absolute path. A folder
-// such as /tmp is safe if only the owner of an entry can replace it.
+// checkWay checks each folder and link that the kernel passes when it opens an absolute path. A folder that all
+// users can write to is accepted if it has the sticky bit, as /tmp does, because then only the owner of an entry
+// can replace that entry.
 func checkWay(path string, r rules) error {
 	at, left := "/", strings.Split(path, "/")
 	isShared := map[string]bool{} // folders in which others can replace their own entries
 	for links := 0; len(left) > 0; {
-		next := filepath.Join(at, left[0]) // at has no links, so this is right for .. too
+		next := filepath.Join(at, left[0]) // at contains no links, so this also resolves .. correctly
 		left = left[1:]
 		info, err := os.Lstat(next)
 		switch {

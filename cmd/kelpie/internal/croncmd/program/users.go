@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/croncmd/crontab"
 )
 
+// A crontab entry names the user as whom it runs, so the agent needs that user's ids, groups and home folder.
+// Kelpie is a static program, in which package os/user reads only /etc/passwd, and would miss users from LDAP. So
+// the agent asks the host's programs getent and id, which see the same users as cron does.
+
 // User is an account of the host.
 type User struct {
 	ID, Group int
@@ -38,10 +42,10 @@ func (u User) CheckExpiry(name string) error {
 // ErrNoUser is the error of LookUp for a name that the host does not know.
 var ErrNoUser = errors.New("there is no user")
 
-// lookUpTimeout bounds the wait for a directory server.
+// lookUpTimeout limits the wait for a directory server, such as LDAP.
 const lookUpTimeout = 10 * time.Second
 
-// LookUp asks the programs getent and id, since a static program cannot reach users in LDAP.
+// LookUp returns the account with this name, or an error with ErrNoUser if there is none.
 func LookUp(name string) (u User, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookUpTimeout)
 	defer cancel()
@@ -99,7 +103,8 @@ func passwdEntry(ctx context.Context, name string) (*user.User, error) {
 		}
 	case err != nil && (exit == nil || exit.ExitCode() != notFound):
 		return nil, fmt.Errorf("cannot look up user %s: %w", crontab.Quote(name), err)
-	case len(fields) >= 7 && strings.EqualFold(fields[0], name): // getent would also take a number
+	// Compare the name, because getent also finds a user by number.
+	case len(fields) >= 7 && strings.EqualFold(fields[0], name):
 		return &user.User{Uid: fields[2], Gid: fields[3], Name: fields[4], HomeDir: fields[5]}, nil
 	}
 	return nil, unknown

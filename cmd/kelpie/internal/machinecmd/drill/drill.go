@@ -156,7 +156,7 @@ func (d *drill) round(ctx context.Context, r plan.Round) error {
 	if _, err := d.Operator.Run(ctx, r.Check); err != nil {
 		return err
 	}
-	// a kill that interrupts no job proves nothing, and fails the drill
+	// A kill that interrupts no job proves nothing, and fails the drill.
 	await(ctx, startWithin, func() bool { return d.book.hasJustStarted(host) })
 	d.stops[host]()
 	kill := d.book.kill(host)

@@ -43,7 +43,7 @@ func newWorker(host, url, token string, b *book, dial func(stderr io.Writer) (ne
 	w.client = &http.Client{Timeout: callTimeout, Transport: &http.Transport{
 		DialContext:         func(context.Context, string, string) (net.Conn, error) { return dial(w) },
 		MaxIdleConnsPerHost: 4,
-		// SSH has verified the host, and the tunnel ends on that host
+		// SSH has verified the host, and the tunnel ends on that host.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}
 	return w
@@ -157,7 +157,7 @@ func (w *worker) post(ctx context.Context, path string, body, answer any) error 
 	if text, err = io.ReadAll(response.Body); err != nil {
 		return err
 	}
-	// 409 means that all leases of the call are lost; its body is a normal answer
+	// The status 409 means that all leases of the call are lost. Its body is a normal answer.
 	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusConflict {
 		return fmt.Errorf("%s: %s", response.Status, bytes.TrimSpace(text))
 	}

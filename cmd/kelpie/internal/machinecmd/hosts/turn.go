@@ -66,7 +66,7 @@ func (o *Operator) reboot(ctx context.Context, s plan.Step) error {
 		return err
 	}
 	err := o.turn(ctx, s)
-	// any other error is the reboot breaking the connection
+	// Any other error is the reboot breaking the connection.
 	if failed, ok := errors.AsType[*remote.Error](err); ok && failed.Code == gaveUp || ctx.Err() != nil {
 		return err
 	}

@@ -71,12 +71,12 @@ func (o *Operator) sample(ctx context.Context, host, config, unit string) (s rol
 	}
 	counts, nodes, _ := strings.Cut(out.String(), "\n")
 	var now int64
-	// the number of crashes is missing on a host without systemd
+	// The number of crashes is missing on a host without systemd.
 	if n, _ := fmt.Sscan(counts, &now, &s.Crashes); n == 0 {
 		return s, fmt.Errorf("%q is no time", counts)
 	}
 	s.Now = time.Unix(now, 0)
-	// if the list is missing, s.Nodes stays nil, and the judge deals with that
+	// If the list is missing, s.Nodes stays nil, and the judge deals with that.
 	_ = json.Unmarshal([]byte(nodes), &s.Nodes)
 	return s, nil
 }

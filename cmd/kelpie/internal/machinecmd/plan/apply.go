@@ -208,7 +208,7 @@ func (s *applyPlanner) checkTLS() error {
 		s.plan.warn("%s", open)
 	}
 	if move := (change{Plan: &s.plan, id: s.all.changeID(), servers: s.servers.where(Host.hasCopy)}); move.isSwitching() {
-		// if a machine died during the switch, its successor cannot copy the data while only some use TLS
+		// If a machine died during the switch, its successor cannot copy the data while only some use TLS.
 		move.switchRedis()
 	}
 	return nil

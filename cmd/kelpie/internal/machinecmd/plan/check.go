@@ -153,7 +153,7 @@ func (all Hosts) Notes() (notes []string) {
 func (h Host) notes() (notes []string) {
 	note := func(text string) { notes = append(notes, h.Name+": "+text) }
 	switch _, backup, _ := strings.Cut(h.Restore, " "); {
-	// commandNotes says how to continue; the cases below are for commands that left no such note
+	// commandNotes says how to continue. The cases below are for commands that left no such note.
 	case len(h.Unfinished) > 0:
 	case h.IsMoving:
 		note(`a move has not ended; repeat "kelpie machines apply --move-from"`)

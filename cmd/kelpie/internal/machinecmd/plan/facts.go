@@ -77,7 +77,7 @@ type Facts struct {
 
 	HasOtherRedis, HasOtherNode bool // a Redis or a node that "kelpie machines" did not set up
 	IsUnmovable                 bool // that node uses Sentinels, a cluster or another database than 0
-	// state of Debian's own Redis unit if it has an append-only file: running, stopped or ""
+	// OldRedis is the state of Debian's own Redis, if that has an append-only file: running, stopped or "".
 	OldRedis string
 
 	IsUnproven bool   // an upgrade has not ended here

@@ -56,7 +56,7 @@ func (r Restart) Plan(all Hosts, reserve Reserve) (p Plan, _ error) {
 		due = Hosts{only}
 	} else if done := all.where(func(h Host) bool { return h.Restarted == r.how() }); len(done) > 0 {
 		p.warn("this continues an interrupted %s, which has done %s", r.how(), done.names())
-		// the command may have run on that host, and ended with its reboot
+		// The command may have run on that host, and ended with its reboot.
 		for _, h := range done.where(func(Host) bool { return r.Reboots }) {
 			r.awaitReturn(&p, h, nil)
 		}

@@ -57,7 +57,7 @@ func (s *applyPlanner) checkRestore() error {
 		if h.FreeMB < needed {
 			return fmt.Errorf("%s: it has %d MB of disk free, and the restore needs %d MB. Make room; /var/lib/kelpie-redis may have old folders kept-*", h.Name, h.FreeMB, needed)
 		}
-		// the keeper deletes backups below twice the used memory plus 512 MB
+		// The keeper deletes backups if less than twice the used memory plus 512 MB is free.
 		if len(h.Backups) > 0 && h.FreeMB < needed+2*h.UsedMemoryMB+512 {
 			s.plan.warn("%s has so little disk free that its keeper may delete older daily backups. First copy those that you may need", h.Name)
 		}
@@ -87,7 +87,7 @@ func (s *applyPlanner) stopForRestore() {
 		s.plan.add(h.step("stop the node", h.onUnits(scripts.StopUnits)...))
 	}
 	masters := s.servers.where(func(h Host) bool { return h.IsMaster && h.hasCopy() })
-	// no warning if an interrupted run has stopped the master itself
+	// There is no warning if an interrupted run has stopped the master itself.
 	if len(masters) == 0 && len(s.servers.where(Host.hasCopy)) > 0 && !s.servers.Knows(s.Restore.ID) {
 		s.plan.warn(noLastBackup)
 	}
@@ -125,7 +125,7 @@ func Resume(all Hosts) (p Plan, _ error) {
 		}
 		p.add(all[0].checkInstallation(all))
 	}
-	// only one of them has the list of these queues, and the restore may have named the hosts in another order
+	// Only one machine has the list of these queues, and the restore may have named the hosts in another order.
 	for _, h := range all.Servers() {
 		p.add(h.step("let the restored queues run", scripts.ResumeRestored).printing(Result).quiet())
 	}
@@ -172,7 +172,7 @@ func (s *applyPlanner) leaveOldRedis() {
 		steps = append(steps, h.step("begin the move", scripts.Note, moving).quiet())
 		undo = append(undo, h.step("give up the move", scripts.Forget, moving))
 	}
-	// an earlier run may have switched some nodes away from the old Redis, so there is no way back
+	// An earlier run may have switched some nodes away from the old Redis, so there is no way back.
 	if s.all.isMoving() {
 		undo = nil
 	}

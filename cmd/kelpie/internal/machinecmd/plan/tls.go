@@ -45,11 +45,11 @@ func MoveToTLS(all Hosts, finishes bool, fresh Fresh) (Plan, error) {
 		c.switchRedis()
 	}
 	c.shareSecrets("the certificates and the user peer")
-	// the machines do not count as ready while only some of them have the user peer
+	// The machines do not count as ready while only some of them have the user peer.
 	c.add(c.source().AwaitReserve().quiet())
 	c.setNodes("let the node speak TLS too", "begin")
 	if !c.isSwitching() {
-		// check again, because the nodes may have waited long for their jobs
+		// Check again, because the nodes may have waited long for their jobs.
 		c.jointStage("switching", c.source().AwaitReserve())
 		c.switchRedis()
 	}

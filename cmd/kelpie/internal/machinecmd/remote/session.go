@@ -44,7 +44,7 @@ func (h Host) Open(ctx context.Context, script string, say func(string)) (*Sessi
 	defer theirs.Close()
 	m := newMark()
 	go func() { // the pipe may be smaller than the script
-		// if the write fails, ssh has ended, which is noticed below
+		// If the write fails, ssh has ended, which is noticed below.
 		_, _ = io.WriteString(stdin, "{\n"+m.print()+whole(script)+stay+"\nexit\n}\n")
 	}()
 	c, err := h.start(ctx, shell, m, theirs, nil)

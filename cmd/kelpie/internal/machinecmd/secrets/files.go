@@ -25,7 +25,7 @@ func inRedis(name, group string) file { return file{"/etc/kelpie-redis/" + name,
 
 var (
 	changeFile = inRedis("next.json", "")
-	// the stages of a change that this host has passed; see mark_done in secrets.sh
+	// stagesFile lists the stages of a change that this host has passed: see mark_done in secrets.sh.
 	stagesFile       = inRedis("done", "")
 	variablesFile    = inRedis("application.env", "")
 	secureFile       = inRedis("secure", "redis")

@@ -100,7 +100,7 @@ func (f File) shared() File {
 func (f File) String() string {
 	var text bytes.Buffer
 	for _, e := range f {
-		// cannot fail: the nodes came from YAML
+		// This cannot fail, because the nodes came from YAML.
 		one, _ := yaml.Dump(mapping(e.key, e.value), yaml.WithV4Defaults(), yaml.WithLineWidth(-1), yaml.WithCompactSeqIndent(false))
 		text.Write(one)
 	}

@@ -123,7 +123,7 @@ func (all Hosts) Apply(next File, h Host) (c Change, _ error) {
 		return wanted[id]
 	}, next, h.now)
 	if queues := h.now.only("queues"); Compare(base.only("queues"), next.only("queues")) == nil && Compare(queues, merged.only("queues")) != nil {
-		// keep the host's own order of the queues
+		// Keep the host's own order of the queues.
 		merged = append(merged.where(func(name string) bool { return name != "queues" }), queues...)
 	}
 	c.Differences, c.Own = Compare(h.now, merged), Compare(next, merged)
