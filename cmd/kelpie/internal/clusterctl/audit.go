@@ -20,7 +20,9 @@ type auditFlags struct {
 	json  bool
 }
 
-// NewAudit returns the command "kelpie audit".
+// NewAudit returns the command "kelpie audit". An operator runs it to learn who changed something, for example who
+// paused a queue or removed a job. The command reads the whole audit log from Redis and filters it here, which is
+// cheap because the log keeps only the newest entries.
 func NewAudit() *cobra.Command {
 	var f auditFlags
 	cmd := &cobra.Command{
@@ -73,7 +75,8 @@ func (f *auditFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error
 	return l.End(cmd.ErrOrStderr(), "no entries in the audit log")
 }
 
-// detailOf adds the kind to the last column, so that the others keep their places for scripts.
+// detailOf returns the text of the last column, DETAIL, with the kind of the job appended. The kind gets no column
+// of its own, so that scripts find the other columns at the same positions.
 func detailOf(a view.Act) string {
 	kind := "kind " + a.Kind
 	if a.Kind == "" || a.Detail == kind {

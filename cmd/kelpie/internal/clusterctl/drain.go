@@ -16,13 +16,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Before an operator restarts a node, "kelpie nodes drain" tells the node to take no new jobs, so that the restart
+// interrupts nothing. "kelpie nodes resume" undoes that. Neither command talks to the node itself: the request is
+// stored in Redis, and the node learns of it with its next heartbeat.
+//
+// With --wait, the command then polls the list of nodes until the last running job has ended. It gives up early if
+// a node was restarted or resumed in the meantime, because that node takes jobs again. drainlimit.go decides how
+// long the wait may take.
+
 // nodeFlags are the flags of "kelpie nodes drain" and "resume".
 type nodeFlags struct {
 	connect.Connection
 	json    bool
 	wait    bool
 	timeout time.Duration
-	auto    bool // the running jobs extend the timeout
+	auto    bool // --timeout auto: wait as long as the running jobs may take
 }
 
 func newNodesDrain() *cobra.Command {
@@ -140,7 +148,7 @@ func (f *nodeFlags) say(cmd *cobra.Command, format string, args ...any) {
 	}
 }
 
-// printJSON prints the nodes that are still there, if --json is given.
+// printJSON prints those of the named nodes that are still listed in Redis, if --json is given.
 func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []string) error {
 	if !f.json {
 		return nil
@@ -160,7 +168,7 @@ func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []strin
 	return l.End(cmd.ErrOrStderr(), "")
 }
 
-// warnOfUnserved names the queues that no node serves after the drain.
+// warnOfUnserved prints a warning for each queue that is served only by draining nodes, because its jobs will wait.
 func (f *nodeFlags) warnOfUnserved(cmd *cobra.Command, c *queue.Client, drained []string) error {
 	infos, err := c.Nodes(cmd.Context())
 	if err != nil {
@@ -184,10 +192,10 @@ func (f *nodeFlags) warnOfUnserved(cmd *cobra.Command, c *queue.Client, drained 
 type drainWait struct {
 	acks    map[string]*drainAck // by session
 	names   []string
-	total   int64 // jobs at the start
+	total   int64 // the number of running jobs when the wait began
 	bar     cli.ProgressBar
-	present map[string]bool // nodes that were there at the last look
-	until   time.Time       // by this machine's clock, all jobs that were listed must have ended
+	present map[string]bool // by name, the nodes that the last poll found
+	until   time.Time       // when all listed jobs must have ended, by this machine's clock
 }
 
 // drainAck counts the heartbeats of a session since it was told to drain.
@@ -196,7 +204,8 @@ type drainAck struct {
 	beats int
 }
 
-// ackTimeoutBeats is more heartbeats than a node needs to acknowledge the drain request.
+// ackTimeoutBeats is more heartbeats than a node needs to acknowledge the drain request. If a node still does not
+// drain after that many, somebody has probably resumed it.
 const ackTimeoutBeats = 6
 
 func newDrainWait(cmd *cobra.Command, infos []queue.NodeInfo) *drainWait {
@@ -206,14 +215,17 @@ func newDrainWait(cmd *cobra.Command, infos []queue.NodeInfo) *drainWait {
 		w.names = append(w.names, n.Name)
 		w.total += int64(n.Active)
 	}
-	w.names = slices.Compact(w.names) // Nodes sorts them
+	w.names = slices.Compact(w.names) // the client returns the nodes sorted by name
 	w.bar = cli.NewCountBar(cmd, "drain", w.total)
 	return w
 }
 
-// missing says which jobs still run. It is "" when each session has ended, or drains and
-// has no job. A node that lost its session drains on in the next one. A node that was
-// restarted takes jobs, so it is useless to wait.
+// missing describes what the command still waits for, such as "3 jobs on vm1". It returns "" when each session of
+// the drained nodes has either ended, or is draining and runs no job.
+//
+// A node can appear with a session that did not exist when the wait began. If that session is draining, the node
+// has only lost its old session, and the wait continues. Otherwise the node was restarted and takes jobs again, so
+// missing returns an error.
 func (w *drainWait) missing(infos []queue.NodeInfo) (string, error) {
 	var busy []string
 	left := int64(0)
@@ -239,7 +251,7 @@ func (w *drainWait) missing(infos []queue.NodeInfo) (string, error) {
 	return strings.Join(busy, ", "), nil
 }
 
-// count returns how many new heartbeats were seen.
+// count notes the latest heartbeat of the node, and returns how many heartbeats were seen since the drain request.
 func (a *drainAck) count(n queue.NodeInfo) int {
 	if !n.Heartbeat.Equal(a.last) {
 		a.last = n.Heartbeat

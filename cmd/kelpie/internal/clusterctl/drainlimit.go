@@ -14,10 +14,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie nodes drain --wait" can take long, so it shows the operator which jobs it is waiting for: first after a
+// second, and then once a minute.
+//
+// With --timeout auto, those jobs also decide when the command gives up. Suppose that a job with a timeout of 30
+// minutes has run for 10 minutes when the drain begins. After the default wait of 2 minutes, the command extends
+// its deadline by 19 minutes: the 18 that the job may still take, and one more for its handler to return.
+
 const (
 	defaultDrainWait = 2 * time.Minute
-	afterTimeout     = time.Minute // for a handler to return after its timeout
-	firstListAfter   = time.Second // most jobs end before, and need not be shown
+	afterTimeout     = time.Minute // how long a handler may take to return after its job has timed out
+	firstListAfter   = time.Second // most jobs end sooner, and need not be shown
 	listEvery        = time.Minute
 	jobsShown        = 5
 )
@@ -51,7 +58,8 @@ func (f *nodeFlags) await(cmd *cobra.Command, c *queue.Client, w *drainWait) err
 	})
 }
 
-// look notes how long the running jobs may take, and describes them. While Redis is away the last note holds.
+// look reads the running jobs, sets w.until to the time by which they must have ended, and returns a description of
+// them. If Redis cannot be read, w.until keeps its last value.
 func (w *drainWait) look(ctx context.Context, c *queue.Client) string {
 	jobs := w.running(ctx, c)
 	now, err := c.Store().Now(ctx)
@@ -64,7 +72,8 @@ func (w *drainWait) look(ctx context.Context, c *queue.Client) string {
 
 func timeoutAt(r queue.Record) time.Time { return r.StartedAt().Add(r.Timeout) }
 
-// describeRunning returns a line for each of the first jobs. Each begins with a newline.
+// describeRunning returns one line for each of the first five jobs, and counts the rest. Each line begins with a
+// newline.
 func describeRunning(jobs []queue.Record, now time.Time) (text string) {
 	for _, r := range jobs[:min(len(jobs), jobsShown)] {
 		text += fmt.Sprintf("\n  %s (%s) in %s has run for %s of at most %s",
@@ -76,7 +85,9 @@ func describeRunning(jobs []queue.Record, now time.Time) (text string) {
 	return text
 }
 
-// running lists the active jobs of the nodes, as far as they can be read. The last to time out is first.
+// running lists the active jobs of the drained nodes, beginning with the job that times out last. It skips queues
+// that cannot be read. It also skips the queues of "kelpie cron", because a restart of the node does not interrupt
+// their jobs.
 func (w *drainWait) running(ctx context.Context, c *queue.Client) (jobs []queue.Record) {
 	queues, _ := c.QueueNames(ctx)
 	for _, q := range slices.DeleteFunc(queues, cronqueue.Is) {

@@ -19,15 +19,20 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 )
 
+// The health check of a container, or a script, needs a command whose exit code says whether the local node works.
+// "kelpie health" requests the node's /readyz page (or /livez, with --live) and turns the answer into an exit code.
+// It does not connect to Redis. It reads the node's address from the same configuration file as the node, so it
+// usually needs no flags.
+
 const (
-	defaultHTTP = "127.0.0.1:9746" // of a node from a package
-	maxHealth   = 64 << 10         // bytes of an answer
+	defaultHTTP = "127.0.0.1:9746" // where a node that was installed from a package listens
+	maxHealth   = 64 << 10         // the most bytes of an answer that are read
 )
 
 // HealthTimeout is how long "kelpie health" waits for the node. Tests change it.
 var HealthTimeout = 2 * time.Second
 
-// health is the JSON of a node about its health.
+// health is the JSON with which a node answers /readyz and /livez.
 type health struct {
 	Status string `json:"status"`
 	Reason string `json:"reason,omitempty"`
@@ -61,7 +66,9 @@ The JSON is {status, reason (why not)}.`,
 			if _, err := config.ReadSettings(cmd.Flags(), NewHealth().Flags(), file, "http"); err != nil {
 				return err
 			}
-			_, _ = config.ReadSettings(cmd.Flags(), NewHealth().Flags(), file, "http-cert") // without it, GetHealth asks twice
+			// An error is ignored here, because GetHealth also finds a node that uses HTTPS. That only takes a
+			// second request.
+			_, _ = config.ReadSettings(cmd.Flags(), NewHealth().Flags(), file, "http-cert")
 			page := "/readyz"
 			if live {
 				page = "/livez"
@@ -89,10 +96,10 @@ func parseHostPort(s string) (string, error) {
 	return s, nil
 }
 
-// nearby is the address at which a node can be asked from its own machine. A node that
-// listens on all addresses is asked on loopback.
+// nearby returns the address at which a node can be reached from its own machine. If the node listens on all
+// addresses, that is the loopback address.
 func nearby(address string) string {
-	host, port, _ := net.SplitHostPort(address) // was checked
+	host, port, _ := net.SplitHostPort(address) // parseHostPort has checked the address
 	switch ip, err := netip.ParseAddr(host); {
 	case host == "", err == nil && ip == netip.IPv4Unspecified():
 		host = "127.0.0.1"

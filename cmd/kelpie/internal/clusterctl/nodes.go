@@ -18,6 +18,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie nodes" shows an operator which nodes and pull workers are alive, and which nodes were lost within the
+// last day. The command asks no node. It reads what the nodes write to Redis with their heartbeats.
+//
+// A deployment script uses --wait-for to block until enough nodes take jobs, for example before it restarts the
+// next node. The polling loop behind that flag, waitForNodes, also serves "kelpie nodes drain --wait".
+
 var nodeColumns = []string{"NODE", "SESSION", "VERSION", "QUEUES", "ACTIVE", "ROLE", "HEARTBEAT", "SEES"}
 
 func nodeRow(n queue.NodeInfo) []string {
@@ -46,10 +52,11 @@ func nodeRow(n queue.NodeInfo) []string {
 	}
 }
 
-// untagged is the version of a build between two releases.
+// untagged matches the version of a build between two releases, which Go calls a pseudo-version.
 var untagged = regexp.MustCompile(`^(v[\d.]+)-.*\d{14}-([0-9a-f]{12})`)
 
-// shortVersion is the number and the commit of such a build, and any other version as it is.
+// shortVersion shortens a pseudo-version to its release number and 7 digits of its commit, so that it fits into the
+// table. It returns any other version unchanged.
 func shortVersion(v string) string {
 	m := untagged.FindStringSubmatch(v)
 	if m == nil {
@@ -164,7 +171,8 @@ func indexOfLost(lost []queue.LostNode, name string) int {
 	return slices.IndexFunc(lost, func(n queue.LostNode) bool { return n.Name == name })
 }
 
-// findNodes returns all sessions of some nodes, or of all nodes. Each name must be known.
+// findNodes returns all sessions of the named nodes, or of all nodes if names is empty. An unknown name is an
+// error.
 func findNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names []string) ([]queue.NodeInfo, error) {
 	infos, err := c.Nodes(cmd.Context())
 	if err != nil {
@@ -184,9 +192,9 @@ func findNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names
 	return slices.DeleteFunc(infos, func(n queue.NodeInfo) bool { return len(names) > 0 && !slices.Contains(names, n.Name) }), nil
 }
 
-// nodeWait is how many nodes a command waits for.
+// nodeWait holds the flags --wait-for and --timeout of "kelpie nodes".
 type nodeWait struct {
-	want    *int // nil: it does not wait
+	want    *int // how many nodes must take jobs; nil without --wait-for
 	timeout time.Duration
 }
 
@@ -208,7 +216,8 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 				continue
 			}
 			sweeper = sweeper || n.Sweeper
-			if !n.Draining && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
+			// if both are 0, the node has not described itself yet
+			if !n.Draining && (n.Workers > 0 || n.MinorFormat > 0) {
 				working = append(working, n.Name)
 			}
 		}
@@ -225,8 +234,8 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 	}
 }
 
-// liveness has the first heartbeat that was seen of each session. A node is alive if it has
-// sent another one since: a node that was just killed has a fresh heartbeat, too.
+// liveness remembers the first heartbeat that the command saw of each session. A node counts as alive only after it
+// has sent another heartbeat, because the heartbeat of a node that was just killed also looks fresh.
 type liveness map[string]time.Time
 
 func (l liveness) alive(n queue.NodeInfo) bool {
@@ -241,8 +250,9 @@ func (l liveness) alive(n queue.NodeInfo) bool {
 // over. An error means that the condition can no longer be met.
 type nodeCheck func([]queue.NodeInfo) (missing string, err error)
 
-// waitForNodes repeats a check until nothing is missing. It goes on while Redis fails.
-// When the time is over, more can extend it. It may be nil.
+// waitForNodes reads the nodes every 100 ms until check reports that nothing is missing. It keeps trying while
+// Redis fails. When the timeout has passed, it calls more, unless that is nil, and waits for as much longer as more
+// returns.
 func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, timeout time.Duration, check nodeCheck, more func() time.Duration) error {
 	deadline := time.After(timeout)
 	tick := time.Tick(100 * time.Millisecond)

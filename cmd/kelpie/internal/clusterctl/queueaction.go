@@ -17,14 +17,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// queueAction is something that is done to a queue as a whole.
+// "kelpie queues pause", "resume", "limit" and "remove" all work alike: they apply one change to each named queue,
+// and print the queue's new state. queueAction does that for all four.
+//
+// If one of several queues is unknown or refuses the change, the command reports that queue, continues with the
+// others, and exits with an error at the end. Any other failure, such as an unreachable Redis, ends the command at
+// once.
+
+// queueAction is a subcommand that changes whole queues.
 type queueAction struct {
 	connect.Connection
 	json     bool
-	all      bool   // of the queues
-	except   string // a queue that all leaves out
+	all      bool   // --all: change every queue
+	except   string // a queue that --all leaves out
 	do       func(o admin.Operator, ctx context.Context, name string) error
-	describe func(q queue.QueueInfo) string // the result, for people
+	describe func(q queue.QueueInfo) string // words the new state, for output without --json
 }
 
 // queueActionView is the JSON of a queue after an action.
@@ -48,7 +55,7 @@ func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// commandWithAll is command for an action that also takes --all in place of names.
+// commandWithAll is like command, for an action that also accepts --all in place of the names of queues.
 func (a *queueAction) commandWithAll(cmd *cobra.Command, usage string) *cobra.Command {
 	cmd.Flags().BoolVar(&a.all, "all", false, usage)
 	cli.CommandLineOnly(cmd, "all")

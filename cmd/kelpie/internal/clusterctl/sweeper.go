@@ -16,6 +16,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The sweeper is the elected leader of the nodes. It promotes due jobs and recovers the jobs of dead nodes, and it
+// holds a lock in Redis while it leads. If a foreign key without an expiry sits in place of that lock, no node can
+// be elected, and delayed jobs never start.
+//
+// "kelpie sweeper" shows who holds the lock, or why nobody does. "kelpie sweeper unlock" removes the key, but only
+// if it has not changed since the command read it, so that a node that was elected in the meantime keeps its lock.
+
 // NewSweeper returns "kelpie sweeper".
 func NewSweeper() *cobra.Command {
 	var s connect.Connection

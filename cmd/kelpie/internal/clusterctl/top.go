@@ -22,11 +22,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-const (
-	topCountLimit = 10 * time.Second
-	topRows       = 20 // of problems and of queues, without a screen
+// "kelpie top" is the first command that an operator runs when something seems wrong. It shows the problems that
+// need a person, with advice for each, and then the nodes and the queues. Package overview finds the problems, as
+// it does for the dashboard, and this file only lays them out. In a terminal the screen is redrawn for each new
+// snapshot; otherwise the command prints once.
+//
+// "kelpie silence", at the end of the file, hides a known problem for some time.
 
-	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l" // second screen, no cursor, no wrapping
+const (
+	topCountLimit = 10 * time.Second // how long the command reads before it prints once
+	topRows       = 20               // the most problems, and the most queues, when it prints once
+
+	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l" // alternate screen, no cursor, no line wrapping
 	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 )
 
@@ -63,10 +70,11 @@ machines that also has the machines of "kelpie machines".`,
 	return cmd
 }
 
-// blameMachines names the trouble of the three machines if Redis cannot be read.
+// blameMachines wraps run to give a better error when Redis is unreachable in an installation made by "kelpie
+// machines". It then inspects the three machines, and says what is wrong with them.
 func (f *topFlags) blameMachines(run cli.RunFunc) cli.RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
-		ctx := cmd.Context() // that of run has ended when it returns
+		ctx := cmd.Context() // saved first, because run replaces it with a context that ends when run returns
 		err := run(cmd, args)
 		if cli.CodeOf(err) != cli.ExitUnreachable || !sentinel.HandleOf(f.RDB).Confirms() {
 			return err
@@ -108,6 +116,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 
+// watchTop redraws the whole terminal for each new snapshot, until ctx ends.
 func watchTop(ctx context.Context, c *queue.Client, out *cli.Output) error {
 	snapshots := overview.New(ctx, c).Listen(ctx)
 	err := out.PrintAll(enterScreen)
@@ -126,7 +135,8 @@ func watchTop(ctx context.Context, c *queue.Client, out *cli.Output) error {
 	return err
 }
 
-// summaryLines returns the headline, the first problems and the nodes.
+// summaryLines returns the lines above the table of queues: the headline, the first problems, the nodes and the
+// state of Redis.
 func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	lines := []string{s.Headline()}
 	if len(s.Problems) > 0 && s.Counting.Any() {
@@ -162,7 +172,8 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	return lines
 }
 
-// nodeLines counts the nodes and the pull workers. Beside these, it leaves out own slots that are all idle.
+// nodeLines returns the lines that count the nodes and the pull workers. If there are pull workers and none of the
+// nodes' own slots is busy, it does not mention those slots.
 func nodeLines(s *overview.Snapshot, width int) []string {
 	names, busy, slots := map[overview.NodeState][]string{}, 0, 0
 	for _, n := range s.Nodes {
@@ -202,7 +213,8 @@ func masterText(m overview.Master) string {
 	return fmt.Sprintf("%s %d%%", m.Addr, m.Share)
 }
 
-// wrap breaks a text into printable lines, with a mark before the first.
+// wrap breaks a text into printable lines that fit into width. The first line begins with mark, and the other lines
+// are indented by the length of mark.
 func wrap(mark, text string, width int) (lines []string) {
 	line := mark
 	for word := range strings.FieldsSeq(cli.OneLine(text)) {

@@ -10,7 +10,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
-// printWorkers adds the table of pull workers to that of the nodes. The JSON has them in the nodes.
+// printWorkers prints the second table of "kelpie nodes", which lists the pull workers. These are programs that get
+// their jobs from a node over HTTP, such as Python and TypeScript workers, so the table of nodes does not show
+// them. With --json it prints nothing, because the JSON of each node already includes its pull workers.
 func printWorkers(out *cli.Output, workers []view.PullWorker) error {
 	if len(workers) == 0 || out.JSON {
 		return nil

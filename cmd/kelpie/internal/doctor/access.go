@@ -17,7 +17,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// Files of "kelpie machines". Each of the certificates has its key in the same file.
+// These checks of "kelpie doctor" cover who can use the node's HTTP API, and whether its TLS will keep working.
+// They find mistakes that otherwise show only at the next restart, or never: tokens that travel over plain HTTP, a
+// certificate that is about to expire, a key that every user may read, and a file that the node's own user may not
+// read.
+
+// These paths are written by "kelpie machines". Each certificate file also contains its private key.
 const (
 	machinesFolder   = "/etc/kelpie-redis"
 	nodeCertificate  = "/etc/kelpie/node.pem"
@@ -26,7 +31,8 @@ const (
 
 const adviceRotate = `before it ends, run "kelpie machines rotate" and then with --finish; afterwards, "kelpie machines apply" issues it anew`
 
-// plainAdvice says how to begin the change to TLS, and how to finish it.
+// plainAdvice returns the advice for beginning the change from plain HTTP to TLS, and for finishing it. The advice
+// differs on a host that "kelpie machines" manages.
 func (d *doctor) plainAdvice() (begin, finish string) {
 	if _, err := os.Stat(d.root + machinesFolder); err == nil {
 		return `run "kelpie machines apply --tls"`, `when all applications use https, run "kelpie machines apply --tls --finish"`
@@ -85,7 +91,8 @@ func (d *doctor) checkCertificate(context.Context) []finding {
 	return all
 }
 
-// checkRedisCertificate applies on three machines with TLS, if this user may read the file.
+// checkRedisCertificate checks the dates of the certificate that "kelpie machines" has issued for Redis. It reports
+// nothing if the file is missing or this user may not read it.
 func (d *doctor) checkRedisCertificate(context.Context) []finding {
 	path := d.root + redisCertificate
 	text, err := os.ReadFile(path)
@@ -99,16 +106,18 @@ func (d *doctor) checkRedisCertificate(context.Context) []finding {
 	return []finding{judgeDates(path, adviceRotate, pair.Leaf, time.Now())}
 }
 
-// warningTime is how long before its end a certificate with this life gets a warning.
+// warningTime returns how long before its expiry a certificate with the given lifetime causes a warning. A
+// certificate for 90 days gets 14 days of warning, one for 5 days gets 1 day, and one for 10 years gets a year.
 func warningTime(life time.Duration) time.Duration {
 	const day, year = 24 * time.Hour, 8766 * time.Hour
-	if life > 5*year { // nobody renews it by routine
+	if life > 5*year { // nobody routinely renews such a certificate
 		return year
 	}
 	return min(14*day, life/5)
 }
 
-// judgeDates gives the advice renew for a certificate that expires soon, or has expired.
+// judgeDates checks that a certificate is valid at the time now. If it has expired or expires soon, the finding
+// gives renew as its advice.
 func judgeDates(path, renew string, c *x509.Certificate, now time.Time) finding {
 	end := c.NotAfter.UTC().Format(time.RFC3339)
 	switch left := c.NotAfter.Sub(now); {
@@ -119,13 +128,14 @@ func judgeDates(path, renew string, c *x509.Certificate, now time.Time) finding 
 	case left < warningTime(c.NotAfter.Sub(c.NotBefore)):
 		return warn(renew, "%s expires at %s", path, end)
 	}
-	if c.NotAfter.Year() == 9999 { // RFC 5280
+	if c.NotAfter.Year() == 9999 { // by RFC 5280, this year means "no expiry"
 		return fine("%s never expires", path)
 	}
 	return fine("%s is valid until %s", path, end)
 }
 
-// judgeMode warns if a file gives all users a right.
+// judgeMode warns if the mode of a file includes right, a permission bit for all users. The warning says that every
+// user may do action.
 func judgeMode(path string, right fs.FileMode, action string) []finding {
 	if info, err := os.Stat(path); err != nil || info.Mode()&right == 0 {
 		return nil
@@ -133,7 +143,8 @@ func judgeMode(path string, right fs.FileMode, action string) []finding {
 	return []finding{warn("chmod 640 "+cli.ShellQuote(path), "every user may %s %s", action, path)}
 }
 
-// checkReadable finds a file that this user may read, but the user of the unit may not.
+// checkReadable reports a file that the user of the node's systemd unit may not read. The other checks miss that
+// case if the doctor runs as another user, such as root.
 func (d *doctor) checkReadable(path string) []finding {
 	info, err := os.Stat(path)
 	if err != nil || d.systemd == nil {
@@ -147,7 +158,8 @@ func (d *doctor) checkReadable(path string) []finding {
 	return []finding{bad(cli.ExitConfig, "chgrp "+who.Username+" "+quoted+" && chmod 640 "+quoted, "%s may not read %s", who.Username, path)}
 }
 
-// mayRead ignores access control lists.
+// mayRead reports whether the owner, group and mode of a file let the user read it. It ignores access control
+// lists.
 func mayRead(info fs.FileInfo, who *user.User) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	groups, _ := who.GroupIds()

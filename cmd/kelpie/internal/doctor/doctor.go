@@ -1,4 +1,10 @@
-// Package doctor has "kelpie doctor", which looks for problems of a deployment.
+// Package doctor implements "kelpie doctor", which an operator runs on a machine to find faults of a deployment
+// before they cost jobs. Examples are a Redis that keeps nothing on disk, a closed gossip port, and a certificate
+// that is about to expire.
+//
+// The doctor reads the same settings as a node, connects to Redis, and then runs all checks concurrently, each with
+// a time limit. A check returns findings: lines that say "ok", "warning" or "error", with advice. Functions named
+// check... gather the facts, and functions named judge... turn facts into findings.
 package doctor
 
 import (
@@ -40,7 +46,7 @@ type finding struct {
 	Found  string `json:"found"`
 	Advice string `json:"advice"` // "" if all is well
 
-	code int // exit code, with an error
+	code int // the exit code of the command, if Status is statusError
 }
 
 func fine(format string, args ...any) finding {
@@ -63,19 +69,19 @@ func errorFinding(err error) finding {
 // doctor examines a machine with the settings of its node.
 type doctor struct {
 	nodecmd.Flags
-	unit string // of systemd
-	root string // before the paths of "kelpie machines"; only tests set it
+	unit string // the name of the node's systemd unit
+	root string // a prefix for the paths of "kelpie machines"; only tests set it
 
-	client   *queue.Client // nil: Redis is not reachable
+	client   *queue.Client // nil if Redis cannot be used
 	server   queue.Server
-	info     map[string]string // INFO of Redis; nil: it refuses to say it
+	info     map[string]string // the fields of Redis's INFO; nil if Redis refuses that command
 	nodes    []queue.NodeInfo
-	nodesErr error // of reading them
+	nodesErr error // the error from reading nodes
 
-	overviewOnce sync.Once // two checks share it
+	overviewOnce sync.Once // two checks share one snapshot
 	overview     *overview.Snapshot
 
-	systemd map[string]string // properties of the unit; nil: there is none
+	systemd map[string]string // the properties of the unit; nil if there is no such unit
 }
 
 // doctorCheck is a named check. It returns no findings if it does not apply.
@@ -174,6 +180,8 @@ func NewDoctor() *cobra.Command {
 	return cmd
 }
 
+// examine checks the settings and connects to Redis, because the other checks depend on both. It then runs the
+// other checks concurrently, and returns all findings in the order of the output.
 func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
 	all := of("settings", d.checkSettings(flags)...)
 	reached, done := d.connectRedis(ctx)
@@ -191,8 +199,8 @@ func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
 	return append(all, slices.Concat(found...)...)
 }
 
-// checkTimeout is the limit of each check, and checkGrace its time to notice that. A check that
-// hangs in the kernel, such as on a dead network drive, is left behind.
+// A check's context ends after checkTimeout, and the check then has checkGrace to return. A check that still hangs,
+// for example in the kernel on a dead network drive, is abandoned and reported as a warning.
 const (
 	checkTimeout = 5 * time.Second
 	checkGrace   = time.Second
@@ -211,7 +219,7 @@ func (c doctorCheck) run(ctx context.Context) []finding {
 	}
 }
 
-// of gives findings the name of their check, if they have none.
+// of sets the name of the check on each finding that has no name yet.
 func of(check string, found ...finding) []finding {
 	for i := range found {
 		found[i].Check = cmp.Or(found[i].Check, check)
@@ -219,7 +227,8 @@ func of(check string, found ...finding) []finding {
 	return found
 }
 
-// showFindings prints the findings, and returns an error with the code of the first one.
+// showFindings prints the findings. If any of them is an error, it returns an error with the exit code of the first
+// such finding.
 func showFindings(out *cli.Output, found []finding, colour bool) error {
 	failed, code := 0, cli.ExitOK
 	list := out.Listing()
@@ -242,7 +251,7 @@ func showFindings(out *cli.Output, found []finding, colour bool) error {
 
 var statusColours = map[status]string{statusOK: "\x1b[32m", statusWarning: "\x1b[33m", statusError: "\x1b[31m"}
 
-// text is a line for people, and a second one with the advice.
+// text formats the finding as one line, followed by a second line if there is advice.
 func (f finding) text(colour bool) string {
 	word := fmt.Sprintf("%-7s", f.Status)
 	if colour {
@@ -255,8 +264,8 @@ func (f finding) text(colour bool) string {
 	return line
 }
 
-// checkSettings builds a node from the settings, as a start does, and reports their faults. The other
-// checks use the settings all the same.
+// checkSettings builds a node from the settings, as "kelpie node" does, and reports the faults of these settings.
+// The other checks run even if there are faults.
 func (d *doctor) checkSettings(flags *pflag.FlagSet) (all []finding) {
 	p, err := d.Build(flags, zerolog.Nop())
 	p.Close()

@@ -30,8 +30,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/health"
 )
 
-// properties runs a program of systemd that prints lines of NAME=VALUE; nil: there is no
-// systemd.
+// These checks of "kelpie doctor" examine the machine on which a node runs: its systemd unit, state directory,
+// limit of open files, HTTP port and clock. The doctor usually runs in an operator's shell, whose user, limits and
+// environment differ from the node's. So wherever the node has a systemd unit, the checks use the values of that
+// unit and not their own.
+
+// properties runs a systemd tool that prints lines of NAME=VALUE, and returns them as a map. It returns nil if the
+// tool fails, as it does on a machine without systemd.
 func properties(ctx context.Context, program string, args ...string) map[string]string {
 	out, err := exec.CommandContext(ctx, program, args...).Output()
 	if err != nil {
@@ -46,7 +51,7 @@ func properties(ctx context.Context, program string, args ...string) map[string]
 	return all
 }
 
-// askSystemd returns the properties of the node's unit; nil: there is none.
+// askSystemd returns the properties of the node's unit, or nil if there is no such unit.
 func (d *doctor) askSystemd(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -63,7 +68,7 @@ func judgeUnit(name string, u map[string]string) (all []finding) {
 		return nil
 	}
 	readLog := "journalctl -u " + name + " -n 20 shows why"
-	restarts, _ := strconv.Atoi(u["NRestarts"]) // since an operator last started the unit
+	restarts, _ := strconv.Atoi(u["NRestarts"]) // counted since an operator last started the unit
 	awaitsRestart := strings.HasPrefix(u["SubState"], "auto-restart")
 	hasJustStarted := u["ActiveState"] != "inactive" && sinceStart(u) < time.Minute
 	hasJustCrashed := awaitsRestart || hasJustStarted
@@ -91,12 +96,12 @@ func judgeUnit(name string, u map[string]string) (all []finding) {
 // sinceStart returns how long ago systemd last started the program of a unit.
 func sinceStart(unit map[string]string) time.Duration {
 	var now unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // each kernel has that clock
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // cannot fail, because every kernel has this clock
 	started, _ := strconv.ParseInt(unit["ExecMainStartTimestampMonotonic"], 10, 64)
 	return time.Duration(now.Nano()) - time.Duration(started)*time.Microsecond
 }
 
-// nodeUser is the user of the node: that of its unit, or else the current one.
+// nodeUser returns the user as which the node runs: the user of its unit, or the current user if there is no unit.
 func (d *doctor) nodeUser() (*user.User, error) {
 	if d.systemd != nil {
 		return user.Lookup(cmp.Or(d.systemd["User"], "root"))
@@ -141,7 +146,7 @@ func (d *doctor) checkStateDir(context.Context) []finding {
 // madeBySystemd reports whether a folder is the StateDirectory of a unit.
 func madeBySystemd(unit map[string]string, dir string) bool {
 	return slices.ContainsFunc(strings.Fields(unit["StateDirectory"]), func(name string) bool {
-		name, _, _ = strings.Cut(name, ":") // a link to it
+		name, _, _ = strings.Cut(name, ":") // the part after the colon names a symbolic link to the folder
 		return filepath.Join("/var/lib", name) == filepath.Clean(dir)
 	})
 }
@@ -165,7 +170,7 @@ func mayWrite(info fs.FileInfo, who *user.User) bool {
 // remote are the types of network file systems.
 var remote = []string{"nfs", "nfs4", "cifs", "smb3", "9p", "afs", "ceph", "fuse.sshfs", "fuse.glusterfs", "fuse.s3fs"}
 
-// fileSystem finds the type of the file system of a path in /proc/self/mounts.
+// fileSystem returns the type of the file system that holds path. mounts is the text of /proc/self/mounts.
 func fileSystem(mounts, path string) (kind string) {
 	path, _ = filepath.Abs(path)
 	longest := -1
@@ -182,7 +187,7 @@ func fileSystem(mounts, path string) (kind string) {
 	return kind
 }
 
-// checkFiles compares the limit of open files with the need of the node.
+// checkFiles compares the limit of open files with the number of files that the node may need.
 func (d *doctor) checkFiles(context.Context) []finding {
 	var own syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &own); err != nil {
@@ -191,7 +196,7 @@ func (d *doctor) checkFiles(context.Context) []finding {
 	most, from := uint64(own.Max), "here"
 	if limit := d.systemd["LimitNOFILE"]; limit != "" {
 		n, err := strconv.ParseUint(limit, 10, 64)
-		if err != nil { // infinity
+		if err != nil { // the value is "infinity"
 			n = math.MaxUint64
 		}
 		most, from = n, "of the unit"
@@ -199,7 +204,8 @@ func (d *doctor) checkFiles(context.Context) []finding {
 	return []finding{judgeFiles(most, max(cmp.Or(d.Config.Workers, 10), 0), len(d.Config.Queues), from)}
 }
 
-// judgeFiles assumes that each worker runs a program.
+// judgeFiles warns if the limit most is too low for the worst case, in which every slot of the node runs a child
+// process.
 func judgeFiles(most uint64, workers, queues int, from string) finding {
 	need := uint64(child.FilesNeeded(workers, queues))
 	if most < need {
@@ -218,7 +224,7 @@ func (d *doctor) checkHTTP(ctx context.Context) []finding {
 	}
 	host, port, err := net.SplitHostPort(d.Config.HTTP)
 	if err != nil {
-		return nil // a fault of the settings
+		return nil // checkSettings reports a bad address
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
@@ -243,7 +249,7 @@ func (d *doctor) checkHTTP(ctx context.Context) []finding {
 	return []finding{fine("the node at %s takes jobs", at)}
 }
 
-// environ is the environment of the node: that of its unit, or else the current one.
+// environ returns the environment of the node: the variables of its unit, or of this process if there is no unit.
 func (d *doctor) environ() []string {
 	if d.systemd == nil {
 		return os.Environ()

@@ -16,13 +16,19 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// On a Redis Cluster, each master has its own settings, memory and clock, and one badly configured master is enough
+// to lose jobs. So "kelpie doctor" runs the checks for a single Redis (see redis.go) on every master. It also
+// checks what only a cluster can get wrong: hash slots without a master, clocks that disagree, and one master that
+// carries most of the load.
+
 // masterReport is what the checks have found on one master of a Redis Cluster.
 type masterReport struct {
 	found []finding
-	ahead time.Duration // its clock, of this machine's
+	ahead time.Duration // how far the master's clock is ahead of this machine's clock
 }
 
-// checkMasters runs the checks of a server on each master.
+// checkMasters examines each master. A finding that several masters share is printed once, with their addresses or
+// with "each master".
 func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout-checkGrace)
 	defer cancel()
@@ -62,7 +68,8 @@ func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 	}
 	showsMemoryError := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "memory" && f.Status == statusError })
 	allAnswer := len(clocks) == len(masters)
-	if !showsMemoryError && allAnswer && errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull) { // INFO may lack the limit
+	// INFO may not show the memory limit, so ask whether writes still work
+	if !showsMemoryError && allAnswer && errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull) {
 		all = append(all, of("memory", bad(cli.ExitFailed, adviceMoreMemory, "a master is full, and its queues take no new jobs"))...)
 	}
 	return append(all, of("clock", judgeMasterClocks(clocks)...)...)
@@ -117,7 +124,8 @@ func judgeMasterClocks(ahead []time.Duration) []finding {
 	return []finding{judgeClock(ahead[0])}
 }
 
-// judgeLoad says which queues share a master, and which master is hot.
+// judgeLoad lists the queues and the load of each master. It warns of a master that does not answer, or is "hot"
+// because it carries too large a share of the jobs.
 func judgeLoad(masters []overview.Master) (all []finding) {
 	for _, m := range masters {
 		has := fmt.Sprintf("%s jobs a minute (%d %%); queues: %s", cli.FormatCount(m.Jobs), m.Share, cmp.Or(cli.FirstOf(m.Queues), "none"))

@@ -13,9 +13,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
-// outboxChecks returns one check for each outbox, so that a silent database delays no other.
+// An outbox is a table in the application's database whose rows a node turns into jobs. If that relay stops, the
+// application notices nothing, because its inserts still succeed. So "kelpie doctor" connects to the database of
+// each configured outbox. It checks the table and the rights, looks for old or bad rows, and checks that some node
+// relays the outbox.
+
+// outboxChecks returns a separate check for each outbox, so that a database that does not answer delays no other
+// database's check.
 func (d *doctor) outboxChecks() (all []doctorCheck) {
-	boxes, _, err := d.Outboxes.Open() // each check closes its own
+	boxes, _, err := d.Outboxes.Open() // each check closes its own database
 	if err != nil {
 		return []doctorCheck{{"outbox", func(context.Context) []finding { return []finding{errorFinding(err)} }}}
 	}
@@ -64,7 +70,7 @@ func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
 	return all
 }
 
-// judgeRelays looks for the nodes that relay an outbox of this machine's settings.
+// judgeRelays reports which nodes relay the named outbox, and warns if nodes run but none of them does.
 func judgeRelays(name string, nodes []queue.NodeInfo) []finding {
 	var names []string
 	for _, n := range nodes {

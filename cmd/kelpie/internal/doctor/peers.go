@@ -12,15 +12,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Nodes detect each other's crashes quickly by gossip, which needs both TCP and UDP between all machines. A
+// firewall that blocks one of the two is easy to miss, because jobs still run. So "kelpie doctor" pings the gossip
+// port of each live node from this machine, ten times with each protocol. No answer at all means a closed port.
+// Three or more lost or late answers out of the twenty suggest packet loss.
+
 const (
-	maxPeers    = 100             // to ask
+	maxPeers    = 100             // the most nodes that are pinged
 	pingTimeout = 2 * time.Second // for each ping
-	fresh       = 5 * time.Second // age of the heartbeat of a live node
+	fresh       = 5 * time.Second // a node with an older heartbeat is not pinged
 
 	pings     = 10 // to each node by each protocol
 	pingEvery = 50 * time.Millisecond
-	// A ping is sent again after 250 ms by UDP, and after 1 s by TCP. So one that takes this much
-	// longer than the fastest has probably lost a packet.
+	// A lost packet is sent again after 250 ms with UDP, and after 1 s with TCP. So a ping that takes lateAfter
+	// longer than the fastest ping has probably lost a packet.
 	lateAfter = 200 * time.Millisecond
 	// leastLoss is how many pings of a node must be lost or late for a warning.
 	leastLoss = 3
@@ -32,10 +37,11 @@ type probe struct {
 	missed   int // not answered, or late
 }
 
-// runProbe sends the pings. They overlap, so that a node which does not answer costs one timeout.
+// runProbe calls ping ten times. The calls overlap, so that a node that does not answer costs one timeout and not
+// ten.
 func runProbe(ctx context.Context, ping func(context.Context) error) probe {
 	var mu sync.Mutex
-	var took []time.Duration // of the answered ones
+	var took []time.Duration // the durations of the answered pings
 	var asking sync.WaitGroup
 	for range pings {
 		asking.Go(func() {
@@ -89,7 +95,8 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 	return judgePeers(peers, tcp, udp)
 }
 
-// judgePeers advises opening a port only if no ping has come through it.
+// judgePeers turns the results of the pings into findings. It advises opening a port only if no ping at all got
+// through that port.
 func judgePeers(peers []queue.NodeInfo, tcp, udp []probe) (all []finding) {
 	var well []string
 	for i, n := range peers {

@@ -22,8 +22,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// connectRedis connects, and reads what the other checks of Redis need. Without a client they do
-// not apply.
+// Kelpie keeps jobs only in Redis, so a wrong setting of Redis can lose them although every node works. These
+// checks of "kelpie doctor" look for such settings: no persistence, a policy that evicts keys, missing replicas,
+// and too few connections or rights. They also measure latency and compare the clocks.
+//
+// Managed services often refuse CONFIG GET, or leave fields out of INFO. Many checks therefore have a third outcome
+// beside good and bad, which says that the value cannot be seen.
+
+// connectRedis connects to Redis, and reads the facts that the other checks of Redis need. If Redis cannot be used,
+// it leaves d.client nil, so that those checks are skipped. The caller must call done to close the connection.
 func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -39,11 +46,11 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	if err != nil {
 		return warn("the missing rights are below", "%s answers, but refuses to report its version", d.Address()), done
 	}
-	d.info, _ = c.Store().Info(ctx) // the same question has just succeeded
+	d.info, _ = c.Store().Info(ctx) // Server has just read INFO successfully
 	d.nodes, d.nodesErr = c.Nodes(ctx)
 	d.nodes = overview.WithoutReplaced(d.nodes)
 	if errors.Is(d.nodesErr, queue.ErrBusy) && c.Store().Cluster == nil {
-		d.client = nil // it would not answer other questions either
+		d.client = nil // a busy Redis would not answer the other checks either
 		return errorFinding(d.explain(d.nodesErr)), done
 	}
 	if d.server.TooOld() {
@@ -53,13 +60,14 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	return fine("%s at %s", d.server.Name(), d.Address()), done
 }
 
-// isSlow reports a timeout of a Redis that has just answered. On a cluster, another master may be away.
+// isSlow reports whether err is a timeout of a Redis that answered when the doctor connected. It is false on a
+// Redis Cluster, where the timeout may come from another master that is down.
 func (d *doctor) isSlow(err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 	return timedOut && d.client != nil && d.client.Store().Cluster == nil
 }
 
-// explain is Explain, but does not call a slow Redis unreachable.
+// explain is like Explain, but it describes a Redis that timed out after answering as slow, and not as unreachable.
 func (d *doctor) explain(err error) error {
 	if d.isSlow(err) {
 		return cli.Errorf(cli.ExitUnreachable, "check the load of this machine and of Redis, and try again",
@@ -96,7 +104,7 @@ func (d *doctor) checkData(ctx context.Context) []finding {
 // checkKeys looks for keys of the wrong type, which another program has written.
 func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 	wrong, err := d.client.Store().CheckKeys(ctx)
-	if err != nil && !errors.Is(err, queue.ErrRefused) { // rights are another check
+	if err != nil && !errors.Is(err, queue.ErrRefused) { // checkRights reports a refusal
 		all = append(all, errorFinding(d.explain(err)))
 	}
 	for _, k := range wrong {
@@ -109,8 +117,8 @@ func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 	return all
 }
 
-// askElsewhere is the advice for a setting that Redis hides. It names both ways, because a managed service refuses the
-// commands to all users, so no right helps there.
+// askElsewhere is the advice for a setting that Redis does not show. It names the console of a managed service as
+// well as the missing rights, because such a service refuses these commands to every user.
 const askElsewhere = "look in the console of a managed service; on your own Redis, run this as a user with the rights config|get and acl|dryrun"
 
 // judgePersistence says which jobs a crash of Redis, or of its machine, can lose.
@@ -159,7 +167,8 @@ func (d *doctor) checkMemory(ctx context.Context) []finding {
 	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction || d.Config.AllowJobLoss)
 }
 
-// judgeMemory says how full Redis is, and what happens when it is full.
+// judgeMemory says how full Redis is, and what happens when it is full. full says that Redis refuses writes for
+// lack of memory, and allowed says that the operator has accepted the eviction of jobs.
 func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (all []finding) {
 	if s.Embedded() {
 		return nil
@@ -203,8 +212,8 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 
 const adviceMoreMemory = `give Redis more memory in the console of its service, or free the largest queue as "kelpie top" advises`
 
-// judgeUnknownLimit judges the memory of a Redis that does not tell its limit. used is 0 if it does not tell that
-// figure either.
+// judgeUnknownLimit judges the memory of a Redis that does not report its limit. used is 0 if Redis does not report
+// its used memory either.
 func judgeUnknownLimit(used int64, full bool) finding {
 	use := ""
 	if used > 0 {
@@ -221,7 +230,7 @@ func (d *doctor) checkReplication(ctx context.Context) []finding {
 	if d.server.Embedded() {
 		return nil
 	}
-	least := -1 // not known
+	least := -1 // -1 if the setting cannot be read
 	for _, name := range []string{"min-replicas-to-write", "min-slaves-to-write"} {
 		if v, err := d.RDB.ConfigGet(ctx, name).Result(); err == nil && v[name] != "" {
 			least = max(least, int(infoNumber(v[name])))
@@ -241,7 +250,7 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 			online++
 		}
 	}
-	good, required := info["min_slaves_good_slaves"] // only if min-replicas-to-write is on
+	good, required := info["min_slaves_good_slaves"] // INFO has this field only if min-replicas-to-write is on
 	switch {
 	case least < 0 && good == "0":
 		return bad(cli.ExitFailed, "bring the replicas back", "no replica is current, and min-replicas-to-write is on: Redis refuses writes")
@@ -262,8 +271,8 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 	return fine("master, replicas: %d, min-replicas-to-write: %d", replicas, least)
 }
 
-// neededConnections is how many connections the nodes may open to one server under load. On a
-// cluster a node also waits for each queue with a connection of its own.
+// neededConnections returns how many connections the nodes may open to one server under load. On a Redis Cluster a
+// node needs more, because it waits for new jobs on a separate connection for each queue.
 func neededConnections(nodes []queue.NodeInfo, cluster bool) (all int64) {
 	for _, n := range nodes {
 		need := 14 + min(len(n.Queues), 64)
@@ -309,7 +318,9 @@ func (d *doctor) checkTimes(ctx context.Context) []finding {
 	return append([]finding{latency}, of("clock", judgeClock(apart))...)
 }
 
-// measureTimes measures round trips, and the difference of the clocks by the fastest one.
+// measureTimes asks Redis for its time repeatedly, and judges the latency of these round trips. apart is how far
+// the clock of Redis is ahead of this machine's clock. It is taken from the fastest round trip, which has the
+// smallest error.
 func measureTimes(ctx context.Context, s *store.Store) (latency finding, apart time.Duration, err error) {
 	took := make([]time.Duration, 0, trips)
 	start := time.Now()
@@ -351,8 +362,8 @@ func judgeClock(apart time.Duration) finding {
 	return fine("the clocks are %s apart", brief(apart.Abs()))
 }
 
-// checkRedisHost checks how long Redis stops for a fork and, if it runs on this machine, the
-// settings of the kernel.
+// checkRedisHost checks how long Redis paused for its last fork. If Redis runs on this machine, it also checks the
+// kernel's setting vm.overcommit_memory.
 func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if d.server.Embedded() {
 		return nil
@@ -360,7 +371,8 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if fork := time.Duration(infoNumber(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
-	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil { // the keepers check all three
+	// in an installation of "kelpie machines", the keepers check all three machines
+	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil {
 		return all
 	}
 	if mode, err := os.ReadFile("/proc/sys/vm/overcommit_memory"); err == nil && strings.TrimSpace(string(mode)) != "1" {
@@ -369,7 +381,7 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	return all
 }
 
-// redisIsHere reports whether the address of Redis is one of this machine.
+// redisIsHere reports whether Redis runs on this machine, judging by its address.
 func (d *doctor) redisIsHere() bool {
 	network, addrs, err := queue.Endpoints(string(d.Redis))
 	if err != nil || network == "unix" {
@@ -379,7 +391,7 @@ func (d *doctor) redisIsHere() bool {
 	return isOwn(host)
 }
 
-// isOwn reports whether an address is one of this machine.
+// isOwn reports whether host is an address of this machine.
 func isOwn(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
@@ -392,13 +404,13 @@ func isOwn(host string) bool {
 	})
 }
 
-// infoNumber reads a number of INFO, 0 if it is none.
+// infoNumber parses a numeric field of INFO. It returns 0 if the field is missing or not a number.
 func infoNumber(s string) int64 {
 	n, _ := strconv.ParseInt(s, 10, 64)
 	return n
 }
 
-// brief is a duration with about two digits.
+// brief formats a duration, rounded to about two significant digits.
 func brief(d time.Duration) string {
 	unit := time.Microsecond
 	for d >= 100*unit {

@@ -11,7 +11,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
-// checkReserve asks all Sentinels, and logs in to each server. It needs no master.
+// Behind Sentinels, everything can look healthy while a failover is already impossible, for example because both
+// replicas are down. The replicas and Sentinels that a failover needs are called the reserve, and the reserve is
+// "whole" if none of them is missing. This check of "kelpie doctor" says what the reserve lacks, and whether a
+// failover could undo the last writes.
+
+// checkReserve asks all Sentinels, and logs in to each Redis server. It works while there is no master. It reports
+// nothing if Redis is not behind Sentinels.
 func (d *doctor) checkReserve(ctx context.Context) []finding {
 	r := sentinel.HandleOf(d.RDB).Inspect(ctx, d.Prefix)
 	if r == nil {
@@ -20,7 +26,8 @@ func (d *doctor) checkReserve(ctx context.Context) []finding {
 	return append(judgeReserve(d.withNodes(ctx, r)), of("confirmation", judgeConfirmation(r.Confirmed))...)
 }
 
-// withNodes adds the troubles of the nodes on three machines, if a master answers soon.
+// withNodes adds the troubles of the Kelpie nodes to the reserve of an installation of "kelpie machines". It
+// returns r unchanged if the nodes cannot be read from the master within 2 seconds.
 func (d *doctor) withNodes(ctx context.Context, r *sentinel.Reserve) *sentinel.Reserve {
 	if r.Machines == nil || d.client == nil {
 		return r

@@ -10,8 +10,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// checkSchedules compares the schedules in force with those of the nodes and of the file. It
-// does not wait for the end of a rollout, as checkProblems does.
+// An operator can declare schedules in a node's configuration file, but only the schedules stored in Redis ("in
+// force") start jobs. The two can differ: the file was edited and the node was not reloaded, or two nodes of one
+// app have different files. This check of "kelpie doctor" finds such differences. An app is the name of the program
+// that owns a set of declared schedules.
+
+// checkSchedules compares the stored schedules with those that the live nodes and this machine's file declare. It
+// reports a disagreement between nodes at once, whereas checkProblems first allows time for a rollout to finish.
 func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 	const most = 20
 	declares := func(n queue.NodeInfo) bool { return n.App != "" }
@@ -38,7 +43,8 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 			all = append(all, warn(scheduler.AdviceApps, "%s", differ))
 		}
 	}
-	if scheduler.IsUnnamed(d.Config.App) { // the schedules of other files are no difference
+	// files that name no app share one stored name, so ignore what only the other files declare
+	if scheduler.IsUnnamed(d.Config.App) {
 		stored = slices.DeleteFunc(stored, func(s queue.ScheduleInfo) bool {
 			return !slices.ContainsFunc(d.Config.Schedules, func(own queue.Schedule) bool { return own.Name == s.Name }) &&
 				slices.ContainsFunc(unnamed, func(n queue.NodeInfo) bool { return checker.Declares(n, s.Name) })
@@ -50,7 +56,8 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 	return all
 }
 
-// judgeSchedules compares the schedules of a file with the stored ones.
+// judgeSchedules compares own, the schedules of this machine's file, with the stored schedules. A difference is no
+// fault if no node of the app runs yet, because the node stores its schedules when it starts.
 func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInfo, nodes []queue.NodeInfo) finding {
 	rest := map[string]*queue.ScheduleInfo{}
 	for i, s := range stored {
@@ -59,7 +66,7 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 	var set []schedulestore.ScheduleDefinition
 	var different, taken []string
 	for _, s := range own {
-		def, _ := s.Definition() // the file has only valid ones
+		def, _ := s.Definition() // reading the file has already validated each schedule
 		if found := rest[s.Name]; found != nil && found.App != app {
 			taken = append(taken, s.Name)
 		} else if !scheduler.InForce(def, app, found) {

@@ -1,4 +1,7 @@
-// Package flowcmd has "kelpie flows": it starts flows from files, shows them and acts on them.
+// Package flowcmd implements "kelpie flows". A flow is a graph of steps, each of which is one job or a batch of
+// jobs. With these commands a script starts a flow from a file and waits for it, and an operator finds out why a
+// flow failed and then retries, skips, cancels or removes it. The rules of flows are in package flows. This package
+// parses arguments, prints results, and adds hints that name the next command to run.
 package flowcmd
 
 import (
@@ -32,13 +35,13 @@ docs/guides/flows.md has the details.`,
 	}, newStart(), newList(), newShow(), newJobs(), newWait(), newRetry(), newSkip(), newCancel(), newRemove())
 }
 
-// IDs returns the ids of the newest flows, for the completion of a shell.
+// IDs returns the ids of the newest flows, for shell completion.
 func IDs(ctx context.Context, c *queue.Client) ([]string, error) {
 	page, _, err := flows.List(ctx, c, "", 0, listPage)
 	return cli.Map(page, func(f *flows.Flow) string { return f.ID }), err
 }
 
-// call is one run of a command on a flow.
+// call holds what a subcommand needs while it works on one flow.
 type call struct {
 	cmd    *cobra.Command
 	ctx    context.Context
@@ -48,7 +51,8 @@ type call struct {
 	args   []string
 }
 
-// onFlow completes a command whose first argument is the id of a flow.
+// onFlow completes a command whose first argument is the id of a flow. The command then connects to Redis, reads
+// that flow, and passes it to do.
 func onFlow(cmd *cobra.Command, access connect.Access, do func(call) error) *cobra.Command {
 	var s connect.Connection
 	var asJSON bool
@@ -73,7 +77,7 @@ func onFlow(cmd *cobra.Command, access connect.Access, do func(call) error) *cob
 	return cmd
 }
 
-// commandFor returns a command on a flow in quotes, for a hint.
+// commandFor returns the text of a "kelpie flows" command for the given flow, in double quotes, for use in a hint.
 func commandFor(verb, id string, more ...string) string {
 	text := "kelpie flows " + verb + " " + cli.ShellQuote(id)
 	for _, word := range more {
@@ -153,7 +157,7 @@ later. Its dead jobs are removed at once, and the jobs behind them are cancelled
 	})
 }
 
-// act changes the flow. hint is for a flow in the wrong state.
+// act applies do to the flow. If the flow's state does not allow that, act adds hint to the error.
 func (c call) act(do func(admin.Operator, context.Context, *flows.Flow) error, hint string) error {
 	err := do(connect.Operator(c.cmd, c.client), c.ctx, c.flow)
 	if errors.Is(err, queue.ErrWrongState) {
@@ -162,7 +166,8 @@ func (c call) act(do func(admin.Operator, context.Context, *flows.Flow) error, h
 	return err
 }
 
-// report prints the result of an action: v with --json, else the new state on stderr.
+// report prints the result of an action. With --json it prints v, and otherwise it writes the flow's new state to
+// stderr.
 func (c call) report(v any, state string) error {
 	if c.out.JSON {
 		return c.out.PrintJSON(v)

@@ -11,8 +11,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/flows"
 )
 
-// warnOfStarted names the steps with "when: failed" that had started before a retry or a skip. It leaves
-// out those that have not completed a job, and now wait for their work or were skipped.
+// A step with "when: failed" is a compensation: it undoes the work of a flow after a failure, for example by
+// refunding a payment. An operator may retry or skip the failed job after that step has started. The flow then
+// continues although its work was partly undone, and Kelpie cannot reverse the refund. The functions here warn the
+// operator of such cases, and say how to stop a compensation that blocks a retry.
+
+// warnOfStarted warns of the given compensations, which had started before a retry or a skip. It omits a
+// compensation that has completed no job and is blocked or skipped after that action, because its start was taken
+// back.
 func (c call) warnOfStarted(steps []string) {
 	for _, s := range c.flow.Steps {
 		isTakenBack := s.Completed == 0 && (s.State == flows.Blocked || s.State == flows.Skipped)
@@ -22,7 +28,8 @@ func (c call) warnOfStarted(steps []string) {
 	}
 }
 
-// warnOfNeedless says how to give up the steps with "when: failed" whose failure was taken back.
+// warnOfNeedless warns of compensations that still run or have failed, although no step before them has a failed
+// job any more. The warning says that a retry of the flow skips them.
 func warnOfNeedless(cmd *cobra.Command, f *flows.Flow) {
 	for _, s := range flows.NeedlessCompensations(f.Info) {
 		state := "has failed"
@@ -34,7 +41,7 @@ func warnOfNeedless(cmd *cobra.Command, f *flows.Flow) {
 	}
 }
 
-// adviseToStop says how to stop a step that runs.
+// adviseToStop returns a hint with the command that cancels the jobs of a running step.
 func adviseToStop(ctx context.Context, f *flows.Flow, s flows.StepInfo) string {
 	ids, list := "JOB...", "; "+commandFor("jobs", f.ID, s.Name)+" lists its jobs"
 	if page, _, _ := f.Jobs(ctx, s.Name, false, 0); s.Jobs == 1 && len(page) == 1 {
@@ -43,7 +50,7 @@ func adviseToStop(ctx context.Context, f *flows.Flow, s flows.StepInfo) string {
 	return fmt.Sprintf(`"kelpie jobs cancel -q %s %s" stops it, and then you can retry the flow%s`, cli.ShellQuote(s.Queue), ids, list)
 }
 
-// adviseToEnd says what to do about a step that keeps a flow from a retry.
+// adviseToEnd returns the hint for a retry that was refused because the named compensation is still running.
 func (c call) adviseToEnd(step string) string {
 	s := c.flow.Steps[slices.IndexFunc(c.flow.Steps, func(s flows.StepInfo) bool { return s.Name == step })]
 	return commandFor("show", c.flow.ID) + " says what it waits for; " + adviseToStop(c.ctx, c.flow, s)

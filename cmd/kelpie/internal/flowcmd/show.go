@@ -19,6 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// An operator inspects flows at three levels of detail. "kelpie flows list" shows which flows have failed, "show"
+// gives the steps of one flow and says what each running step waits for, and "jobs" gives the result or error of
+// each job of a step. There can be very many flows and jobs, so both lists are read from Redis and printed one page
+// at a time.
+
 // listPage is how many flows are read at a time.
 const listPage = 100
 
@@ -50,8 +55,9 @@ The JSON is an array of what "kelpie flows show" prints.`,
 		}
 		return flows.State(s), nil
 	}), "state", "only flows in this state: "+cli.JoinWords(states, "or"))
-	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp)) // it exists
-	cli.CommandLineOnly(cmd, "state")                                                                               // KELPIE_STATE has the states of jobs
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
+	// This flag has no environment variable, because KELPIE_STATE names states of jobs.
+	cli.CommandLineOnly(cmd, "state")
 	cmd.Flags().IntVar(&f.limit, "limit", 0, "at most `N` flows; 0 is all")
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
@@ -106,7 +112,7 @@ func countsOf(f flows.Info) (n counts) {
 
 func part(n, all int) string { return fmt.Sprintf("%d/%d", n, all) }
 
-// stepsWhere returns the names of the steps that fit.
+// stepsWhere returns the names of the steps for which fits returns true.
 func stepsWhere(f flows.Info, fits func(flows.StepInfo) bool) (names []string) {
 	for _, s := range f.Steps {
 		if fits(s) {

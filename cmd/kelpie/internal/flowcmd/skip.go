@@ -15,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Sometimes a job of a flow can never succeed, such as the resize of one corrupt image in an album of 500, and the
+// later steps stay blocked. With "kelpie flows skip", an operator gives up that job, or all failed jobs of its
+// step. The flow then continues as if they had completed.
+
 func newSkip() *cobra.Command {
 	var index *int
 	checkIndex := func(_ *cobra.Command, args []string) error {
@@ -56,7 +60,8 @@ func skip(c call, step string, index *int) error {
 	return c.report(view.FlowOf(c.flow.Info), fmt.Sprintf("%s, with %s", stateText(c.flow.Info), cli.CountJobs(int64(n), "skipped")))
 }
 
-// showHeldAndSkipped gives line each step that has such jobs.
+// showHeldAndSkipped adds lines to "kelpie flows show" for each step with skipped jobs, or with jobs that are held
+// behind a dead job of their strict group.
 func showHeldAndSkipped(f flows.Info, line func(name, value string)) {
 	for _, s := range f.Steps {
 		if s.Held > 0 {

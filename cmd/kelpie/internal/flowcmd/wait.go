@@ -16,6 +16,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/view"
 )
 
+// A script that has started a flow runs "kelpie flows wait" to block until the flow ends. The exit code is 0 only
+// if the flow has completed, so the script can chain its next command with &&. A timeout or Ctrl-C ends only the
+// wait, and the flow continues. In a terminal, the command draws a progress bar meanwhile.
+
 func newWait() *cobra.Command {
 	var timeout time.Duration
 	cmd := onFlow(&cobra.Command{
@@ -28,12 +32,12 @@ Exit code: 0 if the flow has completed; 66 if it is unknown; else 1, also after 
 		Example: "  kelpie flows wait album-17 --timeout 1h && echo published",
 	}, connect.Read, func(c call) error { return wait(c, timeout) })
 	cmd.Flags().Var(cli.PositiveFlag(&timeout, ""), "timeout", "stop waiting after that long; the flow goes on (default: no limit)")
-	cli.CommandLineOnly(cmd, "timeout") // KELPIE_TIMEOUT is that of an attempt
+	cli.CommandLineOnly(cmd, "timeout") // KELPIE_TIMEOUT means the timeout of a job's attempt
 	return cmd
 }
 
 func wait(c call, timeout time.Duration) error {
-	limit, expire := context.WithCancel(c.ctx) // a deadline would look like a fault of Redis
+	limit, expire := context.WithCancel(c.ctx) // not WithTimeout, whose error would look like a timeout of Redis
 	defer expire()
 	if timeout > 0 {
 		defer time.AfterFunc(timeout, expire).Stop()
@@ -53,11 +57,11 @@ func wait(c call, timeout time.Duration) error {
 	if len(f.OutdatedSteps()) > named {
 		warnOfOutdated(c.cmd, c.flow)
 	}
-	c.out.Strict = true // exit code 0 says that it has completed
+	c.out.Strict = true // a failed write is an error, because exit code 0 must mean that the flow has completed
 	return cmp.Or(c.out.Result(view.FlowOf(f), cli.OneLine(f.ID)+" "+string(f.State)), failure(f))
 }
 
-// failure returns the error for the exit code of a wait.
+// failure returns the error that sets the exit code of the wait, or nil if the flow has completed.
 func failure(f flows.Info) error {
 	failed := stepsWhere(f, func(s flows.StepInfo) bool { return s.Failed > 0 })
 	switch {
@@ -77,8 +81,8 @@ const (
 	barSteps      = 1000
 )
 
-// showProgress draws a bar on a terminal until ctx ends. It reads the flow itself, since the wait
-// changes c.flow.
+// showProgress draws a bar on a terminal until ctx ends. It reads its own copy of the flow, because the wait
+// changes c.flow concurrently.
 func (c call) showProgress(ctx context.Context) {
 	if !cli.CanDraw(c.cmd.ErrOrStderr()) {
 		return
@@ -88,9 +92,10 @@ func (c call) showProgress(ctx context.Context) {
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
 	for {
-		if f, err := flows.Get(ctx, c.client, c.args[0]); err == nil { // the wait reports an error
+		if f, err := flows.Get(ctx, c.client, c.args[0]); err == nil { // an error is left for the wait to report
 			text, done := progress(f.Info)
-			bar.Set(min(done, barSteps-1)) // a full bar is not drawn again, and jobs can still be added
+			// never fill the bar: a full bar is not redrawn, and the flow can still gain jobs
+			bar.Set(min(done, barSteps-1))
 			bar.Describe(text)
 		}
 		select {
@@ -101,7 +106,8 @@ func (c call) showProgress(ctx context.Context) {
 	}
 }
 
-// progress describes a flow in a line, and says how many of barSteps are done.
+// progress returns a line that describes the flow's progress, and the share of its jobs that have ended, on a scale
+// from 0 to barSteps.
 func progress(f flows.Info) (text string, done int64) {
 	n := countsOf(f)
 	text = part(n.completed, n.jobs) + " jobs"

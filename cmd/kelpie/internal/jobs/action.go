@@ -19,25 +19,32 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// actionFlags are the command line of an action. The jobs are given by id or by a filter.
+// The commands that change stored jobs (cancel, remove, retry, reschedule, edit and the two purges) differ only in
+// what they do to a job. This package calls each of them an action. They share the way in which the operator
+// selects jobs, confirms, and reads the result, and that shared part is here.
+//
+// An action takes either ids or a filter. actionFlags.run checks the command line and connects to Redis. It then
+// hands the work to actionByID (byid.go) or to bulkAction (byfilter.go).
+
+// actionFlags describes an action, and holds the flags of its command line.
 type actionFlags struct {
 	connect.Connection
 	action  admin.JobAction
-	past    string // such as "removed"
+	past    string // the action's past participle for messages, such as "removed"
 	filter  filter
 	confirm cli.Confirmation
 
 	queue   string
-	states  []queue.State // of --state
-	allowed []queue.State // values of --state
+	states  []queue.State // the states given with --state
+	allowed []queue.State // the states that --state accepts
 	file    string
 	all     bool
 	ids     bool
 	json    bool
 
-	checkMore  func() error                            // further rules of this action; may be nil
-	beforehand func(context.Context, *actionRun) error // rules that need Redis; may be nil
-	afterwards func(context.Context, *actionRun)       // follows a run that has changed jobs; may be nil
+	checkMore  func() error                            // further checks of the flags; may be nil
+	beforehand func(context.Context, *actionRun) error // checks that need Redis; may be nil
+	afterwards func(context.Context, *actionRun)       // runs if jobs were changed; may be nil
 }
 
 const actionHelp = `Give the ids of the jobs, as arguments or in a --file, one a line. Or select jobs by
@@ -124,7 +131,7 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	return (&bulkAction{actionRun: r, queues: queues}).run(ctx)
 }
 
-// check finds arguments that do not fit together, before Redis is asked.
+// check rejects arguments that contradict each other, before the command connects to Redis.
 func (a *actionFlags) check(cmd *cobra.Command, args []string, byID bool) error {
 	switch byFilter := a.all || a.filter.given(cmd); {
 	case len(args) > 0 && a.file != "":
@@ -169,7 +176,7 @@ type actionRun struct {
 	client   *queue.Client
 	operator admin.Operator
 	out      *cli.Output
-	list     *cli.Listing // of jobs whose ids are printed
+	list     *cli.Listing // collects the jobs whose ids are printed
 	printIDs bool
 	done     tally
 	failed   int64
@@ -218,7 +225,7 @@ func (r *actionRun) print(v jobResult) error {
 	return r.out.Print(v.ID, "\n")
 }
 
-// refuse names a job that could not be changed.
+// refuse counts a job that could not be changed, and reports it on stderr and in the JSON list of ids.
 func (r *actionRun) refuse(q, id string, err error) error {
 	r.failed++
 	r.say("kelpie:", jobdata.PlainText(err))
@@ -228,7 +235,7 @@ func (r *actionRun) refuse(q, id string, err error) error {
 	return r.list.Add(jobResult{ID: id, Queue: q, Error: err.Error()})
 }
 
-// finish ends stdout. complete is false if the action was cut short.
+// finish writes the end of the output to stdout. complete is false if the action was cut short.
 func (r *actionRun) finish(complete bool, states tally) error {
 	switch {
 	case r.printIDs && (r.out.JSON || r.confirm.DryRun && r.list.N > 0):

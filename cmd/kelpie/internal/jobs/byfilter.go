@@ -16,17 +16,24 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// bulkAction is an action on all jobs of some queues and states that match a filter. It
-// holds one batch in memory, and a hash of each job that it has asked about.
+// An operator who selects jobs by a filter, as in "kelpie dead retry --kind mail.send", may change millions of jobs
+// with one command. So the command first counts the matching jobs and asks for confirmation. It then changes only
+// the jobs that it counted, and not other jobs that began to match while the question was open. With --yes it asks
+// nothing.
+//
+// The work is done in batches. If Ctrl-C or an error stops it, the command says how many jobs it has changed.
+
+// bulkAction is an action on all jobs of some queues and states that match a filter. It keeps only one batch in
+// memory, plus a hash of the id of each job that the operator was asked to confirm.
 type bulkAction struct {
 	actionRun
 	queues []string
-	away   error // names the queues that are left out
-	total  int64 // counted before; -1: not counted
+	away   error // names the queues that are skipped because their Redis master does not answer
+	total  int64 // the number of jobs counted beforehand; -1 if they were not counted
 	bar    cli.ProgressBar
 }
 
-// tally counts jobs by the state that they had.
+// tally counts jobs by the state that they had before the action.
 type tally map[queue.State]int64
 
 func (t tally) sum() (n int64) {
@@ -36,7 +43,7 @@ func (t tally) sum() (n int64) {
 	return n
 }
 
-// String is such as "300 waiting and 45 delayed jobs".
+// String returns a text such as "300 waiting and 45 delayed jobs".
 func (t tally) String() string {
 	var parts []string
 	for _, s := range queue.States {
@@ -98,7 +105,7 @@ func (m *bulkAction) run(ctx context.Context) error {
 		if err := m.confirm.Ask(m.cmd, m.question(counted)); err != nil {
 			return err
 		}
-		if !m.confirm.Yes { // with --yes the count is only for the bar
+		if !m.confirm.Yes { // with --yes, the count served only for the progress bar
 			plan = counted
 		}
 	}
@@ -149,8 +156,8 @@ func (m *bulkAction) where() string {
 	return "all queues"
 }
 
-// change carries out the plan. After a signal it finishes the current batch, since the result of
-// that would be unknown otherwise.
+// change carries out the plan batch by batch. After Ctrl-C it still finishes the current batch, because the result
+// of an interrupted batch would be unknown.
 func (m *bulkAction) change(ctx context.Context, plan admin.Plan) error {
 	for step, err := range m.operator.Apply(context.WithoutCancel(ctx), plan) {
 		for _, s := range step.States {
@@ -165,7 +172,7 @@ func (m *bulkAction) change(ctx context.Context, plan admin.Plan) error {
 
 // report prints the result of one batch.
 func (m *bulkAction) report(step admin.Step) error {
-	if m.total >= 0 { // else the bar is that of a search
+	if m.total >= 0 { // otherwise the bar shows the progress of a search
 		m.bar.Set(m.done.sum())
 	}
 	for _, r := range step.Failed {
@@ -208,7 +215,7 @@ func (m *bulkAction) end(ctx context.Context) error {
 	return cli.Printed(cli.Failedf("%d jobs could not be %s", m.failed, m.past))
 }
 
-// sayLeft sums up the jobs that the action has not reached.
+// sayLeft tells the operator how many selected jobs the action did not change, and why.
 func (m *bulkAction) sayLeft() {
 	if m.left > 0 {
 		m.say("left out " + cli.CountJobs(m.left, "") + " named above, whose new state the command does not cover. That is no failure, so the exit code stays the same. " +
@@ -223,7 +230,8 @@ func (m *bulkAction) sayLeft() {
 	}
 }
 
-// abort ends a run that a signal, Redis or stdout has stopped.
+// abort ends a run that was stopped by Ctrl-C, by Redis or by a failed write to stdout. Its error says how many
+// jobs were changed before that.
 func (m *bulkAction) abort(ctx context.Context, err error) error {
 	m.bar.Clear()
 	code, hint := cli.CodeOf(err), cli.HintOf(err)

@@ -1,4 +1,6 @@
-// Package jobs has the commands that add jobs, look at them and change them.
+// Package jobs implements the commands with which scripts and operators add, inspect and change jobs: "kelpie
+// enqueue", "kelpie jobs", "kelpie dead" and "kelpie schedules". They work directly on Redis, so they need no
+// running node.
 package jobs
 
 import (
@@ -13,6 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/ops/admin"
 	"github.com/kelpiehq/kelpie/queue"
 )
+
+// Most subcommands of "kelpie jobs" and "kelpie dead" are only declared here, with their help texts and flags,
+// because they are variants of two shared implementations. The lists and "show" are implemented in list.go. Cancel,
+// remove, retry and purge are implemented in action.go.
 
 // NewJobs returns "kelpie jobs".
 func NewJobs() *cobra.Command {

@@ -16,11 +16,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie enqueue --file" reads jobs from a file that may be larger than memory, or from a pipe whose writer waits
+// for each id. So it stores the jobs in chunks as they arrive, and prints the ids of each chunk at once.
+//
+// A bad line affects only its own job: the command reports it and continues. A failure of Redis or of stdout stops
+// the run, as does a full queue. The error then says after which line the run stopped, so that the caller can
+// continue from there.
+
 // fileEnqueue stores a stream of jobs chunk by chunk, while the next chunk is read.
 type fileEnqueue struct {
 	send     func(context.Context, []queue.Request) []queue.Result
 	explain  func(error) error
-	base     queue.Request // defaults of a job
+	base     queue.Request // the defaults for each job
 	source   string        // name of the input
 	existsOK bool          // an existing id is not an error
 	warns    bool          // print warnings about stored jobs
@@ -29,18 +36,18 @@ type fileEnqueue struct {
 	errOut   io.Writer
 	bar      cli.ProgressBar
 
-	stored, bad int         // jobs
-	last        input.Place // of the last job that was handled
+	stored, bad int         // the numbers of stored and of refused jobs
+	last        input.Place // the position of the last job that was handled
 	notes       notes
 	stops       input.Stops
-	fault       error // of Redis, or a full queue
-	noRoom      bool  // that fault is a full Redis or a full queue
+	fault       error // the failure of Redis, or the full queue, that stops the run
+	noRoom      bool  // fault is a full Redis or a full queue
 
-	hasUnknownField bool // some job has one
+	hasUnknownField bool // at least one job was refused for an unknown field
 }
 
-// run returns when the input ends, Redis or stdout fails, or ctx ends. Its goroutine can be
-// left behind in a read that cannot be ended; the process ends soon.
+// run stores jobs until the input ends, Redis or stdout fails, or ctx ends. It may leave its reading goroutine
+// blocked in a read that cannot be interrupted. That is harmless, because the process exits soon afterwards.
 func (b *fileEnqueue) run(ctx context.Context, in io.Reader) error {
 	chunks, stop := make(chan input.Chunk), make(chan struct{})
 	defer close(stop)
@@ -74,8 +81,8 @@ func (b *fileEnqueue) read(t *input.Jobs, chunks chan<- input.Chunk, stop <-chan
 	}
 }
 
-// store sends the good jobs of a chunk and prints the result of each. A signal does not
-// interrupt it, since the results would be unknown.
+// store sends the valid jobs of a chunk to Redis, and prints the result of each job. Ctrl-C does not interrupt the
+// call, because it would then be unknown which jobs were stored.
 func (b *fileEnqueue) store(ctx context.Context, c input.Chunk) error {
 	var requests []queue.Request
 	for i := range c.Items {
@@ -103,7 +110,7 @@ func (b *fileEnqueue) store(ctx context.Context, c input.Chunk) error {
 	return nil
 }
 
-// report writes the id of a stored job to stdout, and the error of another one to stderr.
+// report prints the outcome of one job: its id on stdout if it was stored, and otherwise its error on stderr.
 func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 	b.last = it.Place
 	line := view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: res.ID, KeyHeld: view.KeyHeldOf(res)}
@@ -141,13 +148,14 @@ func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 	}
 }
 
-// jobError returns the error of one job without its queue and id, and records an error that is not
-// about the job.
+// jobError returns the error to print for one job. It strips the queue and the id, so that neighbouring jobs with
+// the same error share a line. If the error does not concern this job alone, jobError also stores it in b.fault,
+// which stops the run.
 func (b *fileEnqueue) jobError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, queue.ErrUnconfirmed): // the replicas would miss the next jobs too
+	case errors.Is(err, queue.ErrUnconfirmed): // this stops the run, because the replicas would miss the next jobs too
 	case errors.Is(err, queue.ErrExists):
 		return queue.ErrExists
 	case errors.Is(err, queue.ErrReserved):
@@ -164,7 +172,7 @@ func (b *fileEnqueue) jobError(err error) error {
 	return b.explain(err)
 }
 
-// end is called at the end of the input.
+// end finishes the output when reading has ended with err, and returns the error that sets the exit code.
 func (b *fileEnqueue) end(err error) error {
 	b.bar.Clear()
 	if !errors.Is(err, io.EOF) {
@@ -219,7 +227,7 @@ func (b *fileEnqueue) failures(one, several string) string {
 	return fmt.Sprintf("the %d %ss named above %s", b.bad, what, several)
 }
 
-// abort ends a run that Redis, stdout or the input has stopped.
+// abort ends a run that was stopped early. It adds to err how far the run got, and how many jobs were stored.
 func (b *fileEnqueue) abort(err error) error {
 	b.bar.Clear()
 	_ = b.list.End(nil, "") // closes the JSON array; err matters more
@@ -236,7 +244,7 @@ func (b *fileEnqueue) abort(err error) error {
 	return cli.Errorf(code, hint, "%w; %s", err, rest)
 }
 
-// faults prints the errors of jobs. Neighbours with the same error are one line.
+// faults prints the errors of jobs. It merges consecutive jobs with the same error into one line.
 type faults struct {
 	w           io.Writer
 	before      func() // called before each line

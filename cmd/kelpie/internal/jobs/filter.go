@@ -15,7 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// filter holds the flags that select jobs: one for each of admin.Fields, those of a search, and --limit.
+// Flags such as --kind, --error and --since must select the same jobs in "kelpie jobs list" as in "kelpie jobs
+// remove", so that an operator can look at jobs before changing them. All these commands therefore get their flags
+// from the type filter. It generates most of them from admin.Fields, and converts their values into a queue.Filter.
+
+// filter holds the flags that select jobs: one flag for each of admin.Fields, the search flags --payload and
+// --meta, and --limit.
 type filter struct {
 	values  map[string]pflag.Value
 	payload string
@@ -45,7 +50,7 @@ func checkLimit(n int64) error {
 	return nil
 }
 
-// selection is empty for a command without these flags.
+// selection returns the values of the flags. It is empty for a command that has no filter flags.
 func (f *filter) selection() admin.Selection {
 	if f.values == nil {
 		return admin.Selection{}
@@ -60,7 +65,8 @@ func (f *filter) given(cmd *cobra.Command) bool {
 	return f.selection().Searches() || slices.ContainsFunc(admin.Fields, func(field admin.Field) bool { return cmd.Flags().Changed(field.Name) })
 }
 
-// check refuses times in the wrong order, if they can be compared without the clock of Redis.
+// check refuses a --since that is not before --until. It can compare two ages, such as 2h and 1h, or two absolute
+// times. An age and a time need the clock of Redis, so resolve compares those.
 func (f *filter) check(*cobra.Command, []string) error {
 	if s := f.selection(); admin.IsAge(s.Since) == admin.IsAge(s.Until) {
 		return f.order(s.Filter(time.Now(), nil))
@@ -75,7 +81,8 @@ func (f *filter) order(q queue.Filter) error {
 	return nil
 }
 
-// resolve returns the filter of package queue. Ages count back from the time of Redis.
+// resolve converts the flags into a queue.Filter. An age such as "--since 2h" counts back from the current time of
+// Redis.
 func (f *filter) resolve(ctx context.Context, s *connect.Connection, c *queue.Client) (queue.Filter, error) {
 	q, err := f.selection().Resolve(ctx, c.Store())
 	if err != nil {

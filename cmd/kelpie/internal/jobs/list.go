@@ -25,6 +25,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// These commands read jobs for an operator who is looking for a cause. "kelpie jobs list" and "dead list" print the
+// jobs that match a filter, "dead summary" groups dead jobs by their error, and "jobs show" prints one job.
+// commands.go declares the commands, and view.go formats the jobs.
+//
+// Operators often need these commands while something is broken. So if one queue cannot be read, the lists still
+// show the other queues, and report the error at the end.
+
 type listFlags struct {
 	connect.Connection
 	queue  string
@@ -33,7 +40,7 @@ type listFlags struct {
 	json   bool
 	empty  string // message for an empty list
 
-	withUnkept bool // the list is that of whole states: see view.HasOnlyID
+	withUnkept bool // whole states are listed, so include jobs of which only the id is kept (see view.HasOnlyID)
 }
 
 func (l *listFlags) flags(cmd *cobra.Command) {
@@ -82,7 +89,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	queues, away := c.Store().Reachable(ctx, queues)
 	broken := []error{l.Explain(away)}
 	searches, bar := l.filter.selection().Searches(), cli.ProgressBar{}
-	if !l.json || !out.Screen { // JSON is not written in whole lines
+	if !l.json || !out.Screen { // a bar would garble JSON on the same screen, which is not written in whole lines
 		c, bar = l.filter.searchBar(ctx, cmd, c, queues, l.states...)
 	}
 	if searches {
@@ -112,8 +119,8 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	return list.EndPartial(errors.Join(broken...), cmd.ErrOrStderr(), l.empty)
 }
 
-// jobs reads the jobs that match a filter, by queue and state. A list of active jobs
-// alone is sorted over all queues: the job that has run longest comes first.
+// jobs yields the jobs that match a filter, queue by queue and state by state. If only active jobs are listed, it
+// sorts them across all queues, so that the job that has run longest comes first.
 func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, f queue.Filter) iter.Seq2[queue.Record, error] {
 	return func(yield func(queue.Record, error) bool) {
 		var active []queue.Record
@@ -149,12 +156,13 @@ func selectQueues(ctx context.Context, c *queue.Client, name string) ([]string, 
 	return []string{name}, nil
 }
 
-// UnknownQueue says that there is no queue of that name.
+// UnknownQueue returns the error for a queue that does not exist.
 func UnknownQueue(name string) error {
 	return cli.NotFoundf(`"kelpie queues" lists them`, "no such queue: %s", name)
 }
 
-// summarize prints the dead jobs in groups of the same cause.
+// summarize implements "kelpie dead summary". It prints one row for each group of dead jobs that have the same
+// cause.
 func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	queues, f, err := l.resolve(cmd.Context(), c)
 	if err != nil {
@@ -196,7 +204,7 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 	return err
 }
 
-// retryCommand is the command that retries the jobs of a group which match the filter.
+// retryCommand returns the command line that retries those jobs of a group that match the filter.
 func retryCommand(g queue.DeadGroup, f queue.Filter) string {
 	words := []string{"kelpie dead retry --queue", g.Queue, "--cause", g.Cause}
 	if f.Group != "" {
@@ -264,9 +272,11 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		return j.Explain(err)
 	}
 	jobText(out.W, r, why.HeldBack, isStopping, why.Wait)
-	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 { // it is only a hint
+	// an error is ignored, because this only adds a hint
+	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 {
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
-		if r.State == queue.Dead && cronqueue.Is(r.Queue) { // the error of a crontab entry does not say why it has failed
+		// the error of a crontab entry does not say why it failed, but its output may
+		if r.State == queue.Dead && cronqueue.Is(r.Queue) {
 			for _, line := range view.LastLines(text.Displayed()) {
 				fmt.Fprintf(out.W, "%-13s| %s\n", "", cli.OneLine(line))
 			}
@@ -275,7 +285,7 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 	return out.Flush()
 }
 
-// findJob looks in one queue, or in all.
+// findJob reads a job from the queue name, or looks for it in all queues if name is empty.
 func findJob(ctx context.Context, c *queue.Client, name, id string) (r queue.Record, err error) {
 	if name == "" {
 		r, err = c.Find(ctx, id)

@@ -15,6 +15,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A job can write text while it runs, such as the stdout of a backup program, and Kelpie keeps that text in Redis.
+// "kelpie jobs output" prints it, so that an operator need not log in to the machine that ran the job. "kelpie
+// schedules output" does the same for the newest run of a schedule. With --follow, both keep printing until the job
+// has ended, like "tail -f".
+
 const outputHelp = `A job keeps the first 64,000 and the last 192,000 bytes that it has written
 since its last failure. Programs write there with "command_log: output". A line that is redrawn, such as a
 progress bar, appears once. Colors and other control sequences are dropped. --json prints the
@@ -70,7 +75,7 @@ func addFollowFlag(cmd *cobra.Command, follow *bool) {
 	cli.CommandLineOnly(cmd, "follow")
 }
 
-// printOutput prints the output of a job. An empty name stands for any queue.
+// printOutput prints the output of a job in the queue name. If name is empty, it looks for the job in all queues.
 func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id string, follow bool) error {
 	r, err := findJob(cmd.Context(), c, name, id)
 	if err != nil {
@@ -83,7 +88,8 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 		}
 	}
 	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}
-	defer func() { _ = out.PrintAll(p.display.End()) }() // an earlier write has the error
+	// if stdout is broken, an earlier write has already returned the error
+	defer func() { _ = out.PrintAll(p.display.End()) }()
 	for at := (store.OutputQuery{}); ; {
 		text, err := read(cmd.Context(), r.Queue, id, at)
 		if cli.CodeOf(err) == cli.ExitNotFound {

@@ -15,6 +15,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// After an outage, many jobs may be waiting out a long backoff although they could succeed at once. "kelpie jobs
+// reschedule" lets an operator change when jobs are due: immediately, at a given time, or spread over a period so
+// that they do not flood a service.
+//
+// For a single id, the command prints the new due time. For several ids or a filter, it works like the other
+// actions (see action.go).
+
 const rescheduleHelp = `Change the due time of waiting or delayed jobs, by the clock of Redis. --delay 0 runs them now,
 such as the retries of --failed yes after an outage. --over spreads the due times from then
 on, in the order that the jobs had. A filter takes only delayed jobs, unless --state says
@@ -61,7 +68,7 @@ func newReschedule() *cobra.Command {
 		},
 	}
 	j.flags(cmd)
-	j.action.States = []queue.State{queue.Delayed} // for the help
+	j.action.States = []queue.State{queue.Delayed} // so that the help of --state shows the right default
 	j.stateFlag(cmd)
 	cmd.Flags().Var(delay, "delay", "due that long from now, such as 90s or 1h30m; 0 is at once")
 	cmd.Flags().Var(at, "at", "due at that time, such as 2027-01-31T08:30:00.250Z")

@@ -16,6 +16,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie schedules set" creates or replaces a schedule, and "kelpie schedules next" tries out a cron expression
+// without Redis. Both print the next ticks, so that the user sees at once whether the expression means what was
+// intended. The flags of "set" also define the settings of a schedule in a node's configuration file (see
+// ScheduleFlags).
+
 const cronHelp = `An expression has five fields: minute, hour, day, month and weekday. With six fields, seconds
 come first. A field is *, a number, a name (JAN, MON), a list (1,15), a range (MON-FRI) or a step
 (*/10). The day L is the last of the month, and the weekday FRI#3 is its third Friday. Short forms
@@ -32,8 +37,9 @@ type scheduleFlags struct {
 	schedule queue.Schedule
 }
 
-// ScheduleFlags is a config.ScheduleFlags, so that a file and "kelpie schedules set" have the
-// same settings.
+// ScheduleFlags returns the flags of one schedule, and a function that builds the schedule from their values.
+// Package config reads the schedules of a configuration file with it, so that the file and "kelpie schedules set"
+// accept the same settings.
 func ScheduleFlags() (*pflag.FlagSet, func(name string, payload []byte) (queue.Schedule, error)) {
 	f := &scheduleFlags{}
 	return f.flags(), f.build
@@ -59,13 +65,14 @@ func (f *scheduleFlags) build(name string, payload []byte) (queue.Schedule, erro
 	if err := s.Check(); err != nil {
 		return s, err
 	}
-	if err := input.PrepareWebhook(&s.Job); err != nil { // it would fail at every tick
+	if err := input.PrepareWebhook(&s.Job); err != nil { // refuse a bad webhook, because it would fail at every tick
 		return s, cli.BadDataf("schedule %s: %w", name, err)
 	}
 	return s, nil
 }
 
-// quotedArgs is for commands whose expression a shell splits unless it is in quotes.
+// quotedArgs accepts from one to most arguments. If there are more, the shell has probably split a cron expression
+// at its spaces, so the error advises quotes.
 func quotedArgs(most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > most {

@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie schedules list" and "show" print text for people unless --json is given. This file lays out that text: a
+// table row for each schedule in the list, and one field on each line for "show". The history in "show" includes
+// the gaps, which are ticks that started no job, so that an operator sees when a schedule did not run.
+
 func scheduleRow(v view.Schedule) []string {
 	next, last := v.State, view.ScheduleRun{Tick: "-", State: "-"}
 	if v.State == "active" && len(v.Next) > 0 {
@@ -22,7 +26,7 @@ func scheduleRow(v view.Schedule) []string {
 	return []string{v.Name, v.Cron, v.Zone, v.Kind, cmp.Or(v.App, "-"), next, last.Tick, last.Outcome(), cmp.Or(v.Host, "-"), cmp.Or(fmt.Sprintf("%.60s", cli.OneLine(v.Command)), "-")}
 }
 
-// scheduleText describes one schedule for people.
+// scheduleText returns the text of "kelpie schedules show" for one schedule.
 func scheduleText(s queue.ScheduleInfo, problem string) string {
 	var lines []string
 	add := func(name string, values ...string) {
@@ -81,7 +85,8 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 			return gapText(*row.Gap)
 		}
 		r := view.ScheduleRunOf(*row.Run)
-		r.Node = cmp.Or(v.Host, r.Node) // the node has only leased the job to the host's agent
+		// show the host that ran a crontab entry, and not the node that leased the job to its agent
+		r.Node = cmp.Or(v.Host, r.Node)
 		return runText(r)
 	})...)
 	return strings.Join(lines, "\n")

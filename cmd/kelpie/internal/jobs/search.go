@@ -15,10 +15,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// searchHint follows the message of a search without a hit.
+// An operator often knows only a job's data, such as an order number, and not its id. The flags --payload and
+// --meta find such jobs. There is no index, so Redis must read every job, and a search can take long. It therefore
+// shows a progress bar, and it takes care not to miss a job that changes its state meanwhile.
+
+// searchHint is appended to the message of a search that finds nothing.
 const searchHint = "; the text must match exactly, a completed job is kept only with a retention, and later steps of flows have no jobs yet"
 
-// searchFlags adds --payload and --meta. They have no variables, since KELPIE_META may be meant for "kelpie enqueue".
+// searchFlags adds --payload and --meta. They have no environment variables, because a KELPIE_META may be meant for
+// "kelpie enqueue".
 func (f *filter) searchFlags(cmd *cobra.Command) {
 	parse := func(text string) (string, error) {
 		if f.payload != "" && f.payload != text {
@@ -36,25 +41,30 @@ func (f *filter) searchFlags(cmd *cobra.Command) {
 	cli.CommandLineOnly(cmd, "payload", "meta")
 }
 
-// searchBar shows on a terminal how many jobs a search with the returned client has read.
+// searchBar returns a progress bar, and a client whose searches advance that bar. If the filter is no search, or
+// stderr is no terminal, it returns c itself and a bar that shows nothing.
 func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, queues []string, states ...queue.State) (*queue.Client, cli.ProgressBar) {
 	if !f.selection().Searches() || !cli.IsTerminal(cmd.ErrOrStderr()) {
 		return c, cli.ProgressBar{}
 	}
 	var total, read int64
 	for _, part := range admin.Parts(queues, states...) {
-		n, _ := c.Count(ctx, part.Queue, part.State, queue.Filter{}) // the search reports the error
+		n, _ := c.Count(ctx, part.Queue, part.State, queue.Filter{}) // an error is left for the search to report
 		total += n
 	}
 	bar := cli.NewCountBar(cmd, "search", total)
 	return c.WithCallOptions(callopts.Options{OnSearched: func(jobs int) {
 		read += int64(jobs)
-		bar.Set(min(read, total-1)) // more jobs may come, and a full bar stops
+		bar.Set(min(read, total-1)) // never fill the bar: more jobs may arrive, and a full bar is not redrawn
 	}}), bar
 }
 
-// jobsOf lists the jobs of one queue, state by state. That can miss a job that retries, so a search
-// of several unfinished states then looks at these together. It holds the ids of its hits.
+// jobsOf yields the matching jobs of one queue, state by state.
+//
+// That order can miss a job. For example, a job is delayed while the waiting jobs are read, and becomes waiting
+// before the delayed jobs are read. So if a search covers more than one of the states waiting, delayed and active,
+// it ends with an extra pass over these states together. It remembers the ids that it has yielded, so that no job
+// is listed twice.
 func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f queue.Filter) iter.Seq2[queue.Record, error] {
 	states := slices.Clone(l.states)
 	together := bulkstore.JoinUnfinished(states)[0]

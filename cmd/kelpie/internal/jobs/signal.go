@@ -17,6 +17,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A long job can wait for a signal, which is a named JSON value such as an approval. "kelpie jobs signal" sends
+// that value from a shell. A signal cannot be taken back, so the command checks the value first, and explains the
+// usual mistakes with shell quotes. It also says if the job does not continue at once, for example because it waits
+// for a signal of another name.
+
 type signalFlags struct {
 	jobFlags
 	value json.RawMessage
@@ -70,7 +75,7 @@ func (s *signalFlags) check(cmd *cobra.Command, args []string) (err error) {
 		if text, err = cli.Interruptible(cmd.Context(), "nothing was sent", func() ([]byte, error) { return readPayload(cmd, "the value", "-") }); err != nil {
 			return err
 		}
-		if len(text) > queue.DefaultMaxPayload { // the rest was not read
+		if len(text) > queue.DefaultMaxPayload { // readPayload has stopped at its limit
 			return cli.BadDataf("the value is too large: the signals of a job have at most 64 KiB")
 		}
 		text = plaintext.Decode(text)
@@ -134,12 +139,14 @@ func signalError(r queue.Record, name string, err error) error {
 	return err
 }
 
-// wakes reports whether a signal ends the delay of a job.
+// wakes reports whether the job is delayed and waits for the named signal, so that sending this signal lets it
+// continue.
 func wakes(r queue.Record, name string) bool {
 	return r.State == queue.Delayed && !r.Saved.Waits[name].IsZero()
 }
 
-// signalNote says why a job does not go on at once. r is from before the signal.
+// signalNote says why a job does not continue at once after the signal, or returns "" if it does. r is the job as
+// it was before the signal.
 func signalNote(r queue.Record, name string) string {
 	switch {
 	case wakes(r, name):

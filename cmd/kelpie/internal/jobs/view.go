@@ -17,13 +17,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// This file formats jobs for the terminal: as a table row for "kelpie jobs list", and with one field on each line
+// for "kelpie jobs show". Payloads, errors and logs come from applications, so they can be huge or contain control
+// characters. Most are therefore shortened and made printable. The exception to the shortening is the newest error,
+// which "show" prints in full, because an operator needs its stack trace.
+
 func jobJSON(r queue.Record, why stuck.Answer) (json.RawMessage, error) {
 	return stuck.JobView(r, why).JSON(cli.EncodeJSON)
 }
 
 var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR", "PAYLOAD"}
 
-// activeColumns are the columns of a list that can have active jobs.
+// activeColumns are the columns of a list that may include active jobs.
 var activeColumns = slices.Insert(slices.Clone(jobColumns), 4, "NODE", "RUNNING")
 
 func activeRow(r queue.Record, now time.Time) []string {
@@ -65,7 +70,7 @@ func jobRow(r queue.Record) []string {
 	}
 }
 
-// attemptsCell formats attempts and crashes.
+// attemptsCell returns the table cell for the used and the allowed attempts, such as "2/5" or "2/5, 1 crash".
 func attemptsCell(r queue.Record) string {
 	if view.HidesAttempts(r) {
 		return fmt.Sprintf("?/%d", r.MaxAttempts)
@@ -106,8 +111,8 @@ func whenOf(r queue.Record) time.Time {
 	return r.EnqueuedAt
 }
 
-// jobText prints one job for people. Its lines have the names of the JSON fields. Lines that
-// concern only a waiting or an active job are left out for others.
+// jobText prints one job for "kelpie jobs show". The lines are named like the fields of the JSON. Most lines that
+// do not apply to the job are left out.
 func jobText(w io.Writer, r queue.Record, held string, isStopping bool, wait stuck.Wait) {
 	line := func(name, value string) { fmt.Fprintf(w, "%-13s%s\n", name, cli.OneLine(value)) }
 	some := func(name, value string) {
@@ -153,7 +158,8 @@ func jobText(w io.Writer, r queue.Record, held string, isStopping bool, wait stu
 	jobLists(r, line)
 }
 
-// jobLists prints the parts of a job that can have many lines. Only the first one has the name.
+// jobLists prints the parts of a job that can take several lines, such as its log. Only the first line of a part
+// shows the part's name.
 func jobLists(r queue.Record, line func(name, value string)) {
 	list := func(name string, values []string) {
 		for _, value := range values {
@@ -181,7 +187,7 @@ func jobLists(r queue.Record, line func(name, value string)) {
 	list(fmt.Sprintf("errors (%d)", r.ErrorCount), errorLines(r.Errors))
 }
 
-// indent begins the lines that belong to the one above.
+// indent begins a line that continues the line above it.
 const indent = "  "
 
 // logLines returns the log, with a title for each attempt.
@@ -195,7 +201,8 @@ func logLines(r queue.Record) (lines []string) {
 	return lines
 }
 
-// errorLines returns a line for each error. The last error is also given whole, if that line is not all of it.
+// errorLines returns one summary line for each error, the newest first. If the newest error is longer than its
+// summary, its full text follows on indented lines.
 func errorLines(errors []queue.Failure) (lines []string) {
 	for i, f := range errors {
 		whole := strings.ReplaceAll(strings.TrimSpace(view.AfterReason(f.Reason, f.Error)), "\r\n", "\n")
@@ -219,7 +226,7 @@ func byName[T any](entries map[string]T, text func(T) string) []string {
 	return cli.Map(slices.Sorted(maps.Keys(entries)), func(name string) string { return name + " " + text(entries[name]) })
 }
 
-// SinceText says since when a job waits, and whether it is stuck. It is "" for one that does not wait.
+// SinceText says since when a job has waited, and whether it is stuck. It returns "" for a job that does not wait.
 func SinceText(w stuck.Wait) string {
 	if w.Cause == "" {
 		return ""

@@ -18,6 +18,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A script that needs the result of a job runs "kelpie jobs wait" or "kelpie enqueue --wait". Both block until the
+// job has ended, print its state and result, and exit with 0 only if it has completed. "kelpie jobs wait" watches
+// up to 200 jobs concurrently, but prints them in the order of the ids, so that the script can match lines to jobs.
+
 const waitHelp = `Wait until jobs are completed, dead or cancelled. They must have been enqueued with
 --await or --retention: other jobs are deleted when they complete.
 
@@ -55,12 +59,13 @@ func newWait() *cobra.Command {
 	f.AddFlags(cmd)
 	cmd.Flags().VarP(cli.NameFlag(&f.queue, "queue", ""), "queue", "q", "queue of the jobs (default: look in all)")
 	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, ""), "timeout", "stop waiting after that long; the jobs go on (default: no limit)")
-	cli.CommandLineOnly(cmd, "timeout") // KELPIE_TIMEOUT is that of an attempt
+	cli.CommandLineOnly(cmd, "timeout") // KELPIE_TIMEOUT means the timeout of a job's attempt
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
 }
 
-// The states of jobs whose end was not seen.
+// The command prints these two states for a job whose end it did not see: the job does not exist, or --timeout
+// ended the wait.
 const (
 	unknown queue.State = "unknown"
 	pending queue.State = "pending"
@@ -74,11 +79,12 @@ type waited struct {
 	view.Output
 	Error string `json:"error,omitempty"`
 
-	line string // for people
+	line string // the output without --json
 	err  error  // the wait itself failed
 }
 
-// waitFor waits for a job until the context limit ends. An empty name stands for any queue.
+// waitFor waits until a job has ended, or until the context limit ends at --timeout. If name is empty, it looks for
+// the job in all queues.
 func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waited {
 	r, err := findJob(ctx, c, name, id)
 	w := waited{ID: id, Queue: cmp.Or(r.Queue, name)}
@@ -106,7 +112,7 @@ func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waite
 	return w
 }
 
-// failure returns the error for the exit code of a job.
+// failure returns the error that sets the exit code for this job, or nil if the job has completed.
 func (w waited) failure() error {
 	switch w.State {
 	case queue.Completed:
@@ -127,7 +133,7 @@ func (f *waitFlags) wait(cmd *cobra.Command, c *queue.Client, ids []string) erro
 	defer waiting.Wait()
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	limit, expire := context.WithCancel(ctx) // a deadline would look like a fault of Redis
+	limit, expire := context.WithCancel(ctx) // not WithTimeout, whose error would look like a timeout of Redis
 	defer expire()
 	if f.timeout > 0 {
 		defer time.AfterFunc(f.timeout, expire).Stop()
@@ -144,10 +150,11 @@ func (f *waitFlags) wait(cmd *cobra.Command, c *queue.Client, ids []string) erro
 	return f.print(cmd, outcomes)
 }
 
-// print writes the outcomes as they arrive, and returns the worst failure.
+// print writes the outcomes in order, each as soon as it is known. It returns the worst failure: an unknown job
+// outranks a job that did not complete.
 func (f *waitFlags) print(cmd *cobra.Command, outcomes []chan waited) (worst error) {
 	out := cli.NewOutput(cmd, f.json)
-	out.Strict = true // exit code 0 says that all have completed
+	out.Strict = true // a failed write is an error, because exit code 0 must mean that all jobs have completed
 	list := out.Listing()
 	for _, outcome := range outcomes {
 		w := <-outcome
@@ -171,7 +178,7 @@ func (f *waitFlags) print(cmd *cobra.Command, outcomes []chan waited) (worst err
 	return cmp.Or(list.End(cmd.ErrOrStderr(), ""), worst)
 }
 
-// waitForEnd is the second half of "kelpie enqueue --wait".
+// waitForEnd implements the wait of "kelpie enqueue --wait", after the job was stored.
 func (f *enqueueFlags) waitForEnd(ctx context.Context, c *queue.Client, out *cli.Output, id string) error {
 	w := waitFor(ctx, ctx, c, cmp.Or(f.request.Queue, queue.DefaultQueue), id)
 	if w.err == nil {

@@ -19,6 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie bench" tells users how fast Kelpie is on their own Redis and hardware. This file is only the command
+// line: it turns the flags into measure.Options, runs the measurements of package measure, and prints the report
+// with package bench. A "measure" is one named benchmark, such as drain or pickup. benchtarget.go starts or checks
+// the Redis that is measured.
+
 const benchHelp = `Measure how fast Kelpie is on a Redis: jobs per second, the time until a handler starts,
 bytes per job, recovery after a kill -9, and the limit of Redis itself. Without names
 everything is measured; "kelpie bench --list" explains the measures. Each report also says how
@@ -52,7 +57,7 @@ const benchExample = `  kelpie bench                                       # all
   kelpie bench --json > bench.json
   kelpie bench --html bench.html`
 
-// benchSize is a flag with a number.
+// benchSize describes a numeric flag: its name, its allowed range, the option that it sets, and its help text.
 type benchSize struct {
 	name        string
 	least, most int64
@@ -80,7 +85,7 @@ var benchSizes = []benchSize{
 // benchFlags are the flags of "kelpie bench".
 type benchFlags struct {
 	conn    connect.Connection
-	sizes   []*int // of benchSizes; nil: unsaid
+	sizes   []*int // the values of benchSizes, by index; nil if a flag was not given
 	spread  time.Duration
 	watch   time.Duration
 	keep    time.Duration
@@ -93,7 +98,7 @@ type benchFlags struct {
 	asJSON  bool
 	html    string
 
-	leftover string // prefix of a bench that was killed
+	leftover string // --sweep: the key prefix of a bench that was killed
 }
 
 // NewBench returns "kelpie bench".
@@ -141,7 +146,7 @@ func benchCommand() (*cobra.Command, *benchFlags) {
 	return cmd, f
 }
 
-// knownMeasures is the rule of the arguments.
+// knownMeasures checks that each argument is the name of a measure.
 func knownMeasures(cmd *cobra.Command, args []string) error {
 	all := benchNames()
 	for _, name := range args {
@@ -180,10 +185,11 @@ func listMeasures(cmd *cobra.Command, asJSON bool) error {
 	return l.End(cmd.ErrOrStderr(), "no measures")
 }
 
-// quickSizes are those of --quick.
+// quickSizes are the sizes that --quick uses.
 var quickSizes = measure.Options{Runs: 1, Jobs: 10_000, Samples: 200, Far: 10_000, Spread: time.Second, Watch: 2 * time.Second}
 
-// options are the flags as options. The bench chooses what is not given.
+// options converts the flags into measure.Options. A size that was not given stays 0, so that package measure uses
+// its default. That is why an explicit "--far 0" becomes -1.
 func (f *benchFlags) options(args []string) measure.Options {
 	o := measure.Options{Version: cli.Build().Version, Measures: args, Spread: f.spread, Watch: f.watch, Retention: f.keep, RTT: f.rtt, Unique: f.unique}
 	if f.quick {
@@ -203,8 +209,8 @@ func (f *benchFlags) options(args []string) measure.Options {
 	return o
 }
 
-// run measures and prints. It checks the path of the page first, so that a wrong path fails before the
-// measuring.
+// run runs the measures and prints the report. It checks the path of --html first, so that a wrong path fails at
+// once and not after the measurements.
 func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 	if err := checkPagePath(f.html); err != nil {
 		return err
@@ -225,7 +231,7 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 	return errors.Join(f.publish(cmd, report), err)
 }
 
-// explain gives the error of a bench its exit code and its sentence.
+// explain gives the error of a bench its exit code and a message for the user.
 func (f *benchFlags) explain(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
@@ -236,13 +242,13 @@ func (f *benchFlags) explain(ctx context.Context, err error) error {
 		return cli.Failedf("%w; the report says where", err)
 	case errors.Is(err, measure.ErrOptions):
 		return cli.Usagef("%w", err)
-	case errors.Is(err, queue.ErrRefused): // also if a node has timed out because of it
+	case errors.Is(err, queue.ErrRefused): // this includes a node that timed out because Redis refused it
 		return cli.Errorf(cli.ExitRefused, "", "%w", err)
 	}
 	return f.conn.Explain(err)
 }
 
-// publish prints the report.
+// publish prints the report, and writes the HTML page if --html was given.
 func (f *benchFlags) publish(cmd *cobra.Command, r *measure.Report) error {
 	out := cli.NewOutput(cmd, f.asJSON)
 	out.Strict = true
@@ -272,8 +278,8 @@ func (f *benchFlags) publish(cmd *cobra.Command, r *measure.Report) error {
 	return nil
 }
 
-// NewBenchWorker returns the command of the processes that a bench starts. It can change at
-// any time.
+// NewBenchWorker returns the hidden command that runs in the child processes of a bench. It is internal, so it may
+// change in any release.
 func NewBenchWorker() *cobra.Command {
 	return &cobra.Command{
 		Use: "bench-worker TASK", Short: "Be a process of a bench", Hidden: true,

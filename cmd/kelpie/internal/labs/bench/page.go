@@ -1,8 +1,8 @@
-// Package bench shows what kelpie bench measured: as text for the terminal, and as
-// an HTML page with charts. It measures nothing. Programs read the measure.Report
-// itself, as JSON.
+// Package bench presents the results of "kelpie bench" to people: as text for the terminal, and as an HTML page
+// with charts. Both forms begin with the Redis and the machine that were measured, because the figures mean little
+// without them. The package measures nothing itself.
 //
-// Not promised: that texts and layout stay as they are.
+// The texts and the layout may change in any release. Programs should read the JSON of measure.Report instead.
 package bench
 
 import (
@@ -52,7 +52,7 @@ func Page(r *measure.Report) ([]byte, error) {
 	return p.HTML()
 }
 
-// about says what a bench ran on and with.
+// about lists the conditions of a bench: the Redis, the machine, the sizes and the version of Kelpie.
 func about(r *measure.Report) []page.Fact {
 	what, means := persistence(r.Server)
 	where := machine(r.Machine)
@@ -72,7 +72,8 @@ func about(r *measure.Report) []page.Fact {
 	})
 }
 
-// delays says what a call waits for, and what follows from that.
+// delays says how long one call waits for the network, the disk and the replicas, and what speed is possible at
+// best with these delays.
 func delays(d *measure.Delays) []page.Fact {
 	if d == nil {
 		return nil
@@ -92,7 +93,8 @@ func delays(d *measure.Delays) []page.Fact {
 	return facts
 }
 
-// problems says what is wrong with the whole.
+// problems returns what makes the whole report doubtful: a measure whose jobs were not delivered exactly once, or
+// the use of the embedded Redis. means is the text that explains the second case.
 func problems(r *measure.Report, means string) []string {
 	for _, m := range r.Measures {
 		if m.Lost > 0 || m.Jobs > 0 && !m.Exact {
@@ -105,7 +107,8 @@ func problems(r *measure.Report, means string) []string {
 	return nil
 }
 
-// keyFigures are the first of each measure that people ask for first.
+// keyFigures returns the figures for the top of the page: the first result of each measure, except for limit and
+// enqueue-single.
 func keyFigures(all []measure.Measure) (facts []page.Fact) {
 	seen := map[string]bool{"limit": true, "enqueue-single": true}
 	for _, m := range all {
@@ -117,7 +120,7 @@ func keyFigures(all []measure.Measure) (facts []page.Fact) {
 	return facts
 }
 
-// notes are the notes of all measures, each once.
+// notes returns the notes of all measures, without duplicates.
 func notes(all []measure.Measure) (notes []string) {
 	seen := map[string]bool{}
 	for _, m := range all {
