@@ -1,26 +1,27 @@
-// Command asynq-mover moves the waiting tasks of asynq to Kelpie. docs/migrate/asynq.md is its manual.
+// Command asynq-mover helps a team that migrates from the job library asynq to Kelpie. It moves the tasks that
+// still wait in asynq, so that none is lost or runs twice, even if the move is interrupted. docs/migrate/asynq.md
+// is its manual.
 //
-// The two systems may use different servers, so no script can move a task in one step. The mover
-// takes three steps for each page of tasks:
+// The two systems may use different Redis servers, so no script can move a task atomically. The mover takes three
+// steps for each page of 100 tasks:
 //
-//  1. Take. A script removes the tasks from asynq's lists and notes them in a list of the mover.
-//     Their data stays. From now on asynq cannot run, change or delete them.
-//  2. Enqueue. Each job gets the id of its task, so Kelpie refuses a repeat.
-//  3. Settle. A script deletes the tasks that Kelpie has stored, and returns those that it has
-//     refused. A task with an unknown result stays taken.
+//  1. Take. A script removes the tasks from asynq's lists, and notes their ids in a list of
+//     the mover. Their data stay, but asynq can no longer run, change or delete them.
+//  2. Enqueue. Each job gets the id of its task, so that Kelpie refuses a repeat.
+//  3. Settle. A script deletes the tasks that Kelpie has stored, and gives those that Kelpie
+//     has refused back to asynq. A task whose result is unknown stays taken.
 //
-// A run begins with the tasks that an earlier run has left taken. Kelpie forgets an id 10 minutes
-// after its job has ended, so a missing job alone does not prove that it was never stored. The
-// mover therefore pauses the queue in Kelpie, and notes the time of that pause with each taken
-// task. If the same pause still holds, the job has not run. Otherwise the task is in doubt, and
-// the operator decides.
+// A run begins with the tasks that an earlier run has left taken. If Kelpie has no job for such a task, the job was
+// either never stored, or it has run and Kelpie has forgotten its id 10 minutes later. To tell these cases apart,
+// the mover pauses the queue in Kelpie, and notes the time of that pause in each taken task. If the same pause
+// still holds, the job cannot have run. Otherwise the task is "in doubt", and the operator decides.
 //
-// Each queue of asynq has one owner, the mover that began it last. The scripts refuse all others.
-// So a new run never waits for a lock of a dead one.
+// Each queue of asynq has one owner, which is the mover that began to work on it last. The scripts refuse all other
+// movers. So a new run never has to wait for the lock of a run that has died.
 //
-// The mover uses asynq's keys directly. asynq.Inspector cannot take a task, deletes a task that
-// was replaced since it was read, and scans the whole pending list for each deletion. The tests
-// use the real asynq.
+// The mover uses asynq's keys directly, because asynq.Inspector is not enough: it cannot take a task, it deletes a
+// task even if that was replaced since it was read, and it scans the whole pending list for each deletion. The
+// tests use the real asynq.
 package main
 
 import (
@@ -89,7 +90,7 @@ const (
 	exitFailed = 3
 )
 
-// usageError is a mistake that other flags correct.
+// usageError is a mistake that the user can correct with other flags. It gives the exit code 2.
 type usageError struct{ error }
 
 type options struct {
@@ -103,14 +104,14 @@ type options struct {
 func main() { os.Exit(runProcess()) }
 
 func runProcess(hooks ...redis.Hook) int {
-	logging.Disable() // the errors are reported once
+	logging.Disable() // otherwise go-redis would log errors that the mover also reports
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // the first signal lets the page finish, the second one does not
+	context.AfterFunc(ctx, stop) // the first signal lets the current page finish; a second ends the process at once
 	return run(ctx, os.Args[1:], os.Stdout, os.Stderr, hooks...)
 }
 
-// run returns the exit code. Tests use hooks to act between two commands.
+// run runs the command and returns its exit code. Tests pass hooks to interfere between two Redis commands.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer, hooks ...redis.Hook) int {
 	o, err := parseFlags(args)
 	if errors.Is(err, flag.ErrHelp) {
@@ -157,7 +158,7 @@ func parseFlags(args []string) (options, error) {
 		return o, flag.ErrHelp
 	case err != nil:
 		return o, errors.New(strings.Replace(err.Error(), " -", " --", 1))
-	case flags.NArg() > 0: // it is not shown, since it may be a URL with a password
+	case flags.NArg() > 0: // the argument is not shown, because it may be a URL with a password
 		return o, errors.New("all arguments must be flags, such as --redis URL")
 	case o.redis == "":
 		return o, errors.New("the Redis of Kelpie is missing: give --redis URL, or set KELPIE_REDIS")
@@ -174,7 +175,7 @@ func (m *mover) connectAndRun(ctx context.Context, hooks []redis.Hook) error {
 		return usageError{fmt.Errorf("--redis: %w", err)}
 	}
 	defer to.Close()
-	// One reply has all ids of a queue.
+	// Allow a long read, because a single reply lists all ids of a queue.
 	from, err := queue.Open(m.asynq, func(o *redis.Options) { o.ReadTimeout = max(o.ReadTimeout, 30*time.Second) })
 	if err != nil {
 		return usageError{fmt.Errorf("--asynq: %w", err)}

@@ -13,11 +13,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// actor is the name under which the mover pauses queues. It resumes only these.
+// This file moves the tasks of one queue, in the three steps that main.go describes: take a page of tasks from
+// asynq, enqueue them in Kelpie, and settle them in asynq. The process can die between any two steps. So moveQueue
+// first finishes the tasks that an earlier run has left taken, and it keeps Kelpie's queue paused while it works,
+// so that no job can run before the mover knows that it is stored.
+
+// actor is the name under which the mover pauses queues. It resumes only queues that were paused under this name,
+// so that it never undoes an operator's pause.
 const actor = "asynq-mover"
 
-// pageTime bounds the work on a page. It is far less than the time for which Kelpie keeps an id. So
-// a mover that was frozen cannot store a job again that another mover has stored meanwhile.
+// pageTime is the timeout for the work on one page. It is far below the 10 minutes for which Kelpie remembers the
+// id of an ended job. So a mover that was frozen cannot wake up and store a job again that another mover has stored
+// in the meantime.
 const pageTime = time.Minute
 
 const queueFull = "the queue of Kelpie is full: run again when it has room, or raise its capacity"
@@ -37,7 +44,8 @@ func (m *mover) moveQueue(ctx context.Context, p *plan) error {
 	return cmp.Or(err, m.release(context.WithoutCancel(ctx), p, err != nil))
 }
 
-// step runs f unless ctx has ended. A signal does not interrupt f.
+// step runs f with the timeout pageTime, unless ctx has already ended. Ctrl-C does not interrupt f, so that the
+// current page is finished.
 func step(ctx context.Context, f func(context.Context) error) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
@@ -93,7 +101,8 @@ func (m *mover) movePage(ctx context.Context, p *plan, ids []string) error {
 	return cmp.Or(m.settle(ctx, p, stored, returned), err)
 }
 
-// refusal returns why Kelpie does not accept one job, or "" if err concerns all jobs.
+// refusal returns the reason why Kelpie has refused one particular job. It returns "" if err concerns all jobs, as
+// a failure of Redis does.
 func refusal(err error) string {
 	switch {
 	case errors.Is(err, queue.ErrExists), errors.Is(err, queue.ErrReserved):
@@ -120,7 +129,9 @@ func (m *mover) settle(ctx context.Context, p *plan, stored, returned []*task) e
 	return err
 }
 
-// recoverTaken begins a queue, and finishes the tasks that an earlier mover has taken.
+// recoverTaken makes this mover the owner of a queue, and finishes the tasks that an earlier mover has left taken.
+// If Kelpie has the job, the task is deleted. If the job is missing and the queue has stayed paused, the task is
+// enqueued again. Any other task is in doubt, and --in-doubt decides about it.
 func (m *mover) recoverTaken(ctx context.Context, p *plan) error {
 	ids, err := m.from.own(ctx, p.Queue)
 	if err != nil || len(ids) == 0 {
@@ -165,8 +176,9 @@ func (m *mover) recoverTaken(ctx context.Context, p *plan) error {
 	return m.enqueueAgain(ctx, p, missing)
 }
 
-// enqueueAgain stores tasks that an earlier mover has taken. That mover may still be storing them.
-// So an existing job can be theirs, and after an error they stay taken.
+// enqueueAgain enqueues tasks that an earlier mover has taken. That mover may still be running and storing them. So
+// if Kelpie refuses an id, the existing job may be the task's own, which counts as stored. For the same reason, the
+// tasks stay taken after an error and are not given back to asynq.
 func (m *mover) enqueueAgain(ctx context.Context, p *plan, tasks []*task) error {
 	if len(tasks) == 0 {
 		return nil
@@ -192,7 +204,8 @@ func (m *mover) enqueueAgain(ctx context.Context, p *plan, tasks []*task) error 
 	return m.settle(ctx, p, stored, returned)
 }
 
-// hasJob reports whether Kelpie has the job of a taken task. Its id was free just before the task was taken.
+// hasJob reports whether Kelpie has the job of a taken task. The id was free just before the task was taken, so a
+// job with this id, kind and payload must come from the task.
 func (m *mover) hasJob(ctx context.Context, t *task) (bool, error) {
 	job, err := m.to.Job(ctx, t.job.Queue, t.job.ID)
 	if errors.Is(err, queue.ErrNoJob) {
@@ -201,7 +214,7 @@ func (m *mover) hasJob(ctx context.Context, t *task) (bool, error) {
 	return err == nil && job.Kind == t.taken.kind && (job.Forgotten || bytes.Equal(job.Payload, t.job.Payload)), err
 }
 
-// describe also takes a queue that Kelpie does not have yet.
+// describe returns the state of a queue in Kelpie. A queue that does not exist yet is no error.
 func (m *mover) describe(ctx context.Context, name string) (queue.QueueInfo, error) {
 	return m.to.Store().DescribeOne(ctx, name)
 }
@@ -229,9 +242,11 @@ func (m *mover) pause(ctx context.Context, name string) (pause, error) {
 	return pauseOf(info), err
 }
 
-// release ends the work on a queue. It keeps the pause if the next run needs it for taken tasks.
-// It gives up the queue before it resumes: a mover that was replaced and pauses later then finds no
-// owner, and resumes the queue itself.
+// release ends the work on a queue, and resumes it in Kelpie. If the run has failed and tasks are still taken, it
+// keeps the pause, because the next run needs it to judge those tasks.
+//
+// It gives up the ownership before it resumes. A replaced mover may still pause the queue afterwards. That mover
+// then finds no owner, so it resumes the queue itself.
 func (m *mover) release(ctx context.Context, p *plan, failed bool) error {
 	taken, err := m.from.release(ctx, p.Queue)
 	if err != nil || failed && taken > 0 {

@@ -13,16 +13,20 @@ import (
 	"text/tabwriter"
 )
 
+// After a move, or a dry run, the operator must know whether asynq can be switched off. The report answers that.
+// For each queue it says how many tasks were moved, and it lists every task that is left in asynq, with the reason.
+// It is printed as tables, or with --json as one object.
+
 type report struct {
 	DryRun bool              `json:"dry_run"`
 	Queues []*queueReport    `json:"queues"`
-	Kinds  map[string]string `json:"kinds"` // by type
+	Kinds  map[string]string `json:"kinds"` // the kind in Kelpie for each task type
 	Left   []leftTask        `json:"left"`  // empty after an error
 	Notes  []string          `json:"notes"`
 	Error  string            `json:"error,omitempty"`
 }
 
-// queueReport counts the states as they were before the move.
+// queueReport is the result for one queue. Its counts of states are from before the move.
 type queueReport struct {
 	Queue     string `json:"queue"`
 	To        string `json:"to"` // "" if Kelpie does not allow the name
@@ -31,7 +35,7 @@ type queueReport struct {
 	Retry     int    `json:"retry"`
 	Archived  int64  `json:"archived"`
 	Completed int64  `json:"completed"`
-	Moved     int    `json:"moved"` // in a dry run: could be moved
+	Moved     int    `json:"moved"` // in a dry run, the tasks that could be moved
 	Left      int    `json:"left"`
 }
 
@@ -126,7 +130,8 @@ func (r *report) printTables(w io.Writer) {
 	}
 }
 
-// cell quotes a name that would break the table. asynq allows any text.
+// cell formats a name for a table. asynq allows any text as a name, so cell quotes a name that contains spaces or
+// special characters.
 func cell(s string) string {
 	if quoted := strconv.Quote(s); len(quoted) > len(s)+2 || strings.Contains(s, " ") {
 		return quoted

@@ -13,14 +13,19 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// source is the Redis of asynq. The mover adds these keys to it while it works:
+// source is the mover's access to the Redis of asynq. It reads asynq's keys directly, and uses Lua scripts to take
+// tasks out of asynq and later to delete them or give them back (see main.go). A taken task keeps its data, but is
+// in none of asynq's lists, so asynq cannot run it while the mover enqueues its job.
+//
+// The mover adds these keys while it works:
 //
 //	asynq:{QUEUE}:kelpie-owner  the token of the mover that may change the queue
 //	asynq:{QUEUE}:kelpie-taken  LIST of the ids of taken tasks
-//	asynq:kelpie-queues         SET of the queues that a mover has begun. asynq would delete a
-//	                            queue as empty that has only taken tasks
+//	asynq:kelpie-queues         SET of the queues that a mover has begun, because asynq would
+//	                            delete a queue as empty if all its tasks are taken
 //
-// A taken task has the state "kelpie", and its receipt in the field "kelpie".
+// A taken task has the state "kelpie". Its field "kelpie" holds a receipt, from which a later run can finish the
+// move or give the task back.
 type source struct {
 	rdb   redis.UniversalClient
 	token string
@@ -52,12 +57,12 @@ func (s source) queues(ctx context.Context) ([]string, error) {
 	return slices.Compact(all), err
 }
 
-// servers describes the live servers that serve one of the queues.
+// servers returns the host and process id of each live asynq server that serves one of the queues.
 func (s source) servers(ctx context.Context, queues []string) (found []string, err error) {
 	keys, err := s.rdb.ZRange(ctx, "asynq:servers", 0, -1).Result()
 	for _, k := range keys {
 		data, err := s.rdb.Get(ctx, k).Bytes()
-		if errors.Is(err, redis.Nil) { // it expires 10 s after the last heartbeat
+		if errors.Is(err, redis.Nil) { // the key of a dead server expires 10 s after its last heartbeat
 			continue
 		} else if err != nil {
 			return nil, inAsynq(err)
@@ -75,13 +80,14 @@ func (s source) servers(ctx context.Context, queues []string) (found []string, e
 
 // listing is the content of a queue.
 type listing struct {
-	ids                 []string // of tasks that have not ended; pending ones in the order in which they would run
+	ids                 []string // the tasks that have not ended; pending tasks in the order in which they would run
 	archived, completed int64
 	paused, hasTaken    bool
 }
 
-// list reads each state with one command, so no task that changes meanwhile can shift another one
-// out of a page. It reads the states in the order in which tasks pass through them.
+// list returns the ids of a queue's tasks. It reads each state with a single command, because with pages, a task
+// that changes meanwhile could shift another task out of its page. It reads the states in the order in which tasks
+// pass through them, so that it also sees a task that advances meanwhile.
 func (s source) list(ctx context.Context, queue string) (l listing, err error) {
 	pipe := s.rdb.Pipeline()
 	groups, sets := pipe.SMembers(ctx, key(queue, "groups")), pipe.ZRange(ctx, key(queue, "aggregation_sets"), 0, -1)
@@ -142,7 +148,7 @@ func (s source) read(ctx context.Context, queue string, ids []string) (tasks []*
 	return tasks, nil
 }
 
-// own makes this mover the owner of a queue, and returns the ids of the tasks that others have taken.
+// own makes this mover the owner of a queue, and returns the ids of the tasks that earlier movers have left taken.
 func (s source) own(ctx context.Context, queue string) ([]string, error) {
 	pipe := s.rdb.Pipeline()
 	pipe.SAdd(ctx, begunKey, queue)
@@ -152,16 +158,20 @@ func (s source) own(ctx context.Context, queue string) ([]string, error) {
 	return taken.Val(), err
 }
 
-// owned begins the scripts that change tasks. KEYS 6 and later are the tasks, and ARGV has the token
-// and then the same number of values for each task. The first write of each script frees memory, so
-// a full Redis runs it to its end.
+// owned is the beginning of each script that changes tasks. It refuses a mover that does not own the queue. The
+// keys from KEYS[6] on are the tasks. ARGV holds the mover's token, followed by a fixed number of values for each
+// task.
+//
+// The first write of each script frees memory. A full Redis allows such a write, and then lets the script run to
+// its end.
 const owned = `
 local owner, taken, places = KEYS[1], KEYS[2], {pending = KEYS[3], scheduled = KEYS[4], retry = KEYS[5]}
 if redis.call('GET', owner) ~= ARGV[1] then return false end
 `
 
-// takeScript gets the id, the SHA-1 of the message and the end of the receipt for each task. It
-// returns the receipts, with "" for a task that has changed since it was read.
+// takeScript takes tasks out of asynq's lists. For each task it gets the id, the SHA-1 of the message that the
+// mover has read, and the last fields of the receipt. It returns the receipts, with "" for a task that it has not
+// taken because the task has changed since it was read.
 var takeScript = redis.NewScript(owned + `
 local receipts = {}
 for i = 1, #KEYS - 5 do
@@ -184,8 +194,8 @@ for i = 1, #KEYS - 5 do
 end
 return receipts`)
 
-// settleScript gets the id and "delete" or "return" for each task. It goes backwards, so that
-// returned tasks keep their order at the front of the pending list.
+// settleScript deletes taken tasks or gives them back. For each task it gets the id, and "delete" or "return". It
+// handles the tasks in reverse, so that returned tasks keep their order at the front of the pending list.
 var settleScript = redis.NewScript(owned + `
 for i = #KEYS - 5, 1, -1 do
   local task, id, action = KEYS[i + 5], unpack(ARGV, 2 * i, 2 * i + 1)
@@ -203,7 +213,8 @@ for i = #KEYS - 5, 1, -1 do
 end
 return {}`)
 
-// releaseScript returns the number of taken tasks, unless another mover owns the queue.
+// releaseScript gives up the ownership of a queue, and returns the number of its taken tasks. It refuses if another
+// mover owns the queue.
 var releaseScript = redis.NewScript(`
 if (redis.call('GET', KEYS[1]) or ARGV[1]) ~= ARGV[1] then return false end
 redis.call('DEL', KEYS[1])
@@ -228,7 +239,8 @@ func (s source) run(ctx context.Context, script *redis.Script, queue string, tas
 	return reply
 }
 
-// take takes those of the tasks that have not changed since they were read, and returns them.
+// take takes the tasks out of asynq, and returns those that it has taken. It skips a task that has changed since it
+// was read.
 func (s source) take(ctx context.Context, queue string, tasks []*task, p pause) (taken []*task, err error) {
 	var args []any
 	for _, t := range tasks {
@@ -264,7 +276,8 @@ func (s source) release(ctx context.Context, queue string) (int64, error) {
 	return s.run(ctx, releaseScript, queue, nil).Int64()
 }
 
-// finish forgets a queue that has neither taken tasks nor a pause of the mover.
+// finish removes a queue from the set of begun queues. Call it only when no task is taken and the mover's pause has
+// ended.
 func (s source) finish(ctx context.Context, queue string) error {
 	return inAsynq(s.rdb.SRem(ctx, begunKey, queue).Err())
 }

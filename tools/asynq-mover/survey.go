@@ -13,6 +13,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Before the mover changes anything, it surveys asynq: it reads every waiting task, and decides whether that task
+// can become a job or why it must be left. Without --yes, the survey is all that happens, so the operator sees the
+// result in advance. With --yes, move.go then moves the tasks, and a second survey finds what is really left.
+
 // pageSize is how many tasks one step reads or moves.
 const pageSize = 100
 
@@ -23,23 +27,24 @@ type mover struct {
 	to       *queue.Client
 	report   report
 	progress io.Writer
-	printed  time.Time // the last line of progress
+	printed  time.Time // when the last line of progress was printed
 }
 
-// plan is the work on one queue.
+// plan is the result of the survey of one queue, and the state of its move.
 type plan struct {
 	queueReport
-	ids     []string          // of the tasks that can be moved
-	held    bool              // the queue is paused in asynq, and its jobs would run in Kelpie
-	reasons map[string]string // by id: why the move has left a task
+	ids     []string          // the tasks that can be moved
+	held    bool              // paused in asynq, but not by an operator in Kelpie, so moved jobs would run
+	reasons map[string]string // by id, why the move has left a task in asynq
 	left    []leftTask
 
-	full     bool // the queue of Kelpie has refused a job
-	hasTaken bool // an earlier run was interrupted
+	full     bool // the queue in Kelpie is full
+	hasTaken bool // an interrupted run has left taken tasks
 }
 
-// run reads all tasks before it moves one, so that a collision of names changes nothing. It reads
-// them again afterwards: the report lists what is in asynq, and not what the mover expects there.
+// run surveys all queues before it moves any task, so that a collision of names stops it before anything has
+// changed. After the move it surveys them again, so that the report lists what really is in asynq, and not what the
+// mover expects there.
 func (m *mover) run(ctx context.Context) error {
 	if _, err := m.to.QueueNames(ctx); err != nil {
 		return fmt.Errorf("Redis of Kelpie: %w", err)
@@ -91,7 +96,8 @@ func (m *mover) selectQueues(ctx context.Context) ([]string, error) {
 	}
 	var selected []string
 	for _, name := range all {
-		if _, err := m.queues.of(name); err != nil { // also between queues of separate runs
+		// Check unselected queues too, because their names could collide in a later run.
+		if _, err := m.queues.of(name); err != nil {
 			return nil, err
 		}
 		if len(m.only) == 0 || slices.Contains(m.only, name) {
@@ -101,7 +107,8 @@ func (m *mover) selectQueues(ctx context.Context) ([]string, error) {
 	return selected, nil
 }
 
-// checkServers refuses a move while asynq works: its active tasks could return after the move.
+// checkServers refuses a move while an asynq server runs, because its active tasks could return to the queue after
+// the move. In a dry run it only adds a note.
 func (m *mover) checkServers(ctx context.Context, queues []string) error {
 	servers, err := m.from.servers(ctx, queues)
 	if err != nil || len(servers) == 0 {
@@ -121,7 +128,9 @@ func (m *mover) surveyAll(ctx context.Context, names []string) (plans []*plan, e
 		if err := m.survey(ctx, p); err != nil {
 			return nil, fmt.Errorf("queue %q: %w", name, err)
 		}
-		if p.hasTaken { // first: another queue with the same target would end the pause that these tasks need
+		// This queue goes first, because moving another queue with the same target would end the pause that its
+		// taken tasks need.
+		if p.hasTaken {
 			plans = slices.Insert(plans, 0, p)
 		} else {
 			plans = append(plans, p)
@@ -163,7 +172,7 @@ func (m *mover) survey(ctx context.Context, p *plan) error {
 
 const idUsed = "Kelpie has another job with this id in the queue"
 
-// load reads tasks, and gives each its job or the reason why it is left.
+// load reads tasks from asynq, and converts each into its job. For a task that cannot be moved, it sets the reason.
 func (m *mover) load(ctx context.Context, p *plan, ids []string) ([]*task, error) {
 	tasks, err := m.from.read(ctx, p.Queue, ids)
 	if err != nil {
@@ -176,7 +185,8 @@ func (m *mover) load(ctx context.Context, p *plan, ids []string) ([]*task, error
 			return nil, err
 		}
 		switch {
-		case t.taken != nil && p.To != "" && t.job.ID != "": // the run that took it has checked it, by its flags
+		// The run that took this task has already accepted it, perhaps with other flags.
+		case t.taken != nil && p.To != "" && t.job.ID != "":
 			t.reason = ""
 		case t.reason != "":
 		case p.held:
@@ -197,7 +207,7 @@ func (m *mover) load(ctx context.Context, p *plan, ids []string) ([]*task, error
 	return tasks, nil
 }
 
-// listLeft adds all tasks to the report that are in asynq after the move.
+// listLeft adds to the report all tasks that are still in asynq after the move.
 func (m *mover) listLeft(ctx context.Context, moved []*plan) error {
 	names, err := m.selectQueues(ctx)
 	if err != nil {
@@ -228,7 +238,8 @@ func (m *mover) listLeft(ctx context.Context, moved []*plan) error {
 	return nil
 }
 
-// addNotes says why moved jobs will not run. It leaves out what Redis does not tell.
+// addNotes adds notes on why moved jobs will not run yet: no node serves their queue, or that queue is paused. If
+// Redis does not answer, it leaves these notes out.
 func (m *mover) addNotes(ctx context.Context) {
 	nodes, nodesErr := m.to.Nodes(ctx)
 	for _, q := range m.report.Queues {

@@ -13,21 +13,27 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// asynq stores each task as a protobuf message. This file decodes that message without asynq's library, and
+// converts it into a request for Kelpie with the same id, payload, timeout and remaining retries. Some tasks use
+// features that the mover cannot carry over, such as a deadline or a group. Such a task gets a reason and stays in
+// asynq, so that it does not silently behave differently.
+
 // task is a task of asynq, and the job that it becomes.
 type task struct {
 	id, state string
-	message   string // as asynq has stored it
-	taken     *receipt
+	message   string   // as asynq has stored it
+	taken     *receipt // nil unless a mover has taken the task
 
 	typ    string
 	job    queue.Request
 	reason string // why it cannot be moved
 }
 
-// receipt is what the mover notes in a task when it takes it.
+// receipt is the note that the mover writes into a task when it takes it. It records the task's former state and
+// due time, the kind of its job, and the pause of the queue in Kelpie.
 type receipt struct {
 	state string
-	due   int64 // seconds; 0 for a pending task
+	due   int64 // Unix time in seconds; 0 for a pending task
 	kind  string
 	pause pause
 }
@@ -35,7 +41,7 @@ type receipt struct {
 // pause identifies one pause of a queue in Kelpie.
 type pause struct {
 	queue string
-	since int64 // ms; 0 if the queue is not paused, or if an old release has paused it
+	since int64 // Unix time in ms; 0 if the queue is not paused, or was paused by an old release
 }
 
 func parseReceipt(text string) (*receipt, error) {
@@ -46,7 +52,8 @@ func parseReceipt(text string) (*receipt, error) {
 	return r, nil
 }
 
-// request returns the job of a taken task. Its kind is that of the run that took it.
+// request returns the job for a taken task. The kind comes from the receipt, because the run that took the task may
+// have had other flags.
 func (t *task) request() queue.Request {
 	r := t.job
 	r.Kind = t.taken.kind
@@ -56,7 +63,7 @@ func (t *task) request() queue.Request {
 	return r
 }
 
-// The fields of asynq's protobuf messages TaskMessage and ServerInfo.
+// These are the field numbers in asynq's protobuf messages TaskMessage and ServerInfo.
 const (
 	taskType, taskPayload, taskRetry, taskRetried = 1, 2, 5, 6
 	taskTimeout, taskDeadline, taskRetention      = 8, 9, 12
@@ -104,11 +111,12 @@ func (m message) seconds(field protowire.Number) time.Duration {
 	return time.Duration(min(max(m.numbers[field], 0), int64(jobdata.MaxDelay/time.Second))) * time.Second
 }
 
-// backoff resembles asynq's default: the first retry comes after 30 s, and 25 span two weeks.
-// With Kelpie's default they would be used up in two hours.
+// backoff resembles asynq's default: the first retry comes after 30 s, and 25 retries span two weeks. With Kelpie's
+// default backoff, they would be used up in two hours.
 var backoff = queue.Backoff{Growth: queue.Exponential, Base: 30 * time.Second}
 
-// convert sets the job of a task, or the reason why it has none. The error is a collision of names.
+// convert builds the job of a task for the queue to. If the task cannot be moved, it sets t.reason. It returns an
+// error only if two task types would become the same kind.
 func (o *options) convert(t *task, to string) error {
 	m, err := decode([]byte(t.message))
 	if t.typ = m.text(taskType); err != nil || t.typ == "" {
@@ -151,17 +159,17 @@ func jobID(id string) string {
 
 // names maps the queues or the types of asynq to those of Kelpie.
 type names struct {
-	from, to string            // what the two systems call them
-	chosen   map[string]string // by flags
-	given    map[string]string // all that were asked for and are valid
-	origins  map[string]string // of those that were not chosen
+	from, to string            // the words for such a name in asynq and in Kelpie
+	chosen   map[string]string // old name to new name, as set by flags
+	given    map[string]string // old name to new name, for each valid name that was looked up
+	origins  map[string]string // new name to old name, unless a flag chose it
 }
 
 func newNames(from, to string) *names {
 	return &names{from, to, map[string]string{}, map[string]string{}, map[string]string{}}
 }
 
-// rename reads OLD=NEW.
+// rename parses the value of a flag, OLD=NEW.
 func (n *names) rename(flag string) error {
 	at := strings.LastIndexByte(flag, '=')
 	if at < 1 {
@@ -171,7 +179,8 @@ func (n *names) rename(flag string) error {
 	return queue.CheckName(n.to, flag[at+1:])
 }
 
-// of returns the new name, or "" if Kelpie does not allow it. Two names become one only by a flag.
+// of returns the name in Kelpie for a name in asynq, or "" if Kelpie does not allow it. A colon becomes a dot, so
+// "a:b" and "a.b" would collide. That is an error, unless a flag has chosen one of the names.
 func (n *names) of(old string) (string, error) {
 	name, chosen := n.chosen[old]
 	if !chosen {

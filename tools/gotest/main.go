@@ -1,12 +1,14 @@
-// Gotest runs "go test" with its arguments. Its last lines name each failed test and the command
-// that repeats it. Before that, it runs each of them once more, alone. A test that passes then is
-// FLAKY, and any other is FAILED. Both fail the run.
+// Gotest wraps "go test" for this repository's test runs, so that a developer need not search a long log for the
+// failures. It passes its arguments on, and its last lines name each failed test with the command that repeats it.
 //
-// .ci/test.sh starts it, and these variables control it:
+// Before that summary, it runs each failed test once more, alone. A test that passes then is reported as FLAKY, and
+// any other as FAILED. Both fail the run.
 //
-//	GOTEST_STALLS  a seed: it then freezes the tests and their Redis servers at random
-//	GOTEST_REPEAT  that command, with {test} and {package} in it
-//	GOTEST_STRICT  if set, a skip is a failure unless it comes from package testkit
+// .ci/test.sh starts it, and these environment variables control it:
+//
+//	GOTEST_STALLS  a seed; if set, it freezes the tests and their Redis servers at random
+//	GOTEST_REPEAT  the command that repeats a test, with the placeholders {test} and {package}
+//	GOTEST_STRICT  if set, a skipped test is a failure unless package testkit has skipped it
 //	GOTEST_RAN     a file to which it appends "PACKAGE TEST" for each test that ran or does not apply
 package main
 

@@ -9,12 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
+// A test that fails in a full run is either broken, or was only disturbed by the tests that ran beside it. The two
+// need different fixes. So gotest runs each failed test once more, alone, and reports it as FLAKY if it then
+// passes. Repeats take time, so it repeats at most ten tests, and none that ran for more than five minutes.
+
 const (
-	mostRepeats    = 10  // bounds the time that a change costs if it breaks many tests
-	longestSeconds = 300 // of a test that is repeated. Those of planted bugs and of hosts can take an hour
+	mostRepeats    = 10  // limits the time that is lost if a change breaks many tests
+	longestSeconds = 300 // a longer test is not repeated; some tests can take an hour
 )
 
-// repeatFailures runs each failed test once more, alone and undisturbed. args are those of the first run.
+// repeatFailures runs each failed test once more, alone and without freezes. args are the arguments of the first
+// run.
 func (r *report) repeatFailures(args []string) {
 	repeats := 0
 	for i := range r.failures {
@@ -35,8 +40,8 @@ func (r *report) repeatFailures(args []string) {
 	}
 }
 
-// argsFor replaces the list of packages in args, and selects the test of f. The flags keep their
-// places, since those that a test defines must follow the package.
+// argsFor returns the arguments that run only the test of f. It replaces the list of packages in args by the
+// package of f. The flags stay where they are, because flags that a test defines must come after the package.
 func argsFor(f failure, args []string) []string {
 	from := max(slices.IndexFunc(args, isPackage), 0)
 	to := from

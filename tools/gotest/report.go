@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
+// "go test -json" emits the events of all packages and parallel tests interleaved. The type report reads that
+// stream, and holds back the output of each test until the test has ended. It then prints the output only if the
+// test failed. It also recognises failures that belong to no single test, such as a build error, a panic or a
+// timeout, so that the summary names every reason why the run failed.
+
 const module = "github.com/kelpiehq/kelpie"
 
 // folder returns the path of a package from the top of the repository, such as ./queue.
@@ -23,20 +28,21 @@ type event struct {
 	Elapsed                                    float64 // seconds
 }
 
-// failure is that of a test, or of a whole package if test is "".
+// failure describes a failed test, or a failed package if test is "".
 type failure struct {
 	pkg, test, why string
-	seconds        float64 // that it ran
-	isFlaky        bool    // it has passed alone
+	seconds        float64 // how long the test ran
+	isFlaky        bool    // the test passed when it was repeated alone
 }
 
 type report struct {
 	out, ran        io.Writer
 	repeat          string
 	verbose, strict bool
-	disturb         func(pid int) (stop func()) // runs beside "go test"; may be nil
+	disturb         func(pid int) (stop func()) // freezes processes while "go test" runs; may be nil
 
-	running         map[string]map[string][]byte // output by package and test; "" is the package itself
+	// running holds the output so far, by package and test. The test "" is the package itself.
+	running         map[string]map[string][]byte
 	passed, skipped int
 	lastSkip        string // the output of the last test that was skipped
 	failures        []failure
@@ -112,7 +118,7 @@ func (r *report) endTest(e event, output string) {
 
 func (r *report) endPackage(e event, output string) {
 	if e.FailedBuild != "" {
-		broken, _, _ := strings.Cut(e.FailedBuild, " ") // it may be one that this package imports
+		broken, _, _ := strings.Cut(e.FailedBuild, " ") // the broken package may be one that this package imports
 		r.fail(event{Package: folder(strings.TrimSuffix(broken, "_test"))}, "(cannot be built)")
 	} else if e.Action == "fail" {
 		// A panic or a time-out is in the output of a test that has not ended.
@@ -134,7 +140,8 @@ func (r *report) show(output string) {
 	}
 }
 
-// fail records a failure, unless a failed test inside of it explains it.
+// fail records a failure, unless a subtest of this test, or a test of this package, is already recorded and
+// explains it.
 func (r *report) fail(e event, why string) {
 	inside := func(f failure) bool {
 		return f.pkg == e.Package && (e.Test == "" || strings.HasPrefix(f.test+"/", e.Test+"/"))

@@ -17,7 +17,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 )
 
-// stall is a way in which a busy machine holds up tests. Both outlast the 3 s that Kelpie gives a call.
+// On a busy CI machine, a process sometimes gets no CPU for seconds, and tests that assume otherwise fail at
+// random. Such failures are rare and hard to reproduce. With GOTEST_STALLS, gotest provokes them: every 5 to 20
+// seconds it stops either the Redis servers or all processes of the tests with SIGSTOP, and resumes them a few
+// seconds later.
+
+// stall is one way in which a busy machine can hold up tests. Both stalls can last longer than the 3 s that Kelpie
+// allows a call to Redis.
 type stall struct {
 	what      string
 	onlyRedis bool
@@ -26,8 +32,8 @@ type stall struct {
 
 var stalls = []stall{{"the Redis servers", true, 6 * time.Second}, {"all processes", false, 4 * time.Second}}
 
-// stallAtRandom freezes descendants of a process every 5 to 20 s, until stop is called. A signal
-// ends it too, since a frozen process could not react to that signal.
+// stallAtRandom freezes descendants of the process pid every 5 to 20 s, until stop is called. A signal such as
+// Ctrl-C also ends the stalls and resumes the processes, because a frozen process could not react to that signal.
 func stallAtRandom(pid int, seed string, log io.Writer) (stop func()) {
 	random := rand.New(rand.NewChaCha8(sha256.Sum256([]byte(seed))))
 	between := func(least, most time.Duration) time.Duration {
@@ -52,7 +58,7 @@ func stallAtRandom(pid int, seed string, log io.Writer) (stop func()) {
 	}
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -62,7 +68,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// freeze stops descendants of a process. resume does not continue one that a test has stopped itself.
+// freeze stops the descendants of a process that this stall affects. Some tests stop a process on purpose, so
+// resume takes care not to continue such a process.
 func (s stall) freeze(pid int) (resume func()) {
 	frozen := slices.DeleteFunc(proctree.Below(pid), func(e proctree.Entry) bool {
 		isRedis := strings.HasPrefix(e.Name, "redis-serv") || strings.HasPrefix(e.Name, "valkey-serv")
@@ -72,7 +79,7 @@ func (s stall) freeze(pid int) (resume func()) {
 		_ = syscall.Kill(e.PID, syscall.SIGSTOP) // it may be gone already
 	}
 	return func() {
-		for _, e := range slices.Backward(frozen) { // servers before their tests
+		for _, e := range slices.Backward(frozen) { // resume the servers before the tests that use them
 			if !s.onlyRedis || !isStoppedTwice(e.PID) {
 				_ = syscall.Kill(e.PID, syscall.SIGCONT)
 			}
@@ -80,7 +87,8 @@ func (s stall) freeze(pid int) (resume func()) {
 	}
 }
 
-// isStoppedTwice reports that a process is stopped, and has another SIGSTOP pending. It needs Linux.
+// isStoppedTwice reports whether a process is stopped and has another SIGSTOP pending, which means that a test has
+// also stopped it. It works only on Linux.
 func isStoppedTwice(pid int) bool {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if it is gone
 	before, after, _ := strings.Cut(string(status), "ShdPnd:")

@@ -1,5 +1,7 @@
-// Package callcount is a proxy that counts what clients ask of a Redis, for tests and benchmarks.
-// It also works in virtual time.
+// Package callcount is a proxy that counts the calls that clients send to Redis. Tests and benchmarks put it
+// between the nodes and Redis to check how much load the nodes cause, for example how often they poll without
+// getting a job. The proxy parses just enough of the Redis protocol to recognise each request and its reply. It
+// also works in tests that run in virtual time.
 package callcount
 
 import (
@@ -16,14 +18,15 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// Rates are counts for each second, apart from Connections.
+// Rates are counts per second, except for Connections. An exchange is one call of the script with which a node
+// reports results and claims jobs.
 type Rates struct {
 	Calls       float64 // commands of clients, without those inside scripts
 	Exchanges   float64
-	Empty       float64 // exchanges without a result and a claim
+	Empty       float64 // exchanges that neither reported a result nor claimed a job
 	NodeLists   float64 // reads of the descriptions of all nodes
 	KB          float64 // in both directions
-	Connections int     // that are open now
+	Connections int     // the number that is open at the moment
 }
 
 // Proxy forwards connections on loopback to one Redis.
@@ -38,7 +41,8 @@ type Proxy struct {
 	since time.Time
 }
 
-// Start serves until Close. Each request is held back for delay.
+// Start starts a proxy to the Redis at the given address, which serves until Close. It holds each request back for
+// delay.
 func Start(redis string, delay time.Duration) (*Proxy, error) {
 	l, err := netio.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -99,7 +103,7 @@ func (p *Proxy) forward(ctx context.Context, client net.Conn, redis string) {
 		if reply, err := read(replies); err == nil {
 			p.count(request, reply)
 		} else {
-			_ = client.Close() // that ends the requests
+			_ = client.Close() // this ends the goroutine that reads requests
 		}
 	}
 }
@@ -110,7 +114,8 @@ func (p *Proxy) addConnections(n int) {
 	p.sums.Connections += n
 }
 
-// The places in the reply of the exchange script.
+// These are the indexes of two parts in the reply of the exchange script: the verdicts on reported results, and the
+// claimed jobs.
 const replyVerdicts, replyClaims = 2, 3
 
 func (p *Proxy) count(request, reply *value) {
@@ -140,7 +145,8 @@ func (d delayed) Write(b []byte) (int, error) {
 	return d.Writer.Write(b)
 }
 
-// value is a request or a reply. It keeps only the start of a text or a list.
+// value is a parsed request or reply. It keeps only the beginning of a string or a list, and the size of the whole
+// in bytes.
 type value struct {
 	text  string
 	items []*value
@@ -149,17 +155,18 @@ type value struct {
 
 const keptBytes, keptItems = 200, 4
 
+// read parses one value of the Redis protocol (RESP).
 func read(r *bufio.Reader) (*value, error) {
 	line, err := r.ReadSlice('\n')
 	if err != nil {
 		return nil, err
 	}
 	v := &value{size: len(line)}
-	n, _ := strconv.Atoi(strings.TrimSpace(string(line[1:]))) // other lines have no length
+	n, _ := strconv.Atoi(strings.TrimSpace(string(line[1:]))) // the error is ignored, because some types have no length
 	switch line[0] {
 	case '$', '=':
 		if n >= 0 {
-			start, _ := r.Peek(min(n, keptBytes)) // Discard fails too
+			start, _ := r.Peek(min(n, keptBytes)) // if Peek fails, Discard returns the error
 			v.text, v.size = string(start), v.size+n+2
 			_, err = r.Discard(n + 2)
 		}

@@ -1,4 +1,6 @@
-// Package cc compiles the small C programs of the harness.
+// Package cc compiles small C programs for the chaos tests and the network benchmarks. One example is a library for
+// LD_PRELOAD that slows down the disk syncs of Redis. The callers embed the C source and compile it when a run
+// starts, so that building Kelpie itself needs no C compiler.
 package cc
 
 import (
@@ -10,7 +12,8 @@ import (
 	"path/filepath"
 )
 
-// Build compiles source into the file at path. It makes the folder if that is missing.
+// Build compiles source into the file at path, with the given extra compiler flags. It creates the folder if
+// necessary, and leaves the source beside the result.
 func Build(ctx context.Context, path string, source []byte, flags ...string) error {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path+".c", source, 0o600)); err != nil {
 		return err

@@ -1,5 +1,7 @@
-// Package ledger accounts for jobs while nodes are killed. It judges by what the jobs' own code has
-// seen, not by what nodes say of themselves. The demo and the drill use it.
+// Package ledger works out what became of jobs while nodes were killed. "kelpie demo" and the drill of "kelpie
+// machines" both kill nodes on purpose, and must then say whether a job was lost or ran twice, and how long each
+// recovery took. The package judges by the runs that the jobs' own code has recorded, and not by what the nodes
+// report, because the nodes are what is being tested.
 package ledger
 
 import (
@@ -13,7 +15,7 @@ import (
 type Run struct {
 	ID        string
 	Start     time.Time
-	HadEffect bool // a second such run is a duplicate
+	HadEffect bool // the run did the job's work; a second such run is a duplicate
 	Ended     bool // the job needs no further run
 }
 
@@ -21,14 +23,15 @@ type Run struct {
 type Kill struct {
 	Node string
 	At   time.Time
-	Held []string // ids of the jobs that it ran
+	Held []string // the ids of the jobs that the node was running
 }
 
 const (
-	// OnTheWire is how long after a kill a run may still come from the killed node. It is no recovery.
+	// OnTheWire is how long after a kill a run that the killed node started may still be recorded. Such a run does
+	// not count as a recovery.
 	OnTheWire = 100 * time.Millisecond
 
-	// Never is the time of a recovery if a job did not start again.
+	// Never stands for the recovery time if a job of the killed node never started again.
 	Never = time.Duration(-1)
 )
 
@@ -37,11 +40,12 @@ type Account struct {
 	Lost        []string        // accepted, and never ended
 	Unknown     int             // runs of jobs that were never accepted
 	Duplicates  int             // jobs with more than one effect
-	Unexplained int             // of these, held by no killed node
+	Unexplained int             // duplicates that no killed node held
 	Recovery    []time.Duration // for each kill, until the last of its jobs started again; may be Never
 }
 
-// Judge accounts for the accepted jobs. The runs are in the order of their starts.
+// Judge compares the ids of the accepted jobs with their runs and the kills. The runs must be sorted by their
+// start.
 func Judge(accepted []string, runs []Run, kills []Kill) (a Account) {
 	effects, ended := make(map[string]int, len(accepted)), map[string]bool{}
 	for _, id := range accepted {
@@ -84,7 +88,8 @@ func (k Kill) Recovery(runs []Run) (longest time.Duration) {
 	return longest
 }
 
-// Fault says why a kill with this recovery has broken a promise, or returns "".
+// Fault says why this kill fails the test: it hit no job, or its recovery did not end within limit. Otherwise it
+// returns "".
 func (k Kill) Fault(recovery, limit time.Duration) string {
 	switch {
 	case len(k.Held) == 0:
@@ -97,7 +102,7 @@ func (k Kill) Fault(recovery, limit time.Duration) string {
 	return ""
 }
 
-// Some names the first few.
+// Some lists the first three ids for a message, and counts the rest. It sorts ids in place.
 func Some(ids []string) string {
 	const few = 3
 	slices.Sort(ids)

@@ -11,19 +11,25 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// What ReadDisks adds to a reading of a soak. The amounts of disks are those of the machine with the most.
+// A soak is a long chaos run that looks for anything that grows without bound. On three machines that includes the
+// disks, which old backups, leftover files or an AOF that is never rewritten would fill. This file measures what
+// each disk holds. It also makes a "daily" backup every 45 seconds, so that a run of half an hour sees the backups
+// of many days.
+
+// These are the names of the amounts that ReadDisks adds to a soak's reading. Each amount of a disk is the highest
+// among the three machines.
 const (
 	DiskFiles      = "disk_files"
-	DiskOtherBytes = "disk_other_bytes"   // of all files but the backups and the append-only files
-	DiskOverdue    = "disk_overdue_bytes" // of the append-only files, beyond the size at which Redis rewrites them
-	Backups        = "backups"            // made so far on all machines; also a name of Coverage
+	DiskOtherBytes = "disk_other_bytes"   // in all files except the backups and the AOF
+	DiskOverdue    = "disk_overdue_bytes" // by how much the AOF exceeds the size for a rewrite
+	Backups        = "backups"            // the backups made so far on all machines; also a name in Coverage
 )
 
-// NodeConnections is the amount of a soak on three machines that counts one node's connections to the master.
+// NodeConnections is the name of the amount in a soak's reading that counts one node's connections to the master.
 const NodeConnections = "node_connections"
 
-// backupScript stands for kelpie-backup.timer, on a machine whose days last 45 s. So it first gives
-// today's backup an earlier date. $1 is kelpie.
+// backupScript replaces the systemd timer kelpie-backup.timer, and makes a backup every 45 s. It first renames
+// today's backup to an old date, so that each round looks like a new day. $1 is the kelpie binary.
 const backupScript = `while rm -f "$MACHINE_ROOT/backup.runs" && sleep 45; do
 	: >"$MACHINE_ROOT/backup.runs"
 	for file in "$MACHINE_ROOT"/var/lib/kelpie-redis/backups/kelpie-"$(date +%F)"-*.rdb; do
@@ -40,7 +46,7 @@ func (m *Machine) backupUnit(g *process.Group, failed func(error)) *process.Serv
 	}, failed)
 }
 
-// BacksUp reports that some machine is making a backup.
+// BacksUp reports whether any machine is making a backup at this moment.
 func (t *Three) BacksUp() bool {
 	return slices.ContainsFunc(t.All, func(m *Machine) bool {
 		_, err := os.Stat(filepath.Join(m.root, "backup.runs"))
@@ -48,21 +54,22 @@ func (t *Three) BacksUp() bool {
 	})
 }
 
-// leastRewrite is the default of auto-aof-rewrite-min-size. Above it, Redis rewrites files that have doubled.
+// leastRewrite is the default of Redis's auto-aof-rewrite-min-size. Above this size, Redis rewrites an AOF that has
+// doubled since its last rewrite.
 const leastRewrite = 64 << 20
 
-// ReadDisks adds what the machines hold on their disks to amounts.
+// ReadDisks measures the files on the machines' disks, and stores the results in amounts.
 func (t *Three) ReadDisks(amounts map[string]float64) {
 	for _, m := range t.All {
 		for name, amount := range m.readDisk() {
 			amounts[name] = max(amounts[name], float64(amount))
 		}
-		done, _ := os.ReadFile(filepath.Join(m.root, "backup.done")) // one line for each
+		done, _ := os.ReadFile(filepath.Join(m.root, "backup.done")) // each backup appends one line
 		amounts[Backups] += float64(bytes.Count(done, []byte("\n")))
 	}
 }
 
-// readDisk skips a file that is deleted meanwhile.
+// readDisk measures the files on one machine's disk. It skips a file that is deleted during the walk.
 func (m *Machine) readDisk() map[string]int64 {
 	var files, other, appendOnly, base int64
 	_ = filepath.Walk(m.disk(), func(path string, info fs.FileInfo, err error) error {

@@ -15,7 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// Boot starts the units, or lets them go on if they are frozen.
+// A chaos run breaks a simulated machine with the methods here: it cuts the power, freezes the processes, wipes the
+// data, or drops packets. Network faults are firewall rules inside the machine's own network namespace, so they do
+// not affect the real host. The methods in the second half query the machine's Redis, so that a fault can wait for
+// the right moment and check its effect. Faults of disks and clocks are in sick.go.
+
+// Boot starts the machine's units that are not running, and resumes those that are frozen.
 func (m *Machine) Boot(ctx context.Context) (err error) {
 	for _, unit := range m.units() {
 		unit.Resume()
@@ -26,7 +31,7 @@ func (m *Machine) Boot(ctx context.Context) (err error) {
 	return err
 }
 
-// Kill is a loss of power: all units end at once, and /run is lost.
+// Kill simulates a loss of power: all units end at once, and the machine's /run is emptied.
 func (m *Machine) Kill() error {
 	m.Freeze()
 	for _, unit := range m.units() {
@@ -35,7 +40,7 @@ func (m *Machine) Kill() error {
 	return errors.Join(os.RemoveAll(m.runDir()), os.Mkdir(m.runDir(), 0o700))
 }
 
-// Freeze is SIGSTOP of all units.
+// Freeze stops all units of the machine with SIGSTOP, until the next Boot.
 func (m *Machine) Freeze() {
 	for _, unit := range m.units() {
 		unit.Pause()
@@ -64,8 +69,9 @@ func (m *Machine) CutLink(ctx context.Context, other *Machine) error {
 
 var localPort = regexp.MustCompile(`laddr=\S+:(\d+)`)
 
-// Lag makes a replica miss what its master sends. All other connections go on. Its keeper stands still
-// until the next Boot, since it would open a new link.
+// Lag makes a replica fall behind, by dropping the packets that its master sends on the replication link. All other
+// connections keep working. Lag also freezes the machine's keeper until the next Boot, because the keeper would
+// repair the fault by opening a new link.
 func (m *Machine) Lag(ctx context.Context) error {
 	m.Keeper.Pause()
 	link, err := m.do(ctx, "6379", "client", "list", "type", "master").Text()
@@ -76,7 +82,7 @@ func (m *Machine) Lag(ctx context.Context) error {
 	return m.drop(ctx, "INPUT", "-p", "tcp", "--sport", "6379", "--dport", port[1])
 }
 
-// Mend ends the cuts and the lag of this machine.
+// Mend removes all firewall rules of this machine, which ends its network faults.
 func (m *Machine) Mend(ctx context.Context) error { return m.iptables(ctx, "--flush") }
 
 // Failover asks the Sentinel of this machine to replace the master.
@@ -89,7 +95,7 @@ func (m *Machine) Do(ctx context.Context, command ...any) error {
 	return m.do(ctx, "6379", command...).Err()
 }
 
-// Setting returns a setting of its Redis.
+// Setting returns the value of a setting of this machine's Redis.
 func (m *Machine) Setting(ctx context.Context, name string) (string, error) {
 	pair, err := m.do(ctx, "6379", "config", "get", name).StringSlice()
 	if len(pair) != 2 {
@@ -98,29 +104,29 @@ func (m *Machine) Setting(ctx context.Context, name string) (string, error) {
 	return pair[1], nil
 }
 
-// Configure changes a setting for good.
+// Configure changes a setting of this machine's Redis, and saves it so that it survives a restart.
 func (m *Machine) Configure(ctx context.Context, name, value string) error {
 	return errors.Join(m.Do(ctx, "config", "set", name, value), m.Do(ctx, "config", "rewrite"))
 }
 
-// Runs reports that its Redis and its Sentinel answer.
+// Runs reports whether this machine's Redis and Sentinel both answer.
 func (m *Machine) Runs(ctx context.Context) bool {
 	return errors.Join(m.Do(ctx, "ping"), m.do(ctx, "26379", "ping").Err()) == nil
 }
 
-// Rewrites reports that its Redis rewrites its file.
+// Rewrites reports whether this machine's Redis is rewriting its AOF.
 func (m *Machine) Rewrites(ctx context.Context) bool {
 	info, _ := m.do(ctx, "6379", "info", "persistence").Text()
 	return strings.Contains(info, "aof_rewrite_in_progress:1")
 }
 
-// Follows reports that its Redis is a replica with a link to its master.
+// Follows reports whether this machine's Redis is a replica with a working link to its master.
 func (m *Machine) Follows(ctx context.Context) bool {
 	info, _ := m.do(ctx, "6379", "info", "replication").Text()
 	return strings.Contains(info, "master_link_status:up")
 }
 
-// Info returns a number from the INFO of its Redis, or -1.
+// Info returns a numeric field of INFO from this machine's Redis, or -1 if it cannot be read.
 func (m *Machine) Info(ctx context.Context, name string) (n int64) {
 	info, _ := m.do(ctx, "6379", "info").Text()
 	_, rest, _ := strings.Cut(info, "\n"+name+":")
@@ -130,7 +136,8 @@ func (m *Machine) Info(ctx context.Context, name string) (n int64) {
 	return n
 }
 
-// LongestLag is the promise about a replica that syncs in 6 ms, while its master does in 2 ms.
+// LongestLag is the most that a replica with a slower disk may fall behind its master. The limit is meant for a
+// replica whose syncs take 6 ms while the master's take 2 ms.
 const LongestLag = 2 * time.Second
 
 // LagBehind measures how long a replica takes to get the writes that its master has now. It gives up

@@ -7,7 +7,11 @@ import (
 	"path/filepath"
 )
 
-// Files lists all that the machine has written to its data folder, by their paths in it.
+// After a power cut, any file that was not synced may be missing, empty, cut short or out of date. A machine must
+// start again whichever of its files was hit. So the chaos run lists all files that a machine has written, and
+// damages them in these ways while the machine is off.
+
+// Files lists all files in the machine's data folder, by their paths relative to that folder.
 func (m *Machine) Files() (paths []string, _ error) {
 	err := fs.WalkDir(os.DirFS(m.dataDir()), ".", func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
@@ -18,19 +22,20 @@ func (m *Machine) Files() (paths []string, _ error) {
 	return paths, err
 }
 
-// RememberFiles keeps the present content of all files, for the harm "older".
+// RememberFiles saves the current content of all files, so that DamageFile can restore it for the harm "older".
 func (m *Machine) RememberFiles() error {
 	paths, err := m.Files()
 	m.olderFiles = map[string][]byte{}
 	for _, path := range paths {
-		if content, err := os.ReadFile(filepath.Join(m.dataDir(), path)); err == nil { // else it was a temporary file
+		// An error is ignored, because a temporary file may be gone already.
+		if content, err := os.ReadFile(filepath.Join(m.dataDir(), path)); err == nil {
 			m.olderFiles[path] = content
 		}
 	}
 	return err
 }
 
-// FileHarms are what a power cut may do to a whole file.
+// FileHarms names the kinds of damage that a power cut may do to a whole file.
 var FileHarms = []string{"missing", "empty", "null bytes", "cut", "older"}
 
 // DamageFile applies one of FileHarms to a file of a machine that is off.

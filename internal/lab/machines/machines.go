@@ -1,5 +1,10 @@
-// Package machines runs Redis, a Sentinel and a keeper on each of three machines, as the units of
-// the package do. A machine is a network namespace, so this needs Linux and root.
+// Package machines simulates Kelpie's installation on three machines, so that chaos runs and benchmarks can test it
+// on a single host. Each simulated machine is a network namespace with its own folder of files, which is why the
+// package needs Linux and root.
+//
+// Each machine runs the same three programs as the systemd units of Kelpie's Debian package: a Redis, a Sentinel,
+// and a keeper, which watches the machine and heals it. This file sets the machines up and starts them. Most other
+// files break them in some way.
 package machines
 
 import (
@@ -36,21 +41,21 @@ type Machine struct {
 	Host
 	Redis, Sentinel, Keeper *process.Service
 
-	backups              *process.Service // nil without Options.Backups
+	backups              *process.Service // nil unless Options.Backups is set
 	root, password, url  string
 	kelpie, prefix, shim string
-	authority            string // of TLS, or ""
+	authority            string // the TLS certificate authority; "" without TLS
 	sync                 time.Duration
 	olderFiles           map[string][]byte // see RememberFiles
 }
 
-// Options of three machines.
+// Options configure the three machines.
 type Options struct {
 	Kelpie  string        // path of the binary under test
-	Prefix  string        // of the nodes
-	Sick    bool          // faults can make disks and clocks sick
-	Sync    time.Duration // of a healthy disk, in whole milliseconds; 0: as fast as this machine's
-	Backups bool          // each machine makes its daily backups, on days of 45 s
+	Prefix  string        // the key prefix of the nodes
+	Sick    bool          // prepare for faults of disks and clocks (see sick.go)
+	Sync    time.Duration // the time of a sync on a healthy disk, in whole ms; 0 adds no delay
+	Backups bool          // each machine makes its "daily" backup every 45 s
 	Plain   bool          // no TLS
 	Failed  func(error)   // gets the error of a unit that ends by itself
 }
@@ -58,14 +63,15 @@ type Options struct {
 // Three are the machines of a run.
 type Three struct {
 	All []*Machine
-	URL string // for nodes and producers
-	Dir string // of all their files
+	URL string // the address of Redis, for nodes and producers
+	Dir string // the folder that holds the files of all machines
 
 	rdb               *redis.Client
 	prefix, authority string
 }
 
-// Start starts all servers, and waits until the reserve is whole. The group ends the processes.
+// Start sets up a machine on each of the first three hosts, and starts its servers. It waits until the reserve is
+// whole, which means that the replicas and Sentinels are ready for a failover. Closing g ends all processes.
 func Start(ctx context.Context, g *process.Group, hosts []Host, o Options) (_ *Three, err error) {
 	if len(hosts) < sentinel.Machines {
 		return nil, errors.New("three machines need at least three nodes")
@@ -138,12 +144,13 @@ func (t *Three) Client(prefix string) (*queue.Client, error) {
 	return queue.New(t.rdb, queue.Options{Prefix: prefix})
 }
 
-// Reserve inspects the machines from outside.
+// Reserve asks the servers and Sentinels, as a client would, whether they are ready for a failover.
 func (t *Three) Reserve(ctx context.Context) *sentinel.Reserve {
 	return sentinel.HandleOf(t.rdb).Inspect(ctx, t.prefix)
 }
 
-// wholeWithin outlasts the 30 s for which a Sentinel rests after a freeze.
+// wholeWithin is the timeout of WaitWhole. It is longer than the 30 s for which a Sentinel stays passive after it
+// was frozen.
 const wholeWithin = time.Minute
 
 // WaitWhole waits until the reserve is whole, and returns the machines by their roles.
@@ -169,8 +176,9 @@ func (t *Three) WaitWhole(ctx context.Context) (master *Machine, replicas []*Mac
 func (m *Machine) dataDir() string { return filepath.Join(m.root, "var/lib/kelpie-redis") }
 func (m *Machine) runDir() string  { return filepath.Join(m.root, "run/kelpie-redis") }
 
-// install writes what "kelpie machines apply" would. The first address is that of the first master. The
-// nodes of a run log in as admin, but the keeper finds their prefix in the rights of the user kelpie.
+// install writes the files that "kelpie machines apply" would write. The first of ips is the address of the initial
+// master. The nodes of a run log in to Redis as admin, but the user kelpie must exist too, because the keeper
+// learns the key prefix from that user's rights.
 func (m *Machine) install(ctx context.Context, g *process.Group, ips []string) error {
 	etc := filepath.Join(m.root, "etc/kelpie-redis")
 	users, err := machine.Files.ReadFile("sentinel.acl")

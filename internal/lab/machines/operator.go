@@ -12,7 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/redis/sentinel"
 )
 
-// Status runs "kelpie machines" on this machine.
+// Some faults cannot heal by themselves. "kelpie machines" then reports a trouble, and advises a command. A chaos
+// run plays the operator with the methods here: it reads that status, runs the advised command, and checks that a
+// master serves again. So the run tests the advice itself.
+
+// Status runs "kelpie machines" on this machine, and returns what it reports about each machine.
 func (m *Machine) Status(ctx context.Context) ([]health.Machine, error) {
 	out, err := m.run(ctx, m.kelpie, "machines", "--json", "--prefix", m.prefix)
 	if err != nil {
@@ -24,7 +28,8 @@ func (m *Machine) Status(ctx context.Context) ([]health.Machine, error) {
 	return status.Machines, json.Unmarshal(out, &status)
 }
 
-// Follow runs the command that a trouble advises. Only systemd and the paths differ here.
+// Follow runs the command that a trouble advises, on the machine that the advice names. It adapts only the paths
+// and the call of systemctl, which a simulated machine does not have.
 func (t *Three) Follow(ctx context.Context, advice health.Trouble) error {
 	i := slices.IndexFunc(t.All, func(m *Machine) bool { return m.Name == advice.On })
 	if i < 0 {
@@ -40,7 +45,8 @@ func (t *Three) Follow(ctx context.Context, advice health.Trouble) error {
 	return err
 }
 
-// Serving returns the master if it confirms a call now, and else nil.
+// Serving returns the machine of the current master if a call to it succeeds and is confirmed by a replica.
+// Otherwise it returns nil.
 func (t *Three) Serving(ctx context.Context) *Machine {
 	if t.rdb.Exists(ctx, "none").Err() != nil {
 		return nil

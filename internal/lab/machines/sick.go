@@ -18,16 +18,26 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine/aof"
 )
 
-// NeedsSick is the need of a fault that makes a disk or a clock sick.
+// A machine is sick if it still runs, but badly: its disk is slow, full or read-only, its clock is wrong, or it
+// loses packets. The keepers must detect and heal such a machine, and chaos runs cause these faults with the
+// methods here.
+//
+// Two tools make that possible. Each machine's disk is a tmpfs, which can be remounted with less space or as
+// read-only. And Redis and the Sentinel run with the shim, a small LD_PRELOAD library (shim/sick.c) that delays
+// syncs, fails them, or shifts the clock. The shim reads its settings, the knobs, from a file, so a fault can
+// change them while the program runs.
+
+// NeedsSick names the precondition of a chaos fault that makes a disk or a clock sick.
 const NeedsSick = "three machines with disks in memory, and a C compiler"
 
-// Wrong is the phase of a fault's event that records a broken promise. Its note says which.
+// Wrong is the phase of the event with which a fault records that Kelpie broke a promise. The event's note says
+// which promise.
 const Wrong = "wrong"
 
 //go:embed shim/sick.c
 var shimSource []byte
 
-// The knobs of the shim.
+// These are the indexes of the knobs in their file, in the same order as in shim/sick.c.
 const (
 	syncDelayMS = iota
 	clockShiftS
@@ -35,7 +45,7 @@ const (
 	knobs
 )
 
-const diskSize = 8 << 30 // a disk in memory takes only what it holds
+const diskSize = 8 << 30 // a tmpfs uses only as much memory as its files need
 
 func command(ctx context.Context, program string, args ...string) error {
 	if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
@@ -59,8 +69,9 @@ func writeKnobs(path string, sync time.Duration) error {
 	return os.WriteFile(path, all, 0o600)
 }
 
-// SlowSyncs returns environment variables that delay each sync of another server than those of the
-// machines. They have no effect on a program that bypasses the C library. dir gets two small files.
+// SlowSyncs returns environment variables that delay each disk sync of a program by the given time. It is meant for
+// servers that are not part of the three machines. The variables have no effect on a program that bypasses the C
+// library. SlowSyncs writes the shim and its knobs into dir.
 func SlowSyncs(ctx context.Context, dir string, by time.Duration) (env []string, _ error) {
 	shim, err := buildShim(ctx, dir)
 	if err != nil {
@@ -70,7 +81,7 @@ func SlowSyncs(ctx context.Context, dir string, by time.Duration) (env []string,
 	return shimEnv(shim, knobFile), writeKnobs(knobFile, by)
 }
 
-// MountDisk makes a folder with a disk in memory, on which a sync takes no time. The group removes the disk.
+// MountDisk creates dir and mounts a tmpfs there, on which a sync takes no time. Closing g unmounts it.
 func MountDisk(ctx context.Context, g *process.Group, dir string) error {
 	if _, err := g.AddCleanup("sh", "-c", `! mountpoint -q "$1" || umount "$1"`, "sh", dir); err != nil {
 		return err
@@ -93,6 +104,7 @@ func (m *Machine) sickEnv(unit string) []string {
 	return shimEnv(m.shim, m.knobFile(unit))
 }
 
+// turn sets one knob of the shim for the given units. Their running programs see the new value at once.
 func (m *Machine) turn(knob int, to int64, units ...string) (all error) {
 	for _, unit := range units {
 		f, err := os.OpenFile(m.knobFile(unit), os.O_WRONLY, 0)
@@ -105,7 +117,7 @@ func (m *Machine) turn(knob int, to int64, units ...string) (all error) {
 	return all
 }
 
-// SlowDisk delays each sync of Redis and the Sentinel, at least by Options.Sync.
+// SlowDisk delays each sync of Redis and the Sentinel by the given time, but never by less than Options.Sync.
 func (m *Machine) SlowDisk(by time.Duration) error {
 	return m.turn(syncDelayMS, max(by, m.sync).Milliseconds(), UnitRedis, UnitSentinel)
 }
@@ -115,14 +127,16 @@ func (m *Machine) ShiftClock(by time.Duration, units ...string) error {
 	return m.turn(clockShiftS, int64(by.Seconds()), units...)
 }
 
-// FailRewrites lets Redis write, but not its child processes.
+// FailRewrites makes the syncs of Redis's child processes fail, so that rewrites of the AOF and snapshots fail.
+// Redis itself can still write.
 func (m *Machine) FailRewrites() error { return m.turn(childrenFail, 1, UnitRedis) }
 
 func (m *Machine) remount(ctx context.Context, options string) error {
 	return command(ctx, "mount", "-o", "remount,"+options, m.disk())
 }
 
-// LeaveFree shrinks the disk until so many bytes are free. It fails if the files have grown meanwhile.
+// LeaveFree shrinks the disk so that only the given number of bytes is free. It fails if the files outgrow the new
+// size in the meantime.
 func (m *Machine) LeaveFree(ctx context.Context, free int64) error {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(m.disk(), &s); err != nil {
@@ -131,7 +145,8 @@ func (m *Machine) LeaveFree(ctx context.Context, free int64) error {
 	return m.remount(ctx, fmt.Sprint("size=", int64(s.Blocks-s.Bfree)*int64(s.Bsize)+free))
 }
 
-// ReadOnly kills Redis, as its first failed write would. It fails while a file is open for writing.
+// ReadOnly makes the disk read-only. It first kills Redis, as the first failed write would, because the remount
+// fails while a file is open for writing.
 func (m *Machine) ReadOnly(ctx context.Context) error {
 	m.Signal(UnitRedis, syscall.SIGKILL)
 	return m.remount(ctx, "ro")
@@ -143,8 +158,8 @@ func (m *Machine) LosePackets(ctx context.Context) error {
 	return errors.Join(m.drop(ctx, "INPUT", append(some, "-i", "eth0")...), m.drop(ctx, "OUTPUT", append(some, "-o", "eth0")...))
 }
 
-// Cure ends each sickness of the disk and the clock. It also lets the keeper forget that it has
-// given way, that Redis must rest, and its crashes.
+// Cure ends all faults of the disk and the clock. It also deletes the keeper's notes on when it last stopped a slow
+// master or a failing replica, and on the crashes of Redis, so that the next fault meets a fresh keeper.
 func (m *Machine) Cure(ctx context.Context) error {
 	if m.shim == "" {
 		return nil
@@ -159,10 +174,10 @@ func (m *Machine) Cure(ctx context.Context) error {
 // Harm changes the content of a file.
 type Harm func(content []byte) []byte
 
-// lostBytes is about a second of the load of a run.
+// lostBytes is about as much as Redis appends to its AOF in one second of a chaos run.
 const lostBytes = 60_000
 
-// These are what a power cut or a bad disk may do.
+// These harms imitate what a power cut or a bad disk may do to a file.
 var (
 	CutEnd   Harm = func(b []byte) []byte { return b[:max(len(b)-lostBytes, len(b)/2)] }
 	CutAll   Harm = func([]byte) []byte { return nil }
@@ -171,18 +186,19 @@ var (
 	Damage   Harm = damageMiddle
 )
 
-// damageMiddle puts null bytes into the middle of a file. They cover the header of a value, since
-// append-only files have no checksum: nothing can notice a hole inside one large payload.
+// damageMiddle overwrites the middle of a file with null bytes. It begins at the header of a value, because an AOF
+// has no checksum, so nothing could notice a hole that lies inside one large payload.
 func damageMiddle(b []byte) []byte {
 	from := bytes.LastIndex(b[:len(b)/2], []byte("\r\n$"))
-	if from < 0 { // a snapshot, which has a checksum
+	if from < 0 { // the file is a snapshot, whose checksum reveals damage anywhere
 		from = len(b) / 2
 	}
 	clear(b[from : from+min(len(b)/4, 4096)])
 	return b
 }
 
-// HarmFile harms the last append-only file of a machine that is off, or its snapshot.
+// HarmFile applies harm to the newest part of the AOF of a machine that is off. With snapshot, it harms the AOF's
+// base snapshot instead.
 func (m *Machine) HarmFile(harm Harm, snapshot bool) error {
 	files, err := aof.List(filepath.Join(m.dataDir(), "appendonlydir"))
 	if err != nil {

@@ -14,7 +14,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/machine"
 )
 
-// useTLS makes an authority, as "kelpie machines apply" does, unless Redis was built without TLS.
+// Real installations can encrypt the traffic to Redis and the Sentinels, and the chaos runs should test that setup.
+// So the simulated machines use TLS by default, with certificates from an authority that is made for the run. If
+// the installed Redis was built without TLS, the run uses plain TCP instead.
+
+// useTLS creates a certificate authority, as "kelpie machines apply" does. It does nothing if Redis was built
+// without TLS.
 func (t *Three) useTLS(ctx context.Context) (err error) {
 	if help, _ := exec.CommandContext(ctx, "redis-cli", "--help").CombinedOutput(); !bytes.Contains(help, []byte("--tls")) {
 		return nil
@@ -28,13 +33,15 @@ func (t *Three) useTLS(ctx context.Context) (err error) {
 	return os.WriteFile(t.caFile(), []byte(certs.Public(t.authority)), 0o600)
 }
 
-// caFile is for the address of Redis.
+// caFile returns the path of the authority's certificate, which clients name in the URL of Redis.
 func (t *Three) caFile() string { return filepath.Join(t.Dir, "ca.pem") }
 
-// HasTLS reports that Redis and the Sentinels use TLS, and the user peer.
+// HasTLS reports whether Redis and the Sentinels use TLS. They then also have the user "peer", as which they log in
+// to each other.
 func (t *Three) HasTLS() bool { return t.authority != "" }
 
-// addTLS adds to the files of /etc/kelpie-redis.
+// addTLS adds the certificates and the user "peer" to files, which holds the contents of /etc/kelpie-redis by file
+// name.
 func (m *Machine) addTLS(files map[string]string) (err error) {
 	if m.authority == "" {
 		return nil

@@ -14,15 +14,20 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// The commands of kelpie-redis that have a unit.
+// On a real machine, systemd runs Redis, the Sentinel and the keeper, and restarts them when they end. The healing
+// of a machine depends on those restarts. A simulated machine has no systemd, so each "unit" here is a shell loop
+// that does the same. A chaos run can kill the program inside a unit, count its restarts, or delay its next start.
+
+// These name the units, by the subcommand of "kelpie machines redis" that each of them runs.
 const (
 	UnitRedis    = "server"
 	UnitSentinel = "sentinel"
 	UnitKeeper   = "keep"
 )
 
-// unitScript does what the units of the package do: it runs a command, tells "after" how that has
-// ended, and starts it again a second later. $1 is kelpie, and $2 the command.
+// unitScript imitates a systemd unit of the Debian package. It runs a subcommand and records its process id. When
+// that ends, it reports the exit status to the subcommand "after" (except for the Sentinel), and starts again a
+// second later. $1 is the kelpie binary, and $2 is the subcommand.
 const unitScript = `while :; do
 	"$1" machines redis "$2" &
 	echo $! >>"$MACHINE_ROOT/$2.pids"
@@ -56,7 +61,7 @@ func (m *Machine) pids(unit string) []string {
 	return strings.Fields(string(text))
 }
 
-// PID returns the process id of the last program of a unit, or 0.
+// PID returns the process id of the program that a unit started last, or 0 if it has started none.
 func (m *Machine) PID(unit string) (pid int) {
 	if all := m.pids(unit); len(all) > 0 {
 		pid, _ = strconv.Atoi(all[len(all)-1])
@@ -64,7 +69,7 @@ func (m *Machine) PID(unit string) (pid int) {
 	return pid
 }
 
-// Restarts counts how often a Redis or a Sentinel was started again.
+// Restarts counts the restarts of Redis servers and Sentinels on all machines.
 func (t *Three) Restarts() (n int) {
 	for _, m := range t.All {
 		n += len(m.pids(UnitRedis)) + len(m.pids(UnitSentinel)) - 2
@@ -72,16 +77,17 @@ func (t *Three) Restarts() (n int) {
 	return n
 }
 
-// Signal signals the program of a unit. If that ends it, the unit starts it again.
+// Signal sends a signal to the program of a unit. If the program ends because of it, the unit starts it again.
 func (m *Machine) Signal(unit string, s syscall.Signal) {
 	service := map[string]*process.Service{UnitRedis: m.Redis, UnitSentinel: m.Sentinel, UnitKeeper: m.Keeper}[unit]
 	pid := m.PID(unit)
-	if group, err := syscall.Getpgid(pid); pid > 0 && err == nil && group == service.PID() { // else it has ended
+	// If the process is not in the unit's process group, the program has ended and its id may have been reused.
+	if group, err := syscall.Getpgid(pid); pid > 0 && err == nil && group == service.PID() {
 		_ = syscall.Kill(pid, s)
 	}
 }
 
-// Hold keeps a unit from starting its program again, or lets it.
+// Hold keeps a unit from restarting its program if holds is true, and allows restarts again if it is false.
 func (m *Machine) Hold(unit string, holds bool) error {
 	path := filepath.Join(m.root, unit+".held")
 	if holds {
@@ -102,7 +108,7 @@ func (m *Machine) run(ctx context.Context, program string, args ...string) ([]by
 	return out, err
 }
 
-// Script runs a command of kelpie-redis.
+// Script runs a subcommand of "kelpie machines redis" on this machine.
 func (m *Machine) Script(ctx context.Context, args ...string) error {
 	_, err := m.run(ctx, m.kelpie, append([]string{"machines", "redis"}, args...)...)
 	return err

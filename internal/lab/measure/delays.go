@@ -10,26 +10,33 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Delays say what one call to Redis waits for, and what follows from that. Times are medians in ms.
-// On a cluster they are those of the slowest master.
-type Delays struct {
-	RoundTrip float64 `json:"round_trip_ms"` // a read that is not confirmed
-	Sync      float64 `json:"sync_ms"`       // what a write takes longer; about 0 unless Redis syncs each write
-	Replicas  float64 `json:"replicas_ms"`   // what its confirmation adds; 0 without confirmed replies
+// A slow result of a bench is often caused by the network or the disks, and not by Kelpie. So before the measures,
+// the bench times three plain calls to Redis: a read, a write, and a write that waits for a replica. Suppose that
+// they take 1, 3 and 6 ms. Then the round trip costs 1 ms, the sync 2 ms and the replicas 3 ms, and a single caller
+// can enqueue at most 167 jobs a second. The report shows these figures, with advice on the largest part.
 
-	Call     float64  `json:"call_ms"`          // their sum: the least time of an enqueue
+// Delays say what one call to Redis waits for, and which limits follow from that. The times are medians in ms. On a
+// Redis Cluster they are those of the slowest master.
+type Delays struct {
+	RoundTrip float64 `json:"round_trip_ms"` // the time of a read that waits for no replica
+	Sync      float64 `json:"sync_ms"`       // the extra time of a write; about 0 unless Redis syncs each write
+	Replicas  float64 `json:"replicas_ms"`   // the extra time of waiting for a replica; 0 if replies are not confirmed
+
+	Call     float64  `json:"call_ms"`          // the sum of the three: the least time of an enqueue
 	Start    float64  `json:"start_ms"`         // the least time from an enqueue to its handler
-	OneByOne float64  `json:"one_by_one_per_s"` // the most jobs of one caller, or of one strict group
+	OneByOne float64  `json:"one_by_one_per_s"` // the most jobs a second for one caller, or for one strict group
 	Advice   []string `json:"advice,omitempty"` // sentences on what helps
 }
 
-// Each kind of call is sent so often, or for so long.
+// Each kind of call is repeated probeCalls times, or until probeTime has passed.
 const probeCalls, probeTime = 50, 300 * time.Millisecond
 
-// Shorter times are the work of Redis and the client, and not worth any advice.
+// notableMS is the time of a call below which the report gives no advice, because such a call is mostly the work of
+// Redis and the client.
 const notableMS = 1.0
 
-// measureDelays returns nil if Redis refuses a call. The measures then report the reason.
+// measureDelays measures the delays of each master, and returns those of the slowest. It returns nil if a call
+// fails, and leaves it to the measures to report the reason.
 func (b *bench) measureDelays(ctx context.Context) *Delays {
 	rdb, err := queue.Open(b.address)
 	if err != nil {
@@ -49,7 +56,7 @@ func (b *bench) measureDelays(ctx context.Context) *Delays {
 	return slowest
 }
 
-// probeKeys returns a key on each master.
+// probeKeys returns one key for each master.
 func (b *bench) probeKeys() (keys []string) {
 	s := store.New(b.rdb, b.o.Prefix)
 	for _, name := range spreadQueues(s, max(b.masters, 1), b.masters) {
@@ -58,7 +65,8 @@ func (b *bench) probeKeys() (keys []string) {
 	return keys
 }
 
-// probe does not mix the kinds of calls, since a replica would still sync one write during the next.
+// probe times the reads, then the writes, then the confirmed writes. It does not interleave them, because a replica
+// would still be syncing one write during the next call.
 func probe(ctx context.Context, rdb store.Conn, key string, confirms bool) (*Delays, error) {
 	unconfirmed := sentinel.Unconfirmed(ctx)
 	read, err := medianMS(func() error { return rdb.Exists(unconfirmed, key).Err() })
@@ -76,7 +84,7 @@ func probe(ctx context.Context, rdb store.Conn, key string, confirms bool) (*Del
 	return delaysOf(read, max(write-read, 0), max(confirmed-max(write, read), 0)), rdb.Del(ctx, key).Err()
 }
 
-// medianMS times calls, after one that may have to connect.
+// medianMS returns the median time of call in ms. It does not count the first call, which may have to connect.
 func medianMS(call func() error) (float64, error) {
 	if err := call(); err != nil {
 		return 0, err
@@ -101,7 +109,7 @@ func delaysOf(roundTrip, sync, replicas float64) *Delays {
 		return d
 	}
 	switch {
-	case replicas > 2*write+notableMS: // a replica like its master needs the time of one write
+	case replicas > 2*write+notableMS: // a replica that is as fast as its master would add only the time of one write
 		d.Advice = append(d.Advice, "The replicas take most of a call. Check their disks, and the network between the machines.")
 	case sync > roundTrip:
 		d.Advice = append(d.Advice, "Syncs take most of a call. Faster disks for Redis help most.")
@@ -112,12 +120,13 @@ func delaysOf(roundTrip, sync, replicas float64) *Delays {
 	return d
 }
 
-// spreadQueues names queues. On a cluster it skips names, so that the masters get equal numbers of them.
+// spreadQueues returns names for the given number of queues. On a Redis Cluster it skips some names, so that each
+// master gets the same number of queues.
 func spreadQueues(s *store.Store, queues, masters int) (names []string) {
 	has := map[string]int{}
 	for i := 0; len(names) < queues; i++ {
 		name := fmt.Sprint("q", i)
-		if masters > 1 && i < 100*queues { // a master may have hardly any slots
+		if masters > 1 && i < 100*queues { // the search is bounded, because a master may own hardly any hash slots
 			master := s.Cluster.MasterOf(name)
 			if has[master] > len(names)/masters {
 				continue

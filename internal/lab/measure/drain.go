@@ -9,11 +9,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// startTime is how long nodes that have just started are left alone, until their
-// start is over.
+// The measure "drain" answers how many jobs a second the nodes can run when the producers are no bottleneck. It
+// fills paused queues and starts the nodes, neither of which is timed. Then it resumes the queues, and times how
+// long it takes until Redis has counted the jobs as completed. The handlers do nothing, so the figure shows the
+// cost of Kelpie alone.
+
+// startTime is how long the bench waits after nodes have started, so that their start-up work is not measured.
 const startTime = 300 * time.Millisecond
 
-// drain measures how fast nodes run jobs that wait already.
+// drain measures how fast nodes run jobs that are already waiting.
 func drain(ctx context.Context, r *round) ([]outcome, error) {
 	jobs, queues := r.count(r.o.Jobs), r.queues()
 	l := newLedger(jobs + r.o.Backlog)
@@ -39,10 +43,10 @@ func drainJSON(ctx context.Context, r *round) ([]outcome, error) {
 	return drain(ctx, r)
 }
 
-// forEach pauses or resumes all queues, a few at a time.
+// forEach applies change, such as a pause or a resume, to all queues, up to 20 at a time.
 func (r *round) forEach(ctx context.Context, queues []string, change func(context.Context, string) error) error {
 	if r.other != nil {
-		return nil // its workers take no job before begin
+		return nil // another system needs no pause, because its workers take no job before begin
 	}
 	if err := r.ops.Store().Register(ctx, queues...); err != nil {
 		return err
@@ -62,7 +66,7 @@ func (r *round) forEach(ctx context.Context, queues []string, change func(contex
 	})
 }
 
-// drainWorkers starts the nodes that drain.
+// drainWorkers starts the nodes that run the jobs: in this process, or in Options.Processes child processes.
 func (r *round) drainWorkers(ctx context.Context, l *ledger, queues []string) (workers, error) {
 	s := spec{Redis: r.address, Prefix: r.o.Prefix, Name: "bench", Nodes: r.o.Nodes, Workers: r.o.Workers, Queues: queues, Gossip: "off"}
 	t := task{spec: s, Decode: r.decode}
@@ -81,7 +85,7 @@ func (r *round) drainWorkers(ctx context.Context, l *ledger, queues []string) (w
 	return all, nil
 }
 
-// inGroups gives the jobs of each queue to so many groups in turn.
+// inGroups wraps options so that the jobs of each queue are dealt out to the given number of groups in turn.
 func inGroups(groups, queues int, options func(int) queue.JobOptions) func(int) queue.JobOptions {
 	return func(n int) queue.JobOptions {
 		o := options(n)
@@ -92,8 +96,9 @@ func inGroups(groups, queues int, options func(int) queue.JobOptions) func(int) 
 	}
 }
 
-// setGrouped changes whether nodes treat the queues as grouped. They sort jobs into groups also while
-// a queue is paused, and that work belongs into the measured time.
+// setGrouped sets or clears the flag by which nodes know that a queue has groups. The bench clears it until the
+// clock starts. Otherwise the nodes would sort the jobs into their groups while the queue is still paused, and that
+// work would be missing from the measured time.
 func (r *round) setGrouped(ctx context.Context, queues []string, on bool) error {
 	if r.o.Groups == 0 {
 		return nil
@@ -107,7 +112,8 @@ func (r *round) setGrouped(ctx context.Context, queues []string, on bool) error 
 	})
 }
 
-// drain starts workers, lets them run all jobs, and measures the first ones of them.
+// drain starts the workers, and measures the time and the cost until the given number of jobs has completed. It
+// then lets the workers run the backlog too, so that the ledger can check every job.
 func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int) (took time.Duration, cost Cost, err error) {
 	if err := r.setGrouped(ctx, queues, false); err != nil {
 		return 0, Cost{}, err
@@ -149,7 +155,7 @@ func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int)
 	return took, before.cost(after, jobs), r.await(ctx, l, l.reach(len(l.starts)))
 }
 
-// drainLabel says what drains.
+// drainLabel returns the label of the result, which names the options that affect it.
 func (r *round) drainLabel() string {
 	label := "drain, 1 process"
 	if r.o.Processes > 1 {

@@ -9,7 +9,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// flow measures how fast jobs get from their callers to their end, while the workers run.
+// The measure "flow" times jobs from end to end: callers enqueue while the workers are already running, so both
+// compete for Redis as they do in production. The measures "enqueue" and "drain" each time only one of these sides.
+// Only the comparison with other job systems (test/bench/peers) uses this measure. It has nothing to do with
+// Kelpie's flows, which are graphs of jobs.
+
+// flow starts the workers, runs the measure, and checks that each job was delivered once.
 func flow(ctx context.Context, r *round) ([]outcome, error) {
 	l, queues := newLedger(1+r.count(r.o.Jobs)), []string{"q0"}
 	w, err := r.drainWorkers(ctx, l, queues)
@@ -23,12 +28,12 @@ func flow(ctx context.Context, r *round) ([]outcome, error) {
 	if err := errors.Join(err, w.stop()); err != nil {
 		return nil, err
 	}
-	found[0].found = l.judge() // a child process sends its tally when it stops
+	found[0].found = l.judge() // only after stop, because a child process sends its tally when it stops
 	return found, nil
 }
 
-// flow returns two throughputs: from end to end (first enqueue to last completion), and of the enqueues alone.
-// Job 0 does not count: it shows that the workers are ready.
+// flow returns two throughputs: from the first enqueue to the last completion, and of the enqueues alone. Job 0 is
+// sent beforehand to prove that the workers are ready, and does not count.
 func (r *round) flow(ctx context.Context, l *ledger, queues []string) ([]outcome, error) {
 	jobs, options := len(l.starts)-1, spread(queues, queue.JobOptions{})
 	if err := r.fill(ctx, l, 0, 1, options); err != nil {
@@ -62,8 +67,8 @@ func (r *round) flow(ctx context.Context, l *ledger, queues []string) ([]outcome
 	}, err
 }
 
-// awaitEnds waits until so many jobs have completed. It also returns if some are lost: the ledger
-// says so.
+// awaitEnds waits until the given number of jobs has completed. If jobs are lost, it gives up without an error,
+// because the ledger reports lost jobs.
 func (r *round) awaitEnds(ctx context.Context, l *ledger, queues []string, jobs int) error {
 	if err := r.await(ctx, l, l.reach(jobs)); err != nil || int(l.handled.Load()) < jobs {
 		return err

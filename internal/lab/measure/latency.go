@@ -14,7 +14,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// skipped is how many pickups at the beginning do not count.
+// Two measures answer how promptly a job starts. "pickup" times the way from an enqueue to the handler on an idle
+// node. "lateness" times how long after its due time a delayed job starts, while many other jobs are due in a year.
+//
+// Due times follow the clock of Redis, but the handler reads the clock of this machine, and a difference of one
+// millisecond would distort the result. So "lateness" compares the two clocks before and after the run, and
+// corrects for their difference.
+
+// skipped is how many pickups at the beginning are a warm-up and do not count.
 const skipped = 20
 
 // pickup measures how soon an idle node starts a job.
@@ -42,8 +49,8 @@ func pickup(ctx context.Context, r *round) ([]outcome, error) {
 	}}, nil
 }
 
-// pickups enqueues one job after the other, each a few ms after the last one started.
-// The pause varies, because a fixed one could hide a period of the node.
+// pickups enqueues the jobs one by one, each 2 to 5 ms after the previous job started. The pause is random, because
+// a fixed pause could fall into step with periodic work of the node and hide it.
 func (r *round) pickups(ctx context.Context, w *stopwatch, queues []string, times *hdrhistogram.Histogram) error {
 	if err := pause(ctx, startTime); err != nil {
 		return err
@@ -61,7 +68,7 @@ func (r *round) pickups(ctx context.Context, w *stopwatch, queues []string, time
 		}
 		at := w.of(n).at
 		if at.IsZero() {
-			return nil // it is lost, and no other job is needed to say so
+			return nil // the job is lost, which the ledger reports, so further jobs are pointless
 		}
 		if n >= skipped {
 			record(times, at.Sub(sent))
@@ -116,7 +123,7 @@ func (r *round) lateness(ctx context.Context, w *stopwatch, queues []string) (ou
 	if err != nil {
 		return outcome{}, err
 	}
-	// The last job should be stored before the first one is due.
+	// lead is the shortest delay. It should be long enough to store the last job before the first is due.
 	lead := 500*time.Millisecond + time.Duration(len(w.first))*20*time.Microsecond + 2*r.o.RTT
 	soon := func(n int) queue.JobOptions {
 		return queue.JobOptions{Queue: queues[n%len(queues)], Delay: lead + rand.N(r.o.Spread)}
@@ -138,9 +145,10 @@ func (r *round) lateness(ctx context.Context, w *stopwatch, queues []string) (ou
 	return w.lateness(before...), nil
 }
 
-// lateness is what the stopwatch has measured. A job is early if its fence, which is
-// the time of the claim in µs by Redis's clock, is before its due time. The jobs use the
-// clocks in turn, as they use the queues.
+// lateness computes the outcome from the recorded starts. A job is early if its fence, which is the time of its
+// claim in µs by the clock of Redis, is before its due time. It is also early if its handler started too soon by
+// more than the error of the clock. There is one clock for each queue, and job n was in queue n modulo their
+// number.
 func (w *stopwatch) lateness(clocks ...clock) outcome {
 	o := outcome{label: "lateness of delayed jobs", unit: "ms", better: Lower, of: "p99", times: newTimes()}
 	for n := range w.first {
@@ -162,7 +170,8 @@ func (w *stopwatch) lateness(clocks ...clock) outcome {
 	return o
 }
 
-// unfinished counts the jobs that are left after the others have run.
+// unfinished counts the jobs that are still stored after the measured jobs have run. These should be the jobs that
+// are due in a year.
 func (r *round) unfinished(ctx context.Context, queues []string) (n int, err error) {
 	if r.other != nil {
 		return r.other.Unfinished(ctx)
@@ -174,14 +183,14 @@ func (r *round) unfinished(ctx context.Context, queues []string) (n int, err err
 	return n, err
 }
 
-// clock tells the time by Redis's clock on this machine.
+// clock converts times of this machine into times of Redis.
 type clock struct {
-	ahead time.Duration // of Redis's clock before this machine's
-	error time.Duration // at most, if both run equally fast
+	ahead time.Duration // how far the clock of Redis is ahead of this machine's
+	error time.Duration // the largest error of ahead, if both clocks run equally fast
 }
 
-// compareClocks compares the clock of each queue with this machine's. Due times of other
-// systems are by this machine's clock.
+// compareClocks returns, for each queue, how the clock of its Redis master differs from this machine's. For another
+// job system there is no difference, because its due times come from this machine's clock.
 func (r *round) compareClocks(ctx context.Context, queues []string) (clocks []clock, err error) {
 	if r.other != nil {
 		return []clock{{}}, nil
@@ -199,7 +208,7 @@ func (r *round) compareClocks(ctx context.Context, queues []string) (clocks []cl
 	return clocks, nil
 }
 
-// compareClock asks 50 times and takes the quickest answer.
+// compareClock asks Redis for its time 50 times, and uses the quickest answer, because that has the smallest error.
 func compareClock(ctx context.Context, s *store.Store, queue string) (clock, error) {
 	best := clock{error: time.Hour}
 	for range 50 {
@@ -216,11 +225,11 @@ func compareClock(ctx context.Context, s *store.Store, queue string) (clock, err
 	return best, nil
 }
 
-// late is how much later than due at is. at was read on this machine.
+// late returns how long after due the time at is. at is a time of this machine, and due is a time of Redis.
 func (c clock) late(at, due time.Time) time.Duration { return at.Round(0).Add(c.ahead).Sub(due) }
 
-// middle is the clock between two comparisons. Where they differ, one of the clocks
-// ran faster or was set.
+// middle returns the average of two comparisons. If they differ, one of the clocks ran faster or was set in
+// between, so half of their difference is added to the error.
 func (c clock) middle(later clock) clock {
 	apart := (later.ahead - c.ahead) / 2
 	return clock{ahead: c.ahead + apart, error: max(c.error, later.error) + apart.Abs()}

@@ -12,21 +12,25 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// ledger checks delivery. It knows which job numbers Redis accepted, and how often each
-// reached a handler. Its methods are safe for concurrent use; accept is so for
-// different numbers.
+// A fast result is worthless if jobs were lost or ran twice on the way. So each job of a bench carries a number in
+// its payload, and a ledger counts how often each number reaches a handler. The measures also use the ledger to
+// wait, for example until 100,000 handlers have started. Counting normally takes no lock, so that it does not slow
+// down what is being measured.
+
+// ledger records which job numbers Redis accepted, and how often each reached a handler. Its methods are safe for
+// concurrent use, except that two calls of accept must not share a number.
 type ledger struct {
 	accepted []bool
 	starts   []atomic.Uint32 // by number
-	unknown  atomic.Int64    // payloads without a number of this ledger
-	handled  atomic.Int64    // starts of handlers, repeated ones too
+	unknown  atomic.Int64    // payloads that carry no number of this ledger
+	handled  atomic.Int64    // all starts of handlers, including repeats
 
 	mu    sync.Mutex
 	marks []mark
-	next  atomic.Int64 // the lowest of marks, MaxInt64 without any
+	next  atomic.Int64 // the lowest count among marks; MaxInt64 if there are none
 }
 
-// mark is closed when so many handlers have started.
+// mark is a pending wait: ch is closed when the number of started handlers reaches at.
 type mark struct {
 	at int64
 	ch chan struct{}
@@ -53,7 +57,7 @@ func (l *ledger) startNumber(n int) {
 	l.count(1)
 }
 
-// count adds starts, and closes the marks that are reached.
+// count adds n starts, and closes the marks that are reached by them.
 func (l *ledger) count(n int64) {
 	if total := l.handled.Add(n); total >= l.next.Load() {
 		l.reached(total)
@@ -75,14 +79,15 @@ func (l *ledger) reached(total int64) {
 	l.next.Store(next)
 }
 
-// reach returns a channel that is closed once so many handlers have started.
+// reach returns a channel that is closed as soon as the given number of handlers has started.
 func (l *ledger) reach(handlers int) <-chan struct{} {
 	m := mark{int64(handlers), make(chan struct{})}
 	l.mu.Lock()
 	l.marks = append(l.marks, m)
 	l.next.Store(min(l.next.Load(), m.at))
 	l.mu.Unlock()
-	l.reached(l.handled.Load()) // count sees later starts, because it reads next after it has added
+	// This call covers earlier starts. count covers later starts, because it reads next after it has added.
+	l.reached(l.handled.Load())
 	return m.ch
 }
 
@@ -120,7 +125,8 @@ func (l *ledger) judge() verdict {
 	return v
 }
 
-// tally returns the starts by number, one byte each, at most 255.
+// tally returns how often each job has started, as one byte for each number, capped at 255. A child process sends
+// this to the bench.
 func (l *ledger) tally() []byte {
 	t := make([]byte, len(l.starts))
 	for n := range t {
@@ -129,7 +135,8 @@ func (l *ledger) tally() []byte {
 	return t
 }
 
-// add adds the tally of another process. count has counted its starts already.
+// add merges the tally of a child process. It leaves handled alone, because count has already added these starts as
+// the child reported them.
 func (l *ledger) add(tally []byte, unknown int64) {
 	for n, starts := range tally[:min(len(tally), len(l.starts))] {
 		l.starts[n].Add(uint32(starts))
@@ -137,7 +144,7 @@ func (l *ledger) add(tally []byte, unknown int64) {
 	l.unknown.Add(unknown)
 }
 
-// handle is a handler that does nothing else.
+// handle is a handler that only records the start of its job.
 func (l *ledger) handle(_ context.Context, job *queue.Job[[]byte]) error {
 	l.start(job.In)
 	return nil
@@ -160,7 +167,7 @@ type stopwatch struct {
 
 // start is the first start of a handler for a job.
 type start struct {
-	at    time.Time // zero: never
+	at    time.Time // zero if the job never started
 	due   time.Time
 	fence int64
 }
@@ -169,7 +176,7 @@ func newStopwatch(jobs int) *stopwatch {
 	return &stopwatch{ledger: newLedger(jobs), first: make([]start, jobs)}
 }
 
-// handle is a handler that does nothing else.
+// handle is a handler that only records the start of its job, with its time.
 func (w *stopwatch) handle(ctx context.Context, job *queue.Job[[]byte]) error {
 	s := start{time.Now(), job.DueAt, job.Fence}
 	if n := numberIn(job.In, len(w.first)); n >= 0 {
@@ -182,7 +189,7 @@ func (w *stopwatch) handle(ctx context.Context, job *queue.Job[[]byte]) error {
 	return w.ledger.handle(ctx, job)
 }
 
-// of returns the start of a job.
+// of returns the first start of job n.
 func (w *stopwatch) of(n int) start {
 	w.mu.Lock()
 	defer w.mu.Unlock()

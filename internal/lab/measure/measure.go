@@ -1,6 +1,6 @@
-// Package measure measures what a job system does on a given Redis. It has all
-// measures of kelpie bench. test/bench/peers runs some of them on other job
-// systems too, see System.
+// Package measure runs the benchmarks of "kelpie bench" against a given Redis. Each benchmark is called a measure,
+// and one run of a measure is a round. The program in test/bench/peers runs some of the same measures on other job
+// systems, so that their figures can be compared with Kelpie's (see System).
 //
 //	Run ─ measure ─ round ─┬ fill     enqueue what the run needs, straight to Redis
 //	                       ├ read     INFO before
@@ -9,56 +9,50 @@
 //	                       ├ judge    was each accepted job delivered exactly once
 //	                       └ sweep    remove every key
 //
-// Each measure runs as often as Options.Runs says. Some first run a fifth of their
-// jobs to warm up. Each run starts with an empty namespace and gives one number. The
-// figure of the measure is the median of them, with the lowest and the highest.
-// Times go into an HdrHistogram (three digits); their percentiles are those of all
-// runs together.
+// Each measure runs as often as Options.Runs says. Some first warm up with a fifth of their jobs. Each run starts
+// with an empty namespace and gives one number. The report shows the median of these numbers, with the lowest and
+// the highest. Times go into an HdrHistogram with three significant digits, and their percentiles cover all runs
+// together.
 //
 // # What is counted
 //
-// Each payload begins with the number of its job. A ledger knows which numbers Redis
-// accepted and how often each reached a handler. All jobs are delivered in the end,
-// also where only enqueueing was measured, so every run ends with a verdict.
+// Each payload begins with the number of its job. A ledger records which numbers Redis accepted and how often each
+// reached a handler. Even a measure that times only enqueues delivers its jobs afterwards, so that it can check
+// that none was lost.
 //
-//   - drain: the queues are paused while they are filled and the nodes start. The
-//     time runs from the call that resumes the first queue until Redis has counted
-//     the last job as completed. Gossip is off. The nodes are in this process or in
-//     child processes (see Work), which report every 5 ms how many handlers they
-//     started. With Options.Groups that time includes the sorting of the jobs into
-//     their groups.
-//   - enqueue: from the first call to the return of the last.
-//   - flow: from the first call until the last job is completed. The workers run all the time.
-//   - trickle: each producer is a child process that sends one job at a random moment
-//     of every 50 ms. The cost includes the periodic work of the node.
-//   - pickup: from the call of Enqueue to the first line of the handler, both in
-//     this process. The next job comes 2 to 5 ms after the last one started.
-//   - lateness: both times are those of Redis's clock. It is compared with this
-//     machine's clock before and after; the quickest of 50 answers limits the error.
-//     A job is early if its fence, which is the time of the claim by Redis's clock,
-//     is below its due time, or if it starts earlier than that error allows.
-//   - memory: used_memory with the jobs in a state, less used_memory before,
-//     divided by the jobs. Buffers of connections are part of it, which shows with a
-//     few thousand jobs and not with 100,000.
-//   - recovery: from the kill to the first line of the handler of the last job. The
-//     killed node is a child process, the one that takes over is in this process.
-//     Both have the defaults of a node. The kill comes at any moment between two
-//     heartbeats.
-//   - idle: total_reads_processed, less the reading itself.
-//   - limit: PING and a script without any of Kelpie, which shows what is possible.
+//   - drain: the queues are paused while they are filled and the nodes start. The time runs from the call that
+//     resumes the first queue until Redis has counted the last job as completed. Gossip is off. The nodes run in
+//     this process, or in child processes (see Work) that report every 5 ms how many handlers they have started.
+//     With Options.Groups, the time includes sorting the jobs into their groups.
+//   - enqueue: the time runs from the first call until the last call returns.
+//   - flow: the time runs from the first call until the last job is completed. The workers run throughout.
+//   - trickle: each producer is a child process that sends one job at a random moment in every 50 ms. The cost
+//     includes the periodic work of the node.
+//   - pickup: the time runs from the call of Enqueue to the first line of the handler, both in this process. The
+//     next job is sent 2 to 5 ms after the previous job started.
+//   - lateness: the due time and the start are both taken by the clock of Redis. That clock is compared with this
+//     machine's clock before and after the run, and the quickest of 50 answers limits the error. A job is early if
+//     its fence, which is the time of its claim by the clock of Redis, is before its due time, or if it starts
+//     earlier than that error can explain.
+//   - memory: the growth of Redis's used_memory with all jobs in one state, divided by the number of jobs. It
+//     includes the buffers of connections, which distort the figure for a few thousand jobs but not for 100,000.
+//   - recovery: the time runs from the kill to the first line of the last job's handler. The killed node is a child
+//     process, and the node that takes over runs in this process. Both use the default settings of a node. The kill
+//     comes at a random moment between two heartbeats.
+//   - idle: the growth of Redis's total_reads_processed, without the bench's own INFO call.
+//   - limit: PING and a script that uses nothing of Kelpie, which show what this Redis can do at best.
 //
-// Before the measures, single reads and writes show what a call waits for, see Delays.
+// Before the measures, single reads and writes show what a call waits for (see Delays).
 //
-// The cost of a run is that of the whole Redis between two readings, so other users
-// of it count too. On a cluster it is the sum over the masters.
+// The cost of a run is what the whole Redis spent between two calls of INFO, so other users of that Redis count
+// too. On a Redis Cluster it is the sum over the masters.
 //
-// With Options.RTT, what is measured goes through a proxy in this process. Filling
-// and reading do not. The proxy needs CPU as well. Timers are exact to about a
-// millisecond; PING in limit shows the true round-trip time.
+// With Options.RTT, the measured calls go through a proxy in this process that delays them. The calls that fill
+// queues or read INFO bypass it. The proxy needs CPU as well, and its timers are exact only to about a millisecond,
+// so the PING of "limit" shows the true round-trip time.
 //
-// Not promised: that a figure of one machine says something about another, or that a
-// busy machine gives the same figure twice. A bench that is ended by kill -9 leaves
-// its keys, all below its prefix; its processes end with it.
+// A figure from one machine says little about another, and a busy machine may not give the same figure twice. If a
+// bench is ended by kill -9, its child processes end with it, but its keys stay in Redis, all under its prefix.
 package measure
 
 import (
@@ -78,7 +72,7 @@ import (
 
 // Errors of Run.
 var (
-	ErrOptions = errors.New("bad options")                                       // nothing was done; the text names every fault
+	ErrOptions = errors.New("bad options")                                       // nothing was done; the text lists all mistakes
 	ErrLost    = errors.New("not every accepted job was delivered exactly once") // the Report says where
 )
 
@@ -110,7 +104,7 @@ var catalogue = []definition{
 	{About{"idle", "what a node without work asks of Redis"}, false, idle},
 }
 
-// known has one more measure, which only test/bench/peers asks for.
+// known is the catalogue plus the measure "flow", which only test/bench/peers uses.
 var known = append(slices.Clip(catalogue), definition{About{Name: "flow"}, true, flow})
 
 // Catalogue lists every measure in the order in which they run.
@@ -122,25 +116,25 @@ func Catalogue() []About {
 	return all
 }
 
-// patience is how long to wait for something that takes moments. If no handler starts
-// for so long, missing jobs count as lost. No lease of a node is that long.
+// patience is the timeout for anything that normally takes moments. If no handler starts for this long, the missing
+// jobs count as lost. It is longer than the lease of a node, so a recovery fits into it.
 const patience = 30 * time.Second
 
-// bench is one Run.
+// bench holds the state of one call of Run.
 type bench struct {
 	o        Options
-	other    *otherSystem          // nil: Kelpie is measured
-	rdb      redis.UniversalClient // straight to Redis, for what is not measured
-	address  string                // for what is measured; that of the proxy with Options.RTT
+	other    *otherSystem          // nil if Kelpie itself is measured
+	rdb      redis.UniversalClient // a direct connection, for calls that are not measured
+	address  string                // for measured calls; the proxy's address with Options.RTT
 	masters  int                   // 0 without a cluster
 	children *process.Group
 	progress progress
-	quiet    time.Duration // patience while jobs are awaited
+	quiet    time.Duration // after this long without a start, missing jobs count as lost
 }
 
-// Run measures. It blocks, and leaves Redis as it found it, also when ctx ends. With
-// ErrLost, and when ctx ends, the Report has what was measured until then. Other
-// errors are ErrOptions, those of Redis, and those of child processes.
+// Run runs the measures, and blocks until they are done. It removes its keys from Redis, even if ctx ends early. In
+// that case, and with ErrLost, the Report contains what was measured until then. Any other error is ErrOptions, or
+// comes from Redis or from a child process.
 func Run(ctx context.Context, o Options) (*Report, error) {
 	o = o.withDefaults()
 	if err := o.check(); err != nil {
@@ -200,7 +194,7 @@ func (b *bench) run(ctx context.Context) (_ *Report, err error) {
 	return r, r.exact()
 }
 
-// startProxy puts the proxy between, if Options.RTT asks for one.
+// startProxy starts the proxy that lengthens round trips, if Options.RTT is set, and points b.address at it.
 func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 	if b.o.RTT == 0 {
 		return func() {}, nil
@@ -213,7 +207,7 @@ func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 		p.listener.Close()
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // nodes need it until they have drained
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the nodes need the proxy until they have drained
 	var serving sync.WaitGroup
 	serving.Go(func() { p.run(ctx) })
 	stop = func() { cancel(); serving.Wait() }
@@ -230,7 +224,7 @@ func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 	return stop, nil
 }
 
-// measure runs one of the catalogue as often as asked for.
+// measure runs the named measure Options.Runs times, after its warm-up if it has one, and combines the results.
 func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
 	m := known[slices.IndexFunc(known, func(d definition) bool { return d.Name == name })]
 	first := 1
@@ -258,10 +252,10 @@ func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
 // round is one run of a measure. It starts with an empty namespace.
 type round struct {
 	*bench
-	n    int                   // 0: it warms up
-	wire redis.UniversalClient // for what is measured
-	jobs *queue.Client         // over wire
-	ops  *queue.Client         // over rdb, for what is not measured
+	n    int                   // the number of the run; 0 is the warm-up
+	wire redis.UniversalClient // the connection for measured calls
+	jobs *queue.Client         // the client that uses wire
+	ops  *queue.Client         // the client that uses rdb, for calls that are not measured
 	fail func(error)           // ends the round because of an error
 
 	decode bool // payloads are JSON, and handlers decode them
@@ -295,12 +289,12 @@ func (b *bench) round(ctx context.Context, m definition, n int) (found []outcome
 		defer stop()
 	}
 	if found, err = m.run(ctx, r); err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // other errors follow from it
+		err = context.Cause(ctx) // the other errors are only consequences of this cause
 	}
 	return found, err
 }
 
-// count is how many jobs a run has: all, or a fifth of them to warm up.
+// count returns how many jobs this run uses: all of them, or a fifth in a warm-up.
 func (r *round) count(jobs int) int {
 	if r.n == 0 {
 		return max(jobs/5, 1)
@@ -311,8 +305,8 @@ func (r *round) count(jobs int) int {
 // queues names the queues of a measure.
 func (r *round) queues() []string { return spreadQueues(r.ops.Store(), r.o.Queues, r.masters) }
 
-// concurrently calls do in n goroutines and returns the first error, which ends the
-// others.
+// concurrently calls do in n goroutines, and waits for them. The first error cancels the context of the other
+// calls, and is returned.
 func concurrently(ctx context.Context, n int, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -328,7 +322,7 @@ func concurrently(ctx context.Context, n int, do func(context.Context) error) er
 	return context.Cause(ctx)
 }
 
-// pause waits for d or returns the cause of ctx's end.
+// pause waits for d. If ctx ends first, it returns the cause.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

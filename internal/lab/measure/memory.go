@@ -11,8 +11,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// memory measures what a job takes of Redis, state by state. There is no node: a
-// session of its own claims and settles the jobs, so that 100,000 can be active.
+// memory measures how many bytes of Redis one job takes in each state, so that users can work out how much memory
+// their backlog needs. It fills a queue, moves all jobs into a state, and divides the growth of Redis's memory by
+// the number of jobs.
+//
+// It starts no node. The bench claims and settles the jobs itself through a session of its own, so that all 100,000
+// jobs can be active at the same time. For another job system it measures only waiting and delayed jobs.
 func memory(ctx context.Context, r *round) ([]outcome, error) {
 	var found []outcome
 	for _, one := range []struct {
@@ -47,17 +51,18 @@ func memory(ctx context.Context, r *round) ([]outcome, error) {
 	return found, nil
 }
 
-// stateStep is a state, and what brings the jobs there from the state before.
+// stateStep is a state to measure, with the function that moves the jobs there from the previous state. That
+// function is nil if the jobs are enqueued in this state.
 type stateStep struct {
 	state queue.State
 	move  func(*memoryRun, context.Context) error
 }
 
-// memoryRun is a queue full of jobs.
+// memoryRun holds a queue full of jobs while its memory is measured.
 type memoryRun struct {
 	*round
 	l       *ledger
-	empty   float64 // memory before
+	empty   float64 // the memory of Redis before the jobs were enqueued
 	session *jobrun.Session
 	claims  []*queue.Claim
 }
@@ -86,7 +91,8 @@ func (r *round) fillMemory(ctx context.Context, o queue.JobOptions) (*memoryRun,
 	})
 }
 
-// measure moves the jobs and reads the memory.
+// measure moves the jobs into the state of step, reads the memory of Redis, and checks that all jobs are in that
+// state.
 func (m *memoryRun) measure(ctx context.Context, step stateStep) (outcome, error) {
 	o := outcome{variant: string(step.state), label: fmt.Sprintf("memory of a job that is %s", step.state), unit: "bytes/job", better: Lower}
 	if step.move != nil {
@@ -154,7 +160,7 @@ func (m *memoryRun) discard(ctx context.Context) error {
 	return m.settle(ctx, queue.Discard(errors.New("the handler gave up on it")))
 }
 
-// settle ends every attempt with a result.
+// settle ends the attempts of all claimed jobs with the given result, where nil means success.
 func (m *memoryRun) settle(ctx context.Context, result error) error {
 	for left := m.claims; len(left) > 0; {
 		n := min(len(left), jobrun.MaxSettle)

@@ -13,37 +13,42 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Options say what to measure and how. Only Redis is required. A zero means the
-// default. The numbers are those of one run.
+// The caller of Run describes a bench with Options, and usually sets only a few fields. This file fills in the
+// defaults and checks all values before anything starts, so that a mistake does not surface minutes into a bench.
+// The report includes the completed options, so that a reader can repeat the bench. The end of the file reports
+// progress to the caller.
+
+// Options say what to measure and how. Only Redis is required, and a zero value selects the default. Numbers of
+// jobs apply to each single run.
 type Options struct {
-	Redis   string `json:"-"`      // address: see queue.Open; it may hold a password, so no report repeats it
-	Prefix  string `json:"prefix"` // of every key that is written; default "kelpie-bench-" and 16 random hex digits
-	Version string `json:"-"`      // of Kelpie, for the report
-	System  System `json:"-"`      // measured in place of Kelpie
+	Redis   string `json:"-"`      // the address, as for queue.Open; no report shows it, because it may hold a password
+	Prefix  string `json:"prefix"` // begins every key; default "kelpie-bench-" and 16 random hex digits
+	Version string `json:"-"`      // Kelpie's version, for the report
+	System  System `json:"-"`      // another job system to measure in place of Kelpie
 
-	Measures []string `json:"measures"` // names of the Catalogue, in the order in which they run; default all
-	Runs     int      `json:"runs"`     // of each measure, after one that warms up and does not count; default 3
+	Measures []string `json:"measures"` // names from Catalogue, in the order in which to run them; default all
+	Runs     int      `json:"runs"`     // runs of each measure, not counting a warm-up; default 3
 
-	Jobs      int `json:"jobs"`      // of enqueue*, drain and, per state, memory; default 100,000
+	Jobs      int `json:"jobs"`      // jobs in enqueue*, drain and each state of memory; default 100,000
 	Payload   int `json:"payload"`   // bytes of each job, at least MinPayload; default 200
-	Workers   int `json:"workers"`   // of each process in drain, shared out to its nodes; default 100
-	Processes int `json:"processes"` // that drain; 0: the nodes run in this process
-	Nodes     int `json:"nodes"`     // in each process that drains; default 1
-	Queues    int `json:"queues"`    // over which the jobs of drain, pickup, lateness and idle are spread; default 1
-	Groups    int `json:"groups"`    // of each queue, over which the jobs of drain are spread; default 0: jobs have none
+	Workers   int `json:"workers"`   // slots of each process in drain, divided among its nodes; default 100
+	Processes int `json:"processes"` // child processes in drain; 0 runs the nodes in this process
+	Nodes     int `json:"nodes"`     // nodes in each process in drain; default 1
+	Queues    int `json:"queues"`    // queues in drain, pickup, lateness and idle; default 1
+	Groups    int `json:"groups"`    // groups of each queue in drain; default 0, for jobs without groups
 	Batch     int `json:"batch"`     // jobs of one EnqueueMany in enqueue-bulk; default 1,000
 	Callers   int `json:"callers"`   // goroutines of enqueue, and connections of limit; default 50
 	Samples   int `json:"samples"`   // jobs of pickup and lateness; default 1,000
 	Held      int `json:"held"`      // jobs that the killed process of recovery holds; default 20
-	Backlog   int `json:"backlog"`   // jobs that wait besides in enqueue* and drain; default 0
-	Far       int `json:"far"`       // jobs due in a year, besides, in lateness; default 500,000, negative: none
+	Backlog   int `json:"backlog"`   // extra waiting jobs during enqueue* and drain; default 0
+	Far       int `json:"far"`       // extra jobs in lateness, due in a year; default 500,000, negative for none
 
 	Unique bool `json:"unique"` // each job without a delay has a unique key of its own
-	Aged   bool `json:"-"`      // the queues of Kelpie have worked for an hour: see package aged
+	Aged   bool `json:"-"`      // prepare the queues as if they had worked for an hour (see package aged)
 
-	Spread    time.Duration `json:"spread_ns"`    // over which the due times of lateness lie; default 5 s
+	Spread    time.Duration `json:"spread_ns"`    // the period in which the jobs of lateness are due; default 5 s
 	Watch     time.Duration `json:"watch_ns"`     // how long idle and trickle measure; default 10 s, in which a node does all its periodic work
-	Retention time.Duration `json:"retention_ns"` // of completed jobs in drain; default 0: they are dropped at once
+	Retention time.Duration `json:"retention_ns"` // how long drain keeps completed jobs; default 0
 	RTT       time.Duration `json:"rtt_ns"`       // added to every round trip by a proxy in this process; default 0: no proxy
 
 	// Program and Args start a child process, which must call Work with its last
@@ -56,21 +61,21 @@ type Options struct {
 	Progress func(Progress) `json:"-"`
 }
 
-// MinPayload is the smallest payload in bytes: it holds the number of the job.
+// MinPayload is the smallest payload in bytes, because each payload must hold the number of its job.
 const MinPayload = 8
 
 // Progress says how far a bench is.
 type Progress struct {
-	Measure string  // its name
-	Run     int     // 0: warm-up
-	Runs    int     // those that count
-	Step    string  // of the run, such as "enqueue" or "drain"
-	Done    int     // of this step
-	Total   int     // of this step; 0: not known
-	Overall float64 // of the whole bench, 0 to 1, by runs
+	Measure string  // the name of the current measure
+	Run     int     // the number of the current run; 0 is the warm-up
+	Runs    int     // how many runs count
+	Step    string  // the current step of the run, such as "enqueue" or "drain"
+	Done    int     // the finished parts of this step
+	Total   int     // all parts of this step; 0 if unknown
+	Overall float64 // the finished share of all runs of the bench, 0 to 1
 }
 
-// size is a number of Options with its default and its limits.
+// size describes a numeric field of Options, with its default and its limits.
 type size struct {
 	name                  string
 	value                 *int
@@ -87,7 +92,7 @@ func (o *Options) sizes() []size {
 	}
 }
 
-// withDefaults replaces zeros.
+// withDefaults returns o with each zero value replaced by its default.
 func (o Options) withDefaults() Options {
 	if o.Prefix == "" {
 		o.Prefix = "kelpie-bench-" + nonce()
@@ -108,10 +113,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// nonce is 16 random hex digits.
+// nonce returns 16 random hex digits.
 func nonce() string { return fmt.Sprintf("%016x", rand.Uint64()) }
 
-// check names every fault at once. The options must have their defaults.
+// check returns one error that lists all invalid options. Call withDefaults first.
 func (o Options) check() error {
 	faults := []error{queue.CheckURL(o.Redis), queue.CheckName("prefix", o.Prefix)}
 	add := func(err error) { faults = append(faults, err) }
@@ -154,12 +159,12 @@ func (o Options) checkTimes() error {
 	return errors.Join(faults...)
 }
 
-// progress reports how far the bench is. Its methods are for the goroutine of Run.
+// progress tells Options.Progress how far the bench is. Only the goroutine of Run may call its methods.
 type progress struct {
 	report   func(Progress)
 	now      Progress
-	measures int // of the bench
-	before   int // measures that are over
+	measures int // how many measures the bench has
+	before   int // how many measures are finished
 }
 
 func (p *progress) measure(name string, before, measures, runs int) {
@@ -167,7 +172,7 @@ func (p *progress) measure(name string, before, measures, runs int) {
 	p.now = Progress{Measure: name, Runs: runs}
 }
 
-// run begins a run; 0 warms up.
+// run notes that run n of the current measure begins. Run 0 is the warm-up.
 func (p *progress) run(n int) {
 	p.now.Run, p.now.Step, p.now.Done, p.now.Total = n, "", 0, 0
 	part := float64(max(n-1, 0)) / float64(p.now.Runs)

@@ -8,10 +8,12 @@ import (
 	"strconv"
 )
 
-// A payload begins with the number of its job. It is 8 bytes and padding, or a JSON object
-// for drain-json and for other systems.
+// Each payload of a bench begins with the number of its job, so that the ledger can tell which jobs have reached a
+// handler. Reading that number must cost almost nothing, or the bench would measure its own bookkeeping. So a
+// payload is normally the number in 8 bytes, followed by padding. For drain-json, trickle and other job systems it
+// is a JSON object whose first field is the number.
 
-// mail is a JSON payload as a struct.
+// mail is the struct into which the handlers of drain-json decode their payload.
 type mail struct {
 	N      int    `json:"n"`
 	To     string `json:"to"`
@@ -24,8 +26,8 @@ const jsonStart = `{"n":`
 // number writes n into a binary payload.
 func number(payload []byte, n int) { binary.LittleEndian.PutUint64(payload, uint64(n)) }
 
-// jsonPayload returns the mail of job n, padded to size. The text is random: Lua hashes only
-// some bytes of a string, and is slow if many strings are the same there.
+// jsonPayload returns the JSON payload of job n, padded to size. The padding is random, because Lua in Redis hashes
+// only some bytes of a string, and becomes slow if many strings agree in those bytes.
 func jsonPayload(n, size int) []byte {
 	const letters = "abcdefghijklmnopqrstuvwxyz012345"
 	b := fmt.Appendf(make([]byte, 0, size), jsonStart+`%d,"to":"ada@example.org","urgent":true,"text":"`, n)
@@ -40,8 +42,8 @@ func jsonPayload(n, size int) []byte {
 	return append(b, `"}`...)
 }
 
-// numberIn reads the number of a payload without decoding it. It returns -1 if there is no
-// number below jobs.
+// numberIn returns the job's number from a payload of either form, without decoding the rest. It returns -1 if the
+// payload has no number, or if the number is not below jobs.
 func numberIn(payload []byte, jobs int) int {
 	if len(payload) < MinPayload {
 		return -1
@@ -50,7 +52,8 @@ func numberIn(payload []byte, jobs int) int {
 	if rest, isJSON := bytes.CutPrefix(payload, []byte(jsonStart)); isJSON {
 		digits, _, _ := bytes.Cut(rest, []byte(","))
 		var err error
-		if n, err = strconv.ParseUint(string(bytes.TrimSpace(digits)), 10, 64); err != nil { // PostgreSQL adds spaces
+		// A system on PostgreSQL returns the JSON with added spaces.
+		if n, err = strconv.ParseUint(string(bytes.TrimSpace(digits)), 10, 64); err != nil {
 			return -1
 		}
 	}

@@ -10,12 +10,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// meetTime is how long nodes that know each other are left alone before one is
-// killed. By then each has connected to the others once, and can confirm a death.
+// Two measures here run nodes with their default settings, including gossip. "recovery" answers how long jobs are
+// held up by a crash. A child process (the victim) takes jobs and never finishes them, the bench kills it, and the
+// time runs until an idle node (the heir) has started the last of these jobs. "idle" answers how much load a node
+// puts on Redis while it has nothing to do.
+
+// meetTime is how long the bench waits between the forming of the cluster and the kill. By then each node has
+// connected to the others once, which it needs in order to confirm a death.
 const meetTime = 1500 * time.Millisecond
 
-// recovery kills a process that holds jobs while another node has free slots: first
-// one that only holds jobs, then one that is the sweeper as well.
+// recovery measures two kills of a node that holds jobs, while another node has free slots. The first victim is an
+// ordinary node, and the second is also the sweeper.
 func recovery(ctx context.Context, r *round) ([]outcome, error) {
 	var found []outcome
 	for _, sweeper := range []bool{false, true} {
@@ -31,7 +36,8 @@ func recovery(ctx context.Context, r *round) ([]outcome, error) {
 	return found, nil
 }
 
-// recovery kills one process. The first node to start is the sweeper.
+// recovery measures one kill. The first node that starts becomes the sweeper. So if the victim must not be the
+// sweeper, an extra node on another queue starts before it.
 func (r *round) recovery(ctx context.Context, sweeper bool) (_ outcome, err error) {
 	o := outcome{variant: "node", label: fmt.Sprintf("recovery of %d jobs after kill -9", r.o.Held), unit: "ms", better: Lower, of: "last"}
 	s := spec{Redis: r.address, Prefix: r.o.Prefix, Nodes: 1, Workers: r.o.Held}
@@ -51,7 +57,7 @@ func (r *round) recovery(ctx context.Context, sweeper bool) (_ outcome, err erro
 		}
 	}
 	s.Queues, s.Name = []string{"q0"}, "victim"
-	held := newLedger(r.o.Held) // by the victim
+	held := newLedger(r.o.Held) // counts the starts on the victim
 	victim, err := r.startChild(ctx, held, task{spec: s, Hold: true})
 	if err != nil {
 		return o, err
@@ -60,7 +66,7 @@ func (r *round) recovery(ctx context.Context, sweeper bool) (_ outcome, err erro
 	if err := r.waitForNodes(ctx, nodes-1, true); err != nil {
 		return o, err
 	}
-	taken := newStopwatch(r.o.Held) // by the node that is left
+	taken := newStopwatch(r.o.Held) // times the starts on the heir
 	if err := r.fill(ctx, taken.ledger, 0, r.o.Held, spread(s.Queues, queue.JobOptions{})); err != nil {
 		return o, err
 	}
@@ -78,8 +84,8 @@ func (r *round) recovery(ctx context.Context, sweeper bool) (_ outcome, err erro
 	return o, errors.Join(err, heir.stop())
 }
 
-// killAndWait kills the victim at any moment between two of its heartbeats, and waits
-// until its jobs have started elsewhere.
+// killAndWait kills the victim at a random moment between two of its heartbeats, and waits until its jobs have
+// started on the heir.
 func (r *round) killAndWait(ctx context.Context, victim *child, taken *stopwatch, o *outcome) error {
 	if err := pause(ctx, meetTime+rand.N(500*time.Millisecond)); err != nil {
 		return err
@@ -105,8 +111,8 @@ func (r *round) killAndWait(ctx context.Context, victim *child, taken *stopwatch
 	return r.settled(ctx, []string{"q0"}, r.o.Held)
 }
 
-// idle measures what nodes without work ask of Redis: one alone, which is the
-// sweeper, and how much a second one adds.
+// idle measures the load that nodes without work put on Redis. It first measures a single node, which is the
+// sweeper, and then how much a second node adds.
 func idle(ctx context.Context, r *round) (found []outcome, err error) {
 	s := spec{Redis: r.address, Prefix: r.o.Prefix, Nodes: 1, Workers: 10, Queues: r.queues()}
 	var before demand
@@ -129,15 +135,15 @@ func idle(ctx context.Context, r *round) (found []outcome, err error) {
 	return found, nil
 }
 
-// demand is what Redis is asked each second, or unknown.
+// demand is the load on Redis per second. A field is unknown if Redis does not count it.
 type demand struct{ reads, commands float64 }
 
-// demand watches so many nodes for a while.
+// demand waits until the given number of nodes is running, and then measures their load for Options.Watch.
 func (r *round) demand(ctx context.Context, nodes int) (d demand, err error) {
 	if err := r.waitForNodes(ctx, nodes, true); err != nil {
 		return d, err
 	}
-	if err := pause(ctx, min(2*time.Second, r.o.Watch)); err != nil { // the start is over then
+	if err := pause(ctx, min(2*time.Second, r.o.Watch)); err != nil { // let the nodes finish their start-up work
 		return d, err
 	}
 	before, err := r.read(ctx)
@@ -157,7 +163,7 @@ func (r *round) demand(ctx context.Context, nodes int) (d demand, err error) {
 	seconds := after.at.Sub(before.at).Seconds()
 	d = demand{unknown, unknown}
 	if after.reads != unknown {
-		d.reads = (after.reads - before.reads - 1) / seconds // one was the second reading
+		d.reads = (after.reads - before.reads - 1) / seconds // one read was the bench's own second INFO
 	}
 	if after.commands != unknown {
 		d.commands = (after.commands - before.commands) / seconds
@@ -165,7 +171,7 @@ func (r *round) demand(ctx context.Context, nodes int) (d demand, err error) {
 	return d, nil
 }
 
-// beyond is how much more is asked than before.
+// beyond returns two outcomes, for calls and for commands, that say by how much d exceeds before.
 func (d demand) beyond(before demand, variant, label string) []outcome {
 	reads := outcome{variant: variant, label: label, unit: "calls/s", better: Lower, value: max(d.reads-before.reads, 0)}
 	commands := outcome{

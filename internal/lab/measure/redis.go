@@ -19,21 +19,27 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Besides speed, a bench reports what each job costs Redis in CPU time, commands and memory, because Redis is the
+// part that all nodes share. A reading is a snapshot of the counters in Redis's INFO, and a cost is the difference
+// between two readings, divided by the jobs. Some servers lack some counters, so each value may be unknown.
+//
+// The end of the file removes the keys of a bench, which happens after each run.
+
 // unknown is the value of a counter that this Redis does not have.
 const unknown = -1
 
-// reading is what Redis has spent since its start, by INFO.
+// reading is what Redis has spent since its start, according to INFO.
 type reading struct {
 	at       time.Time
-	cpu      float64 // seconds of user and system, or unknown
-	commands float64 // those inside of scripts too, INFO left out, or unknown
-	reads    float64 // of sockets, or unknown
+	cpu      float64 // seconds of user and system time, or unknown
+	commands float64 // including those inside scripts, but not INFO; or unknown
+	reads    float64 // reads from sockets, or unknown
 	memory   float64 // bytes in use, or unknown
-	pending  float64 // values that a thread of Redis has yet to free
-	others   float64 // masters in this sum besides the first
+	pending  float64 // deleted values that Redis has yet to free in the background
+	others   float64 // how many further masters were added to this reading
 }
 
-// read asks for a reading.
+// read takes a reading of the measured system. On a Redis Cluster it returns the sum over all masters.
 func (b *bench) read(ctx context.Context) (reading, error) {
 	if s, ok := b.o.System.(Storage); ok {
 		return readStorage(ctx, s)
@@ -60,7 +66,7 @@ func (r reading) plus(o reading) reading {
 	return reading{r.at, add(r.cpu, o.cpu), add(r.commands, o.commands), add(r.reads, o.reads), add(r.memory, o.memory), r.pending + o.pending, r.others + 1}
 }
 
-// onMasters asks each master of a cluster, or the only server.
+// onMasters calls ask for each master of a Redis Cluster, or once for a single server.
 func onMasters[T any](ctx context.Context, rdb store.Conn, ask func(context.Context, store.Conn) (T, error)) (values []T, err error) {
 	all, err := store.OnMasters(ctx, store.New(rdb, ""), func(m *store.Store) (T, error) { return ask(ctx, m.Redis) })
 	for _, m := range all {
@@ -103,7 +109,7 @@ func parseReading(text string, at time.Time) reading {
 	return r
 }
 
-// info is INFO by name.
+// info holds the fields of INFO by name.
 type info map[string]string
 
 func fields(text string) info {
@@ -124,8 +130,8 @@ func (f info) number(name string) float64 {
 	return n
 }
 
-// cost is what each job cost between two readings. The second reading itself is one
-// read on each master, which does not count.
+// cost returns what each job cost between the readings r and until. It subtracts one read for each master, because
+// taking the second reading is itself a read.
 func (r reading) cost(until reading, jobs int) Cost {
 	each := func(from, to, less float64, scale float64) float64 {
 		if from == unknown || to == unknown || jobs == 0 {
@@ -140,9 +146,9 @@ func (r reading) cost(until reading, jobs int) Cost {
 	}
 }
 
-// calm waits until Redis has freed removed values, which its own thread does later.
-// Then it reads until two readings in a row have the same memory, to a hundredth of a
-// percent. After ten readings it gives up.
+// calm returns a reading once the memory of Redis has settled. It first waits until Redis has freed deleted values,
+// which a background thread does with some delay. Then it reads until two readings in a row agree within 0.01%.
+// After ten tries it returns the last reading.
 func (b *bench) calm(ctx context.Context) (reading, error) {
 	deadline := time.Now().Add(patience)
 	last := reading{memory: unknown}
@@ -170,7 +176,7 @@ func (b *bench) calm(ctx context.Context) (reading, error) {
 	return last, nil
 }
 
-// describe asks which Redis is measured.
+// describe returns the version and the settings of the Redis that is measured.
 func describe(ctx context.Context, rdb store.Conn, jobs *queue.Client, address string) (Server, error) {
 	s, err := jobs.Store().Server(ctx)
 	if err != nil {
@@ -232,7 +238,7 @@ func sweepOnce(ctx context.Context, rdb store.Conn, prefix string) (gone int64, 
 		if err != nil {
 			return gone, fmt.Errorf("look for the keys of the bench: %w", err)
 		}
-		byTag := map[string][]string{} // a cluster takes one slot in a command
+		byTag := map[string][]string{} // on a cluster, all keys of a command must share a hash slot
 		for _, key := range keys {
 			tag := key[:strings.IndexByte(key, '}')+1]
 			byTag[tag] = append(byTag[tag], key)
@@ -249,7 +255,7 @@ func sweepOnce(ctx context.Context, rdb store.Conn, prefix string) (gone int64, 
 	}
 }
 
-// sweep removes the keys of a run, also after the end of ctx.
+// sweep removes the keys of a run. It does so even if ctx has ended, so that Ctrl-C leaves nothing behind.
 func (b *bench) sweep(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()

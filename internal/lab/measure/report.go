@@ -14,9 +14,14 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
+// A Report is what "kelpie bench --json" prints, so users' scripts depend on the JSON names here. Each run of a
+// measure gives outcomes, and fold combines the outcomes of all runs into a Measure with its median and
+// percentiles. The report also describes the machine and the Redis, because figures cannot be compared without
+// them.
+
 // Report is the result of a bench, and what it ran on.
 type Report struct {
-	At       time.Time `json:"at"`     // begin, UTC
+	At       time.Time `json:"at"`     // when the bench began, in UTC
 	Took     float64   `json:"took_s"` // seconds
 	Kelpie   string    `json:"kelpie"` // version
 	Machine  Machine   `json:"machine"`
@@ -30,8 +35,8 @@ type Report struct {
 type Machine struct {
 	OS     string `json:"os"`
 	Arch   string `json:"arch"`
-	CPU    string `json:"cpu"`    // model, "" if unknown
-	Cores  int    `json:"cores"`  // that this process may use
+	CPU    string `json:"cpu"`    // the model; "" if unknown
+	Cores  int    `json:"cores"`  // how many this process may use
 	Memory int64  `json:"memory"` // bytes, 0 if unknown
 	Go     string `json:"go"`
 	// Stolen is the share of the cores' time, 0 to 1, that a hypervisor gave to other
@@ -46,11 +51,11 @@ type Server struct {
 	AOF       bool   `json:"aof"`
 	Fsync     string `json:"fsync"`     // appendfsync; "" where it cannot be read
 	RDB       bool   `json:"rdb"`       // snapshots are taken
-	Save      string `json:"save"`      // their rule; "" if none, or where it cannot be read
+	Save      string `json:"save"`      // the rule for snapshots; "" if there is none or it cannot be read
 	MaxBytes  int64  `json:"maxmemory"` // 0: none
 	Policy    string `json:"policy"`    // maxmemory-policy
 	Replicas  int    `json:"replicas"`
-	Masters   int    `json:"masters,omitempty"` // of a Redis Cluster
+	Masters   int    `json:"masters,omitempty"` // only for a Redis Cluster
 	Embedded  bool   `json:"embedded"`          // a miniredis: its figures mean nothing
 	SameHost  bool   `json:"same_host"`         // reached by loopback or a Unix socket: it shares the cores with the bench
 	IOThreads int    `json:"io_threads"`        // 0 where it cannot be read
@@ -62,30 +67,32 @@ const (
 	Lower  = "lower"
 )
 
-// Measure is one figure of a bench. A measure of several figures, such as limit
-// and memory, is several Measures of one Name.
+// Measure is one figure of a bench. A measure that gives several figures, such as limit or memory, appears as
+// several Measures with the same Name.
 type Measure struct {
-	Name    string `json:"name"`    // of the Catalogue
-	Variant string `json:"variant"` // which of its figures, such as "waiting"; "" if it has one
+	Name    string `json:"name"`    // its name in Catalogue
+	Variant string `json:"variant"` // which of several figures this is, such as "waiting"; else ""
 	Label   string `json:"label"`   // for people, with what was varied: "drain, 1 process, 100 workers"
 	Unit    string `json:"unit"`    // jobs/s, ms, bytes/job, calls/s
 	Better  string `json:"better"`  // Higher or Lower
 
-	Runs   []float64 `json:"runs"` // one value a run; for times the 99th percentile of the run, see Of
-	Of     string    `json:"of"`   // what each of Runs is of many samples: "p99", "last"; "" if there is one only
+	Runs   []float64 `json:"runs"` // one value for each run
+	Of     string    `json:"of"`   // if a run has many samples, which one is in Runs: "p99" or "last"; else ""
 	Median float64   `json:"median"`
 	Min    float64   `json:"min"`
 	Max    float64   `json:"max"`
 
-	Times *Times `json:"times,omitempty"` // of all runs together; of enqueue* and limit those of single calls
-	Cost  *Cost  `json:"cost,omitempty"`  // what it cost Redis, for what moves jobs
+	Times *Times `json:"times,omitempty"` // over all runs; for enqueue* and limit, the times of single calls
+	Cost  *Cost  `json:"cost,omitempty"`  // what the jobs cost Redis; nil if that was not measured
 
-	Jobs     int      `json:"jobs"`            // accepted in the runs that counted
-	Exact    bool     `json:"exact"`           // every accepted job was delivered once, and never early, in every run (recovery: once by those that were not killed)
+	Jobs int `json:"jobs"` // the jobs accepted in all runs except the warm-up
+	// Exact says that in every run each accepted job was delivered once, and never early. The measure recovery
+	// does not count the start on the killed node.
+	Exact    bool     `json:"exact"`
 	Lost     int      `json:"lost"`            // accepted and never delivered
 	Repeated int      `json:"repeated"`        // delivered more than once, or never enqueued
 	Early    int      `json:"early"`           // started before they were due
-	Notes    []string `json:"notes,omitempty"` // sentences, on what the figure does not say by itself
+	Notes    []string `json:"notes,omitempty"` // sentences that qualify the figure
 }
 
 // Times are percentiles in ms, from an HdrHistogram.
@@ -100,14 +107,15 @@ type Times struct {
 	Max     float64 `json:"max"`
 }
 
-// Cost is what Redis spent, medians of the runs.
+// Cost is what Redis spent on the jobs, as medians of the runs. A field is negative if Redis does not report its
+// counter.
 type Cost struct {
-	CPU      float64 `json:"cpu_s_per_100k"`   // CPU seconds per 100,000 jobs (used_cpu_user and used_cpu_sys); negative where Redis does not tell
-	Commands float64 `json:"commands_per_job"` // all that ran, those inside of scripts too (commandstats); negative where Redis does not tell
-	Reads    float64 `json:"reads_per_job"`    // reads of sockets (total_reads_processed), the round trips; negative where Redis does not tell
+	CPU      float64 `json:"cpu_s_per_100k"`   // CPU seconds per 100,000 jobs (used_cpu_user and used_cpu_sys)
+	Commands float64 `json:"commands_per_job"` // all commands, including those inside scripts (commandstats)
+	Reads    float64 `json:"reads_per_job"`    // reads from sockets (total_reads_processed), about the round trips
 }
 
-// exact returns ErrLost if a measure lost or repeated jobs.
+// exact returns ErrLost if any measure lost a job, repeated it, or started it early.
 func (r *Report) exact() error {
 	var faults []error
 	for _, m := range r.Measures {
@@ -126,8 +134,8 @@ type outcome struct {
 	variant, label, unit, better, of string
 
 	value   float64
-	warmup  bool   // neither value, times nor cost count
-	missing string // why the value is unknown; empty: it is known
+	warmup  bool   // from a warm-up, so value, times and cost are ignored
+	missing string // why the value is unknown; "" if it is known
 	times   *hdrhistogram.Histogram
 	cost    *Cost
 	found   verdict
@@ -135,7 +143,7 @@ type outcome struct {
 	notes   []string
 }
 
-// fold makes the figures of a measure from the outcomes of its runs.
+// fold combines the outcomes of a measure's runs into one Measure for each variant.
 func fold(name string, runs [][]outcome) []Measure {
 	var order []string
 	byVariant := map[string][]outcome{}
@@ -156,7 +164,8 @@ func fold(name string, runs [][]outcome) []Measure {
 	return measures
 }
 
-// foldOne makes one figure. A warm-up run counts only if a job went wrong.
+// foldOne combines the outcomes of one variant. A warm-up adds nothing to the figures, but its lost, repeated and
+// early jobs do count.
 func foldOne(name string, runs []outcome) Measure {
 	last := runs[len(runs)-1]
 	m := Measure{
@@ -202,7 +211,7 @@ func foldOne(name string, runs []outcome) Measure {
 	return m
 }
 
-// medianCost is the median of each part, nil of none.
+// medianCost returns the median of each field, or nil if there are no costs.
 func medianCost(all []Cost) *Cost {
 	if len(all) == 0 {
 		return nil
@@ -227,13 +236,13 @@ const longest = int64(15 * time.Minute / time.Microsecond)
 // newTimes returns an empty histogram of µs, exact to three digits.
 func newTimes() *hdrhistogram.Histogram { return hdrhistogram.New(1, longest, 3) }
 
-// record adds a time. A negative one, from clocks that differ by some µs, counts as
+// record adds a time to a histogram. A negative time, which comes from clocks that differ by some µs, counts as
 // zero.
 func record(h *hdrhistogram.Histogram, d time.Duration) {
-	_ = h.RecordValue(min(max(d.Microseconds(), 0), longest)) // it is in range
+	_ = h.RecordValue(min(max(d.Microseconds(), 0), longest)) // cannot fail, because the value is clamped
 }
 
-// timer records times of many goroutines.
+// timer is a histogram that many goroutines can add times to.
 type timer struct {
 	mu sync.Mutex
 	h  *hdrhistogram.Histogram
@@ -260,7 +269,7 @@ func percentiles(h *hdrhistogram.Histogram) *Times {
 
 func millis(us int64) float64 { return float64(us) / 1000 }
 
-// Median of some numbers, 0 of none.
+// Median returns the median of the numbers, or 0 if there are none.
 func Median(all []float64) float64 {
 	if len(all) == 0 {
 		return 0
@@ -281,7 +290,8 @@ func ThisMachine() Machine {
 	}
 }
 
-// procValue returns the first value of a name in a file of /proc, "" without Linux.
+// procValue returns the first value with the given name in a file of /proc. It returns "" on systems other than
+// Linux.
 func procValue(path, name string) string {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -301,8 +311,8 @@ func kilobytes(s string) int64 {
 	return n << 10
 }
 
-// processors is the time that the processors of this machine have counted since its
-// start, in ticks of Linux. It is zero elsewhere.
+// processors holds the CPU time of this machine since it booted, in clock ticks: the total, and the part that a
+// hypervisor gave to other virtual machines. Both are zero on systems other than Linux.
 type processors struct{ all, stolen int64 }
 
 func readProcessors() processors {
@@ -310,8 +320,8 @@ func readProcessors() processors {
 	return parseProcessors(string(text))
 }
 
-// parseProcessors reads the first line of /proc/stat: cpu user nice system idle
-// iowait irq softirq steal, and times that are part of these.
+// parseProcessors reads the first line of /proc/stat, whose fields are: cpu user nice system idle iowait irq
+// softirq steal. It ignores further fields, because their times are included in these.
 func parseProcessors(text string) (p processors) {
 	line, _, _ := strings.Cut(text, "\n")
 	f := strings.Fields(line)
@@ -325,7 +335,7 @@ func parseProcessors(text string) (p processors) {
 	return p
 }
 
-// stolenSince is the share of their time that went to other virtual machines.
+// stolenSince returns the share of the CPU time since before that went to other virtual machines.
 func (p processors) stolenSince(before processors) float64 {
 	if p.all <= before.all {
 		return 0

@@ -19,18 +19,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// rttProxy is a proxy to Redis on loopback that delays each reply. It does not limit
-// throughput. The whole delay is on the way back, because two halves would wait for a
-// timer twice.
+// rttProxy makes a nearby Redis look distant. A bench often runs against a Redis on the same machine, whereas in
+// production each call crosses a network. With Options.RTT, the measured calls go through this TCP proxy on
+// loopback, which holds back each reply for that time.
+//
+// The proxy does not limit throughput, because it keeps reading while earlier replies wait. It adds the whole delay
+// on the way back, because two halves would suffer a timer's inaccuracy twice.
 type rttProxy struct {
 	delay    time.Duration // added to each round trip
-	own      atomic.Int64  // ns that the proxy itself takes; see calibrate
-	network  string        // of Redis
+	own      atomic.Int64  // the proxy's own overhead in ns; see calibrate
+	network  string        // network and addr locate Redis
 	addr     string
 	listener net.Listener
 }
 
-// newRTTProxy listens; run serves.
+// newRTTProxy returns a proxy that listens on a free port. It forwards connections only after run is called.
 func newRTTProxy(address string, delay time.Duration) (*rttProxy, error) {
 	network, addrs, err := queue.Endpoints(address)
 	if err != nil {
@@ -43,11 +46,11 @@ func newRTTProxy(address string, delay time.Duration) (*rttProxy, error) {
 	return &rttProxy{delay: delay, network: network, addr: addrs[0], listener: l}, nil
 }
 
-// through returns the address with the proxy in place of the server.
+// through returns the Redis URL address, changed so that it leads to the proxy instead of the server.
 func (p *rttProxy) through(address string) (string, error) {
 	u, err := url.Parse(address)
 	if err != nil {
-		return "", errors.New("the address cannot be read") // err would repeat a password
+		return "", errors.New("the address cannot be read") // err could reveal a password
 	}
 	q := u.Query()
 	switch u.Scheme {
@@ -79,15 +82,15 @@ func (p *rttProxy) run(ctx context.Context) {
 			return
 		}
 		if err != nil { // such as too many open files
-			_ = pause(ctx, 10*time.Millisecond) // its error comes again with Accept
+			_ = pause(ctx, 10*time.Millisecond) // if ctx has ended, the next round notices it
 			continue
 		}
 		links.Go(func() { p.serve(ctx, client) })
 	}
 }
 
-// calibrate measures how much longer round trips are through the proxy, and shortens
-// the delay by the excess. far leads through the proxy, near does not.
+// calibrate measures the overhead of the proxy itself, and subtracts it from the delay, so that a round trip grows
+// by just the requested time. The client far goes through the proxy, and near does not.
 func (p *rttProxy) calibrate(ctx context.Context, far, near redis.UniversalClient) error {
 	const trips = 101
 	var took [2][]time.Duration
@@ -118,13 +121,14 @@ func (p *rttProxy) serve(ctx context.Context, client net.Conn) {
 	defer context.AfterFunc(ctx, func() { client.Close(); server.Close() })()
 	var lanes sync.WaitGroup
 	lanes.Go(func() {
-		_, _ = io.Copy(struct{ io.Writer }{server}, struct{ io.Reader }{client}) // an end of either ends both
+		// An error ends the connection just as EOF does.
+		_, _ = io.Copy(struct{ io.Writer }{server}, struct{ io.Reader }{client})
 		hangUp(server)
 	})
 	held := make(chan chunk, 1024)
 	lanes.Go(func() { p.hold(server, held) })
 	p.release(client, held)
-	client.Close() // also where the server ended first
+	client.Close() // necessary if the server ended first
 	server.Close()
 	for range held { //nolint:revive // what nobody takes any more, until hold has ended
 	}
@@ -137,7 +141,7 @@ type chunk struct {
 	due   time.Time
 }
 
-// hold reads chunks and sets their times.
+// hold reads the replies of Redis in chunks, and gives each chunk the time at which it may be forwarded.
 func (p *rttProxy) hold(from net.Conn, to chan<- chunk) {
 	defer close(to)
 	buf := make([]byte, 64<<10)
@@ -152,10 +156,10 @@ func (p *rttProxy) hold(from net.Conn, to chan<- chunk) {
 	}
 }
 
-// release writes each chunk at its time.
+// release writes each chunk to the client when its time has come.
 func (p *rttProxy) release(to net.Conn, from <-chan chunk) {
 	for p := range from {
-		precisetimer.SleepUntil(p.due) // bounded by the delay
+		precisetimer.SleepUntil(p.due) // never sleeps longer than the delay
 		if _, err := to.Write(p.bytes); err != nil {
 			return
 		}
@@ -165,6 +169,6 @@ func (p *rttProxy) release(to net.Conn, from <-chan chunk) {
 // hangUp tells a server that the client sends no more.
 func hangUp(c net.Conn) {
 	if half, ok := c.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite() // closed already is as good
+		_ = half.CloseWrite() // an error means that it is closed already
 	}
 }

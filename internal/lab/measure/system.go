@@ -10,6 +10,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A comparison of Kelpie with other job systems is fair only if all of them run the same benchmark code. So
+// test/bench/peers wraps each other system in the small interface System, and passes it to Run. The measures are
+// written for Kelpie's requests and jobs, and otherSystem translates these for the other system.
+
 // System is another job system. The measures enqueue-single, enqueue, enqueue-bulk,
 // drain, drain-json, flow, trickle, pickup, lateness and memory (of waiting and delayed
 // jobs) run on it in the same way as on Kelpie. It must be safe for concurrent use.
@@ -29,7 +33,8 @@ type Job struct {
 	Due     time.Time // zero: now
 }
 
-// Storage is what a System has besides if it keeps its jobs outside of Redis.
+// Storage is implemented by a System that keeps its jobs outside Redis. The bench then asks the Storage for its
+// cost and to clean up, instead of asking Redis.
 type Storage interface {
 	Usage(context.Context) (Usage, error)
 	Clear(context.Context) error // removes all jobs
@@ -37,8 +42,8 @@ type Storage interface {
 
 // Usage is what a Storage has spent since its start.
 type Usage struct {
-	CPU   float64 // seconds
-	Bytes float64 // that the jobs take
+	CPU   float64 // CPU time in seconds
+	Bytes float64 // the space that the jobs take
 }
 
 // otherSystem translates between a System and the measures, which work with the
@@ -46,7 +51,7 @@ type Usage struct {
 type otherSystem struct {
 	System
 	mu  sync.Mutex
-	due map[int]time.Time // by number, of delayed jobs
+	due map[int]time.Time // the due times of delayed jobs, by job number
 }
 
 // enqueue stores the jobs of some requests.
@@ -72,7 +77,7 @@ func (s *otherSystem) work(ctx context.Context, workers int, h handler) error {
 		s.mu.Lock()
 		job.DueAt = s.due[numberIn(payload, math.MaxInt)]
 		s.mu.Unlock()
-		job.Fence = math.MaxInt64 // only Kelpie has one
+		job.Fence = math.MaxInt64 // only Kelpie has fences; this value never makes a job look early
 		_ = h(ctx, job)
 	})
 	if err == nil && ctx.Err() == nil {

@@ -16,20 +16,26 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// kindName is the kind of every job here.
+// The three measures "enqueue-single", "enqueue" and "enqueue-bulk" answer how many jobs a second producers can
+// store. The measure "limit" gives the yardstick for them: what the same Redis manages without Kelpie.
+//
+// The second half of the file has the helpers that most measures share. They number and enqueue jobs, run them, and
+// wait until they have completed.
+
+// kindName is the kind of every job in a bench.
 const kindName = "bench"
 
-// threeWrites is what the plainest job queue would do for each job.
+// threeWrites is a script that does the least that any job queue would do to store a job.
 var threeWrites = redis.NewScript(`
 redis.call('ZADD', KEYS[1], ARGV[2], ARGV[1])
 redis.call('HSET', KEYS[2], ARGV[1], ARGV[3])
 redis.call('LPUSH', KEYS[3], ARGV[1])
 return 1`)
 
-// pipelineSize is how many commands a pipeline of limit has.
+// pipelineSize is how many commands the measure "limit" sends in one pipeline.
 const pipelineSize = 16
 
-// limit measures Redis and the way to it, without Kelpie.
+// limit measures what Redis and the network can do without Kelpie.
 func limit(ctx context.Context, r *round) ([]outcome, error) {
 	load := func(ctx context.Context, master store.Conn) (string, error) {
 		return threeWrites.Load(ctx, master).Result()
@@ -76,7 +82,7 @@ func (r *round) scripts(ctx context.Context, from, n int) error {
 	return err
 }
 
-// sender sends n items from number from on with one call.
+// sender sends n items in one call. They get consecutive numbers, beginning at from.
 type sender func(ctx context.Context, from, n int) error
 
 // throughput measures how many items a second sendAll sends, and what they cost.
@@ -94,8 +100,8 @@ func (r *round) throughput(ctx context.Context, step string, items, callers, eac
 	return outcome{unit: "jobs/s", better: Higher, value: float64(items) / took.Seconds(), times: calls.h, cost: &cost}, err
 }
 
-// sendAll lets so many callers send all items, each some at a time. It returns the time of
-// the whole and those of the calls. Each caller gets a sender of its own.
+// sendAll sends all items from the given number of concurrent callers. Each caller gets its own sender. The
+// parameter each is the number of items in one call. sendAll returns the total time, and the times of the calls.
 func (r *round) sendAll(ctx context.Context, step string, items, callers, each int, newSender func() sender) (time.Duration, *timer, error) {
 	var next atomic.Int64
 	calls := newTimer()
@@ -130,8 +136,8 @@ func enqueueBulk(ctx context.Context, r *round) ([]outcome, error) {
 	return r.enqueue(ctx, fmt.Sprintf("enqueue, one caller, %d at a time", r.o.Batch), r.count(r.o.Jobs), 1, r.o.Batch)
 }
 
-// enqueue measures how fast so many callers enqueue the jobs, each some at a time.
-// Then it has all of them delivered.
+// enqueue measures how fast the given number of callers can enqueue the jobs. The parameter each is the
+// number of jobs in one call. Afterwards enqueue runs all jobs, to check that none was lost.
 func (r *round) enqueue(ctx context.Context, label string, jobs, callers, each int) ([]outcome, error) {
 	l, queues := newLedger(r.o.Backlog+jobs), []string{"q0"}
 	if err := r.fill(ctx, l, 0, r.o.Backlog, spread(queues, queue.JobOptions{})); err != nil {
@@ -169,7 +175,8 @@ func (r *round) requests(n int, options func(n int) queue.JobOptions) []queue.Re
 	return all
 }
 
-// send numbers the jobs from from on, and enqueues them with one call.
+// send gives the requests consecutive numbers, beginning at from, and enqueues them in one call. It records the
+// accepted numbers in the ledger.
 func (r *round) send(ctx context.Context, client *queue.Client, l *ledger, requests []queue.Request, from int) (err error) {
 	for i := range requests {
 		if r.o.Unique && requests[i].Delay == 0 {
@@ -202,7 +209,8 @@ func (r *round) send(ctx context.Context, client *queue.Client, l *ledger, reque
 	return nil
 }
 
-// fill enqueues the jobs from number from on, in bulk and straight to Redis.
+// fill enqueues n jobs to prepare a measure, with numbers beginning at from. It sends them in bulk, and bypasses
+// the proxy of Options.RTT.
 func (r *round) fill(ctx context.Context, l *ledger, from, n int, options func(n int) queue.JobOptions) error {
 	var done atomic.Int64
 	defer r.progress.step("fill", n, func() int { return int(done.Load()) })()
@@ -218,7 +226,7 @@ func (r *round) fill(ctx context.Context, l *ledger, from, n int, options func(n
 	return nil
 }
 
-// spread gives the jobs to some queues in turn.
+// spread returns a function that gives job n the options o and one of the queues, in turn.
 func spread(queues []string, o queue.JobOptions) func(int) queue.JobOptions {
 	return func(n int) queue.JobOptions {
 		o := o
@@ -227,7 +235,8 @@ func spread(queues []string, o queue.JobOptions) func(int) queue.JobOptions {
 	}
 }
 
-// deliver runs every job of a ledger in this process, straight from Redis.
+// deliver runs all jobs of a ledger on a node in this process. It is not measured, so it bypasses the proxy of
+// Options.RTT.
 func (r *round) deliver(ctx context.Context, l *ledger, queues []string) error {
 	s := spec{Redis: r.o.Redis, Prefix: r.o.Prefix, Name: "deliver", Nodes: 1, Workers: 100, Queues: queues, Gossip: "off"}
 	w, err := startWorkers(ctx, s, l.handle, r.other, r.fail)
@@ -245,8 +254,8 @@ func (r *round) deliver(ctx context.Context, l *ledger, queues []string) error {
 	return errors.Join(err, w.stop())
 }
 
-// await waits for a mark of a ledger. It also returns when no handler has started for
-// a while: the missing jobs are lost then, and the ledger says so.
+// await waits until reached is closed. It also returns, without an error, if no handler has started for r.quiet.
+// The missing jobs are then lost, which the ledger reports.
 func (r *round) await(ctx context.Context, l *ledger, reached <-chan struct{}) error {
 	return awaitFor(ctx, l, reached, r.quiet)
 }
@@ -272,7 +281,7 @@ func awaitFor(ctx context.Context, l *ledger, reached <-chan struct{}, quiet tim
 	return nil
 }
 
-// settled waits until so many jobs are completed.
+// settled waits until Redis has counted the given number of jobs as completed.
 func (r *round) settled(ctx context.Context, queues []string, jobs int) error {
 	deadline := time.Now().Add(patience)
 	for {
@@ -289,7 +298,8 @@ func (r *round) settled(ctx context.Context, queues []string, jobs int) error {
 	}
 }
 
-// completed counts the completed jobs, of so many that were started.
+// completed returns how many jobs have completed. For another system it computes that from jobs, the number that
+// was started.
 func (r *round) completed(ctx context.Context, queues []string, jobs int) (n int, err error) {
 	if r.other != nil {
 		left, err := r.other.Unfinished(ctx)

@@ -10,8 +10,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Many applications never fill a queue. Their jobs arrive one by one from many processes, so nothing can be
+// batched, and the cost of a job can differ much from that under full load. The measure "trickle" shows this case.
+// Ten child processes each enqueue 20 jobs a second for one node, and the result is the CPU time that Redis spends
+// on each job.
+
 const (
-	producers  = 10
+	producers  = 10                    // the average time between two jobs of a producer
 	trickleGap = 50 * time.Millisecond // between two jobs of a producer, on average
 )
 
@@ -20,7 +25,7 @@ func trickle(ctx context.Context, r *round) (_ []outcome, err error) {
 	each := 1 + int(r.o.Watch/trickleGap) // the first job opens the connection and does not count
 	l := newLedger(producers * each)
 	for n := range l.starts {
-		l.accept(n) // a failed enqueue ends the run
+		l.accept(n) // accepted in advance, because a failed enqueue ends the run anyway
 	}
 	s := spec{Redis: r.address, Prefix: r.o.Prefix, Name: "trickle", Nodes: 1, Workers: 10, Queues: []string{"q0"}, Gossip: "off"}
 	node, err := startWorkers(ctx, s, l.handle, r.other, r.fail)
@@ -59,8 +64,8 @@ func trickle(ctx context.Context, r *round) (_ []outcome, err error) {
 	return []outcome{o}, err
 }
 
-// readAfter takes a reading when so many handlers have started, and their results have had
-// time to arrive. Asking Redis for the results would add to the cost.
+// readAfter takes a reading once the given number of handlers has started and their results have had time to reach
+// Redis. It does not ask Redis whether they have, because those calls would add to the measured cost.
 func (r *round) readAfter(ctx context.Context, l *ledger, handlers int) (reading, error) {
 	if err := errors.Join(r.await(ctx, l, l.reach(handlers)), pause(ctx, 100*time.Millisecond+r.o.RTT)); err != nil {
 		return reading{}, err
@@ -70,11 +75,12 @@ func (r *round) readAfter(ctx context.Context, l *ledger, handlers int) (reading
 
 // production says which jobs a producer enqueues.
 type production struct {
-	From, Jobs int // the first number, and how many
+	From, Jobs int // the number of the first job, and how many jobs there are
 	Payload    int // bytes
 }
 
-// startProducer enqueues the first job at once, and the others after begin.
+// startProducer starts the producer of a child process. It enqueues its first job at once, and the other jobs after
+// begin is called.
 func (t *task) startProducer(ctx context.Context, other *otherSystem, fail func(error)) *local {
 	ctx, cancel := context.WithCancel(ctx)
 	begin := make(chan struct{})

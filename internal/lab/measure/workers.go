@@ -20,13 +20,20 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Most measures need nodes that run their jobs. These can run inside the bench's own process, or in child
+// processes, for example so that the bench can kill one. The interface workers hides that difference.
+//
+// A child process runs Work, and talks to the bench in JSON over a Unix socket. The bench sends a task, and later
+// "true" to let it begin. Every 5 ms the child reports how many handlers it has started. When the bench closes its
+// side of the socket, the child stops, and sends a last message that says how often each job has started.
+
 // spec says which nodes to run in one process.
 type spec struct {
 	Redis   string
 	Prefix  string
 	Name    string // the nodes are called <Name>-<number>
 	Nodes   int
-	Workers int // of all of them
+	Workers int // the slots of all these nodes together
 	Queues  []string
 	Gossip  string // as in node.Config
 }
@@ -34,16 +41,16 @@ type spec struct {
 // handler is what a job does.
 type handler func(context.Context, *queue.Job[[]byte]) error
 
-// workers are nodes in this process or in a child process.
+// workers are nodes that run in this process or in child processes.
 type workers interface {
-	begin() error // lets workers of other systems take jobs; nodes wait for a queue to be resumed
-	stop() error  // lets them finish what they have taken, and returns when they have ended
+	begin() error // lets another system's workers take jobs; Kelpie's nodes wait for a resume instead
+	stop() error  // lets them finish their jobs, and waits until they have ended
 }
 
-// local are workers in this process.
+// local implements workers for nodes in this process.
 type local struct {
 	cancel  context.CancelFunc
-	start   func() // for begin
+	start   func() // called by begin
 	running sync.WaitGroup
 
 	mu  sync.Mutex
@@ -52,14 +59,15 @@ type local struct {
 
 func (w *local) begin() error { w.start(); return nil }
 
-// stop may be called twice.
+// stop ends the workers and waits for them. It may be called twice.
 func (w *local) stop() error {
 	w.cancel()
 	w.running.Wait()
 	return w.err
 }
 
-// run keeps the error of do, and reports one that comes before stop.
+// run calls do, and keeps its error for stop. If do fails before stop was called, run also passes the error to
+// fail.
 func (w *local) run(ctx context.Context, name string, fail func(error), do func(context.Context) error) {
 	err := do(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -71,8 +79,8 @@ func (w *local) run(ctx context.Context, name string, fail func(error), do func(
 	w.err = errors.Join(w.err, err)
 }
 
-// startWorkers starts workers in this process. fail is called if one ends before
-// stop.
+// startWorkers starts workers in this process. It calls fail if one of them ends with an error before stop is
+// called.
 func startWorkers(ctx context.Context, s spec, h handler, other *otherSystem, fail func(error)) (*local, error) {
 	running, cancel := context.WithCancel(ctx)
 	w := &local{cancel: cancel, start: func() {}}
@@ -99,7 +107,7 @@ func startWorkers(ctx context.Context, s spec, h handler, other *otherSystem, fa
 	return w, nil
 }
 
-// node returns node i.
+// node creates node i of the spec, with its share of the slots.
 func (s spec) node(i int, h handler) (*node.Node, error) {
 	share := s.Workers / s.Nodes
 	if i < s.Workers%s.Nodes {
@@ -119,8 +127,8 @@ func (s spec) node(i int, h handler) (*node.Node, error) {
 	return n, err
 }
 
-// waitForNodes waits until so many nodes are registered, one of them is the sweeper,
-// and all know each other if they gossip.
+// waitForNodes waits until the given number of nodes is registered and one of them is the sweeper. With gossip, it
+// also waits until all of them know each other.
 func (r *round) waitForNodes(ctx context.Context, nodes int, gossip bool) error {
 	defer r.progress.step("start nodes", 0, func() int { return 0 })()
 	if r.other != nil {
@@ -159,34 +167,34 @@ func together(all []queue.NodeInfo, nodes int, gossip bool) bool {
 // task is what a child process does.
 type task struct {
 	spec
-	Jobs   int  // numbers of the ledger
+	Jobs   int  // how many job numbers the ledger needs
 	Hold   bool // handlers run until the process is killed
 	Decode bool // handlers decode JSON
 
-	Produce *production // it enqueues jobs, and has no workers
+	Produce *production // if set, the process enqueues jobs and runs no workers
 }
 
 // message is what a child process sends, as JSON.
 type message struct {
-	Started int64  `json:",omitempty"` // handlers since the last
-	Over    bool   `json:",omitempty"` // the last, with the rest
+	Started int64  `json:",omitempty"` // handlers started since the previous message
+	Over    bool   `json:",omitempty"` // this is the last message, which has the fields below
 	Tally   []byte `json:",omitempty"`
 	Unknown int64  `json:",omitempty"`
-	Err     string `json:",omitempty"` // how its workers ended
+	Err     string `json:",omitempty"` // the error with which the workers ended
 }
 
-// child is a process with workers. It ends when its connection does.
+// child is the bench's handle on a child process. The process ends when its connection is closed.
 type child struct {
 	process *process.Child
 	conn    net.Conn
-	killed  atomic.Bool   // it may end
+	killed  atomic.Bool   // the bench has killed it, so its end is no error
 	over    chan struct{} // closed after its last message
-	err     error         // why it is over; read it after over
+	err     error         // why it ended; valid after over is closed
 }
 
-// startChild starts a process with the task. Its starts go to l. It connects to a socket
-// in the folder of the process group, which other users cannot open, and gets the task
-// there: a task may hold a password, and arguments of processes are public.
+// startChild starts a child process for the task, and counts the handlers that it starts in l. The task is not
+// passed as an argument, because it may contain a password, and any user can read the arguments of a process. The
+// child gets it through a socket in the folder of the process group, which other users cannot open.
 func (r *round) startChild(ctx context.Context, l *ledger, t task) (_ *child, err error) {
 	if r.children == nil {
 		if r.children, err = process.Open(process.Options{Name: "kelpie-bench"}); err != nil {
@@ -209,7 +217,7 @@ func (r *round) startChild(ctx context.Context, l *ledger, t task) (_ *child, er
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Second, errors.New("it did not connect within 15 s"))
 	defer cancel()
-	go func() { // ends with this call
+	go func() { // ends when startChild returns
 		select {
 		case <-ctx.Done():
 		case <-c.process.Ended():
@@ -233,7 +241,7 @@ func (r *round) startChild(ctx context.Context, l *ledger, t task) (_ *child, er
 	return nil, fmt.Errorf("process %s: %w", t.Name, err)
 }
 
-// program is how to start a child process.
+// program returns the path and the arguments that start a child process.
 func (o Options) program() (path string, args []string, err error) {
 	if o.Program != "" {
 		return o.Program, append([]string(nil), o.Args...), nil
@@ -286,7 +294,7 @@ func (c *child) stop() error {
 	return c.err
 }
 
-// kill ends the process as kill -9 does, and returns the moment before.
+// kill ends the process as kill -9 does, and returns the time just before the signal.
 func (c *child) kill() time.Time {
 	c.killed.Store(true)
 	at := time.Now()
@@ -310,9 +318,9 @@ func (all children) each(do func(*child) error) error {
 func (all children) begin() error { return all.each((*child).begin) }
 func (all children) stop() error  { return all.each((*child).stop) }
 
-// Work is the life of a child process: it runs the workers that the bench asks for,
-// until the bench says so, the bench is gone, or ctx ends. The socket is the last
-// argument of the process. system is nil for Kelpie.
+// Work is the main function of a child process. It gets its task from the bench through socket, which is the last
+// argument of the process. It runs that task until the bench tells it to stop, the bench is gone, or ctx ends.
+// system is nil if Kelpie itself is measured.
 func Work(ctx context.Context, socket string, system System) error {
 	conn, err := net.DialTimeout("unix", socket, 5*time.Second)
 	if err != nil {
@@ -340,7 +348,7 @@ func Work(ctx context.Context, socket string, system System) error {
 	var reporting sync.WaitGroup
 	var sent int64
 	reporting.Go(func() { sent = sendStarts(out, l, stop) })
-	for begin := false; in.Decode(&begin) == nil; { // ends when the bench wants it, is gone, or ctx has ended
+	for begin := false; in.Decode(&begin) == nil; { // ends when the bench closes the socket or dies, or when ctx ends
 		_ = w.begin() // never fails
 	}
 	err = w.stop()
@@ -373,8 +381,8 @@ func (t *task) handler(l *ledger) handler {
 	}
 }
 
-// sendStarts reports every 5 ms how many more handlers have started, until stop, and
-// returns how many it has reported.
+// sendStarts reports every 5 ms how many more handlers have started, until stop is closed. It returns the total
+// that it has reported.
 func sendStarts(out *json.Encoder, l *ledger, stop <-chan struct{}) (sent int64) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -216,7 +216,7 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 				continue
 			}
 			sweeper = sweeper || n.Sweeper
-			// if both are 0, the node has not described itself yet
+			// If Workers and MinorFormat are both 0, the node has not described itself yet.
 			if !n.Draining && (n.Workers > 0 || n.MinorFormat > 0) {
 				working = append(working, n.Name)
 			}

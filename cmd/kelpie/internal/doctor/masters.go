@@ -68,7 +68,7 @@ func (d *doctor) checkMasters(ctx context.Context) (all []finding) {
 	}
 	showsMemoryError := slices.ContainsFunc(found, func(f finding) bool { return f.Check == "memory" && f.Status == statusError })
 	allAnswer := len(clocks) == len(masters)
-	// INFO may not show the memory limit, so ask whether writes still work
+	// INFO may not show the memory limit, so ask whether writes still work.
 	if !showsMemoryError && allAnswer && errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull) {
 		all = append(all, of("memory", bad(cli.ExitFailed, adviceMoreMemory, "a master is full, and its queues take no new jobs"))...)
 	}

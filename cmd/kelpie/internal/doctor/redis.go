@@ -371,7 +371,7 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if fork := time.Duration(infoNumber(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
-	// in an installation of "kelpie machines", the keepers check all three machines
+	// In an installation of "kelpie machines", the keepers check all three machines.
 	if !d.redisIsHere() || sentinel.HandleOf(d.RDB).Confirms() && health.ReadFile() != nil {
 		return all
 	}

@@ -43,7 +43,7 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 			all = append(all, warn(scheduler.AdviceApps, "%s", differ))
 		}
 	}
-	// files that name no app share one stored name, so ignore what only the other files declare
+	// Files that name no app share one stored name, so ignore what only the other files declare.
 	if scheduler.IsUnnamed(d.Config.App) {
 		stored = slices.DeleteFunc(stored, func(s queue.ScheduleInfo) bool {
 			return !slices.ContainsFunc(d.Config.Schedules, func(own queue.Schedule) bool { return own.Name == s.Name }) &&

@@ -94,7 +94,7 @@ func (c call) showProgress(ctx context.Context) {
 	for {
 		if f, err := flows.Get(ctx, c.client, c.args[0]); err == nil { // an error is left for the wait to report
 			text, done := progress(f.Info)
-			// never fill the bar: a full bar is not redrawn, and the flow can still gain jobs
+			// Never fill the bar: a full bar is not redrawn, and the flow can still gain jobs.
 			bar.Set(min(done, barSteps-1))
 			bar.Describe(text)
 		}

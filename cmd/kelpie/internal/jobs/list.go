@@ -272,10 +272,10 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		return j.Explain(err)
 	}
 	jobText(out.W, r, why.HeldBack, isStopping, why.Wait)
-	// an error is ignored, because this only adds a hint
+	// An error is ignored, because this only adds a hint.
 	if text, _ := c.Store().ReadOutput(cmd.Context(), r.Queue, r.ID, store.OutputQuery{}); len(text.Pieces) > 0 {
 		fmt.Fprintf(out.W, "%-13s\"kelpie jobs output\" prints it\n", "output")
-		// the error of a crontab entry does not say why it failed, but its output may
+		// The error of a crontab entry does not say why it failed, but its output may.
 		if r.State == queue.Dead && cronqueue.Is(r.Queue) {
 			for _, line := range view.LastLines(text.Displayed()) {
 				fmt.Fprintf(out.W, "%-13s| %s\n", "", cli.OneLine(line))

@@ -88,7 +88,7 @@ func printOutput(cmd *cobra.Command, c *queue.Client, out *cli.Output, name, id 
 		}
 	}
 	p := outputPrinter{out: out, display: joboutput.Display{IsTerminal: cli.IsTerminal(cmd.OutOrStdout())}}
-	// if stdout is broken, an earlier write has already returned the error
+	// If stdout is broken, an earlier write has already returned the error.
 	defer func() { _ = out.PrintAll(p.display.End()) }()
 	for at := (store.OutputQuery{}); ; {
 		text, err := read(cmd.Context(), r.Queue, id, at)

@@ -85,7 +85,7 @@ func scheduleText(s queue.ScheduleInfo, problem string) string {
 			return gapText(*row.Gap)
 		}
 		r := view.ScheduleRunOf(*row.Run)
-		// show the host that ran a crontab entry, and not the node that leased the job to its agent
+		// Show the host that ran a crontab entry, and not the node that leased the job to its agent.
 		r.Node = cmp.Or(v.Host, r.Node)
 		return runText(r)
 	})...)

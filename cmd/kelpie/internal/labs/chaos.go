@@ -23,6 +23,13 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 )
 
+// "kelpie chaos" lets anyone test the claim that Kelpie loses no jobs. It starts real nodes on a real Redis,
+// injects faults such as kills, and checks the recorded history. Package chaos does that work. This file only turns
+// flags into options, and the verdict into an exit code.
+//
+// The faults follow from a seed, and the report includes the command line that repeats them. The hidden subcommands
+// "produce" and "pull" are the producers and pull workers that a run starts as child processes.
+
 // NewChaos returns "kelpie chaos".
 func NewChaos() *cobra.Command {
 	return cli.Group(&cobra.Command{
@@ -98,7 +105,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	f.scenario, _ = scenario.Find("mixed")
 	fs.Var(cli.ValueFlag(&f.scenario, "NAME", f.scenario.Name, parseScenario), "scenario",
 		`scenario; "kelpie chaos list" lists them`)
-	_ = cmd.RegisterFlagCompletionFunc("scenario", completeScenario) // the flag is there
+	_ = cmd.RegisterFlagCompletionFunc("scenario", completeScenario) // cannot fail, because the flag exists
 	fs.Var(cli.IntFlag(&f.nodes, cli.Between(1, 50)), "nodes", "number of nodes (default the scenario's)")
 	fs.Var(cli.IntFlag(&f.workers, cli.Between(1, 1000)), "workers", "jobs at a time of each node (default the scenario's)")
 	fs.Var(cli.IntFlag(&f.jobs, cli.Between(1, 10_000_000)), "jobs", "jobs to enqueue (default the scenario's)")
@@ -170,7 +177,8 @@ func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 // orZero returns the value of a flag, or 0 if it was not given.
 func orZero(flag *int) int { return *cmp.Or(flag, new(0)) }
 
-// repeatCommand is the command line that repeats a run, without the secrets in an address.
+// repeatCommand returns the command line that repeats a run with the same seed. It leaves out the secrets in the
+// address of Redis.
 func repeatCommand(start string, seed uint64, flags *pflag.FlagSet) string {
 	words := []string{start, "--seed", strconv.FormatUint(seed, 10)}
 	flags.VisitAll(func(flag *pflag.Flag) {
@@ -229,7 +237,7 @@ func publish(cmd *cobra.Command, r *chaos.Result, asJSON bool) error {
 	return verdictError(cmd, r.Dir, r.Verdict.Verdict, r.Verdict.Why)
 }
 
-// verdictError names the report, and returns a verdict other than PASS as an error.
+// verdictError tells the user where the report is, and returns an error if the verdict is not PASS.
 func verdictError(cmd *cobra.Command, dir, verdict string, why []string) error {
 	hint := "the report is " + dir + "/" + reports.HTMLFile
 	switch verdict {
@@ -296,8 +304,8 @@ array of {name, says, cases}.`,
 	return cmd
 }
 
-// newChaosPull returns the command of the pull workers that a chaos run starts. It can change
-// at any time.
+// newChaosPull returns the hidden command with which a chaos run starts its pull workers. It is internal, so it may
+// change in any release.
 func newChaosPull() *cobra.Command {
 	var dir, name string
 	cmd := &cobra.Command{
@@ -315,8 +323,8 @@ func newChaosPull() *cobra.Command {
 	return cmd
 }
 
-// newChaosProduce returns the command of the producers that a chaos run starts. It can change
-// at any time.
+// newChaosProduce returns the hidden command with which a chaos run starts its producers. It is internal, so it may
+// change in any release.
 func newChaosProduce() *cobra.Command {
 	var o load.Options
 	var s connect.Connection

@@ -22,6 +22,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
+// Kelpie delivers each job at least once, so a user's handlers must survive a second run, and ordinary tests rarely
+// cause one. "kelpie chaos app" starts copies of the user's application, kills and freezes them, repeats jobs on
+// purpose, and then runs the user's own check. Package app does the run. This file validates the flags and prints
+// the report.
+//
+// With --upgrade-to there are two runs: one upgrades from the old release to the new one, and the other rolls back.
+
 const chaosAppHelp = `Test whether the handlers of your own application survive a second run. The run starts its own
 Redis and copies of your application, runs --load, breaks the copies, and runs --check.
 
@@ -55,12 +62,12 @@ jobs that ran again. See docs/production/chaos.md.`
 type chaosAppFlags struct {
 	app.Options
 	config string
-	table  string // of the outbox, by that file
+	table  string // the name of the outbox table, from --node-config
 	count  *int
 	seeded *cli.Value[uint64]
 	asJSON bool
 
-	database *databases.Database // of --outbox; only in the copy of the flags that one run gets
+	database *databases.Database // the database of --outbox; set only in the copy that runOnce makes
 }
 
 func newChaosApp() *cobra.Command {
@@ -83,7 +90,8 @@ func newChaosApp() *cobra.Command {
 	fs.StringVar(&f.Check, "check", "", "`COMMAND` that exits with 0 if the work of the jobs is right")
 	fs.Var(cli.IntFlag(&f.count, cli.Between(1, 50)), "count", "number of copies (default 3)")
 	fs.Var(cli.ListFlag(&f.Faults, "NAMES", "", parseFault), "faults", "faults to do (default "+strings.Join(app.Faults, ",")+")")
-	_ = cmd.RegisterFlagCompletionFunc("faults", cobra.FixedCompletions(app.Faults, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	// This cannot fail, because the flag exists.
+	_ = cmd.RegisterFlagCompletionFunc("faults", cobra.FixedCompletions(app.Faults, cobra.ShellCompDirectiveNoFileComp))
 	fs.Var(cli.ListFlag(&f.AllowDead, "KINDS", "", cli.ParseName("kind")), "allow-dead", "kinds whose jobs may die")
 	fs.StringVar(&f.Outbox, "outbox", "", "`URL` of a test database whose outbox the nodes of the run relay; it may use $KELPIE_CHAOS_DIR")
 	fs.Var(cli.PositiveFlag(&f.Settle, "10s"), "settle", "wait for delayed jobs that are due within this time; later ones run early")
@@ -93,7 +101,8 @@ func newChaosApp() *cobra.Command {
 	fs.Var(f.seeded, "seed", "seed of the faults (default: a random one, which is printed)")
 	fs.StringVar(&f.Dir, "report", "", "`FOLDER` of the logs and the report (default chaos-app-<seed>)")
 	cli.JSONFlag(cmd, &f.asJSON, "report.json")
-	// These variables belong to other commands, and KELPIE_OUTBOX may name the real database.
+	// These flags ignore environment variables, because those are meant for other commands. In particular,
+	// KELPIE_OUTBOX may name the production database.
 	cli.CommandLineOnly(cmd, "node", "worker", "upgrade-to", "node-config", "load", "check", "count", "outbox", "timeout")
 	return cmd
 }
@@ -125,7 +134,7 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 	}
 	f.Count, f.Dir = cmp.Or(orZero(f.count), 3), cmp.Or(f.Dir, fmt.Sprintf("chaos-app-%d", f.Seed))
 	f.Command = repeatCommand("kelpie chaos app", f.Seed, cmd.Flags())
-	if f.Outbox != "" { // it may have a password
+	if f.Outbox != "" { // the URL may contain a password
 		f.Command = strings.Replace(f.Command, "--outbox "+cli.ShellQuote(f.Outbox), "--outbox ...", 1)
 	}
 	if f.Kelpie, err = os.Executable(); err != nil {
@@ -142,7 +151,8 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// completeOutbox expands and checks the URL. The database need not exist before the load has ended.
+// completeOutbox expands $KELPIE_CHAOS_DIR in the URL of --outbox, and checks the URL. The database itself need not
+// exist until the command of --load has ended.
 func (f *chaosAppFlags) completeOutbox() error {
 	dir, err := filepath.Abs(filepath.Join(f.Dir, app.FilesDir))
 	if err != nil {
@@ -159,7 +169,8 @@ func (f *chaosAppFlags) completeOutbox() error {
 	return nil
 }
 
-// runOnce does one run with a copy of the flags, since the URL of the outbox may depend on the run's folder.
+// runOnce does one run. It works on a copy of the flags, because the URL of the outbox may depend on the folder of
+// the run, and a rollback run has another folder.
 func (f *chaosAppFlags) runOnce(ctx context.Context) (*app.Report, error) {
 	one := *f
 	if one.Outbox != "" {

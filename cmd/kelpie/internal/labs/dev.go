@@ -1,4 +1,5 @@
-// Package labs has the commands to try, measure and test Kelpie: dev, bench and chaos.
+// Package labs contains the commands with which users try, measure and test Kelpie: "kelpie dev", "kelpie bench"
+// and "kelpie chaos". Each of them can start its own Redis, so it needs no installation.
 package labs
 
 import (
@@ -26,6 +27,13 @@ import (
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
+
+// A developer who writes a producer or a worker needs a running Kelpie, and so do that developer's tests. "kelpie
+// dev" provides it in one command: it starts a temporary Redis (the code says "store") and runs a node with sample
+// kinds, the HTTP API and the dashboard.
+//
+// For a person, it keeps finished jobs for an hour so that they can be inspected. A test passes --stop-on-eof and
+// holds the command's stdin open, so that Kelpie ends with the test process, however that process ends.
 
 const devHelp = `Run a Redis and a node with sample kinds in one command, to try Kelpie and to develop
 against it. Nothing needs to be installed.
@@ -105,9 +113,9 @@ func NewDev() *cobra.Command {
 	return cmd
 }
 
-// run starts the store, prints what to do with it, and runs a node until a signal comes or
-// the store ends. The process group is closed before the store releases its folder, since it
-// ends the server that writes there.
+// run starts Redis, prints the guide, and runs a node until a signal arrives or Redis ends. It closes the process
+// group before the store, because the group ends the Redis server, and the store must not unlock its folder while
+// that server still writes there.
 func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 	log := cli.NewLog(cmd.ErrOrStderr(), f.level)
 	abort := nodecmd.NewAbortSignal()
@@ -185,8 +193,9 @@ func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *devredis.St
 	return cmp.Or(unprinted, err)
 }
 
-// keepFinishedJobs gives all queues devRetention. Producers do that for a new queue. It is repeated
-// each second, for a Redis that was emptied or a producer that is older than this Redis.
+// keepFinishedJobs makes all queues keep their finished jobs for devRetention. Producers apply that setting when
+// they create a queue. The call is repeated each second, in case Redis was emptied or a producer was started before
+// this Redis.
 func keepFinishedJobs(ctx context.Context, n *node.Node) (stop func(), err error) {
 	c, err := n.Client()
 	if err == nil {
@@ -201,7 +210,7 @@ func keepFinishedJobs(ctx context.Context, n *node.Node) (stop func(), err error
 			case <-ctx.Done():
 				return
 			case <-time.After(time.Second):
-				_ = c.Store().SetDevRetention(ctx, devRetention) // the node reports a Redis that fails
+				_ = c.Store().SetDevRetention(ctx, devRetention) // if Redis fails, the node logs that
 			}
 		}
 	}), nil
@@ -218,7 +227,8 @@ func atEOF(in io.Reader) <-chan struct{} {
 	return eof
 }
 
-// thisMachine are the networks that webhooks may reach besides the public ones.
+// thisMachine lists the loopback networks. Webhooks may reach them in addition to public addresses, so that a
+// developer can test a local receiver.
 var thisMachine = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
 func (f *devFlags) open(ctx context.Context, group *process.Group) (*devredis.Store, error) {
@@ -238,7 +248,7 @@ func (f *devFlags) complete(s *devredis.Store, log zerolog.Logger) {
 	c := &f.config
 	c.Name, c.Redis, c.Prefix, c.Log, c.Version = "dev", s.URL, f.prefix, log, cli.Build().Version
 	if f.keep != "" {
-		c.StateDir = filepath.Join(f.keep, "node") // after a crash the next start recovers the jobs
+		c.StateDir = filepath.Join(f.keep, "node") // so that the next start recovers the jobs after a crash
 	}
 	c.Gossip = "127.0.0.1:0" // other nodes find the port in Redis
 	if c.HTTP == "" {
@@ -254,8 +264,9 @@ var (
 	errInputClosed = errors.New("standard input has closed")
 )
 
-// watchStore returns a context that is cancelled with errStoreEnded if the store ends, and with
-// errInputClosed at eof. aborted is closed then, or by a second signal. It watches until done is closed.
+// watchStore returns a context that tells why the node must stop at once. Its cause is errStoreEnded if Redis ends,
+// and errInputClosed if eof is closed. In both cases aborted is closed as well. A second Ctrl-C, which closes
+// signal, closes only aborted. The watch ends when done is closed.
 func watchStore(parent context.Context, s *devredis.Store, signal, eof, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
 	ctx, cancel := context.WithCancelCause(parent)
 	abort := make(chan struct{})

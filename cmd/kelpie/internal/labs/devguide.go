@@ -20,6 +20,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// "kelpie dev" picks free ports, so its user must be told where Redis and the API are. For a person it prints a
+// short guide, with commands to paste into another terminal. For a test it prints one line of JSON (--json). Either
+// appears only when the node is ready, so that a test can read the line and begin at once.
+
 // devAddresses is the JSON of "kelpie dev".
 type devAddresses struct {
 	API     string `json:"api"`
@@ -28,8 +32,8 @@ type devAddresses struct {
 	Version string `json:"version"`
 }
 
-// announce waits until the node serves, and then prints the guide or the JSON. listens gives
-// the address of its HTTP server.
+// announce waits until the node takes jobs, and then prints the guide or the JSON. It receives the address of the
+// node's HTTP server from listens.
 func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *devredis.Store, n *node.Node, listens <-chan string) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -48,7 +52,8 @@ func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *devredis
 	return g.print(cmd.OutOrStdout())
 }
 
-// pathOfProgram returns the quoted path of this program if a shell would not find kelpie, as with "make dev".
+// pathOfProgram returns the quoted path of this program if "kelpie" is not on the PATH, as under "make dev".
+// Otherwise it returns "".
 func pathOfProgram() string {
 	path, err := os.Executable()
 	if _, missing := exec.LookPath("kelpie"); err != nil || missing == nil {
@@ -61,17 +66,17 @@ func pathOfProgram() string {
 type devGuide struct {
 	program string // "" for kelpie on the PATH
 	redis   string // URL of the store
-	store   string // its name
-	detail  string // its description
+	store   string // the name and version of Redis
+	detail  string // what this Redis keeps on disk
 	keep    string // folder of the jobs, "" if they are deleted at the end
 	prefix  string // "" for the default one
-	queue   string // for the examples, "" for the default one
+	queue   string // the flag -q for the example; "" for the default queue
 	http    string // host:port
 	api     string // URL at which the API needs no token, "" if there is none
 	idle    bool   // the node runs no jobs
 }
 
-// url is that of the API and the dashboard.
+// url returns the address of the API and the dashboard.
 func (g devGuide) url() string { return cmp.Or(g.api, "http://"+g.http) }
 
 func (f *devFlags) guide(s *devredis.Store, address string) devGuide {

@@ -15,8 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
-// benchProgress shows on stderr what a bench does: a bar on a terminal, else a line for each
-// measure. Its methods are called one at a time.
+// A bench or a chaos run takes minutes, and its user should see that it advances. The two types here show that on
+// stderr, which leaves stdout to the report. In a terminal they redraw a single line. Elsewhere, such as in the log
+// of a CI job, they print an occasional plain line.
+
+// benchProgress shows the progress of a bench: as a bar in a terminal, and otherwise as one line for each measure.
+// Its methods must not be called concurrently.
 type benchProgress struct {
 	w       io.Writer
 	begun   time.Time
@@ -29,7 +33,8 @@ const barSteps = 1000
 func newBenchProgress(w io.Writer) *benchProgress {
 	s := &benchProgress{w: w, begun: time.Now()}
 	if cli.CanDraw(w) {
-		// Without a forecast: a run of one measure takes a second, of another ten.
+		// The bar shows no remaining time, because a run of one measure takes a second and a run of another takes
+		// ten.
 		s.bar = cli.NewProgressBar(w, "", barSteps, progressbar.OptionSetPredictTime(false))
 	}
 	return s
@@ -47,7 +52,7 @@ func printTimed(w io.Writer, begun time.Time, text string) {
 
 func (s *benchProgress) show(p measure.Progress) {
 	if s.bar.Shown() {
-		s.bar.Describe(fmt.Sprintf("%-44s", benchLine(p))) // most texts are shorter, so the bar does not move
+		s.bar.Describe(fmt.Sprintf("%-44s", benchLine(p))) // padded, so that the bar stays in place
 		s.bar.Set(int64(p.Overall * barSteps))
 	} else if p.Measure != s.measure {
 		s.measure = p.Measure
@@ -55,7 +60,7 @@ func (s *benchProgress) show(p measure.Progress) {
 	}
 }
 
-// benchLine is the state of a bench in one line.
+// benchLine describes the state of a bench in one line.
 func benchLine(p measure.Progress) string {
 	line := p.Measure + ", warms up"
 	if p.Run > 0 {
@@ -70,13 +75,13 @@ func benchLine(p measure.Progress) string {
 	return cli.OneLine(line)
 }
 
-// chaosProgress shows on stderr what a chaos run does: sentences as lines and, on a terminal,
-// a last line that is replaced. Its methods are called one at a time.
+// chaosProgress shows the progress of a chaos run. It prints each event as a line. In a terminal it also keeps a
+// status line below them, which it redraws. Its methods must not be called concurrently.
 type chaosProgress struct {
 	w       io.Writer
 	begun   time.Time
-	columns func() int // nil: not a terminal
-	drawn   bool       // the last line can be replaced
+	columns func() int // returns the terminal's width; nil without a terminal
+	drawn   bool       // a status line is on the screen
 	printed time.Time  // last time that the state was printed as a line
 }
 
@@ -124,7 +129,7 @@ func (s *chaosProgress) clear() {
 	}
 }
 
-// chaosLine is the state of a chaos run in one line.
+// chaosLine describes the state of a chaos run in one line.
 func chaosLine(p chaos.Progress) string {
 	parts := []string{fmt.Sprintf("%s seed %d", p.Scenario, p.Seed), p.Step}
 	if p.Elapsed > 0 {

@@ -19,6 +19,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Someone who tries Kelpie with "kelpie dev" has not written a handler yet. So the node brings four sample kinds:
+// "echo" completes at once, "sleep" stays active for a while, "fail" shows retries and dead jobs, and "split" adds
+// jobs to a flow.
+
 var (
 	echoKind  = queue.Define[[]byte]("echo")
 	sleepKind = queue.Define[[]byte]("sleep")
@@ -56,7 +60,7 @@ func (s samples) echo(_ context.Context, j *queue.Job[[]byte]) error {
 	return nil
 }
 
-// sleep waits {"ms": N}, by default a second and at most an hour.
+// sleep waits for as many milliseconds as the payload {"ms": N} says: by default a second, and at most an hour.
 func (s samples) sleep(ctx context.Context, j *queue.Job[[]byte]) error {
 	in := struct{ MS int64 }{defaultMS}
 	if err := readSample(j.In, &in); err != nil {
@@ -73,8 +77,8 @@ func (s samples) sleep(ctx context.Context, j *queue.Job[[]byte]) error {
 	}
 }
 
-// fail fails the first {"times": N} attempts, default all of them, with the text
-// of {"error": "..."}.
+// fail fails the first N attempts of a job with the payload {"times": N}, and by default all attempts. The field
+// "error" sets the text of the error.
 func (s samples) fail(_ context.Context, j *queue.Job[[]byte]) error {
 	in := struct {
 		Times *int
@@ -92,7 +96,8 @@ func (s samples) fail(_ context.Context, j *queue.Job[[]byte]) error {
 	return errors.New(cmp.Or(in.Error, defaultError))
 }
 
-// split adds {"jobs": N} jobs without a payload to each step that its own step adds to.
+// split adds N jobs to each step that its own step names in adds_to. N comes from the payload {"jobs": N}, and the
+// new jobs have no payload.
 func (s samples) split(_ context.Context, j *queue.Job[[]byte]) error {
 	in := struct{ Jobs int }{defaultJobs}
 	if err := readSample(j.In, &in); err != nil {

@@ -13,8 +13,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/measure"
 )
 
-// figure writes a number with three significant digits, or with all digits before
-// the point in groups of three.
+// The text report and the HTML page of a bench (page.go) show the same facts, so both take their wording from the
+// functions here. These turn numbers and settings into short phrases. For the persistence of Redis they also say
+// what a setting means, because a figure measured without an AOF cannot be compared with one that waited for the
+// disk.
+
+// figure formats a number with about three significant digits. From 100 on, it shows the whole number, with its
+// digits in groups of three.
 func figure(v float64) string {
 	switch size := math.Abs(v); {
 	case v != v || math.IsInf(v, 0):
@@ -30,7 +35,8 @@ func figure(v float64) string {
 	}
 }
 
-// known writes a figure that is negative where Redis does not tell it.
+// known formats a figure like figure does, but returns "-" for a negative value, which means that Redis does not
+// report it.
 func known(v float64) string {
 	if v < 0 {
 		return "-"
@@ -38,7 +44,7 @@ func known(v float64) string {
 	return figure(v)
 }
 
-// name is what a person reads of a measure.
+// name returns the label under which a measure appears in the report.
 func name(m measure.Measure) string {
 	text := m.Label
 	if text == "" {
@@ -47,7 +53,8 @@ func name(m measure.Measure) string {
 	return page.Clean(text, 70)
 }
 
-// unit is that of a measure's figure, with what it is of many samples.
+// unit returns the unit of a measure's figure. If the figure is a statistic of many samples, it adds which one, as
+// in "ms, p99".
 func unit(m measure.Measure) string {
 	if m.Of == "" {
 		return m.Unit
@@ -55,7 +62,8 @@ func unit(m measure.Measure) string {
 	return m.Unit + ", " + m.Of
 }
 
-// delivery says how exactly the jobs of a measure arrived.
+// delivery says whether each job of a measure was delivered exactly once, or else how many were lost, repeated or
+// early.
 func delivery(m measure.Measure) string {
 	var faults []string
 	for _, f := range []struct {
@@ -77,7 +85,7 @@ func delivery(m measure.Measure) string {
 	return "not exact"
 }
 
-// server names the Redis.
+// server describes the Redis that was measured: its version, and its masters, threads and replicas.
 func server(s measure.Server) string {
 	if s.Embedded {
 		return "miniredis, inside a process of Kelpie"
@@ -129,7 +137,7 @@ func maxMemory(s measure.Server) string {
 	return humanize.IBytes(uint64(s.MaxBytes)) + ", " + page.Clean(s.Policy, 30)
 }
 
-// machine names where the bench ran.
+// machine describes the hardware and the system on which the bench ran.
 func machine(m measure.Machine) string {
 	var parts []string
 	if m.CPU != "" {
@@ -147,7 +155,7 @@ func machine(m measure.Machine) string {
 	return page.Clean(strings.Join(parts, ", "), 200)
 }
 
-// sizes says what was measured with.
+// sizes describes the options of the bench, such as the number and the size of the jobs.
 func sizes(o measure.Options) string {
 	runs := fmt.Sprintf("median of %d runs", o.Runs)
 	if o.Runs == 1 {
@@ -172,7 +180,7 @@ func sizes(o measure.Options) string {
 	return text
 }
 
-// duration writes how long the bench took.
+// duration formats a number of seconds, cut to tenths of a second.
 func duration(seconds float64) string {
 	return (time.Duration(seconds*10) * (time.Second / 10)).String()
 }

@@ -13,13 +13,19 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// workers of each node. Three nodes have more than twice as many as the producer needs.
+// The demo must be able to kill a node for real, so each node is a child process that runs "kelpie node". The type
+// cluster starts and kills these processes. It knows which nodes should be alive, and fails the demo if one of them
+// exits on its own. The type observer polls Redis to learn what the nodes are doing and which of them is the
+// sweeper.
+
+// workers is the number of slots of each node. Three nodes together have more than twice the slots that the
+// producer keeps busy.
 const workers = 10
 
-// cluster is the nodes of the demo, each a process of its own.
+// cluster manages the node processes of the demo.
 type cluster struct {
 	processes *process.Group
-	program   string // kelpie
+	program   string // the path of the kelpie binary
 	url       string
 	prefix    string
 	lost      func(error) // called if a node ends by itself
@@ -49,7 +55,7 @@ func (h *cluster) start(name string) (*process.Child, error) {
 	return c, nil
 }
 
-// kill ends a node as kill -9 does and returns the moment before.
+// kill ends a node as kill -9 does, and returns the time just before the signal.
 func (h *cluster) kill(name string) time.Time {
 	h.mu.Lock()
 	c := h.nodes[name]
@@ -106,7 +112,7 @@ func (h *cluster) together(nodes []queue.NodeInfo) bool {
 	return sweeps && found == h.size()
 }
 
-// waitForAll waits until the nodes are together.
+// waitForAll waits up to 15 seconds until the nodes have formed a cluster (see together).
 func (h *cluster) waitForAll(ctx context.Context, jobs *queue.Client) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Second, fmt.Errorf("the nodes did not form a cluster within 15 s"))
 	defer cancel()
@@ -148,19 +154,19 @@ func (l clusterState) sweeper() (queue.NodeInfo, bool) {
 	return l.nodes[i], true
 }
 
-// observer reads the state of the cluster from Redis again and again: for the screen,
-// and to know when another node has become the sweeper. The verdict uses it only to know
-// which jobs were due while there was no sweeper.
+// observer polls Redis for the state of the cluster. The screen shows that state, and the demo learns from it when
+// another node has become the sweeper. The verdict uses the observer only to tell which jobs were due while there
+// was no sweeper.
 type observer struct {
 	jobs   *queue.Client
 	events *eventLog
 
 	mu            sync.Mutex
 	last          clusterState
-	sweeper       queue.NodeInfo       // the last one, in its term
-	changes       int                  // of the sweeper, the first election not counted
-	killedSweeper string               // session of a killed sweeper that has no successor yet
-	successors    map[string]time.Time // by session of a killed sweeper: when the next one had caught up
+	sweeper       queue.NodeInfo       // the last sweeper that was seen
+	changes       int                  // how often the sweeper changed after the first election
+	killedSweeper string               // the session of a killed sweeper that has no successor yet
+	successors    map[string]time.Time // by the session of a killed sweeper: when its successor had caught up
 }
 
 const readEvery = 40 * time.Millisecond
@@ -190,7 +196,7 @@ func (w *observer) add(l clusterState) {
 	}
 	if now.Session != w.sweeper.Session {
 		if now.Epoch == w.sweeper.Epoch {
-			return // it holds the lock, but its term has not begun
+			return // the node holds the lock, but has not yet begun its term with a new epoch
 		}
 		if w.sweeper.Session != "" {
 			w.changes++
@@ -204,7 +210,8 @@ func (w *observer) add(l clusterState) {
 	}
 }
 
-// sweeperKilled says that the sweeper of this session was killed.
+// sweeperKilled tells the observer that the sweeper with this session is being killed, so that it watches for a
+// successor.
 func (w *observer) sweeperKilled(session string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -214,8 +221,8 @@ func (w *observer) sweeperKilled(session string) {
 	}
 }
 
-// successorAt returns when the successor of a killed sweeper had no overdue job left;
-// zero if never.
+// successorAt returns when the successor of a killed sweeper had caught up, which means that no delayed job was
+// overdue any more. It returns the zero time if that has not happened.
 func (w *observer) successorAt(session string) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,42 +1,42 @@
-// Package demo is "kelpie demo": real webhooks, delivered by three node processes,
-// of which two are killed while they work.
+// Package demo implements "kelpie demo", which shows a new user in under a minute that Kelpie loses no jobs when
+// nodes crash. Three node processes deliver real webhooks, and two of the nodes are killed while they work.
 //
 //	producer ─enqueue▶ Redis ◀─claim─ 3 x "kelpie node" ─POST▶ receiver
 //	                     ▲                   ▲                     │
 //	                  observer             faults                judge
 //
-// The store is a redis-server (or valkey-server) with AOF if one is on the PATH, else
-// a miniredis in this process. The receiver answers by a plan that is made with each
-// webhook: most are accepted at once, some slowly, some after a 500 or a 429, and some
-// are refused for good. The demo kills the node that holds the most jobs, and later the
-// sweeper while it holds some. After each recovery it starts another node. The producer
-// stops after that. The demo ends when everything is delivered, or after 55 seconds.
+// Redis is a redis-server (or valkey-server) with AOF if one is on the PATH, and otherwise a miniredis in this
+// process. The producer makes a plan for each webhook, which tells the receiver how to answer. The receiver accepts
+// most webhooks at once, some slowly, and some after a 500 or a 429. It refuses a few for good.
+//
+// The demo first kills the node that holds the most jobs, and later the sweeper while it holds jobs. After each
+// recovery it starts a new node. Then the producer stops. The demo ends when everything is delivered, or after 55
+// seconds.
 //
 // # The verdict
 //
-// It uses only what Enqueue returned and what the receiver recorded: Webhook-Id, time
-// of arrival, SHA-256 of the body, and whether the caller was there for the answer. It
-// uses no counter of a node.
+// The verdict trusts no counter of a node. It uses only what Enqueue returned and what the receiver recorded: the
+// Webhook-Id, the time of arrival, the SHA-256 of the body, and whether the caller was still there for the answer.
+// Its figures are:
 //
-//   - lost: accepted by Redis, but neither answered with 2xx nor refused for good.
-//   - dead: refused for good. The number must be the planned one, and the store must
-//     list the same jobs as dead.
-//   - delivered more than once: the receiver accepted more than one arrival, also if the
-//     caller died before the answer. Kelpie promises at least once, so this is allowed.
-//   - recovery: from the kill to the arrival of the last job that the killed node held.
-//     These jobs are read from Redis after the process has ended, because nobody moves
-//     them for two seconds. Arrivals within 0.1 s of the kill do not count: they were
-//     already on their way.
-//   - late: first arrival minus due time. The due time is read back from Redis after the
+//   - lost: Redis accepted the webhook, but the receiver neither answered it with 2xx nor refused it for good.
+//   - dead: the receiver refused the webhook for good. The number must be as planned, and Redis must list the same
+//     jobs as dead.
+//   - delivered more than once: the receiver accepted the webhook more than once, even if a caller died before the
+//     answer. This is allowed, because Kelpie promises delivery at least once.
+//   - recovery: the time from a kill until the last job of the killed node arrived again. The demo reads these jobs
+//     from Redis after the process has ended, which is safe because no node takes them over for two seconds.
+//     Arrivals within 0.1 s of the kill do not count, because they were already on their way.
+//   - late: the time from the due time to the first arrival. The due time is read back from Redis after the
 //     enqueue. Redis and the receiver use the clock of the same machine.
 //   - early: an arrival before the due time.
 //
-// The producer limits the unfinished webhooks without delay, so that workers stay free
-// for the delayed ones, also while a node is missing. Webhooks that are due after the
-// sweeper was killed and before its successor has caught up are counted separately.
+// The producer limits the number of unfinished webhooks that have no delay, so that slots stay free for the delayed
+// webhooks, even while a node is missing. Webhooks that become due after the sweeper was killed and before its
+// successor has caught up are counted separately.
 //
-// The demo leaves nothing behind. The process group kills what it started and removes
-// its folder, also if this process is killed (see package process).
+// The demo leaves nothing behind. Its process group kills the child processes and removes their folder, even if
+// this process is killed (see package process).
 package demo
 
 import (
@@ -97,10 +97,11 @@ type options struct {
 	json    bool
 	out     io.Writer
 	errors  io.Writer
-	program string // default: this one
+	program string // the kelpie binary for the nodes; by default this program
 }
 
-// run runs the demo with the signals and outputs of a command.
+// run runs the demo until it ends or a signal arrives. It draws a screen in a terminal, and prints the events as
+// lines otherwise.
 func (o *options) run(ctx context.Context) error {
 	messages, err := loadMessages(o.input)
 	if err != nil {
@@ -169,9 +170,8 @@ func terminal(w io.Writer) func() (rows, columns int) {
 	}
 }
 
-// cancelOnSignal cancels the demo at Ctrl-C, a request to end, or a closed terminal. Later
-// signals have no effect. It leaves out SIGPIPE: main ignores it, and the failed write ends the
-// demo.
+// cancelOnSignal cancels the demo on Ctrl-C, SIGTERM or a closed terminal. Further signals have no effect. It does
+// not watch SIGPIPE, because the program ignores that signal, and the failed write ends the demo instead.
 func cancelOnSignal(cancel func(error)) (end func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)

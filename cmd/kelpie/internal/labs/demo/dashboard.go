@@ -13,7 +13,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// serveDashboard serves the dashboard from this process, because any node may be killed.
+// serveDashboard serves Kelpie's web dashboard on l until ctx ends, so that the user can watch the demo in a
+// browser. Normally a node serves the dashboard. But the demo may kill any node, which would break the page just
+// when it becomes interesting. So the demo's own process serves it, and reads the data from Redis.
 func (d *demo) serveDashboard(ctx context.Context, l net.Listener) error {
 	guard, err := access.New(access.Options{Open: true})
 	if err != nil {
@@ -36,6 +38,7 @@ func (d *demo) serveDashboard(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
+// redirectToNode sends a request for the API's documentation to a live node, because only nodes serve the API.
 func (d *demo) redirectToNode(w http.ResponseWriter, r *http.Request) {
 	state, _ := d.observer.latest()
 	for _, n := range state.nodes {

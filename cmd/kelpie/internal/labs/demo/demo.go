@@ -17,12 +17,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// timeLimit leaves a few seconds of a minute for the verdict and for cleaning up.
+// This file directs one run of the demo. It starts Redis, the receiver and three nodes, lets the producer enqueue
+// while faults.go kills nodes, and waits for the last webhook. Then it hands the evidence to judge.go. A run that
+// exceeds its time limit is still judged, so that the user sees what was missing.
+
+// timeLimit keeps the demo under a minute, with a few seconds left for the verdict and for cleaning up.
 const timeLimit = 55 * time.Second
 
 var errTooLong = fmt.Errorf("the demo did not finish within %v", timeLimit)
 
-// Names of the nodes. Three start at first, the others replace killed ones.
+// These are the names of the nodes. Three start at the beginning, and the other two replace the killed nodes.
 var (
 	firstNodes   = []string{"bess", "fly", "moss"}
 	replacements = []string{"glen", "nell"}
@@ -30,10 +34,10 @@ var (
 
 // demo is one run. Its fields are set before anything starts.
 type demo struct {
-	program  string // kelpie
+	program  string // the path of the kelpie binary
 	messages []message
 	events   *eventLog
-	show     func(snapshot) // called several times a second; nil: there is no screen
+	show     func(snapshot) // called several times a second; nil if there is no screen
 	fail     func(error)    // ends the demo
 
 	processes *process.Group
@@ -72,12 +76,12 @@ func (d *demo) run(ctx context.Context) (_ report, err error) {
 		return r, nil
 	}
 	if cause := context.Cause(ctx); !errors.As(cause, new(cli.Interrupted)) && !errors.Is(cause, errOutputGone) {
-		fmt.Fprint(d.events.errors, d.processes.LogTails()) // nobody ended it on purpose
+		fmt.Fprint(d.events.errors, d.processes.LogTails()) // the failure was not caused by the user, so show the logs
 	}
 	return r, err
 }
 
-// open starts the store and prepares the rest.
+// open starts Redis, and creates the receiver, the producer, the observer and the cluster without starting them.
 func (d *demo) open(ctx context.Context) (err error) {
 	if d.store, err = devredis.Open(ctx, d.processes, devredis.Options{}); err != nil {
 		return err
@@ -103,7 +107,8 @@ func (d *demo) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// runAll runs all parts, and stops them in the reverse order.
+// runAll starts the background goroutines, runs the demo to its end or its time limit, and judges it. It stops the
+// goroutines before it returns.
 func (d *demo) runAll(ctx context.Context) (report, error) {
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -166,7 +171,7 @@ func (d *demo) runToEnd(ctx context.Context) error {
 	enough := make(chan struct{})
 	produced := make(chan error, 1)
 	producing, stop := context.WithCancel(ctx)
-	go func() { produced <- d.producer.run(producing, enough) }() // ends below
+	go func() { produced <- d.producer.run(producing, enough) }() // its result is awaited below
 	err = d.injectFaults(ctx)
 	close(enough)
 	if err != nil {
@@ -213,7 +218,7 @@ func (d *demo) judge(ctx context.Context) (report, error) {
 	}, nil
 }
 
-// redraw updates the screen until ctx ends, and once more then.
+// redraw updates the screen until ctx ends, and then once more to show the final state.
 func (d *demo) redraw(ctx context.Context) {
 	for ctx.Err() == nil {
 		d.show(d.snapshot())
@@ -240,8 +245,8 @@ func (d *demo) snapshot() snapshot {
 	}
 }
 
-// timerLag measures how busy the machine is: how late a plain timer of this process
-// fires. No job can be more punctual than that.
+// timerLag measures how busy the machine is, by how late a plain timer of this process fires. No job can be more
+// punctual than that timer, so on a busy machine the verdict does not blame Kelpie for late jobs.
 type timerLag struct {
 	mu   sync.Mutex
 	late []time.Duration

@@ -13,18 +13,22 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// kill is one node that was killed, and what it held.
+// The demo kills two nodes: first the busiest node, and then the sweeper. A kill proves nothing unless it
+// interrupts running jobs, so the code waits until its victim holds at least two. It records which jobs the victim
+// held, waits until they have arrived from another node, and then starts a replacement node.
+
+// kill records the kill of one node, and the jobs that the node held.
 type kill struct {
 	at      time.Time // the moment before the signal
 	node    string
 	session string
 	sweeper bool
-	next    time.Time // of the sweeper only: when its successor had caught up; zero if never
-	held    []string  // ids, read after the process had ended
+	next    time.Time // for a sweeper: when its successor had caught up; zero if it never did
+	held    []string  // the ids of its jobs, read after the process had ended
 }
 
-// onTheWire is how long after a kill an arrival may still come from the killed node.
-// Such an arrival is no recovery.
+// onTheWire is how long after a kill a request of the killed node may still arrive. Such an arrival does not count
+// as a recovery.
 const onTheWire = ledger.OnTheWire
 
 // injectFaults kills the node that holds the most jobs, then the sweeper. After each
@@ -36,8 +40,8 @@ func (d *demo) injectFaults(ctx context.Context) error {
 	if err := d.killNode(ctx, func(queue.NodeInfo) bool { return true }); err != nil {
 		return err
 	}
-	// After a second stall a job waits before it runs again, so the second kill must
-	// not hit the same jobs as the first.
+	// A job that is interrupted by a second crash must wait before it runs again. So let the jobs of the first kill
+	// finish, so that the second kill cannot hit them.
 	first := d.kills[0].held
 	if err := await(ctx, func() (bool, error) { return d.receiver.unfinished(first) == 0, nil }); err != nil {
 		return err
@@ -74,8 +78,8 @@ func role(sweeper bool) string {
 	return ""
 }
 
-// minHeld jobs on a node mean that a kill will hit one: a slow job lasts seconds, and
-// two quick ones at the same time are rare.
+// minHeld is how many jobs a node must hold before it is killed. With two, one of them is almost certainly a slow
+// job that lasts seconds, because two quick jobs rarely run at the same time. So the kill will interrupt a job.
 const minHeld = 2
 
 // busiest waits until an eligible node holds minHeld jobs, and returns the one with the most.
@@ -111,15 +115,15 @@ func (d *demo) activeJobs(ctx context.Context) (map[string][]string, error) {
 	return active, nil
 }
 
-// held returns the jobs that a dead session holds. It sends another command first:
-// after its reply Redis has executed everything that the process had sent.
+// held returns the ids of the jobs that a killed session holds. It first sends an unrelated command, because by the
+// time of that reply Redis has executed everything that the killed process had sent.
 func (d *demo) held(ctx context.Context, session string) ([]string, error) {
 	if _, err := d.jobs.Nodes(ctx); err != nil {
 		return nil, err
 	}
 	active, err := d.activeJobs(ctx)
 	slices.Sort(active[session])
-	return slices.Compact(active[session]), err // a scan may show one twice
+	return slices.Compact(active[session]), err // a scan may return a job twice
 }
 
 // recovered waits until all jobs of the killed node have arrived again and, if it was

@@ -16,6 +16,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// With --input, users run the demo with their own webhook payloads, to see that these arrive byte for byte. Without
+// it, the demo uses an embedded sample. The whole input is read and checked before any process starts, so that a
+// mistake in the file is reported at once, with its line number.
+
 //go:embed sample.jsonl
 var sample []byte
 
@@ -26,14 +30,14 @@ type message struct {
 	sum   [sha256.Size]byte
 }
 
-// Limits of an input.
+// These are the limits of an input file.
 const (
 	maxEvent    = 100      // characters
-	maxBody     = 1 << 19  // bytes: with address and headers it stays below the limit of a job
+	maxBody     = 1 << 19  // bytes; with its URL and headers, a body must fit into a job
 	maxLine     = 1 << 20  // bytes
 	maxInput    = 64 << 20 // bytes
-	maxMessages = 1500     // more would not end within the minute
-	maxFaults   = 5        // bad lines that are named
+	maxMessages = 1500     // more could not be delivered within the demo's minute
+	maxFaults   = 5        // the most bad lines that an error names
 )
 
 // loadMessages reads the file, or the sample if path is empty.
@@ -49,7 +53,7 @@ func loadMessages(path string) ([]message, error) {
 	return readMessages(path, f)
 }
 
-// readMessages reads one JSON object a line. Its error names every wrong line.
+// readMessages reads one JSON object from each line. Its error names the first five bad lines, and counts the rest.
 func readMessages(name string, r io.Reader) ([]message, error) {
 	lines := bufio.NewScanner(io.LimitReader(r, maxInput+1))
 	lines.Buffer(nil, maxLine)

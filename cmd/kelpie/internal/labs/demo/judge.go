@@ -9,6 +9,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/lab/ledger"
 )
 
+// At the end of the demo, judge decides whether Kelpie kept its promises: no webhook was lost, altered or early,
+// and the jobs of each killed node came back within 3 seconds. It compares what Enqueue accepted with what the
+// receiver saw, and does not rely on the nodes' own counters. It does no I/O. The package comment defines each
+// figure of the verdict.
+
 // evidence is everything that the verdict is based on.
 type evidence struct {
 	posted   []accepted        // what Enqueue accepted
@@ -16,18 +21,18 @@ type evidence struct {
 	kills    []kill
 	dead     []string // ids that the store lists as dead
 	limits   limits
-	lag      spread // of the machine; for people
+	lag      spread // how late a plain timer fired during the demo
 }
 
-// limits are what the figures must meet.
+// limits are the bounds that the figures must meet.
 type limits struct {
-	kills    int           // that hit a running job, at least
-	recovery time.Duration // must be shorter
-	late     time.Duration // its p99 must be shorter; 0: no limit
+	kills    int           // the least number of kills
+	recovery time.Duration // each recovery must be shorter than this
+	late     time.Duration // the p99 of the lateness must be below this; 0 means no limit
 }
 
-// limitsOf returns the limits for a store. A miniredis runs in the process of the demo and
-// is many times slower, so lateness is not judged there.
+// limitsOf returns the limits for a real Redis server or for miniredis. Miniredis runs inside the demo's process
+// and is many times slower, so lateness is not judged there.
 func limitsOf(realServer bool) limits {
 	b := limits{kills: 2, recovery: 3 * time.Second}
 	if realServer {
@@ -42,13 +47,13 @@ func (b limits) tooBusy(timers spread) bool {
 	return timers.p99 >= b.late/5 || timers.max >= b.late
 }
 
-// spread has percentiles of some durations.
+// spread summarizes some durations by their count and percentiles.
 type spread struct {
 	n             int
 	p50, p99, max time.Duration
 }
 
-// spreadOf takes the nearest rank for a percentile. It sorts its argument.
+// spreadOf computes the percentiles by the nearest-rank method. It sorts its argument in place.
 func spreadOf(d []time.Duration) spread {
 	if len(d) == 0 {
 		return spread{}
@@ -68,16 +73,16 @@ type verdict struct {
 	refused     int             // planned to be refused for good
 	dead        int             // refused for good
 	lost        int             // neither delivered nor refused for good
-	duplicates  int             // taken on more than one arrival
-	unexplained int             // of these, held by no killed node
+	duplicates  int             // accepted by the receiver more than once
+	unexplained int             // duplicates that no killed node held
 	wrong       int             // arrivals with other bytes than were enqueued
 	unknown     int             // arrivals of an id that was never accepted
 	early       int             // arrivals before the due time
-	recovery    []time.Duration // one for each kill; may be never
-	late        spread          // first arrival minus due
-	lateAlone   spread          // of those due while no sweeper was there
+	recovery    []time.Duration // one for each kill; may be the constant never
+	late        spread          // from the due time to the first arrival
+	lateAlone   spread          // the same for webhooks due while there was no sweeper
 	lag         spread          // how late a plain timer was meanwhile
-	tooBusy     bool            // so late that the lateness of jobs is not judged
+	tooBusy     bool            // timers were so late that the lateness of jobs is not judged
 	judged      bool            // lateness was judged: it has a limit, and the machine was not busy
 	broken      []string        // promises that did not hold, a sentence each
 }
@@ -120,8 +125,8 @@ func judge(e evidence) verdict {
 
 func (k kill) inLedger() ledger.Kill { return ledger.Kill{Node: k.node, At: k.at, Held: k.held} }
 
-// assign finds the webhook of each arrival. An arrival that the receiver has accepted has had its
-// effect, even if the caller was gone.
+// assign matches each arrival to its webhook, and counts the arrivals that are altered or early. An arrival that
+// the receiver accepted counts as having had its effect, even if the caller died before it got the answer.
 func (v *verdict) assign(e evidence) (map[string]*outcome, []ledger.Run) {
 	outcomes := make(map[string]*outcome, len(e.posted))
 	for _, p := range e.posted {
@@ -151,8 +156,8 @@ func (v *verdict) assign(e evidence) (map[string]*outcome, []ledger.Run) {
 	return outcomes, runs
 }
 
-// lateness returns how late delayed webhooks first arrived. alone are those that were
-// due while a killed sweeper had no successor.
+// lateness returns how late the delayed webhooks first arrived. The result alone covers the webhooks that became
+// due while a killed sweeper had no successor, and served covers all others.
 func lateness(outcomes map[string]*outcome, kills []kill) (served, alone spread) {
 	var late, lateAlone []time.Duration
 	for _, f := range outcomes {
@@ -207,8 +212,8 @@ func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []st
 	}
 }
 
-// findWrongDead compares the dead jobs with the plan: those that the receiver refused,
-// and those that the store lists.
+// findWrongDead checks that exactly the planned webhooks died. It compares the plan both with the refusals of the
+// receiver and with the dead jobs in Redis.
 func (v *verdict) findWrongDead(e evidence, outcomes map[string]*outcome, broken func(string, ...any)) {
 	if v.dead != v.refused {
 		broken("%d webhooks were refused for good: the plan was %d", v.dead, v.refused)

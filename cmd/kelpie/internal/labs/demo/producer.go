@@ -14,28 +14,32 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// The producer creates the demo's load: up to about 40 webhooks a second, or more for a large input, of which it
+// delays about half. With each webhook it draws a random plan that tells the receiver how to answer. Slow answers
+// ensure that a kill interrupts running jobs, errors cause retries, and refusals cause dead jobs. The producer
+// records each accepted webhook with its plan, so that the verdict knows what should have happened.
+
 // queueName is the queue that the demo uses.
 const queueName = queue.DefaultQueue
 
 // accepted is a webhook that Enqueue has accepted.
 type accepted struct {
 	id     string
-	number int       // at the receiver
-	due    time.Time // by Redis, zero if it was not delayed
+	number int       // identifies the webhook at the receiver
+	due    time.Time // the due time that Redis stored; zero without a delay
 	plan   plan
 }
 
-// producer enqueues webhooks until it is told to stop, and every message at least once.
-// It limits the unfinished webhooks without delay, so that workers stay free for the
-// delayed ones.
+// producer enqueues webhooks until it is told to stop, but enqueues every message of the input at least once. It
+// limits the number of unfinished webhooks that have no delay, so that slots stay free for the delayed webhooks.
 type producer struct {
 	jobs      *queue.Client
 	receiver  *receiver
 	messages  []message
 	every     time.Duration // mean time between two webhooks
-	open      int           // bound on the unfinished ones without delay
-	delayed   float64       // share of delayed ones
-	latestDue time.Duration // after the first webhook; then nothing is delayed any more
+	open      int           // the most unfinished webhooks without a delay
+	delayed   float64       // the share of webhooks that get a delay
+	latestDue time.Duration // no webhook is due later than this after the start
 	rng       *rand.Rand
 
 	mu       sync.Mutex
@@ -45,8 +49,8 @@ type producer struct {
 // Delays are drawn from this span.
 const shortestDelay, longestDelay = 2 * time.Second, 20 * time.Second
 
-// newProducer returns a producer for three nodes of 10 workers. At most 12 workers are
-// busy, and 20 are left while a node is missing.
+// newProducer returns a producer for three nodes with 10 slots each. Webhooks without a delay occupy at most 12
+// slots, which leaves room even when a killed node reduces the cluster to 20.
 func newProducer(jobs *queue.Client, r *receiver, messages []message) *producer {
 	return &producer{
 		jobs: jobs, receiver: r, messages: messages,
@@ -61,7 +65,7 @@ func newProducer(jobs *queue.Client, r *receiver, messages []message) *producer 
 func (f *producer) run(ctx context.Context, enough <-chan struct{}) error {
 	begun := time.Now()
 	treatments := treatmentsAt(float64(time.Second) / float64(f.every))
-	once := 0 // accepted without delay
+	once := 0 // how many webhooks without a delay were accepted
 	for n := 0; ; {
 		select {
 		case <-ctx.Done():
@@ -106,8 +110,9 @@ func (f *producer) delay(elapsed time.Duration) time.Duration {
 	return shortestDelay + time.Duration(f.rng.Int64N(int64(longest-shortestDelay)))
 }
 
-// enqueue enqueues one webhook. 20 attempts are enough for every plan, although a
-// killed node costs attempts too. The default backoff of webhooks would take hours.
+// enqueue enqueues one webhook with the plan p. It allows 20 attempts, which is enough for every plan even if a
+// killed node costs some. It also caps the backoff at a minute, because the default backoff of webhooks would take
+// hours.
 func (f *producer) enqueue(ctx context.Context, p plan) error {
 	number := f.receiver.expect(p)
 	payload, err := webhook.Request{
@@ -145,7 +150,7 @@ func (f *producer) all() []accepted {
 	return slices.Clone(f.accepted)
 }
 
-// count returns how many were accepted so far.
+// count returns how many webhooks were accepted so far.
 func (f *producer) count() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -161,20 +166,20 @@ func accepts(a answer) bool { return a.Status >= 200 && a.Status < 300 }
 // refusals are statuses after which a webhook is not tried again.
 var refusals = []int{http.StatusGone, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 
-// isFinal reports whether there is no later attempt.
+// isFinal reports whether the answer refuses the webhook for good, so that no further attempt follows.
 func isFinal(a answer) bool { return slices.Contains(refusals, a.Status) }
 
 var taken = answer{Status: http.StatusOK}
 
-// plan is what happens to one webhook.
+// plan says when one webhook is due, and how the receiver answers each of its arrivals.
 type plan struct {
 	message message
 	delay   time.Duration // 0: at once
-	answers []answer      // to its first arrivals
-	then    answer        // to all later ones
+	answers []answer      // the answers to the first arrivals
+	then    answer        // the answer to all later arrivals
 }
 
-// refused reports whether the receiver will refuse it for good.
+// refused reports whether the receiver will refuse the webhook for good.
 func (p plan) refused() bool { return isFinal(p.then) }
 
 // answer returns the answer to arrival n, counted from 0.
@@ -190,14 +195,15 @@ type treatments struct {
 	slow, fails, busy, failsTwice, refuses float64
 }
 
-// treatmentsAt keeps the slow webhooks at about 4 a second at any rate, so that a kill
-// hits running jobs and workers stay free.
+// treatmentsAt returns the shares for a given rate of webhooks. Above 25 a second the shares shrink, so that there
+// are always about 4 slow webhooks a second. That is enough for a kill to hit running jobs, and few enough to leave
+// slots free.
 func treatmentsAt(perSecond float64) treatments {
 	few := min(25/perSecond, 1)
 	return treatments{slow: 0.28 * few, fails: 0.08 * few, busy: 0.06 * few, failsTwice: 0.02 * few, refuses: 0.04 * few}
 }
 
-// How long answers take: slow to slowest, the others up to moment.
+// A slow answer takes between slow and slowest. Other answers take up to moment.
 const (
 	slowest = 3 * time.Second
 	slow    = time.Second

@@ -12,30 +12,34 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/hookserver"
 )
 
+// The receiver is the HTTP server to which the demo's webhooks go. It plays an unreliable customer, who answers
+// each webhook as the producer has planned: at once, slowly, or with an error. It also records every request. That
+// record is the demo's proof of delivery, because it does not depend on what the nodes report.
+
 // tally counts what the receiver did. Each webhook counts once in done.
 type tally struct {
 	arrivals int
 	taken    int // webhooks that were answered with 2xx
 	refused  int // webhooks that were refused for good
 	faults   int // answers that ask for another attempt
-	done     int // taken and refused
-	doneOnce int // of these, the ones without delay
+	done     int // the sum of taken and refused
+	doneOnce int // the part of done that had no delay
 }
 
-// receiver is the endpoint of all webhooks. Call expect before enqueuing a webhook,
-// so that each arrival finds its plan.
+// receiver is the endpoint of all webhooks. Each webhook has a number, which is part of its URL. Call expect before
+// enqueuing a webhook, so that its first arrival finds its plan.
 type receiver struct {
 	listener net.Listener
 	server   *hookserver.Server
 
 	// Guarded by server.Locked.
 	plans []plan
-	came  []int  // arrivals of each number
-	done  []bool // taken or refused for good
+	came  []int  // by number, how often the webhook has arrived
+	done  []bool // by number, whether it was taken or refused for good
 	tally tally
 }
 
-// newReceiver takes a free port on 127.0.0.1. run serves it.
+// newReceiver listens on a free port of 127.0.0.1. The receiver answers only after run is called.
 func newReceiver() (*receiver, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -48,12 +52,13 @@ func newReceiver() (*receiver, error) {
 
 func (r *receiver) addr() string { return r.listener.Addr().String() }
 
-// url is where the webhook of that number goes.
+// url returns the address of the webhook with the given number.
 func (r *receiver) url(number int) string {
 	return "http://" + r.addr() + "/hooks/" + strconv.Itoa(number)
 }
 
-// numberOf returns the number in the address of a call, or -1 if it is not one of url.
+// numberOf returns the webhook's number from the URL of a call, or -1 if the URL does not have the form that url
+// makes.
 func numberOf(c *hookserver.Call) int {
 	digits, ok := strings.CutPrefix(c.URL, "/hooks/")
 	n, err := strconv.Atoi(digits)
@@ -66,7 +71,7 @@ func numberOf(c *hookserver.Call) int {
 // run serves until ctx ends.
 func (r *receiver) run(ctx context.Context) error { return r.server.Run(ctx, r.listener) }
 
-// expect keeps the plan of the next webhook and returns its number.
+// expect stores the plan of the next webhook, and returns the number of that webhook.
 func (r *receiver) expect(p plan) (number int) {
 	r.server.Locked(func() {
 		number = len(r.plans)
@@ -75,7 +80,7 @@ func (r *receiver) expect(p plan) (number int) {
 	return number
 }
 
-// plan returns the answer to a call.
+// plan counts the arrival of a call, and returns the answer that was planned for it.
 func (r *receiver) plan(c *hookserver.Call) answer {
 	r.tally.arrivals++
 	n := numberOf(c)
@@ -121,7 +126,7 @@ func (r *receiver) seen() []hookserver.Call {
 	return r.server.Calls(func(*hookserver.Call) bool { return true })
 }
 
-// missing returns how many of these ids have not arrived since then.
+// missing returns how many of these ids have not arrived after the time since.
 func (r *receiver) missing(ids []string, since time.Time) int {
 	return without(ids, r.server.Calls(hookserver.After(since)))
 }
@@ -134,7 +139,7 @@ func (r *receiver) unfinished(ids []string) int {
 	}))
 }
 
-// without counts the ids that no call has.
+// without counts the ids that appear in none of the calls.
 func without(ids []string, calls []hookserver.Call) int {
 	left := make(map[string]bool, len(ids))
 	for _, id := range ids {

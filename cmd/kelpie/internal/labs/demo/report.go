@@ -9,16 +9,20 @@ import (
 	"time"
 )
 
+// The demo ends by printing its verdict (see judge.go): as a table for the person who watched, or with --json as
+// one object for scripts. The table ends with a sentence that says that all promises held, or with a list of those
+// that were broken.
+
 // report is the result of the demo.
 type report struct {
 	verdict
 	kills   []kill
-	changes int // of the sweeper
+	changes int // how often the sweeper changed
 	store   string
 	took    time.Duration
 }
 
-// millis shows a duration in milliseconds.
+// millis formats a duration in milliseconds, or in seconds from one second on.
 func millis(d time.Duration) string {
 	if d >= time.Second {
 		return fmt.Sprintf("%.2f s", d.Seconds())
@@ -94,7 +98,7 @@ func (r report) lateRows(row func(string, any, ...string)) {
 	}
 }
 
-// spreadJSON is a spread in milliseconds; null where nothing was measured.
+// spreadJSON is a spread in milliseconds. Its fields are null if nothing was measured.
 type spreadJSON struct {
 	P50 *float64 `json:"p50"`
 	P99 *float64 `json:"p99"`

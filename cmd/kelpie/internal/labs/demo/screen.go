@@ -11,6 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// While the demo runs in a terminal, the user watches a screen that is redrawn five times a second. It shows the
+// nodes, the sweeper, the counts of jobs and the latest events, such as a kill. Without a terminal, the same events
+// are printed as plain lines (see eventLog).
+
 // snapshot is what the screen shows at one moment.
 type snapshot struct {
 	elapsed  time.Duration
@@ -24,11 +28,11 @@ type snapshot struct {
 	events   []string
 }
 
-// Size of the screen if the terminal does not report one. A larger one shows more events.
+// These give the size of the screen if the terminal does not report its size. A larger terminal shows more events.
 const screenRows, screenColumns = 24, 80
 
-// draw returns the lines of a frame, at most rows-1 of at most columns-1
-// characters, so that the terminal never scrolls or wraps.
+// draw returns the lines of one frame. It leaves the last row and the last column of the terminal empty, so that
+// the terminal never scrolls or wraps.
 func (s snapshot) draw(rows, columns int) []string {
 	q := s.state.queue
 	lines := []string{
@@ -61,7 +65,7 @@ func (s snapshot) members() []string {
 	var lines []string
 	for _, n := range s.state.nodes {
 		if slices.Contains(s.gone, n.Name) {
-			continue // Redis does not know yet that it is dead
+			continue // the node was killed, but Redis still lists it
 		}
 		role := ""
 		if n.Sweeper {
@@ -75,7 +79,7 @@ func (s snapshot) members() []string {
 	return lines
 }
 
-// names returns the names of members without their suffixes.
+// names returns the sorted node names of gossip members, without the suffixes of their sessions.
 func names(members []string) string {
 	short := make([]string, len(members))
 	for i, m := range members {
@@ -93,7 +97,7 @@ func (s snapshot) sweeperLine() string {
 	return fmt.Sprintf("  %s sweeps, epoch %d, %s so far", n.Name, n.Epoch, count(s.changes, "change"))
 }
 
-// bar draws a progress bar of so many characters.
+// bar draws a progress bar that is width characters wide.
 func bar(done, all, width int) string {
 	if all == 0 {
 		return strings.Repeat(".", width)
@@ -102,7 +106,7 @@ func bar(done, all, width int) string {
 	return strings.Repeat("#", full) + strings.Repeat(".", width-full) + fmt.Sprintf(" %d %%", 100*min(done, all)/all)
 }
 
-// count writes a number of things.
+// count formats a number with a noun, such as "1 job" or "3 jobs".
 func count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -115,7 +119,7 @@ func count(n int, thing string) string {
 // there is nothing to restore.
 type screen struct {
 	w     io.Writer
-	lines int // of the last frame
+	lines int // the number of lines in the last frame
 }
 
 func (s *screen) show(frame []string) {
@@ -131,11 +135,10 @@ func (s *screen) show(frame []string) {
 	_, _ = io.WriteString(s.w, b.String()) // the demo ends if this fails
 }
 
-// eventLog keeps the last events for the screen. Without a screen it prints each as a
-// line.
+// eventLog keeps the latest events for the screen. If there is no screen, it prints each event as a line.
 type eventLog struct {
 	begun  time.Time
-	lines  io.Writer // nil: a screen shows them
+	lines  io.Writer // nil if a screen shows the events
 	errors io.Writer
 
 	mu   sync.Mutex
@@ -163,7 +166,8 @@ func (j *eventLog) tail() []string {
 	return slices.Clone(j.last)
 }
 
-// output calls gone if a write fails, because nobody reads it any more.
+// output is a writer that calls gone when a write fails, so that the demo ends when nobody reads its output any
+// more.
 type output struct {
 	io.Writer
 	gone func(error)

@@ -1,8 +1,9 @@
-// Package devredis starts a Redis for a command that needs its own, such as "kelpie dev": a
-// redis-server or valkey-server if one is on the PATH, else a miniredis in this process.
+// Package devredis starts a Redis for commands that must work without any setup: "kelpie dev", "kelpie demo" and
+// "kelpie bench". It starts a redis-server or valkey-server if one is on the PATH. Otherwise it falls back on
+// miniredis, an imitation of Redis that runs inside this process.
 //
-// A server writes an AOF that is synced every second. Its own crash loses nothing, and a
-// crash of the machine loses up to two seconds. A miniredis keeps nothing.
+// A real server writes an AOF that is synced every second. A crash of the server loses nothing, and a crash of the
+// machine loses up to two seconds. Miniredis keeps nothing.
 package devredis
 
 import (
@@ -24,13 +25,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// ErrKeepsNothing means that data cannot be kept, since there is no server.
+// ErrKeepsNothing means that Options.Keep was set, but no real server is installed that could keep the data.
 var ErrKeepsNothing = errors.New("neither a redis-server nor a valkey-server on the PATH, and the store inside this process keeps nothing")
 
 // ErrPort means that the port is in use or not allowed.
 var ErrPort = errors.New("the port cannot be used")
 
-// Options of a Store. The zero value takes a free port, and the data are deleted at the end.
+// Options configure a Store. With the zero value, Redis takes a free port and its data are deleted at the end.
 type Options struct {
 	Port int    // on 127.0.0.1; 0: any free one
 	Keep string // folder that keeps the data, for one process at a time
@@ -40,16 +41,16 @@ type Options struct {
 type Store struct {
 	URL    string        // its address as redis://
 	Name   string        // "redis-server 7.0.15", "valkey-server 8.1.1" or "miniredis"
-	Detail string        // describes it and what it keeps
+	Detail string        // says what it keeps on disk, and where
 	Redis  *redis.Client // a connection to it, closed by Close
 
 	server   *redisserver.Server // nil for miniredis
 	embedded *miniredis.Miniredis
-	lock     *os.File // of the folder that keeps the data
+	lock     *os.File // locks the folder that keeps the data
 }
 
-// Open starts the first server on the PATH that is new enough, or else a miniredis. The
-// process group ends the server, and Close everything else.
+// Open starts the first server on the PATH that is new enough, or else a miniredis. To end a real server, the
+// caller closes group. Close releases everything else.
 func Open(ctx context.Context, group *process.Group, o Options) (_ *Store, err error) {
 	if err := portFree(o.Port); err != nil {
 		return nil, err
@@ -80,7 +81,8 @@ func Open(ctx context.Context, group *process.Group, o Options) (_ *Store, err e
 	return s, nil
 }
 
-// portFree checks a port before a server fails on it with a long message.
+// portFree checks that a port can be used, because the server's own message about a busy port is long and hard to
+// read.
 func portFree(port int) error {
 	if port == 0 {
 		return nil
@@ -99,7 +101,7 @@ func (s *Store) start(ctx context.Context, group *process.Group, program string,
 			return fmt.Errorf("%w: %w", ErrFolder, err)
 		}
 		so.Dir = filepath.Join(filepath.Dir(s.lock.Name()), "redis")
-		so.Args = []string{"--auto-aof-rewrite-percentage", "100"} // it lives long
+		so.Args = []string{"--auto-aof-rewrite-percentage", "100"} // a kept AOF grows for long, so let Redis compact it
 	}
 	r, err := redisserver.Start(ctx, group, so)
 	if err != nil {
@@ -125,11 +127,11 @@ func (s *Store) embed(o Options, tooOld string) error {
 	return nil
 }
 
-// Real reports whether it is a server and not a miniredis.
+// Real reports whether the store is a real server and not a miniredis.
 func (s *Store) Real() bool { return s.server != nil }
 
-// Ended is closed once the server has ended by itself; nil for a miniredis, which
-// ends with this process.
+// Ended returns a channel that is closed when the server has ended by itself. It returns nil for a miniredis, which
+// ends only with this process.
 func (s *Store) Ended() <-chan struct{} {
 	if s.server == nil {
 		return nil
@@ -137,8 +139,8 @@ func (s *Store) Ended() <-chan struct{} {
 	return s.server.Ended()
 }
 
-// Close closes everything but the server. It releases the folder for other processes, so
-// close the process group first: that ends the server, which writes there.
+// Close releases everything except the server's process. Close the process group first, because Close unlocks the
+// folder for other processes, and the server must have stopped writing there by then.
 func (s *Store) Close() (err error) {
 	if s.Redis != nil {
 		err = s.Redis.Close()
@@ -158,8 +160,9 @@ func (s *Store) Close() (err error) {
 // ErrFolder means that the folder cannot keep the data.
 var ErrFolder = errors.New("the folder cannot be used")
 
-// lockFolder reserves a folder for this process, since two servers would destroy one AOF. The
-// lock is an open file in it, with an absolute path, and ends with the process.
+// lockFolder reserves a folder for this process, because two servers would destroy each other's AOF. It returns the
+// locked file in that folder, whose name is an absolute path. The lock ends when the file is closed or the process
+// ends.
 func lockFolder(dir string) (*os.File, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
