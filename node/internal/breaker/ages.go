@@ -8,24 +8,32 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/blame"
 )
 
-// A pull worker that calls this node for the first time may be old: the node has restarted, or the
-// worker has left another node. It is no newcomer then. So the nodes share the first poll of each
-// worker in Redis, and a worker joins the newcomers only once its age is known.
+// Pull workers that start after a crash share one streak of failures, because they may be the crashed program under
+// a new name. They are called newcomers (see newcomers.go). To recognize a newcomer, a node must know when the
+// worker started.
+//
+// The worker's first call to this node does not tell that: this node may have restarted, or the worker may have
+// come over from another node. So the nodes store the time of each worker's first poll in Redis, and a worker joins
+// the newcomers only after this node has read that time.
 
-const renewAgeAfter = time.Minute // well within breakerstore.FirstPollKept
+const renewAgeAfter = time.Minute // much shorter than breakerstore.FirstPollKept
 
-// hasKnownAge reports that bornAt holds for the whole cluster. The caller holds mu.
+// hasKnownAge reports whether bornAt is the taker's first appearance in the whole cluster, and not only on this
+// node. The caller holds mu.
 func (t *taker) hasKnownAge() bool { return t.worker == "" || !t.ageSharedAt.IsZero() }
 
-// awaitsAge reports that a job may wait for the age of its worker. Only one job does.
+// awaitsAge reports whether a job may wait until the age of its worker has been read from Redis. After a failed
+// read, further jobs do not wait.
 func (t *taker) awaitsAge() bool { return !t.hasKnownAge() && !t.ageHasFailed }
 
-// ageIsDue reports that the age is unknown, or must be kept from expiring.
+// ageIsDue reports whether the age of a worker must be read from Redis, or must be written again so that it does
+// not expire there.
 func (t *taker) ageIsDue() bool {
 	return !t.hasKnownAge() || t.worker != "" && t.seenAt.Sub(t.ageSharedAt) >= renewAgeAfter
 }
 
-// shareAges exchanges the ages of some workers with Redis.
+// shareAges sends the first polls of the workers that isDue selects to Redis, and adopts the times that Redis
+// returns.
 func (s *Set) shareAges(ctx context.Context, isDue func(*taker) bool) error {
 	due := map[string]blame.Millis{}
 	s.mu.Lock()

@@ -2,22 +2,27 @@ package breaker
 
 import "time"
 
+// A verdict is the result of comparing a taker (a node or a pull worker) with the other takers. Each comparison
+// reads from Redis, so it can fail. This file records how those calls have gone, so that the breakers know whether
+// a verdict is too old to trust, and whether some takers may be missing from it because Redis has just been down.
+
 const (
-	// verdictKept is how long a verdict outlasts failed comparisons. The others may have gone meanwhile.
-	// An outage of Redis does not count: without its verdict, a sick taker would get the jobs at risk
-	// in the moment when Redis is back.
+	// verdictKept is how long a verdict stays valid while Redis refuses new comparisons. After that time, the other
+	// takers may have gone. A verdict does not expire during an outage of Redis, because a failing taker without a
+	// verdict would claim the jobs at risk as soon as Redis is back.
 	verdictKept = 15 * time.Second
 
-	// renewedWithin is a gap between two comparisons in which no pull worker has dropped out of the field.
+	// renewedWithin is the longest gap between two comparisons that is harmless. In a longer outage, Redis may have
+	// dropped pull workers from its list of takers.
 	renewedWithin = 5 * time.Second
 )
 
-// contact is how the calls to Redis for one verdict have gone.
+// contact records how the calls to Redis for one verdict have gone.
 type contact struct {
-	askedAt   time.Time // of the last comparison
-	hasFailed bool      // the last call
-	hadOutage bool      // since the last comparison
-	backAt    time.Time // of the first comparison after an outage
+	askedAt   time.Time // the time of the last successful comparison
+	hasFailed bool      // the last call has failed
+	hadOutage bool      // Redis has been unavailable since the last comparison
+	backAt    time.Time // the time of the first comparison after an outage
 }
 
 func (c *contact) succeed() {
@@ -31,8 +36,8 @@ func (c *contact) fail(isOutage bool) {
 	c.hasFailed, c.hadOutage = true, c.hadOutage || isOutage
 }
 
-// isOld reports that the last comparison may no longer hold.
+// isOld reports whether the last comparison is too old to trust.
 func (c *contact) isOld() bool { return time.Since(c.askedAt) > verdictKept }
 
-// isDisturbed reports that an outage lasts, or has ended so recently that takers may still be missing.
+// isDisturbed reports whether Redis is unavailable, or has come back so recently that takers may still be missing.
 func (c *contact) isDisturbed() bool { return c.hadOutage || time.Since(c.backAt) < verdictKept }

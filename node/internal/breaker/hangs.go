@@ -11,9 +11,16 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store/historystore"
 )
 
+// A taker (a node or a pull worker) whose handlers hang reports no failures until they time out, which can take
+// long. So every 5 s the node looks for attempts that are overdue. It adds them to the taker's streak of failures,
+// and tells operators about a taker that seems to hang while others work.
+//
+// For example, the longest completed job of a kind took 20 s. An attempt is then overdue after 3 × 20 = 60 s
+// without a sign of life, which is a saved value or new progress. Package blame has the exact rule.
+
 const (
 	hangsEvery = 5 * time.Second
-	signSample = 8 // attempts of a hang whose signs of life are read; each can have 128 KiB of values
+	signSample = 8 // signs of life are read for only this many attempts, because each can have 128 KiB of values
 )
 
 // Attempt is a job that a handler or a pull worker of the node runs.
@@ -27,25 +34,27 @@ type hangKey struct {
 	queue   string
 }
 
-// hang has the long attempts of one breaker in one queue. Only findHangs changes it.
+// hang describes the long attempts of one breaker in one queue. Only findHangs changes it.
 type hang struct {
 	blame.Hang
-	isNamed bool // written under mu, like Hang
+	isNamed bool // operators are told of this hang; written under mu, like Hang
 
-	groups []string // of the overdue attempts
+	groups []string // the groups of the overdue attempts
 	runs   blame.Runs
-	limit  int // of the queue
+	limit  int // the queue's limit of active jobs
 	readAt time.Time
 	signs  map[*jobrun.Claim]sign
 }
 
-// sign is the last result of historystore.Store.SignsOfLife for an attempt, and when it was new.
+// sign is the last sign of life of an attempt, as historystore.Store.SignsOfLife returns it, and the time when the
+// node first saw that text.
 type sign struct {
 	text string
 	at   time.Time
 }
 
-// findHangs counts the overdue attempts of all takers. It makes no call while all attempts are short.
+// findHangs counts the overdue attempts of all takers, and decides which takers to report. It does not call Redis
+// while all attempts are short.
 func (s *Set) findHangs(ctx context.Context) {
 	long, hangs, starts := s.longAttempts(), map[hangKey]*hang{}, map[hangKey][]blame.Millis{}
 	for key, attempts := range long {
@@ -81,8 +90,9 @@ type holder struct {
 	queue string
 }
 
-// findGroupHolders returns the takers whose overdue attempts hold the groups of a queue's waiting jobs.
-// While other groups go on, one long job is no sign of a hang, and costs no call.
+// findGroupHolders returns the takers whose overdue attempts occupy the groups of a queue's waiting jobs, so that
+// those jobs cannot start. As long as jobs of the kind still complete, it does not ask Redis, because one long job
+// is then no sign of a hang.
 func (s *Set) findGroupHolders(ctx context.Context, hangs map[hangKey]*hang) map[holder]bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -121,7 +131,8 @@ func (s *Set) countOverdue(starts map[hangKey][]blame.Millis) {
 	}
 }
 
-// longAttempts returns those that may be overdue. An attempt is not if a later one has completed on its taker.
+// longAttempts returns the attempts that may be overdue, oldest first. It leaves out an attempt if the same taker
+// has completed another attempt of the kind that started later.
 func (s *Set) longAttempts() map[hangKey][]Attempt {
 	running := slices.DeleteFunc(s.env.Running(), func(a Attempt) bool { return time.Since(a.Began).Milliseconds() <= blame.MinOverdue })
 	slices.SortFunc(running, func(a, b Attempt) int { return cmp.Compare(a.Claim.Fence, b.Claim.Fence) })
@@ -137,8 +148,8 @@ func (s *Set) longAttempts() map[hangKey][]Attempt {
 	return long
 }
 
-// overdue returns the starts of the attempts that are overdue. It reads the signs of life of the
-// oldest ones. The others count only if none of these lives.
+// overdue returns the start times of the overdue attempts. It reads the signs of life of only the oldest 8
+// attempts. The younger attempts count as overdue only if all of those 8 are overdue.
 func (s *Set) overdue(ctx context.Context, key hangKey, h *hang, attempts []Attempt) (starts []blame.Millis, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

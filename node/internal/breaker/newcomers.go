@@ -6,17 +6,24 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// This file applies the streak of blame.Newcomers. The sweeper adds the crashes of nodes to it, and a
-// Set those of pull workers. The caller holds mu.
+// A program that crashes may come back under a new name each time, for example because its process id is part of
+// the name. No single name would then collect enough failures to open a breaker. So the takers (nodes and pull
+// workers) that start after a crash share one streak of failures, blame.Newcomers. While that streak is long enough
+// to be doubtful, it decides for its members in place of their own streaks. It ends when one of them completes a
+// job.
+//
+// The sweeper adds the crashes of nodes to that streak, and this file adds the crashes of pull workers. All
+// functions here require that the caller holds mu.
 
-// crash is that of a worker that is not known to be a newcomer. Whether it counts depends on the streak
-// in Redis, which another node may have just begun.
+// crash is the crash of a pull worker that is not known to be a newcomer. Whether it counts for the shared streak
+// is decided after the next read from Redis, because another node may have just begun that streak.
 type crash struct {
 	of   *breaker
 	miss blame.Miss
 }
 
-// countCrash counts one crash, however many jobs the worker has held.
+// countCrash counts the crash of a pull worker. It is called for each job that the worker held, but counts the
+// crash only once.
 func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	now := s.now()
 	if start := now - m.Took; start < b.crashedAt || b.streak.HasCrashedSince(start) {
@@ -36,7 +43,8 @@ func (s *Set) countCrash(b *breaker, m blame.Miss) {
 	}
 }
 
-// addCrash decides about the crash that the newcomers' breaker has kept. Its streak was just merged.
+// addCrash adds the crash that countCrash has kept to the shared streak, if it belongs there. The caller has just
+// merged that streak with its copy in Redis.
 func (s *Set) addCrash(shared *breaker) {
 	c := shared.crash
 	shared.crash = nil
@@ -46,12 +54,14 @@ func (s *Set) addCrash(shared *breaker) {
 	if shared.streak.Points == 0 {
 		shared.beganBy = c.of
 	}
-	if shared.streak.Counts(c.of.id) || shared.beganBy == c.of { // a worker can outlive its crashes, and then be replaced
+	// a worker can survive several crashes before it is replaced
+	if shared.streak.Counts(c.of.id) || shared.beganBy == c.of {
 		s.miss(shared, c.miss)
 	}
 }
 
-// acting returns the breaker that decides for b. It first lets a newcomer join.
+// acting returns the breaker that decides for the taker of b: the newcomers' shared breaker, or else b itself. If
+// the taker is new, acting first makes it a member of the newcomers.
 func (s *Set) acting(b *breaker) *breaker {
 	shared := s.newcomers.breakers[b.kind]
 	if shared == nil || shared == b || shared.streak.Points == 0 {
@@ -70,7 +80,7 @@ func (s *Set) acting(b *breaker) *breaker {
 	return shared
 }
 
-// seemsNew reports that a taker has started after the newcomers' streak began, and has yet to join it.
+// seemsNew reports whether a taker started after the newcomers' streak began, and has not joined that streak yet.
 func (s *Set) seemsNew(b *breaker) bool {
 	shared := s.newcomers.breakers[b.kind]
 	if shared == nil || shared.streak.Points == 0 || b.hasJoined || b.goodStart != 0 {
@@ -80,7 +90,8 @@ func (s *Set) seemsNew(b *breaker) bool {
 	return b.bornAt > shared.streak.Began && !hasKeptItsName
 }
 
-// completeAsNewcomer ends the shared streak if the taker has started after it began, or has had all its crashes.
+// completeAsNewcomer is called when a taker has completed a job. It ends the shared streak if the taker started
+// after the streak began, is a member of it, or has caused all its crashes.
 func (s *Set) completeAsNewcomer(b *breaker) {
 	shared := s.newcomers.breakers[b.kind]
 	if shared == nil {
@@ -93,8 +104,8 @@ func (s *Set) completeAsNewcomer(b *breaker) {
 	}
 }
 
-// watchNewcomers picks up the crashes that others have counted. The takers that are being compared
-// join at once, since their next job may crash them.
+// watchNewcomers adopts the crashes that other nodes have added to the shared streak in Redis. New takers that are
+// being compared join that streak at once, because their next job may crash them.
 func (s *Set) watchNewcomers(kind string, streaks breakerstore.Streaks) {
 	if streaks[blame.Newcomers].Points == 0 {
 		return

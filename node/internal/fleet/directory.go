@@ -8,17 +8,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Directory is a node's one copy of the descriptions of all nodes. Each reader says how old they
-// may be, and must not change them. It is safe for concurrent use.
+// Each node publishes a description of itself in Redis, and several parts of a node need the descriptions of all
+// nodes. If each part read them whenever it liked, the load on Redis would grow with the square of the number of
+// nodes. So a node keeps one cached copy, and accepts an older copy the larger the cluster is.
+
+// Directory is a node's cache of the descriptions of all nodes. Each reader says how old the descriptions may be,
+// and must not change them. It is safe for concurrent use.
 type Directory struct {
 	load    func(context.Context) ([]queue.NodeInfo, error)
-	loading chan struct{} // one slot
+	loading chan struct{} // a lock, held during a call of load
 	last    atomic.Pointer[snapshot]
 }
 
 type snapshot struct {
 	nodes []queue.NodeInfo
-	at    time.Time // before the call
+	at    time.Time // when the call that read them began
 }
 
 // NewDirectory returns an empty directory that load fills.
@@ -51,16 +55,17 @@ func (d *Directory) Read(ctx context.Context, maxAge time.Duration) ([]queue.Nod
 	return nodes, err
 }
 
-// Last returns the copy as it is, without a call.
+// Last returns the cached descriptions, however old they are. It does not call Redis.
 func (d *Directory) Last() []queue.NodeInfo { return d.last.Load().nodes }
 
-// Recent is Read for an event that may reach all nodes at once. Together they make 50 calls a second.
+// Recent is Read for an event that may affect all nodes at once. It accepts an age of 20 ms for each node, so that
+// all nodes together make at most 50 calls a second.
 func (d *Directory) Recent(ctx context.Context) ([]queue.NodeInfo, error) {
 	return d.Read(ctx, time.Duration(len(d.Last()))*20*time.Millisecond)
 }
 
-// SharedAge is the age for a reader that comes again and again on each node. Together they make
-// three calls a second. It is 0 in a small cluster.
+// SharedAge returns the maxAge for a reader that runs repeatedly on every node. With 30 nodes it is 10 s, so that
+// all nodes together make three calls a second. It is 0 for up to three nodes.
 func (d *Directory) SharedAge() time.Duration {
 	if nodes := len(d.Last()); nodes > Few {
 		return time.Duration(nodes) * time.Second / Few
@@ -68,5 +73,6 @@ func (d *Directory) SharedAge() time.Duration {
 	return 0
 }
 
-// LongestAge is the age for a cluster of so many nodes in which nothing seems to change.
+// LongestAge returns the maxAge for a cluster in which nothing seems to change: a second for each node, and at
+// least a minute.
 func LongestAge(nodes int) time.Duration { return max(time.Minute, time.Duration(nodes)*time.Second) }

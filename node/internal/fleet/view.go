@@ -14,9 +14,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A node may leave a routine check of a queue only to nodes that would act on the result, which are the nodes that
+// take the same kinds of jobs from that queue. This file finds those partners in the descriptions that all nodes
+// publish, and computes this node's Share among them.
+//
+// Nodes also take turns at a request that they repeat because Redis keeps skipping jobs of some kinds. Each node
+// lists a hash of such a request in its description (NodeInfo.Passing), and the nodes that list the same hash are
+// partners.
+
 const (
-	passingFor = time.Second // a request counts as repeated so long after it was due again
-	maxPassing = 200         // requests that a node announces
+	passingFor = time.Second // a request stays listed this long after its next repetition was due
+	maxPassing = 200         // the most requests that a node lists
 )
 
 // View says with which nodes a session takes turns. It is safe for concurrent use, but only one
@@ -26,19 +34,19 @@ type View struct {
 	counts  atomic.Pointer[counts]
 
 	mu      sync.Mutex
-	passing map[string]time.Time // until when each request counts as repeated
+	passing map[string]time.Time // by the hash of a request: until when it stays listed
 }
 
-// counts is what a view has found in one copy of the descriptions.
+// counts holds the shares that were computed from one copy of the descriptions.
 type counts struct {
 	from     *snapshot
-	live     int // sessions at that time
+	live     int // the number of live sessions at that time
 	own      queue.NodeInfo
 	queues   map[string]Share
 	requests map[string]Share // by the values of NodeInfo.Passing
 }
 
-// NewView returns the view of a session. It is alone until Update.
+// NewView returns the view of a session. Until Update finds partners, the session counts as alone.
 func NewView(session string) *View {
 	v := &View{session: session, passing: map[string]time.Time{}}
 	v.counts.Store(&counts{})
@@ -48,7 +56,7 @@ func NewView(session string) *View {
 // Of returns the session's share among the nodes that take the same kinds from a queue.
 func (v *View) Of(queue string) Share { return v.counts.Load().queues[queue] }
 
-// Smallest returns the share in that of some queues which has the fewest nodes.
+// Smallest returns the session's share in the queue that has the fewest nodes among the given queues.
 func (v *View) Smallest(queues []string) (least Share) {
 	for i, name := range queues {
 		if share := v.Of(name); i == 0 || share.Nodes < least.Nodes {
@@ -58,8 +66,8 @@ func (v *View) Smallest(queues []string) (least Share) {
 	return least
 }
 
-// Pass notes that the session repeats a request for some kinds, and returns Share.Pause among the
-// nodes that do the same.
+// Pass records that the session repeats a request for some kinds in a queue. It returns the pause before the next
+// repetition, which is Share.Pause among the nodes that repeat the same request.
 func (v *View) Pass(now time.Time, queue string, kinds []string, every, alone time.Duration) time.Duration {
 	hash := fnv.New64a()
 	_, _ = hash.Write([]byte(queue + "\n" + strings.Join(slices.Sorted(slices.Values(kinds)), "\n"))) // it never fails
@@ -73,7 +81,7 @@ func (v *View) Pass(now time.Time, queue string, kinds []string, every, alone ti
 	return pause
 }
 
-// Passing returns the requests that the session repeats, for its description.
+// Passing returns the hashes of the requests that the session repeats, for the description that the node publishes.
 func (v *View) Passing(now time.Time) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -81,9 +89,9 @@ func (v *View) Passing(now time.Time) []string {
 	return slices.Sorted(maps.Keys(v.passing))
 }
 
-// Update counts the nodes again if that is due. live is the number of sessions, and pulled the
-// present NodeInfo.Pulled of this one. It returns the queues that have lost half of their nodes.
-// Without descriptions the session acts as if it were alone.
+// Update computes the shares again if the descriptions or the number of sessions have changed. live is the number
+// of live sessions, and pulled is this session's current NodeInfo.Pulled. Update returns the queues that have lost
+// at least half of their nodes. If the descriptions cannot be read, the session acts as if it were alone.
 func (v *View) Update(ctx context.Context, d *Directory, live int, pulled map[string][]string) (shrunk map[string]bool) {
 	before, after := v.counts.Load(), &counts{}
 	if live > Few {
@@ -105,7 +113,8 @@ func (v *View) Update(ctx context.Context, d *Directory, live int, pulled map[st
 	return shrunk
 }
 
-// maxAge returns how old the descriptions may be.
+// maxAge returns how old the descriptions may be. They are read at once if the number of nodes has changed by more
+// than a quarter, soon after a smaller change or while the session repeats requests, and rarely otherwise.
 func (v *View) maxAge(d *Directory, live int, pulled map[string][]string) time.Duration {
 	known, own := len(d.Last()), v.counts.Load().own
 	switch {
@@ -117,8 +126,8 @@ func (v *View) maxAge(d *Directory, live int, pulled map[string][]string) time.D
 	return LongestAge(live)
 }
 
-// count finds the shares of a session. Sessions that have ended since the snapshot may all have been
-// its partners, so it subtracts them from each share.
+// count computes the shares of a session. If sessions have ended since the snapshot, all of them may have been
+// partners of this session, so count subtracts their number from each share.
 func count(from *snapshot, session string, live int) *counts {
 	c := &counts{from: from, live: live, queues: map[string]Share{}, requests: map[string]Share{}}
 	at := slices.IndexFunc(from.nodes, func(n queue.NodeInfo) bool { return n.Session == session })
@@ -155,7 +164,8 @@ func handles(n *queue.NodeInfo, name string) bool {
 	return serves && n.Workers > 0
 }
 
-// takeSame reports that two nodes take the same kinds from a queue, for handlers and for pull workers.
+// takeSame reports whether two nodes take the same kinds from a queue, both for their handlers and for their pull
+// workers.
 func takeSame(a, b *queue.NodeInfo, name string) bool {
 	if handles(a, name) != handles(b, name) || !slices.Equal(a.Pulled[name], b.Pulled[name]) {
 		return false

@@ -8,7 +8,9 @@ import (
 
 const maxErrorLine = 500 // bytes
 
-// ErrorLine returns the text of a handler's error, which may panic, as one line.
+// ErrorLine returns the error of a handler as one line of at most 500 bytes, for use in logs and reports. The
+// error's Error method is the user's code, so ErrorLine recovers from a panic in it instead of letting the node
+// crash.
 func ErrorLine(err error) (line string) {
 	if err == nil {
 		return ""

@@ -1,4 +1,6 @@
-// Package handlers has the handlers of a node, which a reload replaces while jobs run.
+// Package handlers maps each kind of job to its handler on a node. A reload of the configuration can replace the
+// handlers while jobs run. So the map is never changed in place: a reload swaps in a new map, and workers read it
+// without a lock.
 package handlers
 
 import (
@@ -10,13 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Set has a handler for each kind. The zero value has none.
+// Set holds the handler of each kind. The zero value is an empty set. It is safe for concurrent use.
 type Set struct {
 	changed atomic.Pointer[chan struct{}]
 	all     atomic.Pointer[map[string]queue.Handler]
 }
 
-// All returns a map that the caller must not change.
+// All returns the handlers by kind. The caller must not change the map.
 func (h *Set) All() map[string]queue.Handler {
 	if all := h.all.Load(); all != nil {
 		return *all
@@ -30,7 +32,8 @@ func (h *Set) Of(kind string) queue.Handler { return h.All()[kind] }
 // Kinds returns the kinds that have a handler, sorted.
 func (h *Set) Kinds() []string { return slices.Sorted(maps.Keys(h.All())) }
 
-// With returns a copy of All with some changes. A nil handler removes its kind.
+// With returns a copy of the handlers with some changes applied, and leaves the set as it is. A nil handler in
+// changes removes its kind.
 func (h *Set) With(changes map[string]queue.Handler) map[string]queue.Handler {
 	all := map[string]queue.Handler{}
 	maps.Copy(all, h.All())
@@ -39,7 +42,7 @@ func (h *Set) With(changes map[string]queue.Handler) map[string]queue.Handler {
 	return all
 }
 
-// Replace affects the attempts that start later.
+// Replace makes all the new map of handlers. Attempts that already run keep their old handler.
 func (h *Set) Replace(all map[string]queue.Handler) {
 	h.all.Store(&all)
 	if changed := h.changed.Load(); changed != nil {
@@ -47,5 +50,5 @@ func (h *Set) Replace(all map[string]queue.Handler) {
 	}
 }
 
-// Notify makes each later Replace signal on a channel, in place of an earlier one.
+// Notify makes each later call of Replace send a signal on changed. The set remembers only the last such channel.
 func (h *Set) Notify(changed chan struct{}) { h.changed.Store(&changed) }

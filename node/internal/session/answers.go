@@ -9,17 +9,23 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
+// A pull worker reports the result of a job in a settlement, and sends it again if the node's answer gets lost. By
+// then Redis has ended the attempt, and would refuse the repeat as stale. The worker would wrongly conclude that
+// its result had not counted. So the node remembers its recent answers, and gives a repeat the same answer as the
+// first call.
+
 const keptAnswers = 100_000
 
-// answerCache keeps the answers to settlements for at least a minute, so that a repeat gets the
-// same one. At more than 100,000 settlements a minute it keeps the last 100,000.
+// answerCache keeps each answer for at least a minute. If there are more than 100,000 settlements in a minute, it
+// keeps at least the last 100,000.
 type answerCache struct {
 	mu       sync.Mutex
 	new, old answers
 	since    time.Time
 }
 
-// answers gets its index when it is read. That is rare if workers settle at the node of their leases.
+// answers is one generation of the cache. New answers are only appended to recent, and move to index at the next
+// lookup. Lookups are rare if workers settle at the node that gave them their leases.
 type answers struct {
 	recent []answer
 	index  map[leaseHash]store.Ack
@@ -30,7 +36,8 @@ type answer struct {
 	ack   store.Ack
 }
 
-// leaseHash stands for a lease. It is smaller, and has no pointers that the garbage collector must follow.
+// leaseHash identifies a lease in the cache. It is smaller than the lease, and has no pointers that the garbage
+// collector must follow.
 type leaseHash [2]uint64
 
 var leaseSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
@@ -39,14 +46,14 @@ func hashOf(l pull.Lease) leaseHash {
 	return leaseHash{maphash.Comparable(leaseSeeds[0], l), maphash.Comparable(leaseSeeds[1], l)}
 }
 
-// get returns 0 for an unknown lease.
+// get returns the earlier answer for a lease, or 0 if there is none.
 func (c *answerCache) get(lease leaseHash) store.Ack {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(c.new.get(lease), c.old.get(lease))
 }
 
-// put keeps the acks of the settlements that have counted.
+// put stores the answers to those settlements that Redis has not refused as stale.
 func (c *answerCache) put(some []*settlement) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,11 +13,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// attempt is a claim whose handler runs, and the context of that handler. Its result is
-// decided once: when the handler returns, or by the node if it does not return in time.
+// While a job runs, several parts of the node must be able to find it and end it: at its timeout, when a user
+// cancels it, at a shutdown, or when the session is lost. An attempt is the node's record of one running job, and
+// also the context.Context that its handler gets. The type attempts lists the running attempts of a queue.
+
+// attempt is a claimed job that runs in a handler of this node, or is leased to a pull worker. Its result is
+// decided exactly once: when the handler returns, or by the node if the handler does not return in time.
 //
-// The parent of the context never ends. A node that ends many jobs a second would otherwise spend
-// much of its time on the list of the parent's children.
+// The parent of its context can never be cancelled. A cancellable parent keeps a list of its children, and a node
+// that runs many jobs a second would spend much of its time on that list.
 type attempt struct {
 	context.Context // ends with a cause
 	cancel          context.CancelCauseFunc
@@ -26,30 +30,30 @@ type attempt struct {
 	meters          *metrics.Meters
 	span            trace.Span // nil if traces are off
 	began           time.Time
-	ends            time.Time    // the attempt's first timeout
-	renewedBy       atomic.Int64 // how much later the timeout is now
+	ends            time.Time    // when the attempt times out, unless it is renewed
+	renewedBy       atomic.Int64 // how far renewals have moved the timeout
 	decided         atomic.Bool
 	leased          bool         // a pull worker runs the job
-	worker          string       // its name, if this node gave it the job
-	shared          func() bool  // the end of pull.Board.Track
-	settling        atomic.Int32 // calls that carry its worker's result to Redis now
-	kinds           []string     // that it asked for
-	claimHasTerms   bool         // its claim has stored the terms of its worker
-	hasTerms        atomic.Bool  // Redis has its terms: the lease then outlives the session
-	claimedAt       time.Time    // of a leased job, by Redis's clock
-	endSeen         time.Time    // when the monitor first saw that the context had ended; only it uses this
+	worker          string       // the name of that worker
+	shared          func() bool  // ends pull.Board.Track; true if the worker also held other jobs
+	settling        atomic.Int32 // calls that are sending the worker's result to Redis
+	kinds           []string     // the kinds that the worker asked for
+	claimHasTerms   bool         // the claim itself has stored the terms of a durable lease
+	hasTerms        atomic.Bool  // Redis has those terms, so the lease outlives the session
+	claimedAt       time.Time    // when a leased job was claimed, by Redis's clock
+	endSeen         time.Time    // when the monitor first saw the context ended; only the monitor uses it
 
-	// nil unless the job is leased
+	// These fields are nil unless the job is leased.
 	watch     *leaseWatch
 	extraTime func(*stopwatch) time.Duration // see puller.extraTime
 
-	// of attempts, under its lock
-	timer      *time.Timer // of the timeout; nil while that is far
+	// These fields belong to the list attempts, and its lock guards them.
+	timer      *time.Timer // fires at the timeout; nil while the timeout is far away
 	prev, next *attempt
 }
 
-// timerAhead is how long before the timeout of an attempt its timer is set. Most attempts
-// end long before, and never have one.
+// timerAhead is how long before the timeout of an attempt its timer is created. Most attempts end much earlier, and
+// so never need a timer.
 const timerAhead = 4 * monitorEvery
 
 func newAttempt(values context.Context, c *queue.Claim, m *metrics.Meters, now time.Time) *attempt {
@@ -61,7 +65,8 @@ func newAttempt(values context.Context, c *queue.Claim, m *metrics.Meters, now t
 // Deadline implements context.Context.
 func (a *attempt) Deadline() (time.Time, bool) { return a.deadline(), true }
 
-// Err implements context.Context: a timeout is a deadline that was exceeded.
+// Err implements context.Context. After a timeout it returns context.DeadlineExceeded, although the context was
+// ended by a cancel.
 func (a *attempt) Err() error {
 	err := a.Context.Err()
 	if err != nil && context.Cause(a.Context) == queue.ErrTimeout {
@@ -70,7 +75,7 @@ func (a *attempt) Err() error {
 	return err
 }
 
-// cause says why the attempt's context ended, or nil.
+// cause returns why the attempt's context has ended, or nil if it has not.
 func (a *attempt) cause() error {
 	if a.Context.Err() == nil {
 		return nil
@@ -78,18 +83,18 @@ func (a *attempt) cause() error {
 	return context.Cause(a.Context)
 }
 
-// cancelIfRepeatable ends the context because another node may run the job now. No other node runs
-// a job with one attempt. Its handler goes on, and its result counts if the session survives.
-// A durable lease does not depend on the session.
+// cancelIfRepeatable cancels the attempt because the session may have been declared dead, so that another node may
+// be running the job. There are two exceptions. No other node runs a job that has only one attempt, so its handler
+// continues, and its result counts if the session survives. And a durable lease does not depend on the session.
 func (a *attempt) cancelIfRepeatable() {
 	if a.claim.MaxAttempts != 1 && !a.isDurable() {
 		a.cancel(queue.ErrSessionLost)
 	}
 }
 
-// attempts are those that run, as a list. Neither a job's ID nor its token could be the
-// key of a map: a job may return while its old attempt still runs, and a Redis that lost
-// its last writes may give out a token twice.
+// attempts is a linked list of the running attempts of a queue. It is not a map, because neither a job's ID nor its
+// token is unique: a job may be claimed again while its old attempt still runs, and a Redis that has lost its last
+// writes may give out a token twice.
 type attempts struct {
 	mu    sync.Mutex
 	first *attempt
@@ -148,7 +153,7 @@ func (r *attempts) len() int {
 	return r.n
 }
 
-// beganBefore reports whether one of the node's own handlers has run since before a time.
+// beganBefore reports whether one of the node's own running handlers started before t.
 func (r *attempts) beganBefore(t time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,8 +182,8 @@ func (r *attempts) cancel(cause error) {
 	}
 }
 
-// cancelJob ends the contexts of a job's attempts. It reports whether one of them had not
-// ended yet.
+// cancelJob cancels the handlers that run the job with this id. It reports whether any of them had not been
+// cancelled before.
 func (r *attempts) cancelJob(id string, cause error) (running bool) {
 	for _, a := range r.all() {
 		if a.claim.ID == id && !a.leased { // a pull worker learns of it with its next heartbeat

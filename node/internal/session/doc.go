@@ -1,9 +1,12 @@
-// Package session claims and runs the jobs of a node. A Session lasts from its first heartbeat until
-// the node drains, or until other nodes mark it dead. A Runner then begins the next one.
+// Package session claims and runs the jobs of a node.
 //
-// The node gives it an Env with its settings and the other parts of node/internal. Those parts
-// decide: slots how many jobs to ask for, pacing when, and breaker which kinds to leave to others.
-// "go doc ./node" has the behaviour that users see.
+// A session is one registration of the node in Redis, and owns the jobs that the node claims. A [Session] lasts
+// from its first heartbeat until the node stops, or until other nodes declare it dead. If the node was in fact
+// alive, its [Runner] then begins a new session.
+//
+// The node gives a session an [Env] with its settings and the other parts of node/internal. Those parts make the
+// decisions: package slots decides how many jobs to ask for, package pacing when to ask, and package breaker which
+// kinds to leave to other nodes. "go doc ./node" describes the behaviour that users see.
 //
 // # Loops
 //
@@ -12,20 +15,20 @@
 //	fetcher.go      one for each queue: sends results and claims jobs, in one request
 //	workers.go      start on demand, and run one handler after another
 //	puller.go       one for each queue that pull workers ask for
-//	leasewatch.go   the open leases of this node, and when each is watched
+//	leasewatch.go   watches a pull worker's lease once it is older than a second
 //	durable.go      watches the durable leases that this node has taken over
 //	watcher.go      waits for wake tokens and looks for backlogs, where no long poll does
 //	heartbeat.go    sends heartbeats. On a Redis Cluster, markMasters keeps the markers of package dataloss
 //	monitor.go      checks the lease, timeouts, and handlers that ignore their context
 //	reconcile.go    compares the claims in Redis with the jobs that run
-//	precautions.go  counts the nodes with which this one takes turns
+//	precautions.go  counts the nodes with which this node takes turns at routine checks
 //	report.go       sends the progress and log lines of handlers
 //	limits.go       keeps the declared limits in force
 //	unserved.go     ends the delay of jobs that had no handler
 //	failover.go     logs a new master of Redis
 //
-// It also runs the sweeper, the breakers, and the loop of package metrics that stores the history.
-// drain.go ends them all, and handback.go returns the jobs that are left.
+// It also runs the sweeper, the breakers, and the loop of package metrics that stores the history. drain.go ends
+// all these loops, and handback.go returns the jobs that are left.
 //
 // # How a job runs
 //
@@ -36,16 +39,18 @@
 //  5. executor.finish frees the slot and queues the result for the next request (step 2).
 //  6. fetcher.recordResults counts and logs whether Redis accepted the result.
 //
-// Where Redis is far and handlers are short, a request also claims jobs that wait for a slot (ahead.go).
+// If Redis is far away and handlers are short, a request also prefetches jobs, which then wait for a slot
+// (ahead.go).
 //
 // # Pull workers
 //
-// Runner.Leases answers their calls. A poll waits at the puller of its queue, whose fetcher claims
-// for it (leases.go, puller.go). Heartbeats and results go straight to Redis, so any node takes them
-// (settlements.go). A durable lease outlives its session (durable.go).
+// A pull worker gets jobs from the node over HTTP, and [Runner.Leases] answers its calls. The worker's poll waits
+// at the puller of its queue, and the queue's fetcher claims jobs for it (leases.go, puller.go). The worker's
+// heartbeats and results go straight to Redis, so any node can accept them (settlements.go). A durable lease
+// outlives the session that has claimed its job (durable.go).
 //
 // # Who may use what
 //
-// The fetcher, the executor and the watcher have what they use as fields. Of their session they only
-// call methods. test/structure checks that.
+// The fetcher, the executor and the watcher have everything that they use in their own fields. They may call
+// methods of their session, but must not access its fields. test/structure checks that.
 package session

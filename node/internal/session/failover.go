@@ -9,8 +9,13 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// failoverLoop logs each new master behind Sentinels, until ctx ends. The sweeper also writes it
-// to the audit log.
+// Behind Sentinels, the master of Redis can change while a node runs, and for a while there may be no master at
+// all. The Redis client follows the new master by itself. This file tells operators about the change. It also
+// recognizes two bad states of a setup in which each reply waits for a replica: a node whose commands may arrive
+// but are never confirmed, and an outage that lasts longer than a failover.
+
+// failoverLoop logs each new master behind Sentinels, until ctx ends. If this node is the sweeper, it also writes
+// the change to the audit log.
 func (s *Session) failoverLoop(ctx context.Context) {
 	st := s.env.Redis.Data.Store()
 	if !st.Sentinel.IsUsed() {
@@ -33,9 +38,9 @@ func (s *Session) failoverLoop(ctx context.Context) {
 	}
 }
 
-// isDeaf reports that Redis may get the commands of this node, but no reply has been confirmed for
-// most of a lease. One broken link between two of three machines does that. The node must then give
-// up the lock and fall silent, or it would keep its jobs from the node that can still work.
+// isDeaf reports whether Redis may be receiving the commands of this node, although no reply has been confirmed for
+// most of a lease. One broken link between two of three machines can cause that. The node must then give up the
+// sweeper's lock and stop its heartbeats, or it would keep its jobs from a node that can still work.
 func (s *Session) isDeaf() bool {
 	return s.leaseUncertain.Load() && s.env.Redis.Control.Store().Sentinel.Confirms()
 }

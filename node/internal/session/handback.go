@@ -12,16 +12,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// In the last part of a stop, the node returns its unfinished jobs to their queues, so that other nodes can start
+// them at once. Each fetcher sends its remaining results, and then a last request, the goodbye. Redis may be slow
+// or down at that moment, and the node must still exit. So it waits for up to 10 s while Redis responds, and for
+// only 2 s while it does not. It then reports which jobs it could not return.
+
 const (
 	handBackBound = 10 * time.Second       // for returning all jobs while Redis responds
 	handBackLeast = 2 * time.Second        // the limit while Redis does not respond, and after a second signal
-	handBackCall  = time.Second            // for one call: if its reply is lost, there is time for another one
+	handBackCall  = time.Second            // for one call, so that there is time to repeat it if its reply is lost
 	askEvery      = 250 * time.Millisecond // between probes of Redis
-	askFor        = 400 * time.Millisecond // time-out of a probe
+	askFor        = 400 * time.Millisecond // the timeout of a probe
 )
 
-// handBack returns the jobs that still run to their queues, and waits until all fetchers have
-// said goodbye. It returns what Redis did not take in time, or nil.
+// handBack returns the jobs that still run to their queues, and waits until all fetchers have said goodbye. Its
+// result lists the jobs that Redis did not take in time, and is nil if there are none.
 func (s *Session) handBack(fetching *sync.WaitGroup, stopHard func()) *LeftBehind {
 	for _, f := range s.allFetchers() {
 		f.jobs.releaseAll()
@@ -41,8 +46,8 @@ func (s *Session) handBack(fetching *sync.WaitGroup, stopHard func()) *LeftBehin
 	return s.unreturnedJobs()
 }
 
-// awaitHandBack waits until the fetchers end or waiting is pointless. It returns whether all
-// have ended, and how long Redis has been silent.
+// awaitHandBack waits until done is closed, or until further waiting is pointless. It returns whether all fetchers
+// have ended, and for how long Redis has not answered.
 func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Duration) {
 	began := time.Now()
 	heard, asked := began, began.Add(handBackLeast/2) // usually the fetchers end before the first probe
@@ -78,8 +83,8 @@ func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 	}
 }
 
-// probeRedis makes a small call. Heartbeats are too slow for this: their
-// time-out equals handBackLeast.
+// probeRedis makes a small call to find out whether Redis answers. Heartbeats would show that too late, because
+// their timeout equals handBackLeast.
 func (s *Session) probeRedis() error {
 	ctx, cancel := context.WithTimeout(context.Background(), askFor)
 	defer cancel()
@@ -87,7 +92,7 @@ func (s *Session) probeRedis() error {
 	return err
 }
 
-// allResultsSent reports that no result waits to be sent.
+// allResultsSent reports whether no result waits to be sent.
 func (s *Session) allResultsSent() bool {
 	return !slices.ContainsFunc(s.allFetchers(), func(f *fetcher) bool { return f.jobs.pending() > 0 })
 }
@@ -97,7 +102,7 @@ func hopeless(waited, silent time.Duration, aborted bool) bool {
 	return waited >= handBackLeast && (aborted || silent >= handBackLeast || waited >= handBackBound)
 }
 
-// unreturnedJobs collects what the fetchers, which have ended, could not send.
+// unreturnedJobs lists the jobs whose results the fetchers could not send. The fetchers must have ended.
 func (s *Session) unreturnedJobs() *LeftBehind {
 	if s.Phase() == PhaseGone {
 		return nil // other nodes have its jobs
@@ -120,7 +125,8 @@ func (s *Session) unreturnedJobs() *LeftBehind {
 	return left
 }
 
-// LeftBehind is what Redis did not take back: jobs, and queues where the reply to a claim was lost.
+// LeftBehind is the error of a stop that could not return all jobs. Jobs lists the known jobs. Unknown lists the
+// queues in which the reply to a claim was lost, so that the session may hold further jobs there.
 type LeftBehind struct {
 	Jobs    []LeftJob
 	Unknown []string

@@ -12,8 +12,13 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/slots"
 )
 
-// kindLimits returns how many jobs of some kinds a request may claim. The node of "kelpie dev"
-// names all its kinds, and excludes the rest.
+// A request for jobs can tell Redis to claim only so many jobs of a kind, or none. Redis then skips ("passes over")
+// the other jobs of that kind, and they keep their place in the queue. This file combines the three sources of such
+// limits: Config.KindMax, kinds for which the node has no handler, and circuit breakers. It also interprets the
+// list of skipped kinds in the reply.
+
+// kindLimits returns the limits by kind for a request that has reserved the slots r. The node of "kelpie dev" lists
+// all kinds for which it has a handler, and excludes all others.
 func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
 	for _, c := range f.jobs.foreign.renew(f.redis, f.queue, time.Now()) {
 		f.jobs.reportUnserved(c)
@@ -32,8 +37,8 @@ func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
 	return f.withBreakers(own)
 }
 
-// othersTakeAll reports that a request has passed over kinds, and that all are left to others. The
-// node of "kelpie dev" reports those that no pull worker takes, since their name may be misspelt.
+// othersTakeAll reports whether a request has skipped some kinds, and this node has a handler for none of them. The
+// node of "kelpie dev" also logs the kinds that no pull worker takes, because their names may be misspelt.
 func (f *fetcher) othersTakeAll(kinds []string) bool {
 	foreign, now := &f.jobs.foreign, time.Now()
 	for _, kind := range kinds {
@@ -68,9 +73,12 @@ func (f *fetcher) withBreakers(limits map[string]int) map[string]int {
 	return all
 }
 
-// waitingKinds returns the kinds that a request has passed over, as the pool needs them. The pool asks
-// again as soon as a kind is below its KindMax. A kind that was below it anyway was left by a
-// breaker, and gets a name that the pool does not know.
+// waitingKinds returns the kinds that a request has skipped, in the form that slots.Pool.Commit needs. got lists
+// the kinds of the claimed jobs.
+//
+// The pool triggers a new request as soon as a skipped kind is below its KindMax. If the kind was below that limit
+// already, a breaker has caused the skip, and a new request would be useless. So such a kind is replaced by a name
+// that the pool does not know.
 func (r *request) waitingKinds(got []string) []string {
 	kinds := slices.Clone(r.reply.Passed)
 	for i, kind := range kinds {
@@ -81,7 +89,8 @@ func (r *request) waitingKinds(got []string) []string {
 	return kinds
 }
 
-// takers returns the pull workers for whose free slots a request asks, or "" for the node itself.
+// takers returns the names of the pull workers for which a request claims jobs, or the single name "" if it claims
+// for the node's own handlers.
 func (r *request) takers() iter.Seq[string] {
 	if r.offer == nil {
 		return slices.Values([]string{""})
@@ -89,7 +98,8 @@ func (r *request) takers() iter.Seq[string] {
 	return r.offer.Workers
 }
 
-// leavesJobs reports that a request may have left jobs at risk to others. Such a node is not stalled.
+// leavesJobs reports whether a request may have skipped jobs because a breaker leaves them to healthier nodes. The
+// node then does not count as stuck, although jobs wait.
 func (r *request) leavesJobs(node string) bool {
 	return slices.ContainsFunc(r.reply.Passed, func(kind string) bool { return jobrun.LeavesAtRisk(r.exchange.Kinds, kind, blame.Taker(node)) })
 }

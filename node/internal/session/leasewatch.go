@@ -9,18 +9,24 @@ import (
 	"github.com/kelpiehq/kelpie/internal/features/pull"
 )
 
-// leaseWatch runs a function once: when its attempt has ended, or after a delay. Most leases are
-// settled sooner. endLease then calls it, and they need no goroutine.
+// The node must watch each job that it has leased to a pull worker, in case the worker crashes or the job times
+// out. A goroutine for each lease would be expensive, and most leases end within a second anyway. So the watch
+// starts lazily: only when a lease has grown old or is cancelled. If the result arrives first, the caller that
+// brings the result runs the watch's clean-up itself.
+//
+// This file also has the index by which a worker's later calls find their lease.
+
+// leaseWatch runs a function exactly once: when its attempt has ended, or after a delay, whichever comes first.
 type leaseWatch struct {
-	cancel context.CancelCauseFunc // only ends the context of the attempt
+	cancel context.CancelCauseFunc // ends the context of the attempt without starting the watch
 	watch  func()
 	timer  *time.Timer
-	isSet  atomic.Bool // watch and timer are
+	isSet  atomic.Bool // the fields watch and timer have been set
 	begun  atomic.Bool
 }
 
-// addWatch lets a.cancel start the watch: context.AfterFunc would double the memory of a lease.
-// No other goroutine may have the attempt yet.
+// addWatch wraps a.cancel so that it also starts the watch. context.AfterFunc could do that, but would double the
+// memory of a lease. Call addWatch before any other goroutine can see the attempt.
 func (a *attempt) addWatch() {
 	w := &leaseWatch{cancel: a.cancel}
 	a.watch = w
@@ -32,7 +38,7 @@ func (a *attempt) addWatch() {
 	}
 }
 
-// watchLease sets the function of the watch. The attempt may have ended already.
+// watchLease arranges that watch runs after delay, or when the attempt ends. The attempt may have ended already.
 func watchLease(a *attempt, delay time.Duration, watch func()) {
 	w := a.watch
 	w.watch = watch
@@ -49,10 +55,11 @@ func (w *leaseWatch) run() {
 	}
 }
 
-// endLease ends an attempt if this session has it. s may be nil.
+// endLease ends the attempt of a lease if this session has it. s may be nil.
 func (s *Session) endLease(l pull.Lease, cause error) { s.attemptOf(l).endLease(cause) }
 
-// endLease ends a leased attempt. a may be nil.
+// endLease ends a leased attempt. If its watch has not started yet, the watch runs on the caller's goroutine. a may
+// be nil.
 func (a *attempt) endLease(cause error) {
 	switch {
 	case a == nil:
@@ -65,7 +72,7 @@ func (a *attempt) endLease(cause error) {
 	}
 }
 
-// openLeases has the attempts that a session has leased.
+// openLeases finds the attempts that a session has leased to pull workers by their lease.
 type openLeases struct {
 	mu       sync.Mutex
 	attempts map[pull.Lease]*attempt

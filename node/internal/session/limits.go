@@ -8,8 +8,12 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/conns"
 )
 
-// limitsLoop keeps the declared limits in force until ctx ends. A node with limits claims nothing
-// before the first step has ended. Without an app it makes no calls.
+// limitsLoop writes the limits that the node's app declares in its code or configuration to Redis, and keeps them
+// in force until ctx ends. Redis enforces those limits for all nodes, so they are checked again when they change or
+// Redis has lost data.
+//
+// A node that declares limits claims no jobs until the first try to write them has ended, so that it does not
+// exceed them at its start. A node without an app makes no calls.
 func (s *Session) limitsLoop(ctx context.Context) {
 	env := s.env
 	for applier := (limits.Applier{Client: env.Redis.Data, Log: env.Log}); ; {

@@ -9,14 +9,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Beats reports whether this node has just seen a heartbeat of a session. In a large cluster
-// most nodes do not watch all sessions.
+// Gossip runs for the whole life of a node, but needs some things that only the current session or Redis knows. The
+// methods here provide them. Above all, they read the gossip addresses of the other nodes from Redis, so that nodes
+// find each other without a configured list.
+
+// Beats reports whether this node has recently seen a heartbeat of the session id. In a large cluster it can be
+// false for a live session, because most nodes do not watch all sessions.
 func (r *Runner) Beats(id string) bool {
 	s := r.Current()
 	return s != nil && s.watch.Fresh(id, time.Now())
 }
 
-// NudgeLock makes the session try for the sweeper lock at once.
+// NudgeLock makes the current session try at once to get the sweeper's lock.
 func (r *Runner) NudgeLock() {
 	if s := r.Current(); s != nil {
 		s.lock.Nudge()
@@ -28,7 +32,8 @@ func (r *Runner) PeerAddrs(ctx context.Context) ([]string, error) {
 	return r.gossipAddrs(ctx, r.env.Lease)
 }
 
-// KnownAddrs is PeerAddrs with heartbeats of any age. During a Redis outage all of them get old.
+// KnownAddrs is like PeerAddrs, but also includes nodes with an old heartbeat, because all heartbeats get old
+// during an outage of Redis.
 func (r *Runner) KnownAddrs(ctx context.Context) ([]string, error) { return r.gossipAddrs(ctx, ever) }
 
 // gossipAddrs returns the addresses of the other nodes whose last heartbeat is younger than age.
@@ -50,8 +55,8 @@ func (r *Runner) gossipAddrs(ctx context.Context, age time.Duration) ([]string, 
 	return addrs, nil
 }
 
-// peersMaxAge is how old the descriptions may be in which gossip looks for nodes to join. A large
-// cluster need not read them again while gossip reaches every session.
+// peersMaxAge returns how old the list of nodes may be in which gossip looks for nodes to join. A large cluster may
+// use an old list while gossip reaches every session. In all other cases the list is read anew.
 func (r *Runner) peersMaxAge() time.Duration {
 	s, known := r.Current(), r.env.Redis.Nodes.Last()
 	if s == nil || len(known) <= fleet.Few || len(known) != s.sessionCount() {

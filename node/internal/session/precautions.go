@@ -10,8 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// countLoop keeps the session's view of the fleet up to date until ctx ends. A small cluster makes
-// no call for it.
+// An idle node sends some requests only as a precaution. For example, a wake token (the entry in Redis that wakes
+// an idle node for a new job) can get lost, so the node also asks once a second whether jobs are waiting. With many
+// nodes and queues, such requests would keep Redis busy. So more than three nodes take turns at them, as package
+// fleet describes. This file keeps the session's count of those nodes up to date, and makes the check for waiting
+// jobs when it is this node's turn.
+
+// countLoop keeps the session's count of the other nodes up to date until ctx ends. In a small cluster it does not
+// call Redis.
 func (s *Session) countLoop(ctx context.Context) {
 	for waits.Sleep(ctx, time.Second) {
 		pulled, _ := s.pulled()
@@ -19,27 +25,30 @@ func (s *Session) countLoop(ctx context.Context) {
 		shrunk := s.fleet.Update(call, s.env.Redis.Nodes, s.sessionCount(), pulled)
 		cancel()
 		for _, f := range s.allFetchers() {
-			if shrunk[f.queue] && f.answeredAt.Load() > 0 { // its timers count on nodes that are gone
+			if shrunk[f.queue] && f.answeredAt.Load() > 0 { // its long pauses rely on nodes that are gone
 				f.sendSoon()
 			}
 		}
 	}
 }
 
-// share returns this node's part in the precautions of the queue. The turns of different queues
-// come at different times, or the node would need a connection for each.
+// share returns this node's turns at the precautions of the queue. The turns for different queues fall at different
+// times, because otherwise the node would need a connection for each queue.
 func (f *fetcher) share() fleet.Share { return f.fleet.Of(f.queue).Shifted(f.queue) }
 
-// sendSoon has the fetcher send a request, also without a free slot. If jobs can start, Redis then
-// pushes the wake token.
+// sendSoon makes the fetcher send a request, even if no slot is free. If jobs can start, Redis then pushes a wake
+// token, which wakes an idle node.
 func (f *fetcher) sendSoon() {
 	f.woken.Store(true)
 	waits.Notify(f.jobs.changed)
 }
 
-// passingPause returns the pause after a request that has found only kinds which it may not take.
-// alone is the pause of a single node. No token helps here, since these jobs keep it in Redis. So
-// the node takes turns only with those that repeat the same request, and would take the same jobs.
+// passingPause returns the pause after a request that found only jobs of kinds which it had to skip. alone is the
+// pause that a single node would make.
+//
+// A wake token cannot announce a suitable job here, because the skipped jobs keep a token in Redis all the time. So
+// the node must repeat the request. It takes turns only with nodes that repeat the same request, because only they
+// would take the same jobs.
 func (f *fetcher) passingPause(r *request, alone time.Duration) time.Duration {
 	if f.session.sessionCount() <= fleet.Few {
 		return alone
@@ -58,9 +67,9 @@ func (f *fetcher) passingPause(r *request, alone time.Duration) time.Duration {
 	return f.fleet.Pass(time.Now(), f.queue, kinds, pacing.KindLimitPause, alone)
 }
 
-// lookIfDue asks by one call which queues have jobs, and wakes their fetchers. It does so once a
-// second, for the queues in which this node has its turn. A queue that cannot be counted is woken
-// too: its fetcher will report what is wrong.
+// lookIfDue asks in one call which queues have waiting jobs, and wakes their fetchers. It does so at most once a
+// second, and only for the queues in which it is this node's turn. It also wakes the fetcher of a queue that cannot
+// be counted, so that the fetcher reports what is wrong.
 func (w *watcher) lookIfDue(ctx context.Context) {
 	now, last := time.Now(), w.looked
 	if now.Sub(last) < longestWait {
@@ -72,7 +81,8 @@ func (w *watcher) lookIfDue(ctx context.Context) {
 	for i, f := range w.session.allFetchers() {
 		share, p := w.fleet.Of(f.queue), f.puller.Load()
 		needs := w.session.mayClaim() && (i < w.own || p.isIdle())
-		owes := share.IsShared() && w.session.Phase() == PhaseLive // the others count on it, also if it is full or drained
+		// other nodes rely on this turn, even if this node is full or drained
+		owes := share.IsShared() && w.session.Phase() == PhaseLive
 		if (needs || owes && !w.pollsItself(f)) && (w.lookFailed || share.HasTurn(last, now, longestWait)) {
 			fetchers, names = append(fetchers, f), append(names, f.queue)
 		}
@@ -88,18 +98,20 @@ func (w *watcher) lookIfDue(ctx context.Context) {
 	}
 	w.redis.Answered("look for a backlog")
 	for i, f := range fetchers {
-		if (err != nil || sizes[i] != 0) && !f.failing.Load() { // one that fails asks again by itself
+		if (err != nil || sizes[i] != 0) && !f.failing.Load() { // a failing fetcher retries by itself
 			w.foundBacklog(f, now)
 		}
 	}
 }
 
-// pollsItself reports that a fetcher calls Redis each second: by its long poll, or for its running jobs.
+// pollsItself reports whether a fetcher calls Redis each second anyway, either with its long poll or because its
+// jobs run.
 func (w *watcher) pollsItself(f *fetcher) bool {
 	return w.own == 0 && f.hasHandlers() && w.session.mayClaim()
 }
 
-// foundBacklog wakes the takers of a queue. Handlers that rest ask again by themselves.
+// foundBacklog tells the pull workers and handlers of a queue that jobs are waiting. It leaves a resting fetcher
+// alone (see isResting), because that fetcher asks again by itself.
 func (w *watcher) foundBacklog(f *fetcher, now time.Time) {
 	if p := f.puller.Load(); p.isIdle() {
 		p.wake()

@@ -6,10 +6,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/rules/cronqueue"
 )
 
-// This file has what a session does with the pullers of all its queues.
+// Each queue that pull workers ask for has its own puller (see puller.go). The two methods here concern the pull
+// workers of all queues together: one sums them up for the node's description and metrics, and the other tells the
+// agents of crontabs that Redis has lost data.
 
-// pulled lists by queue the kinds that pull workers ask for, and counts their jobs. A node that was told
-// to drain leaves out the lines of crontabs: they outlive it, and may run for a year.
+// pulled returns the kinds that pull workers ask for, by queue, and the number of jobs that they have leased. If an
+// operator has drained the node, the count leaves out the jobs of crontab entries. The operator need not wait for
+// those jobs, because they outlive the node, and may run for a year.
 func (s *Session) pulled() (kinds map[string][]string, leased int) {
 	kinds = map[string][]string{}
 	isDraining := s.env.Pool.Paused()
@@ -26,8 +29,8 @@ func (s *Session) pulled() (kinds map[string][]string, leased int) {
 	return kinds, leased
 }
 
-// tellAgentsOfLoss interrupts the polls of "kelpie cron", which then sets its schedules again. It goes on for
-// a while, since an agent has no open poll now and then.
+// tellAgentsOfLoss interrupts the polls of "kelpie cron" after Redis has lost data, so that the agent stores its
+// schedules again. It keeps doing that for 20 s, because an agent does not always have an open poll.
 func (s *Session) tellAgentsOfLoss() {
 	if s.env.Losses.HasNoticedWithin(20 * time.Second) {
 		s.pulls.board.Interrupt(cronqueue.Is)

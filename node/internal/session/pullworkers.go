@@ -16,13 +16,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Only the node that a pull worker calls knows of that worker, but others need to know of it too. Operators want to
+// see which worker runs a job and when each worker last polled. The circuit breakers of all nodes need to know
+// which workers take a kind, so that they can compare them, and leave no jobs to a worker that has gone. A puller
+// collects these facts in its workerNotes and writes them to Redis in the background, so that no worker waits for
+// the writes.
+
 const (
-	nameEvery  = 100 * time.Millisecond // between two writes of the workers of new leases
-	pollsEvery = 10 * time.Second       // between two writes of the last polls
+	nameEvery  = 100 * time.Millisecond // between two writes of the workers' names for new leases
+	pollsEvery = 10 * time.Second       // between two writes of the times of the last polls
 )
 
-// assignSuspect reports whether a worker may get a suspect. Redis decides, because the worker may
-// hold one from another node. Until its suspect has ended or advanced, this node claims no further one for it.
+// assignSuspect reports whether a worker may get a suspect, which is a job that was running during two crashes. A
+// worker may hold only one suspect at a time, and Redis decides, because the worker may have got a suspect from
+// another node. This node then claims no further suspect for the worker, until the one that it holds has ended or
+// has saved a new value.
 func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 	ctx, cancel := context.WithTimeout(p.handlersCtx, time.Second)
 	defer cancel()
@@ -44,25 +52,25 @@ func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 	return assigned
 }
 
-// workerNotes is what a puller has yet to store about its workers. Only operators read it, so no
-// worker waits for these writes.
+// workerNotes holds the facts about a queue's workers that the puller has not yet written to Redis.
 type workerNotes struct {
 	mu      sync.Mutex
 	leases  []namedLease
-	naming  bool                 // a goroutine stores leases
-	polled  map[string]time.Time // by worker
-	savedAt time.Time            // of polled
+	naming  bool                 // a goroutine is writing leases to Redis
+	polled  map[string]time.Time // the time of the last poll, by worker
+	savedAt time.Time            // when polled was last written
 
-	asked  map[breakerstore.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
-	stored map[breakerstore.WorkerKind]time.Time // when each was last taken
-	heldAt time.Time                             // of the last addPresent; only puller.serve uses it
+	asked  map[breakerstore.WorkerKind]time.Time // the kinds of each worker, to be written for the circuit breakers
+	stored map[breakerstore.WorkerKind]time.Time // when each of them was last taken for writing
+	heldAt time.Time                             // the time of the last addPresent; only puller.serve uses it
 	left   map[string]*departure                 // by worker, until it polls again
 }
 
-// departure says that a worker has broken off a poll or has gone silent. It has stopped, or finishes its last jobs.
+// departure records that a worker has broken off a poll or has fallen silent. Such a worker has stopped, or is
+// finishing its last jobs.
 type departure struct {
 	at    time.Time
-	kinds []string // that Redis still lists it for
+	kinds []string // the kinds for which Redis still lists the worker
 }
 
 type namedLease struct {
@@ -70,7 +78,8 @@ type namedLease struct {
 	worker string
 }
 
-// nameWorkers stores the workers of leases with their jobs. It leaves out leases that end first.
+// nameWorkers stores the name of each lease's worker with its job, in the background. It skips leases that end
+// before the write.
 func (p *puller) nameWorkers(leases ...namedLease) {
 	p.notes.mu.Lock()
 	defer p.notes.mu.Unlock()
@@ -95,7 +104,8 @@ func (p *puller) nameWorkers(leases ...namedLease) {
 	}()
 }
 
-// takeLeases returns the noted leases that are still open. If there are none, the caller must end.
+// takeLeases returns the noted leases that are still open. If it returns none, the calling goroutine must end,
+// because the next nameWorkers starts a new one.
 func (n *workerNotes) takeLeases() []namedLease {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,7 +114,8 @@ func (n *workerNotes) takeLeases() []namedLease {
 	return open
 }
 
-// storePolls writes what is due of the notes about polls. After an error further polls follow.
+// storePolls writes the notes about polls that are due. It does not retry after an error, because later polls bring
+// the same facts again.
 func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	if polled := p.notes.takePolls(); polled != nil {
 		_ = breakerstore.Of(s).MarkPolls(ctx, p.queue, polled)
@@ -120,7 +131,7 @@ func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	}
 }
 
-// addLeft notes a departure, so that no job is left to that worker.
+// addLeft records that a worker has left, so that circuit breakers stop leaving jobs to it.
 func (n *workerNotes) addLeft(worker string, kinds []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,7 +143,8 @@ func (n *workerNotes) addLeft(worker string, kinds []string) {
 	}
 }
 
-// takeLeft returns the kinds of the workers that have not polled again in the second after their departure.
+// takeLeft returns the entries to remove from Redis: the kinds of each worker that has not polled again within a
+// second of its departure.
 func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []breakerstore.WorkerKind) {
 	n.mu.Lock()
 	hasNone := len(n.left) == 0
@@ -140,7 +152,7 @@ func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []break
 	if hasNone {
 		return nil
 	}
-	open := polling() // not under mu: the board calls nameWorkers under its own lock
+	open := polling() // called without mu, because the board calls nameWorkers under its own lock
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for worker, d := range n.left {
@@ -158,7 +170,7 @@ func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []break
 	return left
 }
 
-// addKinds notes that a worker takes some kinds, or all. The caller holds mu.
+// addKinds records the kinds that a worker takes. An empty list means all kinds. The caller holds mu.
 func (n *workerNotes) addKinds(worker string, kinds []string) {
 	if len(kinds) == 0 {
 		kinds = []string{jobdata.AnyKind}
@@ -175,7 +187,8 @@ func (n *workerNotes) addKinds(worker string, kinds []string) {
 	}
 }
 
-// addPresent notes the workers of open polls, and those of open leases: a busy worker does not poll.
+// addPresent records the kinds of all workers with an open poll or an open lease. Leases count because a busy
+// worker does not poll.
 func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -190,7 +203,8 @@ func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt
 	}
 }
 
-// takeKinds returns the noted kinds: those of a new worker at once, and the others every pollsEvery.
+// takeKinds returns the kinds to write. The kinds of a new worker are included at once, and those of a known worker
+// every pollsEvery.
 func (n *workerNotes) takeKinds() (asked map[breakerstore.WorkerKind]time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -202,8 +216,9 @@ func (n *workerNotes) takeKinds() (asked map[breakerstore.WorkerKind]time.Time) 
 	return asked
 }
 
-// forgetStored lets the next poll of each worker note its kinds again. Otherwise one failed write
-// would hide a healthy worker from the circuit breakers, and a sick one would seem to be alone.
+// forgetStored is called after a failed write, so that the next poll of each worker records its kinds again.
+// Otherwise the circuit breakers would not see a healthy worker for a while, and a failing worker would seem to be
+// the only one.
 func (n *workerNotes) forgetStored() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

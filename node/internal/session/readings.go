@@ -9,7 +9,10 @@ import (
 	"github.com/kelpiehq/kelpie/sweeper"
 )
 
-// Ready returns why this session takes no jobs now, or nil.
+// The readiness check and the metrics of a node ask how its current session is doing. The methods here answer from
+// memory, without a call to Redis, so that they also work during an outage.
+
+// Ready returns nil if the session can take jobs, and otherwise an error that says why it cannot.
 func (s *Session) Ready() error {
 	switch {
 	case s.Draining():
@@ -32,10 +35,10 @@ func (s *Session) Ready() error {
 	return nil
 }
 
-// HasJoined reports that Redis has answered a heartbeat.
+// HasJoined reports whether Redis has answered a heartbeat of this session.
 func (s *Session) HasJoined() bool { return s.lease.confirmed() }
 
-// SweeperStats returns what the sweeper of this session does.
+// SweeperStats returns the state and the counts of this session's sweeper.
 func (s *Session) SweeperStats() sweeper.Stats { return s.sweeper.Stats() }
 
 // Reading returns the gauges of the session.
@@ -52,7 +55,7 @@ func (s *Session) Reading(now time.Time) *metrics.SessionReading {
 	return r
 }
 
-// reach says what a scrape may ask Redis.
+// reach returns what a scrape of the metrics needs in order to read from Redis.
 func (s *Session) reach() metrics.Reach {
 	r := metrics.Reach{Redis: s.env.Redis, Answers: s.heartbeatsAnswered(time.Now()), HasFlows: s.sweeper.Stats().HasFlows}
 	for _, f := range s.allFetchers() {

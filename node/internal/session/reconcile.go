@@ -9,9 +9,17 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// checkReconnected requests a comparison of claims if the pool for heartbeats has made a
-// new connection: Redis may have come back without its last writes. Sometimes the pool only
-// grew, which costs one comparison.
+// Redis and the node each have a record of which jobs the session holds, and the two can come apart. If the reply
+// to a claim is lost, Redis counts a job as active that the node never got, and that job would never run. If Redis
+// loses its last writes in a failover, the node runs a job that Redis may give to another node.
+//
+// Reconciling repairs both cases. The fetcher reads the session's claims from Redis, hands back the jobs that do
+// not run here, and cancels the handlers whose claims are gone. It does so after a failed request, after a new
+// connection, before the session ends, and from time to time as a precaution.
+
+// checkReconnected requests a comparison of claims if a new connection to Redis has been made since the last
+// heartbeat, because Redis may have come back without its last writes. If the pool has only grown, the cost is one
+// needless comparison.
 func (s *Session) checkReconnected() {
 	now := s.env.Redis.Dials.Load()
 	if before := s.connections.Swap(now); before != 0 && before != now {
@@ -30,9 +38,9 @@ func (s *Session) requestReconcile() {
 	}
 }
 
-// reconcileLoop schedules comparisons of claims, in case the node or Redis lost data. Every 10
-// s it checks the running jobs, and all claims of one idle queue. Once a minute it checks all
-// claims of the busy queues, and calls restore.
+// reconcileLoop schedules the routine comparisons. Every 10 s, it has each busy queue check that its running jobs
+// are still claimed, and has one idle queue compare all claims. Once a minute, the busy queues compare all claims
+// too, and Env.Restore writes again what Redis may have lost.
 func (s *Session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 	for turn := 1; s.waitAndRestore(ctx, w, checkEvery); turn++ {
 		minute := turn%int(reconcileEvery/checkEvery) == 0
@@ -53,9 +61,9 @@ func (s *Session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 	}
 }
 
-// waitAndRestore waits; it returns false when ctx ended first. If Redis loses its data
-// meanwhile, it restores what every node keeps there: without the registry nobody would
-// sweep the queues for a minute.
+// waitAndRestore waits for d, and returns false if ctx ends first. If Redis loses data meanwhile, it at once
+// restores what every node keeps there. That includes the registry of queues, without which the sweeper would
+// ignore the queues for up to a minute.
 func (s *Session) waitAndRestore(ctx context.Context, w *loopWatchdog, d time.Duration) bool {
 	timeout := time.After(d)
 	for {
@@ -74,8 +82,9 @@ func (s *Session) waitAndRestore(ctx context.Context, w *loopWatchdog, d time.Du
 	}
 }
 
-// reconcileIfDue compares claims with Redis if that was requested. No request is in flight.
-// One that failed may still arrive, unless r was sent after it.
+// reconcileIfDue compares claims with Redis if that was requested. The caller has just applied the reply to r, and
+// no request is in flight. A request that has failed may still reach Redis and claim jobs. So after a failure, the
+// comparison waits for the reply to a request that was sent after that failure.
 func (f *fetcher) reconcileIfDue(ctx context.Context, r *request) {
 	switch {
 	case f.mustReconcile && (!r.barrier || r.failures != f.failures):
@@ -86,8 +95,8 @@ func (f *fetcher) reconcileIfDue(ctx context.Context, r *request) {
 	}
 }
 
-// reconcile compares the claims that Redis has for this session with what runs. A job that
-// does not run here is handed back. A handler whose claim is gone is cancelled.
+// reconcile compares the claims that Redis has for this session with the jobs that run. It hands back each claimed
+// job that does not run here, and cancels each handler whose claim is gone.
 func (f *fetcher) reconcile(ctx context.Context) {
 	call, cancel := context.WithTimeout(ctx, 2*f.session.callLimit())
 	defer cancel()
@@ -129,8 +138,8 @@ func (f *fetcher) reconcile(ctx context.Context) {
 	f.redis.Answered("claims of queue " + f.queue)
 }
 
-// claimed names a claim. A token alone does not: a Redis that lost its last writes may give
-// it out again for another job.
+// claimed identifies a claim. The token alone is not enough, because a Redis that has lost its last writes may give
+// the same token out for another job.
 type claimed struct{ id, token string }
 
 func claimOf(c *queue.Claim) claimed { return claimed{c.ID, c.Token()} }
@@ -160,8 +169,8 @@ func (f *fetcher) checkRunning(ctx context.Context) {
 	}
 }
 
-// abandon cancels a handler whose claim is gone. Its result is still sent: Redis refuses it,
-// and it is counted.
+// abandon cancels an attempt whose claim is gone. The result of a handler is still sent, so that Redis refuses it
+// and the metrics count it as stale.
 func (f *fetcher) abandon(a *attempt) {
 	if a.leased {
 		a.cancel(errSettled)
@@ -180,8 +189,9 @@ func (f *fetcher) reconcileFailed(err error) {
 	f.redis.Failed("claims of queue "+f.queue, err)
 }
 
-// isGoodbye reports whether the next request may be the last one: everything was handed
-// back, and a comparison of claims since then has found no other job.
+// isGoodbye reports whether the next request can be the session's last request to the queue. That requires that all
+// jobs have been handed back, and that a final comparison of claims has found no further job. During a stop, it
+// also starts those two steps.
 func (f *fetcher) isGoodbye() bool {
 	if f.session.Phase() != PhaseHandBack {
 		return false

@@ -13,7 +13,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// applyReply records the results that Redis took and starts the jobs that it gave.
+// This is the second half of the fetcher's loop: what happens when a request has ended. After a reply, the fetcher
+// counts the results that Redis has accepted, cancels the jobs that users have cancelled, starts the claimed jobs,
+// and frees the slots that stayed empty.
+//
+// After a failure, the node may not know whether Redis has executed the request. The fetcher then sends the same
+// results again, and claims nothing until reconcile.go has looked for jobs that were in the lost reply.
+
+// applyReply handles a request that has ended, with a reply or with an error.
 func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	if r.isPoll {
 		f.polling = false
@@ -43,7 +50,8 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 			f.log.Info().Str("job", id).Msg("cancelled, its handler is told to end")
 		}
 	}
-	if r.portion == 0 && f.schedule.NextPipelined(time.Now(), f.state()) <= 0 { // it travels while handlers start
+	// the next request travels while the handlers start
+	if r.portion == 0 && f.schedule.NextPipelined(time.Now(), f.state()) <= 0 {
 		next := f.buildRequest()
 		next.pipelined = true // even if the state has just changed: a reconcile before startJobs would release these jobs
 		f.send(ctx, next)
@@ -55,12 +63,12 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	switch n := len(reply.Claims); {
 	case n > 1, n > 0 && !r.isPoll && f.jobs.pending() > 0: // the result of a single job does not wait
 		f.jobs.coalesce()
-	case n == 1: // its handler starts before the next poll
+	case n == 1: // let its handler start before the next poll
 		runtime.Gosched()
 	}
 }
 
-// noteReply tells a reply to all that measure the queue.
+// noteReply updates the timing, health and metrics of the queue after a successful request.
 func (f *fetcher) noteReply(r *request, now time.Time) {
 	reply := r.reply
 	if !r.isPoll {
@@ -82,7 +90,8 @@ func (f *fetcher) noteReply(r *request, now time.Time) {
 	}
 }
 
-// startJobs runs the claimed jobs and gives back the slots that were not filled.
+// startJobs starts the claimed jobs, or hands them to pull workers. It frees the reserved slots that were not
+// filled, and plans the next request.
 func (f *fetcher) startJobs(r *request) {
 	if r.exchange.Want > 0 && f.breakers.InUse() {
 		f.breakers.Asked(f.queue, r.takers(), r.exchange, r.reply)
@@ -107,7 +116,7 @@ func (f *fetcher) startJobs(r *request) {
 	f.jobs.foreign.notePassed(reply.Passed)
 	f.pool.Starting(len(claims))
 	if unstarted := f.startClaims(claims, now, reply.At); len(unstarted) > 0 {
-		f.returnAhead() // they would overtake these
+		f.returnAhead() // prefetched jobs must not overtake the unstarted ones
 		f.returnUnstarted(unstarted)
 	}
 	f.restsUntil.Store(0)
@@ -125,21 +134,23 @@ func (f *fetcher) startJobs(r *request) {
 	f.pool.Commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
 }
 
-// smallestBatch is the backlog from which a queue is worth a turn. Queues with fewer jobs are quicker side by side.
+// smallestBatch is the backlog from which it pays to give a queue a turn at most of the slots. Queues with fewer
+// jobs finish sooner side by side.
 const smallestBatch = 16
 
-// fillsShortBatches reports whether the queue should take turns with others: see turns.go in package slots. That needs
-// short jobs, and nothing that would leave a batch half empty. With a far Redis, jobs are taken ahead instead.
+// fillsShortBatches reports whether the queue should take turns with other queues at whole batches: see turns.go in
+// package slots. That requires short jobs, and nothing that would leave a batch half empty. If Redis is far away,
+// the node prefetches instead.
 func (f *fetcher) fillsShortBatches(r *request, now time.Time) bool {
 	reply := r.reply
 	isHeldBack := reply.Limited || reply.Paused || len(reply.Passed) > 0 || len(reply.Claims) < r.exchange.Want
 	if isHeldBack || f.rtt.isRemote() || !f.jobs.times.AreBriefBesideCalls() || reply.Backlog < min(f.slots.Limit(), smallestBatch) {
 		return false
 	}
-	return !f.jobs.attempts.beganBefore(now.Add(-slots.StuckTurn)) // the mean knows only the handlers that have ended
+	return !f.jobs.attempts.beganBefore(now.Add(-slots.StuckTurn)) // the mean covers only handlers that have ended
 }
 
-// startClaims starts jobs that have slots. It returns those that must go back.
+// startClaims starts jobs that have slots. It returns the jobs that must be handed back.
 func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstarted []*queue.Claim) {
 	f.session.addStarting(1)
 	defer f.session.addStarting(-1)
@@ -153,13 +164,14 @@ func (f *fetcher) startClaims(claims []*queue.Claim, now, at time.Time) (unstart
 
 // returnUnstarted hands jobs back in their order, and frees their slots.
 func (f *fetcher) returnUnstarted(claims []*queue.Claim) {
-	for _, c := range slices.Backward(claims) { // each goes before the one that was returned last
+	for _, c := range slices.Backward(claims) { // backwards, because each returned job goes to the front of the queue
 		f.jobs.add(jobrun.Unstarted(c))
 		f.jobs.releaseSlot(c)
 	}
 }
 
-// isResting reports that the queue had jobs and gave none a short time ago.
+// isResting reports whether the fetcher pauses because the queue has jobs but has just given none, for example
+// because it is at its limit.
 func (f *fetcher) isResting(now time.Time) bool {
 	return now.Sub(f.born) < time.Duration(f.restsUntil.Load())
 }
@@ -181,12 +193,13 @@ func (f *fetcher) recordResults(batch []*jobrun.Result, verdicts []store.Ack, at
 	}
 }
 
-// applyFailure plans another try.
+// applyFailure handles a failed request. It keeps the results for the next request, and sets the pause before that
+// request.
 func (f *fetcher) applyFailure(r *request) {
 	f.returnAhead()
 	if r.offer != nil {
 		r.offer.Fail(r.err)
-		r.exchange.Suspects = jobrun.Room{} // it was not of the pool
+		r.exchange.Suspects = jobrun.Room{} // the room for suspects came from the offer, not from the pool
 	}
 	switch now := time.Now(); {
 	case r.isPoll && f.session.Draining(): // this node has ended the poll
@@ -209,8 +222,8 @@ func (f *fetcher) applyFailure(r *request) {
 	f.redis.Failed("exchange in queue "+f.queue, r.err)
 }
 
-// takeBack keeps the results of a failed request, to be sent again. If its outcome is
-// unknown, the next request claims nothing, and reconcile finds jobs whose claim was lost.
+// takeBack keeps the results of a failed request, so that they are sent again. The next request claims nothing, and
+// reconcile then finds any jobs that the failed request has claimed.
 func (f *fetcher) takeBack(r *request) {
 	unknown := queue.IsUnknown(r.err) || errors.Is(r.err, queue.ErrStale)
 	for _, result := range r.exchange.Settle {
@@ -225,13 +238,13 @@ func (f *fetcher) takeBack(r *request) {
 	f.replyLost = f.replyLost || unknown && r.exchange.Want+r.exchange.Ahead > 0
 	f.goodbyeUnknown = f.goodbyeUnknown || r.exchange.Bye && unknown
 	if f.unreleased = append(f.unreleased, r.reservation); !unknown || !f.pool.Paused() {
-		f.releaseReservations() // other queues need not wait for the share of one that fails
+		f.releaseReservations() // other queues need not wait for the slots of a failing queue
 	}
 	f.pool.CommitSuspects(r.exchange.Suspects, nil)
 }
 
-// releaseReservations frees the slots of failed requests. A node that was told to drain
-// counts them until reconcile has shown that no lost reply held a job.
+// releaseReservations frees the slots that failed requests had reserved. A node that an operator has drained keeps
+// counting those slots as active, until reconcile has shown that no lost reply contained a job.
 func (f *fetcher) releaseReservations() {
 	for _, r := range f.unreleased {
 		f.pool.Commit(f.slots, r, nil, false, nil)

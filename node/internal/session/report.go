@@ -10,10 +10,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A handler can report its progress and write log lines, which users see while the job runs. Those calls only
+// change memory, so that the handler never waits for Redis. The loop here writes the news to Redis once a second,
+// with one call for each queue.
+
 const reportEvery = time.Second
 
-// reportLoop sends the progress and log lines of running handlers until ctx ends. A queue
-// without news costs no call. The last lines of an attempt travel with its result.
+// reportLoop sends the progress and log lines of running handlers until ctx ends. A queue without news costs no
+// call. The last lines of an attempt are sent with its result instead.
 func (s *Session) reportLoop(ctx context.Context) {
 	for waits.Sleep(ctx, reportEvery) {
 		for _, f := range s.fetchers {

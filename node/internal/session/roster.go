@@ -5,6 +5,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Operators want to see which pull workers are connected, and how many jobs each of them holds. Each node lists its
+// workers in the description that it sends with its heartbeats. pull.Roster keeps that list, and this file supplies
+// it with the session's leases and with the times at which workers were last heard.
+
 // pullWorkers describes the workers that poll this node, or whose leases this session watches.
 func (s *Session) pullWorkers() []queue.PullWorkersInfo {
 	held := s.pulls.leases.held()
@@ -27,8 +31,8 @@ func (o *openLeases) held() []pull.Held {
 	return held
 }
 
-// noteHeartbeat notes the call of a worker if this session has one of its leases. The node that has
-// the others learns of the call when it reads their reports.
+// noteHeartbeat records that a worker is alive, if this session holds one of the leases in its heartbeat. A node
+// that holds other leases of the worker learns of the heartbeat when it reads their reports from Redis.
 func (l *leaseService) noteHeartbeat(beats []pull.Heartbeat) {
 	s := l.current.Load()
 	for _, b := range beats {

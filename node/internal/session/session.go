@@ -19,7 +19,12 @@ import (
 	"github.com/kelpiehq/kelpie/sweeper"
 )
 
-// Phase is how far a session has come.
+// This file has the life of one session. newSession builds its parts. Session.run registers the session in Redis
+// with a first heartbeat, and starts the fetchers, the background loops and the sweeper. It then waits for one of
+// two ends. If the node stops, the session drains and says goodbye. If other nodes have declared the session dead,
+// it cancels its handlers and returns at once, so that the Runner can begin a new session.
+
+// Phase is the stage of a session's life. A session only moves on to later phases.
 type Phase int32
 
 // The phases in their order.
@@ -30,8 +35,8 @@ const (
 	PhaseGone           // the session was lost: Redis refuses its results
 )
 
-// Session is the time from a node's registration in Redis until it drains or loses its place
-// there. A node begins a new session when other nodes have marked the last one dead.
+// Session is one registration of a node in Redis, and owns the jobs that the node claims under it. It lasts until
+// the node stops, or until other nodes declare it dead.
 type Session struct {
 	shared
 	id    string
@@ -39,17 +44,17 @@ type Session struct {
 	store *jobrun.Session
 	log   zerolog.Logger
 
-	fetchers       []*fetcher // of the node's own queues
+	fetchers       []*fetcher // one for each queue of the node's own handlers
 	pulls          pulls
 	fleet          *fleet.View
 	loops          []*loop
 	workers        workers
-	handlersCtx    context.Context // once it has ended, so have the contexts of all handlers
+	handlersCtx    context.Context // ends when all handlers are cancelled
 	endHandlers    context.CancelCauseFunc
 	phase          atomic.Int32
-	starting       atomic.Int32 // fetchers that may have decided to start a job, and have not listed its attempt yet
+	starting       atomic.Int32 // fetchers that may be starting a job that is not yet listed as running
 	leaseUncertain atomic.Bool  // other nodes may have marked this session dead: it claims nothing
-	leaseByQueue   atomic.Bool  // the same on a cluster, where it goes on: see checkQueueLeases
+	leaseByQueue   atomic.Bool  // the same on a Redis Cluster, where it keeps working: see checkQueueLeases
 	awaitsLimits   atomic.Bool  // it claims nothing until its declared limits are written
 	stopBegan      atomic.Pointer[time.Time]
 	lost           chan struct{}
@@ -63,11 +68,11 @@ type Session struct {
 	lock        *lock.Lock
 	sweeper     *sweeper.Sweeper
 
-	redisLostData chan struct{} // one slot: Redis lost what every node keeps there
-	resumed       chan struct{} // one slot: the node takes jobs again after a drain, or has new handlers
+	redisLostData chan struct{} // signals that Redis has lost what every node keeps there
+	resumed       chan struct{} // signals that the node claims again after a drain, or has new handlers
 	onLockFree    func()        // called when a heartbeat shows that nobody holds the lock
 
-	wake, poke *conns.Waiter // block on the tokens of the queues
+	wake, poke *conns.Waiter // for the blocking calls of the fetchers and the watcher, and of the sweeper
 }
 
 func newSession(common shared, id string) (_ *Session, err error) {
@@ -79,7 +84,7 @@ func newSession(common shared, id string) (_ *Session, err error) {
 		lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), resumed: make(chan struct{}, 1),
 	}
 	if env.Redis.Waited.Swap(false) {
-		s.pulls.outage.Store(1) // it has just ended
+		s.pulls.outage.Store(1) // an outage has just ended
 	}
 	s.awaitsLimits.Store(len(env.Declared().Limits) > 0)
 	s.watch.Every(env.Heartbeat)
@@ -100,7 +105,8 @@ func newSession(common shared, id string) (_ *Session, err error) {
 	return s, s.prepareSweeper()
 }
 
-// prepareSweeper makes the lock for which the session competes, and the sweeper that works under it.
+// prepareSweeper creates the lock for which all sessions compete, and the sweeper that works while this session
+// holds that lock.
 func (s *Session) prepareSweeper() (err error) {
 	env := s.env
 	s.lock, err = lock.New(env.Redis.ControlClient, lock.Options{
@@ -123,10 +129,10 @@ func (s *Session) prepareSweeper() (err error) {
 	return err
 }
 
-// Phase returns how far the session has come.
+// Phase returns the current phase of the session.
 func (s *Session) Phase() Phase { return Phase(s.phase.Load()) }
 
-// enter goes on to a later phase, never back, and wakes all fetchers.
+// enter moves the session to phase p, unless it is in a later phase already. In any case it wakes all fetchers.
 func (s *Session) enter(p Phase) {
 	s.pulls.mu.Lock()
 	defer s.pulls.mu.Unlock()
@@ -138,7 +144,7 @@ func (s *Session) enter(p Phase) {
 	}
 }
 
-// cancelAll ends the contexts of all handlers, also of those that start at this moment.
+// cancelAll cancels the contexts of all handlers, including handlers that are starting at this moment.
 func (s *Session) cancelAll(cause error) {
 	s.endHandlers(cause)
 	for _, f := range s.allFetchers() {
@@ -146,10 +152,11 @@ func (s *Session) cancelAll(cause error) {
 	}
 }
 
-// hasOneQueue reports that the node serves one queue.
+// hasOneQueue reports whether the node's own handlers serve exactly one queue.
 func (s *Session) hasOneQueue() bool { return len(s.fetchers) == 1 }
 
-// endPoll ends the long poll. A job that it may have claimed is handed back.
+// endPoll interrupts the long poll, which only a node with one queue uses. If the poll has just claimed a job,
+// reconcile hands that job back.
 func (s *Session) endPoll() {
 	if s.hasOneQueue() {
 		s.wake.Interrupt()
@@ -199,9 +206,9 @@ func (s *Session) restingQueues(now time.Time) (n int) {
 	return n
 }
 
-// run registers the session and works until ctx ends and the node has drained, or until the
-// session is lost: then it returns nil at once. Fetchers whose handlers still run then join
-// leftovers, and end with life at the latest.
+// run registers the session, and works until ctx ends and the node has drained. If the session is lost, run returns
+// nil at once. The fetchers whose handlers still run are then added to leftovers, and end at the latest when life
+// ends.
 func (s *Session) run(ctx, life context.Context, isFirst bool, leftovers *sync.WaitGroup) error {
 	defer s.wake.Close()
 	defer s.poke.Close()
@@ -214,7 +221,7 @@ func (s *Session) run(ctx, life context.Context, isFirst bool, leftovers *sync.W
 	}
 	s.log.Info().Int("workers", s.env.Pool.Workers()).Msg("node joined the cluster")
 	hard, stopHard := context.WithCancel(life)
-	if s.hasOneQueue() { // it sends one request, and polls from then on
+	if s.hasOneQueue() { // the fetcher sends one ordinary request, and then uses long polls
 		s.env.Pool.SetBacklog(s.fetchers[0].slots, true)
 	}
 	var fetching sync.WaitGroup
@@ -266,8 +273,8 @@ func (s *Session) startLoops(ctx context.Context, running *sync.WaitGroup) {
 	running.Go(func() { s.limitsLoop(ctx) })
 }
 
-// register waits until Redis has taken the first heartbeat. A permanent error ends only the
-// first session of a node.
+// register sends heartbeats until Redis accepts the first one. It gives up after a permanent error only in the
+// node's first session, so that a node that is already running keeps trying.
 func (s *Session) register(ctx context.Context, isFirst bool) error {
 	s.env.Peers.AnnounceSession(s.id, s.env.Describe().HTTP)
 	counted := false // a heartbeat without a reply may have registered the session
@@ -287,7 +294,7 @@ func (s *Session) register(ctx context.Context, isFirst bool) error {
 	}
 }
 
-// callLimit is the time-out of one request of a fetcher.
+// callLimit returns the timeout of one request of a fetcher.
 func (s *Session) callLimit() time.Duration {
 	if s.Phase() == PhaseHandBack {
 		return handBackCall
@@ -295,7 +302,7 @@ func (s *Session) callLimit() time.Duration {
 	return conns.CallTimeout
 }
 
-// info describes this session to other nodes and to operators.
+// info returns the JSON description of this session, which heartbeats publish for other nodes and for operators.
 func (s *Session) info() []byte {
 	i := s.env.Describe()
 	i.Session, i.Active, i.Draining, i.Passing = s.id, s.ActiveJobs(), s.Draining(), s.fleet.Passing(time.Now())

@@ -12,7 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobrun"
 )
 
-// startSpan puts the span of an attempt into its context. Call it before other goroutines
+// If the application uses OpenTelemetry, each attempt of a job appears as a span in the trace of the code that
+// enqueued the job. A retry also links to the span of the previous attempt. The functions here start and end those
+// spans, and do nothing if tracing is off.
+
+// startSpan starts the span of an attempt, and puts it into the attempt's context. Call it before other goroutines
 // see the attempt.
 func (a *attempt) startSpan(node string) {
 	if !tracing.On() {
@@ -32,7 +36,8 @@ func (a *attempt) startSpan(node string) {
 	c.SetSpan(tracing.Traceparent(a))
 }
 
-// endSpan ends a span, which may be nil. result is nil if a pull worker has settled the job.
+// endSpan records the outcome in a span and ends it. span may be nil. result is nil if a pull worker has settled
+// the job.
 func endSpan(span trace.Span, result *jobrun.Result) {
 	if span == nil {
 		return
@@ -46,8 +51,8 @@ func endSpan(span trace.Span, result *jobrun.Result) {
 	span.End()
 }
 
-// traceSettlement records the result of a pull worker. It has a span of its own, since the span
-// of the attempt may be on another node.
+// traceSettlement records the result that a pull worker has sent. The result gets a span of its own, because the
+// span of the attempt may be on another node.
 func traceSettlement(l pull.Lease, result *jobrun.Result) {
 	if l.Span == "" || !tracing.On() {
 		return

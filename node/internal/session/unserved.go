@@ -7,15 +7,20 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
-// A node without the handler may claim an expedited job first and postpone it again. So expedite
-// repeats its work a few times.
+// If nobody has a handler for a kind, nodes postpone its jobs (see foreign.go). That happens, for example, if a
+// producer is deployed before its workers. When a handler for the kind arrives, those jobs should not have to wait
+// for the rest of their delay. So a node with new handlers or pull workers expedites them: it moves them back to
+// the waiting jobs at once.
+
+// A node without the handler may claim an expedited job first and postpone it again. So expedite repeats its work a
+// few times.
 const (
 	expediteRounds = 4
 	expediteEvery  = 500 * time.Millisecond
 )
 
-// expedite makes the jobs of some kinds wait at once that were postponed because nobody served
-// them. If it fails, they come when their delay is over.
+// expedite ends the delay of the jobs of the given kinds that were postponed because nobody had a handler. If it
+// fails, those jobs run when their delay is over.
 func (s *Session) expedite(ctx context.Context, queues, kinds []string) {
 	if len(kinds) == 0 {
 		return
@@ -36,8 +41,8 @@ func (s *Session) expedite(ctx context.Context, queues, kinds []string) {
 	}
 }
 
-// expediteOwn is expedite for the queues and handlers of the node: at its start, when it
-// resumes after a drain, and when it gets new handlers.
+// expediteOwn calls expedite for the node's own queues and handlers: at the start, when the node resumes after a
+// drain, and when it gets new handlers. It returns when ctx ends.
 func (s *Session) expediteOwn(ctx context.Context) {
 	var queues []string
 	for _, f := range s.fetchers {

@@ -13,22 +13,31 @@ import (
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
+// An idle node must learn at once that a job has arrived, without asking each queue again and again. When a job can
+// start, Redis pushes a wake token to a list of its queue. The watcher blocks on the lists of all queues that have
+// free slots or waiting pull workers. When it gets a token, it wakes the fetcher of that queue.
+//
+// A token can get lost, so the watcher also asks once a second how many jobs wait. This is called a look (see
+// precautions.go). The handlers of a node with only one queue need no watcher, because their fetcher uses a long
+// poll.
+
 const (
-	// longestWait is the time between two looks for a backlog, and so the delay by a lost token. It
-	// also bounds a wait for wake tokens. Many nodes share both: see package fleet.
+	// longestWait is the time between two looks for waiting jobs, and so the delay that a lost token causes. It is
+	// also the length of one wait for tokens. In a large cluster both times are longer, because the nodes take
+	// turns: see package fleet.
 	longestWait = time.Second
-	// replyWait bounds the wait for pending replies before the wait for tokens. pullReplyWait does
-	// so for the requests of pull workers, and while these wait for a job.
+	// replyWait limits how long the watcher waits for the replies to pending requests, before it waits for tokens.
+	// pullReplyWait is the limit for the requests of pull workers, and for all requests while pull workers wait for
+	// a job.
 	replyWait     = 250 * time.Millisecond
 	pullReplyWait = 10 * time.Millisecond
-	// quickToken is the longest wait after which further tokens are likely. Taking them all costs a
-	// command for each queue. One of many nodes gets a token too seldom for that.
+	// quickToken says when a node is busy. If a token arrives within this time, further tokens are likely, so the
+	// next wait may take the tokens of all queues. That costs a command for each queue, which does not pay if
+	// tokens are rare, as for one node among many.
 	quickToken = 50 * time.Millisecond
 )
 
-// watcher waits for the wake tokens of all queues that have free slots or open polls. It passes a
-// token on to the fetcher of the queue. Tokens may get lost, so it also asks how many jobs wait.
-// The handlers of a node with one queue do not need it: their fetcher leaves a long poll.
+// watcher waits for the wake tokens of a session's queues, and wakes their fetchers.
 type watcher struct {
 	session *Session // only for its methods
 	pool    *slots.Pool
@@ -40,22 +49,22 @@ type watcher struct {
 	pulls   *pulls
 	born    time.Time // of the session
 
-	own      int           // so many of the first fetchers need it for their handlers
-	freed    chan struct{} // that of the pool, or nil if own is 0
-	looked   time.Time     // for a backlog
-	failures int           // of waits in a row
+	own      int           // how many of the first fetchers are watched for the node's handlers
+	freed    chan struct{} // Pool.Freed, or nil if own is 0
+	looked   time.Time     // the time of the last look for waiting jobs
+	failures int           // failed waits in a row
 	isBusy   bool          // the last wait got a token within quickToken
 
-	lookFailed bool // the next look does not wait for a turn
+	lookFailed bool // the last look failed, so the next one does not wait for this node's turn
 }
 
 // tokenWait is one wait for wake tokens.
 type tokenWait struct {
 	own    []string            // the queues that it watches for handlers
-	queues []string            // these, and those for pull workers
+	queues []string            // those queues, and the queues that it watches for pull workers
 	has    map[string]struct{} // queues as a set; nil until it is needed
 
-	woken *puller // of the queue whose token it took
+	woken *puller // the puller of the queue whose token it took
 	err   error
 }
 
@@ -84,8 +93,9 @@ func (s *Session) watchQueues(ctx context.Context, watchdog *loopWatchdog) {
 	}
 }
 
-// awaitReplies waits for the pending requests of handlers. A queue that is empty after them is part
-// of the next wait for tokens. Otherwise its next job could wait for a second.
+// awaitReplies waits for the replies to the pending requests of the node's own handlers. If a reply shows that a
+// queue is empty, the next wait for tokens includes that queue. Otherwise its next job could be delayed by a
+// second.
 func (w *watcher) awaitReplies(ctx context.Context) {
 	if w.own == 0 || w.takesAll() {
 		return
@@ -96,8 +106,8 @@ func (w *watcher) awaitReplies(ctx context.Context) {
 	})
 }
 
-// takesAll reports that the watcher takes the tokens of all queues in one call, and waits for no
-// reply. Where Redis is far, one token for each request would be too few.
+// takesAll reports whether the watcher may take the tokens of all queues in one call, without waiting for replies.
+// It does so if Redis is far away, because one token for each round trip would be too slow.
 func (w *watcher) takesAll() bool { return w.rtt.isRemote() && !w.redis.IsCluster() }
 
 // forHandlers returns the queues to watch for the node's own handlers.
@@ -117,7 +127,7 @@ func (w *watcher) idlePullers() (idle []*puller) {
 	return idle
 }
 
-// unwatchedPulled returns the queues in which pull workers wait for a job, and which a wait lacks.
+// unwatchedPulled returns the queues in which pull workers wait for a job, and which wait does not include yet.
 func (w *watcher) unwatchedPulled(wait *tokenWait) (queues []string) {
 	for _, p := range w.idlePullers() {
 		if len(wait.has) < len(wait.queues) {
@@ -133,8 +143,8 @@ func (w *watcher) unwatchedPulled(wait *tokenWait) (queues []string) {
 	return queues
 }
 
-// addPulled adds the queues of pull workers to a wait. Redis takes the first token that it finds, so
-// turn rotates the queues.
+// addPulled adds the queues of pull workers to a wait. Redis takes the token of the first queue that has one, so
+// turn rotates the list to treat all queues alike.
 func (w *watcher) addPulled(wait *tokenWait, turn int) {
 	if pulled := w.unwatchedPulled(wait); len(pulled) > 0 {
 		all := slices.Concat(wait.own, pulled)
@@ -157,8 +167,8 @@ func (w *watcher) awaitChange(ctx context.Context, freed, done <-chan struct{}) 
 	return true
 }
 
-// awaitToken carries out a wait. It ends the wait early if pull workers need a further queue, or if
-// handlers need one and it has none of theirs.
+// awaitToken waits for a token. It ends the wait early if pull workers begin to wait in a further queue, or if the
+// wait covers no queue of the node's own handlers and they now need one.
 func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -180,8 +190,8 @@ func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
 	<-done // the session closes the connection when ctx ends
 }
 
-// takeTokens makes the call of a wait, and wakes the fetchers. A node that is not busy waits for one
-// token only, which needs one command.
+// takeTokens makes the blocking call of a wait, and wakes the fetchers whose tokens it gets. A node that is not
+// busy waits for only one token, which needs only one command.
 func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.Duration) {
 	var names []string
 	var err error
@@ -202,8 +212,8 @@ func (w *watcher) takeTokens(ctx context.Context, wait *tokenWait, length time.D
 	}
 }
 
-// lengthOf returns how long a wait may last. It is short if it leaves out queues of handlers, since
-// their fetchers poll meanwhile.
+// lengthOf returns how long a wait may last. The wait is short after a failure. It is also short if it leaves out
+// some queues of the node's own handlers, because their fetchers must ask repeatedly meanwhile.
 func (w *watcher) lengthOf(wait *tokenWait) time.Duration {
 	if w.failures > 0 || len(wait.own) > 0 && len(wait.own) < w.own {
 		return longestWait
@@ -211,7 +221,7 @@ func (w *watcher) lengthOf(wait *tokenWait) time.Duration {
 	return w.fleet.Smallest(wait.queues).Period(longestWait).Truncate(time.Second)
 }
 
-// endWait ends the present wait. If that fails, the looks find the jobs until the wait is over.
+// endWait ends the current wait early. If that fails, the looks find new jobs until the wait ends by itself.
 func (w *watcher) endWait(ctx context.Context, cancelWait func()) {
 	if w.redis.IsCluster() {
 		cancelWait()
@@ -220,8 +230,8 @@ func (w *watcher) endWait(ctx context.Context, cancelWait func()) {
 	_ = w.store.EndWait(sentinel.Unconfirmed(ctx))
 }
 
-// afterWait pauses after a failure. After a token for pull workers it waits for their request, so
-// that the next wait can have this queue again.
+// afterWait pauses if the wait has failed. If the wait has brought a token for pull workers, afterWait waits for
+// the reply to their request, so that the next wait can include their queue again.
 func (w *watcher) afterWait(ctx context.Context, wait *tokenWait) {
 	if wait.err != nil {
 		if len(wait.own) > 0 {
@@ -242,8 +252,8 @@ func (w *watcher) afterWait(ctx context.Context, wait *tokenWait) {
 	}
 }
 
-// wakeFetcher has a queue's fetcher send a request, which passes the token on. It returns the
-// puller of the queue, or nil.
+// wakeFetcher makes the fetcher of a queue send a request. If jobs are left after that request, Redis pushes a new
+// token. It returns the puller of the queue, or nil.
 func (w *watcher) wakeFetcher(queue string, wait *tokenWait) *puller {
 	for _, f := range w.session.allFetchers() {
 		if f.queue != queue {

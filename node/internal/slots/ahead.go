@@ -2,16 +2,21 @@ package slots
 
 import "github.com/kelpiehq/kelpie/queue"
 
-// Share is what a queue can count on while it has jobs.
+// If Redis is far away and handlers are short, a queue prefetches jobs: it claims them "ahead", before it has slots
+// for them. Those jobs still must not take more than their queue's fair share of the node. So the fetcher asks the
+// pool for that share when it decides how many jobs to prefetch, and asks again for a slot before it starts each of
+// them.
+
+// Share says how many slots a queue can expect while it has jobs.
 type Share struct {
-	Slots   float64 // 0 if it gets none
-	Workers int     // of the node
+	Slots   float64 // 0 if the queue gets none
+	Workers int     // all slots of the node
 }
 
 // AllowsAhead reports whether jobs may be claimed before their slots are free.
 func (p *Pool) AllowsAhead() bool { return !p.noAhead }
 
-// ShareOf returns the share of a queue, for the decision how many jobs it takes ahead.
+// ShareOf returns the share of a queue, from which its fetcher computes how many jobs to prefetch.
 func (p *Pool) ShareOf(s *Queue) Share {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -27,7 +32,7 @@ func (p *Pool) ShareOf(s *Queue) Share {
 	return Share{min(slots, float64(s.Limit())), p.size}
 }
 
-// LimitedKinds returns the kinds that have a limit on this node. Their jobs must not be taken ahead.
+// LimitedKinds returns the kinds that have a limit on this node. Their jobs must not be prefetched.
 func (p *Pool) LimitedKinds() (kinds []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,8 +44,8 @@ func (p *Pool) LimitedKinds() (kinds []string) {
 	return kinds
 }
 
-// AwaitAhead notes that a queue has asked only for jobs ahead. Until its Commit it could not use a
-// slot, so the jobs that others have taken ahead may borrow its share, except in strict order.
+// AwaitAhead records that a queue's request only prefetches, and has reserved no slot. The queue cannot use a slot
+// before its Commit. So the prefetched jobs of other queues may borrow its share meanwhile, except in strict order.
 func (p *Pool) AwaitAhead(s *Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,7 +53,7 @@ func (p *Pool) AwaitAhead(s *Queue) {
 	p.offer()
 }
 
-// SetAhead notes whether jobs that a queue has taken ahead wait for slots.
+// SetAhead records whether a queue has prefetched jobs that wait for slots.
 func (p *Pool) SetAhead(s *Queue, hasAhead bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,9 +73,9 @@ func (p *Pool) setAheadLocked(s *Queue, hasAhead bool) {
 	}
 }
 
-// StartAhead gives the free slots of a queue to the first of the jobs that it has taken ahead, and
-// returns their number. Each of them must Release its slot. mustReturn says that the others cannot
-// count on a slot any more.
+// StartAhead gives the slots that a queue may use now to the first of its prefetched jobs, and returns how many
+// jobs got a slot. The caller must call Release for each of them. If mustReturn is true, the other jobs cannot
+// expect a slot any more, and must be handed back.
 func (p *Pool) StartAhead(s *Queue, jobs []*queue.Claim) (started int, mustReturn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,7 +86,7 @@ func (p *Pool) StartAhead(s *Queue, jobs []*queue.Claim) (started int, mustRetur
 	for room := min(p.room(s, d), len(jobs)); started < room; started++ {
 		kind := jobs[started].Kind
 		if k := p.kinds[kind]; k != nil {
-			if mustReturn = k.free() <= 0; mustReturn { // the limit is new
+			if mustReturn = k.free() <= 0; mustReturn { // the limit was set after the job was claimed
 				break
 			}
 			k.used++
