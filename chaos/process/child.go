@@ -12,12 +12,17 @@ import (
 	"syscall"
 )
 
+// Tests and chaos runs start programs such as Redis and nodes, and then kill or freeze them to simulate faults. A
+// Child is one such program. It gets its own process group, so that a signal reaches everything that it has
+// started, and its output goes to a log file that a failed run can show. It begins to run only after the group's
+// watchdog knows of it, so that it cannot outlive the program that started it.
+
 // Command says what to run.
 type Command struct {
-	Name    string // of the process and of its log, <Name>.log in the group's folder
+	Name    string // names the process, and its log <Name>.log in the group's folder
 	Program string // path, or a name to be found on the PATH
 	Args    []string
-	Env     []string // added to this process's environment without the variables that begin with KELPIE_
+	Env     []string // added to this process's environment, from which KELPIE_* is removed
 	Dir     string   // where it runs; default the group's folder
 }
 
@@ -31,8 +36,8 @@ type Child struct {
 	err   error // set before ended is closed
 }
 
-// startScript waits until the watchdog knows of the process, and then becomes the
-// program.
+// startScript is the shell script with which each child begins. It waits for a line on descriptor 3, which Start
+// sends once the watchdog knows of the process, and then replaces itself with the program.
 const startScript = `read -r _ <&3 && exec 3<&- && exec "$@"`
 
 // Start runs a program in a process group of its own, so that Ctrl-C does not reach
@@ -48,7 +53,7 @@ func (g *Group) Start(c Command) (*Child, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close() // the child has its own
+	defer out.Close() // the child has its own descriptor
 	r, release, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -68,7 +73,7 @@ func (g *Group) Start(c Command) (*Child, error) {
 	if err == nil {
 		_, err = release.WriteString("\n")
 	}
-	if err != nil { // it was not released, so it reads the end of the pipe and exits
+	if err != nil { // the child was not released, so it reads the end of the pipe and exits
 		release.Close()
 		_ = child.cmd.Wait()
 		return nil, fmt.Errorf("%s: %w", c.Name, err)
@@ -77,8 +82,8 @@ func (g *Group) Start(c Command) (*Child, error) {
 	return child, nil
 }
 
-// add adds a child, replaces an earlier one of its name, and waits for its end. The
-// caller holds the lock.
+// add registers a child, in place of any ended child with the same name, and starts a goroutine that waits for its
+// end. The caller holds the lock.
 func (g *Group) add(c *Child) {
 	g.children = slices.DeleteFunc(g.children, func(old *Child) bool { return old.name == c.name && old.HasEnded() })
 	g.children = append(g.children, c)
@@ -86,18 +91,18 @@ func (g *Group) add(c *Child) {
 	go func() { // ends with the process, at the latest in Close, which closes the pipe after that
 		defer close(c.ended)
 		c.err = c.cmd.Wait()
-		_ = syscall.Kill(-c.PID(), syscall.SIGKILL) // the rest of its group; mostly nothing
+		_ = syscall.Kill(-c.PID(), syscall.SIGKILL) // kills the rest of its group, if there is any
 		fmt.Fprintf(pipe, "out %d\n", c.PID())      // a dead watchdog does not need it
 	}()
 }
 
-// Name is the Command's.
+// Name returns the Name of the child's Command.
 func (c *Child) Name() string { return c.name }
 
-// Log is the path of its output.
+// Log returns the path of the file with the child's output.
 func (c *Child) Log() string { return c.log }
 
-// PID is its process id, and that of its group.
+// PID returns the child's process id, which is also the id of its process group.
 func (c *Child) PID() int { return c.cmd.Process.Pid }
 
 // Ended is closed once the process is gone.
@@ -132,7 +137,7 @@ func (c *Child) Term() { _ = c.cmd.Process.Signal(syscall.SIGTERM) } // it may b
 // Pause freezes the process and its group.
 func (c *Child) Pause() { c.signal(syscall.SIGSTOP) }
 
-// Resume continues them.
+// Resume continues the process and its group after Pause.
 func (c *Child) Resume() { c.signal(syscall.SIGCONT) }
 
 // signal sends s to the whole process group.
@@ -142,7 +147,7 @@ func (c *Child) signal(s syscall.Signal) {
 	}
 }
 
-// LogTail returns the end of its output, at most so many lines.
+// LogTail returns up to the given number of lines from the end of the child's output.
 func (c *Child) LogTail(lines int) string {
 	f, err := os.Open(c.log)
 	if err != nil {
@@ -161,7 +166,8 @@ func (c *Child) LogTail(lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// cleanEnv drops the settings of other kelpies, also those of this machine's node.
+// cleanEnv removes all KELPIE_ variables from env and turns off the configuration file, so that a child does not
+// pick up the settings of a real node on this machine.
 func cleanEnv(env []string) []string {
 	env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, "KELPIE_") })
 	return append(env, "KELPIE_CONFIG=off")

@@ -1,10 +1,10 @@
-// Package process runs child processes that end with the program that started them.
+// Package process runs child processes that end with the program that started them. Tests and chaos runs start many
+// servers and nodes, and must not leave them running, even if the test itself is killed.
 //
-// A Group owns its processes, the folder of their logs, and commands that clean up in
-// the end (remove a mount, a network namespace). Close ends all of it. If the program
-// dies first, even by kill -9, a watchdog does it instead: a shell that reads through a
-// pipe what exists, and acts when the pipe ends. Close uses the watchdog too, so there
-// is only one way to clean up.
+// A Group owns its processes, the folder of their logs, and commands that clean up at the end, for example by
+// removing a mount or a network namespace. Close ends all of that. If the program dies first, even by kill -9, a
+// watchdog cleans up instead. The watchdog is a shell that is told through a pipe what exists, and acts when that
+// pipe closes. Close uses the watchdog too, so there is only one way to clean up.
 //
 //	program                     watchdog              child
 //	start the child ───────────────────────────────▶ waits for a line
@@ -13,14 +13,14 @@
 //	        ◀────────────────────────────── its end ─┘
 //	"out PID" ────────────────▶ forgets the group
 //
-// A child becomes the command only when the watchdog knows of it. If the program dies
-// before, the child reads the end of its pipe and exits. It never holds the watchdog's
-// pipe, so a paused child does not keep the others alive.
+// A child runs its command only after the watchdog knows of it. If the program dies before that, the child reads
+// the end of its pipe and exits. A child never holds the watchdog's pipe open, so a paused child cannot delay the
+// clean-up.
 //
 // Each child leads a process group, which is killed as a whole.
 //
-// Not promised: a process that leaves its group is found only after OwnDescendants.
-// If the watchdog is killed as well, nothing cleans up.
+// There are two limits. A process that leaves its process group is found only if OwnDescendants was called. And if
+// the watchdog is killed too, nothing cleans up.
 package process
 
 import (
@@ -37,13 +37,13 @@ import (
 	"syscall"
 )
 
-// Options of a Group. The zero value suits tests.
+// Options configures a Group. The zero value suits tests.
 type Options struct {
-	// Name begins the names of the watchdog and of the temporary folder; default
+	// Name is the prefix of the names of the watchdog and of the temporary folder. The default is
 	// "kelpie-processes".
 	Name string
-	// Dir is the folder of the logs. It is made if it is missing, and kept. Default:
-	// a temporary one, which Close removes.
+	// Dir is the folder of the logs. It is created if it is missing, and Close keeps it. The default is a temporary
+	// folder, which Close removes.
 	Dir string
 }
 
@@ -62,9 +62,9 @@ type Group struct {
 
 var errClosed = errors.New("the process group is closed")
 
-// watchScript reads what exists until the pipe ends. Then it kills the remaining
-// process groups, runs the cleanups in the reverse order, and removes the folder $1
-// if there is one. It tries that again, since a dying process may still write there.
+// watchScript is the watchdog. It keeps track of process groups and cleanups until its pipe closes. Then it kills
+// the remaining process groups, runs the cleanups in reverse order, and removes the folder $1 if there is one. It
+// tries that removal up to three times, because a dying process may still write there.
 const watchScript = `trap '' HUP INT QUIT TERM PIPE
 pids= cleanups= failed=0
 without() {
@@ -122,7 +122,7 @@ func (g *Group) watch(name, remove string) error {
 	g.watchdog = exec.Command("/bin/sh", "-c", watchScript, name, remove)
 	g.watchdog.Stdin, g.watchdog.Stderr = r, &g.output
 	g.watchdog.Dir = "/"
-	g.watchdog.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // the terminal's signals are not for it
+	g.watchdog.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that the terminal's signals do not reach it
 	if err := g.watchdog.Start(); err != nil {
 		return errors.Join(err, w.Close())
 	}
@@ -144,10 +144,10 @@ func (g *Group) send(format string, a ...any) error {
 	return nil
 }
 
-// AddCleanup adds a command that runs when the group closes, or when this program
-// dies first. All processes are gone then, and the latest command runs first. It is
-// repeated once if it fails, so it must succeed when nothing is left to do. The
-// returned function runs it now, and removes it from the list if it succeeds.
+// AddCleanup adds a command that runs when the group closes, or when this program dies first. Cleanups run after
+// all processes have been killed, and the latest runs first. A command that fails is repeated once, so it must
+// succeed if nothing is left to do. The returned function runs the command at once, and removes it from the list if
+// it succeeds.
 func (g *Group) AddCleanup(program string, args ...string) (run func() error, err error) {
 	words := make([]string, 0, 1+len(args))
 	for _, w := range append([]string{program}, args...) {

@@ -8,8 +8,12 @@ import (
 	"sync"
 )
 
-// Service is a process that keeps its name over restarts. Its methods are safe for
-// concurrent use. A signal does nothing if the process does not run.
+// A chaos run kills and restarts the same node many times, and each restart is a new process. A Service stands for
+// that node over all its processes. It also remembers whether the run has killed or stopped the current process on
+// purpose, so that it can report any other exit, such as a panic, as a failure.
+
+// Service is a program that keeps its name and its log over restarts. Its methods are safe for concurrent use. A
+// signal does nothing while no process runs.
 type Service struct {
 	name    string
 	group   *Group
@@ -17,7 +21,7 @@ type Service struct {
 	failed  func(error)
 
 	mu      sync.Mutex
-	current *instance // the last one started; nil before the first
+	current *instance // the latest process; nil before the first start
 	exits   sync.WaitGroup
 }
 
@@ -27,19 +31,19 @@ type instance struct {
 	killed, terminated bool
 }
 
-// NewService returns a service that does not run yet. It asks for the command at
-// each start. failed is called on another goroutine when a process ended that was
-// neither killed nor asked to end, or that panicked; the error is nil if its exit
-// status was 0.
+// NewService returns a service that does not run yet. It calls command at each start.
+//
+// failed is called on another goroutine if a process ends although neither Kill nor Term was called, or if it
+// panics after Term. The error is nil if the exit status was 0.
 func NewService(name string, g *Group, command func() Command, failed func(error)) *Service {
 	return &Service{name: name, group: g, command: command, failed: failed}
 }
 
-// Name is the same over restarts.
+// Name returns the name of the service, which stays the same over restarts.
 func (s *Service) Name() string { return s.name }
 
-// Start starts a new process and does not wait until it is ready. It returns an
-// error if one runs.
+// Start starts a new process, and does not wait until it is ready. It returns an error if a process of the service
+// is still running.
 func (s *Service) Start(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -80,10 +84,10 @@ func (s *Service) wait(i *instance) {
 	s.failed(err)
 }
 
-// running needs the lock.
+// running is Running for a caller that holds the lock.
 func (s *Service) running() bool { return s.current != nil && !s.current.HasEnded() }
 
-// Running reports whether the process exists. A paused one does.
+// Running reports whether the process exists. A paused process counts as running.
 func (s *Service) Running() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +104,8 @@ func (s *Service) PID() int {
 	return s.current.PID()
 }
 
-// Ended is closed once the last process is gone, and before the first.
+// Ended returns a channel that is closed once the latest process is gone. Before the first start, the channel is
+// closed already.
 func (s *Service) Ended() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,13 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/proctree"
 )
 
-// PauseAll freezes the process with all its descendants, also those with a group or a session
-// of their own. resume continues them.
+// A signal to a child's process group misses any descendant that has started a process group or a session of its
+// own. A simulated freeze would then be incomplete, and such processes would be left over after a run. The
+// functions here find descendants in the system's table of processes, so that they can be paused, terminated and
+// killed too.
+
+// PauseAll freezes the process and all its descendants, including those with their own process group or session.
+// resume continues them.
 func (c *Child) PauseAll() (resume func()) {
 	c.Pause()
 	var groups []int
@@ -30,8 +35,8 @@ func (c *Child) PauseAll() (resume func()) {
 	}
 }
 
-// TermCommand is Term for "sh -c". Unless the shell has replaced itself by the command, the
-// signal goes to its children, since it would not pass it on.
+// TermCommand is Term for a child that was started as "sh -c COMMAND". A shell does not pass the signal on. So
+// unless the shell has replaced itself with the command, the signal goes to the shell's children.
 func (c *Child) TermCommand() {
 	all, sent := proctree.All(), false
 	isShell := slices.ContainsFunc(all, func(e proctree.Entry) bool { return e.PID == c.PID() && e.Name == "sh" })
@@ -48,9 +53,9 @@ func (c *Child) TermCommand() {
 // trackEvery is how often the watchdog learns of new descendants.
 const trackEvery = 500 * time.Millisecond
 
-// OwnDescendants makes the group own all descendants of this program, also those that leave
-// their process group. So a program may have only one such group, and no other children. On
-// Linux it also owns those whose parent has ended. end kills them all; call it before Close.
+// OwnDescendants makes the group responsible for all descendants of this program, including those that leave their
+// process group. On Linux that includes descendants whose parent has ended. A program may have only one such group,
+// and no children outside of it. end kills all descendants, and must be called before Close.
 func (g *Group) OwnDescendants() (end func()) {
 	adoptOrphans()
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -89,12 +94,13 @@ func (g *Group) descendants() (alive []proctree.Entry) {
 	return alive
 }
 
-// started reports whether pid is a Child. The caller holds the lock.
+// started reports whether pid belongs to a Child of this group. The caller holds the lock.
 func (g *Group) started(pid int) bool {
 	return slices.ContainsFunc(g.children, func(c *Child) bool { return c.PID() == pid })
 }
 
-// track tells the watchdog which process groups have come and gone, and returns those that exist.
+// track tells the watchdog which process groups of descendants have appeared or ended since known, and returns the
+// groups that exist now.
 func (g *Group) track(known []int) (now []int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,7 +122,7 @@ func (g *Group) track(known []int) (now []int) {
 	return now
 }
 
-// killDescendants gives up after 5 s: a process may belong to another user.
+// killDescendants kills all descendants. It gives up after 5 s, because a process of another user cannot be killed.
 func (g *Group) killDescendants() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -14,24 +14,28 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
+// Kelpie also runs on a Redis Cluster, where queues live on different masters and can move between them. To test
+// that, this file starts a real cluster on one machine: three masters, and optionally a replica for each. A test
+// can then find the master of a queue in order to kill or pause it, or move the queue's hash slot while jobs run.
+
 // Masters is the number of masters of a Cluster.
 const Masters = 3
 
 // ClusterOptions configures a Cluster.
 type ClusterOptions struct {
-	Options                   // of each server; without Port
-	Replicas    bool          // each master has one
-	NodeTimeout time.Duration // after which a replica replaces a silent master; default 15 s
-	// Each may change the options of a server. The first Masters are the masters, and server i
-	// replicates server i-Masters.
+	Options                   // for each server; Port must not be set
+	Replicas    bool          // give each master one replica
+	NodeTimeout time.Duration // a replica replaces a master that is silent this long; default 15 s
+	// Each may change the options of server i. Servers 0 to 2 are the masters, and server i+3 is the replica of
+	// server i.
 	Each func(i int, o *Options) error
 }
 
-// Cluster is a Redis Cluster on this machine. It needs Redis 7. Each master goes on while others
-// are away.
+// Cluster is a Redis Cluster on this machine. It needs Redis 7. Each master keeps serving its slots while other
+// masters are down.
 type Cluster struct{ servers []*Server }
 
-// StartCluster returns when all servers agree, after some 3 s.
+// StartCluster starts a cluster, and returns when all its servers agree on their roles. That takes about 3 s.
 func StartCluster(ctx context.Context, g *process.Group, o ClusterOptions) (_ *Cluster, err error) {
 	if o.Options, err = o.withDefaults(ctx); err != nil {
 		return nil, err
@@ -116,7 +120,8 @@ func (c *Cluster) URL() string {
 	return "redis+cluster" + strings.TrimPrefix(c.servers[0].URL(), "redis") + "," + c.servers[1].Addr() + "," + c.servers[2].Addr()
 }
 
-// MasterOf waits until a server serves a key, such as the name of a queue.
+// MasterOf returns the server that serves a key, such as the name of a queue. If there is none, as during a
+// failover, it waits for up to startTimeout.
 func (c *Cluster) MasterOf(ctx context.Context, key string) (*Server, error) {
 	for deadline := time.Now().Add(startTimeout); time.Now().Before(deadline) && ctx.Err() == nil; <-time.After(50 * time.Millisecond) {
 		at := slices.IndexFunc(c.servers, func(s *Server) bool {
@@ -131,8 +136,9 @@ func (c *Cluster) MasterOf(ctx context.Context, key string) (*Server, error) {
 	return nil, fmt.Errorf("no server of the cluster serves %s", key)
 }
 
-// MoveSlot moves the slot of a key to another master, as "redis-cli --cluster reshard" does.
-// halfway, unless it is nil, runs when one key has moved.
+// MoveSlot moves the hash slot of a key to another master, as "redis-cli --cluster reshard" does. If halfway is not
+// nil, it is called after the first key has moved, so that a test can act while the slot is split between two
+// masters.
 func (c *Cluster) MoveSlot(ctx context.Context, key string, to *Server, halfway func()) error {
 	from, err := c.MasterOf(ctx, key)
 	if err != nil || from == to {

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitFiles keeps a process from writing beyond size bytes of any file. math.MaxUint64
-// lifts the limit.
+// limitFiles simulates a full disk for a running Redis, without a special mount or special rights. It sets the
+// process's limit on file sizes (RLIMIT_FSIZE), so that a write beyond size bytes of any file fails. The size
+// math.MaxUint64 lifts the limit. Server.Disk uses it.
 func limitFiles(pid int, size uint64) error {
 	var limit unix.Rlimit
 	err := unix.Prlimit(pid, unix.RLIMIT_FSIZE, nil, &limit)

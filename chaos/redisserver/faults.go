@@ -15,8 +15,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Full makes the server refuse every command that needs memory, or ends that. It sets
-// maxmemory so that Redis is at 150 % of it, even after all clients have left.
+// Kelpie must survive the ways in which a real Redis fails, and tests must be able to cause them on demand. The
+// methods here put a running server into those states: out of memory, out of disk space, blocked by a script,
+// loading its data, or rolled back to older data. The errors that a client then sees come from Redis itself, and
+// not from a mock. The package comment describes the effects.
+
+// Full makes the server refuse every command that needs memory, or ends that state if on is false. It lowers
+// maxmemory so that Redis uses 150 % of it, even after all clients have disconnected.
 func (s *Server) Full(ctx context.Context, on bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,9 +52,9 @@ func (s *Server) Full(ctx context.Context, on bool) error {
 	return nil
 }
 
-// Disk makes every write to the AOF fail, as on a full disk, or ends that and waits
-// until Redis writes again. With fsync always Redis exits when a write fails; then
-// Disk(ctx, false) restarts it. On other systems than Linux it returns an error.
+// Disk makes every write to the append-only file (AOF) fail, as on a full disk. If full is false, it ends that
+// state and waits until Redis writes again. With fsync "always", Redis exits when a write fails, and Disk(ctx,
+// false) then restarts it. On systems other than Linux it returns an error.
 func (s *Server) Disk(ctx context.Context, full bool) error {
 	s.changing.Lock()
 	defer s.changing.Unlock()
@@ -98,8 +103,8 @@ func largestFile(dir string) (size int64, err error) {
 	return size, err
 }
 
-// Busy lets the server run one script for this long, at least 100 ms, and returns
-// after it. Other clients get BUSY when they have waited for 100 ms.
+// Busy blocks the server with a script for the time d, but for at least 100 ms, and returns after that. From 100 ms
+// on, other clients get the error BUSY.
 func (s *Server) Busy(ctx context.Context, d time.Duration) error {
 	before, err := s.rdb.ConfigGet(ctx, "lua-time-limit").Result()
 	if err == nil {
@@ -117,8 +122,8 @@ func (s *Server) Busy(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// runEndlessScript runs a script without an end, and has it killed after d or when
-// ctx ends: not every Redis gives a script a clock that advances.
+// runEndlessScript runs an endless script, and kills it after d or when ctx ends. The script cannot time itself,
+// because in some versions of Redis its clock does not advance.
 func (s *Server) runEndlessScript(ctx context.Context, d time.Duration) error {
 	patient := s.rdb.WithTimeout(d + startTimeout)
 	ended := make(chan error, 1)
@@ -155,8 +160,8 @@ func (s *Server) FlushAll(ctx context.Context) error { return s.rdb.FlushAll(ctx
 func (s *Server) Snapshot(ctx context.Context) (err error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
-	// With everysec Redis may delay a write to the AOF while the disk is slow. With
-	// no it writes before the reply, and also what it had delayed until then.
+	// With fsync "everysec", Redis may delay a write to the AOF while the disk is slow. With "no", it writes before
+	// each reply, and that includes the writes that it has delayed so far.
 	if err := s.rdb.ConfigSet(ctx, "appendfsync", "no").Err(); err != nil {
 		return fmt.Errorf("snapshot of Redis: %w", err)
 	}
@@ -168,8 +173,8 @@ func (s *Server) Snapshot(ctx context.Context) (err error) {
 	if err := os.RemoveAll(s.snapshot()); err != nil {
 		return err
 	}
-	// A copy of an AOF that grows is the beginning of it. Redis drops an incomplete
-	// command at its end.
+	// The AOF may grow during the copy, so the copy may end in the middle of a command. Redis drops such a command
+	// when it loads the file.
 	if err := os.CopyFS(s.snapshot(), os.DirFS(s.data())); err != nil {
 		return fmt.Errorf("snapshot of Redis: %w", err)
 	}
@@ -195,8 +200,8 @@ func (s *Server) Rollback(ctx context.Context) error {
 	return s.restart(ctx)
 }
 
-// extraKeys is how many keys Reload adds. Redis looks at its clients after each
-// thousand commands that it loads, so there must be many.
+// extraKeys is how many keys Reload adds. While Redis loads its data, it answers clients only after each thousand
+// commands, so there must be many keys.
 const extraKeys = 20_000
 
 // Reload kills the server and restarts it so slowly that it loads its data for

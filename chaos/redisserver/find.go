@@ -16,7 +16,11 @@ import (
 	"time"
 )
 
-// Version is major, minor and patch.
+// Before a Redis can be started, two things must be found: a redis-server or valkey-server that is new enough, and
+// a free port. Many test programs run at the same time and compete for ports. So the port is chosen at random, and
+// the start is repeated if another process was faster.
+
+// Version is a version of Redis, as its major, minor and patch numbers.
 type Version [3]int
 
 // Recommended is the oldest version that keeps all of Kelpie's promises. The
@@ -25,9 +29,8 @@ var Recommended = Version{6, 2, 7}
 
 func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v[0], v[1], v[2]) }
 
-// Find returns the first redis-server or valkey-server on the PATH that Kelpie can
-// use. If there is none, problem says why the one that was found does not count;
-// it is "" if none was found.
+// Find returns the first redis-server or valkey-server on the PATH that Kelpie can use. If it finds only unusable
+// programs, problem says what is wrong with one of them. If it finds none at all, both results are "".
 func Find(ctx context.Context) (program, problem string) {
 	return FindIn(ctx, Version{6, 2, 0}, filepath.SplitList(os.Getenv("PATH")))
 }
@@ -101,19 +104,18 @@ func Identify(info string) (engine, version string) {
 	return engine, version
 }
 
-// LowPort and HighPort are the range of the servers' ports. It is below the range
-// that kernels give to clients: a client that dials a closed port of that range may
-// connect to itself, and the server could not start again.
+// LowPort and HighPort limit the ports of the servers. The range lies below the ports that kernels give to clients.
+// A client that dials a closed port in the clients' range may connect to itself, and the server could then not
+// restart on that port.
 const LowPort, HighPort = 20000, 32000
 
-// FreePort returns a port of this host that nobody listens on. Another process may
-// take it before the server does, so use Retry. Programs that start at the same
-// time choose at random to avoid each other.
+// FreePort returns a port of this host on which nobody listens. It chooses at random, so that programs which start
+// at the same time rarely collide. Another process may still take the port before the server does, so use Retry.
 func FreePort(host string) (int, error) {
 	var err error
 	for range 100 {
 		port := LowPort + rand.IntN(HighPort-LowPort)
-		var marker net.PacketConn // of a Server that is down for the moment
+		var marker net.PacketConn // a Server that is down still holds this UDP port; see Server.marker
 		if marker, err = net.ListenPacket("udp", net.JoinHostPort(host, strconv.Itoa(port))); err != nil {
 			continue
 		}
@@ -126,8 +128,8 @@ func FreePort(host string) (int, error) {
 	return 0, fmt.Errorf("no free port between %d and %d: %w", LowPort, HighPort, err)
 }
 
-// Retry calls open again, up to five times in all, while another process has taken
-// the port that it chose.
+// Retry calls open, and repeats the call if it fails because another process has taken the chosen port. It makes up
+// to five calls in all.
 func Retry[T any](ctx context.Context, open func() (T, error)) (opened T, err error) {
 	for range 5 {
 		if opened, err = open(); err == nil || ctx.Err() != nil || !portTaken(err) {

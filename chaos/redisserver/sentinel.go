@@ -16,25 +16,31 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// Sentinel is a master with two replicas, and three Sentinels that watch them. They
-// replace a master that is silent for 1.5 s.
+// To test a failover, Kelpie needs a real setup with Sentinels, which are the Redis processes that replace a failed
+// master. This file starts one on a single machine, and can kill its master. Most of the code waits until all six
+// processes agree again, so that a test does not continue while a failover is still under way.
+
+// Sentinel is a setup of a master, two replicas, and three Sentinels that watch them. The Sentinels replace a
+// master that has been silent for 1.5 s.
 type Sentinel struct {
-	master    string // the Sentinels' name for it
+	master    string // the name under which the Sentinels know the master
 	servers   []*Server
 	sentinels []*sentinel
 }
 
-// sentinel is one of the three processes that watch.
+// sentinel is one of the three Sentinel processes.
 type sentinel struct {
 	addr  string
 	child *process.Child
 	rdb   *redis.SentinelClient
 }
 
-// StartSentinel starts all six processes. It waits until the Sentinels know each
-// other and the replicas have the master's data. The options are those of each
-// server; Name is the beginning of its process's name. If it ends in -confirmed, it is also the
-// name of the master, so that Kelpie confirms replies.
+// StartSentinel starts all six processes. It waits until the Sentinels know each other and the replicas have the
+// master's data.
+//
+// The options apply to each of the three servers, and o.Name is the prefix of their process names. If o.Name ends
+// in "-confirmed", it also becomes the name of the master. By that name, Kelpie knows that each reply must wait for
+// a replica.
 func StartSentinel(ctx context.Context, g *process.Group, o Options) (_ *Sentinel, err error) {
 	if o, err = o.withDefaults(ctx); err != nil {
 		return nil, err
@@ -70,7 +76,7 @@ func StartSentinel(ctx context.Context, g *process.Group, o Options) (_ *Sentine
 	return s, s.waitHealthy(ctx)
 }
 
-// hostPort is its address as the configuration of Redis writes it.
+// hostPort returns the server's address as "host port", the form that the configuration of Redis uses.
 func (s *Server) hostPort() string { return s.o.Host + " " + strconv.Itoa(s.port) }
 
 func (s *Sentinel) startOne(ctx context.Context, g *process.Group, o Options, name string) (*sentinel, error) {
@@ -157,9 +163,8 @@ func (s *Sentinel) masterOf(ctx context.Context, w *sentinel) (*Server, error) {
 	return nil, fmt.Errorf("the Sentinel at %s names %s, which is none of the servers", w.addr, addr)
 }
 
-// Failover kills the master as kill -9 does and waits until another server replaces
-// it. Then it restarts the killed one as a replica and waits until all six are
-// healthy.
+// Failover kills the master as kill -9 does, and waits until another server has replaced it. It then restarts the
+// killed server as a replica, and waits until all six processes are healthy.
 func (s *Sentinel) Failover(ctx context.Context) error {
 	old, err := s.Master(ctx)
 	if err != nil {
@@ -204,7 +209,8 @@ func (s *Sentinel) Restart(ctx context.Context) error {
 	return s.waitHealthy(ctx)
 }
 
-// setMaster chooses whom the server follows after its next start.
+// setMaster sets which master the server replicates after its next start. If that is the server itself, it starts
+// as a master.
 func (s *Server) setMaster(master *Server) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,8 +270,7 @@ func (s *Sentinel) waitHealthy(ctx context.Context) error {
 	return nil
 }
 
-// checkReplica returns an error until the server has the master's data, unless it
-// is the master.
+// checkReplica returns an error unless the server is the master, or is connected to the master as its replica.
 func (s *Server) checkReplica(ctx context.Context, master *Server) error {
 	if s == master {
 		return nil
@@ -305,7 +310,7 @@ func (w *sentinel) check(ctx context.Context, masterName string) error {
 	return nil
 }
 
-// Close closes the connections to all. The group ends the processes.
+// Close closes the connections to all six processes. The process group ends the processes themselves.
 func (s *Sentinel) Close() error {
 	var all error
 	for _, w := range s.sentinels {

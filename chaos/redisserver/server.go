@@ -20,19 +20,24 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// Options of a server. With the zero value it is found on the PATH, listens on
-// 127.0.0.1 and keeps an AOF that is synced every second.
+// A Server is one real Redis process for a test, a benchmark or "kelpie dev". Starting it returns only when the
+// process answers and has loaded its data, so that callers need not sleep. It keeps its address and its files when
+// it is killed and restarted, so its clients see what they would see in a real crash of Redis. faults.go has
+// further ways to break it.
+
+// Options configures a server. With the zero value, the program is found on the PATH, listens on 127.0.0.1, and
+// keeps an append-only file (AOF) that is synced every second.
 type Options struct {
 	Program  string   // default: the result of Find
 	Host     string   // address to listen on and to announce to clients; default 127.0.0.1
 	Port     int      // default: any free one
-	Dir      string   // of all its files, made if it is missing; default: one in the group's folder
+	Dir      string   // for all its files, created if missing; default: a folder in the group's folder
 	Fsync    string   // always, everysec or no; default everysec
 	NoAOF    bool     // keep nothing on disk
-	Password string   // that clients must send
+	Password string   // the password that clients must send
 	Args     []string // more arguments, such as "--maxmemory", "1gb"
 	Env      []string // more environment variables, see ShiftClock
-	Name     string   // of its process in the group; default redis
+	Name     string   // the name of its process in the group; default redis
 }
 
 func (o Options) withDefaults(ctx context.Context) (Options, error) {
@@ -62,12 +67,12 @@ type Server struct {
 	rdb   *redis.Client
 	name  string
 
-	// marker is the UDP port with the same number. While the server is down, it keeps FreePort
-	// of all processes from giving its port away.
+	// marker holds the UDP port with the same number as the server's TCP port. FreePort checks that UDP port, so no
+	// other test program takes the server's port while the server is down.
 	marker net.PacketConn
 
 	changing  sync.Mutex    // held while the process is changed
-	loadDelay time.Duration // of each command that it loads, see Reload; guarded by changing
+	loadDelay time.Duration // the delay for each loaded command, see Reload; guarded by changing
 
 	mu     sync.Mutex
 	child  *process.Child
@@ -140,8 +145,8 @@ func clientOptions(addr, password string) *redis.Options {
 	}
 }
 
-// URL is its address as redis://, with the password if there is one. It stays the
-// same over restarts.
+// URL returns the server's address as a redis:// URL, with the password if there is one. It stays the same over
+// restarts.
 func (s *Server) URL() string { return URL(s.Addr(), s.o.Password) }
 
 // URL returns the redis:// address of host:port.
@@ -153,7 +158,7 @@ func URL(addr, password string) string {
 	return u.String()
 }
 
-// Addr is its address as host:port.
+// Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return net.JoinHostPort(s.o.Host, strconv.Itoa(s.port)) }
 
 // Name is the program and its version, such as "redis-server 7.0.15".
@@ -216,8 +221,8 @@ func (s *Server) process() *process.Child {
 	return s.child
 }
 
-// execScript turns the signal for a file that may not grow into a plain error, see
-// Disk.
+// execScript starts Redis with SIGXFSZ ignored. A write beyond the limit that Disk sets then fails with an error,
+// and does not kill the process.
 const execScript = `trap '' XFSZ && exec "$@"`
 
 func (s *Server) args() []string {
@@ -269,8 +274,8 @@ func (s *Server) run(ctx context.Context) error {
 	})
 }
 
-// Ask returns the server part of INFO once a server has loaded its data. Before
-// that it returns an error.
+// Ask returns the section "server" of INFO. It returns an error as long as the server does not listen or is still
+// loading its data.
 func Ask(ctx context.Context, rdb *redis.Client) (info string, err error) {
 	if err := dial(ctx, rdb.Options().Addr); err != nil { // go-redis would log that nobody listens yet
 		return "", err
@@ -289,8 +294,7 @@ func dial(ctx context.Context, addr string) error {
 	return c.Close()
 }
 
-// waitFor calls check until it returns no error. It gives up when the process has
-// ended.
+// waitFor calls check until it succeeds. It gives up when the child process has ended, or after startTimeout.
 func waitFor(ctx context.Context, child *process.Child, check func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

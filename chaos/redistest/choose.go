@@ -13,12 +13,18 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 )
 
-// source is what servers are started from: a program or an image.
+// Tests should run without setup on any machine, whether it has a Redis program or only Docker. So each test
+// program decides once where its servers come from. It prefers a local redis-server or valkey-server, which starts
+// much faster, and falls back to a container. Environment variables can force either choice. If neither is
+// available, the tests fail with a message that says what to install.
+
+// source says how servers are started: from a local program, or from a Docker image.
 type source struct{ program, image string }
 
-// chosen looks for a Redis once in a process.
+// chosen returns the source of all servers of this process. Only its first call searches.
 var chosen = sync.OnceValues(func() (source, error) {
-	// Go repeats a cached test if a variable that it has read changes. "make test" sets this one.
+	// Go repeats a cached test if a variable that the test has read changes. "make test" sets this variable, so
+	// reading it makes the tests run again with another version of Redis.
 	_ = os.Getenv("KELPIE_TEST_REDIS_VERSION")
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second) // less than redisserver.Check waits
 	defer cancel()
@@ -27,8 +33,9 @@ var chosen = sync.OnceValues(func() (source, error) {
 
 var errNoProgram = errors.New("no Redis for tests")
 
-// choose follows KELPIE_TEST_BACKEND. Without it, it asks for a Docker engine only if no program
-// is usable. A program that is slow, or that KELPIE_TEST_REDIS names, is never replaced.
+// choose returns the source that KELPIE_TEST_BACKEND asks for. Without that variable, it uses Docker only if there
+// is no usable program. It never falls back to Docker because a program is slow, or if KELPIE_TEST_REDIS names a
+// program.
 func choose(ctx context.Context, dockerAnswers func() bool) (source, error) {
 	container := source{image: cmp.Or(os.Getenv("KELPIE_TEST_IMAGE"), "redis:7-alpine")}
 	switch kind := os.Getenv("KELPIE_TEST_BACKEND"); kind {
@@ -45,8 +52,8 @@ func choose(ctx context.Context, dockerAnswers func() bool) (source, error) {
 	}
 }
 
-// findProgram takes the program that KELPIE_TEST_REDIS names, or else the first on
-// the PATH or in .cache/bin that is new enough.
+// findProgram returns the program that KELPIE_TEST_REDIS names. Without that variable, it returns the first program
+// on the PATH or in .cache/bin that is new enough.
 func findProgram(ctx context.Context) (string, error) {
 	if named := os.Getenv("KELPIE_TEST_REDIS"); named != "" {
 		if err := redisserver.Check(ctx, named, redisserver.Recommended); err != nil {

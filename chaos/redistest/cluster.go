@@ -12,10 +12,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
+// Tests use a Redis Cluster in two ways. A test about clusters starts its own with Cluster, and may break it. And
+// if KELPIE_TEST_CLUSTER is set, ordinary tests run against one shared cluster in place of a single server, to show
+// that Kelpie behaves the same there. Tests that make no sense on a cluster opt out with NotOnCluster.
+
 var errNoCluster = errors.New("a cluster for tests needs Redis 7 or later as a program")
 
-// Cluster starts a Redis Cluster for t alone, which takes some 3 s. It skips the test where it
-// cannot have one.
+// Cluster starts a Redis Cluster for t alone, which takes about 3 s. It skips the test if this machine has no Redis
+// 7 as a program, or lacks libfaketime although the options need it.
 func Cluster(t testing.TB, o redisserver.ClusterOptions) *redisserver.Cluster {
 	t.Helper()
 	c, stop, err := startCluster(o)
@@ -59,7 +63,7 @@ func startCluster(o redisserver.ClusterOptions) (c *redisserver.Cluster, stop fu
 	return c, func() error { return errors.Join(c.Close(), g.Close()) }, nil
 }
 
-// OnCluster reports that KELPIE_TEST_CLUSTER asks for tests on a Redis Cluster.
+// OnCluster reports whether KELPIE_TEST_CLUSTER asks for tests on a Redis Cluster.
 func OnCluster() bool { return os.Getenv("KELPIE_TEST_CLUSTER") != "" }
 
 // NotOnCluster skips a test that makes no sense on a cluster.

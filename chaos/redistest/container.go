@@ -24,7 +24,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 )
 
-// dockerAnswers reports whether an engine answers within 5 s.
+// On a machine that has Docker but no Redis program, tests get their Redis from a container. This file implements
+// the same operations for a container that a test can apply to a local process: kill, restart, pause and resume.
+// The container keeps its port over a restart, and is removed even if the test program is killed.
+
+// dockerAnswers reports whether a Docker engine answers within 5 s.
 func dockerAnswers() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -32,8 +36,8 @@ func dockerAnswers() bool {
 	return err == nil && p.Health(ctx) == nil
 }
 
-// dockerProvider turns off testcontainers' own reaper, which needs another image.
-// A process group removes the containers instead.
+// dockerProvider connects to the Docker engine. It turns off the reaper of testcontainers, which would need another
+// image. A process.Group removes the containers instead.
 func dockerProvider() (p *testcontainers.DockerProvider, err error) {
 	defer func() { // testcontainers panics when it finds no socket at all
 		if r := recover(); r != nil {
@@ -108,9 +112,9 @@ func (c *containerized) open(ctx context.Context, image string, args []string) (
 	return c.waitReady(ctx)
 }
 
-// preferLoopback uses 127.0.0.1 when the port answers there: inside of a container
-// testcontainers takes the gateway for the engine's host, even if the engine runs
-// beside us.
+// preferLoopback switches to 127.0.0.1 if the port answers there. When the tests themselves run in a container,
+// testcontainers assumes that the engine is at the gateway's address, even if the engine runs in that same
+// container.
 func (c *containerized) preferLoopback(ctx context.Context) {
 	d := net.Dialer{Timeout: time.Second}
 	if conn, err := d.DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port))); err == nil {
@@ -119,8 +123,8 @@ func (c *containerized) preferLoopback(ctx context.Context) {
 	}
 }
 
-// request publishes a fixed port: one that Docker chose would change with a
-// restart. Only an engine on another host publishes it on the network.
+// request describes the container. It publishes a fixed port, because a port that Docker chose would change with a
+// restart. The port is open to the network only if the engine is on another host.
 func (c *containerized) request(image string, args []string) testcontainers.ContainerRequest {
 	bind := netip.IPv4Unspecified()
 	if c.host == "127.0.0.1" {
@@ -155,7 +159,7 @@ func (c *containerized) waitReady(ctx context.Context) error {
 	}
 }
 
-// Restart starts the container again, which has been killed.
+// Restart starts the container again after it has been killed.
 func (c *containerized) Restart(ctx context.Context) error {
 	if _, err := c.provider.Client().ContainerStart(ctx, c.box.GetContainerID(), client.ContainerStartOptions{}); err != nil {
 		return err

@@ -1,27 +1,28 @@
-// Package redistest gives tests a private Redis, and the means to break it.
+// Package redistest gives tests a real Redis of their own, and the means to break it.
 //
-//	Client(t)      a client of the package's own server: one per test binary,
-//	               started at the first call; tests share it in parallel, each
-//	               with the keys below its Prefix(t)
-//	Dedicated(t)   a server of this test alone: kill it, pause it, reconfigure it
-//	Both(t, f)     runs f against the package's server and against miniredis
+//	Client(t)      returns a client of the shared server. Each test binary has one,
+//	               started at the first call. Tests use it in parallel, each with
+//	               its keys below Prefix(t)
+//	Dedicated(t)   starts a server for this test alone, to kill, pause or reconfigure
+//	Both(t, f)     runs f against the shared server and against miniredis
 //	Eventually     waits until a condition holds
-//	Main(m)        TestMain: run, stop the server, look for leaked goroutines
-//	SideBySide(n)  run n tests at a time, where tests wait more than they compute
+//	Main(m)        is the body of TestMain: it runs the tests, stops the shared
+//	               server, and looks for leaked goroutines
+//	SideBySide(n)  runs n tests at a time, for tests that wait more than they compute
 //
-// A server is a local process or a container. Tests do not see which.
+// A server is either a local process or a container, and tests see no difference:
 //
-//   - process: a redis-server or valkey-server, 6.2.7 or later, from the PATH or
-//     from .cache/bin, where "make test" installs one. Package redisserver starts
-//     it on a free port of 127.0.0.1, and ends it if the test process dies.
-//   - container: KELPIE_TEST_IMAGE (default redis:7-alpine) through
-//     testcontainers-go, on a published port that stays the same.
+//   - A process is a redis-server or valkey-server, 6.2.7 or later, from the PATH or from .cache/bin, where "make
+//     test" installs one. Package redisserver starts it on a free port of 127.0.0.1, and ends it if the test
+//     process dies.
+//   - A container runs the image KELPIE_TEST_IMAGE (default redis:7-alpine) through testcontainers-go, on a
+//     published port that stays the same.
 //
-// KELPIE_TEST_BACKEND (process, container) chooses, and KELPIE_TEST_REDIS names
-// the program. "make test" sets both. Without them the first that exists is used.
-// If there is none, the test fails and says what to do. It is never skipped.
-// The build tag nocontainer leaves out the Docker client, so tests link faster.
+// KELPIE_TEST_BACKEND chooses between "process" and "container", and KELPIE_TEST_REDIS names the program. "make
+// test" sets both. Without them, the package uses a program if there is one, and otherwise Docker. If neither
+// exists, the test is not skipped: it fails and says what to do. The build tag nocontainer leaves out the Docker
+// client, so that tests link faster.
 //
-// Not promised: that a server survives its test process, or that a container is
-// removed after a kill -9 where the docker command is missing.
+// A server does not survive its test process. If that process is killed by kill -9 on a machine without the docker
+// command, its containers are not removed.
 package redistest

@@ -7,8 +7,9 @@ import (
 	"errors"
 )
 
-// "make test" sets the tag nocontainer if it has found a redis-server. That keeps the hundred
-// packages of the Docker client out of each test program.
+// Tests can get their Redis from a Docker container (see container.go), but the Docker client adds about a hundred
+// packages to each test program, which slows down linking. So if "make test" has found a redis-server, it sets the
+// build tag nocontainer. These stubs then take the place of the container code, and report that there is no Docker.
 
 func dockerAnswers() bool { return false }
 

@@ -13,6 +13,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A test has no node, so the Space must run handlers itself. A handler should still behave as it does in
+// production. So each attempt gets a context that ends at the job's timeout or when the test cancels the job, and
+// its progress and log lines can be read while it runs. If a handler ignores the end of its context, the result is
+// decided without it, as on a node.
+
 // attempt is a claimed job whose handler is running.
 type attempt struct {
 	context.Context // of the handler
@@ -69,8 +74,8 @@ func (s *Space) wakeAttempts() {
 	}
 }
 
-// sendReports stores progress and log of the running attempts, so that the next command of the
-// code under test sees them.
+// sendReports stores the progress and log lines of the running attempts, so that the next command of the code under
+// test sees them.
 func (s *Space) sendReports() {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
@@ -89,7 +94,8 @@ type handlerEnd struct {
 	returned error
 }
 
-// handle runs the handler of a claim. Handlers that share start begin together.
+// handle runs the handler of a claim, and waits for its result. Handlers that share the wait group start begin at
+// the same time.
 func (s *Space) handle(ctx context.Context, c *queue.Claim, h queue.Handler, start *sync.WaitGroup) (handlerEnd, error) {
 	a := s.begin(ctx, c)
 	defer s.free(a)

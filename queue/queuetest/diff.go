@@ -10,6 +10,11 @@ import (
 	"unicode/utf8"
 )
 
+// If a test expects a job with a certain input and finds another input, two long JSON texts would be hard to
+// compare. So the failure message names only the fields that differ, for example:
+//
+//	input.to: "bob", want "ann"
+
 // Limits on the size of a failure message.
 const (
 	showBytes       = 200
@@ -56,7 +61,8 @@ func decode(b []byte) (v any, err error) {
 	return v, err
 }
 
-// compare adds the differences of two JSON values; where is their path.
+// compare appends the differences between two JSON values to out. where is the path of those values, such as
+// "input.items[2]".
 func compare(where string, want, have any, out *[]string) {
 	switch w := want.(type) {
 	case map[string]any:

@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/internal/jobdata"
 )
 
+// In production, the sweeper advances a flow: when a step has finished, the sweeper starts the steps that waited
+// for it. A test has no sweeper. So functions such as Work, Drain and RequireEnqueued call runFlows, which does
+// that work at once and with the same code.
+
 // AddedJob is a job that a handler has added to its flow.
 //
 // It has:
@@ -28,7 +32,8 @@ func (s *Space) settle(t testing.TB) (changed bool) {
 
 // runFlows does the sweeper's work on all flows, until nothing changes.
 func (s *Space) runFlows(ctx context.Context) (changed bool, err error) {
-	if s.store.HGet(s.jobs.Store().Keys.Shared("meta"), "flows") == "" { // costs no command
+	// There is nothing to do if no flow has been started. Asking the in-memory server directly costs no command.
+	if s.store.HGet(s.jobs.Store().Keys.Shared("meta"), "flows") == "" {
 		return false, nil
 	}
 	s.settling.Lock()

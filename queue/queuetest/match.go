@@ -8,6 +8,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A test says which job it expects by passing conditions to RequireEnqueued, such as Queue("mail") and
+// DueIn(time.Hour). Each condition can also say how a job differs from it, so that a failed test shows why the
+// existing jobs did not match.
+
 // Match is a condition on a job, for RequireEnqueued and RequireNotEnqueued. Functions such as Input, Queue
 // and DueIn create one. If you pass several conditions, a job must satisfy all of them.
 type Match struct {
@@ -124,6 +128,7 @@ func DueBetween(least, most time.Duration) Match {
 // jobs may match. Times(0) has no effect: use RequireNotEnqueued to require that no job matches.
 func Times(n int) Match { return Match{times: n} }
 
+// field returns a Match that requires one property of a job to equal want. what names the property in messages.
 func field[T comparable](what string, want T, of func(job) T) Match {
 	return Match{want: fmt.Sprintf("%s %v", what, want), miss: func(j job) []string {
 		if have := of(j); have != want {

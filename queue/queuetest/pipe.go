@@ -8,9 +8,12 @@ import (
 	"time"
 )
 
-// end is one end of an in-memory connection. Unlike with net.Pipe, writes never block.
-// Otherwise a client that writes a long pipeline would deadlock with the server that replies
-// to its first command.
+// The Redis client of a Space talks to an in-memory server, and a test should open no port. So the two are joined
+// by a net.Conn that exists only in memory. net.Pipe is not suitable, because its writes block until the other side
+// reads. A client that writes a long pipeline would deadlock with the server, which is already replying to the
+// first command. Here each direction has an unlimited buffer, so writes never block.
+
+// end is one end of an in-memory connection. It implements net.Conn.
 type end struct{ in, out *stream }
 
 func newPipe() (a, b net.Conn) {
@@ -39,7 +42,7 @@ type inMemory struct{}
 func (inMemory) Network() string { return "memory" }
 func (inMemory) String() string  { return "queuetest" }
 
-// stream is one direction.
+// stream is the buffer for one direction of a connection.
 type stream struct {
 	mu       sync.Mutex
 	data     []byte

@@ -11,6 +11,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A test of a producer checks that its code has enqueued the right job, or no job. The two assertions for that are
+// short. Most of this file builds their failure messages, which list the jobs that do exist and how each differs
+// from what the test expected. If there is no such job, the message also names paused queues, limits and rates that
+// may explain it.
+
 // Enqueued is a job that RequireEnqueued has found: its stored record, and its decoded input.
 type Enqueued[In any] struct {
 	queue.Record
@@ -149,7 +154,8 @@ func lines(all []job, match []Match) string {
 	return b.String()
 }
 
-// contents lists the jobs of a kind in all states, and counts the other jobs.
+// contents describes all queues for a failure message. It lists the jobs of a kind in all states, counts the jobs
+// of other kinds, and names what keeps jobs from starting.
 func (s *Space) contents(t testing.TB, kind string) string {
 	ctx := context.WithoutCancel(t.Context())
 	queues, err := s.jobs.Queues(ctx)

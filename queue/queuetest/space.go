@@ -19,6 +19,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// A test needs queues that behave as in production, but without a server and without waiting for real time. A Space
+// runs Kelpie's real Lua scripts on miniredis, a Redis in memory, and sets that server's clock to the test's clock
+// before each command. No node runs in the background. So whenever the test moves the clock, the Space itself does
+// what the sweeper would do: it fires schedules, advances flows, promotes due jobs and deletes expired jobs.
+
 // Options configures a Space. The zero value suits most tests.
 type Options struct {
 	// Now is the clock that the Space follows. Advance adds to its time. By default, time is frozen at the
@@ -65,7 +70,7 @@ type Space struct {
 	twice       bool
 	dropped     map[[3]string]bool // the saves that Twice has dropped; guarded by mu
 	overlap     bool
-	validTokens sync.Map // claimKey of a stale attempt -> token of the attempt beside it
+	validTokens sync.Map // for Overlap: claimKey of a stale attempt -> token of the valid attempt
 
 	settling sync.Mutex    // held while runner works
 	runner   *flows.Runner // nil until the first flow starts
@@ -144,8 +149,9 @@ func (s *Space) connect(external bool) (*redis.Client, error) {
 	})
 }
 
-// wire is a connection to the store that sets the store's clock before each write. If external is
-// set, each reply wakes the running attempts, since the command may have cancelled their jobs.
+// wire is a connection to the in-memory server that sets the server's clock before each write. external is set for
+// the code under test. Each reply on such a connection wakes the running attempts, because the command may have
+// cancelled their jobs.
 type wire struct {
 	net.Conn
 	s        *Space
@@ -283,7 +289,8 @@ func (s *Space) promote(ctx context.Context, name string) error {
 	}
 }
 
-// trim repeats the bounded Trim until nothing is left to delete.
+// trim deletes the expired jobs of a queue. Each call of Trim deletes a limited number, so trim repeats it until
+// nothing is left.
 func (s *Space) trim(ctx context.Context, name string) error {
 	var from sweepstore.TrimCursor
 	for {

@@ -12,6 +12,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Jobs are delivered at least once: if a node crashes just before it reports a result, the job runs again. That is
+// rare in production, so a handler that is not idempotent can go unnoticed for a long time. The option Twice
+// simulates such a crash for every job in a test. It gives the finished job a new token and runs it again. It also
+// makes saves fail by changing their token, so that Redis refuses them as stale.
+
 // Twice is an option of New that tests whether handlers are idempotent. When a handler has returned nil, its
 // result is dropped, as if the node had crashed, and the handler runs again at once with a higher Job.Fence.
 //
@@ -29,7 +34,8 @@ import (
 // either.
 var Twice = Options{twice: true}
 
-// newToken gives an active job the next fence of its queue, unless it was cancelled or removed.
+// newToken is a Lua script that gives an active job a token with the next fence of its queue. It returns an empty
+// string if the job was cancelled or removed.
 const newToken = `
 local active, cancels, meta, id, session = KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2]
 if redis.call('HEXISTS', active, id) == 0 or redis.call('SISMEMBER', cancels, id) == 1 then return '' end
@@ -38,7 +44,8 @@ local token = redis.call('HGET', meta, 'fence') .. ' ' .. session
 redis.call('HSET', active, id, token)
 return token`
 
-// dropsSave reports whether the store must refuse a save: the first of each name, and all later ones of that run.
+// dropsSave reports whether a save must fail, as if the node had crashed just before it. That applies to the first
+// save of each name in a job, and to all later saves of the same run.
 func (s *Space) dropsSave(jobsKey, token, name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,8 +61,9 @@ func (s *Space) dropsSave(jobsKey, token, name string) bool {
 	return false
 }
 
-// saveDropper is a hook of the client through which handlers save. It drops saves for Twice, and lets
-// the stale attempts of Overlap read.
+// saveDropper is a hook of the Redis client through which handlers save values. For Twice, it gives a save an
+// invalid token, so that the save is refused. For Overlap, it gives the reads of a stale attempt the valid token,
+// so that they succeed.
 type saveDropper struct{ *Space }
 
 func (saveDropper) DialHook(next redis.DialHook) redis.DialHook { return next }

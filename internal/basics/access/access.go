@@ -1,5 +1,9 @@
-// Package access decides who may use the HTTP API of a node. It reads the token file and the
-// TLS certificate, and reads them again on use when they have changed. It starts no goroutine.
+// Package access decides who may use the HTTP API of a node. A caller sends a token, and the node's token file says
+// which roles and queues that token has. A [Guard] checks each request against that file.
+//
+// Operators must be able to add and revoke tokens, and to renew the TLS certificate, without restarting the node.
+// So the package checks whether its files have changed when it uses them, and then reads them again. It starts no
+// goroutine.
 package access
 
 import (
@@ -19,8 +23,9 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// LookEvery is how long a busy node may take to notice a change of the token file. A look for each
-// request would be a twentieth of its work. A quiet node looks each time, until it has used spareLooks.
+// LookEvery is how long a busy node may take to notice a change of the token file. Checking the file for each
+// request would be a twentieth of the node's work. A quiet node still checks for each request, until it has used up
+// a burst of spareLooks checks.
 const LookEvery = 100 * time.Millisecond
 
 const spareLooks = 1000
@@ -37,7 +42,7 @@ type ExpiredError struct {
 	Name string
 	At   time.Time
 
-	// Caller may still finish the leases that were granted before LeasedBefore, and do nothing else.
+	// Caller may still finish the jobs that it leased before LeasedBefore, but may do nothing else.
 	Caller       *Caller
 	LeasedBefore time.Time
 }
@@ -57,9 +62,9 @@ var openCaller = &Caller{Name: OpenName, Roles: Roles, Queues: []string{"*"}}
 // Options configures a Guard.
 type Options struct {
 	TokenFile string       // "": there are no tokens
-	Open      bool         // direct requests on loopback need no token
-	Plain     bool         // other machines need no TLS, see AdmitsPlain
-	Warn      func(string) // receives the faults of a changed file, once each; may be nil
+	Open      bool         // requests sent directly over loopback need no token
+	Plain     bool         // other machines may connect without TLS; see AdmitsPlain
+	Warn      func(string) // receives each error in a changed file once; may be nil
 }
 
 // Guard identifies the callers of the API. It is safe for concurrent use.
@@ -68,20 +73,21 @@ type Guard struct {
 	plain bool
 	user  func(*http.Request) Caller // see ForApplication
 
-	looks           *rate.Limiter // at the file
-	looksForUnknown *rate.Limiter // further ones, so that a new token counts at once
+	looks           *rate.Limiter // limits how often the file is checked
+	looksForUnknown *rate.Limiter // allows extra checks for an unknown token, so that a new token works at once
 
 	mu     sync.Mutex
 	file   watchedFile
 	tokens []Token
 	warner warner
 
-	backdated sync.Map // Token.Hash -> time.Time: when a change of the file made a valid token expired
+	backdated sync.Map // Token.Hash -> time.Time: when an edit of the file made a valid token expire
 
 	sentPlain, sentExpired lastUses // for Report
 }
 
-// New reads the token file. A missing file and a wrong line are errors; an empty file is not.
+// New reads the token file and returns a Guard. A missing file and an invalid line are errors, but an empty file is
+// not.
 func New(o Options) (*Guard, error) {
 	g := &Guard{open: o.Open, plain: o.Plain, file: watchedFile{path: o.TokenFile}, warner: warner{warn: o.Warn}}
 	if o.TokenFile == "" {
@@ -109,8 +115,9 @@ func (g *Guard) IsMounted() bool { return g.user != nil }
 // current returns the tokens that are in the file, or were there less than LookEvery ago.
 func (g *Guard) current() []Token { return g.tokensWithin(g.looks) }
 
-// tokensWithin looks at the file if the limit allows it. It skips wrong lines instead of keeping
-// the old tokens, so that a typing error cannot keep a revoked token valid.
+// tokensWithin returns the tokens, after checking the file for changes if limit allows that. If the changed file
+// has invalid lines, it skips those lines and does not fall back to the old tokens, so that a typing error cannot
+// keep a revoked token valid.
 func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	if g.file.path == "" {
 		return nil
@@ -141,8 +148,8 @@ func (g *Guard) tokensWithin(limit *rate.Limiter) []Token {
 	return g.tokens
 }
 
-// noteBackdated records the tokens that were valid until the file got an expiry in the past for
-// them. They may have leases from after that time. The caller holds mu.
+// noteBackdated records the tokens that were valid until an edit of the file gave them an expiry in the past. Their
+// workers may have leased jobs after that date, and may still finish those jobs. The caller holds mu.
 func (g *Guard) noteBackdated(before []Token) {
 	now := time.Now()
 	for _, t := range g.tokens {
@@ -161,15 +168,15 @@ func (g *Guard) expiredError(t Token) *ExpiredError {
 	return &ExpiredError{Name: t.Name, At: t.Expires, Caller: t.Caller, LeasedBefore: end.Add(leaseMargin)}
 }
 
-// On reports whether the API is on now: it is open or mounted, or the file has a token.
-// An expired token counts, here and in HasTokens.
+// On reports whether the API is currently enabled: it is open, an application has mounted it, or the file has a
+// token. Expired tokens count too, here and in HasTokens.
 func (g *Guard) On() bool { return g.open || g.IsMounted() || len(g.current()) > 0 }
 
 // HasTokens reports whether the file has a token now.
 func (g *Guard) HasTokens() bool { return len(g.current()) > 0 }
 
-// Identify returns the caller of a request. A request with a token has only the rights of that
-// token, even if it needed none. An open node without any tokens ignores the token, so that an
+// Identify returns the caller of a request. A request with a token has only the rights of that token, even if it
+// would have needed no token. The exception is an open node without any tokens. It ignores the token, so that an
 // application runs unchanged against "kelpie dev".
 func (g *Guard) Identify(r *http.Request) (*Caller, error) {
 	if g.IsMounted() {
@@ -206,7 +213,8 @@ func (g *Guard) ByToken(secret string) (*Caller, error) {
 	return t.Caller, err
 }
 
-// find returns a valid token. It records an expired one for Report.
+// find returns the token with this secret, if it is valid. If the token has expired, find records its use for
+// Report.
 func (g *Guard) find(secret string) (Token, error) {
 	if secret == "" {
 		return Token{}, ErrNoToken

@@ -14,15 +14,21 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
+// The token file and the TLS certificate can change while a node runs, for example when a certificate is renewed.
+// The node picks up such a change without a restart or a signal: when it needs a file, it compares the file's size
+// and modification time with those of its copy. If a new certificate is invalid or only half written, the node
+// warns once and keeps using the old certificate.
+
 const (
 	maxFile = 1 << 20
-	// rereadAfter limits how long a change can hide that keeps a file's size and time.
+	// rereadAfter is how long a change that keeps the file's size and modification time can go unnoticed.
 	rereadAfter = time.Second
-	// fileTimeStep is longer than a step of the clock that gives files their time.
+	// fileTimeStep is longer than one tick of the clock that sets modification times. A file that was read so soon
+	// after a change could change again and keep the same time, so it is read again.
 	fileTimeStep = 20 * time.Millisecond
 )
 
-// watchedFile holds the text of a file. Its owner locks it.
+// watchedFile is a cached copy of a text file. It is not safe for concurrent use.
 type watchedFile struct {
 	path   string
 	text   []byte
@@ -30,8 +36,8 @@ type watchedFile struct {
 	readAt time.Time
 }
 
-// refresh reads the file if it may have changed. An error counts as a change. A call for an
-// unchanged file costs one stat.
+// refresh reads the file again if it may have changed, and reports whether its text has changed. An error counts as
+// a change. For an unchanged file, a call costs one stat.
 func (f *watchedFile) refresh() (changed bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(f.path)
@@ -73,7 +79,8 @@ func readText(path string, info fs.FileInfo) ([]byte, error) {
 	return plaintext.Decode(text), nil
 }
 
-// warner reports a fault once, until it changes or ends. Its owner locks it.
+// warner reports an error once, and again only if its text changes or it has ended in between. It is not safe for
+// concurrent use.
 type warner struct {
 	warn func(string)
 	last string
@@ -88,9 +95,9 @@ func (w *warner) report(err error) {
 	}
 }
 
-// TLS returns the configuration of a server with the certificate and the key in two PEM files.
-// Each handshake uses their present content. While they are wrong or do not match, as during a
-// renewal, it uses the last valid pair and calls warn, which may be nil.
+// TLS returns the TLS configuration of a server whose certificate and key are in two PEM files. Each handshake uses
+// the current content of those files. While they are invalid or do not match, as during a renewal, the server uses
+// the last valid pair and calls warn, which may be nil.
 func TLS(cert, key string, warn func(string)) (*tls.Config, error) {
 	p := &keyPair{cert: watchedFile{path: cert}, key: watchedFile{path: key}, warner: warner{warn: warn}}
 	if err := p.refresh(); err != nil {

@@ -7,8 +7,13 @@ import (
 	"time"
 )
 
-// AdmitsPlain reports whether a node with a certificate serves the API and the dashboard to a
-// request without TLS. If the request has crossed a network, it records its tokens for Report.
+// A node that has a TLS certificate may still get requests in plain HTTP, from clients that have not switched to
+// TLS. The token of such a request can be read on the network. So the node serves those requests only if they come
+// from its own machine, or if Options.Plain allows them. In any case it remembers the tokens that have crossed the
+// network in the clear, so that operators learn which tokens are exposed.
+
+// AdmitsPlain reports whether a node with a certificate serves the API and the dashboard to a request without TLS.
+// If the request has crossed a network, AdmitsPlain records its tokens for Report.
 func (g *Guard) AdmitsPlain(r *http.Request) bool {
 	if isFromOwnAddress(r) {
 		return true

@@ -7,20 +7,25 @@ import (
 	"time"
 )
 
+// Some tokens need an operator: those that expire within 14 days, those that have expired and are still being sent,
+// and those that were sent without TLS. Only the node knows its token file and sees the requests. So it lists the
+// names of those tokens in the description that it publishes in Redis.
+
 const (
-	maxReported = 20
+	maxReported = 20 // the most names in each list
 	expiresSoon = 14 * 24 * time.Hour
-	recentUse   = 5 * time.Minute
+	recentUse   = 5 * time.Minute // a use counts for this long
 )
 
-// Report names the tokens that need an operator, as queue.NodeInfo describes them. It has no
-// times of use, so a further request does not change it.
+// Report names the tokens that need an operator. queue.NodeInfo describes its fields. It contains no times of use,
+// so that it does not change with each request.
 type Report struct {
 	Plain    []string
 	Expiring map[string]time.Time
 }
 
-// Report may read the token file. It leaves out revoked tokens at once.
+// Report returns the tokens that need an operator now. It may read the token file, so a revoked token disappears
+// from the report at once.
 func (g *Guard) Report(now time.Time) (r Report) {
 	sentPlain, sentExpired := g.sentPlain.recent(now), g.sentExpired.recent(now)
 	var expiring []Token
@@ -45,7 +50,7 @@ func (g *Guard) Report(now time.Time) (r Report) {
 	return r
 }
 
-// earliestByName keeps the names that expire first.
+// earliestByName returns the earliest expiry for each name, for the maxReported names that expire first.
 func earliestByName(tokens []Token) map[string]time.Time {
 	if len(tokens) == 0 {
 		return nil
@@ -60,7 +65,8 @@ func earliestByName(tokens []Token) map[string]time.Time {
 	return earliest
 }
 
-// lastUses has the time of the last use by Token.Hash. Only tokens of the file enter it.
+// lastUses records when each token was last used, by Token.Hash. Only tokens of the token file are added, so a
+// caller cannot make it grow.
 type lastUses struct {
 	mu sync.Mutex
 	at map[string]time.Time

@@ -17,7 +17,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/plaintext"
 )
 
-// Role is a set of calls that a token allows. No role contains another one, apart from Retry in Operate.
+// The token file says who may call the API of a node. Each line describes one token:
+//
+//	NAME ROLES QUEUES sha256:HASH [requests=N] [expires=DATE]
+//
+// The file contains only the hash of each token, so reading the file gives no access. This code creates tokens with
+// their lines, parses the file, and says what the owner of a token may do.
+
+// Role is a set of calls that a token allows. No role includes another role, except that Operate includes Retry.
 type Role string
 
 // The roles.
@@ -36,16 +43,16 @@ var Roles = []Role{Enqueue, Cancel, Work, Read, Payload, Retry, Operate}
 
 func (r Role) String() string { return string(r) }
 
-// Caller is the owner of a token, or a user of an application. Requests share it, so they must
-// not change it.
+// Caller is the owner of a token, or a user of an application that has mounted the API. Requests share a Caller, so
+// they must not change it.
 type Caller struct {
 	Name   string
 	Roles  []Role
 	Queues []string // names, in which * stands for any text
-	IsUser bool     // it has no token, see ForApplication
+	IsUser bool     // the caller has no token; see ForApplication
 	User   string   // the person who uses the token, see UserHeader; or ""
 
-	Requests int       // that a token may send to a node in a second; 0: DefaultRequests
+	Requests int       // the limit of requests a second at each node; 0: DefaultRequests
 	Expires  time.Time // the token fails from then on; zero: never
 }
 
@@ -63,13 +70,13 @@ func (c *Caller) Label() string {
 	return "token " + c.Name
 }
 
-// HasExpired reports whether the token of the caller fails at this time.
+// HasExpired reports whether the caller's token has expired at the time now.
 func (c *Caller) HasExpired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
 
 // Has reports whether the caller has a role.
 func (c *Caller) Has(r Role) bool { return slices.Contains(c.Roles, r) }
 
-// MayRetry reports whether the caller has the rights of the role retry. Operate has always had them.
+// MayRetry reports whether the caller has the rights of the role Retry, which Operate includes.
 func (c *Caller) MayRetry() bool { return c.Has(Retry) || c.Has(Operate) }
 
 // AllQueues reports whether the caller may use every queue.
@@ -159,7 +166,8 @@ func ParseRequests(s string) (int, error) {
 	return n, nil
 }
 
-// FormatExpiry returns Caller.Expires as the token file has it: in UTC, and midnight as a date alone.
+// FormatExpiry formats Caller.Expires for the token file. The time is in UTC, and midnight is written as a date
+// alone.
 func FormatExpiry(t time.Time) string {
 	return strings.TrimSuffix(t.UTC().Format(time.RFC3339), "T00:00:00Z")
 }
@@ -182,7 +190,7 @@ type Token struct {
 	Hash string // 64 lower-case hexadecimal digits
 }
 
-// maxFaults limits the message about a file that is not a token file at all.
+// maxFaults is the most invalid lines that an error names, in case the file is not a token file at all.
 const maxFaults = 5
 
 // ParseTokens reads the bytes of a token file. It returns the tokens of all valid lines, also

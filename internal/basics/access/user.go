@@ -8,19 +8,24 @@ import (
 	"unicode/utf8"
 )
 
-// UserHeader names the person behind a request. A proxy that does the login sends it beside a token.
-// The token gives all rights, so a forged header opens nothing.
+// Several people can share one token behind a proxy that does the login, such as a single sign-on. The audit log
+// should still say who has made a change. So the proxy adds the person's name in a header, and the log shows "ann
+// via dashboard". The name is only for the log, and gives no rights.
+
+// UserHeader names the person behind a request. A proxy that does the login sends it together with a token. All
+// rights come from the token, so a forged header gives no access.
 const UserHeader = "Kelpie-User"
 
 const maxUser = 200 // characters
 
-// ErrBadUser is the error of Identify for a wrong UserHeader.
+// ErrBadUser is the error of Identify for an invalid UserHeader.
 var ErrBadUser = errors.New("the header " + UserHeader + " must be sent once, with a name of 1 to 200 printable characters")
 
 // NamesUser reports whether a request has a UserHeader beside a token, as from such a proxy.
 func NamesUser(r *http.Request) bool { return r.Header[UserHeader] != nil && bearerOf(r) != "" }
 
-// withUser returns a copy of the caller that has the name in the header, if there is one.
+// withUser returns a copy of the caller with the name from the request's UserHeader. Without that header it returns
+// c.
 func withUser(c *Caller, r *http.Request) (*Caller, error) {
 	names := r.Header[UserHeader]
 	if names == nil {
@@ -36,7 +41,8 @@ func withUser(c *Caller, r *http.Request) (*Caller, error) {
 	return &named, nil
 }
 
-// Actor names the caller in the audit log. It always has the token, whose holder could send any name.
+// Actor names the caller in the audit log. It always includes the name of the token, because the token's holder
+// could send any user name.
 func (c *Caller) Actor() string {
 	if c.User == "" {
 		return c.Name

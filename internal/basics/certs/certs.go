@@ -1,5 +1,9 @@
-// Package certs makes the certificate authorities and the certificates of three machines. All are
-// PEM, with the private key after the certificate. It also reads the authorities that a client trusts.
+// Package certs creates and checks the TLS certificates for Kelpie's setup on three machines, so that operators
+// need no certificate authority of their own. It creates an authority, and issues a certificate for the IP address
+// of each machine. It also converts the authorities that a client trusts to and from a single word, which fits into
+// an environment variable or a URL.
+//
+// Certificates are passed as PEM text, with the private key after the certificate.
 package certs
 
 import (
@@ -19,15 +23,18 @@ import (
 	"time"
 )
 
-// noEnd is how RFC 5280 says that a certificate does not expire. An end would stop all three machines at once.
+// noEnd is the date by which RFC 5280 marks a certificate that never expires. An expiry would stop all three
+// machines at once.
 var noEnd = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)
 
-// WarnBefore is how early an operator learns that a certificate of release 1.7 ends.
+// WarnBefore is how long before the expiry of a certificate an operator is warned. New authorities never expire, so
+// this concerns only the authorities of older releases and the certificates that they sign.
 const WarnBefore = 365 * 24 * time.Hour
 
 const namePrefix = "Kelpie "
 
-// NewAuthority returns a new authority. Its name is unique, since OpenSSL finds an issuer by name.
+// NewAuthority returns a new certificate authority with its key. Its name has a random part, because OpenSSL finds
+// an issuer by its name.
 func NewAuthority(purpose string) (string, error) {
 	return create(&x509.Certificate{
 		Subject:  pkix.Name{CommonName: fmt.Sprintf("%s%s CA %.8s", namePrefix, purpose, rand.Text())},
@@ -36,8 +43,8 @@ func NewAuthority(purpose string) (string, error) {
 	}, nil)
 }
 
-// Renew returns an authority as it is, or without an end if it has expired. Its name and its key stay, so
-// what it has signed still counts.
+// Renew returns an authority unchanged, unless it has expired. In that case it returns a copy that never expires.
+// The copy has the same name and key, so the certificates that the authority has signed still verify.
 func Renew(authority string) (string, error) {
 	pair, err := tls.X509KeyPair([]byte(authority), []byte(authority))
 	if err != nil || time.Now().Before(pair.Leaf.NotAfter) {
@@ -53,8 +60,8 @@ func Renew(authority string) (string, error) {
 	return encode("CERTIFICATE", certificate) + encode("PRIVATE KEY", secret), err
 }
 
-// Verify checks a certificate with its key against the trusted authorities, and returns its end. The address
-// is "" for an authority.
+// Verify checks a certificate and its key against the trusted authorities, and returns when the certificate
+// expires. The certificate must be valid for address. Pass the address "" to check an authority.
 func Verify(certificate, trusted, address string) (end time.Time, _ error) {
 	pair, err := tls.X509KeyPair([]byte(certificate), []byte(certificate))
 	if err != nil {
@@ -72,7 +79,7 @@ func Verify(certificate, trusted, address string) (end time.Time, _ error) {
 	return end, err
 }
 
-// IsForeign reports that a text begins with a certificate that Kelpie has not made.
+// IsForeign reports whether the first certificate in a text was issued by someone other than Kelpie.
 func IsForeign(text string) bool {
 	all := certificates(text)
 	if len(all) == 0 {
@@ -82,8 +89,8 @@ func IsForeign(text string) bool {
 	return err == nil && !strings.HasPrefix(first.Issuer.CommonName, namePrefix)
 }
 
-// Valid is Public for some texts, without the certificates that are damaged or have expired. It reads each
-// text alone, since a damaged end would hide the beginning of the next.
+// Valid is like Public for several texts, but leaves out certificates that are damaged or have expired. It parses
+// each text separately, because the damaged end of one text would hide the beginning of the next.
 func Valid(texts ...string) string {
 	var public string
 	for _, text := range texts {
@@ -112,7 +119,7 @@ func Issue(authority, address string) (string, error) {
 	}, &signer)
 }
 
-// create signs a certificate with a new key. Without a signer, that key signs it.
+// create generates a key and signs a certificate for it. If signer is nil, the certificate is self-signed.
 func create(template *x509.Certificate, signer *tls.Certificate) (string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -153,7 +160,8 @@ func Public(text string) (public string) {
 	return public
 }
 
-// Inline returns the certificates of a text as one word, for KELPIE_CA and for ca in an address of Redis.
+// Inline encodes the certificates of a text as a single word, for the variable KELPIE_CA and for the parameter ca
+// in an address of Redis.
 func Inline(text string) string {
 	var all []byte
 	for _, der := range certificates(text) {
@@ -164,7 +172,8 @@ func Inline(text string) string {
 
 // FromInline is the reverse of Inline. It returns "" for any other text.
 func FromInline(word string) (text string) {
-	der, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(word, "=")) // a part does not parse
+	// The error can be ignored, because a partly decoded certificate fails to parse.
+	der, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(word, "="))
 	all, _ := x509.ParseCertificates(der)
 	for _, c := range all {
 		text += encode("CERTIFICATE", c.Raw)

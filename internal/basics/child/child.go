@@ -1,4 +1,6 @@
-// Package child has what all starters of programs share: the handler of commands, and "kelpie cron".
+// Package child contains the helpers for starting other programs as child processes. Two parts of Kelpie run
+// programs as jobs, and share these helpers: the handler for commands on a node, and "kelpie cron". The helpers
+// describe how a program has ended, read the last of its output, and keep it from inheriting open files.
 package child
 
 import (
@@ -8,7 +10,7 @@ import (
 	"syscall"
 )
 
-// DescribeExit returns "exit 3" or "signal 9 (killed)".
+// DescribeExit says how a program has ended, such as "exit 3" or "signal 9 (killed)".
 func DescribeExit(state *os.ProcessState) string {
 	status, ok := state.Sys().(syscall.WaitStatus)
 	if !ok || !status.Signaled() {
@@ -21,8 +23,9 @@ func DescribeExit(state *os.ProcessState) string {
 	return s
 }
 
-// ReadRest copies what a pipe holds now, and does not wait. On a busy machine a deadline can pass before
-// the output of a program was read. It reports whether all writers have closed the pipe.
+// ReadRest copies what a pipe holds at this moment to w, without waiting for more. Call it after a read has timed
+// out, because on a busy machine the deadline can pass before the program's output has been read. It reports
+// whether all writers have closed the pipe.
 func ReadRest(pipe *os.File, w io.Writer) (isClosed bool) {
 	raw, err := pipe.SyscallConn()
 	if err != nil {

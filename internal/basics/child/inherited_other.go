@@ -2,5 +2,7 @@
 
 package child
 
-// CloseInherited has no portable form: the parent of this process must not pass on descriptors.
+// CloseInherited does nothing on this system. On Linux it keeps the programs of jobs from inheriting open files
+// that this process has inherited from its parent. There is no portable way to do that, so here the parent must not
+// pass such files on.
 func CloseInherited() {}

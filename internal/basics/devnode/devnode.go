@@ -1,16 +1,16 @@
-// Package devnode marks the node of "kelpie dev". The mark travels in the context of Run, so
-// that node.Config needs no field that only this command sets.
+// Package devnode lets "kelpie dev" tell its node that it runs in development. That mark travels in the context of
+// Run, so that node.Config needs no public field that only this command sets.
 //
-// Such a node claims only the kinds that it has handlers for. Any other node claims a job of an
-// unknown kind and postpones it, to reach the jobs behind it. In development that job belongs to
-// a pull worker that has not started yet, and must be there when it does.
+// A marked node claims only the kinds for which it has handlers. Any other node claims a job of an unknown kind and
+// postpones it, to reach the jobs behind it. In development such a job is usually meant for a pull worker that has
+// not started yet, and the job must still be waiting when that worker starts.
 package devnode
 
 import "context"
 
-// Hooks tell the command what its node does.
+// Hooks contains the callbacks and settings that "kelpie dev" passes to its node.
 type Hooks struct {
-	Listens func(address string) // the HTTP server is bound to this HOST:PORT
+	Listens func(address string) // called with the HOST:PORT on which the HTTP server listens
 
 	IsForTests bool // the node serves a test kit, in which no job waits for a deploy
 }

@@ -1,5 +1,6 @@
-// Package netio opens the sockets of a node, adapts wrapped connections, and reads a stream up to a mark. Tests
-// in virtual time replace the sockets: see internal/testkit/virtual.
+// Package netio opens the sockets of a node. Code calls [Dial] and [Listen] in place of package net, so that a test
+// in virtual time can replace the real network with a simulated one: see internal/testkit/virtual. The package also
+// has small helpers for wrapped connections, and for reading a stream up to a mark.
 package netio
 
 import (
@@ -7,7 +8,7 @@ import (
 	"net"
 )
 
-// Virtual is nil, except in the process of a test in virtual time.
+// Virtual is the simulated network. It is nil, except in the process of a test in virtual time.
 var Virtual interface {
 	Dial(addr string) (net.Conn, error)
 	Listen(addr string) (net.Listener, error)
@@ -16,8 +17,9 @@ var Virtual interface {
 	ListenGossip(addr string) (any, error)
 }
 
-// OnRedisClient gets each new *redis.Client for a single server. It is nil except in tests: see
-// internal/testkit/patient. Naming that type here would link go-redis into package cluster.
+// OnRedisClient is called with each new *redis.Client for a single server. It is nil except in tests: see
+// internal/testkit/patient. Its parameter has the type any, because naming the real type would link go-redis into
+// package cluster.
 var OnRedisClient func(client any)
 
 // Dial is DialContext of a default net.Dialer.

@@ -7,7 +7,12 @@ import (
 	"io"
 )
 
-// CopyUntil copies what comes before a mark, and skips the mark. Without one it returns io.ErrUnexpectedEOF.
+// Some streams do not announce their length, and end with an agreed mark instead. Redis sends a snapshot in that
+// way, and Kelpie delimits the output of a command over SSH in that way. Such a stream may be too large for memory,
+// and the mark may be split between two reads.
+
+// CopyUntil copies the bytes before the first mark from in to to, and consumes the mark. If the stream ends without
+// the mark, the error wraps io.ErrUnexpectedEOF.
 func CopyUntil(to io.Writer, in *bufio.Reader, mark []byte) error {
 	for {
 		if _, err := in.Peek(len(mark)); err == io.EOF {
@@ -15,18 +20,18 @@ func CopyUntil(to io.Writer, in *bufio.Reader, mark []byte) error {
 		} else if err != nil {
 			return err
 		}
-		block, _ := in.Peek(in.Buffered()) // they are in the buffer
+		block, _ := in.Peek(in.Buffered()) // cannot fail: these bytes are buffered
 		length := bytes.Index(block, mark)
 		if length == 0 {
 			_, err := in.Discard(len(mark))
 			return err
 		}
 		if length < 0 {
-			length = len(block) - len(mark) + 1 // the rest may be the mark's beginning
+			length = len(block) - len(mark) + 1 // keep the rest, which may be the beginning of the mark
 		}
 		if _, err := to.Write(block[:length]); err != nil {
 			return err
 		}
-		_, _ = in.Discard(length) // they are in the buffer
+		_, _ = in.Discard(length) // cannot fail: these bytes are buffered
 	}
 }

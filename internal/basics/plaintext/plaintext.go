@@ -1,5 +1,7 @@
-// Package plaintext reads text files as people save them: UTF-8 with or without
-// a byte-order mark, and UTF-16 with one, which some Windows programs write.
+// Package plaintext reads text files in the encodings in which editors save them. Some Windows programs begin a
+// UTF-8 file with a byte-order mark, or write UTF-16 with such a mark. A configuration file, a token file or a
+// crontab would then look right in the editor and still fail to parse. This package converts both forms to plain
+// UTF-8, and finds the first byte of a text that is not UTF-8.
 package plaintext
 
 import (
@@ -13,8 +15,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// NewReader returns the text of r as UTF-8, without its byte-order mark. Text
-// without a mark passes unchanged, also where it is not UTF-8: see Check.
+// NewReader returns the text of r as UTF-8, without its byte-order mark. Text without a mark passes unchanged, even
+// if it is not UTF-8. Use Check to detect that.
 func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(encoding.Nop.NewDecoder()))
 }

@@ -1,8 +1,9 @@
-// Package precisetimer sleeps until a moment to within about 0.1 ms. On Linux a
-// timer of Go is up to 1.2 ms late, since epoll counts whole milliseconds.
+// Package precisetimer sleeps until a given moment, to within about 0.1 ms. On Linux an ordinary timer of Go is up
+// to 1.2 ms late, because epoll counts whole milliseconds. That matters for the sweeper, which promotes jobs at
+// their due time, and for measurements that simulate a short network delay.
 //
-// Sleep cannot be cancelled and blocks an operating system thread. Use it for
-// the last millisecond only.
+// Sleep cannot be cancelled, and blocks a thread of the operating system. So use it only for the last millisecond
+// of a wait.
 package precisetimer
 
 import "time"

@@ -4,7 +4,10 @@ package precisetimer
 
 import "time"
 
-// TimerError is 0: here a timer of Go is as precise as Sleep.
+// This package works around the late timers of Go on Linux (see sleep_linux.go). Other systems get no such
+// workaround, so here Sleep is simply time.Sleep.
+
+// TimerError is how much later than Sleep an ordinary timer can be. It is 0 here, because Sleep uses such a timer.
 const TimerError = 0
 
 // Sleep waits for d.

@@ -1,7 +1,9 @@
-// Package proctree reads the system's table of processes.
+// Package proctree lists the processes of the machine, and finds the descendants of a process. Code that must kill
+// or pause a program together with everything that the program has started needs this, because a signal to the
+// process group misses children that have left the group.
 package proctree
 
-// Entry is a line of that table.
+// Entry describes one process. Parent is the ID of its parent, and Group the ID of its process group.
 type Entry struct {
 	PID, Parent, Group int
 	Name               string

@@ -8,9 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// monotonic is the clock that the supervisor uses as well.
+// monotonic reads CLOCK_MONOTONIC, which is also the clock of systemd. When a node tells systemd that it begins a
+// reload, the message must carry the time by that clock. Package time does not reveal that value, so this makes the
+// system call.
 func monotonic() time.Duration {
 	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // exists wherever the protocol does
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &t) // this clock exists on every system with the protocol
 	return time.Duration(t.Nano())
 }

@@ -1,6 +1,6 @@
-// Package systemd sends sd_notify messages to the supervisor that has started this process,
-// usually systemd: one datagram a message, with lines of NAME=VALUE. Package node decides what
-// to send.
+// Package systemd implements the protocol sd_notify, by which a service tells its supervisor (usually systemd) that
+// it is ready, alive, reloading or stopping. Each message is one datagram with lines of NAME=VALUE, sent to the
+// socket that the variable NOTIFY_SOCKET names. Package node decides what to send.
 package systemd
 
 import (
@@ -15,19 +15,22 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// The times of a node, which those of its unit must fit.
+// The timing of a node's messages. The timeouts in its systemd unit must allow for these values.
 const (
-	CheckStarting = 100 * time.Millisecond // interval of its reports until it is ready
-	CheckRunning  = time.Second            // and after that
-	StartPatience = 10 * time.Second       // a longer start waits for Redis; the boot of the machine must not wait
+	CheckStarting = 100 * time.Millisecond // the interval of checks until the node is ready
+	CheckRunning  = time.Second            // the interval after that
+	// StartPatience is the time after which a node reports that it is ready even without Redis, so that the boot of
+	// the machine does not wait for Redis.
+	StartPatience = 10 * time.Second
 )
 
-// Notifier is the connection to a supervisor. Its methods are safe for concurrent use.
-// The known libraries read the socket from the environment for each message, where the
-// programs of handlers would find it, too.
+// Notifier sends messages to a supervisor. Its methods are safe for concurrent use.
+//
+// The known libraries are not used, because they read the socket from the environment for each message. The
+// programs that handlers start would then inherit that variable too.
 type Notifier struct {
 	Watchdog time.Duration     // the supervisor ends the process after such a silence; 0: never
-	Ready    atomic.Bool       // was sent
+	Ready    atomic.Bool       // READY has been sent
 	Explain  func(error) error // optional: rewords an error for the status line. Set it before a node runs
 
 	socket string
@@ -40,8 +43,8 @@ var process struct {
 	notifier *Notifier
 }
 
-// Supervisor returns the notifier of this process, or nil if it has no supervisor. The first
-// call takes the settings out of the environment, and gives the log.
+// Supervisor returns the notifier of this process, or nil if the process has no supervisor. The first call removes
+// the supervisor's variables from the environment, and its log is the one that the notifier keeps.
 func Supervisor(log zerolog.Logger) *Notifier {
 	process.once.Do(func() { process.notifier = newNotifier(log) })
 	return process.notifier
@@ -80,15 +83,16 @@ func (n *Notifier) send(message string) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if err := conn.SetWriteDeadline(time.Now().Add(time.Second)); err != nil { // it may not read
+	if err := conn.SetWriteDeadline(time.Now().Add(time.Second)); err != nil { // the supervisor may not be reading
 		return err
 	}
 	_, err = conn.Write([]byte(message))
 	return err
 }
 
-// Reloading tells the supervisor about the start and the end of a reload, for which it
-// waits. It is silent until the node is ready: READY would be wrong then. nil stays nil.
+// Reloading wraps reload, so that the supervisor is told when a reload begins and ends, and can wait for it.
+// Nothing is sent before the node is ready, because the READY that ends a reload would be wrong then. If n or
+// reload is nil, Reloading returns reload.
 func (n *Notifier) Reloading(reload func() error) func() error {
 	if n == nil || reload == nil {
 		return reload

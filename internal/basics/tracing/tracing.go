@@ -1,5 +1,9 @@
-// Package tracing makes the OpenTelemetry spans of jobs; docs/reference/traces.md lists them. It uses the
-// global tracer provider. Until the program sets one, it makes no span and allocates nothing.
+// Package tracing creates the OpenTelemetry spans of jobs, so that a trace can follow a job from the code that
+// enqueues it to its handler. The job carries the link between them as a W3C traceparent. docs/reference/traces.md
+// lists the spans.
+//
+// The package uses the global tracer provider. Until the program sets one, it creates no span and allocates
+// nothing.
 package tracing
 
 import (
@@ -16,8 +20,8 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 )
 
-// On reports whether the program has set a tracer provider. The default provider allocates for
-// each span, and only the name of its type identifies it.
+// On reports whether the program has set a tracer provider. The check is needed because even the default provider,
+// which records nothing, allocates for each span. Only the name of its type identifies that provider.
 func On() bool {
 	p := otel.GetTracerProvider()
 	_, off := p.(noop.TracerProvider)
@@ -41,7 +45,7 @@ func Job(operation, queue, kind, id string) trace.SpanStartOption {
 	)
 }
 
-// Text returns an attribute whose value can have any bytes.
+// Text returns a string attribute for a value that may be long or may not be UTF-8.
 func Text(key, value string) attribute.KeyValue { return attribute.String(key, valid(value)) }
 
 // Fail marks a span as failed. errorType must come from a small set.
@@ -53,8 +57,8 @@ func Fail(span trace.Span, errorType, text string) {
 // MaxText is how many bytes of a text a span keeps.
 const MaxText = 1 << 10
 
-// valid returns about MaxText of s at most, as UTF-8. One invalid string would fail the export of
-// a whole batch.
+// valid cuts s to about MaxText bytes, and replaces invalid UTF-8, because one invalid string would fail the export
+// of a whole batch of spans.
 func valid(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxText)], "\uFFFD") }
 
 // WithParent returns ctx with the span that a W3C traceparent names. It ignores an invalid one.

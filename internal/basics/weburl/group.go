@@ -6,11 +6,16 @@ import (
 	"strconv"
 )
 
+// A webhook is a job that sends an HTTP request. Webhooks can be grouped by their receiver, so that limits and
+// pauses apply to each receiver separately, and a slow receiver does not hold up the others. The producer sets the
+// placeholder "host:" as the group, and Kelpie completes it from the URL. For example,
+// https://API.example.com:443/hook gets the group "host:api.example.com".
+
 const (
-	// Kind is that of a webhook's job.
+	// Kind is the kind of a webhook's job.
 	Kind = "webhook"
 
-	// GroupPrefix stands for the group of the receiver, and begins the name of that group.
+	// GroupPrefix begins the name of a receiver's group. On its own, it is the placeholder for that group.
 	GroupPrefix = "host:"
 )
 
@@ -27,8 +32,9 @@ func Group(raw string) string {
 	return Clip(GroupPrefix+escapeQuery(host), 100)
 }
 
-// Regroup returns the group of a webhook that gets a new payload, or keeps its old one if that is nil.
-// A group that was not derived from the old URL stays.
+// Regroup returns the group for a webhook that an operator edits, because a new URL may have another receiver.
+// newPayload is nil if the payload stays the same. A group that was not derived from the old URL is returned
+// unchanged.
 func Regroup(group string, oldPayload, newPayload []byte) string {
 	switch {
 	case group != GroupPrefix && group != groupOf(oldPayload):
@@ -41,6 +47,6 @@ func Regroup(group string, oldPayload, newPayload []byte) string {
 
 func groupOf(payload []byte) string {
 	var request struct{ URL string }
-	_ = json.Unmarshal(payload, &request) // it then has no URL
+	_ = json.Unmarshal(payload, &request) // after an error the URL is empty, and so invalid
 	return Group(request.URL)
 }

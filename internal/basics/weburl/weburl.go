@@ -1,4 +1,7 @@
-// Package weburl reads the URL of a webhook, and derives the group of its receiver.
+// Package weburl checks the URL of a webhook, which is a job that sends an HTTP request. It also brings the URL's
+// host into one standard form, because a host can be spelt in several ways, and its secret and its group must be
+// the same for all of them. The node that sends webhooks and the code that enqueues or edits them share these
+// rules.
 package weburl
 
 import (
@@ -61,8 +64,8 @@ func escapeQuery(raw string) string {
 	return b.String()
 }
 
-// isNumber reports whether a resolver may take host for an IPv4 address although it
-// is not spelt like one: its last label is a decimal, octal or hex number.
+// isNumber reports whether host is not a normal IP address, but a resolver may still take it for an IPv4 address,
+// such as 2130706433 or 0x7f.1. That is so if its last label is a decimal, octal or hexadecimal number.
 func isNumber(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return false
@@ -75,10 +78,11 @@ func isNumber(host string) bool {
 	return label != "" && strings.Trim(label, "0123456789") == ""
 }
 
+// DefaultPorts maps each allowed scheme to its default port.
 var DefaultPorts = map[string]string{"http": "80", "https": "443"}
 
-// PlainHost returns the form of a host by which secrets are chosen: without its port,
-// and the same for all spellings of one name or address.
+// PlainHost returns the standard form of a host, by which a webhook's secret and group are chosen. That form has no
+// port, and is the same for all spellings of a name or an address.
 func PlainHost(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -54,7 +54,7 @@ func (s *Set) addCrash(shared *breaker) {
 	if shared.streak.Points == 0 {
 		shared.beganBy = c.of
 	}
-	// a worker can survive several crashes before it is replaced
+	// The worker that began the streak counts too, because it can survive several crashes before it is replaced.
 	if shared.streak.Counts(c.of.id) || shared.beganBy == c.of {
 		s.miss(shared, c.miss)
 	}

@@ -81,7 +81,7 @@ func (w *watcher) lookIfDue(ctx context.Context) {
 	for i, f := range w.session.allFetchers() {
 		share, p := w.fleet.Of(f.queue), f.puller.Load()
 		needs := w.session.mayClaim() && (i < w.own || p.isIdle())
-		// other nodes rely on this turn, even if this node is full or drained
+		// The other nodes rely on this node's turn, even if this node is full or drained.
 		owes := share.IsShared() && w.session.Phase() == PhaseLive
 		if (needs || owes && !w.pollsItself(f)) && (w.lookFailed || share.HasTurn(last, now, longestWait)) {
 			fetchers, names = append(fetchers, f), append(names, f.queue)

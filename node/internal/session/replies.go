@@ -50,7 +50,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 			f.log.Info().Str("job", id).Msg("cancelled, its handler is told to end")
 		}
 	}
-	// the next request travels while the handlers start
+	// If a second request is due, send it first, so that it travels while the handlers start.
 	if r.portion == 0 && f.schedule.NextPipelined(time.Now(), f.state()) <= 0 {
 		next := f.buildRequest()
 		next.pipelined = true // even if the state has just changed: a reconcile before startJobs would release these jobs

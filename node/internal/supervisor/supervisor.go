@@ -1,10 +1,14 @@
-// Package supervisor tells systemd what a node does:
+// Package supervisor tells systemd what a node is doing. systemd then knows when the node has started, shows its
+// state in "systemctl status", allows enough time for a drain, and restarts a node that hangs. The package sends
+// these sd_notify messages:
 //
-//	READY      the node has joined the cluster, or has waited 10 s for Redis
-//	STATUS     one line for people, when it changes
-//	WATCHDOG   every second, unless a loop of the node is stuck. It continues without Redis,
-//	           since a restart would not help. After 30 checks with a stuck loop, it asks for the restart
-//	STOPPING   when the context of Run ends, with the time that the drain may take
+//	READY      when the node has joined the cluster, or has waited 10 s for Redis
+//	STATUS     one line for people, whenever it changes
+//	WATCHDOG   every second, unless a loop of the node is stuck
+//	STOPPING   when the node begins to stop, with the time that the drain may take
+//
+// WATCHDOG continues while Redis is down, because a restart would not help. After 30 checks in a row with a stuck
+// loop, the package asks systemd for the restart.
 package supervisor
 
 import (
@@ -27,7 +31,7 @@ const (
 	Stopping = "stopping"
 )
 
-// Status has the fields of node.Status.
+// Status is a copy of node.Status, which this package cannot import.
 type Status struct {
 	Stage           string
 	Active, Workers int
@@ -44,16 +48,17 @@ type supervision struct {
 	log    zerolog.Logger
 
 	began    time.Time
-	stopping bool   // was sent
-	last     string // STATUS
-	stuckFor int    // checks in a row
+	stopping bool   // STOPPING has been sent
+	last     string // the last STATUS that was sent
+	stuckFor int    // checks in a row that found a stuck loop
 }
 
-// These count checks and not seconds, since each loop looks stuck just after a pause of the machine.
+// A stuck loop is reported after stuckAfter checks, and causes a restart after restartAfter checks. They count
+// checks and not seconds, because every loop looks stuck just after the machine was paused.
 const stuckAfter, restartAfter = 3, 30
 
-// Report tells the supervisor of this process, if it has one, about a node until end is called. ctx is
-// cancelled when the node has to stop, and stopTimeout is how long that may take.
+// Report keeps the supervisor of this process informed about a node, until end is called. It does nothing if there
+// is no supervisor. ctx ends when the node has to stop, and stopTimeout is how long that stop may take.
 func Report(ctx context.Context, status func() Status, stopTimeout time.Duration, log zerolog.Logger) (end func()) {
 	if systemd.Supervisor(log) == nil {
 		return func() {}
@@ -88,7 +93,7 @@ func (s *supervision) interval() time.Duration {
 	return systemd.CheckRunning
 }
 
-// updates returns the lines that the supervisor has to get now.
+// updates returns the lines to send to the supervisor after one check. stops says whether the node is stopping.
 func (s *supervision) updates(now Status, stops bool, at time.Time) (lines []string) {
 	switch {
 	case stops && !s.stopping:

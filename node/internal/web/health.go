@@ -5,7 +5,12 @@ import (
 	"net/http"
 )
 
-// Health returns a new mux with /livez and /readyz. ready returns why the node takes no jobs, or nil.
+// Load balancers and Kubernetes probe a node over HTTP. /livez answers 200 as long as the process serves requests,
+// even while Redis is down. /readyz answers 200 only while the node can take jobs, and otherwise 503 with the
+// reason.
+
+// Health returns a new mux that serves /livez and /readyz. ready returns nil if the node can take jobs, and
+// otherwise the reason why it cannot.
 func Health(ready func() error) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok", "") })

@@ -1,5 +1,7 @@
-// Package web has what the HTTP API and the dashboard share: the base path, and long answers in
-// a server whose middleware and time limits belong to an application.
+// Package web contains the HTTP helpers that the API and the dashboard share. An application can mount both in its
+// own server, whose router, middleware and timeouts Kelpie does not control. The helpers make them work there: they
+// handle a base path such as /admin/jobs, and keep long polls and event streams open until the client leaves or the
+// server stops.
 package web
 
 import (
@@ -28,7 +30,7 @@ type Source struct {
 	BasePath string                        // the prefix of all links; the paths of requests arrive without it
 }
 
-// plainPath needs no escapes in a URL, a cookie or a pattern of http.ServeMux.
+// plainPath matches a path that needs no escapes in a URL, a cookie or a pattern of http.ServeMux.
 var plainPath = regexp.MustCompile(`^(/[A-Za-z0-9._~-]+)+$`)
 
 // ParseBasePath checks a base path, and returns it without a slash at its end. The root is "".
@@ -39,7 +41,8 @@ func ParseBasePath(s string) (string, error) {
 	return s, nil
 }
 
-// RestoreBasePath gives next only paths below base. It adds what a router or a proxy has stripped.
+// RestoreBasePath returns a handler that passes each request to next with a path below base. If a router or a proxy
+// has stripped base from the path, the handler adds it again.
 func RestoreBasePath(base string, next http.Handler) http.Handler {
 	if base == "" {
 		return next
@@ -47,7 +50,8 @@ func RestoreBasePath(base string, next http.Handler) http.Handler {
 	isBelow := func(u *url.URL) bool { return strings.HasPrefix(u.EscapedPath()+"/", base+"/") }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		u := *r.URL
-		// Routers leave RequestURI alone. Only it tells whether /jobs is a base path or a page below one.
+		// Routers do not change RequestURI. Only RequestURI tells whether the path /jobs is the base path, or a
+		// page below a base path that was stripped.
 		if sent, err := url.ParseRequestURI(r.RequestURI); err == nil && isBelow(sent) && strings.HasSuffix(sent.Path, u.Path) {
 			u.Path, u.RawPath = sent.Path, sent.RawPath
 		} else if !isBelow(&u) {
@@ -62,7 +66,7 @@ func RestoreBasePath(base string, next http.Handler) http.Handler {
 	})
 }
 
-// ErrNoFlush says why a stream cannot work.
+// ErrNoFlush is the error for an event stream whose ResponseWriter cannot be flushed.
 var ErrNoFlush = errors.New("a middleware hides Flush, which events need: give its ResponseWriter the method Unwrap() http.ResponseWriter")
 
 // CanFlush reports whether http.ResponseController can flush w. It sends nothing.
@@ -76,17 +80,20 @@ func CanFlush(w http.ResponseWriter) bool {
 	return false
 }
 
-// SuspendWriteTimeout removes the write deadline until the next write sets its own. HTTP/2 cannot
-// renew a deadline that has passed. It reports false if a middleware hides the deadline.
+// SuspendWriteTimeout removes the write deadline until the next write sets a new one. Call it before a long wait,
+// because HTTP/2 cannot renew a deadline that has passed. It returns false if a middleware prevents changing the
+// deadline.
 func SuspendWriteTimeout(w http.ResponseWriter) bool {
 	return http.NewResponseController(w).SetWriteDeadline(time.Time{}) == nil
 }
 
-// checkUserAfter ends the stream of a person, so that the proxy of the single sign-on checks the login again.
+// checkUserAfter is the longest time for which a logged-in person's stream stays open. The browser then has to
+// reconnect, so that the proxy of the single sign-on checks the login again.
 const checkUserAfter = 5 * time.Minute
 
-// UntilStop returns a context for a long wait or a stream. It ends when the client leaves or the
-// server stops, and before a write timeout that cannot be moved. Call end before the handler returns.
+// UntilStop returns a context for a long wait or a stream. The context ends when the client leaves or the server
+// stops. If the server has a write timeout that cannot be removed, the context also ends in time before that
+// timeout. Call end before the handler returns.
 func UntilStop(stopping context.Context, w http.ResponseWriter, r *http.Request) (ctx context.Context, end func()) {
 	var cancel func()
 	if s, ok := r.Context().Value(http.ServerContextKey).(*http.Server); ok && s.WriteTimeout > 0 && !SuspendWriteTimeout(w) {
@@ -97,14 +104,15 @@ func UntilStop(stopping context.Context, w http.ResponseWriter, r *http.Request)
 		ctx, cancel = context.WithCancel(r.Context())
 	}
 	forget := OnStop(stopping, func() {
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Second)) // for a client that reads nothing
+		// The deadline ends a write to a client that reads nothing.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Second))
 		cancel()
 	})
 	return ctx, func() { forget(); cancel() }
 }
 
-// OnStop is context.AfterFunc, but forget waits for a running f. So f may use a ResponseWriter:
-// one of HTTP/2 panics after its handler has returned. Call forget once.
+// OnStop is like context.AfterFunc, but forget waits for f if f is running. So f may use a ResponseWriter, which
+// with HTTP/2 panics if it is used after its handler has returned. Call forget only once.
 func OnStop(stopping context.Context, f func()) (forget func()) {
 	done := make(chan struct{})
 	stop := context.AfterFunc(stopping, func() { defer close(done); f() })
