@@ -25,19 +25,6 @@ func (c Config) checkAccess(e *ConfigError) {
 	}
 }
 
-// accessWarnings warns of API settings that have no effect, because the node has no HTTP address.
-func (c Config) accessWarnings() []Fault {
-	e := &ConfigError{}
-	switch {
-	case c.HTTP != "":
-	case c.HTTPTokens != "":
-		e.add("HTTPTokens", "http tokens: the API is off, because the node has no http address")
-	case c.HTTPOpen:
-		e.add("HTTPOpen", "http open: the API is off, because the node has no http address")
-	}
-	return e.Faults
-}
-
 // isOrigin reports whether a browser could send s as its Origin header.
 func isOrigin(s string) bool {
 	u, err := url.Parse(s)

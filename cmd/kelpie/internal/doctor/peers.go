@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/ops/gossipconf"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -77,7 +78,7 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 	if d.nodesErr != nil || d.Config.Gossip == "off" || len(peers) == 0 {
 		return nil
 	}
-	keys, err := d.Config.LookAtGossipKeys(ctx, d.client)
+	keys, err := d.gossipKeys(ctx)
 	if err != nil {
 		return []finding{errorFinding(d.explain(err))}
 	}
@@ -123,4 +124,14 @@ func judgePeers(peers []queue.NodeInfo, tcp, udp []probe) (all []finding) {
 		all = append([]finding{fine("reached by TCP and UDP: %s", cli.FirstOf(well))}, all...)
 	}
 	return all
+}
+
+// gossipKeys returns the keys that a node with these settings would use now. Unlike a node, it stores no shared key
+// in Redis if there is none yet.
+func (d *doctor) gossipKeys(ctx context.Context) ([][]byte, error) {
+	from, err := gossipconf.ReadKeys(d.Config.GossipKeys, d.Config.GossipKeyFile)
+	if err != nil {
+		return nil, err
+	}
+	return from.Keys(func() ([]byte, error) { return d.client.Store().GossipKey(ctx, nil) })
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/basics/cmdnode"
 	"github.com/kelpiehq/kelpie/internal/basics/logbridge"
 	"github.com/kelpiehq/kelpie/internal/basics/systemd"
+	"github.com/kelpiehq/kelpie/internal/ops/gossipconf"
 	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
@@ -237,8 +238,10 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	for _, warning := range p.Warnings {
 		log.Warn().Msg(warning)
 	}
-	for _, w := range f.Config.Warnings() { // the node logs these itself when it starts
-		p.Warnings = append(p.Warnings, cli.PlaceOf(flags.Lookup(flagOf(w.Fields[0])))+": "+w.Text)
+	c := &f.Config
+	ports := nodecontrol.Ports{HTTP: c.HTTP, HTTPTokens: c.HTTPTokens, HTTPOpen: c.HTTPOpen, Gossip: c.Gossip, Advertise: c.Advertise}
+	for _, w := range ports.Warnings() { // the node logs these itself when it starts
+		p.Warnings = append(p.Warnings, cli.PlaceOf(flags.Lookup(flagOf(w.Field)))+": "+w.Text)
 	}
 	p.Warnings = append(p.Warnings, f.notifyWarnings(flags)...)
 	return p, p.File.Errors(flags, conflicts)
@@ -289,7 +292,7 @@ func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 		_ = rdb.Close()
 	}
 	if file := f.Config.GossipKeyFile; file != "" && f.Config.Gossip != "off" {
-		if err := node.CheckGossipKeyFile(file); err != nil {
+		if _, err := gossipconf.ReadKeys(nil, file); err != nil {
 			wrong = append(wrong, config.NewConflict(cli.WithCode(cli.ExitConfig, err), "gossip-key-file"))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/ops/gossipconf"
 	"github.com/kelpiehq/kelpie/internal/ops/nodecontrol"
 	notices "github.com/kelpiehq/kelpie/internal/ops/notifier"
 	"github.com/kelpiehq/kelpie/node"
@@ -182,7 +183,7 @@ func parseGossipKey(s string) (string, error) {
 	if strings.Contains(s, ",") {
 		return "", errors.New("must be one key, without a comma; --gossip-key-file names a file with several")
 	}
-	return s, node.CheckGossipKey(s)
+	return s, gossipconf.CheckKey(s)
 }
 
 // parseHookSecret reads a secret that signs webhooks, or HOST=SECRET for one receiver. The

@@ -1,4 +1,4 @@
-package gossip
+package gossipconf
 
 import (
 	"strings"
@@ -12,7 +12,7 @@ func TestAFileOfGossipKeysIsReadAsPeopleSaveIt(t *testing.T) {
 		"with bare carriage returns":         "# ours\ra-passphrase-of-ours\r",
 		"in UTF-16":                          "\xff\xfe" + strings.Join(strings.Split("a-passphrase-of-ours\n", ""), "\x00") + "\x00",
 	} {
-		if words, err := keyWords([]byte(text)); err != nil || len(words) != 1 || words[0] != "a-passphrase-of-ours" {
+		if words, err := KeyWords([]byte(text)); err != nil || len(words) != 1 || words[0] != "a-passphrase-of-ours" {
 			t.Errorf("%s: %q, %v", name, words, err)
 		}
 	}
